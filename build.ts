@@ -163,7 +163,7 @@ function programsPlugin(worker: string, diskThread: string): BunPlugin {
   return {
     name: 'programs',
     setup(build) {
-      build.onLoad({ filter: /\/src\/exec\/worker-source\.ts$/ }, () => ({
+      build.onLoad({ filter: /\/src\/exec\/worker\/source\.ts$/ }, () => ({
         contents: `const text = ${JSON.stringify(worker)}
           export const workerSource = async () => text`,
         loader: 'js',
@@ -206,7 +206,7 @@ export async function build(options: BuildOptions): Promise<void> {
   const runtime = runtimeOf(target)
   const suffix = commandVersion === undefined ? '' : `+commands.${commandVersion}`
   // Not inside a plugin: a build waits for ever for a build that one of its own plugins starts.
-  const worker = await bundled('src/exec/worker.ts')
+  const worker = await bundled('src/exec/worker/main.ts')
   const diskThread = await bundled('src/store/disk-thread.ts')
   mkdirSync(dirname(outfile), { recursive: true })
   // Written beside its place and renamed: a running fnd keeps the file it was started from.

@@ -9,7 +9,7 @@
 import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { workerSource } from '../src/exec/worker-source.ts'
+import { workerSource } from '../src/exec/worker/source.ts'
 import {
   printFigures,
   quantile,

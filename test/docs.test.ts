@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { readConfig } from '../src/config.ts'
 import { type ErrorCode, FndError } from '../src/errors.ts'
-import { isolationOf } from '../src/exec/isolation.ts'
+import { isolationOf } from '../src/exec/process/isolation.ts'
 import { type FndNode, startNode } from '../src/node.ts'
 
 const root = join(import.meta.dir, '..')

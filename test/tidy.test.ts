@@ -15,14 +15,8 @@ const root = join(import.meta.dir, '..')
 const compositionFiles = [
   'src/main.ts',
   'src/node.ts',
-  'src/node-cluster.ts',
-  'src/node-backup.ts',
-  'src/node-answers.ts',
-  'src/node-balancer.ts',
-  'src/node-ending.ts',
-  'src/node-joins.ts',
-  'src/node-scale.ts',
   'src/offline.ts',
+  ...filesOf('src/wiring/*.ts'),
 ]
 
 /** Leaves that every folder may use. They import nothing but each other. */
@@ -38,7 +32,7 @@ const folderMayUse: Readonly<Record<string, readonly string[]>> = {
   'src/watch': ['src/http'],
   'src/lb': ['src/http'],
   'src/api': ['src/http'],
-  'src/console': [],
+  'src/wiring': [],
   'src/cli': ['src/http'],
   src: [],
 }
@@ -53,7 +47,7 @@ const openFiles: Readonly<Record<string, string>> = {
   'src/servers.ts': 'the record by which the command line finds a server',
   'src/store/state/patterns.ts': 'pure parsing of addresses',
   'src/store/state/settings.ts': 'pure parsing of annotations',
-  'src/exec/syslog-url.ts': 'pure parsing of addresses',
+  'src/exec/output/syslog-url.ts': 'pure parsing of addresses',
   'src/raft/crc32c.ts': 'a pure function of bytes',
   'src/raft/desk.ts': 'memory that pure functions of bytes share',
   'src/raft/electorate.ts': 'pure functions of what a member says of itself',
@@ -77,7 +71,7 @@ const pairs: readonly (readonly [string, string])[] = [
 
 /** Pure cores: no effects, no time, no chance; they use each other and errors.ts. */
 const coreFiles = [
-  /^src\/exec\/(call|pool|scale|eviction)\.ts$/,
+  /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
   /^src\/exec\/docker\/(format-\w+|refusal|sniff)\.ts$/,
   /^src\/store\/state\/apply(-nodes)?\.ts$/,
   /^src\/store\/queue\/(apply|work)\.ts$/,
@@ -93,10 +87,6 @@ const coreParts = [
   'src/store/queue/rows.ts',
   'src/store/state/patterns.ts',
   'src/store/state/rows.ts',
-  'src/exec/fleet.ts',
-  'src/exec/pool-instance.ts',
-  'src/exec/roster.ts',
-  'src/exec/spread.ts',
   'src/lb/load.ts',
   'src/lb/node-view.ts',
   'src/lb/rendezvous.ts',
@@ -112,14 +102,14 @@ const coreParts = [
  */
 const entryFiles = [
   'src/main.ts',
-  'src/exec/worker.ts',
+  'src/exec/worker/main.ts',
   'src/store/lmdb-addon.ts',
   'src/store/disk-thread.ts',
   'build.ts',
 ]
 
 /** The only readers of the environment. The worker's is the contract with the function. */
-const environmentReaders = [/^src\/config\.ts$/, /^src\/exec\/worker[\w-]*\.ts$/]
+const environmentReaders = [/^src\/config\.ts$/, /^src\/exec\/worker\//]
 /** May hand the whole environment to config.ts, and read nothing in it. */
 const environmentGivers = [/^src\/main\.ts$/, /^src\/cli\//]
 

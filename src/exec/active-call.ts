@@ -3,7 +3,7 @@ import type { Client, Exchange, ExchangeSink, Reply } from '../http/client.ts'
 import type { ExchangeFault } from '../http/exchange-error.ts'
 import { type CallEnd, CallLife, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
-import type { InstanceId } from './pool.ts'
+import type { InstanceId } from './pool/pool.ts'
 
 /**
  * What is asked of a function, and who asks it. It hears once what came of it; a streamed body may

@@ -1,7 +1,7 @@
 /** What this host has for functions. */
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
-import { type CpuLimit, cpuLimit, memoryLimitBytes, readIfThere } from './own-groups.ts'
+import { type CpuLimit, cpuLimit, memoryLimitBytes, readIfThere } from './process/own-groups.ts'
 
 const mib = 1024 * 1024
 /** Fn's headroom for everything that is not a function: a tenth, within these bounds. */

@@ -1,8 +1,8 @@
 /** Hears of every instance: its output finds its call, its life is counted and logged. */
 import type { Logger } from '../log.ts'
 import type { InstanceEvent, InstanceObserver } from './observers.ts'
-import type { CallOutput } from './output.ts'
-import type { SyslogSender } from './syslog.ts'
+import type { CallOutput } from './output/output.ts'
+import type { SyslogSender } from './output/syslog.ts'
 
 export class InstanceWatch implements InstanceObserver {
   readonly #output: CallOutput

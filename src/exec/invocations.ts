@@ -10,8 +10,8 @@ import type { FnMetrics, WaitEnd } from '../watch/fn-metrics.ts'
 import type { ActiveCall, CallAsker } from './active-call.ts'
 import { type CallEnd, codeOf } from './call.ts'
 import type { FnSpec } from './driver.ts'
-import type { FnLoad } from './fleet.ts'
 import type { CallObserver } from './observers.ts'
+import type { FnLoad } from './pool/fleet.ts'
 import type { Runner } from './runner.ts'
 
 interface Target {

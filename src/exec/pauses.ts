@@ -1,7 +1,7 @@
 /** Carries out pauses and resumes: of each instance one at a time, in the order they are asked. */
 import { assert, FndError } from '../errors.ts'
 import type { Instance } from './driver.ts'
-import type { InstanceId } from './pool.ts'
+import type { InstanceId } from './pool/pool.ts'
 
 /** `not-paused`: the pause before the resume had failed, which its caller was told. */
 export type PauseEnd = 'done' | 'not-paused' | FndError

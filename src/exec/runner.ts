@@ -13,12 +13,12 @@ import { type CallEnd, codeOf, verdictOf } from './call.ts'
 import { CallList } from './call-list.ts'
 import { Deadlines } from './deadlines.ts'
 import type { Driver, FnSpec, Instance } from './driver.ts'
-import type { FnLoad } from './fleet.ts'
 import type { CallObserver, InstanceNews, InstanceObserver } from './observers.ts'
 import { canPause, Pauses } from './pauses.ts'
-import { type Effect, type InstanceId, Pool, type PoolLimits } from './pool.ts'
+import type { FnLoad } from './pool/fleet.ts'
+import type { PoolLoad } from './pool/inventory.ts'
+import { type Effect, type InstanceId, Pool, type PoolLimits } from './pool/pool.ts'
 import { refusalOf } from './reply-refusal.ts'
-import type { PoolLoad } from './roster.ts'
 
 export interface RunnerOptions {
   readonly clock: Clock

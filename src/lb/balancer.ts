@@ -5,7 +5,7 @@
  */
 import { FndError } from '../errors.ts'
 import type { ActiveCall, CallAsker } from '../exec/active-call.ts'
-import type { FnLoad } from '../exec/fleet.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { parseCall, ReplyReader, stampOf } from './call-wire.ts'
 import { isQuick } from './load.ts'

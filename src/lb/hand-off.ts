@@ -3,7 +3,7 @@
  * planned work costs no caller a cold start.
  */
 import { FndError } from '../errors.ts'
-import type { FnLoad } from '../exec/fleet.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
 
 /** A function that is to be warm, and for how many calls at a time. */
 export interface Hot {

@@ -1,6 +1,6 @@
 /** Nodes tell each other of their load: soon after it changed, and once a second in any case. */
 import { FndError } from '../errors.ts'
-import type { PoolLoad } from '../exec/roster.ts'
+import type { PoolLoad } from '../exec/pool/inventory.ts'
 import type { LoadReport, NodeLoad } from './load.ts'
 import type { Loads } from './loads.ts'
 import { Telling } from './telling.ts'

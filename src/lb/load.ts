@@ -1,5 +1,5 @@
 /** What nodes tell each other of themselves. JSON on the wire, so that it can be read there. */
-import type { FnLoad } from '../exec/fleet.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
 
 export interface NodeLoad {
   readonly memoryMbMax: number

@@ -5,7 +5,7 @@
  * News are old when they arrive, and a burst of calls is sent before the next ones. So calls that
  * this node has sent since count against what a node said it has.
  */
-import type { FnLoad } from '../exec/fleet.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isQuick, type LoadReport } from './load.ts'
 import { type FnView, NodeView, type Refusal } from './node-view.ts'
 import {

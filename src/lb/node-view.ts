@@ -1,5 +1,5 @@
 /** What is known of one node: what it told, what came with answers, and what was sent since. */
-import type { FnLoad } from '../exec/fleet.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isNothing, type LoadReport, type NodeLoad } from './load.ts'
 import type { Outage } from './place.ts'
 

@@ -2,7 +2,7 @@
  * What a node tells the others of itself: what changed enough to matter since it last told. Pure.
  * All hear the same, so one that comes later gets all that was told so far, and is then level.
  */
-import type { FnLoad } from '../exec/fleet.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isNothing, type LoadReport, type NodeLoad, nothing } from './load.ts'
 
 /** Functions in one report: less than 100 KB of JSON. What is over follows with the next one. */

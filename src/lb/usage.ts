@@ -1,6 +1,6 @@
 /** What a node went through in the last minutes, from regular looks: calls pay nothing for it. */
 import { FndError } from '../errors.ts'
-import type { Strain } from '../exec/roster.ts'
+import type { Strain } from '../exec/pool/inventory.ts'
 
 /** The figures of `periodS` seconds. */
 export interface Usage {

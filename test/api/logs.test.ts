@@ -4,7 +4,7 @@ import { Elysia } from 'elysia'
 import { logsApi } from '../../src/api/logs.ts'
 import { systemClock } from '../../src/clock.ts'
 import { FndError } from '../../src/errors.ts'
-import { CallOutput } from '../../src/exec/output.ts'
+import { CallOutput } from '../../src/exec/output/output.ts'
 import { loneLogs } from './lone.ts'
 
 const callId = '01TEST00000000000000000001'

@@ -4,7 +4,7 @@ import { ClusterLogs } from '../../src/cluster/logs/logs.ts'
 import type { ClusterControl, NodeReport } from '../../src/cluster/members/control.ts'
 import type { Config } from '../../src/config.ts'
 import { FndError } from '../../src/errors.ts'
-import type { CallOutput } from '../../src/exec/output.ts'
+import type { CallOutput } from '../../src/exec/output/output.ts'
 
 export interface LoneParts {
   readonly config: Config

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import type { FnSpec, Instance } from '../../src/exec/driver.ts'
-import type { ProcessDriver } from '../../src/exec/process.ts'
+import type { ProcessDriver } from '../../src/exec/process/driver.ts'
 import { Collector, call, noSignal, specOf } from '../contract/driver.ts'
 import { Place } from './process-driver.ts'
 

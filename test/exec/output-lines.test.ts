@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { LineSplitter } from '../../src/exec/lines.ts'
+import { LineSplitter } from '../../src/exec/output/lines.ts'
 import { seed } from '../watch/seed.ts'
 
 const text = new TextDecoder('utf-8', { ignoreBOM: true })

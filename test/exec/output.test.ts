@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import type { Clock } from '../../src/clock.ts'
-import type { LogLine } from '../../src/exec/call-log.ts'
-import { CallOutput } from '../../src/exec/output.ts'
+import type { LogLine } from '../../src/exec/output/call-log.ts'
+import { CallOutput } from '../../src/exec/output/output.ts'
 import { seed } from '../watch/seed.ts'
 
 const encoder = new TextEncoder()

@@ -1,8 +1,13 @@
 /** Limits of control groups, in the files that hosts and containers show. */
 import { describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
-import { cpuLimit, memoryLimitBytes, ownGroup, type ReadText } from '../../src/exec/own-groups.ts'
-import { pageSize } from '../../src/exec/proc.ts'
+import {
+  cpuLimit,
+  memoryLimitBytes,
+  ownGroup,
+  type ReadText,
+} from '../../src/exec/process/own-groups.ts'
+import { pageSize } from '../../src/exec/process/proc.ts'
 
 const gib = 2 ** 30
 const mountOf = (root: string, point: string, type: string, options: string) =>

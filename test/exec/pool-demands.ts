@@ -1,5 +1,5 @@
 /** The node and the functions of a pool's random lives. */
-import type { Demand, PoolLimits } from '../../src/exec/pool.ts'
+import type { Demand, PoolLimits } from '../../src/exec/pool/pool.ts'
 
 export const limits: PoolLimits = {
   memoryMbMax: 100,

@@ -1,6 +1,6 @@
 /** Starts that wait for a download: what they take from others, and what not. */
 import { expect, test } from 'bun:test'
-import { type Demand, Pool } from '../../src/exec/pool.ts'
+import { type Demand, Pool } from '../../src/exec/pool/pool.ts'
 import { type Call, hello } from './pool-harness.ts'
 
 const slow = { ...hello, key: 'slow' }

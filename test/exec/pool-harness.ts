@@ -1,5 +1,5 @@
 /** A small node, a function, and what a pool says, in short. */
-import { type Demand, type Effect, Pool, type PoolLimits } from '../../src/exec/pool.ts'
+import { type Demand, type Effect, Pool, type PoolLimits } from '../../src/exec/pool/pool.ts'
 
 export interface Call {
   readonly name: string

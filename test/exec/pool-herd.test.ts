@@ -1,6 +1,6 @@
 /** How many instances a load starts: simulated in discrete time, of events and the pool alone. */
 import { describe, expect, test } from 'bun:test'
-import { type Demand, Pool } from '../../src/exec/pool.ts'
+import { type Demand, Pool } from '../../src/exec/pool/pool.ts'
 
 interface Load {
   /** When each call arrives. */

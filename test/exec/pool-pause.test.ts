@@ -1,6 +1,6 @@
 /** When idle instances are paused, and how calls get them back. */
 import { describe, expect, test } from 'bun:test'
-import { type Demand, type Effect, Pool } from '../../src/exec/pool.ts'
+import { type Demand, type Effect, Pool } from '../../src/exec/pool/pool.ts'
 import { type Call, call, hello, limits } from './pool-harness.ts'
 
 const box: Demand = { ...hello, key: 'box', pauseAfterMs: 500 }

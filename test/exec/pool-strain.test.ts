@@ -1,6 +1,6 @@
 /** What the pool tells of calls that lack something another machine may have. */
 import { expect, test } from 'bun:test'
-import type { Demand, Pool } from '../../src/exec/pool.ts'
+import type { Demand, Pool } from '../../src/exec/pool/pool.ts'
 import { type Call, call, hello, poolOf } from './pool-harness.ts'
 
 const quiet = { calls: 0, memoryMb: 0, waitMs: 0, memoryWaitMs: 0, refusedTotal: 0 }

@@ -3,7 +3,7 @@
  * rules; it never asks the pool what it thinks.
  */
 import { expect } from 'bun:test'
-import { type Demand, type InstanceId, Pool } from '../../src/exec/pool.ts'
+import { type Demand, type InstanceId, Pool } from '../../src/exec/pool/pool.ts'
 import { demands, limits } from './pool-demands.ts'
 
 export type What =

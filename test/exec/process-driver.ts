@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { readConfig } from '../../src/config.ts'
 import { assert } from '../../src/errors.ts'
 import type { OutputSink } from '../../src/exec/driver.ts'
-import { ProcessDriver, type RunnableBundle } from '../../src/exec/process.ts'
+import { ProcessDriver, type RunnableBundle } from '../../src/exec/process/driver.ts'
 
 export const fixtures = join(import.meta.dir, 'fixtures')
 

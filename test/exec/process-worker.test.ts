@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { Instance } from '../../src/exec/driver.ts'
-import type { ProcessDriver } from '../../src/exec/process.ts'
+import type { ProcessDriver } from '../../src/exec/process/driver.ts'
 import { Collector, call, eventually, noSignal, refusal, specOf } from '../contract/driver.ts'
 import { Place } from './process-driver.ts'
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
-import { chooseVictims } from '../../src/exec/eviction.ts'
-import { backoffMs, Estimate, type Pressure, wantsStart } from '../../src/exec/scale.ts'
-import { Spread, shareBetween } from '../../src/exec/spread.ts'
+import { chooseVictims } from '../../src/exec/pool/eviction.ts'
+import { backoffMs, Estimate, type Pressure, wantsStart } from '../../src/exec/pool/scale.ts'
+import { Spread, shareBetween } from '../../src/exec/pool/spread.ts'
 
 const base: Pressure = {
   waiting: 10,

@@ -1,4 +1,4 @@
-import { syscall } from '../../src/exec/libc.ts'
+import { syscall } from '../../src/exec/process/libc.ts'
 
 /**
  * The slice of a thread, in ns; a process's id is that of its main thread. Says loudly when this

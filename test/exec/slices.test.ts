@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { getPriority, setPriority } from 'node:os'
-import { Slices } from '../../src/exec/slices.ts'
+import { Slices } from '../../src/exec/process/slices.ts'
 import { eventually } from '../contract/driver.ts'
 import { sliceOf } from './slice-of.ts'
 

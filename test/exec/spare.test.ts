@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { SyscallError } from '../../src/exec/libc.ts'
-import { Spares } from '../../src/exec/spare.ts'
+import { SyscallError } from '../../src/exec/process/libc.ts'
+import { Spares } from '../../src/exec/process/spare.ts'
 import { until } from '../e2e/fnd.ts'
 
 test('a host that refuses processes costs spares, not the server', async () => {

@@ -1,6 +1,10 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { datagramBytesMax, syslogHead, syslogMessages } from '../../src/exec/syslog-message.ts'
+import {
+  datagramBytesMax,
+  syslogHead,
+  syslogMessages,
+} from '../../src/exec/output/syslog-message.ts'
 import { seed } from '../watch/seed.ts'
 
 const encoder = new TextEncoder()

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { parseSyslogUrl } from '../../src/exec/syslog-url.ts'
+import { parseSyslogUrl } from '../../src/exec/output/syslog-url.ts'
 
 describe('a syslog URL', () => {
   const taken: readonly [string, object][] = [

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import pino from 'pino'
 import { FndError } from '../../src/errors.ts'
 import type { FnSpec } from '../../src/exec/driver.ts'
-import { SyslogSender } from '../../src/exec/syslog.ts'
-import type { SyslogLimits } from '../../src/exec/syslog-endpoint.ts'
+import { SyslogSender } from '../../src/exec/output/syslog.ts'
+import type { SyslogLimits } from '../../src/exec/output/syslog-endpoint.ts'
 import {
   authority,
   type Receiver,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { hasRoutes, isApp } from '../../src/exec/worker-app.ts'
+import { hasRoutes, isApp } from '../../src/exec/worker/app.ts'
 
 const functionOf = (source: string) => new Function(`return ${source}`)() as () => unknown
 

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync } from 'node:fs'
 import type { Instance } from '../../src/exec/driver.ts'
-import type { ProcessDriver } from '../../src/exec/process.ts'
+import type { ProcessDriver } from '../../src/exec/process/driver.ts'
 import type { Reply } from '../../src/http/client.ts'
 import { clientFor } from '../../src/http/plain.ts'
 import { Collector, eventually, noSignal, refusal, specOf } from '../contract/driver.ts'

@@ -2,7 +2,7 @@
  * A cluster in simulated time: real pools, real placement, and between the nodes a way that takes
  * its time, so that all of them decide by what was true a while ago.
  */
-import { type Demand, type Effect, type InstanceId, Pool } from '../../src/exec/pool.ts'
+import { type Demand, type Effect, type InstanceId, Pool } from '../../src/exec/pool/pool.ts'
 import { Loads, type Placeable } from '../../src/lb/loads.ts'
 import { Telling } from '../../src/lb/telling.ts'
 import { Agenda } from './agenda.ts'

@@ -1,5 +1,5 @@
 /** A few nodes as one of them knows them, for tests that look at single decisions. */
-import type { FnLoad } from '../../src/exec/fleet.ts'
+import type { FnLoad } from '../../src/exec/pool/fleet.ts'
 import { type NodeLoad, nothing } from '../../src/lb/load.ts'
 import { type Ask, type Decision, Loads, type Placeable } from '../../src/lb/loads.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import type { FnLoad } from '../../src/exec/fleet.ts'
+import type { FnLoad } from '../../src/exec/pool/fleet.ts'
 import { type LoadReport, nothing } from '../../src/lb/load.ts'
 import { Loads } from '../../src/lb/loads.ts'
 import { reportFnsMax, Telling } from '../../src/lb/telling.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { systemClock } from '../../src/clock.ts'
-import { CallOutput } from '../../src/exec/output.ts'
+import { CallOutput } from '../../src/exec/output/output.ts'
 import { Metrics } from '../../src/watch/metrics.ts'
 
 /** Printed, not asserted: a shared machine has no steady nanosecond. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { systemClock } from '../../src/clock.ts'
-import { CallOutput } from '../../src/exec/output.ts'
+import { CallOutput } from '../../src/exec/output/output.ts'
 import { Metrics } from '../../src/watch/metrics.ts'
 import { Buckets } from '../../src/watch/series.ts'
 import type { PoolStats } from '../../src/watch/sources.ts'

@@ -3,7 +3,7 @@
  * come of it. Pure: ids and times are given.
  */
 import { type ErrorCode, FndError } from '../../errors.ts'
-import { parseSyslogUrl } from '../../exec/syslog-url.ts'
+import { parseSyslogUrl } from '../../exec/output/syslog-url.ts'
 import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../store/state/objects.ts'
 import { patternFault } from '../../store/state/patterns.ts'

@@ -1,6 +1,6 @@
 /** Lines of output as they travel between nodes: each a JSON array, and a newline. Pure. */
 import { FndError } from '../../errors.ts'
-import type { LogLine } from '../../exec/call-log.ts'
+import type { LogLine } from '../../exec/output/call-log.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })

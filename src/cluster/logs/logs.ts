@@ -1,5 +1,5 @@
 /** What functions print, asked on any node for all of them: each keeps what was printed on it. */
-import type { LogLine } from '../../exec/call-log.ts'
+import type { LogLine } from '../../exec/output/call-log.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { askAll } from '../ask.ts'
 import { countOf, fieldOf } from '../bundles/stream.ts'

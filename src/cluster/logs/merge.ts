@@ -1,5 +1,5 @@
 /** The output of several nodes as one. Pure. */
-import type { LogLine } from '../../exec/call-log.ts'
+import type { LogLine } from '../../exec/output/call-log.ts'
 import type { NodeId } from '../../raft/types.ts'
 
 export interface NodeLine extends LogLine {

@@ -1,7 +1,7 @@
 /** What other nodes ask of this one about output: what it has, and what comes. */
 import { FndError } from '../../errors.ts'
-import type { LogLine } from '../../exec/call-log.ts'
-import type { CallOutput } from '../../exec/output.ts'
+import type { LogLine } from '../../exec/output/call-log.ts'
+import type { CallOutput } from '../../exec/output/output.ts'
 import { countOf, fieldOf } from '../bundles/stream.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { encodeLines, encodeNewest } from './lines.ts'

@@ -8,7 +8,7 @@
 import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../errors.ts'
-import { isSystemError } from '../libc.ts'
+import { isSystemError } from '../process/libc.ts'
 
 export interface ImageRecord {
   /** Full names by which fnd pulled it. */

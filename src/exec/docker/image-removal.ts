@@ -4,7 +4,7 @@
  */
 import { FndError } from '../../errors.ts'
 import type { Logger } from '../../log.ts'
-import { isSystemError } from '../libc.ts'
+import { isSystemError } from '../process/libc.ts'
 import { DockerRefusal, type Engine } from './engine.ts'
 import { removable } from './image-policy.ts'
 import type { ImageRecords } from './image-records.ts'

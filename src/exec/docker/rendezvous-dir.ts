@@ -19,7 +19,7 @@ import {
 import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { FndError } from '../../errors.ts'
-import { isSystemError, mustSyscall, syscall } from '../libc.ts'
+import { isSystemError, mustSyscall, syscall } from '../process/libc.ts'
 import { removeTree } from '../remove-tree.ts'
 
 /** Who uses http-stream in a container (fn-api.md §2.4). */

@@ -1,6 +1,6 @@
 /** What a container uses, read from its control groups where they are on this host. */
 import { readFileSync } from 'node:fs'
-import { isSystemError } from '../libc.ts'
+import { isSystemError } from '../process/libc.ts'
 
 const root = '/sys/fs/cgroup'
 

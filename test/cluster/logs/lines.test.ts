@@ -7,7 +7,7 @@ import {
   linesFrom,
 } from '../../../src/cluster/logs/lines.ts'
 import { FndError } from '../../../src/errors.ts'
-import type { LogLine } from '../../../src/exec/call-log.ts'
+import type { LogLine } from '../../../src/exec/output/call-log.ts'
 
 const anyLine: fc.Arbitrary<LogLine> = fc.record({
   callId: fc.constantFrom('', '01TEST00000000000000000001'),

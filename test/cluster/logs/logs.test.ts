@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { ClusterLogs } from '../../../src/cluster/logs/logs.ts'
 import type { NodeLine } from '../../../src/cluster/logs/merge.ts'
-import { CallOutput } from '../../../src/exec/output.ts'
+import { CallOutput } from '../../../src/exec/output/output.ts'
 import { MemoryNet } from '../memory-peers.ts'
 
 const encoder = new TextEncoder()

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { type NodeLines, newestOf } from '../../../src/cluster/logs/merge.ts'
-import type { LogLine } from '../../../src/exec/call-log.ts'
+import type { LogLine } from '../../../src/exec/output/call-log.ts'
 
 function line(timeMs: number, number: number): LogLine {
   return { callId: 'c', fnId: 'f', timeMs, stream: 'stdout', text: String(number), number }

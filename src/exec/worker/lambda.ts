@@ -1,0 +1,198 @@
+/**
+ * Handlers of AWS Lambda, called as behind an HTTP API or a function URL: events of version 2.0, to
+ * which the fields of version 1.0 are added where both have none of the same name.
+ */
+import type { PassThrough } from 'node:stream'
+import type { Stamp } from './answer.ts'
+import { answerResponse, answerValue, callerRequest, inputFrom, isTrigger } from './answer.ts'
+
+type Env = Readonly<Record<string, string>>
+type Callback = (error: unknown, value?: unknown) => void
+
+export interface LambdaHandler {
+  (event: unknown, context: unknown, callback: Callback): unknown
+  /** Set by `awslambda.streamifyResponse`. */
+  [streams]?: true
+}
+
+/** What the handler says, where it is an answer of HTTP. */
+interface HttpAnswer {
+  readonly statusCode?: number
+  readonly headers?: Readonly<Record<string, string | number | boolean>>
+  readonly multiValueHeaders?: Readonly<Record<string, readonly string[]>>
+  readonly cookies?: readonly string[]
+  readonly body?: string
+  readonly isBase64Encoded?: boolean
+}
+
+const streams = Symbol('streams')
+const prelude = Symbol('prelude')
+
+type Stream = PassThrough & { [prelude]?: HttpAnswer; setContentType?: (type: string) => void }
+
+/** The global by which handlers say that they stream. */
+export const awslambda = {
+  streamifyResponse: (handler: LambdaHandler) => Object.assign(handler, { [streams]: true }),
+  HttpResponseStream: {
+    from(stream: Stream, metadata: HttpAnswer): Stream {
+      stream[prelude] = metadata
+      return stream
+    },
+  },
+}
+
+export function lambdaCaller(
+  handler: LambdaHandler,
+  env: Env,
+  stamp: Stamp,
+): (request: Request) => Promise<Response> {
+  return async request => {
+    const isHttp = isTrigger(request.headers)
+    const event = isHttp
+      ? await eventOf(callerRequest(request, '', true))
+      : await inputFrom(request)
+    const context = contextOf(request.headers, env)
+    if (handler[streams] === true)
+      return answerResponse(await streamed(handler, event, context), stamp)
+    const value = await returned(handler, event, context)
+    const isAnswer = typeof (value as HttpAnswer | undefined)?.statusCode === 'number'
+    if (isHttp && isAnswer) return answerResponse(responseOf(value as HttpAnswer), stamp)
+    const headers = new Headers({ 'content-type': 'application/json' })
+    return answerValue(value ?? null, 200, headers, stamp)
+  }
+}
+
+/** By a promise, or by the callback of older handlers. */
+function returned(handler: LambdaHandler, event: unknown, context: object): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const callback: Callback = (error, value) => {
+      if (error === null || error === undefined) resolve(value)
+      else reject(error)
+    }
+    const finish = {
+      done: callback,
+      succeed: (value: unknown) => callback(null, value),
+      fail: (error: unknown) => callback(error ?? new Error('failed')),
+    }
+    const value = handler(event, Object.assign(context, finish), callback)
+    if (value instanceof Promise) value.then(resolve, reject)
+    else if (value !== undefined) resolve(value)
+  })
+}
+
+const textTypes =
+  /^(?:text\/|application\/(?:[\w.-]+\+)?(?:json|javascript|xml|x-www-form-urlencoded))/
+
+async function eventOf(request: Request): Promise<object> {
+  const url = new URL(request.url)
+  const headers = Object.fromEntries(request.headers)
+  const { cookie } = headers
+  delete headers.cookie
+  const parameters = headers['fnd-params']
+  const query: Record<string, string> = {}
+  for (const [name, value] of url.searchParams) {
+    query[name] = name in query ? `${query[name]},${value}` : value
+  }
+  const bytes = Buffer.from(await request.arrayBuffer())
+  const isText = textTypes.test(headers['content-type'] ?? 'text/plain')
+  const { method } = request
+  const path = url.pathname
+  const now = new Date()
+  return {
+    version: '2.0',
+    routeKey: '$default',
+    rawPath: path,
+    rawQueryString: url.search.slice(1),
+    ...(cookie === undefined ? {} : { cookies: cookie.split('; ') }),
+    headers,
+    ...(url.search === '' ? {} : { queryStringParameters: query }),
+    ...(parameters === undefined
+      ? {}
+      : { pathParameters: Object.fromEntries(new URLSearchParams(parameters)) }),
+    requestContext: {
+      accountId: 'anonymous',
+      apiId: 'fnd',
+      domainName: url.hostname,
+      http: {
+        method,
+        path,
+        protocol: 'HTTP/1.1',
+        sourceIp: headers['x-forwarded-for']?.split(',').at(-1)?.trim() ?? '127.0.0.1',
+        userAgent: headers['user-agent'] ?? '',
+      },
+      requestId: headers['fn-call-id'] ?? '',
+      routeKey: '$default',
+      stage: '$default',
+      time: now.toUTCString(),
+      timeEpoch: now.getTime(),
+    },
+    ...(bytes.length === 0 ? {} : { body: bytes.toString(isText ? 'utf8' : 'base64') }),
+    isBase64Encoded: bytes.length > 0 && !isText,
+    // What version 1.0 has besides, as behind REST APIs and on Netlify.
+    httpMethod: method,
+    path,
+    resource: '/{proxy+}',
+  }
+}
+
+function contextOf(headers: Headers, env: Env): object {
+  const deadlineMs = Date.parse(headers.get('fn-deadline') ?? '')
+  const name = env.FN_FN_NAME ?? ''
+  return {
+    functionName: name,
+    functionVersion: '$LATEST',
+    invokedFunctionArn: `arn:aws:lambda:local:0:function:${name}`,
+    memoryLimitInMB: env.FN_MEMORY ?? '',
+    awsRequestId: headers.get('fn-call-id') ?? '',
+    logGroupName: `/aws/lambda/${name}`,
+    logStreamName: '$LATEST',
+    callbackWaitsForEmptyEventLoop: false,
+    getRemainingTimeInMillis: () => Math.max(0, deadlineMs - Date.now()),
+  }
+}
+
+function headersOf({ headers = {}, multiValueHeaders = {}, cookies = [] }: HttpAnswer): Headers {
+  const all = new Headers()
+  for (const [name, value] of Object.entries(headers)) all.set(name, String(value))
+  for (const [name, values] of Object.entries(multiValueHeaders)) {
+    all.delete(name)
+    for (const value of values) all.append(name, String(value))
+  }
+  for (const cookie of cookies) all.append('set-cookie', cookie)
+  if (!all.has('content-type')) all.set('content-type', 'text/plain;charset=UTF-8')
+  return all
+}
+
+function responseOf(answer: HttpAnswer): Response {
+  const { statusCode = 200, body = '', isBase64Encoded = false } = answer
+  const hasBody = statusCode !== 204 && statusCode !== 304
+  const content = isBase64Encoded ? Buffer.from(body, 'base64') : body
+  return new Response(hasBody ? content : null, { status: statusCode, headers: headersOf(answer) })
+}
+
+/** The answer begins with its first byte; until then the handler may say what it is. */
+async function streamed(
+  handler: LambdaHandler,
+  event: unknown,
+  context: object,
+): Promise<Response> {
+  const { PassThrough, Readable } = require('node:stream') as typeof import('node:stream')
+  const stream: Stream = new PassThrough()
+  let type = 'application/octet-stream'
+  stream.setContentType = text => {
+    type = text
+  }
+  const begun = new Promise(resolve => stream.once('readable', resolve).once('end', resolve))
+  const call = handler as unknown as (event: unknown, out: Stream, context: object) => unknown
+  const done = Promise.resolve(call(event, stream, context)).then(() => stream.end())
+  done.catch(error => {
+    console.error('Error in function:', error)
+    stream.destroy(error as Error)
+  })
+  await Promise.race([begun, done])
+  const answer = stream[prelude] ?? { headers: { 'content-type': type } }
+  return new Response(Readable.toWeb(stream) as unknown as ReadableStream, {
+    status: answer.statusCode ?? 200,
+    headers: headersOf(answer),
+  })
+}

@@ -1,0 +1,221 @@
+/**
+ * The program that runs a JavaScript function: an HTTP server on the instance's socket, and the
+ * bundle behind it. It starts before it knows its function (a spare), reads one line of JSON from
+ * stdin, imports the bundle, and shows its socket. It trusts nothing it imports, and fnd trusts
+ * nothing it says: whatever isolates the function was done before this program began.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { chmodSync, closeSync, openSync, readSync, renameSync, symlinkSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { basename, dirname, join } from 'node:path'
+import type { Manifest } from '../../store/manifest.ts'
+import { answerError } from './answer.ts'
+import { type Answer, formOf, type Handle } from './forms.ts'
+import { Listening } from './listen.ts'
+import { CallOutput } from './output.ts'
+import { installRuntime } from './runtime.ts'
+
+/** The line that turns a spare into an instance. */
+export interface WorkerJob {
+  /** Replaces the environment. FN_LISTENER names the socket. */
+  readonly env: Readonly<Record<string, string>>
+  /** Where the bundle is. */
+  readonly cwd: string
+  readonly manifest: Pick<Manifest, 'entry' | 'cwd' | 'start' | 'listens'>
+  readonly version: string
+}
+
+const calls = new AsyncLocalStorage<string>()
+const output = new CallOutput(calls)
+const stamp = { version: 'fnd', runtime: `bun/${Bun.version}` }
+
+let handle: Handle = () => refuse('This instance is not ready')
+
+function refuse(detail: string): Response {
+  return answerError(400, 'Invalid method', detail, stamp)
+}
+
+function failure(error: unknown): Response {
+  console.error('Error in function:', error)
+  const message = 'Exception in function, consult logs for details'
+  return answerError(502, message, String(error), stamp)
+}
+
+function serveCall(request: Request): Answer {
+  const url = request.url
+  const path = url.indexOf('/', 8)
+  if (request.method !== 'POST' || url.slice(path) !== '/call') return refuse('Bad request')
+  const callId = request.headers.get('fn-call-id') ?? ''
+  return calls.run(callId, runCall, request, callId)
+}
+
+function runCall(request: Request, callId: string): Answer {
+  try {
+    const answer = handle(request)
+    if (answer instanceof Response) {
+      output.end(callId)
+      return answer
+    }
+    return answer.then(
+      response => {
+        output.end(callId)
+        return response
+      },
+      error => {
+        const response = failure(error)
+        output.end(callId)
+        return response
+      },
+    )
+  } catch (error) {
+    const response = failure(error)
+    output.end(callId)
+    return response
+  }
+}
+
+/** One line from stdin, read without an event loop; undefined when fnd is gone. */
+function readJob(): WorkerJob | undefined {
+  const chunks: Buffer[] = []
+  for (;;) {
+    const chunk = Buffer.allocUnsafe(64 * 1024)
+    const count = readSync(0, chunk)
+    if (count === 0) return undefined
+    chunks.push(chunk.subarray(0, count))
+    if (chunk[count - 1] === 10) return JSON.parse(Buffer.concat(chunks).toString())
+  }
+}
+
+function listenerOf(env: Readonly<Record<string, string | undefined>>): string {
+  return (env.FN_LISTENER ?? '').replace(/^unix:/, '')
+}
+
+const ownSocketName = 'fnd.sock'
+
+/** Bound at once, shown (by the symlink) when the function is there. */
+function listen(listener: string) {
+  const path = join(dirname(listener), ownSocketName)
+  const options = {
+    unix: path,
+    // Honoured on unix sockets too, whatever the types say.
+    idleTimeout: 0,
+    maxRequestBodySize: Number.MAX_SAFE_INTEGER,
+    fetch: serveCall,
+    error: failure,
+  }
+  const server = Bun.serve(options as unknown as Bun.Serve.Options<undefined>)
+  chmodSync(path, 0o666)
+  return server
+}
+
+function installHandlers(): void {
+  process.on('unhandledRejection', error => {
+    console.error('Unhandled rejection:', error)
+  })
+  process.on('uncaughtException', error => {
+    console.error('Uncaught exception:', error)
+    output.endAll()
+    process.exit(1)
+  })
+  // Pid 1 of a namespace ignores a signal it has no handler for.
+  process.on('SIGTERM', () => {
+    if (process.listenerCount('SIGTERM') === 1) process.exit(0)
+  })
+  process.on('exit', () => output.endAll())
+}
+
+async function main(): Promise<void> {
+  const server = listen(listenerOf(process.env))
+  output.install()
+  const job = readJob()
+  if (job === undefined) process.exit(0)
+  closeSync(0)
+  // The lowest free descriptor, 0, becomes /dev/null.
+  openSync('/dev/null', 'r')
+  for (const name of Object.keys(process.env)) delete process.env[name]
+  Object.assign(process.env, job.env)
+  stamp.version = `fnd/${job.version}`
+  installHandlers()
+  installRuntime()
+  await run(job, server)
+}
+
+async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<void> {
+  const listener = listenerOf(env)
+  process.chdir(join(cwd, manifest.cwd ?? ''))
+  const listening = new Listening({ listener, calls, ended: callId => output.end(callId) })
+  if (manifest.listens === true) listening.install()
+  const entry = join(cwd, manifest.entry)
+  process.argv = [process.execPath, entry]
+  // A server may take calls before its module is through, which it may never be.
+  const module = await Promise.race([
+    import(entry),
+    listening.begun.then(() => Bun.sleep(settleMs)),
+  ])
+  const load = (name: string) => createRequire(entry)(name)
+  const form = listening.hasBegun ? undefined : await formOf(module ?? {}, { env, stamp, load })
+  if (form !== undefined && 'handle' in form) {
+    handle = form.handle
+    const dir = dirname(listener)
+    const name = form.isApp === true ? 'app.sock' : ownSocketName
+    // By its name fnd knows that there is an app behind it.
+    if (name !== ownSocketName) renameSync(join(dir, ownSocketName), join(dir, name))
+    symlinkSync(name, join(dir, basename(listener)))
+    return
+  }
+  await own.stop(true)
+  if (form !== undefined) {
+    // It may listen by itself in a moment, when its database is there.
+    await Promise.race([listening.begun, idle(), Bun.sleep(settleMs)])
+    if (!listening.hasBegun) await listening.serve(form.listener)
+  } else await untilListening(listening, cwd, manifest)
+  listening.show()
+}
+
+interface Stoppable {
+  stop(isForced: boolean): unknown
+}
+
+/** How long after a module is loaded a server is waited for, or a module after its server. */
+const settleMs = 100
+
+/** Settles when the process has nothing left to do, and would end. */
+function idle(): Promise<void> {
+  return new Promise(resolve => process.once('beforeExit', () => resolve()))
+}
+
+/**
+ * The program listens by itself, or leaves that to another which loads it. One that uses Fn's own
+ * FDK shows its socket itself, so that this waits for ever.
+ */
+async function untilListening(
+  listening: Listening,
+  cwd: string,
+  { start }: WorkerJob['manifest'],
+): Promise<void> {
+  process.on('unhandledRejection', () => {
+    if (!listening.hasBegun) process.exit(1)
+  })
+  const isIdle = idle().then(() => true)
+  if (!(await Promise.race([listening.begun, isIdle]))) return
+  if (start === undefined) return giveUpSoon()
+  const file = join(cwd, start.entry)
+  process.argv = [process.execPath, file, ...start.args]
+  await import(file)
+  void idle().then(giveUpSoon)
+  await listening.begun
+}
+
+/** A rejection that nobody handles is told only now, and says more than this. */
+async function giveUpSoon(): Promise<void> {
+  await Bun.sleep(1)
+  console.error('The module exports nothing to call, and does not listen.')
+  output.endAll()
+  process.exit(1)
+}
+
+main().catch(error => {
+  console.error(error)
+  output.endAll()
+  process.exit(1)
+})

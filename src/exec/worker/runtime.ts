@@ -1,0 +1,77 @@
+/** What the code finds besides what Bun offers, so that it runs as where it comes from. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { awslambda } from './lambda.ts'
+
+export function installRuntime(): void {
+  Object.assign(globalThis, { awslambda })
+  installFetch()
+  if (process.pid === 1) process.on('SIGCHLD', reapLater)
+}
+
+/**
+ * Bun decodes the body of an answer and leaves the header that says how it was encoded. Code that
+ * passes the answer on would promise its caller what is no longer so.
+ */
+function installFetch(): void {
+  const fetch = globalThis.fetch
+  const decoding = async (input: string | URL | Request, init?: BunFetchRequestInit) => {
+    const response = await fetch(input, init)
+    if (response.headers.has('content-encoding') && init?.decompress !== false) {
+      response.headers.delete('content-encoding')
+      response.headers.delete('content-length')
+    }
+    return response
+  }
+  globalThis.fetch = Object.assign(decoding, { preconnect: fetch.preconnect })
+}
+
+/** By then the runtime has asked for the ends of its own children. */
+const reapAfterMs = 200
+let isReaping = false
+
+/** The first process of a namespace inherits those whose parents ended, and is to see them off. */
+function reapLater(): void {
+  if (isReaping) return
+  isReaping = true
+  const timer = setTimeout(() => {
+    isReaping = false
+    for (const pid of endedChildren()) reap(pid)
+  }, reapAfterMs)
+  timer.unref()
+}
+
+function endedChildren(): readonly number[] {
+  const pids = readdirSync('/proc').filter(name => /^\d+$/.test(name))
+  return pids.map(Number).filter(pid => {
+    try {
+      const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+      return stat.slice(stat.lastIndexOf(')') + 2).startsWith('Z 1 ')
+    } catch {
+      // It is gone.
+      return false
+    }
+  })
+}
+
+let wait: ((pid: number, status: null, options: number) => unknown) | undefined
+
+function reap(pid: number): void {
+  wait ??= loadWait()
+  const withoutWaiting = 1
+  wait(pid, null, withoutWaiting)
+}
+
+function loadWait(): NonNullable<typeof wait> {
+  const { dlopen, FFIType } = require('bun:ffi') as typeof import('bun:ffi')
+  const musl = process.arch === 'arm64' ? 'aarch64' : 'x86_64'
+  const names = ['libc.so.6', `/lib/libc.musl-${musl}.so.1`]
+  const args = [FFIType.i32, FFIType.ptr, FFIType.i32]
+  for (const name of names) {
+    try {
+      return dlopen(name, { waitpid: { args, returns: FFIType.i32 } }).symbols.waitpid
+    } catch {
+      // The other libc, then.
+    }
+  }
+  return () => undefined
+}

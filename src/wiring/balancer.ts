@@ -1,0 +1,243 @@
+/** Composition of the balancer: this node's functions, what is known of the others, and the way. */
+import type { RouteReport } from '../api/fnd/route.ts'
+import type { PeerHandlers } from '../cluster/link/types.ts'
+import { FndError } from '../errors.ts'
+import type { AnsweredCall } from '../exec/active-call.ts'
+import type { Cores } from '../exec/host.ts'
+import type { Invocations } from '../exec/invocations.ts'
+import type { Runner } from '../exec/runner.ts'
+import type { IdSource } from '../ids.ts'
+import { Balancer, type Here, lookEveryMs } from '../lb/balancer.ts'
+import { type HandOffParts, type Hot, handOff, hotFrom } from '../lb/hand-off.ts'
+import { isReport, type LoadReport } from '../lb/load.ts'
+import { LoadExchange, tellEveryMs } from '../lb/load-exchange.ts'
+import { type Decision, Loads } from '../lb/loads.ts'
+import { PlacedCall } from '../lb/placed-call.ts'
+import { reasons, standings } from '../lb/words.ts'
+import type { Store } from '../store/replica.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { ClusterNode } from './cluster.ts'
+
+/** What other nodes may do before the balancer is there. */
+export class PeerCalls {
+  readonly handlers: PeerHandlers = { calls: {}, uploads: {}, downloads: {} }
+  readonly ready = new Set<number>()
+  onChange: (nodeId: number, isReady: boolean) => void = () => undefined
+
+  takesCalls(nodeId: number, isReady: boolean): void {
+    if (isReady) this.ready.add(nodeId)
+    else this.ready.delete(nodeId)
+    this.onChange(nodeId, isReady)
+  }
+}
+
+export interface BalancerNode extends Disposable {
+  readonly balancer: Balancer
+  /**
+   * Resolves when the other nodes have told of themselves, or had their time: before, calls would
+   * start here what is warm elsewhere.
+   */
+  met(): Promise<void>
+  /** Where the next call would run; undefined: there is no such function. */
+  route(fnId: string): RouteReport | undefined
+  /** Where a call ran and why, in a header. */
+  routeText(call: AnsweredCall): string
+  /** No new calls here once other nodes have warm what this one has. Resolves then. */
+  drain(): Promise<void>
+}
+
+export interface BalancerNodeParts {
+  readonly invocations: Invocations
+  readonly runner: Runner
+  readonly cores: Cores
+  readonly ids: IdSource
+}
+
+/** A start of a container, with some slack; what takes longer starts when it is called. */
+const handOffMsMax = 5000
+const warmLookMs = 20
+/** A node that is down tells nothing. */
+const meetMsMax = 3000
+
+export function openBalancer(
+  { store, peers }: ClusterNode,
+  peerCalls: PeerCalls,
+  parts: BalancerNodeParts,
+): BalancerNode {
+  const { runner, cores, ids } = parts
+  const { nodeId: selfId } = store.identity
+  const nowMs = () => performance.now()
+  const loads = new Loads(selfId)
+  const balancer = new Balancer({
+    ...{ selfId, loads, nowMs, random: Math.random, newCallId: () => ids.next() },
+    routeOf: fnId => store.routes.fnById(fnId),
+    invoke: (to, call) => peers.invoke(to, call),
+    here: hereOf(parts),
+  })
+  const exchange = new LoadExchange({
+    ...{ selfId, loads, nowMs },
+    own: () => ({ ...runner.load(), busy: cores.busy, isDraining: balancer.isDraining }),
+    others: () => [...peerCalls.ready],
+    tell: (to, report) => peers.call(to, 'load', report, { timeoutMs: 1000 }),
+  })
+  const { handlers } = peerCalls
+  handlers.invoke = request => balancer.serve(request, request.head.toString('latin1'))
+  Object.assign(handlers.calls, {
+    load: async ({ from, head }) => {
+      exchange.heard(from, mustReport(head))
+      return { head: null }
+    },
+    warm: async ({ head }) => {
+      await warmed(parts, store, hotFrom(head))
+      return { head: null }
+    },
+  } satisfies PeerHandlers['calls'])
+  const draining = new Draining(balancer, () => exchange.look(), {
+    fns: () => runner.load().fns,
+    heirOf: fnId => balancer.heirOf(fnId),
+    warm: (to, hot) => peers.call(to, 'warm', hot, { timeoutMs: handOffMsMax }),
+  })
+  const meet = () => {
+    const rows = store.state.nodes()
+    // A node that is drained says itself when it takes no more.
+    loads.setNodes(rows.map(({ id, state }) => ({ id, takesCalls: state !== 'replaced' })))
+    draining.wish(rows.find(({ id }) => id === selfId)?.state === 'draining')
+  }
+  store.onNodes(meet)
+  peerCalls.onChange = (nodeId, isReady) => {
+    if (isReady) loads.back(nodeId)
+    else loads.lost(nodeId, nowMs())
+    balancer.isAlone = peerCalls.ready.size === 0
+  }
+  balancer.isAlone = peerCalls.ready.size === 0
+  meet()
+  const looking = setInterval(() => balancer.look(), lookEveryMs)
+  const telling = setInterval(() => {
+    if (balancer.isAlone) return
+    exchange.look()
+    balancer.isCrowded = loads.isCrowdedHere(nowMs())
+  }, tellEveryMs)
+  store.bundles.onStored(() => balancer.forgetSizes())
+  const isMet = () =>
+    store.state.nodes().every(({ id, state }) => {
+      return id === selfId || state !== 'active' || loads.isKnown(id)
+    })
+  const nameOf = (id: number) => ({ id, name: store.state.node(id)?.name ?? `node ${id}` })
+  return {
+    balancer,
+    route: fnId => routeReport(balancer, store.routes.fnById(fnId), nameOf),
+    routeText: call => {
+      const { to, why } = (call instanceof PlacedCall && call.decision) || warmHere(selfId)
+      return `${nameOf(to).name}; why=${why}`
+    },
+    async met() {
+      const endMs = nowMs() + meetMsMax
+      while (!isMet() && nowMs() < endMs) await Bun.sleep(warmLookMs)
+    },
+    drain: () => draining.begin(),
+    [Symbol.dispose]() {
+      clearInterval(looking)
+      clearInterval(telling)
+    },
+  }
+}
+
+function warmHere(selfId: number): Decision {
+  return { to: selfId, why: 'warm-here' }
+}
+
+function routeReport(
+  balancer: Balancer,
+  route: FnRoute | undefined,
+  nameOf: (id: number) => { readonly id: number; readonly name: string },
+): RouteReport | undefined {
+  if (route === undefined) return undefined
+  const { decision, seen } = balancer.explain(route)
+  return {
+    to: decision === undefined ? undefined : nameOf(decision.to),
+    why: decision?.why ?? 'none',
+    reason: decision === undefined ? 'no node takes calls' : reasons[decision.why],
+    seenBy: nameOf(balancer.selfId),
+    nodes: seen.map(place => ({
+      ...nameOf(place.node),
+      standing: standings[place.standing],
+      free: place.free,
+      running: place.running,
+      waitMs: place.waitMs,
+      busy: place.busy,
+      hasMemory: place.hasMemory,
+    })),
+  }
+}
+
+function hereOf({ invocations, runner }: BalancerNodeParts): Here {
+  return {
+    call: (route, asker) => invocations.call(route, asker),
+    loadOf: route => invocations.loadOf(route),
+    withdraw: call => runner.withdraw(call),
+    sizeOf: route => invocations.sizeOf(route),
+  }
+}
+
+function mustReport(head: unknown): LoadReport {
+  if (!isReport(head)) throw new FndError('invalid-field', { field: 'load' })
+  return head
+}
+
+/** Another node is about to stop: what it had warm is to be warm here. */
+async function warmed(
+  { invocations }: BalancerNodeParts,
+  store: Store,
+  hot: readonly Hot[] | undefined,
+): Promise<void> {
+  if (hot === undefined) throw new FndError('invalid-field', { field: 'warm' })
+  const endMs = performance.now() + handOffMsMax
+  const isMissing = ({ id, places }: Hot) => {
+    const route = store.routes.fnById(id)
+    return route !== undefined && !invocations.warm(route, places)
+  }
+  for (let left = hot.filter(isMissing); left.length > 0; left = left.filter(isMissing)) {
+    if (performance.now() > endMs) return
+    await Bun.sleep(warmLookMs)
+  }
+}
+
+/** Whether this node is being worked on, or about to stop. */
+class Draining {
+  readonly #balancer: Balancer
+  readonly #tell: () => void
+  readonly #parts: HandOffParts
+  #handingOff: Promise<void> | undefined
+
+  constructor(balancer: Balancer, tell: () => void, parts: HandOffParts) {
+    this.#balancer = balancer
+    this.#tell = tell
+    this.#parts = parts
+  }
+
+  /** What the operators wish, as the cluster has it. */
+  wish(isWished: boolean): void {
+    if (isWished) void this.begin()
+    else if (this.#handingOff !== undefined) {
+      this.#handingOff = undefined
+      this.#balancer.isDraining = false
+    }
+  }
+
+  begin(): Promise<void> {
+    if (this.#handingOff === undefined) {
+      const handingOff: Promise<void> = this.#handOff().then(() => {
+        if (this.#handingOff !== handingOff) return
+        this.#balancer.isDraining = true
+        this.#tell()
+      })
+      this.#handingOff = handingOff
+    }
+    return this.#handingOff
+  }
+
+  async #handOff(): Promise<void> {
+    if (this.#balancer.isAlone) return
+    await Promise.race([handOff(this.#parts), Bun.sleep(handOffMsMax)])
+  }
+}

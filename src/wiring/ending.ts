@@ -1,0 +1,82 @@
+/** How a node ends: calls first, then all that they need. */
+import type { Config } from '../config.ts'
+import type { StartError } from '../errors.ts'
+import type { Runner } from '../exec/runner.ts'
+import type { FndNode } from '../node.ts'
+import type { BalancerNode } from './balancer.ts'
+import type { ClusterNode } from './cluster.ts'
+
+/** What the cluster may ask for before there is something to end. */
+export class Ending {
+  drainCalls = () => Promise.resolve()
+  readonly #asked = Promise.withResolvers<StartError | undefined>()
+
+  /** Of the first that asked: undefined when all is well. */
+  get reason(): Promise<StartError | undefined> {
+    return this.#asked.promise
+  }
+
+  ask(reason?: StartError): void {
+    this.#asked.resolve(reason)
+  }
+}
+
+/** After the last call ended its answer may still be on its way out. */
+const lastAnswersMs = 1000
+
+/** How it ends: when it is told to, or when the cluster has it end. */
+export function untilStopped(
+  config: Config,
+  resources: AsyncDisposableStack,
+  running: {
+    readonly state: { isDraining: boolean }
+    readonly server: { stop(isNow?: boolean): Promise<void> }
+    readonly runner: Runner
+    readonly cluster: ClusterNode
+    readonly balancing: BalancerNode
+    readonly ending: Ending
+    readonly collecting: Timer
+  },
+): Pick<FndNode, 'stop' | 'closed'> {
+  const { state, server, runner, cluster, balancing, ending, collecting } = running
+  const closed = Promise.withResolvers<void>()
+  /** Calls that run here, and those that came here and run elsewhere. */
+  const ended = async () => {
+    const { drainMs } = config.limits
+    const away = Promise.race([balancing.balancer.quiet(), Bun.sleep(drainMs)])
+    await Promise.all([runner.drain(drainMs), away])
+  }
+  let stopping: Promise<void> | undefined
+  let fault: StartError | undefined
+  const stop = (): Promise<void> => {
+    stopping ??= (async () => {
+      state.isDraining = true
+      clearInterval(collecting)
+      await Promise.all([balancing.drain(), cluster.handOver()])
+      // New connections are refused at once; open ones finish what they are at.
+      const drained = server.stop()
+      await ended()
+      await Promise.race([drained, Bun.sleep(lastAnswersMs)])
+      // Connections that were open may have brought more.
+      await Promise.race([balancing.balancer.quiet(), Bun.sleep(lastAnswersMs)])
+      await server.stop(true)
+      await resources.disposeAsync()
+    })()
+    stopping.then(
+      () => (fault === undefined ? closed.resolve() : closed.reject(fault)),
+      closed.reject,
+    )
+    return stopping
+  }
+  void ending.reason.then(reason => {
+    fault = reason
+    // A failure to stop shows in `closed`.
+    stop().catch(() => undefined)
+  })
+  ending.drainCalls = async () => {
+    state.isDraining = true
+    await balancing.drain()
+    await ended()
+  }
+  return { stop, closed: closed.promise }
+}
