@@ -9,8 +9,8 @@ import type { App, Fn, Trigger } from '../store/state/objects.ts'
 import type { State } from '../store/state/state.ts'
 import type { Authorize } from './auth.ts'
 import { readObject } from './body.ts'
+import type { Stamp } from './objects/validate.ts'
 import { baseOf } from './url.ts'
-import type { Stamp } from './v2/validate.ts'
 
 export interface AdminParts {
   readonly config: Config

@@ -1,7 +1,7 @@
 /** Reads the body of an admin request: bounded, and as Fn reads JSON. */
 import { FndError } from '../errors.ts'
 import { parseFirstObject } from './json-text.ts'
-import { parseTime } from './v2/json.ts'
+import { parseTime } from './objects/json.ts'
 
 function tooLarge(bytes: number | string, bytesMax: number): FndError {
   return new FndError('request-too-large', {

@@ -20,9 +20,7 @@ import { routeSchema } from './fnd/route.ts'
 import { scaleSchema } from './fnd/scale.ts'
 import { leavingSchema, tokenBody, tokenSchema } from './fnd/token.ts'
 import { trialSchema } from './fnd/trials.ts'
-import { appSchema } from './v2/apps.ts'
-import { fnSchema } from './v2/fns.ts'
-import { triggerSchema } from './v2/triggers.ts'
+import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
 
 const errorSchema = t.Object(
   {

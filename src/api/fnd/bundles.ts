@@ -5,8 +5,8 @@ import { bundleFilesMax } from '../../store/state/objects.ts'
 import { type AdminParts, adminOnly } from '../admin.ts'
 import { bodyChunks, discardBody } from '../body.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { jsonResponse } from '../v2/json.ts'
-import { idParameter } from '../v2/schemas.ts'
+import { jsonResponse } from '../objects/json.ts'
+import { idParameter } from '../objects/schemas.ts'
 
 /** What the API needs of the bundle store, which checks hashes and contents itself. */
 export interface Bundles {

@@ -7,12 +7,11 @@ import { hostSetting } from '../../store/state/settings.ts'
 import type { State } from '../../store/state/state.ts'
 import { type AdminParts, adminGuard, publicBase, stampFrom } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { checkFnStarts, type EnvironmentParts } from '../v2/environment.ts'
-import { fnSchema } from '../v2/fns.ts'
-import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../v2/json.ts'
-import { wireObject } from '../v2/schemas.ts'
-import { checkAddress, triggerSchema } from '../v2/triggers.ts'
+import { checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
+import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/json.ts'
+import { fnSchema, triggerSchema, wireObject } from '../objects/schemas.ts'
 import {
+  checkAddress,
   type FnInput,
   fnPatch,
   mergedTexts,
@@ -20,7 +19,7 @@ import {
   newFn,
   newTrigger,
   triggerPatch,
-} from '../v2/validate.ts'
+} from '../objects/validate.ts'
 
 const bodySchema = wireObject(
   {

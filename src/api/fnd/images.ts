@@ -4,8 +4,8 @@ import { FndError } from '../../errors.ts'
 import { isReference } from '../../exec/docker/reference.ts'
 import { type AdminParts, adminGuard } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { jsonResponse, timeText } from '../v2/json.ts'
-import * as wire from '../v2/schemas.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
+import * as wire from '../objects/schemas.ts'
 
 /** What the API needs of the driver's images. */
 export interface Images {

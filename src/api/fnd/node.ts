@@ -5,9 +5,9 @@ import { FndError } from '../../errors.ts'
 import { type AdminParts, adminOnly, publicBase } from '../admin.ts'
 import { type AskedNodes, askedNodesHeaders } from '../asked-nodes.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
+import { fnToWire, jsonResponse } from '../objects/json.ts'
+import { idParameter } from '../objects/schemas.ts'
 import { idFrom } from '../url.ts'
-import { fnToWire, jsonResponse } from '../v2/json.ts'
-import { idParameter } from '../v2/schemas.ts'
 import { clusterSchema, clusterToWire } from './nodes.ts'
 
 /** Reports are plain objects, made by the parts that know. */

@@ -9,8 +9,8 @@ import type {
 import { FndError } from '../../errors.ts'
 import { type AdminParts, adminGuard } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { jsonResponse, timeText } from '../v2/json.ts'
-import * as wire from '../v2/schemas.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
+import * as wire from '../objects/schemas.ts'
 
 const nullable = (schema: ReturnType<typeof t.Number>) => t.Union([schema, t.Null()])
 

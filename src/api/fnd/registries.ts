@@ -9,9 +9,9 @@ import { isDomain } from '../../exec/docker/reference.ts'
 import { type App, ownerOfLogin, type RegistryLogin } from '../../store/state/objects.ts'
 import { type AdminParts, adminGuard, deletedResponse } from '../admin.ts'
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
+import * as wire from '../objects/schemas.ts'
 import { idFrom } from '../url.ts'
-import { jsonResponse, timeText } from '../v2/json.ts'
-import * as wire from '../v2/schemas.ts'
 
 /** Makes of a secret what may be stored; `owner` is what it belongs to. */
 export interface Sealer {

@@ -2,9 +2,9 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
+import { jsonResponse } from '../objects/json.ts'
+import { idParameter } from '../objects/schemas.ts'
 import { idFrom } from '../url.ts'
-import { jsonResponse } from '../v2/json.ts'
-import { idParameter } from '../v2/schemas.ts'
 
 export interface RouteReport {
   /** Undefined when no node can take it. */

@@ -3,7 +3,7 @@ import { Elysia, t } from 'elysia'
 import type { ScaleHint } from '../../lb/scale.ts'
 import type { NodeFigures } from '../../lb/usage.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { jsonResponse } from '../v2/json.ts'
+import { jsonResponse } from '../objects/json.ts'
 
 export interface ScaleReport extends Omit<ScaleHint, 'findings'> {
   readonly reasons: readonly { readonly code: string; readonly message: string }[]

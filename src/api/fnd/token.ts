@@ -4,8 +4,8 @@ import type { ClusterControl } from '../../cluster/members/control.ts'
 import { tokenLifeMsDefault, tokenLifeMsMax } from '../../config-cluster.ts'
 import { type AdminParts, adminGuard } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { jsonResponse, timeText } from '../v2/json.ts'
-import * as wire from '../v2/schemas.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
+import * as wire from '../objects/schemas.ts'
 
 const lifeSMax = tokenLifeMsMax / 1000
 

@@ -4,9 +4,9 @@ import type { Trial } from '../../exec/trial.ts'
 import type { App, Fn } from '../../store/state/objects.ts'
 import { type AdminParts, adminGuard, stampFrom } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
-import { fnSchema } from '../v2/fns.ts'
-import { jsonResponse } from '../v2/json.ts'
-import { type FnInput, fnPatch, mergedTexts, newApp, newFn } from '../v2/validate.ts'
+import { jsonResponse } from '../objects/json.ts'
+import { fnSchema } from '../objects/schemas.ts'
+import { type FnInput, fnPatch, mergedTexts, newApp, newFn } from '../objects/validate.ts'
 
 /** Rejects with `FndError` when the code does not start. */
 export type TryStart = (app: App, fn: Fn) => Promise<Trial>

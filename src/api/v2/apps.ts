@@ -3,33 +3,12 @@ import { FndError } from '../../errors.ts'
 import type { App } from '../../store/state/objects.ts'
 import { type AdminParts, adminGuard, appOf, deletedResponse, stampFrom } from '../admin.ts'
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
+import { checkAppStarts, type EnvironmentParts } from '../objects/environment.ts'
+import { appToWire, jsonResponse } from '../objects/json.ts'
+import { listBody, pageFrom } from '../objects/page.ts'
+import * as wire from '../objects/schemas.ts'
+import { appPatch, checkSameId, newApp } from '../objects/validate.ts'
 import { idFrom } from '../url.ts'
-import { checkAppStarts, type EnvironmentParts } from './environment.ts'
-import { appToWire, jsonResponse } from './json.ts'
-import { listBody, pageFrom } from './page.ts'
-import * as wire from './schemas.ts'
-import { appPatch, checkSameId, newApp } from './validate.ts'
-
-export const appSchema = wire.wireObject(
-  {
-    id: t.Optional(wire.idSchema),
-    name: t.Optional(
-      t.String({ description: 'Up to 255 bytes of letters, digits, `_` and `-`. Never changes.' }),
-    ),
-    config: t.Optional(wire.configSchema),
-    empty_config: t.Optional(wire.emptyConfigSchema),
-    annotations: t.Optional(wire.annotationsSchema),
-    syslog_url: t.Optional(
-      t.String({ description: 'Where logs go: tcp, udp, unix, unixgram or tcp+tls.' }),
-    ),
-    shape: t.Optional(
-      t.String({ description: '`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.' }),
-    ),
-    created_at: t.Optional(wire.createdAtSchema),
-    updated_at: t.Optional(wire.updatedAtSchema),
-  },
-  'A group of functions that share configuration and a URL prefix.',
-)
 
 const params = t.Object({ app_id: wire.idParameter('Id of the app') })
 const tags = ['Apps']
@@ -46,7 +25,7 @@ const listRoute = {
 }
 
 const createRoute = {
-  body: appSchema,
+  body: wire.appSchema,
   detail: {
     tags,
     security,
@@ -69,7 +48,7 @@ const getRoute = {
 
 const updateRoute = {
   params,
-  body: appSchema,
+  body: wire.appSchema,
   detail: {
     tags,
     security,

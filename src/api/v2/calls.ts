@@ -2,7 +2,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
 import { type AdminParts, adminOnly } from '../admin.ts'
 import { responses, adminSecurity as security } from '../detail.ts'
-import { idParameter } from './schemas.ts'
+import { idParameter } from '../objects/schemas.ts'
 
 const detail = {
   tags: ['Calls'],

@@ -10,42 +10,12 @@ import {
   stampFrom,
 } from '../admin.ts'
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
+import { checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
+import { fnToWire, jsonResponse } from '../objects/json.ts'
+import { listBody, pageFrom } from '../objects/page.ts'
+import * as wire from '../objects/schemas.ts'
+import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
 import { idFrom } from '../url.ts'
-import { checkFnStarts, type EnvironmentParts } from './environment.ts'
-import { fnToWire, jsonResponse } from './json.ts'
-import { listBody, pageFrom } from './page.ts'
-import * as wire from './schemas.ts'
-import { checkSameId, fnPatch, newFn } from './validate.ts'
-
-export const fnSchema = wire.wireObject(
-  {
-    id: t.Optional(wire.idSchema),
-    name: t.Optional(
-      t.String({ description: 'Up to 255 bytes, safe in a URL path. Unique in its app.' }),
-    ),
-    app_id: t.Optional(t.String({ description: 'The app it belongs to. Never changes.' })),
-    image: t.Optional(
-      t.String({
-        description: 'A Docker reference, or `bundle:sha256-<hex>` of an uploaded bundle.',
-      }),
-    ),
-    memory: t.Optional(wire.integer({ minimum: 0, description: 'MB, 1 to 8192. Default 128.' })),
-    timeout: t.Optional(
-      wire.integer({ description: 'Seconds a call may take, 1 to 300. Default 30.' }),
-    ),
-    idle_timeout: t.Optional(
-      wire.integer({ description: 'Seconds an idle instance is kept, 1 to 3600. Default 30.' }),
-    ),
-    config: t.Optional(wire.configSchema),
-    empty_config: t.Optional(wire.emptyConfigSchema),
-    annotations: t.Optional(wire.annotationsSchema),
-    shape: t.Optional(t.String({ description: "The app's shape when the function was made." })),
-    created_at: t.Optional(wire.createdAtSchema),
-    updated_at: t.Optional(wire.updatedAtSchema),
-  },
-  'Code and how to run it. Settings of fnd are the annotations `fnd.io/concurrency`, ' +
-    '`fnd.io/min-instances`, `fnd.io/max-instances` and `fnd.io/network`.',
-)
 
 const params = t.Object({ fn_id: wire.idParameter('Id of the function') })
 const tags = ['Functions']
@@ -69,7 +39,7 @@ const listRoute = {
 }
 
 const createRoute = {
-  body: fnSchema,
+  body: wire.fnSchema,
   detail: {
     tags,
     security,
@@ -92,7 +62,7 @@ const getRoute = {
 
 const updateRoute = {
   params,
-  body: fnSchema,
+  body: wire.fnSchema,
   detail: {
     tags,
     security,

@@ -12,42 +12,18 @@ import {
   triggerOf,
 } from '../admin.ts'
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
-import { decodePath, idFrom } from '../url.ts'
-import { jsonResponse, triggerToWire } from './json.ts'
-import { listBody, pageFrom } from './page.ts'
-import * as wire from './schemas.ts'
+import { jsonResponse, triggerToWire } from '../objects/json.ts'
+import { listBody, pageFrom } from '../objects/page.ts'
+import * as wire from '../objects/schemas.ts'
 import {
+  checkAddress,
   checkSameId,
   mergedTexts,
   newTrigger,
   type TriggerInput,
   triggerPatch,
-} from './validate.ts'
-
-export const triggerSchema = wire.wireObject(
-  {
-    id: t.Optional(wire.idSchema),
-    name: t.Optional(
-      t.String({
-        description: 'Up to 255 bytes of letters, digits, `_` and `-`. Unique in its function.',
-      }),
-    ),
-    app_id: t.Optional(t.String({ description: 'The app it belongs to. Never changes.' })),
-    fn_id: t.Optional(t.String({ description: 'The function it calls, of the same app.' })),
-    type: t.Optional(t.String({ description: '`http`.' })),
-    source: t.Optional(
-      t.String({
-        description:
-          'Path under `/t/<app>`, with its leading slash. Unique in its app. `/api/*` is a path ' +
-          'and all below it, `/users/:id` holds a parameter.',
-      }),
-    ),
-    annotations: t.Optional(wire.annotationsSchema),
-    created_at: t.Optional(wire.createdAtSchema),
-    updated_at: t.Optional(wire.updatedAtSchema),
-  },
-  'A URL that calls a function.',
-)
+} from '../objects/validate.ts'
+import { decodePath, idFrom } from '../url.ts'
 
 const params = t.Object({ trigger_id: wire.idParameter('Id of the trigger') })
 const sourceParams = t.Object({
@@ -77,7 +53,7 @@ const listRoute = {
 }
 
 const createRoute = {
-  body: triggerSchema,
+  body: wire.triggerSchema,
   detail: {
     tags,
     security,
@@ -100,7 +76,7 @@ const getRoute = {
 
 const updateRoute = {
   params,
-  body: triggerSchema,
+  body: wire.triggerSchema,
   detail: {
     tags,
     security,
@@ -147,12 +123,6 @@ function wholePage(state: State, filter: TriggerFilter, page: Page): readonly Tr
   const all = { after: '', limit: 2 ** 31 - 1 }
   const namesakes = state.triggers({ ...filter, name: last.name }, all)
   return [...triggers, ...namesakes.filter(({ id }) => id > last.id)]
-}
-
-/** What the rows cannot tell: two sources that differ only in how they name a parameter. */
-export function checkAddress(state: State, trigger: Trigger): void {
-  const clash = state.addressClash(trigger)
-  if (clash !== undefined) throw new FndError(`trigger-${clash}-exists`)
 }
 
 function checkedPatch(state: State, old: Trigger, input: TriggerInput): TriggerPatch {

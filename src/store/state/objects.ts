@@ -1,5 +1,5 @@
 /**
- * Fn's objects as fnd holds them. Names follow our code (camelCase, units last); `api/v2/json.ts`
+ * Fn's objects as fnd holds them. Names are camelCase, with units last; `api/objects/json.ts`
  * knows the names on the wire.
  */
 

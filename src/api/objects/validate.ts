@@ -15,6 +15,7 @@ import {
   settingsFault,
   storedInvokeKey,
 } from '../../store/state/settings.ts'
+import type { State } from '../../store/state/state.ts'
 import { stringifyExact } from '../json-text.ts'
 import { derivedKeys, parseTime } from './json.ts'
 
@@ -345,4 +346,10 @@ type Texts = Readonly<Record<string, string>>
 export function mergedTexts(before: Texts, after: Texts = {}): Texts {
   const isKept = ([, text]: [string, string]) => text !== '' && text !== '""' && text !== 'null'
   return Object.fromEntries(Object.entries({ ...before, ...after }).filter(isKept))
+}
+
+/** Refuses a clash that the store misses: sources that differ only in how they name a parameter. */
+export function checkAddress(state: State, trigger: Trigger): void {
+  const clash = state.addressClash(trigger)
+  if (clash !== undefined) throw new FndError(`trigger-${clash}-exists`)
 }
