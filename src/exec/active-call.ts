@@ -1,5 +1,5 @@
 import type { FndError } from '../errors.ts'
-import type { Client, Exchange, ExchangeSink, Reply } from '../http/client.ts'
+import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/client.ts'
 import type { ExchangeFault } from '../http/exchange-error.ts'
 import { type CallEnd, CallLife, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
@@ -51,7 +51,7 @@ export interface Running {
   readonly starting: AbortController
   /** Both are set when it is ready. */
   instance: Instance | null
-  client: Client | null
+  client: Exchanger | null
   readonly startedMs: number
   readyMs: number
 }

@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../errors.ts'
+import type { ExchangeLimits, Exchanger } from '../http/client.ts'
 
 /** Everything that an instance is made from. Two specs with the same `key` may share instances. */
 export interface FnSpec {
@@ -52,22 +53,14 @@ export interface Exit {
   readonly outOfMemory: boolean
 }
 
-/** A running instance that answers http-stream calls on its socket. */
+/** A running instance that answers http-stream calls. */
 export interface Instance {
   readonly id: string
   readonly pid: number
-  /**
-   * Opens the rendezvous socket safely: the symlink is resolved inside the instance's own
-   * directory and the inode is checked to be a socket, so that a function cannot point fnd at a
-   * socket of somebody else. The path stays valid until the instance is stopped.
-   */
-  readonly socketPath: string
-  /** It is an HTTP server like others, and knows nothing of the http-stream contract. */
-  readonly isPlain?: boolean
-  /** It has routes of its own; so has any that is plain. */
+  /** Opens the way for calls. The runner does so once, and closes it when the instance exits. */
+  connect(limits: ExchangeLimits): Exchanger
+  /** The code has routes of its own. */
   readonly isApp?: boolean
-  /** Where it listens instead of at a socket; `socketPath` is `''` then. */
-  readonly port?: number
   /** Settles when every process of the instance is gone. Never rejects. */
   readonly exited: Promise<Exit>
   /** SIGTERM, then SIGKILL after `graceMs`; resolves when nothing of it is left. Also of a paused
@@ -97,7 +90,7 @@ export interface Driver extends AsyncDisposable {
   /** What `prepare` waits for, and how far it is, for callers who gave up; undefined: nothing. */
   awaited?(spec: FnSpec): string | undefined
   /**
-   * Starts an instance and resolves when its socket accepts calls. Rejects with `FndError`
+   * Starts an instance and resolves when it accepts calls. Rejects with `FndError`
    * `init-failed` or `init-timeout`, after removing whatever was started.
    */
   start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance>

@@ -6,7 +6,6 @@
 import type { Clock } from '../clock.ts'
 import { assert, type ErrorCode, FndError } from '../errors.ts'
 import type { Reply } from '../http/client.ts'
-import { clientFor } from '../http/plain.ts'
 import type { IdSource } from '../ids.ts'
 import { ActiveCall, type CallAsker, type Running } from './active-call.ts'
 import { type CallEnd, codeOf, verdictOf } from './call.ts'
@@ -328,7 +327,7 @@ export class Runner {
       running.instance = started
       running.readyMs = nowMs
       const { headBytesMax, bodyBytesMax } = this.#options
-      running.client = clientFor(started, { headBytesMax, bodyBytesMax })
+      running.client = started.connect({ headBytesMax, bodyBytesMax })
       this.#event(running, { kind: 'ready', pid: started.pid, startMs: nowMs - running.startedMs })
       void this.#watch(running, started)
       if (running.starting.signal.aborted) void this.#stop(id, 'draining')

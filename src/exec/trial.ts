@@ -20,5 +20,5 @@ export async function tryStart(spec: FnSpec, { drivers, newId }: TrialParts): Pr
   await driver.prepare(spec)
   const instance = await driver.start(spec, newId(), new AbortController().signal)
   await instance.stop(0)
-  return { isApp: instance.isPlain === true || instance.isApp === true }
+  return { isApp: instance.isApp === true }
 }

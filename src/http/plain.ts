@@ -7,28 +7,12 @@ import { belowAddress } from './address.ts'
 import {
   Client,
   type Exchange,
-  type ExchangeLimits,
   type ExchangeSink,
   type OutgoingBody,
   type Reply,
 } from './client.ts'
 import type { ExchangeFault } from './exchange-error.ts'
 import { isHopByHop } from './headers.ts'
-
-/** How a function is reached, and whether it speaks plain HTTP. */
-export interface Reachable {
-  readonly socketPath: string
-  readonly isPlain?: boolean
-  /** Instead of the socket, a port of this machine. */
-  readonly port?: number
-}
-
-export function clientFor(
-  { socketPath, isPlain, port }: Reachable,
-  limits: ExchangeLimits,
-): Client {
-  return new (isPlain === true ? PlainClient : Client)(port ?? socketPath, limits)
-}
 
 const callerPrefix = 'fn-http-h-'
 

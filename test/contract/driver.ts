@@ -4,8 +4,8 @@
  */
 import { afterEach, describe, expect, test } from 'bun:test'
 import { existsSync } from 'node:fs'
-import { Agent, request as httpRequest } from 'node:http'
 import type { Driver, FnSpec, Instance, OutputSink } from '../../src/exec/driver.ts'
+import type { Exchanger, Reply } from '../../src/http/client.ts'
 
 export interface DriverUnderTest {
   readonly name: string
@@ -76,17 +76,37 @@ export function specOf(image: string, overrides: Partial<FnSpec> = {}): FnSpec {
   }
 }
 
-export function call(
+const exchangers = new WeakMap<Instance, Exchanger>()
+
+function exchangerOf(instance: Instance): Exchanger {
+  const exchanger =
+    exchangers.get(instance) ?? instance.connect({ headBytesMax: 2 ** 20, bodyBytesMax: 0 })
+  exchangers.set(instance, exchanger)
+  return exchanger
+}
+
+/** One exchange with an instance, in the shape of `fetch`. */
+export async function call(
   instance: Instance,
   headers: Record<string, string> = {},
-  init: RequestInit = {},
+  { method = 'POST', path = '/call', body, signal }: RequestInit & { path?: string } = {},
 ): Promise<Response> {
-  return fetch('http://localhost/call', {
-    unix: instance.socketPath,
-    method: 'POST',
-    ...init,
-    headers: { 'fn-call-id': '01HZXW5RZZ0000000000000000', ...headers },
-  } as RequestInit)
+  const all = { host: 'localhost', 'fn-call-id': '01HZXW5RZZ0000000000000000', ...headers }
+  const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
+  const request = { body: body instanceof ReadableStream ? body : await new Response(body).bytes() }
+  const replied = Promise.withResolvers<Reply>()
+  const head = `${method} ${path} HTTP/1.1\r\n${lines.join('')}`
+  const exchange = exchangerOf(instance).exchange(head, request, {
+    replied: replied.resolve,
+    exchangeEnded: (_, fault) => replied.reject(new Error(`the exchange ended: ${fault}`)),
+  })
+  signal?.addEventListener('abort', () => exchange.abort('aborted'))
+  const reply = await replied.promise
+  const response = new Response(reply.body, { status: reply.status })
+  for (let i = 0; i < reply.headers.length; i += 2) {
+    response.headers.append(reply.headers[i] ?? '', reply.headers[i + 1] ?? '')
+  }
+  return response
 }
 
 export async function eventually(
@@ -217,28 +237,9 @@ function testCalls(started: Started): void {
 
   test('connections are kept alive', async () => {
     const instance = await started()
-    const agent = new Agent({ keepAlive: true, maxSockets: 1 })
-    const once = () =>
-      new Promise<string>((resolve, reject) => {
-        const options = {
-          socketPath: instance.socketPath,
-          path: '/call',
-          method: 'POST',
-          agent,
-          headers: { 'x-do': 'connections' },
-        }
-        const req = httpRequest(options, res => {
-          let text = ''
-          res.on('data', chunk => {
-            text += chunk
-          })
-          res.on('end', () => resolve(text))
-        })
-        req.on('error', reject).end()
-      })
+    const once = async () => (await call(instance, { 'x-do': 'connections' })).text()
     const [first, second, third] = [await once(), await once(), await once()]
     expect([second, third]).toEqual([first, first])
-    agent.destroy()
   })
 
   test('an instance takes many calls at a time', async () => {
@@ -250,7 +251,6 @@ function testCalls(started: Started): void {
 
   test('instances of one spec are separate', async () => {
     const [a, b] = await Promise.all([started(), started()])
-    expect(a.socketPath).not.toBe(b.socketPath)
     expect(a.pid).not.toBe(b.pid)
     await a.stop(0)
     expect((await call(b)).status).toBe(200)

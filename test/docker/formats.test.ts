@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { readConfig } from '../../src/config.ts'
 import type { DockerParts } from '../../src/exec/docker/open.ts'
 import type { FnSpec } from '../../src/exec/driver.ts'
-import { Client } from '../../src/http/client.ts'
 import { makeLogger } from '../../src/log.ts'
 import { type FndNode, startNode } from '../../src/node.ts'
 import { Collector, eventually, noSignal, specOf } from '../contract/driver.ts'
@@ -42,7 +41,7 @@ async function open(image: string, overrides: Partial<FnSpec>) {
   count += 1
   const spec = specOf(image, { network: 'none', ...overrides })
   const instance = await docker.driver.start(spec, `instance-${count}`, noSignal)
-  const client = new Client(instance.socketPath, limits)
+  const client = instance.connect(limits)
   closers.push(async () => {
     client.close()
     await instance.stop(0)

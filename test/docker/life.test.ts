@@ -18,7 +18,6 @@ import { join } from 'node:path'
 import { instanceLabel, nodeLabel } from '../../src/exec/docker/container-spec.ts'
 import { rendezvousName } from '../../src/exec/docker/rendezvous-dir.ts'
 import type { Driver, FnSpec } from '../../src/exec/driver.ts'
-import { Client } from '../../src/http/client.ts'
 import { Collector, call, noSignal, refusal, specOf } from '../contract/driver.ts'
 import { call as exchanged, limits } from '../exec/docker/bridge-harness.ts'
 import { Daemon } from './daemon.ts'
@@ -180,7 +179,7 @@ test('older formats: a call is answered whole where its network made ahead is go
   await until(async () => (await holders()).length === 1, 'a network is made ahead')
   for (const { Id } of await holders()) await daemon.docker.getContainer(Id).kill()
   const instance = await driver.start(spec, 'x', noSignal)
-  const client = new Client(instance.socketPath, limits)
+  const client = instance.connect(limits)
   const answer = await exchanged(client, { body: Buffer.from('hello') })
   expect({ status: answer.status, text: answer.body.toString() }).toEqual({
     status: 200,

@@ -166,11 +166,8 @@ test('fetch: what throws or is no Response is a 502 with a JSON message', async 
 
 test('other methods and paths are a 400', async () => {
   const instance = await started(echoRequest)
-  const get = await fetch('http://localhost/call', { unix: instance.socketPath } as RequestInit)
-  const path = await fetch('http://localhost/other/call', {
-    unix: instance.socketPath,
-    method: 'POST',
-  } as RequestInit)
+  const get = await call(instance, {}, { method: 'GET' })
+  const path = await call(instance, {}, { path: '/other/call' })
   expect([get.status, path.status]).toEqual([400, 400])
 })
 

@@ -4,7 +4,6 @@ import { existsSync } from 'node:fs'
 import type { Instance } from '../../src/exec/driver.ts'
 import type { ProcessDriver } from '../../src/exec/process/driver.ts'
 import type { Reply } from '../../src/http/client.ts'
-import { clientFor } from '../../src/http/plain.ts'
 import { Collector, eventually, noSignal, refusal, specOf } from '../contract/driver.ts'
 import { Place } from './process-driver.ts'
 
@@ -41,7 +40,7 @@ interface Asked {
 /** Status, headers and body as the caller gets them. */
 async function ask(instance: Instance, asked: Asked = {}) {
   const { method = 'GET', url = 'http://shop.example/t/shop/api?a=1', headers = {}, body } = asked
-  const client = clientFor(instance, { headBytesMax: 65_536, bodyBytesMax: 0 })
+  const client = instance.connect({ headBytesMax: 65_536, bodyBytesMax: 0 })
   const lines = Object.entries({ host: 'shop.example', ...headers }).map(([name, value]) =>
     name === 'content-type' ? `${name}: ${value}\r\n` : `fn-http-h-${name}: ${value}\r\n`,
   )

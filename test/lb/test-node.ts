@@ -2,6 +2,7 @@
  * Nodes in this process, with real connections between them, a real runner each, and functions that
  * are servers on unix sockets. Of a store there are only the rows that the balancer reads.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,6 +16,7 @@ import type { Cores } from '../../src/exec/host.ts'
 import { Invocations } from '../../src/exec/invocations.ts'
 import { Runner } from '../../src/exec/runner.ts'
 import type { Reply } from '../../src/http/client.ts'
+import { Client } from '../../src/http/client.ts'
 import { IdSource } from '../../src/ids.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
 import { type BalancerNode, openBalancer, PeerCalls } from '../../src/wiring/balancer.ts'
@@ -65,7 +67,8 @@ class SocketDriver implements Driver {
     }
     this.#ends.add(end)
     return {
-      ...{ id, pid: 1, socketPath, exited: exited.promise, memoryBytes: () => undefined },
+      connect: limits => new Client(socketPath, limits),
+      ...{ id, pid: 1, exited: exited.promise, memoryBytes: () => undefined },
       stop: async () => end(),
     }
   }

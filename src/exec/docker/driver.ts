@@ -4,11 +4,13 @@
  * starts has its label; what has its label and is not its own any more is removed whenever the
  * daemon comes up.
  */
+
 import { createHash } from 'node:crypto'
 import { closeSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import type { DockerConfig } from '../../config-docker.ts'
 import { assert, FndError } from '../../errors.ts'
+import { Client } from '../../http/client.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { isSystemError } from '../process/libc.ts'
 import { openRendezvous } from '../rendezvous.ts'
@@ -255,7 +257,7 @@ function instanceOf(id: string, container: Container, socketPath: string): Insta
     id,
     // A container without a process of this host, as with a remote daemon, has no pid here.
     pid: container.pid ?? 0,
-    socketPath,
+    connect: limits => new Client(socketPath, limits),
     exited: container.gone,
     stop: graceMs => container.stop(graceMs),
     memoryBytes: () => containerMemoryBytes(container.pid),

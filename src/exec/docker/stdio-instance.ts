@@ -2,7 +2,9 @@
  * Instances that speak the older formats: a container whose stdin and stdout carry call after
  * call, or, for `default`, no container at all until a call comes, and then one for it alone.
  */
+
 import { join } from 'node:path'
+import { Client } from '../../http/client.ts'
 import type { Exit, FnSpec, Instance } from '../driver.ts'
 import { type Bridge, openBridge, type TalkLimits } from './bridge.ts'
 import type { Container } from './container.ts'
@@ -54,7 +56,7 @@ export async function startHotStdio(place: StdioPlace): Promise<Instance> {
   return {
     id: instanceId,
     pid: container.pid ?? 0,
-    socketPath: bridge.socketPath,
+    connect: limits => new Client(bridge.socketPath, limits),
     exited,
     stop: async graceMs => {
       await container.stop(graceMs)
@@ -90,7 +92,7 @@ export function startColdStdio(place: StdioPlace): Instance {
   return {
     id: instanceId,
     pid: 0,
-    socketPath: bridge.socketPath,
+    connect: limits => new Client(bridge.socketPath, limits),
     exited,
     stop: async graceMs => {
       await Promise.all([...running].map(container => container.stop(graceMs)))

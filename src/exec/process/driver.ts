@@ -3,12 +3,15 @@
  * A module is run by fnd's own executable and the worker script, from a spare where there is one;
  * a program of a bundle is executed directly.
  */
+
 import { createHash } from 'node:crypto'
 import { closeSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ExecConfig } from '../../config.ts'
 import { assert, FndError } from '../../errors.ts'
+import { Client } from '../../http/client.ts'
+import { PlainClient } from '../../http/plain.ts'
 import type { Manifest } from '../../store/manifest.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { openFilesHardMax } from '../host.ts'
@@ -371,20 +374,23 @@ async function untilReady(
   cell: Cell,
   deadlineMs: number,
   signal: AbortSignal,
-): Promise<Pick<Instance, 'socketPath' | 'isPlain' | 'isApp' | 'port'>> {
+): Promise<Pick<Instance, 'connect' | 'isApp'>> {
   const dirFd = cell.openSocketsDir()
   try {
     for (let polls = 0; ; polls++) {
       const meeting = dirFd === undefined ? undefined : meet(dirFd)
       if (meeting?.kind === 'ready') {
         cell.keep(meeting.fd)
-        return { socketPath: meeting.path, isPlain: meeting.isPlain, isApp: meeting.isApp }
+        const Kind = meeting.isPlain ? PlainClient : Client
+        return { connect: limits => new Kind(meeting.path, limits), isApp: meeting.isApp }
       }
       if (meeting?.kind === 'refused') {
         throw new FndError('init-failed', { detail: meeting.reason })
       }
       const port = cell.port()
-      if (port !== undefined) return { socketPath: '', isPlain: true, port }
+      if (port !== undefined) {
+        return { connect: limits => new PlainClient(port, limits), isApp: true }
+      }
       if (cell.child.hasEnded) throw await failureOf(cell)
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       if (performance.now() >= deadlineMs) throw new FndError('init-timeout')

@@ -1,4 +1,5 @@
 /** Puts a bridge between fnd's own client and real processes that speak the older formats. */
+
 import { afterEach, beforeEach } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -12,6 +13,7 @@ import {
 } from '../../../src/exec/docker/bridge.ts'
 import { refusalFrom } from '../../../src/exec/docker/refusal.ts'
 import type { Exit, FnSpec } from '../../../src/exec/driver.ts'
+import type { Exchanger } from '../../../src/http/client.ts'
 import { Client, type OutgoingBody, type Reply } from '../../../src/http/client.ts'
 import type { ExchangeFault } from '../../../src/http/exchange-error.ts'
 import { specOf } from '../../contract/driver.ts'
@@ -79,7 +81,7 @@ export function clientOf(bridge: Bridge, own: Partial<typeof limits> = {}): Clie
 
 export interface Hot {
   readonly bridge: Bridge
-  readonly client: Client
+  readonly client: Exchanger
   readonly child: Child
 }
 
@@ -109,7 +111,7 @@ interface Outcome {
 
 /** Makes a call and waits for its end, whatever it is. */
 export async function call(
-  client: Client,
+  client: Exchanger,
   request: Partial<OutgoingBody> & { readonly head?: string } = {},
 ): Promise<Outcome> {
   let reply: Reply | undefined
@@ -170,7 +172,7 @@ export function streamOf(pieces: readonly Uint8Array[]): ReadableStream<Uint8Arr
 export const bytesOf = (length: number) => Buffer.alloc(length, 'abcdefghij')
 
 export interface Cold {
-  readonly client: Client
+  readonly client: Exchanger
   readonly bridge: Bridge
   /** Of the processes so far. */
   readonly runs: { readonly child: Child; readonly signal: AbortSignal }[]

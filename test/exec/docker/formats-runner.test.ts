@@ -1,4 +1,5 @@
 /** Older formats under the runner: what callers are told, and what becomes of the instances. */
+
 import { afterEach, describe, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { systemClock } from '../../../src/clock.ts'
@@ -7,6 +8,7 @@ import { type OneShot, openBridge } from '../../../src/exec/docker/bridge.ts'
 import type { Driver, FnSpec, Instance } from '../../../src/exec/driver.ts'
 import { Runner } from '../../../src/exec/runner.ts'
 import type { Reply } from '../../../src/http/client.ts'
+import { Client } from '../../../src/http/client.ts'
 import { IdSource } from '../../../src/ids.ts'
 import { eventually, specOf } from '../../contract/driver.ts'
 import { bridgeDir, exitOf, headOf, limits, spawn, stdioOf, useBridges } from './bridge-harness.ts'
@@ -46,8 +48,8 @@ class FormatDriver implements Driver {
         await bridge.close()
         ended.resolve({ code: 0, signal: null, outOfMemory: false })
       }
-      const { socketPath } = bridge
-      return { id, pid: 0, socketPath, exited: ended.promise, stop, memoryBytes: () => undefined }
+      const connect = () => new Client(bridge.socketPath, limits)
+      return { id, pid: 0, connect, exited: ended.promise, stop, memoryBytes: () => undefined }
     }
     const child = spawn(this.#command)
     const bridge = bridgeOf({ kind: 'hot', stdio: stdioOf(child) })
@@ -57,9 +59,9 @@ class FormatDriver implements Driver {
       await child.exited
     }
     void bridge.broken.then(stop)
-    const { socketPath } = bridge
+    const connect = () => new Client(bridge.socketPath, limits)
     const exited = exitOf(child)
-    return { id, pid: child.pid, socketPath, exited, stop, memoryBytes: () => undefined }
+    return { id, pid: child.pid, connect, exited, stop, memoryBytes: () => undefined }
   }
 
   #oneShot(): OneShot {
