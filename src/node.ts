@@ -359,7 +359,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   }
   const api = makeApi({
     config,
-    state: store.state,
+    state: cluster.state,
     clock: systemClock,
     ids,
     log,

@@ -73,7 +73,7 @@ const pairs: readonly (readonly [string, string])[] = [
 const coreFiles = [
   /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
   /^src\/exec\/docker\/(format-\w+|refusal|sniff)\.ts$/,
-  /^src\/store\/state\/apply(-nodes)?\.ts$/,
+  /^src\/store\/state\/(apply|checks|kinds?|kinds\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|work)\.ts$/,
   /^src\/lb\/(place|loads|telling|scale)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,

@@ -30,12 +30,11 @@ import { mustNotBeHalfRestored } from './snapshot/restore.ts'
 import { Snapshots } from './snapshot/snapshots.ts'
 import { Staging } from './snapshot/staging.ts'
 import { encodeCommand } from './state/codec.ts'
-import type { Change, Command, Outcome } from './state/commands.ts'
+import type { Change, Outcome } from './state/commands.ts'
 import { StateDb } from './state/db.ts'
-import type { App, Fn, Trigger } from './state/objects.ts'
-import { Queries } from './state/queries.ts'
+import { queriesOf } from './state/kinds.ts'
 import { RouteTable } from './state/routes.ts'
-import type { State } from './state/state.ts'
+import type { LocalState } from './state/state.ts'
 
 export interface StoreOptions {
   readonly dataDir: string
@@ -54,8 +53,6 @@ export interface StoreOptions {
   /** To the other members; absent in a group of one. */
   readonly network?: Network
   readonly observer?: DriverObserver
-  /** The way of changes to the leader; this member's own unless given. */
-  readonly propose?: (command: Command) => Promise<Outcome>
 }
 
 export interface StoreStatus {
@@ -74,7 +71,7 @@ export interface StoreStatus {
 
 export interface Store extends AsyncDisposable {
   readonly identity: Identity
-  readonly state: State
+  readonly state: LocalState
   readonly queue: Queue
   readonly routes: RouteTable
   readonly bundles: Bundles
@@ -90,10 +87,10 @@ export interface Store extends AsyncDisposable {
    */
   start(): Promise<void>
   status(): StoreStatus
-  /** Proposes here. Rejects with `no-leader` when this member does not lead. */
-  propose(command: Command): Promise<{ readonly index: number; readonly outcome: Outcome }>
   /** Rows of nodes changed, in the turn in which that was applied. */
   onNodes(listener: () => void): void
+  /** A rule reported a change of this table, or a snapshot replaced all tables. */
+  onTable(table: string, listener: () => void): void
 }
 
 const freeBytesMinDefault = 64 * 1024 * 1024
@@ -149,9 +146,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const bodies = new Bodies(join(dataDir, 'bodies'), hash => queue.hasFile(hash))
   const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies })
   const bundles = opening.use(new Bundles(join(dataDir, 'bundles')))
-  const state = new ReplicatedState(db, routes, group, options.propose)
-  const nodeListeners = new Set<() => void>()
-  keepInMemory(db, routes, nodeListeners)
+  const state = localState(db, routes, group)
+  const onTable = keepInMemory(db, routes)
   const parts = opening.move()
   return {
     identity: log.identity,
@@ -165,8 +161,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     snapshots,
     staging,
     start: () => started(member, log, db),
-    propose: command => state.proposeHere(command),
-    onNodes: listener => void nodeListeners.add(listener),
+    onNodes: listener => onTable('nodes', listener),
+    onTable,
     status: () => statusOf(member, log, machine),
     // In reverse order of opening: the lock goes last.
     [Symbol.asyncDispose]: () => parts.disposeAsync(),
@@ -198,20 +194,25 @@ function started(member: Member, log: JournaledLog, { confState }: StateDb): Pro
 }
 
 /** What is kept in memory of the rows follows them, also when a snapshot takes their place. */
-function keepInMemory(db: StateDb, routes: RouteTable, nodeListeners: Set<() => void>): void {
-  const tellNodes = () => {
-    for (const listener of nodeListeners) listener()
-  }
-  db.onChanges((changes: readonly Change[]) => {
+function keepInMemory(db: StateDb, routes: RouteTable): Store['onTable'] {
+  const watchers: { readonly table: string; readonly listener: () => void }[] = []
+  db.onChanges(changes => {
     routes.update(changes)
-    if (changes.some(({ kind }) => kind === 'node')) tellNodes()
+    for (const { table, listener } of watchers) {
+      if (changes.some(change => tableOf(change) === table)) listener()
+    }
   })
   db.onReset(done => {
     inSlices(routes.reset(db.rows), () => {
-      tellNodes()
+      for (const { listener } of watchers) listener()
       done()
     })
   })
+  return (table, listener) => void watchers.push({ table, listener })
+}
+
+function tableOf(change: Change): string {
+  return change.kind === 'table' ? change.id : `${change.kind}s`
 }
 
 /** The first node of a new cluster. */
@@ -225,58 +226,20 @@ const nobody: Network = {
   sendSnapshot: (_message, done) => done(false),
 }
 
-/** What has to be found by its id is in memory; a query takes SQLite's locks. */
-class ReplicatedState extends Queries implements State {
-  readonly #db: StateDb
-  readonly #routes: RouteTable
-  readonly #group: Group
-  readonly #toLeader: (command: Command) => Promise<Outcome>
-
-  constructor(
-    db: StateDb,
-    routes: RouteTable,
-    group: Group,
-    propose: ((command: Command) => Promise<Outcome>) | undefined,
-  ) {
-    super(db.rows)
-    this.#db = db
-    this.#routes = routes
-    this.#group = group
-    this.#toLeader = propose ?? (async command => (await this.proposeHere(command)).outcome)
-  }
-
-  override app(id: string): App | undefined {
-    return this.#routes.appById(id)
-  }
-
-  override fn(id: string): Fn | undefined {
-    return this.#routes.fnById(id)?.fn
-  }
-
-  override trigger(id: string): Trigger | undefined {
-    return this.#routes.triggerById(id)
-  }
-
-  addressClash(trigger: Trigger): 'source' | 'host' | undefined {
-    return this.#routes.addressClash(trigger)
-  }
-
-  override clusterVersion(): number {
-    return this.#db.clusterVersion
-  }
-
-  override nextNodeId(): number {
-    return this.#db.nextNodeId
-  }
-
-  propose(command: Command): Promise<Outcome> {
-    return this.#toLeader(command)
-  }
-
-  async proposeHere(command: Command): Promise<{ index: number; outcome: Outcome }> {
-    const bytes = encodeCommand(command, this.clusterVersion())
-    const { index, result } = await this.#group.propose(bytes)
-    // The state machine is `StateDb`, whose results are outcomes.
-    return { index, outcome: result as Outcome }
+/** Lookups by id are answered from memory, because a query takes SQLite's locks. */
+function localState(db: StateDb, routes: RouteTable, group: Group): LocalState {
+  return {
+    ...queriesOf(db.rows),
+    app: id => routes.appById(id),
+    fn: id => routes.fnById(id)?.fn,
+    trigger: id => routes.triggerById(id),
+    addressClash: trigger => routes.addressClash(trigger),
+    clusterVersion: () => db.clusterVersion,
+    nextNodeId: () => db.nextNodeId,
+    async proposeHere(command) {
+      const { index, result } = await group.propose(encodeCommand(command, db.clusterVersion))
+      // The state machine is `StateDb`, whose results are outcomes.
+      return { index, outcome: result as Outcome }
+    },
   }
 }

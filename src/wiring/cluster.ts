@@ -39,6 +39,7 @@ import { framesOf } from '../store/snapshot/frames.ts'
 import { commandVersion, versionNeeded } from '../store/state/codec.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { Node } from '../store/state/objects.ts'
+import type { State } from '../store/state/state.ts'
 import { version } from '../version.ts'
 import type { RaftRecorder } from '../watch/raft-recorder.ts'
 import { backupsOf } from './backup.ts'
@@ -63,6 +64,8 @@ export interface ClusterParts {
 
 export interface ClusterNode extends AsyncDisposable {
   readonly store: Store
+  /** The store's reads, and changes by way of the leader. */
+  readonly state: State
   readonly secrets: SecretBox
   readonly backups: Backups
   readonly peers: ClusterPeers
@@ -88,7 +91,7 @@ const bundlePrefix = 'bundle:'
 export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   const { config, log, handlers } = parts
   await using opening = new AsyncDisposableStack()
-  const late: { peers?: ClusterPeers; transfer?: SnapshotTransfer; forward?: Forwarder } = {}
+  const late: { peers?: ClusterPeers; transfer?: SnapshotTransfer } = {}
   const entered: { entry?: Entry } = {}
   const store = opening.use(await openMember(parts, late, entered))
   const secrets = new SecretBox(config.dataDir)
@@ -132,7 +135,8 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
     Object.assign(handlers.downloads, each.downloads)
   }
   Object.assign(handlers.calls, made.members.calls, made.forward.calls)
-  Object.assign(late, { peers, transfer, forward: made.forward })
+  Object.assign(late, { peers, transfer })
+  const state: State = { ...store.state, propose: command => made.forward.propose(command) }
   roll.tell(peers)
   authority.keepFresh(
     credentials => peers.renew(credentials),
@@ -142,13 +146,13 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   opening.defer(() => clearInterval(watching))
   opening.use(makeSeeker(config, store, authority, peers))
   await store.start()
-  const announcer = new Announcer(nodeId, store.state, () =>
+  const announcer = new Announcer(nodeId, state, () =>
     store.member.status().confState.voters.includes(nodeId),
   )
   opening.defer(() => announcer.stop())
   const resources = opening.move()
   return {
-    ...{ store, secrets, peers, spread, members: made.members, fresh: made.fresh },
+    ...{ store, state, secrets, peers, spread, members: made.members, fresh: made.fresh },
     backups: backupsOf({ dataDir, store, secrets, spread, log }),
     address: peers.address,
     wasMember: entered.entry?.joined === undefined,
@@ -169,7 +173,7 @@ function observerOf({ recorder, config, log }: ClusterParts) {
 
 async function openMember(
   parts: ClusterParts,
-  late: { peers?: ClusterPeers; transfer?: SnapshotTransfer; forward?: Forwarder },
+  late: { peers?: ClusterPeers; transfer?: SnapshotTransfer },
   entered: { entry?: Entry },
 ): Promise<Store> {
   const { config, log, onFatal } = parts
@@ -189,10 +193,6 @@ async function openMember(
       tickMs: config.cluster.electionTimeoutMs / electionTick,
       electionTick,
       heartbeatTick,
-    },
-    propose: command => {
-      if (late.forward === undefined) throw new FndError('no-leader')
-      return late.forward.propose(command)
     },
     identity: async dataDir => {
       const { cluster } = config
@@ -321,7 +321,7 @@ function makeMembership(made: {
   const { clusterId, nodeId } = store.identity
   const { member, group } = store
   const propose = (command: Command) =>
-    store.propose(command).catch(error => {
+    store.state.proposeHere(command).catch(error => {
       const isPending = error instanceof FndError && error.code === 'upgrade-pending'
       throw isPending ? holdouts(store, command, error) : error
     })

@@ -42,7 +42,7 @@ export function makeJoins(parts: {
       if (refusal !== undefined) throw new FndError('join-refused', { detail: refusal })
       const fields = { uuid, name, apiUrl, version: theirs, commandVersion: known }
       const join = { ...fields, peerAddress: address, atMs: Date.now() }
-      const { outcome } = await store.propose({ type: 'node.join', ...join })
+      const { outcome } = await store.state.proposeHere({ type: 'node.join', ...join })
       const joined = mustNode(outcome)
       log.info({ node: joined.id, name: joined.name, address }, 'a node joins')
       return { nodeId: joined.id, nodes: store.state.nodes() }

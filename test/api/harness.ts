@@ -13,10 +13,9 @@ import type { ClusterControl } from '../../src/cluster/members/control.ts'
 import { type Config, readConfig } from '../../src/config.ts'
 import { type AssertionError, FndError } from '../../src/errors.ts'
 import { IdSource } from '../../src/ids.ts'
-import type { Store } from '../../src/store/replica.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { Metrics } from '../../src/watch/metrics.ts'
-import { openAlone } from '../store/sample.ts'
+import { type LoneStore, openAlone } from '../store/sample.ts'
 import { loneCluster } from './lone.ts'
 
 export const token = 'a-token-for-tests-0123456789'
@@ -38,7 +37,7 @@ export interface CallOptions {
 export interface Harness extends AsyncDisposable {
   readonly app: AnyElysia
   readonly metrics: Metrics
-  readonly store: Store
+  readonly store: LoneStore
   readonly config: Config
   readonly bugs: AssertionError[]
   readonly logLines: string[]

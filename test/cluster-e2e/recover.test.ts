@@ -18,8 +18,8 @@ import {
 import { join } from 'node:path'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { StateDb } from '../../src/store/state/db.ts'
+import { queriesOf } from '../../src/store/state/kinds.ts'
 import { ownerOfLogin } from '../../src/store/state/objects.ts'
-import { Queries } from '../../src/store/state/queries.ts'
 import { binary, Fnd, programOf, rssBytes, until } from '../e2e/fnd.ts'
 import { LocalCluster, patienceMs } from './local-cluster.ts'
 
@@ -140,7 +140,11 @@ async function mustBeRepeatable(node: Fnd, id: number): Promise<void> {
       await done(fnd(node, ...recover))
       using db = new StateDb(join(copy, 'store', 'state.db'))
       expect(db.confState.voters).toEqual([id])
-      expect(new Queries(db.rows).nodes().map(row => row.id)).toEqual([id])
+      expect(
+        queriesOf(db.rows)
+          .nodes()
+          .map(row => row.id),
+      ).toEqual([id])
     }
   }
   expect(kills).toBeGreaterThan(10)
@@ -245,7 +249,7 @@ test('a backup under writes, of a node without the code, becomes a cluster again
   await done(fnd(third, 'restore', file, '--data', third.dataDir))
   {
     using db = new StateDb(join(third.dataDir, 'store', 'state.db'))
-    const [sealed] = new Queries(db.rows).registries(deployed.appId)
+    const [sealed] = queriesOf(db.rows).registries(deployed.appId)
     if (sealed === undefined) throw new Error('the credentials are gone')
     const opened = new SecretBox(third.dataDir).open(sealed.sealed, ownerOfLogin(sealed))
     expect(JSON.parse(opened ?? '{}').password).toBe(login.password)

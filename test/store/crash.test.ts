@@ -261,7 +261,7 @@ describe('one fnd for each directory', () => {
 test('below the reserve of room writes are refused, reads are not', async () => {
   using dir = temporaryDir()
   const store = await open(dir.path)
-  await store.state.propose({ type: 'app.create', app: anApp('A') })
+  await store.state.proposeHere({ type: 'app.create', app: anApp('A') })
   await store[Symbol.asyncDispose]()
   const onFatal = (error: Error) => {
     throw error
@@ -271,7 +271,7 @@ test('below the reserve of room writes are refused, reads are not', async () => 
   full.member.start()
   // It cannot even begin its term.
   while (!full.member.isStarved) await Bun.sleep(1)
-  const refused = full.state.propose({ type: 'app.create', app: anApp('B') })
+  const refused = full.state.proposeHere({ type: 'app.create', app: anApp('B') })
   await expect(refused).rejects.toMatchObject({ code: 'disk-full', status: 507 })
   expect(full.state.app('A')).toBeDefined()
   expect(full.routes.appByName('app-A')?.id).toBe('A')

@@ -10,9 +10,11 @@ import { JournaledLog } from '../../src/store/log/log.ts'
 import { openStore, type Store, type StoreOptions } from '../../src/store/replica.ts'
 import { Snapshots, type TakenSnapshot } from '../../src/store/snapshot/snapshots.ts'
 import { commandVersion, encodeCommand } from '../../src/store/state/codec.ts'
-import type { Command, NodeJoin } from '../../src/store/state/commands.ts'
+import type { Command } from '../../src/store/state/commands.ts'
 import type { StateDb } from '../../src/store/state/db.ts'
+import type { NodeJoin } from '../../src/store/state/kinds/nodes.ts'
 import type { App, Fn, Trigger } from '../../src/store/state/objects.ts'
+import type { State } from '../../src/store/state/state.ts'
 
 export function anApp(id: string, changes: Partial<App> = {}): App {
   return {
@@ -202,12 +204,15 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
 /** One of each kind, in an order in which they can be applied. */
 export const allCommands: readonly Command[] = Object.values(byKind)
 
+export type LoneStore = Store & { readonly state: State }
+
 /** A store of a group of one that leads, as the server has it soon after its start. */
-export async function openAlone(options: StoreOptions): Promise<Store> {
+export async function openAlone(options: StoreOptions): Promise<LoneStore> {
   const store = await openStore(options)
   await store.start()
   await store.group.read(10_000)
-  return store
+  const propose = async (command: Command) => (await store.state.proposeHere(command)).outcome
+  return { ...store, state: { ...store.state, propose } }
 }
 
 /** Runs a program of the tests, kills it `forMs` after its first output, returns all of that. */

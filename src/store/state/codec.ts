@@ -1,6 +1,7 @@
 import { FndError, StartError } from '../../errors.ts'
 import { commandVersionGiven } from '../../version.ts'
 import type { Command } from './commands.ts'
+import { ruleOf } from './kinds.ts'
 
 /**
  * A command in the log: one byte of version, then JSON in UTF-8. A version says which kinds of
@@ -14,28 +15,6 @@ export const commandVersion = commandVersionGiven ?? ownVersion
 /** Where every cluster begins. Never changed: a node may replay the log from its first entry. */
 export const firstClusterVersion = 3
 
-/** The version in which each kind appeared. */
-const versions: Readonly<Record<Command['type'], number>> = {
-  'app.create': 1,
-  'app.update': 1,
-  'app.delete': 1,
-  'fn.create': 1,
-  'fn.update': 1,
-  'fn.delete': 1,
-  'trigger.create': 1,
-  'trigger.update': 1,
-  'trigger.delete': 1,
-  'registry.set': 2,
-  'registry.delete': 2,
-  'node.join': 3,
-  'node.update': 3,
-  'node.remove': 3,
-  'cluster.version': 3,
-  batch: 4,
-  // Always of the next version, so that the way there can be tried.
-  'cluster.note': commandVersionGiven ?? ownVersion + 1,
-}
-
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
@@ -45,7 +24,10 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
  */
 export function versionNeeded(command: Command): number {
   if ('patch' in command && 'emptyConfig' in command.patch) return 4
-  return Object.hasOwn(versions, command.type) ? versions[command.type] : Number.POSITIVE_INFINITY
+  if (command.type === 'batch') return 4
+  // A note is always of the next version, so that an upgrade can be tried.
+  if (command.type === 'cluster.note') return commandVersionGiven ?? ownVersion + 1
+  return ruleOf(command.type)?.since ?? Number.POSITIVE_INFINITY
 }
 
 /**

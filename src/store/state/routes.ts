@@ -1,8 +1,11 @@
 import { assert } from '../../errors.ts'
 import { Addresses, type FoundTrigger } from './addresses.ts'
 import type { Change } from './commands.ts'
+import { appFrom } from './kinds/apps.ts'
+import { fnFrom } from './kinds/fns.ts'
+import { triggerFrom } from './kinds/triggers.ts'
 import type { App, Fn, Trigger } from './objects.ts'
-import { appFrom, fnFrom, type Row, type SqlValue, type Tx, triggerFrom } from './rows.ts'
+import type { Row, SqlValue, Tx } from './rows.ts'
 import type { FnRoute, FoundRoute, Routes } from './state.ts'
 
 /** A function that was added (`before` undefined), replaced, or removed (`after` undefined). */

@@ -1,15 +1,6 @@
-import type {
-  Annotations,
-  App,
-  Config,
-  Fn,
-  Node,
-  NodeState,
-  RegistryLogin,
-  Trigger,
-} from './objects.ts'
+/** Reading rows of SQLite. Maps are stored as JSON text, keys sorted. */
+import type { Page } from './state.ts'
 
-/** The rows of SQLite and the objects made from them. Maps are stored as JSON text, keys sorted. */
 export type SqlValue = string | number | null | Uint8Array
 export type Row = Readonly<Record<string, SqlValue>>
 
@@ -23,19 +14,21 @@ export interface Tx {
   run(sql: string, ...values: SqlValue[]): void
 }
 
-function text(row: Row, column: string): string {
+export type Rows = Pick<Tx, 'get' | 'all'>
+
+export function text(row: Row, column: string): string {
   const value = row[column]
   if (typeof value !== 'string') throw new TypeError(`column ${column} holds text`)
   return value
 }
 
-function number(row: Row, column: string): number {
+export function number(row: Row, column: string): number {
   const value = row[column]
   if (typeof value !== 'number') throw new TypeError(`column ${column} holds a number`)
   return value
 }
 
-function map(row: Row, column: string): Readonly<Record<string, string>> {
+export function map(row: Row, column: string): Readonly<Record<string, string>> {
   const json = text(row, column)
   // Most maps are empty, and this runs for every row at start.
   return json === '{}' ? {} : JSON.parse(json)
@@ -48,71 +41,26 @@ export function sortedMap(entries: Iterable<readonly [string, string]>): Record<
   return Object.fromEntries(sorted)
 }
 
-export function appFrom(row: Row): App {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    config: map(row, 'config') as Config,
-    annotations: map(row, 'annotations') as Annotations,
-    syslogUrl: text(row, 'syslog_url'),
-    shape: text(row, 'shape'),
-    createdMs: number(row, 'created_ms'),
-    updatedMs: number(row, 'updated_ms'),
+/** A page by name. The SQL differs only by the filters in use, so few statements are prepared. */
+export function pageOf(
+  rows: Rows,
+  table: string,
+  order: string,
+  filters: Readonly<Record<string, string | undefined>>,
+  page: Page,
+): Row[] {
+  const conditions: string[] = []
+  const values: SqlValue[] = []
+  for (const [column, value] of Object.entries(filters)) {
+    if (value === undefined) continue
+    conditions.push(`${column} = ?`)
+    values.push(value)
   }
-}
-
-export function fnFrom(row: Row): Fn {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    appId: text(row, 'app_id'),
-    image: text(row, 'image'),
-    memoryMb: number(row, 'memory_mb'),
-    timeoutS: number(row, 'timeout_s'),
-    idleTimeoutS: number(row, 'idle_timeout_s'),
-    config: map(row, 'config') as Config,
-    annotations: map(row, 'annotations') as Annotations,
-    shape: text(row, 'shape'),
-    createdMs: number(row, 'created_ms'),
-    updatedMs: number(row, 'updated_ms'),
+  if (page.after !== '') {
+    conditions.push('name > ?')
+    values.push(page.after)
   }
-}
-
-export function triggerFrom(row: Row): Trigger {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    appId: text(row, 'app_id'),
-    fnId: text(row, 'fn_id'),
-    type: 'http',
-    source: text(row, 'source'),
-    annotations: map(row, 'annotations') as Annotations,
-    createdMs: number(row, 'created_ms'),
-    updatedMs: number(row, 'updated_ms'),
-  }
-}
-
-export function registryFrom(row: Row): RegistryLogin {
-  return {
-    appId: text(row, 'app_id'),
-    host: text(row, 'host'),
-    username: text(row, 'username'),
-    sealed: text(row, 'sealed'),
-    updatedMs: number(row, 'updated_ms'),
-  }
-}
-
-export function nodeFrom(row: Row): Node {
-  return {
-    id: number(row, 'id'),
-    uuid: text(row, 'uuid'),
-    name: text(row, 'name'),
-    peerAddress: text(row, 'peer_address'),
-    apiUrl: text(row, 'api_url'),
-    version: text(row, 'version'),
-    commandVersion: number(row, 'command_version'),
-    // Only commands write it.
-    state: text(row, 'state') as NodeState,
-    joinedMs: number(row, 'joined_ms'),
-  }
+  const where = conditions.length === 0 ? '' : `WHERE ${conditions.join(' AND ')}`
+  const sql = `SELECT * FROM ${table} ${where} ORDER BY ${order} LIMIT ?`
+  return rows.all(sql, ...values, page.limit)
 }

@@ -1,36 +1,29 @@
 import type { Command, Outcome } from './commands.ts'
-import type { App, Fn, Node, RegistryLogin, Trigger } from './objects.ts'
+import type { Queries } from './kinds.ts'
+import type { App, Fn, Trigger } from './objects.ts'
 
-/** A page of a list: names ascending, `name > after`. */
+/** A page of a list: names ascending as UTF-8 bytes, `name > after`. */
 export interface Page {
   /** The last name of the page before; `''` for the first page. */
   readonly after: string
   readonly limit: number
 }
 
-/** What the API sees of the replicated state. Reads are synchronous and local. */
-export interface State {
-  propose(command: Command): Promise<Outcome>
-  app(id: string): App | undefined
-  fn(id: string): Fn | undefined
-  trigger(id: string): Trigger | undefined
-  triggerBySource(appId: string, source: string): Trigger | undefined
+/** Reads of the replicated state: synchronous and local. */
+export interface Reads extends Queries {
   /** Where another trigger answers at the same addresses, though its source reads otherwise. */
   addressClash(trigger: Trigger): 'source' | 'host' | undefined
-  apps(filter: { name?: string }, page: Page): App[]
-  fns(filter: { appId: string; name?: string }, page: Page): Fn[]
-  /** Of one app or of all, by id; `after` is an id too. */
-  fnsById(filter: { appId?: string }, page: Page): Fn[]
-  triggers(filter: { appId: string; fnId?: string; name?: string }, page: Page): Trigger[]
-  /** The registries that an app has credentials for, by host. */
-  registries(appId: string): RegistryLogin[]
-  /** By id. */
-  nodes(): Node[]
-  node(id: number): Node | undefined
-  /** A node without a row whose id is below this was removed; others never were. */
-  nextNodeId(): number
-  /** Commands up to this version may be proposed: see `versionNeeded`. */
-  clusterVersion(): number
+}
+
+/** The state as the store offers it, which knows no way to other nodes. */
+export interface LocalState extends Reads {
+  /** Rejects with `no-leader` when this node does not lead. */
+  proposeHere(command: Command): Promise<{ readonly index: number; readonly outcome: Outcome }>
+}
+
+/** The state as the API sees it: the wiring adds the way to the leader. */
+export interface State extends Reads {
+  propose(command: Command): Promise<Outcome>
 }
 
 /**

@@ -38,7 +38,7 @@ export async function openQueueing(
   }
   const store = await openAlone({ dataDir, onFatal, ...options })
   if (store.state.clusterVersion() < commandVersion) {
-    await store.propose({ type: 'cluster.version', version: commandVersion })
+    await store.state.proposeHere({ type: 'cluster.version', version: commandVersion })
   }
   return store
 }

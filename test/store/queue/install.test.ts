@@ -12,7 +12,7 @@ const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite6
 
 async function keep(dataDir: string, count: number): Promise<string> {
   await using store = await openQueueing(dataDir)
-  await store.propose({ type: 'app.create', app: anApp(`A${count}`) })
+  await store.state.proposeHere({ type: 'app.create', app: anApp(`A${count}`) })
   const given = Array.from({ length: count }, (_, nth) => aCall(`c${nth}`))
   await store.queue.propose({ type: 'keep', atMs: 1000, limits, calls: given })
   await using snapshot = await store.snapshots.take()

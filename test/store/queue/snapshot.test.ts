@@ -14,7 +14,7 @@ const identity = { clusterId: 'anew', uuid: 'u' }
 
 async function fill(store: Store): Promise<void> {
   const { queue } = store
-  await store.propose({ type: 'app.create', app: anApp('A') })
+  await store.state.proposeHere({ type: 'app.create', app: anApp('A') })
   const calls = Array.from({ length: 300 }, (_, nth) => aCall(`c${nth}`))
   await queue.propose({ type: 'keep', atMs: 1000, limits, calls })
   await queue.propose({ type: 'end', atMs: 1001, limits, ends: [anEnd('c7')] })

@@ -22,7 +22,7 @@ import {
 } from '../../../src/store/snapshot/backup.ts'
 import { isFreeToRestore, restoreBackup } from '../../../src/store/snapshot/restore.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { nameOf, tarOf } from '../bundle-tars.ts'
 import { anApp, entryOf, openAlone, openLog, snapshotOf, temporaryDir } from '../sample.ts'
 
@@ -96,7 +96,7 @@ describe('a backup', () => {
     expect(statSync(join(dataDir, 'cluster')).mode & 0o777).toBe(0o700)
     {
       using db = new StateDb(join(dataDir, 'store/state.db'))
-      expect(new Queries(db.rows).app('B')?.name).toBe('app-B')
+      expect(queriesOf(db.rows).app('B')?.name).toBe('app-B')
       expect([db.stateHash, db.confState.voters]).toEqual([stateHash, [recovered.identity.nodeId]])
     }
     const log = await openLog(join(dataDir, 'store'))

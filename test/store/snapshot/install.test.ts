@@ -13,7 +13,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { StateDb } from '../../../src/store/state/db.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
 import {
   anApp,
   entriesFrom,
@@ -67,7 +67,9 @@ async function prepare(dir: string) {
 }
 
 const names = (db: StateDb) =>
-  new Queries(db.rows).apps({}, { after: '', limit: 999 }).map(app => app.id)
+  queriesOf(db.rows)
+    .apps({}, { after: '', limit: 999 })
+    .map(app => app.id)
 
 describe('installing', () => {
   test('replaces rows, index, term, hash and configuration, and tells', async () => {

@@ -14,7 +14,7 @@ import {
 import { join } from 'node:path'
 import { recoverLog, recoverStore } from '../../../src/store/snapshot/recover.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { canTrace, strace } from '../fixtures/strace.ts'
 import {
   aJoin,
@@ -68,7 +68,7 @@ const options = (storeDir: string) => ({ storeDir, clusterId: 'new', uuid: 'not 
 
 async function mustBeAlone(storeDir: string) {
   using db = new StateDb(join(storeDir, 'state.db'))
-  const queries = new Queries(db.rows)
+  const queries = queriesOf(db.rows)
   expect(db.appliedIndex).toBe(9)
   expect(queries.app('acknowledged elsewhere')).toBeDefined()
   expect(db.confState).toEqual({ ...confState, voters: [2] })
@@ -210,7 +210,7 @@ describe('recovering', () => {
     const { identity } = await recoverStore({ storeDir, clusterId: 'new', uuid: 'fresh' })
     expect(identity).toEqual({ clusterId: 'new', nodeId: 4, uuid: 'fresh' })
     using db = new StateDb(join(storeDir, 'state.db'))
-    const queries = new Queries(db.rows)
+    const queries = queriesOf(db.rows)
     expect([db.confState.voters, queries.nextNodeId()]).toEqual([[4], 5])
     // Without a row it would count as removed.
     const rows = () => queries.nodes().map(({ id, uuid, peerAddress }) => [id, uuid, peerAddress])

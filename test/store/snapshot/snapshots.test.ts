@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { describeSnapshot, snapshotNameFrom } from '../../../src/store/snapshot/file.ts'
 import { Snapshots } from '../../../src/store/snapshot/snapshots.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { anApp, entryOf, temporaryDir } from '../sample.ts'
 
 function open(dir: string) {
@@ -52,7 +52,7 @@ describe('a snapshot', () => {
       sha256: taken.sha256,
     })
     using copy = new StateDb(taken.path)
-    expect(new Queries(copy.rows).apps({}, { after: '', limit: 9999 })).toHaveLength(taken.index)
+    expect(queriesOf(copy.rows).apps({}, { after: '', limit: 9999 })).toHaveLength(taken.index)
     expect(copy.stateHash).toBe(taken.stateHash)
     db[Symbol.dispose]()
   })

@@ -3,8 +3,8 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import type { Change, Command, ObjectCommand, Outcome } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
 import type { App, Fn, Node, RegistryLogin, Trigger } from '../../../src/store/state/objects.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
 import { RouteTable } from '../../../src/store/state/routes.ts'
 import { seeded } from '../../seed.ts'
 import { aFn, aJoin, anApp, aTrigger, entryOf } from '../sample.ts'
@@ -370,7 +370,7 @@ test('apply agrees with the model, with the changes it reports, and with a repla
           expected as never,
         )
 
-        const queries = new Queries(db.rows)
+        const queries = queriesOf(db.rows)
         const page = { after: '', limit: 100 }
         const apps = queries.apps({}, page)
         const fns = apps.flatMap(app => queries.fns({ appId: app.id }, page))

@@ -8,12 +8,12 @@ import {
 } from '../../../src/store/state/codec.ts'
 import type { Change, Command, Outcome } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
+import { type Queries, queriesOf } from '../../../src/store/state/kinds.ts'
 import { aFn, anApp, aTrigger, entryOf } from '../sample.ts'
 
 class Bench implements Disposable {
   readonly db = new StateDb(':memory:')
-  readonly queries = new Queries(this.db.rows)
+  readonly queries = queriesOf(this.db.rows)
   changes: readonly Change[] = []
 
   constructor(...commands: Command[]) {
@@ -337,7 +337,7 @@ describe('the state machine', () => {
     const bad = { ...entryOf(2, { type: 'app.delete', id: 'A' }), bytes: new Uint8Array([9]) }
     expect(() => db.apply([entryOf(1, { type: 'app.create', app: anApp('A') }), bad])).toThrow()
     expect(db.appliedIndex).toBe(0)
-    expect(new Queries(db.rows).app('A')).toBeUndefined()
+    expect(queriesOf(db.rows).app('A')).toBeUndefined()
   })
 })
 

@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
 import type { App } from '../../../src/store/state/objects.ts'
-import { Queries } from '../../../src/store/state/queries.ts'
 import { aJoin, anApp, entryOf, temporaryDir } from '../sample.ts'
 
 function add(db: StateDb, name: string): void {
@@ -186,7 +186,7 @@ describe('entries without a command', () => {
 describe('the version of commands', () => {
   test('is never lowered', () => {
     using db = new StateDb(':memory:')
-    const queries = new Queries(db.rows)
+    const queries = queriesOf(db.rows)
     expect(queries.clusterVersion()).toBe(3)
     for (const version of [2, 3, 1]) {
       db.apply([entryOf(db.appliedIndex + 1, { type: 'cluster.version', version })])
@@ -211,7 +211,7 @@ describe('the version of commands', () => {
 
 test('ids of nodes are never given again', () => {
   using db = new StateDb(':memory:')
-  const queries = new Queries(db.rows)
+  const queries = queriesOf(db.rows)
   const run = (command: Command) => db.apply([entryOf(db.appliedIndex + 1, command)])[0]
   const join = (uuid: string, changes = {}) => run({ type: 'node.join', ...aJoin(uuid, changes) })
   expect(join('a')).toMatchObject({ ok: true, object: { id: 1, state: 'active' } })

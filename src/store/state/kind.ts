@@ -1,0 +1,43 @@
+/**
+ * A kind of row: its table, the commands that change it, and its queries. Each kind is one file in
+ * `kinds/`, listed in `kinds.ts`.
+ */
+import type { ErrorCode } from '../../errors.ts'
+import type { Shape } from './checks.ts'
+import type { Applied, Change } from './commands.ts'
+import type { Rows, Tx } from './rows.ts'
+
+export interface Kind {
+  /**
+   * `CREATE … IF NOT EXISTS` statements, run whenever a database is opened. Rows that belong to an
+   * app or a function refer to it with `ON DELETE CASCADE`.
+   */
+  readonly tables: string
+  readonly rules: Readonly<Record<string, Rule<never>>>
+  /** These become methods of `State`. */
+  readonly queries: (rows: Rows) => object
+}
+
+export interface Rule<C> {
+  /** The cluster version from which the command may be proposed. */
+  readonly since: number
+  /** Checked before a command from another node is logged; `apply` must not throw on what fits. */
+  readonly shape: Shape
+  /**
+   * Deterministic: no clock, no randomness, no unordered SELECT. Finds every conflict before its
+   * first write. The outcome's JSON goes into the state hash, field order included.
+   */
+  readonly apply: (tx: Tx, command: C) => Applied
+}
+
+export type Rules<C extends { readonly type: string }> = {
+  readonly [T in C['type']]: Rule<Extract<C, { readonly type: T }>>
+}
+
+export function done(changes: readonly Change[] = []): Applied {
+  return { outcome: { ok: true, object: null }, changes }
+}
+
+export function conflict(code: ErrorCode): Applied {
+  return { outcome: { ok: false, code }, changes: [] }
+}

@@ -1,0 +1,32 @@
+/** Every kind of row. Tables, commands and queries of the state are derived from this list. */
+import type { Kind, Rule } from './kind.ts'
+import { apps } from './kinds/apps.ts'
+import { fns } from './kinds/fns.ts'
+import { nodes } from './kinds/nodes.ts'
+import { registries } from './kinds/registries.ts'
+import { triggers } from './kinds/triggers.ts'
+import type { Rows } from './rows.ts'
+
+const kinds = [apps, fns, triggers, registries, nodes] as const satisfies readonly Kind[]
+
+type AnyKind = (typeof kinds)[number]
+type Values<T> = T extends unknown ? T[keyof T] : never
+type Intersection<T> = (T extends unknown ? (one: T) => void : never) extends (all: infer I) => void
+  ? I
+  : never
+
+export type RowCommand = Parameters<Values<AnyKind['rules']>['apply']>[1]
+export type Queries = Intersection<ReturnType<AnyKind['queries']>>
+
+export const tablesSql = kinds.map(kind => kind.tables).join('\n')
+
+const rules = new Map(kinds.flatMap((kind: Kind) => Object.entries(kind.rules)))
+
+/** Undefined for a type of command that only a later fnd knows. */
+export function ruleOf(type: string): Rule<RowCommand> | undefined {
+  return rules.get(type) as Rule<RowCommand> | undefined
+}
+
+export function queriesOf(rows: Rows): Queries {
+  return Object.assign({}, ...kinds.map(kind => kind.queries(rows)))
+}

@@ -1,0 +1,192 @@
+import type { ErrorCode } from '../../../errors.ts'
+import * as is from '../checks.ts'
+import type { Applied, Change } from '../commands.ts'
+import { conflict, done, type Rules } from '../kind.ts'
+import type { Annotations, Trigger } from '../objects.ts'
+import {
+  hasTooManyAnnotations,
+  isSame,
+  mergeAnnotations,
+  objectShape,
+  type Update,
+  unchanged,
+  updateShape,
+} from '../patch.ts'
+import { map, number, pageOf, type Row, type Rows, sortedMap, type Tx, text } from '../rows.ts'
+import type { Page } from '../state.ts'
+import { findApp } from './apps.ts'
+import { findFn } from './fns.ts'
+
+export type TriggerCommand =
+  | { readonly type: 'trigger.create'; readonly trigger: Trigger }
+  | ({ readonly type: 'trigger.update' } & Update<TriggerPatch>)
+  | { readonly type: 'trigger.delete'; readonly id: string }
+
+export interface TriggerPatch {
+  readonly name?: string
+  readonly fnId?: string
+  readonly source?: string
+  readonly annotations?: Annotations
+}
+
+const tables = `
+CREATE TABLE IF NOT EXISTS triggers (
+  id TEXT PRIMARY KEY NOT NULL, name TEXT NOT NULL, app_id TEXT NOT NULL REFERENCES apps (id),
+  fn_id TEXT NOT NULL REFERENCES fns (id), type TEXT NOT NULL, source TEXT NOT NULL,
+  annotations TEXT NOT NULL, created_ms INTEGER NOT NULL, updated_ms INTEGER NOT NULL,
+  UNIQUE (app_id, type, source), UNIQUE (app_id, fn_id, name)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS triggers_by_name ON triggers (app_id, name, id);
+CREATE INDEX IF NOT EXISTS triggers_by_fn ON triggers (fn_id, name);`
+
+const rules: Rules<TriggerCommand> = {
+  'trigger.create': {
+    since: 1,
+    shape: {
+      trigger: is.object({
+        ...objectShape,
+        appId: is.text,
+        fnId: is.text,
+        type: is.oneOf('http'),
+        source: is.text,
+      }),
+    },
+    apply: (tx, { trigger }) => createTrigger(tx, trigger),
+  },
+  'trigger.update': {
+    since: 1,
+    shape: updateShape({ annotations: is.texts, name: is.text, fnId: is.text, source: is.text }),
+    apply: updateTrigger,
+  },
+  'trigger.delete': {
+    since: 1,
+    shape: { id: is.text },
+    apply: (tx, { id }) => deleteTrigger(tx, id),
+  },
+}
+
+const queries = (rows: Rows) => ({
+  trigger: (id: string) => findTrigger(rows, id),
+  triggerBySource(appId: string, source: string): Trigger | undefined {
+    const sql = "SELECT * FROM triggers WHERE app_id = ? AND type = 'http' AND source = ?"
+    const row = rows.get(sql, appId, source)
+    return row && triggerFrom(row)
+  },
+  /** Names are unique within one function only; triggers of one name are ordered by id. */
+  triggers(filter: { appId: string; fnId?: string; name?: string }, page: Page): Trigger[] {
+    const columns = { app_id: filter.appId, fn_id: filter.fnId, name: filter.name }
+    return pageOf(rows, 'triggers', 'name, id', columns, page).map(triggerFrom)
+  },
+})
+
+export const triggers = { tables, rules, queries }
+
+function createTrigger(tx: Tx, given: Trigger): Applied {
+  const trigger: Trigger = {
+    ...given,
+    name: given.name.toWellFormed(),
+    source: given.source.toWellFormed(),
+    annotations: sortedMap(Object.entries(given.annotations)),
+  }
+  if (findApp(tx, trigger.appId) === undefined) return conflict('app-not-found')
+  const clash = triggerClash(tx, trigger)
+  if (clash !== undefined) return conflict(clash)
+  if (findTrigger(tx, trigger.id) !== undefined) return conflict('trigger-exists')
+  if (hasTooManyAnnotations(trigger.annotations)) return conflict('annotation-too-many')
+  tx.run(
+    `INSERT INTO triggers (id, name, app_id, fn_id, type, source, annotations, created_ms,
+       updated_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)`,
+    trigger.id,
+    trigger.name,
+    trigger.appId,
+    trigger.fnId,
+    trigger.type,
+    trigger.source,
+    JSON.stringify(trigger.annotations),
+    trigger.createdMs,
+    trigger.updatedMs,
+  )
+  return triggerChanged(trigger)
+}
+
+function updateTrigger(tx: Tx, { id, atMs, patch }: Update<TriggerPatch>): Applied {
+  const old = findTrigger(tx, id)
+  if (old === undefined) return conflict('trigger-not-found')
+  const merged: Trigger = {
+    ...old,
+    name: patch.name?.toWellFormed() ?? old.name,
+    fnId: patch.fnId ?? old.fnId,
+    source: patch.source?.toWellFormed() ?? old.source,
+    annotations: mergeAnnotations(old.annotations, patch.annotations),
+  }
+  // Fn's server does not check this on PUT and answers 500; here as on create.
+  const clash = triggerClash(tx, merged)
+  if (clash !== undefined) return conflict(clash)
+  if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
+  if (isSame(old, merged)) return unchanged(old)
+  const trigger = { ...merged, updatedMs: atMs }
+  tx.run(
+    `UPDATE triggers SET name = ?, fn_id = ?, source = ?, annotations = ?, updated_ms = ?
+     WHERE id = ?`,
+    trigger.name,
+    trigger.fnId,
+    trigger.source,
+    JSON.stringify(trigger.annotations),
+    trigger.updatedMs,
+    id,
+  )
+  return triggerChanged(trigger)
+}
+
+function deleteTrigger(tx: Tx, id: string): Applied {
+  if (findTrigger(tx, id) === undefined) return conflict('trigger-not-found')
+  tx.run('DELETE FROM triggers WHERE id = ?', id)
+  return done([{ kind: 'trigger', id, row: null }])
+}
+
+/** What stands in the way of this trigger, in Fn's order of checks. */
+function triggerClash(tx: Tx, trigger: Trigger): ErrorCode | undefined {
+  const fn = findFn(tx, trigger.fnId)
+  if (fn === undefined) return 'fn-not-found'
+  if (fn.appId !== trigger.appId) return 'trigger-fn-not-owned'
+  const sourceTaken = tx.get(
+    'SELECT 1 FROM triggers WHERE app_id = ? AND type = ? AND source = ? AND id <> ?',
+    trigger.appId,
+    trigger.type,
+    trigger.source,
+    trigger.id,
+  )
+  if (sourceTaken !== undefined) return 'trigger-source-exists'
+  const nameTaken = tx.get(
+    'SELECT 1 FROM triggers WHERE app_id = ? AND fn_id = ? AND name = ? AND id <> ?',
+    trigger.appId,
+    trigger.fnId,
+    trigger.name,
+    trigger.id,
+  )
+  return nameTaken === undefined ? undefined : 'trigger-exists'
+}
+
+function triggerChanged(trigger: Trigger): Applied {
+  const change: Change = { kind: 'trigger', id: trigger.id, row: trigger }
+  return { outcome: { ok: true, object: trigger }, changes: [change] }
+}
+
+function findTrigger(rows: Rows, id: string): Trigger | undefined {
+  const row = rows.get('SELECT * FROM triggers WHERE id = ?', id)
+  return row === undefined ? undefined : triggerFrom(row)
+}
+
+export function triggerFrom(row: Row): Trigger {
+  return {
+    id: text(row, 'id'),
+    name: text(row, 'name'),
+    appId: text(row, 'app_id'),
+    fnId: text(row, 'fn_id'),
+    type: 'http',
+    source: text(row, 'source'),
+    annotations: map(row, 'annotations'),
+    createdMs: number(row, 'created_ms'),
+    updatedMs: number(row, 'updated_ms'),
+  }
+}

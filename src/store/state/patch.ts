@@ -1,0 +1,94 @@
+/**
+ * What apps, functions and triggers share: their common fields, and how a patch is merged. An
+ * absent field keeps its value, and `updatedMs` moves to `atMs` only when something changed.
+ */
+import * as is from './checks.ts'
+import type { Applied } from './commands.ts'
+import type { Annotations, App, Config, Fn, Trigger } from './objects.ts'
+import { sortedMap } from './rows.ts'
+
+type Strings = Readonly<Record<string, string>>
+
+const annotationsMax = 100
+
+export interface MapsPatch {
+  /** A key replaces or adds; the value `''` deletes it. */
+  readonly config?: Config
+  /** Names that are set to the empty string. Since version 4. */
+  readonly emptyConfig?: readonly string[]
+  /** A key replaces or adds; the text `""` or `null` deletes it. */
+  readonly annotations?: Annotations
+}
+
+export const mapsShape = { config: is.texts, emptyConfig: is.list(is.text), annotations: is.texts }
+
+export const objectShape = {
+  id: is.text,
+  name: is.text,
+  annotations: is.texts,
+  createdMs: is.count,
+  updatedMs: is.count,
+}
+
+export interface Update<Patch> {
+  readonly id: string
+  readonly atMs: number
+  readonly patch: Patch
+}
+
+export function updateShape(patch: is.Shape): is.Shape {
+  return { id: is.text, atMs: is.count, patch: is.partial(patch) }
+}
+
+export function unchanged(object: App | Fn | Trigger): Applied {
+  return { outcome: { ok: true, object }, changes: [] }
+}
+
+export function mergeConfig(old: Strings, { config, emptyConfig = [] }: MapsPatch): Strings {
+  const merged = merge(old, config, value => value === '')
+  const empty = Object.fromEntries(emptyConfig.map(name => [name, '']))
+  return merge(merged, emptyConfig.length === 0 ? undefined : empty, () => false)
+}
+
+export function mergeAnnotations(old: Strings, patch: Strings | undefined): Strings {
+  return merge(old, patch, value => value === '""' || value === 'null')
+}
+
+/** The map itself when the patch changes nothing of it. */
+function merge(
+  old: Strings,
+  patch: Strings | undefined,
+  isRemoval: (value: string) => boolean,
+): Strings {
+  if (patch === undefined) return old
+  // Lists and own fields, because `__proto__` and `constructor` are ordinary keys here.
+  const fields: [string, string][] = []
+  let isChanged = false
+  for (const key of Object.keys(old)) {
+    const value = old[key] as string
+    const given = Object.hasOwn(patch, key) ? patch[key] : undefined
+    if (given === undefined) fields.push([key, value])
+    else if (isRemoval(given)) isChanged = true
+    else {
+      fields.push([key, given])
+      isChanged ||= given !== value
+    }
+  }
+  const oldCount = fields.length
+  for (const key of Object.keys(patch)) {
+    const value = patch[key] as string
+    if (!Object.hasOwn(old, key) && !isRemoval(value)) fields.push([key, value])
+  }
+  if (fields.length > oldCount) return sortedMap(fields)
+  return isChanged ? Object.fromEntries(fields) : old
+}
+
+export function hasTooManyAnnotations(annotations: Strings): boolean {
+  return Object.keys(annotations).length > annotationsMax
+}
+
+/** Compares maps by identity, which `merge` keeps when it changes nothing. */
+export function isSame<T extends App | Fn | Trigger>(old: T, merged: T): boolean {
+  for (const key in old) if (old[key] !== merged[key]) return false
+  return true
+}
