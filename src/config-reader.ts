@@ -82,8 +82,9 @@ export class Reader {
     return false
   }
 
-  list(names: readonly string[]): string[] {
-    return this.text(names, '')
+  /** Values between commas; those of `flag` where it is given. */
+  list(names: readonly string[], flag?: string): string[] {
+    return (flag ?? this.text(names, ''))
       .split(',')
       .map(part => part.trim())
       .filter(part => part !== '')

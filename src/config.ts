@@ -8,10 +8,12 @@ import { type ClusterConfig, type ClusterFlags, readCluster } from './config-clu
 import { type DockerConfig, readDocker } from './config-docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './config-http.ts'
 import { type Env, Reader, timerMsMax } from './config-reader.ts'
+import { readTls, type TlsConfig, type TlsFlags } from './config-tls.ts'
 
 export interface Config {
   readonly host: string
   readonly port: number
+  readonly tls: TlsConfig | undefined
   readonly dataDir: string
   /** Where servers of this user leave a record for the command line (`servers.ts`). */
   readonly stateDir: string
@@ -69,7 +71,7 @@ export interface ExecConfig {
   readonly isIsolationRequired: boolean
 }
 
-export interface ConfigFlags extends ClusterFlags {
+export interface ConfigFlags extends ClusterFlags, TlsFlags {
   readonly listen?: string
   readonly data?: string
   readonly auth?: boolean
@@ -128,9 +130,13 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   if (!levels.includes(level)) {
     read.faults.push(`--log-level: "${level}" is not one of ${levels.join(', ')}`)
   }
+  const tls = readTls(read, flags, parseListen)
+  // Peers take the port after the API's; beside 443 they keep their usual one.
+  const beforePeers = tls !== undefined && listen?.port === 443 ? { ...listen, port: 8080 } : listen
   const config: Config = {
     host: listen?.host ?? '0.0.0.0',
     port: listen?.port ?? 8080,
+    tls,
     dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
     stateDir: stateDirFrom(env),
     isAuthOff,
@@ -141,7 +147,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     limits: readLimits(read),
     exec: readExec(read),
     docker: readDocker(read, homeFrom(env)),
-    cluster: readCluster(read, flags, listen, parseListen),
+    cluster: readCluster(read, flags, beforePeers, parseListen),
   }
   if (read.faults.length > 0) return { ok: false, faults: read.faults }
   return { ok: true, config: Object.freeze(config) }
@@ -175,6 +181,9 @@ function stateDirFrom(env: Env): string {
 export interface ClientConfig {
   /** Without a slash at its end. */
   readonly url: string
+  readonly isUrlGiven: boolean
+  /** PEM of the authorities to trust in place of the machine's, or `''`. */
+  readonly ca: string
   readonly token: string | undefined
   /** Directories whose `admin.token` may be that of the server, best first. */
   readonly dataDirs: readonly string[]
@@ -193,7 +202,8 @@ export type ClientConfigResult =
 /** The settings of commands that talk to a server. */
 export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResult {
   const read = new Reader(env)
-  const text = flags.url ?? read.text(['FND_URL', 'FN_API_URL'], 'http://127.0.0.1:8080')
+  const given = flags.url ?? (read.text(['FND_URL', 'FN_API_URL'], '') || undefined)
+  const text = given ?? 'http://127.0.0.1:8080'
   const full = /^[a-z]+:\/\//i.test(text) ? text : `http://${text}`
   const url = URL.canParse(full) ? new URL(full) : undefined
   if (url === undefined || !/^https?:$/.test(url.protocol)) {
@@ -201,6 +211,10 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
   }
   const token = flags.token ?? read.text(['FND_TOKEN', 'FN_TOKEN'], '')
   const dataDir = read.text(['FND_DATA'], '')
+  const ca = read.text(['FND_CA'], '')
+  if (ca !== '' && !ca.includes('-----BEGIN CERTIFICATE-----')) {
+    read.faults.push('FND_CA: holds no certificate in PEM format; FND_CA_FILE takes a path')
+  }
   if (read.faults.length > 0 || url === undefined) return { ok: false, faults: read.faults }
   // Fn's client takes a base that ends in its API version; both work here.
   const path = url.pathname.replace(/\/+$/, '').replace(/\/v[12]$/, '')
@@ -208,6 +222,8 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
     ok: true,
     config: {
       url: `${url.origin}${path}`,
+      isUrlGiven: given !== undefined,
+      ca,
       token: token === '' ? undefined : token,
       dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve('./fnd-data')],
       stateDir: stateDirFrom(env),

@@ -29,7 +29,6 @@ import { Slices } from './exec/process/slices.ts'
 import { Runner } from './exec/runner.ts'
 import { specOf } from './exec/spec.ts'
 import { tryStart } from './exec/trial.ts'
-import { listenHttp } from './http/server.ts'
 import { IdSource } from './ids.ts'
 import type { Logger } from './log.ts'
 import { makeReports } from './reports.ts'
@@ -46,6 +45,7 @@ import { type AnswersForAll, answerForAll } from './wiring/answers.ts'
 import { type BalancerNode, openBalancer, PeerCalls } from './wiring/balancer.ts'
 import { type ClusterNode, openCluster, referencedBundles } from './wiring/cluster.ts'
 import { Ending, untilStopped } from './wiring/ending.ts'
+import { openListener } from './wiring/listener.ts'
 import { openScale, type Scale } from './wiring/scale.ts'
 
 export interface FndNode extends AsyncDisposable {
@@ -124,7 +124,7 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
   }
   const forAll = answerForAll(cluster, peerCalls.handlers, { ...parts, output })
   const server = await listen(config, log, store, { ...parts, ...shared, forAll })
-  const url = urlOf(config.host, server.port)
+  const { url } = server
   cluster.announce(publicUrlOf(config, cluster.address, server.port))
   const { stateDir, dataDir } = config
   opening.defer(announceServer(stateDir, { url, dataDir, pid: process.pid }))
@@ -343,7 +343,11 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   }
   const onBug = makeOnBug(log)
   const callers = new Callers(
-    { isProxy: config.proxies.isNamed, publicUrl: config.publicUrl },
+    {
+      isProxy: config.proxies.isNamed,
+      publicUrl: config.publicUrl,
+      isTls: config.tls !== undefined,
+    },
     request => server.addressOf(request),
   )
   const invoke = {
@@ -391,10 +395,8 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     config.cors.origins.length > 0
       ? (request: Request) => host(request) ?? api.fetch(request)
       : pastRouter(host, directInvoke(invoke), directGateway(invoke), api.fetch)
-  const server = await listenHttp(
-    { hostname: config.host, port: config.port, idleTimeout: idleS, fetch },
-    config.proxies.hasProtocol ? config.proxies.isNamed : undefined,
-  )
+  const options = { hostname: config.host, port: config.port, idleTimeout: idleS, fetch }
+  const server = await openListener(config, options, log)
   // Routes that stream for long ask it to lift the timeout of their connection.
   api.server = server.bun
   return server
@@ -429,17 +431,11 @@ async function collectBundles(store: Store, log: Logger): Promise<void> {
   await store.queue.bodies.collect(bundleGraceMs)
 }
 
-/** For people on this machine: a wildcard address is reached through loopback. */
-function urlOf(host: string, port: number): string {
-  if (host === '0.0.0.0' || host === '') return `http://127.0.0.1:${port}`
-  if (host === '::') return `http://[::1]:${port}`
-  return host.includes(':') ? `http://[${host}]:${port}` : `http://${host}:${port}`
-}
-
 /** Where clients reach the HTTP API from elsewhere. */
 function publicUrlOf(config: Config, peerAddress: string, port: number): string {
   if (config.publicUrl !== '') return config.publicUrl
   const isAny = config.host === '0.0.0.0' || config.host === '::' || config.host === ''
   const host = isAny ? peerAddress.replace(/:\d+$/, '') : config.host
-  return `http://${host.includes(':') && !host.startsWith('[') ? `[${host}]` : host}:${port}`
+  const scheme = config.tls === undefined ? 'http' : 'https'
+  return `${scheme}://${host.includes(':') && !host.startsWith('[') ? `[${host}]` : host}:${port}`
 }

@@ -21,7 +21,7 @@ export class Callers {
   readonly #peerOf: (request: Request) => string
 
   constructor(rules: CallerRules, peerOf: (request: Request) => string) {
-    this.isPlain = !/^https:/i.test(rules.publicUrl)
+    this.isPlain = rules.isTls !== true && !/^https:/i.test(rules.publicUrl)
     this.#rules = rules
     this.#peerOf = peerOf
   }
@@ -43,6 +43,8 @@ export interface CallerRules {
   readonly isProxy: ((address: string) => boolean) | undefined
   /** Where callers reach the server, or `''`. */
   readonly publicUrl: string
+  /** The listener itself speaks TLS. */
+  readonly isTls?: boolean
 }
 
 /** How a function is to see its caller. */
@@ -58,9 +60,10 @@ export function callerFrom(
   said: ForwardedHeaders,
   peer: string,
   host: string,
-  { isProxy, publicUrl }: CallerRules,
+  { isProxy, publicUrl, isTls }: CallerRules,
 ): Caller {
-  const scheme = publicUrl.toLowerCase() === `https://${host.toLowerCase()}` ? 'https' : 'http'
+  const isPublic = publicUrl.toLowerCase() === `https://${host.toLowerCase()}`
+  const scheme = isTls === true || isPublic ? 'https' : 'http'
   const own = { 'x-forwarded-proto': scheme, 'x-forwarded-host': host }
   if (isProxy === undefined) {
     // Nothing is believed, but what stands before the last address passes, as from proxy to proxy.

@@ -85,8 +85,8 @@ export function makeApi(parts: ApiParts): AnyElysia {
     normalize: false,
     // Bun's own router matches paths differently; tests and server shall take the same one.
     systemRouter: false,
-    // Elysia otherwise assumes a host name of at least four characters.
-    handler: { standardHostname: false },
+    // Where Elysia looks for the path: behind `http://`, or, if true, behind `https://abc`.
+    handler: { standardHostname: parts.config.tls !== undefined },
   })
   const count = new RequestCount(parts.counterOf)
   app.onError(({ error, request, route }) => count.failed(request, route, mapError(error, request)))

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { ClientConfig } from '../config.ts'
 import { findServer, findServers, isThisHost } from '../servers.ts'
 import { CliError, type ExitReason } from './failure.ts'
+import { certificateFailure, serverUrl, tlsOptions } from './trust.ts'
 
 export interface Request {
   readonly method?: string
@@ -29,10 +30,10 @@ export class FndClient {
   #token: string | undefined
 
   constructor(config: ClientConfig, events?: ClientEvents) {
-    this.url = config.url
+    this.url = serverUrl(config)
     this.#config = config
     this.#events = events
-    this.#token = config.token ?? localToken(config)
+    this.#token = config.token ?? localToken({ ...config, url: this.url })
   }
 
   /** The raw answer, whatever its status. `target` is a path, or a whole URL. */
@@ -41,12 +42,14 @@ export class FndClient {
     if (request.isPublic !== true && this.#token !== undefined) {
       headers.set('authorization', `Bearer ${this.#token}`)
     }
+    const url = target.startsWith('/') ? `${this.url}${target}` : target
     try {
-      const response = await fetch(target.startsWith('/') ? `${this.url}${target}` : target, {
+      const response = await fetch(url, {
         method: request.method ?? 'GET',
         headers,
         // A call may take as long as its function's limit, and a followed log has no end.
         timeout: false,
+        ...(url.startsWith('https:') ? { tls: await tlsOptions(this.#config, url) } : {}),
         ...(request.body === undefined ? {} : { body: request.body }),
         ...(request.signal === undefined ? {} : { signal: request.signal }),
       } as RequestInit)
@@ -55,7 +58,7 @@ export class FndClient {
       return response
     } catch (cause) {
       if (request.signal?.aborted === true) throw cause
-      throw this.#unreachable(cause)
+      throw certificateFailure(url, cause) ?? this.#unreachable(cause)
     }
   }
 

@@ -90,6 +90,7 @@ function privateConfig(host: Host, dataDir: string, port: number): Config {
   return {
     ...read.config,
     isAuthOff: false,
+    tls: undefined,
     stateDir: dataDir,
     exec: { ...read.config.exec, spareWorkers: 0 },
   }

@@ -14,13 +14,18 @@ export interface ServerOptions {
   readonly port: number
   /** Seconds, at most 255; 0 = none. */
   readonly idleTimeout: number
-  readonly fetch: (request: Request) => Response | Promise<Response>
+  readonly fetch: (request: Request, server: Server) => Response | Promise<Response>
 }
 
-type Server = Bun.Server<undefined>
+export type Server = Bun.Server<undefined>
+
+/** A server at its port. */
+export type Bound = Pick<HttpServer, 'bun' | 'stop'>
+export type Bind = (options: ServerOptions) => Promise<Bound>
 
 export interface HttpServer {
   readonly port: number
+  /** Its `timeout` and `requestIP` work for any request, also after TLS replaced this server. */
   readonly bun: Server
   /** Where a request comes from; `''` when its caller has left. */
   addressOf(request: Request): string
@@ -35,18 +40,21 @@ export interface HttpServer {
 export async function listenHttp(
   options: ServerOptions,
   isProxy?: (address: string) => boolean,
+  bind: Bind = bindPlain,
 ): Promise<HttpServer> {
   if (isProxy === undefined) {
-    const bun = await serve(options)
+    const bound = await bind(options)
+    const { bun } = bound
     return {
       port: bun.port ?? options.port,
       bun,
       addressOf: request => bun.requestIP(request)?.address ?? '',
-      stop: isForced => bun.stop(isForced),
+      stop: isForced => bound.stop(isForced),
     }
   }
   const { hostname, port } = options
-  const bun = await serve({ ...options, hostname: '127.0.0.1', port: 0 })
+  const bound = await bind({ ...options, hostname: '127.0.0.1', port: 0 })
+  const { bun } = bound
   const front = await ProxyFront.open({ hostname, port, innerPort: bun.port ?? 0, isProxy })
   return {
     port: front.port,
@@ -57,16 +65,17 @@ export async function listenHttp(
     },
     stop: isForced => {
       front.stop(isForced === true)
-      return bun.stop(isForced)
+      return bound.stop(isForced)
     },
   }
 }
 
-async function serve(options: ServerOptions): Promise<Server> {
+async function bindPlain(options: ServerOptions): Promise<Bound> {
   // A timeout for connections that never said anything is known to Bun's own manners alone.
   const server = options.idleTimeout > 0 ? undefined : await serveAsNode(options)
   // Limits of bodies are checked where their errors are known; bodies stream.
-  return server ?? Bun.serve({ ...options, maxRequestBodySize: Number.MAX_SAFE_INTEGER })
+  const bun = server ?? Bun.serve({ ...options, maxRequestBodySize: Number.MAX_SAFE_INTEGER })
+  return { bun, stop: isForced => bun.stop(isForced) }
 }
 
 async function serveAsNode({ hostname, port, fetch }: ServerOptions): Promise<Server | undefined> {
@@ -105,7 +114,7 @@ async function serveAsNode({ hostname, port, fetch }: ServerOptions): Promise<Se
         return new Promise(() => undefined)
       }
       if (headers.has('expect')) socketOf(request)?.write('HTTP/1.1 100 Continue\r\n\r\n')
-      return fetch(request)
+      return fetch(request, server)
     },
   })
   return server

@@ -341,6 +341,9 @@ function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): v
     limit(resource.processes, child.limits.pidsMax)
     for (let cap = 0; cap <= capabilityLast; cap++) script.maybe('prctl', 24, cap, 0, 0, 0)
   }
+  // A capability that lets fnd bind port 443 without root would otherwise survive the execve.
+  const [ambient, clearAll] = [47, 4]
+  script.maybe('prctl', ambient, clearAll, 0, 0, 0)
   const noNewPrivileges = 38
   script.must('prctl', noNewPrivileges, 1, 0, 0, 0)
 }

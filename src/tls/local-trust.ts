@@ -1,0 +1,39 @@
+/**
+ * How the command line trusts a TLS node on its own machine, whose certificates name public hosts
+ * or are not issued yet. The node also serves a certificate of its own making under a reserved
+ * name, and leaves the authority of that one beside the admin token.
+ */
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+export interface LocalTrust {
+  readonly url: string
+  readonly serverName: string
+  /** PEM. */
+  readonly ca: string
+}
+
+const fileName = 'local-tls.json'
+
+export function writeLocalTrust(dataDir: string, trust: LocalTrust): void {
+  const path = join(dataDir, fileName)
+  writeFileSync(`${path}.new`, JSON.stringify(trust), { mode: 0o600 })
+  renameSync(`${path}.new`, path)
+}
+
+export function removeLocalTrust(dataDir: string): void {
+  rmSync(join(dataDir, fileName), { force: true })
+}
+
+export function readLocalTrust(dataDir: string): LocalTrust | undefined {
+  try {
+    const trust = JSON.parse(readFileSync(join(dataDir, fileName), 'utf8')) as LocalTrust
+    return URL.canParse(trust.url) ? trust : undefined
+  } catch (cause) {
+    // A power cut may leave the file empty; the next start writes it again.
+    if (cause instanceof SyntaxError) return undefined
+    const { code = '' } = cause as NodeJS.ErrnoException
+    if (['ENOENT', 'EACCES', 'ENOTDIR'].includes(code)) return undefined
+    throw cause
+  }
+}

@@ -1,0 +1,41 @@
+/** Opens the ports for clients: the API's, and with TLS the one that redirects to it. */
+import type { Config } from '../config.ts'
+import { placeText } from '../config-cluster.ts'
+import { StartError } from '../errors.ts'
+import { type Bind, type HttpServer, listenHttp, type ServerOptions } from '../http/server.ts'
+import type { Logger } from '../log.ts'
+import { removeLocalTrust } from '../tls/local-trust.ts'
+
+export interface Listener extends HttpServer {
+  /** Where it answers, for people on this machine. */
+  readonly url: string
+}
+
+export type OpenPort = (options: ServerOptions, bind?: Bind) => Promise<Listener>
+
+export async function openListener(
+  config: Config,
+  options: ServerOptions,
+  log: Logger,
+): Promise<Listener> {
+  removeLocalTrust(config.dataDir)
+  const open: OpenPort = (each, bind) => openPort(config, each, bind)
+  if (config.tls === undefined) return open(options)
+  const { openTls } = await import('./tls.ts')
+  return openTls(config, config.tls, options, { open, log })
+}
+
+async function openPort({ proxies }: Config, options: ServerOptions, bind?: Bind) {
+  const isProxy = proxies.hasProtocol ? proxies.isNamed : undefined
+  const server = await listenHttp(options, isProxy, bind).catch(cause => {
+    if (cause.code !== 'EACCES') throw cause
+    throw new StartError(
+      `port ${options.port} needs the capability CAP_NET_BIND_SERVICE: set ` +
+        'AmbientCapabilities=CAP_NET_BIND_SERVICE in the systemd unit, or lower the sysctl ' +
+        'net.ipv4.ip_unprivileged_port_start',
+      { cause },
+    )
+  })
+  const host = { '0.0.0.0': '127.0.0.1', '::': '::1' }[options.hostname] ?? options.hostname
+  return { ...server, url: `${server.bun.protocol}://${placeText({ host, port: server.port })}` }
+}

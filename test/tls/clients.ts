@@ -1,0 +1,36 @@
+/** Clients that are not the runtime's own, and the compiled command line. */
+import { binary, type Fnd } from '../e2e/fnd.ts'
+
+export async function run(command: readonly string[], env: Record<string, string>, stdin = '') {
+  const options = { env, cwd: '/', stdin: new Blob([stdin]).stream(), stderr: 'pipe' } as const
+  const child = Bun.spawn([...command], options)
+  const [out, err, code] = await Promise.all([
+    child.stdout.text(),
+    child.stderr.text(),
+    child.exited,
+  ])
+  return { out, err, code }
+}
+
+/** Every host name is reached at 127.0.0.1. */
+export function curl(words: readonly string[], stdin?: string) {
+  const command = ['curl', '-sS', '--connect-to', '::127.0.0.1:', ...words]
+  return run(command, { PATH: process.env.PATH ?? '' }, stdin)
+}
+
+export function cli(env: Record<string, string>, ...words: readonly string[]) {
+  return run([binary, ...words], { HOME: '/nonexistent', ...env })
+}
+
+/** Deploys `source` as `default/<name>`, as a user on the node's machine does. */
+export async function deploy(fnd: Fnd, name: string, source: string, ...flags: readonly string[]) {
+  const file = `${fnd.dir}/code/${name}.js`
+  await Bun.write(file, source)
+  const { code, err } = await cli({ FND_DATA: fnd.dataDir }, 'deploy', file, ...flags)
+  if (code !== 0) throw new Error(err)
+}
+
+export function freePort(): number {
+  using probe = Bun.listen({ hostname: '127.0.0.1', port: 0, socket: { data() {} } })
+  return probe.port
+}
