@@ -79,7 +79,7 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
       onExpelled: reason => ending.ask(reason),
     }),
   )
-  const { store, secrets, spread } = cluster
+  const { store, secrets, replicator } = cluster
   const token = config.isAuthOff ? '' : ensureAdminToken(config.dataDir)
   const ids = newIdSource()
   const output = new CallOutput({ limits: config.limits, clock: systemClock, logger: log })
@@ -90,7 +90,7 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
       dataDir: config.dataDir,
       config: config.exec,
       version,
-      bundles: spread,
+      bundles: replicator,
       output,
       onSparesGivenUp: detail => log.warn({ detail }, 'no spare workers: starts take longer'),
     }),
@@ -234,7 +234,7 @@ interface ExecParts {
   readonly log: Logger
 }
 
-function makeExec(config: Config, { store, spread }: ClusterNode, parts: ExecParts) {
+function makeExec(config: Config, { store, replicator }: ClusterNode, parts: ExecParts) {
   const { ids, output, syslog, drivers, metrics, log } = parts
   const cpus = coresFor()
   const counter = new CallCounter(spec => metrics.fn(spec))
@@ -262,7 +262,7 @@ function makeExec(config: Config, { store, spread }: ClusterNode, parts: ExecPar
   const specOf = (route: FnRoute) => specOfRoute(route, store, pauseAfterMs)
   const code: CodeSource = {
     isHere: route => isBundleHere(route, store),
-    bring: route => spread.ensure(bundleOf(route) ?? ''),
+    bring: route => replicator.ensure(bundleOf(route) ?? ''),
     heldMax: config.limits.waitingMax,
     waitMs: config.limits.waitMs,
   }
@@ -270,7 +270,7 @@ function makeExec(config: Config, { store, spread }: ClusterNode, parts: ExecPar
   store.bundles.onStored(() => invocations.codeArrived())
   store.routes.onChange(({ fnId, before, after }) => {
     const hash = after === undefined ? undefined : bundleOf(after)
-    if (hash !== undefined) spread.want(hash)
+    if (hash !== undefined) replicator.want(hash)
     invocations.routeChanged(fnId, after)
     if (after === undefined && before !== undefined) {
       metrics.forgetFn(fnId)
@@ -284,10 +284,10 @@ function makeExec(config: Config, { store, spread }: ClusterNode, parts: ExecPar
 }
 
 /** With the functions that there are at the start. */
-function beginWith({ store, spread }: ClusterNode, invocations: Invocations): void {
+function beginWith({ store, replicator }: ClusterNode, invocations: Invocations): void {
   for (const route of store.routes.all()) {
     const hash = bundleOf(route)
-    if (hash !== undefined) spread.want(hash)
+    if (hash !== undefined) replicator.want(hash)
     invocations.routeChanged(route.fn.id, route)
   }
 }
@@ -331,8 +331,8 @@ type ListenParts = ReturnType<typeof makeExec> & {
 async function listen(config: Config, log: Logger, store: Store, parts: ListenParts) {
   const { balancing, forAll, docker, secrets, metrics, token, state, ids, cluster, scale } = parts
   const disk = new DiskSpace(config.dataDir, systemClock)
-  const { spread, peers } = cluster
-  const reports = makeReports({ ...parts, ...forAll, config, store, disk, spread, peers })
+  const { replicator, peers } = cluster
+  const reports = makeReports({ ...parts, ...forAll, config, store, disk, replicator, peers })
   const balancer = () => balancing.balancer.stats
   metrics.watch({ ...reports.sources, scale: scale.stats, balancer })
   // Bun counts in whole seconds, at most 255; 0 means no limit.
@@ -367,7 +367,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     clock: systemClock,
     ids,
     log,
-    bundles: spread,
+    bundles: replicator,
     images: docker.images,
     secrets,
     reports,

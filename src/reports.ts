@@ -28,7 +28,7 @@ export interface ReportParts {
   readonly docker: DockerParts
   readonly disk: DiskSpace
   readonly invocations: Invocations
-  readonly spread: { readonly stats: Omit<BundleStats, 'callsHeld'> }
+  readonly replicator: { readonly stats: Omit<BundleStats, 'callsHeld'> }
   readonly peers: { states(): readonly PeerStatus[] }
   /** Of all nodes, this one's included. */
   readonly allInstances: (fnId: string) => Promise<AllInstances>
@@ -254,7 +254,7 @@ function metricSources(parts: ReportParts): MetricSources {
     },
     raft: () => raftStats(store),
     peers: () => peerStats(store, parts.peers.states()),
-    bundles: () => ({ ...parts.spread.stats, callsHeld: parts.invocations.held }),
+    bundles: () => ({ ...parts.replicator.stats, callsHeld: parts.invocations.held }),
     queue: () => ({ ...store.queue.totals, fileBytes: store.queue.fileBytes }),
     logs: () => output.stats,
     syslog: () => syslog.stats,

@@ -53,7 +53,7 @@ const openFiles: Readonly<Record<string, string>> = {
   'src/exec/output/syslog-url.ts': 'pure parsing of addresses',
   'src/raft/crc32c.ts': 'a pure function of bytes',
   'src/raft/desk.ts': 'memory that pure functions of bytes share',
-  'src/raft/electorate.ts': 'pure functions of what a member says of itself',
+  'src/raft/voters.ts': 'pure functions of what a member says of itself',
   'src/raft/split.ts': 'a pure function of entries',
   'src/raft/wire.ts': 'pure functions of bytes',
   'src/store/fsync.ts': 'flushes files and directories; no state',
@@ -78,10 +78,10 @@ const coreFiles = [
   /^src\/exec\/docker\/(format-\w+|refusal|sniff)\.ts$/,
   /^src\/store\/state\/(apply|checks|kinds?|kinds\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|work)\.ts$/,
-  /^src\/lb\/(place|loads|telling|scale)\.ts$/,
+  /^src\/lb\/(place|loads|load-reporter|scale)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
   /^src\/raft\/(types|quorum|confchange|log|progress|readindex|core|role-\w+)\.ts$/,
-  /^src\/raft\/(describe|electorate)\.ts$/,
+  /^src\/raft\/(describe|voters)\.ts$/,
 ]
 /** Pure files that only serve a core: a core may use them, and they obey the same rules. */
 const coreParts = [

@@ -7,7 +7,7 @@ import type { Logger } from '../log.ts'
 import type { DriverObserver, SnapshotEvent } from '../raft/observer.ts'
 import type { NodeId, Role } from '../raft/types.ts'
 
-export interface RaftLogOptions {
+export interface RaftLoggerOptions {
   readonly log: Logger
   readonly clock: Clock
   /** Heartbeats that are further apart are told of; a third of the election timeout. */
@@ -21,14 +21,14 @@ type Level = 'info' | 'warn' | 'error'
 
 /** One kind of line that may repeat. */
 class Repeating {
-  readonly #options: RaftLogOptions
+  readonly #options: RaftLoggerOptions
   readonly #level: Level
   readonly #text: string
   #toldMs = Number.NEGATIVE_INFINITY
   #untold = 0
   #worstMs = 0
 
-  constructor(options: RaftLogOptions, level: Level, text: string) {
+  constructor(options: RaftLoggerOptions, level: Level, text: string) {
     this.#options = options
     this.#level = level
     this.#text = text
@@ -53,8 +53,8 @@ class Repeating {
 
 const noDetails = {}
 
-export class RaftLog implements DriverObserver {
-  readonly #options: RaftLogOptions
+export class RaftLogger implements DriverObserver {
+  readonly #options: RaftLoggerOptions
   readonly #slowFsync: Repeating
   readonly #slowApply: Repeating
   readonly #lateLeader: Repeating
@@ -65,7 +65,7 @@ export class RaftLog implements DriverObserver {
   #role: Role = 'follower'
   #lead: NodeId = 0
 
-  constructor(options: RaftLogOptions) {
+  constructor(options: RaftLoggerOptions) {
     this.#options = options
     const of = (level: Level, text: string) => new Repeating(options, level, text)
     this.#slowFsync = of('warn', 'the disk is slow: a write of the log took long')

@@ -2,8 +2,8 @@
 import { FndError } from '../errors.ts'
 import type { PoolLoad } from '../exec/pool/inventory.ts'
 import type { LoadReport, NodeLoad } from './load.ts'
+import { LoadReporter } from './load-reporter.ts'
 import type { Loads } from './loads.ts'
-import { Telling } from './telling.ts'
 
 export interface LoadExchangeParts {
   readonly selfId: number
@@ -22,7 +22,7 @@ const dueMs = 1000
 
 export class LoadExchange {
   readonly #parts: LoadExchangeParts
-  readonly #telling = new Telling()
+  readonly #reporter = new LoadReporter()
   /** Nodes that were told everything, and whether they are being told something. */
   readonly #told = new Map<number, { isBusy: boolean; isLevel: boolean }>()
   #toldMs = Number.NEGATIVE_INFINITY
@@ -36,7 +36,7 @@ export class LoadExchange {
     const { own, loads, selfId, others, nowMs } = this.#parts
     const { fns, ...node } = own()
     const atMs = nowMs()
-    const report = this.#telling.next(node, fns, atMs - this.#toldMs >= dueMs)
+    const report = this.#reporter.next(node, fns, atMs - this.#toldMs >= dueMs)
     if (report !== undefined) {
       this.#toldMs = atMs
       loads.report(selfId, report, atMs)
@@ -59,7 +59,7 @@ export class LoadExchange {
       if (report !== undefined) state.isLevel = false
       return
     }
-    const reports = state.isLevel ? (report === undefined ? [] : [report]) : this.#telling.whole()
+    const reports = state.isLevel ? (report === undefined ? [] : [report]) : this.#reporter.whole()
     if (reports.length === 0) return
     state.isBusy = true
     state.isLevel = true

@@ -36,7 +36,7 @@ export const periodsMax = 60
 /** One a second. */
 const looksPerPeriod = 10
 
-export class UsageBook {
+export class UsageHistory {
   #looks: Strain[] = []
   #refusedBefore = 0
   #periods: readonly Usage[] = []

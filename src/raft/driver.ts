@@ -17,7 +17,6 @@ import { assert, FndError } from '../errors.ts'
 import { Applier } from './applier.ts'
 import { LogCache } from './cache.ts'
 import type { RaftCore } from './core.ts'
-import { isOnlyVoter, successorOf } from './electorate.ts'
 import { type MemberLimits, type MemberOptions, memberLimits, newCore } from './member-options.ts'
 import { Outbox } from './outbox.ts'
 import { type ProposalDone, Proposals, type Refusal } from './proposals.ts'
@@ -26,6 +25,7 @@ import { splitAt } from './split.ts'
 import { LogTail } from './tail.ts'
 import { Ticker } from './ticker.ts'
 import type { ConfChange, CoreStatus, Entry, HardState, Message, NodeId, Ready } from './types.ts'
+import { isOnlyVoter, successorOf } from './voters.ts'
 
 /** Readys without a write that are handled in one turn. */
 const readysPerTurn = 16

@@ -10,7 +10,7 @@ import { dirname } from 'node:path'
 import type { Key, RangeOptions, RootDatabase, Transaction } from 'lmdb'
 import { FndError } from '../errors.ts'
 import { commitError, explained, isFullDisk } from './lmdb-file.ts'
-import { freeBytesOf } from './log/room.ts'
+import { freeBytesOf } from './log/free-space.ts'
 
 export interface Change<K> {
   readonly removed: readonly K[]

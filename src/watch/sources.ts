@@ -51,7 +51,7 @@ export interface RaftPeerStats {
   readonly matchLag: number | undefined
 }
 
-/** Of `BundleSpread`. */
+/** Of `BundleReplicator`. */
 export interface BundleStats {
   readonly sentTotal: number
   readonly sentBytesTotal: number

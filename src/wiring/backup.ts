@@ -1,7 +1,7 @@
 /** Composition of a backup: the state as of one moment, the bundles it needs, and the keys. */
 import { ensureAdminToken, tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/fnd/backup.ts'
-import type { BundleSpread } from '../cluster/bundles/spread.ts'
+import type { BundleReplicator } from '../cluster/bundles/replicator.ts'
 import { FndError } from '../errors.ts'
 import type { Logger } from '../log.ts'
 import type { Store } from '../store/replica.ts'
@@ -20,7 +20,7 @@ interface BackupSources {
   readonly dataDir: string
   readonly store: Store
   readonly secrets: SecretBox
-  readonly spread: BundleSpread
+  readonly replicator: BundleReplicator
   readonly log: Logger
 }
 
@@ -72,11 +72,11 @@ async function backupOf(sources: BackupSources, snapshot: TakenSnapshot): Promis
  * Fetches what this node does not have. Those that are lost, on all nodes, are left out: the rest
  * is worth saving. Rejects with `bundle-unreachable` when another node may have one.
  */
-async function bundlesOf({ store, spread, log }: BackupSources, hashes: readonly string[]) {
+async function bundlesOf({ store, replicator, log }: BackupSources, hashes: readonly string[]) {
   const bundles: BackupPart[] = []
   const missing: string[] = []
   for (const hash of hashes) {
-    const tar = (await isHad(spread, hash)) ? store.bundles.tar(hash) : undefined
+    const tar = (await isHad(replicator, hash)) ? store.bundles.tar(hash) : undefined
     if (tar === undefined) {
       missing.push(hash)
       continue
@@ -104,9 +104,9 @@ function bodiesOf({ store, log }: BackupSources): readonly BackupPart[] {
   return parts
 }
 
-async function isHad(spread: BundleSpread, hash: string): Promise<boolean> {
+async function isHad(replicator: BundleReplicator, hash: string): Promise<boolean> {
   try {
-    await spread.ensure(hash)
+    await replicator.ensure(hash)
     return true
   } catch (cause) {
     if (cause instanceof FndError && cause.code === 'bundle-not-found') return false

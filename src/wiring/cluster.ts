@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { adoptAdminToken } from '../api/auth.ts'
 import type { Backups } from '../api/fnd/backup.ts'
 import { systemClock } from '../clock.ts'
+import { BundleReplicator } from '../cluster/bundles/replicator.ts'
 import { BundleServer } from '../cluster/bundles/serve.ts'
-import { BundleSpread } from '../cluster/bundles/spread.ts'
 import { Forwarder } from '../cluster/forward.ts'
 import { Freshness } from '../cluster/fresh.ts'
 import { Authority } from '../cluster/join/authority.ts'
@@ -18,12 +18,12 @@ import { PeerWatch } from '../cluster/link/peer-watch.ts'
 import { ClusterPeers, type PeerEvents } from '../cluster/link/peers.ts'
 import type { PeerHandlers } from '../cluster/link/types.ts'
 import { Announcer } from '../cluster/members/announcer.ts'
+import { Discovery, mustBeOfThisCluster } from '../cluster/members/discovery.ts'
 import { Members } from '../cluster/members/members.ts'
+import { PeerDirectory } from '../cluster/members/peer-directory.ts'
 import type { NodeRows } from '../cluster/members/ports.ts'
-import { Roll } from '../cluster/members/roll.ts'
-import { mustBeOfThisCluster, Seeker } from '../cluster/members/seeker.ts'
 import { upgradeRefusal } from '../cluster/members/upgrade.ts'
-import { RaftLog } from '../cluster/raft-logger.ts'
+import { RaftLogger } from '../cluster/raft-logger.ts'
 import { SnapshotTransfer } from '../cluster/snapshot-transfer.ts'
 import type { Config } from '../config.ts'
 import { placeText } from '../config-cluster.ts'
@@ -71,7 +71,7 @@ export interface ClusterNode extends AsyncDisposable {
   readonly peers: ClusterPeers
   readonly members: Members
   readonly fresh: Freshness
-  readonly spread: BundleSpread
+  readonly replicator: BundleReplicator
   /** Where peers reach this node. */
   readonly address: string
   /** It did not join just now. */
@@ -103,13 +103,13 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
     isFirst: store.state.nodes().every(({ id }) => id === nodeId),
   })
   opening.defer(() => authority.stop())
-  const roll = new Roll(store, (entered.entry?.joined?.nodes ?? []) as Node[])
+  const directory = new PeerDirectory(store, (entered.entry?.joined?.nodes ?? []) as Node[])
   const port = entered.entry?.port ?? config.cluster.peerListen.port
   const place = await advertised(config.cluster, port, config.cluster.join[0])
   // It may have learnt of its removal before it ended.
-  if (roll.isRemoved(nodeId)) throw new StartError(removedText(nodeId))
+  if (directory.isRemoved(nodeId)) throw new StartError(removedText(nodeId))
   const turnedAway = makeTurnedAway(parts, store, () => made.members)
-  const events = eventsOf(parts, store, roll, { joins: () => joins, turnedAway })
+  const events = eventsOf(parts, store, directory, { joins: () => joins, turnedAway })
   const peers = listenToPeers({ config, store, authority, handlers, events, port, place })
   opening.defer(() => peers.close())
   const joins = makeJoins({ store, authority, secrets, peers, config, log })
@@ -127,7 +127,7 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   })
   opening.defer(() => transfer.close())
   const bundleServer = opening.use(new BundleServer(store.bundles))
-  const spread = opening.use(makeSpread(store, peers, log))
+  const replicator = opening.use(makeReplicator(store, peers, log))
   opening.use(made.members)
   for (const each of [bundleServer.handlers, transfer.handlers()]) {
     Object.assign(handlers.calls, each.calls)
@@ -137,14 +137,14 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   Object.assign(handlers.calls, made.members.calls, made.forward.calls)
   Object.assign(late, { peers, transfer })
   const state: State = { ...store.state, propose: command => made.forward.propose(command) }
-  roll.tell(peers)
+  directory.tell(peers)
   authority.keepFresh(
     credentials => peers.renew(credentials),
     error => log.error({ err: error }, 'the certificate of this node could not be renewed'),
   )
   const watching = watchPeers(parts, peers)
   opening.defer(() => clearInterval(watching))
-  opening.use(makeSeeker(config, store, authority, peers))
+  opening.use(makeDiscovery(config, store, authority, peers))
   await store.start()
   const announcer = new Announcer(nodeId, state, () =>
     store.member.status().confState.voters.includes(nodeId),
@@ -152,8 +152,8 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   opening.defer(() => announcer.stop())
   const resources = opening.move()
   return {
-    ...{ store, state, secrets, peers, spread, members: made.members, fresh: made.fresh },
-    backups: backupsOf({ dataDir, store, secrets, spread, log }),
+    ...{ store, state, secrets, peers, replicator, members: made.members, fresh: made.fresh },
+    backups: backupsOf({ dataDir, store, secrets, replicator, log }),
     address: peers.address,
     wasMember: entered.entry?.joined === undefined,
     announce: apiUrl =>
@@ -168,7 +168,7 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
 
 function observerOf({ recorder, config, log }: ClusterParts) {
   const heartbeatGapMs = config.cluster.electionTimeoutMs / 3
-  return tellBoth(recorder, new RaftLog({ log, clock: systemClock, heartbeatGapMs }))
+  return tellBoth(recorder, new RaftLogger({ log, clock: systemClock, heartbeatGapMs }))
 }
 
 async function openMember(
@@ -249,17 +249,17 @@ function makeTurnedAway(
 function eventsOf(
   { log, onFatal, onTakesCalls }: ClusterParts,
   store: Store,
-  roll: Roll,
+  directory: PeerDirectory,
   on: { readonly joins: () => JoinServer; readonly turnedAway: (message: string) => void },
 ): PeerEvents {
   return {
     messages: (_from, messages) => store.member.receive(messages),
     unreachable: nodeId => store.member.unreachable(nodeId),
     admit: nodeId => {
-      if (!roll.isRemoved(nodeId)) return undefined
+      if (!directory.isRemoved(nodeId)) return undefined
       return { code: 'not-member', message: removedText(nodeId) }
     },
-    hello: (nodeId, hello) => roll.met(nodeId, hello.address),
+    hello: (nodeId, hello) => directory.met(nodeId, hello.address),
     problem: (node, reason, refusal) => {
       if (refusal === undefined) log.warn({ node, reason }, 'a node cannot be reached')
       else log.error({ node, refusal: refusal.code }, refusal.message)
@@ -402,8 +402,8 @@ function rowsOf(store: Store, forward: Forwarder): NodeRows {
   }
 }
 
-function makeSeeker(config: Config, store: Store, authority: Authority, peers: ClusterPeers) {
-  return new Seeker({
+function makeDiscovery(config: Config, store: Store, authority: Authority, peers: ClusterPeers) {
+  return new Discovery({
     targets: config.cluster.join,
     clusterId: store.identity.clusterId,
     authority: authority.pair.certificate,
@@ -412,8 +412,8 @@ function makeSeeker(config: Config, store: Store, authority: Authority, peers: C
   })
 }
 
-function makeSpread(store: Store, peers: ClusterPeers, log: Logger): BundleSpread {
-  return new BundleSpread({
+function makeReplicator(store: Store, peers: ClusterPeers, log: Logger): BundleReplicator {
+  return new BundleReplicator({
     bundles: store.bundles,
     peers,
     view: () => ({ self: store.identity.nodeId, conf: store.member.status().confState }),

@@ -9,7 +9,7 @@ import { Cores, coresFor } from '../exec/host.ts'
 import type { Runner } from '../exec/runner.ts'
 import { scaleHint } from '../lb/scale.ts'
 import { reasonOf } from '../lb/scale-reasons.ts'
-import { figuresOf, type NodeUsage, periodS, UsageBook, usageFrom } from '../lb/usage.ts'
+import { figuresOf, type NodeUsage, periodS, UsageHistory, usageFrom } from '../lb/usage.ts'
 import type { Node } from '../store/state/objects.ts'
 import type { ScaleStats } from '../watch/sources.ts'
 import type { ClusterNode } from './cluster.ts'
@@ -32,7 +32,7 @@ export function openScale(
   runner: Pick<Runner, 'strain' | 'stats'>,
 ): Scale {
   const { store } = cluster
-  const book = new UsageBook()
+  const book = new UsageHistory()
   const cores = new Cores()
   const { memoryMbUsed, memoryMbAvailable } = runner.stats()
   const own = { cores: coresFor(), memoryMb: memoryMbUsed + memoryMbAvailable }

@@ -13,9 +13,9 @@ test('a change at a follower is made by the leader, with its time', async () => 
   await using world = new World()
   world.add(1)
   world.add(2)
-  expect(await world.seat(2).forwarder.propose(command)).toEqual({ ok: true, object: null })
+  expect(await world.node(2).forwarder.propose(command)).toEqual({ ok: true, object: null })
   expect(world.commands).toEqual([{ by: 1, command: { ...command, atMs: 1_000_001 } }])
-  await world.seat(1).forwarder.propose(command)
+  await world.node(1).forwarder.propose(command)
   expect(world.commands[1]).toEqual({ by: 1, command })
 })
 

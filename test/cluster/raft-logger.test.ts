@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import pino from 'pino'
 import { PeerWatch } from '../../src/cluster/link/peer-watch.ts'
 import type { PeerState } from '../../src/cluster/link/types.ts'
-import { RaftLog } from '../../src/cluster/raft-logger.ts'
+import { RaftLogger } from '../../src/cluster/raft-logger.ts'
 
 function makeLog() {
   const lines: Record<string, unknown>[] = []
@@ -18,7 +18,7 @@ function makeLog() {
 
 function makeRaftLog() {
   const parts = makeLog()
-  return { ...parts, raft: new RaftLog({ ...parts, heartbeatGapMs: 130 }) }
+  return { ...parts, raft: new RaftLogger({ ...parts, heartbeatGapMs: 130 }) }
 }
 
 test('who leads is told once for each change', () => {

@@ -3,8 +3,8 @@
  * its time, so that all of them decide by what was true a while ago.
  */
 import { type Demand, type Effect, type InstanceId, Pool } from '../../src/exec/pool/pool.ts'
+import { LoadReporter } from '../../src/lb/load-reporter.ts'
 import { Loads, type Placeable } from '../../src/lb/loads.ts'
-import { Telling } from '../../src/lb/telling.ts'
 import { Agenda } from './agenda.ts'
 import { Cores } from './cores.ts'
 
@@ -115,7 +115,7 @@ export class Cluster {
     for (const other of this.nodes) {
       if (other === node) continue
       other.loads.back(id)
-      for (const report of node.telling.whole()) other.loads.report(id, report, this.agenda.nowMs)
+      for (const report of node.reporter.whole()) other.loads.report(id, report, this.agenda.nowMs)
     }
   }
 
@@ -157,7 +157,7 @@ export class SimNode {
   readonly id: number
   readonly pool: Pool<Call>
   readonly loads: Loads
-  readonly telling = new Telling()
+  readonly reporter = new LoadReporter()
   readonly cores: Cores
   busy = 0
   isCut = false
@@ -264,7 +264,7 @@ export class SimNode {
     if (!this.#isChanged && !isDue) return
     this.#isChanged = false
     const { fns, ...load } = this.pool.load(nowMs)
-    const report = this.telling.next({ ...load, busy: this.busy }, fns, isDue)
+    const report = this.reporter.next({ ...load, busy: this.busy }, fns, isDue)
     if (report === undefined) return
     this.#toldMs = nowMs
     this.loads.report(this.id, report, nowMs)

@@ -1,17 +1,17 @@
 import { expect, test } from 'bun:test'
 import { FndError } from '../../src/errors.ts'
-import { periodsMax, UsageBook, usageFrom } from '../../src/lb/usage.ts'
+import { periodsMax, UsageHistory, usageFrom } from '../../src/lb/usage.ts'
 import { quiet } from './usages.ts'
 
 const look = { calls: 0, memoryMb: 100, waitMs: 0, memoryWaitMs: 0, refusedTotal: 0 }
 const shares = () => ({ cores: 0.25, own: 0.1 })
 
-function looks(book: UsageBook, count: number, ...changes: readonly object[]): void {
+function looks(book: UsageHistory, count: number, ...changes: readonly object[]): void {
   for (let at = 0; at < count; at += 1) book.look({ ...look, ...changes[at] }, shares)
 }
 
 test('ten looks are a period: the most of each, what was refused in it, calls on average', () => {
-  const book = new UsageBook()
+  const book = new UsageHistory()
   looks(book, 9, { calls: 30, waitMs: 900.4, memoryWaitMs: 800, memoryMb: 300, refusedTotal: 2 })
   expect(book.periods).toEqual([])
   book.look({ ...look, refusedTotal: 5 }, shares)
@@ -23,7 +23,7 @@ test('ten looks are a period: the most of each, what was refused in it, calls on
 })
 
 test('it keeps ten minutes, and begins anew when nodes come or go', () => {
-  const book = new UsageBook()
+  const book = new UsageHistory()
   looks(book, 10 * periodsMax + 50)
   expect(book.periods).toHaveLength(periodsMax)
   looks(book, 5)

@@ -4,7 +4,7 @@
  * to an odd number of living voters, and never into a configuration that cannot elect.
  */
 import { type Action, type AutopilotView, plan } from '../../src/cluster/members/autopilot.ts'
-import { HealthBook } from '../../src/cluster/members/health.ts'
+import { HealthTracker } from '../../src/cluster/members/health.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import type { Node, NodeState } from '../../src/store/state/objects.ts'
@@ -17,7 +17,7 @@ const nodesMax = 8
 
 /** What one process knows for its looks. */
 interface Pilot {
-  readonly book: HealthBook
+  readonly book: HealthTracker
   readonly process: SimNode['process']
   wasLeader: boolean
   isStepOpen: boolean
@@ -117,7 +117,7 @@ export class Autopilot implements Governor {
     let pilot = this.#pilots.get(node.id)
     const { world, electionMs } = this.#cluster
     if (pilot === undefined || pilot.process !== process) {
-      const book = new HealthBook(electionMs * 2)
+      const book = new HealthTracker(electionMs * 2)
       pilot = { book, process, wasLeader: false, isStepOpen: false }
       this.#pilots.set(node.id, pilot)
     }

@@ -21,7 +21,7 @@ function needed(ids: readonly NodeId[]): number {
   return Math.floor(ids.length / 2) + 1
 }
 
-export class SpreadRound {
+export class ReplicationRound {
   /** Voters but this node. */
   readonly others: readonly NodeId[]
   /** Rejects with `FndError` `no-quorum`. */

@@ -20,7 +20,6 @@ import { authorityHash, isVouchedFor, joinFingerprint, peerNameOf } from '../lin
 import { connectTls, type Link } from '../link/transport.ts'
 import type { ClusterFiles } from './authority.ts'
 import { type KeyPair, makeKeyPair } from './certificates.ts'
-import { parseToken } from './token.ts'
 import {
   type JoinGrant,
   type JoinProgress,
@@ -28,7 +27,8 @@ import {
   joinFrameBytesMax,
   parseGrant,
   parseProgress,
-} from './words.ts'
+} from './messages.ts'
+import { parseToken } from './token.ts'
 
 export interface JoinOptions {
   /** Peer ports of members; any will do. */

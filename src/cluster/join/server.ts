@@ -12,15 +12,15 @@ import { type Hello, isSameMachine, type Refusal } from '../link/hello.ts'
 import { authorityHash, joinFingerprint } from '../link/identity.ts'
 import type { Link } from '../link/transport.ts'
 import type { Authority } from './authority.ts'
-import { isTrustedNeighbour } from './neighbour.ts'
-import { judgeToken, mintToken } from './token.ts'
+import { isTrustedLocalProcess } from './local-process.ts'
 import {
   faultOfRequest,
   type JoinGrant,
   type JoinProgress,
   type JoinRequest,
   joinFrameBytesMax,
-} from './words.ts'
+} from './messages.ts'
+import { judgeToken, mintToken } from './token.ts'
 
 const pendingMax = 64
 /** From one address, so that one machine cannot keep the others from being seen. */
@@ -146,7 +146,7 @@ export class JoinServer {
     const hasToken = request.token !== ''
     const fault = hasToken ? judgeToken(authority.pair, request.token, wallMs()) : undefined
     if (fault !== undefined) return refuse(link, 'not-member', fault)
-    const isVouched = hasToken || (isSameMachine(link) && (await isTrustedNeighbour(link)))
+    const isVouched = hasToken || (isSameMachine(link) && (await isTrustedLocalProcess(link)))
     if (!link.isOpen) return
     const lead = leader()
     if (lead.kind === 'other') {

@@ -1,17 +1,17 @@
 /**
  * A connection to a peer that is kept, for many requests at a time: small ones with their answers
- * here, heads and bodies of any size in `asking.ts` and `serving.ts`. The difference that matters
+ * here, heads and bodies of any size in `requests-{in,out}.ts`. The difference that matters
  * to a caller is whether a request may have been received: only if not is it safe to ask again.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
-import { type Asked, type Asker, Asking } from './asking.ts'
 import { dial, type Self, unreachable } from './connection.ts'
 import type { Service } from './exchange-frames.ts'
 import { failureFrom, failureOf, fndErrorOf } from './failure.ts'
 import { frameKinds, headFrame, makeFrame, splitHead } from './frames.ts'
 import { exchangesFrom, type Hello } from './hello.ts'
-import { type ServedHandler, Serving } from './serving.ts'
+import { IncomingRequests, type ServedHandler } from './requests-in.ts'
+import { type Asked, type Asker, OutgoingRequests } from './requests-out.ts'
 import type { Link } from './transport.ts'
 import { callBytesMax, type PeerHandlers } from './types.ts'
 
@@ -56,7 +56,7 @@ export class CallLink {
   #opening: Promise<Link> | undefined
   #lastId = 0
   #isStopped = false
-  #asking: Asking | undefined
+  #asking: OutgoingRequests | undefined
 
   constructor(options: CallLinkOptions) {
     this.#options = options
@@ -151,7 +151,7 @@ export class CallLink {
     const asking =
       Math.min(hello.protocolMax, this.#options.self.hello().protocolMax) < exchangesFrom
         ? undefined
-        : new Asking(link, this.#what, isSilent => onReady(!isSilent))
+        : new OutgoingRequests(link, this.#what, isSilent => onReady(!isSilent))
     this.#link = link
     link.onNonsense = this.#options.onNonsense
     this.#asking = asking
@@ -222,7 +222,7 @@ export function serveCalls(serving: CallServing, link: Link): void {
     if (runningBytes + link.pendingBytes > runningBytesMax) link.pause()
     else link.resume()
   }
-  const exchanges = new Serving(link, serving.from, serving.exchanges)
+  const exchanges = new IncomingRequests(link, serving.from, serving.exchanges)
   link.reader.sizeMax = callFrameBytesMax
   link.end = {
     closed: reason => exchanges.closed(reason ?? 'it closed the connection'),

@@ -1,13 +1,13 @@
 /** Uploads and downloads: named methods whose body, or answer, is of any size. */
 import { FndError } from '../../errors.ts'
-import type { Asker } from './asking.ts'
 import type { CallLink } from './calls.ts'
 import { unreachable } from './connection.ts'
 import { services } from './exchange-frames.ts'
 import { fndErrorOf } from './failure.ts'
 import type { Pieces } from './flow.ts'
 import { decodeJson, encodeJson } from './frames.ts'
-import type { Served, ServedHandler } from './serving.ts'
+import type { Served, ServedHandler } from './requests-in.ts'
+import type { Asker } from './requests-out.ts'
 import type { PeerHandlers } from './types.ts'
 
 /** UTF-8 in the clothes of Latin-1, as heads of exchanges are. */

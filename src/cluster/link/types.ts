@@ -1,6 +1,6 @@
 /** How the parts of a cluster see each other: peers that can be called, and handlers for calls. */
 import type { NodeId } from '../../raft/types.ts'
-import type { Served } from './serving.ts'
+import type { Served } from './requests-in.ts'
 
 /** A request to a peer and its answer: at most `callBytesMax` each. */
 export const callBytesMax = 9 * 1024 * 1024

@@ -165,7 +165,7 @@ export function plan(view: AutopilotView): Action | undefined {
   return (
     planTransfer(scene) ??
     planLearner(scene) ??
-    planSeats(scene) ??
+    planVoterSet(scene) ??
     planRemoval(scene) ??
     planRows(scene) ??
     planVersion(scene)
@@ -205,7 +205,7 @@ function planLearner(scene: Scene): Action | undefined {
   return change([{ type: 'add-learner', nodeId: missing }], `node ${missing} joined`)
 }
 
-function planSeats(scene: Scene): Action | undefined {
+function planVoterSet(scene: Scene): Action | undefined {
   const next = votersWanted(scene)
   if (next === undefined) return undefined
   const changes = changesTo(scene, next)
@@ -214,7 +214,7 @@ function planSeats(scene: Scene): Action | undefined {
 }
 
 /** Who sits where, best first: see the top of this file. */
-function seating(scene: Scene): { order: NodeId[]; living: number } {
+function rankCandidates(scene: Scene): { order: NodeId[]; living: number } {
   const { leaderId } = scene.view
   const staying = scene.voters.filter(id => !scene.isDeparting(id))
   const isLost = (id: NodeId) => scene.isDead(id) || scene.row(id)?.state === 'replaced'
@@ -232,7 +232,7 @@ function seating(scene: Scene): { order: NodeId[]; living: number } {
 
 function votersWanted(scene: Scene): readonly NodeId[] | undefined {
   const { votersMax } = scene.view.settings
-  const { order, living } = seating(scene)
+  const { order, living } = rankCandidates(scene)
   if (order.length === 0) return undefined
   const most = Math.min(order.length, votersMax)
   const wanted = most % 2 === 0 ? most - 1 : most
@@ -240,7 +240,7 @@ function votersWanted(scene: Scene): readonly NodeId[] | undefined {
   for (let size = wanted; size <= largest; size++) {
     const next = withLeader(scene, order.slice(0, size))
     // A leader that departs may sit in excess; nobody gives up a seat for an even number.
-    const isLossForNothing = next.length % 2 === 0 && isSeatLost(scene, next)
+    const isLossForNothing = next.length % 2 === 0 && isVoterDropped(scene, next)
     if (!isLossForNothing && isAllowed(scene, next, living)) {
       return next.length < scene.voters.length && isCandidateNear(scene) ? undefined : next
     }
@@ -249,7 +249,7 @@ function votersWanted(scene: Scene): readonly NodeId[] | undefined {
 }
 
 /** Whether somebody who lives and wants to stay is voted out. */
-function isSeatLost(scene: Scene, next: readonly NodeId[]): boolean {
+function isVoterDropped(scene: Scene, next: readonly NodeId[]): boolean {
   return scene.voters.some(id => !next.includes(id) && scene.isActive(id) && !scene.isDead(id))
 }
 
@@ -326,12 +326,12 @@ export function planPromotion(view: AutopilotView, id: NodeId): Planned {
   if (!scene.isActive(id)) return refused('node-draining')
   if (!scene.learners.includes(id) || !scene.isHealthy(id)) return refused('node-unreachable')
   if (!scene.isCaughtUp(id)) return refused('node-behind')
-  const { order } = seating(scene)
-  const isSeatFree = scene.voters.length % 2 === 0 && scene.voters.length < view.settings.votersMax
+  const { order } = rankCandidates(scene)
+  const hasVacancy = scene.voters.length % 2 === 0 && scene.voters.length < view.settings.votersMax
   const departing = scene.voters.find(one => one !== view.leaderId && !order.includes(one))
   const victim = departing ?? worstOf(scene, order)
-  if (victim === undefined && !isSeatFree) return refused('voters-even')
-  const rest = isSeatFree ? scene.voters : scene.voters.filter(one => one !== victim)
+  if (victim === undefined && !hasVacancy) return refused('voters-even')
+  const rest = hasVacancy ? scene.voters : scene.voters.filter(one => one !== victim)
   return swapped(scene, [...rest, id])
 }
 

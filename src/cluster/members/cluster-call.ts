@@ -5,11 +5,11 @@
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { PeerHandlers } from '../link/types.ts'
-import type { Outlook } from './outlook.ts'
+import type { ClusterView } from './cluster-view.ts'
+import type { Where } from './discovery.ts'
 import type { MembersParts } from './ports.ts'
+import type { Reconfigurer } from './reconfigurer.ts'
 import type { SeenPeer } from './report.ts'
-import type { Where } from './seeker.ts'
-import type { Steering } from './steering.ts'
 
 type Ask =
   | { readonly op: 'nodes' | 'pending' | 'addresses' }
@@ -24,13 +24,13 @@ const leaderTimeoutMs = 5000
 
 export class ClusterCall {
   readonly #parts: ClusterCallParts
-  readonly #outlook: Outlook
-  readonly #steering: Steering
+  readonly #cluster: ClusterView
+  readonly #reconfigurer: Reconfigurer
 
-  constructor(parts: ClusterCallParts, outlook: Outlook, steering: Steering) {
+  constructor(parts: ClusterCallParts, cluster: ClusterView, reconfigurer: Reconfigurer) {
     this.#parts = parts
-    this.#outlook = outlook
-    this.#steering = steering
+    this.#cluster = cluster
+    this.#reconfigurer = reconfigurer
   }
 
   /** To be served on the peer port. */
@@ -43,7 +43,7 @@ export class ClusterCall {
     const { raft, nodeId } = this.#parts
     const { lead } = raft.status()
     if (lead === nodeId) return this.#answer(ask)
-    if (lead === 0) return Promise.reject(this.#outlook.whyLeaderless())
+    if (lead === 0) return Promise.reject(this.#cluster.whyLeaderless())
     return this.ask(lead, ask, leaderTimeoutMs)
   }
 
@@ -54,7 +54,7 @@ export class ClusterCall {
 
   async #answer(ask: Ask): Promise<unknown> {
     const { joins, raft, nodeId, rows, peers } = this.#parts
-    if (ask.op === 'nodes') return this.#outlook.nodes()
+    if (ask.op === 'nodes') return this.#cluster.nodes()
     if (ask.op === 'addresses') return connectedAt(peers.states())
     if (ask.op === 'row') return rows.nodes().find(row => row.id === ask.id)?.state ?? null
     if (raft.status().role !== 'leader') {
@@ -66,11 +66,11 @@ export class ClusterCall {
       case 'approve':
         return joins.approve(ask.fingerprint)
       case 'promote':
-        return this.#steering.promote(ask.id)
+        return this.#reconfigurer.promote(ask.id)
       case 'demote':
-        return this.#steering.demote(ask.id)
+        return this.#reconfigurer.demote(ask.id)
       case 'transfer':
-        return this.#steering.handOver(ask.to)
+        return this.#reconfigurer.handOver(ask.to)
     }
   }
 }

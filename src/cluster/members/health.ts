@@ -8,7 +8,7 @@ interface Track {
   healthySinceMs: number | undefined
 }
 
-export class HealthBook {
+export class HealthTracker {
   readonly #healthyWithinMs: number
   readonly #tracks = new Map<NodeId, Track>()
 

@@ -8,6 +8,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { Node } from '../../store/state/objects.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { ClusterCall } from './cluster-call.ts'
+import { ClusterView } from './cluster-view.ts'
 import type {
   ClusterControl,
   ClusterStatus,
@@ -16,9 +17,8 @@ import type {
   PendingJoin,
 } from './control.ts'
 import { Departure } from './departure.ts'
-import { Outlook } from './outlook.ts'
 import type { MembersParts } from './ports.ts'
-import { Steering } from './steering.ts'
+import { Reconfigurer } from './reconfigurer.ts'
 
 const lookEveryMs = 250
 /** How long the leader is waited for where this node can answer too. */
@@ -26,17 +26,17 @@ const reportTimeoutMs = 1000
 
 export class Members implements ClusterControl, AsyncDisposable {
   readonly #parts: MembersParts
-  readonly #outlook: Outlook
-  readonly #steering: Steering
+  readonly #cluster: ClusterView
+  readonly #reconfigurer: Reconfigurer
   readonly #clusterCall: ClusterCall
   readonly #departure: Departure
   readonly #timer: ReturnType<typeof setInterval>
 
   constructor(parts: MembersParts) {
     this.#parts = parts
-    this.#outlook = new Outlook(parts)
-    this.#steering = new Steering(parts, this.#outlook)
-    this.#clusterCall = new ClusterCall(parts, this.#outlook, this.#steering)
+    this.#cluster = new ClusterView(parts)
+    this.#reconfigurer = new Reconfigurer(parts, this.#cluster)
+    this.#clusterCall = new ClusterCall(parts, this.#cluster, this.#reconfigurer)
     this.#departure = new Departure(parts, this.#clusterCall)
     this.#timer = setInterval(() => this.#look(), lookEveryMs)
     this.#look()
@@ -44,16 +44,16 @@ export class Members implements ClusterControl, AsyncDisposable {
 
   #look(): void {
     const { rows, nodeId } = this.#parts
-    this.#outlook.look()
+    this.#cluster.look()
     const own = rows.nodes().find(row => row.id === nodeId)
     if (own?.state === 'leaving') this.#departure.begin()
-    if (this.#outlook.isLeader) this.#steering.look()
+    if (this.#cluster.isLeader) this.#reconfigurer.look()
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     clearInterval(this.#timer)
     this.#departure.stop()
-    await this.#steering.settled()
+    await this.#reconfigurer.settled()
   }
 
   /** To be served on the peer port. */
@@ -62,12 +62,12 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   async status(): Promise<ClusterStatus> {
-    return this.#outlook.status()
+    return this.#cluster.status()
   }
 
   /** `no-quorum` or `no-leader`, with the reason, for whoever needs the leader. */
   whyLeaderless(): FndError {
-    return this.#outlook.whyLeaderless()
+    return this.#cluster.whyLeaderless()
   }
 
   async nodes(): Promise<NodesReport> {
@@ -81,7 +81,7 @@ export class Members implements ClusterControl, AsyncDisposable {
         if (!(error instanceof FndError)) throw error
       }
     }
-    return this.#outlook.nodes()
+    return this.#cluster.nodes()
   }
 
   async remove(id: NodeId, isForced: boolean): Promise<void> {
@@ -172,7 +172,7 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   #isHeard(id: NodeId): boolean {
-    const report = this.#outlook.nodes().nodes.find(node => node.id === id)
+    const report = this.#cluster.nodes().nodes.find(node => node.id === id)
     return report?.health === 'up' || report?.health === 'slow'
   }
 }

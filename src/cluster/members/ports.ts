@@ -29,7 +29,7 @@ export interface NodeRows {
 }
 
 /** Requests to join that wait for an operator, in the memory of the leader; and join tokens. */
-export interface JoinDesk {
+export interface JoinControl {
   pending(): readonly PendingJoin[]
   /** Resolves when it is a node. Rejects with `join-not-found` when none such waits. */
   approve(fingerprint: string): Promise<NodeId>
@@ -43,7 +43,7 @@ export interface MembersParts {
   readonly raft: RaftPort
   readonly rows: NodeRows
   readonly peers: Pick<Peers, 'call'> & { states(): readonly SeenPeer[] }
-  readonly joins: JoinDesk
+  readonly joins: JoinControl
   readonly config: {
     readonly votersMax: number
     readonly voterDeadAfterMs: number

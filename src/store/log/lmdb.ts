@@ -2,9 +2,9 @@
 import { join } from 'node:path'
 import { explained, openEnvironment } from '../lmdb-file.ts'
 import { LmdbRecords } from '../lmdb-records.ts'
+import { freeBytesOf } from './free-space.ts'
 import type { LogRecords } from './ports.ts'
 import type { LogKey } from './records.ts'
-import { freeBytesOf } from './room.ts'
 import { upgradeOldLog } from './upgrade.ts'
 
 /** Numbers are before strings in LMDB's order, and names are strings. */

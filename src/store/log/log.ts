@@ -12,13 +12,13 @@
 import { assert, FndError, StartError } from '../../errors.ts'
 import type { Identity, LogStore, LogWrite, Scheduler } from '../../raft/ports.ts'
 import type { Entry, HardState } from '../../raft/types.ts'
-import { follows } from './hard.ts'
+import { FreeSpace, freeBytesOf } from './free-space.ts'
+import { follows } from './hard-state.ts'
 import { Journal, journalBytes } from './journal.ts'
 import { makeJournalFiles, SyncedJournalFiles } from './journal-files.ts'
 import type { JournalWrite } from './journal-sectors.ts'
 import type { JournalFiles } from './ports.ts'
 import { cure, decodeTurn, encodeTurn } from './records.ts'
-import { freeBytesOf, Room } from './room.ts'
 import { LogTree, type LogTreeOptions, lacks } from './tree.ts'
 
 /** What is promised already may be written into all of the reserve but this part of it. */
@@ -54,7 +54,7 @@ interface UnderWay {
 export class JournaledLog implements LogStore {
   readonly #tree: LogTree
   readonly #journal: Journal
-  readonly #room: Room
+  readonly #room: FreeSpace
   readonly #freeBytesMin: number
   readonly #scheduler: LogParts['scheduler']
   #hardState: HardState
@@ -103,7 +103,7 @@ export class JournaledLog implements LogStore {
     const { journal, writes } = Journal.open(files, tree.settled ?? 0)
     this.#tree = tree
     this.#journal = journal
-    this.#room = new Room(freeBytesMin, freeBytes)
+    this.#room = new FreeSpace(freeBytesMin, freeBytes)
     this.#freeBytesMin = freeBytesMin
     this.#scheduler = scheduler
     this.#hardState = tree.hardState

@@ -16,7 +16,7 @@ import type { Identity, LogWrite } from '../../raft/ports.ts'
 import type { Entry, HardState } from '../../raft/types.ts'
 import { fsyncDir } from '../fsync.ts'
 import { explained } from '../lmdb-file.ts'
-import { laterOf } from './hard.ts'
+import { laterOf } from './hard-state.ts'
 import { LmdbLog } from './lmdb.ts'
 import type { LogRecords, RecordChange } from './ports.ts'
 import {

@@ -4,7 +4,7 @@ import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import { openEnvironment } from '../lmdb-file.ts'
 import { LmdbRecords } from '../lmdb-records.ts'
-import { freeBytesOf } from '../log/room.ts'
+import { freeBytesOf } from '../log/free-space.ts'
 import type { QueueRecords } from './ports.ts'
 
 /** Each may be in a page that no other changes. */

@@ -3,8 +3,8 @@ import { afterEach, expect, test } from 'bun:test'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
+import { BundleReplicator } from '../../../src/cluster/bundles/replicator.ts'
 import { BundleServer } from '../../../src/cluster/bundles/serve.ts'
-import { BundleSpread } from '../../../src/cluster/bundles/spread.ts'
 import { makeAuthority } from '../../../src/cluster/join/certificates.ts'
 import { FndError } from '../../../src/errors.ts'
 import { Bundles } from '../../../src/store/bundles.ts'
@@ -35,7 +35,7 @@ async function startNodes(count: number) {
       const bundles = new Bundles(path)
       const server = new BundleServer(bundles)
       const peer = await startPeer({ authority, nodeId: id, handlers: server.handlers })
-      const spread = new BundleSpread({
+      const spread = new BundleReplicator({
         bundles,
         peers: peer.peers,
         view: () => ({ self: id, conf }),

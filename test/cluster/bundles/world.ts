@@ -1,8 +1,11 @@
 /** Stores on directories of their own, that spread their bundles over a net in memory. */
 import { join } from 'node:path'
 import pino from 'pino'
+import {
+  BundleReplicator,
+  type ReplicationTiming,
+} from '../../../src/cluster/bundles/replicator.ts'
 import { BundleServer } from '../../../src/cluster/bundles/serve.ts'
-import { BundleSpread, type SpreadTiming } from '../../../src/cluster/bundles/spread.ts'
 import type { ConfState } from '../../../src/raft/types.ts'
 import { Bundles } from '../../../src/store/bundles.ts'
 import { type Item, inPieces, nameOf, tarOf } from '../../store/bundle-tars.ts'
@@ -15,7 +18,7 @@ export interface Member {
   readonly id: number
   readonly dir: string
   readonly bundles: Bundles
-  readonly spread: BundleSpread
+  readonly spread: BundleReplicator
   readonly server: BundleServer
   readonly referenced: Set<string>
 }
@@ -26,7 +29,7 @@ export function confOf(voters: readonly number[], more: Partial<ConfState> = {})
 }
 
 /** Long, so that no test depends on it by chance; those that wait in vain give shorter ones. */
-const timing: SpreadTiming = {
+const timing: ReplicationTiming = {
   quorumMs: 60_000,
   quorumMsMax: 120_000,
   askMs: 60_000,
@@ -41,13 +44,13 @@ export class World implements AsyncDisposable {
   readonly #dir = temporaryDir()
   conf: ConfState
 
-  constructor(conf: ConfState, count: number, given: Partial<SpreadTiming> = {}) {
+  constructor(conf: ConfState, count: number, given: Partial<ReplicationTiming> = {}) {
     this.conf = conf
     for (let id = 1; id <= count; id += 1) {
       const dir = join(this.#dir.path, String(id))
       const bundles = new Bundles(dir)
       const referenced = new Set<string>()
-      const spread = new BundleSpread({
+      const spread = new BundleReplicator({
         bundles,
         peers: this.net.peersOf(id),
         view: () => ({ self: id, conf: this.conf }),

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Authority } from '../../../src/cluster/join/authority.ts'
 import type { JoinOptions, JoinStep } from '../../../src/cluster/join/client.ts'
+import type { JoinRequest } from '../../../src/cluster/join/messages.ts'
 import {
   JoinServer,
   type JoinServerOptions,
   type Leader,
 } from '../../../src/cluster/join/server.ts'
-import type { JoinRequest } from '../../../src/cluster/join/words.ts'
 import { type PeerSettings, startPeer, type TestPeer } from '../harness.ts'
 
 export interface JoinMember extends TestPeer {

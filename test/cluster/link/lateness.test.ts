@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { Lateness } from '../../../src/cluster/link/serving.ts'
+import { Lateness } from '../../../src/cluster/link/requests-in.ts'
 import { seeded } from '../../seed.ts'
 
 /** Both clocks count from anywhere; the sender's as 32 bits. */

@@ -15,7 +15,7 @@ import { changed, rowOf } from './autopilot-world.ts'
 
 export const config = { votersMax: 5, voterDeadAfterMs: 1000, electionTimeoutMs: 100 }
 
-interface Seat {
+interface TestNode {
   readonly members: Members
   readonly forwarder: Forwarder
   readonly calls: PeerHandlers['calls']
@@ -33,7 +33,7 @@ export class World implements AsyncDisposable {
   leader = 1
   index = 10
   commandVersion = 3
-  readonly seats = new Map<number, Seat>()
+  readonly nodes = new Map<number, TestNode>()
   /** Nodes that hear and answer nobody. */
   readonly down = new Set<number>()
   /** Nodes that are heard, and that nobody can connect to. */
@@ -49,7 +49,7 @@ export class World implements AsyncDisposable {
   readonly waiting = new Map<string, { name: string }>()
   readonly #listeners = new Set<() => void>()
 
-  add(id: number): Seat {
+  add(id: number): TestNode {
     this.rows.push(rowOf(id))
     const member = this.#port(id)
     const members = new Members({
@@ -104,15 +104,15 @@ export class World implements AsyncDisposable {
       electionTimeoutMs: config.electionTimeoutMs,
       whyLeaderless: () => members.whyLeaderless(),
     })
-    const seat = { members, forwarder, calls: { ...members.calls, ...forwarder.calls } }
-    this.seats.set(id, seat)
-    return seat
+    const node = { members, forwarder, calls: { ...members.calls, ...forwarder.calls } }
+    this.nodes.set(id, node)
+    return node
   }
 
-  seat(id: number): Seat {
-    const seat = this.seats.get(id)
-    if (seat === undefined) throw new Error(`no node ${id}`)
-    return seat
+  node(id: number): TestNode {
+    const node = this.nodes.get(id)
+    if (node === undefined) throw new Error(`no node ${id}`)
+    return node
   }
 
   lead(id: number): void {
@@ -214,7 +214,7 @@ export class World implements AsyncDisposable {
     const isCut = (to: number) => this.down.has(from) || this.down.has(to)
     return {
       states: (): SeenPeer[] =>
-        [...this.seats.keys()]
+        [...this.nodes.keys()]
           .filter(id => id !== from)
           .map(id => ({
             id,
@@ -227,7 +227,7 @@ export class World implements AsyncDisposable {
           })),
       call: async (to, method, head, options = {}) => {
         if (isCut(to)) throw new FndError('peer-unreachable')
-        const handler = this.seats.get(to)?.calls[method]
+        const handler = this.nodes.get(to)?.calls[method]
         if (handler === undefined) throw new FndError('peer-unreachable')
         const body = options.body ?? new Uint8Array()
         const answer = await handler({ from, method, head: JSON.parse(JSON.stringify(head)) }, body)
@@ -238,7 +238,7 @@ export class World implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const { members } of this.seats.values()) await members[Symbol.asyncDispose]()
+    for (const { members } of this.nodes.values()) await members[Symbol.asyncDispose]()
   }
 }
 

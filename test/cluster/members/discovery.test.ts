@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { makeAuthority } from '../../../src/cluster/join/certificates.ts'
 import { parseEndpoint } from '../../../src/cluster/link/hello.ts'
-import { Seeker } from '../../../src/cluster/members/seeker.ts'
+import { Discovery } from '../../../src/cluster/members/discovery.ts'
 import { isConnectedToAll, startPeer, stopAll, until } from '../harness.ts'
 
 test('where --join says, and where those that are found there say', async () => {
@@ -32,8 +32,8 @@ test('where --join says, and where those that are found there say', async () => 
     },
   })
   {
-    using _second = new Seeker(partsOf(second.peers, [target]))
-    using _third = new Seeker(partsOf(third.peers, [target]))
+    using _second = new Discovery(partsOf(second.peers, [target]))
+    using _third = new Discovery(partsOf(third.peers, [target]))
     await Bun.sleep(2500)
     expect(all.some(isConnectedToAll)).toBe(false)
     isLost = true

@@ -1,5 +1,9 @@
 import { afterEach, expect, test } from 'bun:test'
-import { type Ends, inodeOf, isTrustedNeighbour } from '../../../src/cluster/join/neighbour.ts'
+import {
+  type Ends,
+  inodeOf,
+  isTrustedLocalProcess,
+} from '../../../src/cluster/join/local-process.ts'
 import { until } from '../harness.ts'
 
 const stops: (() => void)[] = []
@@ -32,7 +36,7 @@ async function trustOf(hostname: string, target: string, wrapper: readonly strin
   const child = Bun.spawn([...wrapper, 'bash', '-c', script], { stdio: ['ignore', 'ignore', 2] })
   stops.push(() => child.kill())
   await until(() => seen.length === 1, 'the connection')
-  return await isTrustedNeighbour(seen[0] as Ends)
+  return await isTrustedLocalProcess(seen[0] as Ends)
 }
 
 const nobody = ['setpriv', '--reuid', '65534', '--clear-groups', '--bounding-set=-all']
@@ -55,7 +59,7 @@ test('root in a container on the network of the host is not', async () => {
 
 test('nor is a connection that this machine does not know', async () => {
   const ends = { remoteAddress: '127.0.0.1', remotePort: 1, localAddress: '127.0.0.1' }
-  expect(await isTrustedNeighbour({ ...ends, localPort: 2 })).toBe(false)
+  expect(await isTrustedLocalProcess({ ...ends, localPort: 2 })).toBe(false)
 })
 
 test('lines of the kernel are read as it writes them', () => {

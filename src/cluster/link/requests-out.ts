@@ -55,7 +55,7 @@ const queueBytesMax = 16 * 1024 * 1024
 type State = 'sent' | 'taken' | 'waiting' | 'replied'
 
 export class Asked {
-  readonly #asking: Asking
+  readonly #asking: OutgoingRequests
   readonly id: number
   readonly asker: Asker
   /** The look at which it is taken back, if it was not taken. */
@@ -64,7 +64,7 @@ export class Asked {
   outflow: Outflow | undefined
   inflow: Inflow | undefined
 
-  constructor(asking: Asking, id: number, asker: Asker, untilSweep: number) {
+  constructor(asking: OutgoingRequests, id: number, asker: Asker, untilSweep: number) {
     this.#asking = asking
     this.id = id
     this.asker = asker
@@ -82,7 +82,7 @@ export class Asked {
   }
 }
 
-export class Asking {
+export class OutgoingRequests {
   readonly #link: Link
   readonly #what: string
   /** The other side does not take requests, or does so again. */

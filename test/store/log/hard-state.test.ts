@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import type { HardState } from '../../../src/raft/types.ts'
-import { follows, laterOf } from '../../../src/store/log/hard.ts'
+import { follows, laterOf } from '../../../src/store/log/hard-state.ts'
 import { seeded } from '../../seed.ts'
 
 const state = (term: number, vote: number, commit: number): HardState => ({ term, vote, commit })

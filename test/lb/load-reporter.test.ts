@@ -2,8 +2,8 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import type { FnLoad } from '../../src/exec/pool/fleet.ts'
 import { type LoadReport, nothing } from '../../src/lb/load.ts'
+import { LoadReporter, reportFnsMax } from '../../src/lb/load-reporter.ts'
 import { Loads } from '../../src/lb/loads.ts'
-import { reportFnsMax, Telling } from '../../src/lb/telling.ts'
 import { seeded } from '../seed.ts'
 import { idle } from './nodes.ts'
 
@@ -23,17 +23,17 @@ const steps = fc.array(
 test('whoever hears all of it, from the first or from later on, knows what matters', () => {
   fc.assert(
     fc.property(steps, fc.nat(20), (states, joinsAt) => {
-      const telling = new Telling()
+      const reporter = new LoadReporter()
       const [first, later] = [new Map<string, FnLoad>(), new Map<string, FnLoad>()]
       states.forEach((state, index) => {
-        if (index === joinsAt) for (const report of telling.whole()) hear(later, report)
+        if (index === joinsAt) for (const report of reporter.whole()) hear(later, report)
         const fns = new Map(
           Object.entries(state).map(([id, running]) => [
             id,
             { ...nothing, running, free: 100 - running },
           ]),
         )
-        const report = telling.next(idle, fns, false)
+        const report = reporter.next(idle, fns, false)
         if (report !== undefined) hear(first, report)
         if (report !== undefined && index >= joinsAt) hear(later, report)
         if (index >= joinsAt) expect(later).toEqual(first)
@@ -50,12 +50,12 @@ test('whoever hears all of it, from the first or from later on, knows what matte
 })
 
 test('says nothing when nothing changed that matters', () => {
-  const telling = new Telling()
+  const reporter = new LoadReporter()
   const fns = (running: number) => new Map([['f', { ...nothing, running, free: 100 - running }]])
-  expect(telling.next(idle, fns(40), false)?.fns).toHaveProperty('f')
-  expect(telling.next({ ...idle, busy: 0.15 }, fns(41), false)).toBeUndefined()
-  expect(telling.next(idle, fns(41), true)).toEqual({ isWhole: false, node: idle, fns: {} })
-  expect(telling.next({ ...idle, busy: 0.5 }, fns(41), false)?.node.busy).toBe(0.5)
+  expect(reporter.next(idle, fns(40), false)?.fns).toHaveProperty('f')
+  expect(reporter.next({ ...idle, busy: 0.15 }, fns(41), false)).toBeUndefined()
+  expect(reporter.next(idle, fns(41), true)).toEqual({ isWhole: false, node: idle, fns: {} })
+  expect(reporter.next({ ...idle, busy: 0.5 }, fns(41), false)?.node.busy).toBe(0.5)
 })
 
 test('ten thousand functions on each of twenty nodes take little memory, in short reports', () => {
@@ -64,12 +64,12 @@ test('ten thousand functions on each of twenty nodes take little memory, in shor
   loads.setNodes(ids.map(id => ({ id, takesCalls: true })))
   const names = Array.from({ length: 10_000 }, (_, index) => `01KD000000NG8G${index}`)
   const fns = new Map(names.map(name => [name, { ...nothing, free: 99, running: 1 }]))
-  const telling = new Telling()
+  const reporter = new LoadReporter()
   const rounds = names.length / reportFnsMax
   Bun.gc(true)
   const before = process.memoryUsage().heapUsed
   for (let round = 0; round < rounds; round += 1) {
-    const text = JSON.stringify(telling.next(idle, fns, false))
+    const text = JSON.stringify(reporter.next(idle, fns, false))
     expect(text.length).toBeLessThan(150_000)
     for (const id of ids) loads.report(id, JSON.parse(text), 1000)
   }
@@ -78,5 +78,5 @@ test('ten thousand functions on each of twenty nodes take little memory, in shor
   Bun.gc(true)
   const usedMb = (process.memoryUsage().heapUsed - before) / 2 ** 20
   expect(usedMb).toBeLessThan(80)
-  expect(telling.next(idle, fns, false)).toBeUndefined()
+  expect(reporter.next(idle, fns, false)).toBeUndefined()
 })

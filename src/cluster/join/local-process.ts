@@ -15,7 +15,7 @@ export interface Ends {
 }
 
 /** False as well when it cannot be found out. `ends` are as this node sees them. */
-export async function isTrustedNeighbour(ends: Ends): Promise<boolean> {
+export async function isTrustedLocalProcess(ends: Ends): Promise<boolean> {
   const tables = await Promise.all(['/proc/self/net/tcp', '/proc/self/net/tcp6'].map(readText))
   const inode = tables.map(table => inodeOf(table ?? '', ends)).find(found => found !== undefined)
   if (inode === undefined) return false

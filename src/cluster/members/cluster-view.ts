@@ -2,25 +2,25 @@
 import { FndError } from '../../errors.ts'
 import { type AutopilotSettings, type AutopilotView, isJoint } from './autopilot.ts'
 import type { ClusterStatus, NodesReport } from './control.ts'
-import { HealthBook } from './health.ts'
+import { HealthTracker } from './health.ts'
 import type { MembersParts } from './ports.ts'
 import { lagOf, nodeReports, type ReportFacts, statusOf } from './report.ts'
 
-type OutlookParts = Pick<
+type ClusterViewParts = Pick<
   MembersParts,
   'nodeId' | 'name' | 'clusterId' | 'raft' | 'rows' | 'peers' | 'config' | 'monotonicMs'
 >
 
 const lagMax = 1000
 
-export class Outlook {
-  readonly #parts: OutlookParts
+export class ClusterView {
+  readonly #parts: ClusterViewParts
   readonly #settings: AutopilotSettings
   readonly #healthyWithinMs: number
-  readonly #book: HealthBook
+  readonly #book: HealthTracker
   #isLeader = false
 
-  constructor(parts: OutlookParts) {
+  constructor(parts: ClusterViewParts) {
     const { votersMax, voterDeadAfterMs, electionTimeoutMs } = parts.config
     this.#parts = parts
     this.#settings = {
@@ -30,7 +30,7 @@ export class Outlook {
       lagMax,
     }
     this.#healthyWithinMs = Math.min(2 * electionTimeoutMs, voterDeadAfterMs / 2)
-    this.#book = new HealthBook(this.#healthyWithinMs)
+    this.#book = new HealthTracker(this.#healthyWithinMs)
   }
 
   /** As of the last `look`. */

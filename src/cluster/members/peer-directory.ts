@@ -16,7 +16,7 @@ interface Listener {
 }
 
 /** Who the other nodes are: by the rows, and by what nodes say before their rows are here. */
-export class Roll {
+export class PeerDirectory {
   readonly #rows: Rows
   readonly #told = new Map<NodeId, string>()
   #peers: Listener | undefined

@@ -18,7 +18,7 @@ export interface Where {
   readonly address: string
 }
 
-export interface SeekerParts {
+export interface DiscoveryParts {
   readonly targets: readonly Place[]
   readonly clusterId: string
   /** PEM. */
@@ -39,12 +39,12 @@ const timeoutMs = 2000
  * find each other; so who knows no leader asks those that it finds for the rest, and, as all may
  * have moved, looks where its `--join` says.
  */
-export class Seeker implements Disposable {
-  readonly #parts: SeekerParts
+export class Discovery implements Disposable {
+  readonly #parts: DiscoveryParts
   readonly #timer: Timer
   #isSeeking = false
 
-  constructor(parts: SeekerParts) {
+  constructor(parts: DiscoveryParts) {
     this.#parts = parts
     this.#timer = setInterval(() => void this.#seek(), everyMs)
   }

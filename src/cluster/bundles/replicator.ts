@@ -8,20 +8,20 @@ import type { ConfState, NodeId } from '../../raft/types.ts'
 import type { Bundle, BundleLimits, Bundles } from '../../store/bundles.ts'
 import type { Peers } from '../link/types.ts'
 import { BundleFetcher } from './fetch.ts'
-import { SpreadRound } from './round.ts'
+import { ReplicationRound } from './round.ts'
 import { fieldOf } from './stream.ts'
 
-export interface SpreadParts {
+export interface ReplicationParts {
   readonly bundles: Bundles
   readonly peers: Peers
   readonly view: () => { readonly self: NodeId; readonly conf: ConfState }
   /** Hashes of all bundles that functions refer to. */
   readonly referenced: () => ReadonlySet<string>
   readonly log: Logger
-  readonly timing?: Partial<SpreadTiming>
+  readonly timing?: Partial<ReplicationTiming>
 }
 
-export interface SpreadTiming {
+export interface ReplicationTiming {
   /** A deploy is refused when for so long no voter takes anything or confirms. */
   readonly quorumMs: number
   /** And after this time, however much comes. */
@@ -35,7 +35,7 @@ export interface SpreadTiming {
   readonly aheadRetryMs: number
 }
 
-export interface SpreadStats {
+export interface ReplicationStats {
   readonly sentTotal: number
   readonly sentBytesTotal: number
   readonly sendFailuresTotal: number
@@ -45,7 +45,7 @@ export interface SpreadStats {
   readonly missing: number
 }
 
-const timingDefault: SpreadTiming = {
+const timingDefault: ReplicationTiming = {
   quorumMs: 10_000,
   quorumMsMax: 300_000,
   askMs: 3_000,
@@ -55,9 +55,9 @@ const timingDefault: SpreadTiming = {
 }
 const fetchesMax = 4
 
-export class BundleSpread implements AsyncDisposable {
-  readonly #parts: SpreadParts
-  readonly #timing: SpreadTiming
+export class BundleReplicator implements AsyncDisposable {
+  readonly #parts: ReplicationParts
+  readonly #timing: ReplicationTiming
   readonly #fetcher: BundleFetcher
   readonly #rounds = new Map<string, Promise<void>>()
   /** Node and hash → the offer under way. */
@@ -69,7 +69,7 @@ export class BundleSpread implements AsyncDisposable {
   #sendFailures = 0
   readonly #closing = new AbortController()
 
-  constructor(parts: SpreadParts) {
+  constructor(parts: ReplicationParts) {
     this.#parts = parts
     this.#timing = { ...timingDefault, ...parts.timing }
     const { bundles, peers, referenced, log } = parts
@@ -86,7 +86,7 @@ export class BundleSpread implements AsyncDisposable {
     })
   }
 
-  get stats(): SpreadStats {
+  get stats(): ReplicationStats {
     const { fetchedTotal, fetchedBytesTotal, failuresTotal, missing } = this.#fetcher.stats
     return {
       sentTotal: this.#sent,
@@ -155,7 +155,7 @@ export class BundleSpread implements AsyncDisposable {
 
   async #runRound(hash: string): Promise<void> {
     const { self, conf } = this.#parts.view()
-    const round = new SpreadRound(self, conf, this.#timing)
+    const round = new ReplicationRound(self, conf, this.#timing)
     for (const id of round.others) void this.#convince(round, id, hash)
     await round.settled
     const learners = [...conf.learners, ...conf.learnersNext]
@@ -163,7 +163,7 @@ export class BundleSpread implements AsyncDisposable {
   }
 
   /** Offers it to one voter until that has it, or nobody waits for that any more. */
-  async #convince(round: SpreadRound, id: NodeId, hash: string): Promise<void> {
+  async #convince(round: ReplicationRound, id: NodeId, hash: string): Promise<void> {
     for (let delayMs = this.#timing.retryMs; ; delayMs = Math.min(2 * delayMs, 2000)) {
       const refusal = await this.#offer(id, hash, () => round.progress())
       if (refusal === undefined) return round.confirm(id)

@@ -14,7 +14,7 @@ const shortMs = 10
 const busyStep = 0.1
 const memoryStepShare = 0.02
 
-export class Telling {
+export class LoadReporter {
   readonly #told = new Map<string, FnLoad>()
   #node: NodeLoad | undefined
 

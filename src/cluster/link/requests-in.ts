@@ -73,10 +73,10 @@ export class Served {
   isOver = false
   inflow: Inflow | undefined
   outflow: Outflow | undefined
-  readonly #serving: Serving
+  readonly #serving: IncomingRequests
 
   constructor(
-    serving: Serving,
+    serving: IncomingRequests,
     id: number,
     head: Buffer,
     body: Uint8Array | null,
@@ -120,7 +120,7 @@ export class Served {
   }
 }
 
-export class Serving {
+export class IncomingRequests {
   readonly from: NodeId
   readonly #link: Link
   readonly #handlers: ReadonlyMap<number, ServedHandler>

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { Room } from '../../../src/store/log/room.ts'
+import { FreeSpace } from '../../../src/store/log/free-space.ts'
 
 const mib = 1024 * 1024
 const min = 64 * mib
@@ -7,7 +7,7 @@ const min = 64 * mib
 class Disk {
   freeBytes = 100 * mib
   looks = 0
-  readonly room = new Room(min, () => {
+  readonly room = new FreeSpace(min, () => {
     this.looks += 1
     return this.freeBytes
   })

@@ -25,7 +25,7 @@ const spentShare = 16
  */
 const entryBytes = 64 * 1024
 
-export class Room {
+export class FreeSpace {
   readonly #freeBytesMin: number
   readonly #look: () => number
   #freeBytes = 0

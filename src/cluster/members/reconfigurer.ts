@@ -12,30 +12,30 @@ import {
   planPromotion,
   successors,
 } from './autopilot.ts'
+import type { ClusterView } from './cluster-view.ts'
 import { handOver } from './hand-over.ts'
-import type { Outlook } from './outlook.ts'
 import type { MembersParts } from './ports.ts'
 
-type SteeringParts = Pick<
+type ReconfigurerParts = Pick<
   MembersParts,
   'nodeId' | 'raft' | 'rows' | 'config' | 'monotonicMs' | 'log'
 >
 
-export class Steering {
-  readonly #parts: SteeringParts
-  readonly #outlook: Outlook
+export class Reconfigurer {
+  readonly #parts: ReconfigurerParts
+  readonly #cluster: ClusterView
   /** The step of the autopilot that is under way. */
   #step: Promise<void> | undefined
 
-  constructor(parts: SteeringParts, outlook: Outlook) {
+  constructor(parts: ReconfigurerParts, cluster: ClusterView) {
     this.#parts = parts
-    this.#outlook = outlook
+    this.#cluster = cluster
   }
 
   /** Begins the next step of the autopilot, if there is one to take and none under way. */
   look(): void {
     if (this.#step !== undefined) return
-    const action = plan(this.#outlook.view())
+    const action = plan(this.#cluster.view())
     if (action !== undefined) this.#run(action)
   }
 
@@ -45,17 +45,17 @@ export class Steering {
   }
 
   promote(id: NodeId): Promise<null> {
-    return this.#carryOut(planPromotion(this.#outlook.view(), id))
+    return this.#carryOut(planPromotion(this.#cluster.view(), id))
   }
 
   demote(id: NodeId): Promise<null> {
-    return this.#carryOut(planDemotion(this.#outlook.view(), id))
+    return this.#carryOut(planDemotion(this.#cluster.view(), id))
   }
 
   /** To `wanted`, or to whoever takes it soonest. */
   async handOver(wanted: NodeId | undefined): Promise<NodeId> {
     const { raft, nodeId, monotonicMs, config } = this.#parts
-    const view = this.#outlook.view()
+    const view = this.#cluster.view()
     if (view.isBusy) throw new FndError('cluster-busy')
     const to = wanted ?? successors(view)[0]
     if (to === undefined) throw new FndError('no-successor')
@@ -66,7 +66,7 @@ export class Steering {
       raft,
       nodeId,
       to,
-      others: () => (wanted === undefined ? successors(this.#outlook.view()) : []),
+      others: () => (wanted === undefined ? successors(this.#cluster.view()) : []),
       electionTimeoutMs: config.electionTimeoutMs,
       monotonicMs,
     })
