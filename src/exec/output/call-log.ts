@@ -1,9 +1,9 @@
 /**
- * The output of one call, packed into byte chunks: a line costs its bytes and a header of 12, not a
- * JavaScript object, so that the memory it holds is known exactly. The oldest chunk can be dropped.
+ * The output of one call, packed into one buffer. As objects, short lines would take five times the
+ * memory.
  *
  * Record: u32 length × 2 + (1 for stderr) · u32 milliseconds since the first line · u32 number of
- * the line since the first · the bytes. A record never spans two chunks.
+ * the line since the first · the bytes.
  */
 export type Stream = 'stdout' | 'stderr'
 
@@ -18,130 +18,89 @@ export interface LogLine {
   readonly number: number
 }
 
-/** Where a line lies; `number` orders the lines of all calls. */
-export interface LineAt {
-  readonly log: CallLog
-  readonly chunk: Uint8Array
-  readonly offset: number
-  readonly number: number
-}
-
-const headerBytes = 12
-const chunkBytesMin = 256
-const chunkBytesMax = 64 * 1024
-/** What the objects of a log, a chunk and their places in maps weigh, rounded up. */
-const logOverheadBytes = 512
-const chunkOverheadBytes = 128
-const u32Max = 0xffff_ffff
-
-const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+export const headerBytes = 12
+/** Memory of a log's objects and map entries, rounded up. */
+const overheadBytes = 512
+const empty = Buffer.alloc(0)
 
 export class CallLog {
   readonly callId: string
   readonly fnId: string
-  /** Output was cut at the limit of a call; nothing more is taken. */
+  /** The output reached the limit of a call; further lines are discarded. */
   isFull = false
-  /** Lines that made room for others. */
   droppedLines = 0
-  /** Number of the newest line. */
   lastNumber = 0
-  #chunks: { readonly bytes: Uint8Array; readonly view: DataView; used: number; lines: number }[] =
-    []
+  /** Size of all records so far, including those that were dropped since. */
+  takenBytes = 0
+  #buffer = empty
+  #used = 0
   #firstMs = 0
   #firstNumber = 0
-  #heldBytes = logOverheadBytes
-  #takenBytes = 0
 
   constructor(callId: string, fnId: string) {
     this.callId = callId
     this.fnId = fnId
   }
 
-  /** Memory it holds. */
   get heldBytes(): number {
-    return this.#heldBytes
+    return overheadBytes + this.#buffer.length
   }
 
-  /** What all lines it ever took weigh, those that it dropped since included. */
-  get takenBytes(): number {
-    return this.#takenBytes
-  }
-
-  get chunkCount(): number {
-    return this.#chunks.length
-  }
-
-  static costOf(lineBytes: number): number {
-    return headerBytes + lineBytes
+  get isEmpty(): boolean {
+    return this.#used === 0
   }
 
   /** Returns by how much `heldBytes` grew. */
   append(bytes: Uint8Array, stream: Stream, timeMs: number, number: number): number {
-    const size = headerBytes + bytes.length
-    let chunk = this.#chunks.at(-1)
-    let grown = 0
-    if (chunk === undefined || chunk.used + size > chunk.bytes.length) {
-      if (chunk === undefined) {
-        this.#firstMs = timeMs
-        this.#firstNumber = number
-      }
-      const next = Math.min((chunk?.bytes.length ?? chunkBytesMin / 4) * 4, chunkBytesMax)
-      const held = new Uint8Array(Math.max(next, size))
-      chunk = { bytes: held, view: new DataView(held.buffer), used: 0, lines: 0 }
-      this.#chunks.push(chunk)
-      grown = held.length + chunkOverheadBytes
-    }
-    chunk.view.setUint32(chunk.used, bytes.length * 2 + (stream === 'stderr' ? 1 : 0))
-    // The wall clock may step back, and a long silence may pass the field: both are clamped.
-    chunk.view.setUint32(chunk.used + 4, clampU32(timeMs - this.#firstMs))
-    chunk.view.setUint32(chunk.used + 8, clampU32(number - this.#firstNumber))
-    chunk.bytes.set(bytes, chunk.used + headerBytes)
-    chunk.used += size
-    chunk.lines += 1
+    const at = this.#used
+    const end = at + headerBytes + bytes.length
+    if (at === 0) [this.#firstMs, this.#firstNumber] = [timeMs, number]
+    const grown = end > this.#buffer.length ? this.#keep(0, end + (end >> 3) + 128) : 0
+    this.#buffer.writeUInt32LE(bytes.length * 2 + (stream === 'stderr' ? 1 : 0), at)
+    // The wall clock may step back, and a long silence may overflow the field.
+    this.#buffer.writeUInt32LE(clampU32(timeMs - this.#firstMs), at + 4)
+    this.#buffer.writeUInt32LE(clampU32(number - this.#firstNumber), at + 8)
+    this.#buffer.set(bytes, at + headerBytes)
+    this.#used = end
+    this.takenBytes += end - at
     this.lastNumber = number
-    this.#takenBytes += size
-    this.#heldBytes += grown
     return grown
   }
 
-  /** Returns by how much `heldBytes` shrank; zero when no chunk is left. */
-  dropOldestChunk(): number {
-    const chunk = this.#chunks.shift()
-    if (chunk === undefined) return 0
-    const shrunk = chunk.bytes.length + chunkOverheadBytes
-    this.droppedLines += chunk.lines
-    this.#heldBytes -= shrunk
-    return shrunk
+  /** Drops the oldest quarter, at least one line. Returns by how much `heldBytes` shrank. */
+  dropOldest(): number {
+    let at = 0
+    for (; at < this.#used / 4; at = this.#endOf(at)) this.droppedLines += 1
+    return -this.#keep(at, this.#used - at)
   }
 
-  /** All lines, oldest first, not yet decoded. */
-  places(): LineAt[] {
-    const places: LineAt[] = []
-    for (const { bytes, view, used } of this.#chunks) {
-      for (let offset = 0; offset < used; ) {
-        const number = this.#firstNumber + view.getUint32(offset + 8)
-        places.push({ log: this, chunk: bytes, offset, number })
-        offset += headerBytes + (view.getUint32(offset) >>> 1)
-      }
+  /** The lines numbered above `after`, oldest first. */
+  lines(after = 0): LogLine[] {
+    const lines: LogLine[] = []
+    for (let at = 0; at < this.#used; at = this.#endOf(at)) {
+      const number = this.#firstNumber + this.#buffer.readUInt32LE(at + 8)
+      if (number <= after) continue
+      const stream = this.#buffer.readUInt32LE(at) % 2 === 1 ? 'stderr' : 'stdout'
+      const timeMs = this.#firstMs + this.#buffer.readUInt32LE(at + 4)
+      const text = this.#buffer.toString('utf8', at + headerBytes, this.#endOf(at))
+      lines.push({ callId: this.callId, fnId: this.fnId, timeMs, stream, text, number })
     }
-    return places
+    return lines
   }
 
-  read(at: LineAt): LogLine {
-    const view = new DataView(at.chunk.buffer, at.offset, headerBytes)
-    const head = view.getUint32(0)
-    const start = at.offset + headerBytes
-    return {
-      callId: this.callId,
-      fnId: this.fnId,
-      timeMs: this.#firstMs + view.getUint32(4),
-      stream: head % 2 === 1 ? 'stderr' : 'stdout',
-      text: decoder.decode(at.chunk.subarray(start, start + (head >>> 1))),
-      number: at.number,
-    }
+  #endOf(at: number): number {
+    return at + headerBytes + (this.#buffer.readUInt32LE(at) >>> 1)
+  }
+
+  /** Moves the records from offset `from` on into a new buffer. Returns the change in size. */
+  #keep(from: number, size: number): number {
+    const old = this.#buffer
+    this.#buffer = size === 0 ? empty : Buffer.alloc(size)
+    this.#used = old.copy(this.#buffer, 0, from, this.#used)
+    return size - old.length
   }
 }
 
 function clampU32(value: number): number {
-  return Math.min(Math.max(value, 0), u32Max)
+  return Math.min(Math.max(value, 0), 0xffff_ffff)
 }

@@ -4,7 +4,7 @@
  * most give their oldest calls up first, down to one common level, so that a noisy function cannot
  * push out the quiet ones.
  */
-import { CallLog, type LineAt, type LogLine, type Stream } from './call-log.ts'
+import { CallLog, headerBytes, type LogLine, type Stream } from './call-log.ts'
 
 export interface LogLimits {
   readonly callBytesMax: number
@@ -48,10 +48,6 @@ export class LogStore {
     return this.#lastNumber
   }
 
-  get fnCount(): number {
-    return this.#fns.size
-  }
-
   /** The log of a call; `''` stands for what an instance says before its first call. */
   call(callId: string, fnId: string): CallLog | undefined {
     return this.#calls.get(keyOf(callId, fnId))
@@ -76,11 +72,11 @@ export class LogStore {
     const log = this.call(callId, fnId) ?? this.#open(callId, fnId)
     if (log.isFull) return 'discarded'
     this.#lastNumber += 1
-    const cost = CallLog.costOf(bytes.length)
+    const cost = headerBytes + bytes.length
     if (callId === '') {
       // Every instance of the function adds to it, so it is a window, not a beginning.
-      while (log.heldBytes + cost > this.#limits.callBytesMax && log.chunkCount > 0) {
-        this.#hold(fnId, -log.dropOldestChunk())
+      while (log.heldBytes + cost > this.#limits.callBytesMax && !log.isEmpty) {
+        this.#hold(fnId, -log.dropOldest())
       }
     }
     const isOver = callId !== '' && log.takenBytes + cost > this.#limits.callBytesMax
@@ -97,10 +93,11 @@ export class LogStore {
   }
 
   ofCall(log: CallLog): LogLine[] {
-    return withDropped(
-      log,
-      log.places().map(at => log.read(at)),
-    )
+    const lines = log.lines()
+    const [first] = lines
+    if (log.droppedLines === 0 || first === undefined) return lines
+    const text = `----- ${log.droppedLines} earlier lines made room for newer output -----`
+    return [{ ...first, stream: 'stderr', text }, ...lines]
   }
 
   /** The newest `lines` lines of a function, oldest first, of those numbered above `after`. */
@@ -108,18 +105,17 @@ export class LogStore {
     const fn = this.#fns.get(fnId)
     if (fn === undefined || lines === 0) return []
     const logs = [...fn.calls].sort((a, b) => b.lastNumber - a.lastNumber)
-    let places: LineAt[] = []
+    let found: LogLine[] = []
     let floor = after + 1
     for (const log of logs) {
       if (log.lastNumber < floor) break
-      places = places.concat(log.places().filter(({ number }) => number > after))
-      if (places.length < lines) continue
-      places.sort((a, b) => a.number - b.number)
-      places = places.slice(-lines)
-      floor = places[0]?.number ?? 0
+      found = found.concat(log.lines(floor - 1))
+      if (found.length < lines) continue
+      found.sort((a, b) => a.number - b.number)
+      found = found.slice(-lines)
+      floor = found[0]?.number ?? 0
     }
-    places.sort((a, b) => a.number - b.number)
-    return places.map(at => at.log.read(at))
+    return found.sort((a, b) => a.number - b.number)
   }
 
   forgetFn(fnId: string): void {
@@ -164,40 +160,28 @@ export class LogStore {
       if (fn.heldBytes > level) break
       left -= fn.heldBytes
     }
-    for (const fn of ascending) {
-      let hasMore = true
-      while (hasMore && fn.heldBytes > level) hasMore = this.#dropOldest(fn)
-    }
+    for (const fn of ascending) this.#trim(fn, level)
   }
 
-  /** Drops the oldest piece of the function's oldest call. */
-  #dropOldest(fn: FnLogs): boolean {
-    const [oldest] = fn.calls
-    if (oldest === undefined) {
-      this.#heldBytes -= fn.heldBytes
-      this.#fns.delete(fn.fnId)
-      return false
+  /**
+   * Drops a function's oldest lines until it holds at most `level` bytes. In one pass: each new
+   * iterator of a `Set` would walk over all entries that were deleted from its front.
+   */
+  #trim(fn: FnLogs, level: number): void {
+    const before = fn.heldBytes
+    for (const log of fn.calls) {
+      while (fn.heldBytes > level && !log.isEmpty) fn.heldBytes -= log.dropOldest()
+      if (!log.isEmpty) break
+      fn.heldBytes -= log.heldBytes
+      fn.calls.delete(log)
+      this.#calls.delete(keyOf(log.callId, fn.fnId))
     }
-    let freed = oldest.dropOldestChunk()
-    if (oldest.chunkCount === 0) {
-      freed += oldest.heldBytes
-      fn.calls.delete(oldest)
-      this.#calls.delete(keyOf(oldest.callId, fn.fnId))
-    }
-    fn.heldBytes -= freed
-    this.#heldBytes -= freed
-    return true
+    this.#heldBytes -= before - fn.heldBytes
+    if (fn.calls.size === 0) this.forgetFn(fn.fnId)
   }
 }
 
 /** Call ids are unique in the node; what comes before the first call is kept once per function. */
 function keyOf(callId: string, fnId: string): string {
   return callId === '' ? `start ${fnId}` : callId
-}
-
-function withDropped(log: CallLog, lines: LogLine[]): LogLine[] {
-  const first = lines[0]
-  if (log.droppedLines === 0 || first === undefined) return lines
-  const text = `----- ${log.droppedLines} earlier lines made room for newer output -----`
-  return [{ ...first, stream: 'stderr', text }, ...lines]
 }
