@@ -52,7 +52,6 @@ const openFiles: Readonly<Record<string, string>> = {
   'src/store/state/settings.ts': 'pure parsing of annotations',
   'src/exec/output/syslog-url.ts': 'pure parsing of addresses',
   'src/raft/crc32c.ts': 'a pure function of bytes',
-  'src/raft/desk.ts': 'memory that pure functions of bytes share',
   'src/raft/voters.ts': 'pure functions of what a member says of itself',
   'src/raft/split.ts': 'a pure function of entries',
   'src/raft/wire.ts': 'pure functions of bytes',

@@ -6,7 +6,6 @@
  * is the one that Bun computes natively: CRC-32C took three quarters of the time of encoding.
  */
 import { assert } from '../errors.ts'
-import { desk, deskView } from './desk.ts'
 import type { ConfState, Entry, EntryKind, Message, MessageType, Snapshot } from './types.ts'
 
 const wireVersion = 1
@@ -124,9 +123,8 @@ class Writer {
 
   constructor(size: number, headroom: number) {
     this.#end = headroom + size
-    const isSmall = this.#end <= desk.length
-    this.#bytes = isSmall ? desk : new Uint8Array(this.#end)
-    this.#view = isSmall ? deskView : new DataView(this.#bytes.buffer)
+    this.#bytes = new Uint8Array(this.#end)
+    this.#view = new DataView(this.#bytes.buffer)
     this.#start = headroom
     this.#at = headroom
   }
@@ -196,7 +194,7 @@ class Writer {
     assert(this.#at === this.#end, 'a batch has the size that was counted')
     const sum = Bun.hash.crc32(this.#bytes.subarray(this.#start + 5, this.#end))
     this.#view.setUint32(this.#start + 1, sum, true)
-    return this.#bytes === desk ? desk.slice(0, this.#end) : this.#bytes
+    return this.#bytes
   }
 }
 
@@ -210,12 +208,10 @@ class Reader {
 
   constructor(bytes: Uint8Array) {
     this.#end = bytes.length
-    const isSmall = this.#end <= desk.length
-    if (isSmall) desk.set(bytes)
     // What came may be a `Buffer`, whose `slice` would be no copy.
     const { buffer, byteOffset, length } = bytes
-    this.#bytes = isSmall ? desk : new Uint8Array(buffer, byteOffset, length)
-    this.#view = isSmall ? deskView : new DataView(buffer, byteOffset, length)
+    this.#bytes = new Uint8Array(buffer, byteOffset, length)
+    this.#view = new DataView(buffer, byteOffset, length)
   }
 
   get isAtEnd(): boolean {

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { desk } from '../../src/raft/desk.ts'
 import type { Entry, Message, MessageType } from '../../src/raft/types.ts'
 import {
   batchBytesMax,
@@ -18,9 +17,8 @@ const types: MessageType[] = [
   ...(['MsgTransferLeader', 'MsgTimeoutNow', 'MsgReadIndex', 'MsgReadIndexResp'] as const),
 ]
 const short = fc.uint8Array({ maxLength: 300 }).map(bytes => new Uint8Array(bytes))
-/** Around the bound of what takes shape in memory that all small batches share, and above. */
 const long = fc
-  .tuple(fc.integer({ min: desk.length - 200, max: desk.length + 200 }), fc.nat(255))
+  .tuple(fc.integer({ min: 16_000, max: 17_000 }), fc.nat(255))
   .map(([length, value]) => new Uint8Array(length).fill(value))
 const entry: fc.Arbitrary<Entry> = fc.record({
   index: number,
@@ -88,7 +86,7 @@ describe('batches of messages', () => {
     })
   })
 
-  test.each([3, desk.length])('entries of %d bytes share no memory with the batch', length => {
+  test.each([3, 16_384])('entries of %d bytes share no memory with the batch', length => {
     const bytes = new Uint8Array(length).fill(7)
     const sent = { ...heartbeat, entries: [{ index: 1, term: 1, kind: 'normal' as const, bytes }] }
     // As from a socket.

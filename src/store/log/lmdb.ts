@@ -1,11 +1,11 @@
 /** The log's records in LMDB. */
 import { join } from 'node:path'
+import { StartError } from '../../errors.ts'
 import { explained, openEnvironment } from '../lmdb-file.ts'
 import { LmdbRecords } from '../lmdb-records.ts'
 import { freeBytesOf } from './free-space.ts'
 import type { LogRecords } from './ports.ts'
 import type { LogKey } from './records.ts'
-import { upgradeOldLog } from './upgrade.ts'
 
 /** Numbers are before strings in LMDB's order, and names are strings. */
 const allSegments = { start: [0, 0], end: [Number.MAX_SAFE_INTEGER, 0] }
@@ -19,7 +19,11 @@ export class LmdbLog extends LmdbRecords<LogKey> implements LogRecords {
     const path = join(dir, 'log.mdb')
     const root = openEnvironment<LogKey>(path, freeBytesOf(dir))
     try {
-      explained(() => upgradeOldLog(root))
+      // Builds before 0.1.0 kept the log in a named database, which would look like an empty log.
+      const [name] = explained(() => [...root.getKeys({ start: 'entries', limit: 1 })])
+      if (name === 'entries') {
+        throw new StartError(`${path} is older than fnd 0.1.0. Start 0.1.0 once to convert it.`)
+      }
       const slackOf = (key: LogKey) => (typeof key === 'string' ? 0 : segmentSlackBytes)
       return new LmdbLog({ root, path, slackOf })
     } catch (error) {

@@ -11,7 +11,6 @@
  */
 import { StartError } from '../../errors.ts'
 import { crc32c } from '../../raft/crc32c.ts'
-import { desk, deskView } from '../../raft/desk.ts'
 import type { Identity } from '../../raft/ports.ts'
 import type { Entry, EntryKind, HardState } from '../../raft/types.ts'
 
@@ -59,13 +58,13 @@ export function encodeRecord(
   { index, term, bytes }: ValueRecord,
   version = recordVersion,
 ): Uint8Array {
-  const draft = draftOf(headerBytes + bytes.length, headerBytes)
-  const { record, view } = draft
+  const record = new Uint8Array(headerBytes + bytes.length)
+  const view = new DataView(record.buffer)
   view.setUint8(0, version)
   view.setFloat64(8, index, true)
   view.setFloat64(16, term, true)
   record.set(bytes, headerBytes)
-  return sealed(draft)
+  return sealed(record, view)
 }
 
 /** `name` is for the message of the `StartError` that it throws at damage. */
@@ -87,8 +86,8 @@ export function encodeSegment(entries: readonly Entry[], hardState: HardState): 
   const bytesFrom = segmentHeaderBytes + entries.length * entryHeaderBytes
   let end = bytesFrom
   for (const { bytes } of entries) end += bytes.length
-  const draft = draftOf(end, bytesFrom)
-  const { record, view } = draft
+  const record = new Uint8Array(end)
+  const view = new DataView(record.buffer)
   view.setUint8(0, segmentVersion)
   view.setFloat64(8, entries[0]?.index ?? 0, true)
   view.setUint32(16, entries.length, true)
@@ -105,7 +104,7 @@ export function encodeSegment(entries: readonly Entry[], hardState: HardState): 
     view.setUint8(at + 12, kinds.indexOf(kind))
     at += entryHeaderBytes
   }
-  return sealed(draft)
+  return sealed(record, view)
 }
 
 export interface Segment {
@@ -231,25 +230,9 @@ export function textOf(bytes: Uint8Array): string {
   return new TextDecoder().decode(bytes)
 }
 
-interface Draft {
-  readonly record: Uint8Array
-  readonly view: DataView
-  readonly end: number
-}
-
-/** The first `headBytes` of it are zero. */
-function draftOf(end: number, headBytes: number): Draft {
-  if (end > desk.length) {
-    const record = new Uint8Array(end)
-    return { record, view: new DataView(record.buffer), end }
-  }
-  desk.fill(0, 0, headBytes)
-  return { record: desk, view: deskView, end }
-}
-
-function sealed({ record, view, end }: Draft): Uint8Array {
-  view.setUint32(4, crc32c(record, sumFrom, end), true)
-  return record === desk ? desk.slice(0, end) : record
+function sealed(record: Uint8Array, view: DataView): Uint8Array {
+  view.setUint32(4, crc32c(record, sumFrom), true)
+  return record
 }
 
 function checked(

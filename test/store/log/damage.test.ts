@@ -4,11 +4,8 @@ import { truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { open } from 'lmdb'
 import { StartError } from '../../../src/errors.ts'
-import { encodeHard, encodeRecord, type LogKey } from '../../../src/store/log/records.ts'
-import { canTrace, strace } from '../fixtures/strace.ts'
+import { encodeHard, type LogKey } from '../../../src/store/log/records.ts'
 import { entriesFrom, openLog, temporaryDir, withFive, writeLog } from '../sample.ts'
-
-const opener = join(import.meta.dir, '../fixtures', 'opener.ts')
 
 /** First index of a segment, or the name of another record. */
 type Key = number | string
@@ -131,92 +128,10 @@ describe('a log that is cut short', () => {
   })
 })
 
-describe('a log of the time before clusters', () => {
-  test.each([
-    ['whole', 1],
-    ['truncated', 700],
-  ])('that is %s is converted, once', async (_, first) => {
-    using dir = temporaryDir()
-    const count = 600
-    const old = openOld(dir.path)
-    await old.root.batch(() => {
-      for (const entry of entriesFrom(first, count, 1000)) {
-        void old.entries.put(entry.index, encodeRecord(entry))
-      }
-      void old.meta.put('hard', oldHardState(first + count - 1))
-    })
-    await old.root.close()
-    for (const _round of [1, 2]) {
-      const log = await openLog(dir.path)
-      const { identity, hardState, firstIndex, lastIndex } = log
-      expect(identity).toEqual({ clusterId: 'old', nodeId: 1, uuid: 'its-uuid' })
-      expect(hardState).toEqual({ term: 1, vote: 1, commit: first + count - 1 })
-      expect([firstIndex, lastIndex]).toEqual([first, first + count - 1])
-      expect(log.term(first - 1)).toBe(first === 1 ? 0 : 1)
-      expect(log.read(first, 1e9)).toEqual(entriesFrom(first, count, 1000))
-      await log.close()
-    }
-  })
-
-  test('with a damaged record is refused, and left as it is', async () => {
-    using dir = temporaryDir()
-    const old = openOld(dir.path)
-    await old.root.batch(() => {
-      for (const entry of entriesFrom(1, 5)) {
-        const record = encodeRecord(entry)
-        if (entry.index === 3) record[30] = 99
-        void old.entries.put(entry.index, record)
-      }
-      void old.meta.put('hard', oldHardState(5))
-    })
-    await old.root.close()
-    await expect(openLog(dir.path)).rejects.toThrow(/entry 3.*new node/)
-    const again = openOld(dir.path)
-    expect([...again.entries.getKeys()]).toEqual([1, 2, 3, 4, 5])
-    await again.root.close()
-  })
-
-  test.skipIf(!canTrace)(
-    'is converted in one step: a process killed at any write leaves the old or the new',
-    async () => {
-      let killed = 0
-      for (let nth = 1; ; nth++) {
-        using dir = temporaryDir()
-        const old = openOld(dir.path)
-        await old.root.batch(() => {
-          for (const entry of entriesFrom(1, 20, 1000)) {
-            void old.entries.put(entry.index, encodeRecord(entry))
-          }
-          void old.meta.put('hard', oldHardState(20))
-        })
-        await old.root.close()
-        const calls = 'pwrite64,pwritev'
-        const run = strace(
-          ...['-e', `trace=${calls}`, '-e', `inject=${calls}:signal=KILL:when=${nth}`],
-          ...['-o', '/dev/null', process.execPath, opener, dir.path],
-        )
-        const log = await openLog(dir.path)
-        expect(log.read(1, 1e9)).toEqual(entriesFrom(1, 20, 1000))
-        expect(log.hardState).toEqual({ term: 1, vote: 1, commit: 20 })
-        await log.close()
-        if (run.status === 0) break
-        killed += 1
-      }
-      // At least at the pages and at the meta page.
-      expect(killed).toBeGreaterThanOrEqual(2)
-    },
-    60_000,
-  )
-
-  const openOld = (dir: string) => {
-    const path = join(dir, 'log.mdb')
-    const root = open<Uint8Array, string>({ path, noSubdir: true, overlappingSync: false })
-    const entries = root.openDB<Uint8Array, number>('entries', { encoding: 'binary' })
-    return { root, entries, meta: root.openDB<Uint8Array, string>('meta', { encoding: 'binary' }) }
-  }
-  const oldHardState = (commitIndex: number) => {
-    const own = { term: 1, vote: 'its-uuid', commitIndex, clusterId: 'old', nodeId: 'its-uuid' }
-    const bytes = new TextEncoder().encode(JSON.stringify(own))
-    return encodeRecord({ index: 0, term: 1, bytes })
-  }
+test('a log from before 0.1.0 is refused, and not taken for an empty one', async () => {
+  using dir = temporaryDir()
+  const root = open({ path: join(dir.path, 'log.mdb'), noSubdir: true, overlappingSync: false })
+  await root.openDB<string, number>('entries', {}).put(1, 'an entry')
+  await root.close()
+  await expect(openLog(dir.path)).rejects.toThrow('older than fnd 0.1.0')
 })

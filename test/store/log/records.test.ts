@@ -1,12 +1,10 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { desk } from '../../../src/raft/desk.ts'
 import type { Entry } from '../../../src/raft/types.ts'
 import { decodeTurn, encodeTurn } from '../../../src/store/log/records.ts'
 import { seeded } from '../../seed.ts'
 
-/** Of a few bytes, and around the bound of what takes shape in memory that all share. */
-const length = fc.oneof(fc.nat(300), fc.integer({ min: desk.length - 300, max: desk.length + 9 }))
+const length = fc.oneof(fc.nat(300), fc.integer({ min: 16_000, max: 17_000 }))
 const entry = fc.tuple(length, fc.nat(255), fc.constantFrom('normal', 'conf', 'conf-v2'))
 const turn = fc
   .record({ first: fc.integer({ min: 1, max: 2 ** 40 }), entries: fc.array(entry), vote: fc.nat() })
