@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../errors.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client.ts'
+import type { ThreadReading } from './pool/blocking.ts'
 
 /** Everything that an instance is made from. Two specs with the same `key` may share instances. */
 export interface FnSpec {
@@ -70,6 +71,8 @@ export interface Instance {
   memoryBytes(): number | undefined
   /** CPU time that its processes have used, in ms; undefined where the host cannot tell. */
   cpuMs?(): number | undefined
+  /** The thread that runs its event loop; undefined where the host cannot tell. */
+  mainThread?(): ThreadReading | undefined
   /**
    * Takes the processor from it while it is idle. Rejects with `FndError`; then it still runs.
    * Instances with both this and `resume` are paused. Neither is called while the other is under

@@ -7,13 +7,13 @@ import type { Clock } from '../clock.ts'
 import { assert, type ErrorCode, FndError } from '../errors.ts'
 import type { Reply } from '../http/client.ts'
 import type { IdSource } from '../ids.ts'
-import { ActiveCall, type CallAsker, type Running } from './active-call.ts'
+import { ActiveCall, type CallAsker } from './active-call.ts'
 import { type CallEnd, codeOf, verdictOf } from './call.ts'
 import { CallList } from './call-list.ts'
 import { Deadlines } from './deadlines.ts'
-import type { Driver, FnSpec, Instance } from './driver.ts'
-import type { CallObserver, InstanceNews, InstanceObserver } from './observers.ts'
-import { canPause, Pauses } from './pauses.ts'
+import type { Driver, FnSpec } from './driver.ts'
+import { Lifecycle } from './lifecycle.ts'
+import type { CallObserver, InstanceObserver } from './observers.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits } from './pool/pool.ts'
@@ -41,12 +41,6 @@ const watchedFromMs = 100
 const coresEvery = 2
 /** Sweeps between looks at the CPU time of instances: twenty ticks of the kernel's clock. */
 const sharesEvery = 4
-/** An instance that is told to go gets this long before it is killed. */
-const stopGraceMs = 500
-/** A start waits this long at most: a container whose daemon hangs ends nobody knows when. */
-const stopsWaitMs = 2000
-/** What a start needs is fetched if it is not there after this time. */
-const fetchingFromMs = 250
 /** How long to wait for the reason of an instance's death before its callers are answered. */
 const deathReasonMs = 250
 
@@ -56,13 +50,10 @@ export class Runner {
   readonly #specs = new Map<string, FnSpec>()
   /** Specs to forget once the pool has: until then it may still start them for waiting calls. */
   readonly #retired = new Set<string>()
-  readonly #instances = new Map<InstanceId, Running>()
+  readonly #lifecycle: Lifecycle
   /** Calls that wait for a slot or hold one. */
   readonly #calls = new CallList()
-  readonly #pauses = new Pauses()
   readonly #deadlines = new Deadlines()
-  /** Stops under way: a start waits a while for them, so that memory is not used twice. */
-  readonly #stopping = new Set<Promise<void>>()
   readonly #sweep: ReturnType<typeof setInterval>
   #isDraining = false
   #isCarryOutDue = false
@@ -72,6 +63,7 @@ export class Runner {
   constructor(options: RunnerOptions) {
     this.#options = options
     this.#pool = new Pool<ActiveCall>(options.pool)
+    this.#lifecycle = new Lifecycle(options, this.#pool, () => this.#carryOut())
     this.#sweep = setInterval(() => this.#onSweep(), sweepMs)
   }
 
@@ -108,7 +100,7 @@ export class Runner {
   /** The ready instances of a spec, for people. */
   instancesOf(key: string): { id: string; pid: number; memoryBytes: number | undefined }[] {
     const found = []
-    for (const { name, spec, instance } of this.#instances.values()) {
+    for (const { name, spec, instance } of this.#lifecycle.running.values()) {
       if (spec.key !== key || instance === null) continue
       found.push({ id: name, pid: instance.pid, memoryBytes: instance.memoryBytes() })
     }
@@ -203,7 +195,7 @@ export class Runner {
 
   /** Gives a call its slot, and sends it to the instance. */
   #assign(call: ActiveCall, id: InstanceId, nowMs: number): void {
-    const running = this.#instances.get(id)
+    const running = this.#lifecycle.running.get(id)
     const client = running?.client
     if (running === undefined || client === null || client === undefined || client.isClosed) {
       // It ended since the pool decided. Nothing was sent, so the call may go elsewhere.
@@ -282,163 +274,24 @@ export class Runner {
         return this.#assign(effect.call, effect.instance, this.#now())
       case 'fail': {
         const { code, call } = effect
-        const detail = effect.detail ?? (code === 'busy' ? this.#awaited(call.spec) : undefined)
+        const detail =
+          effect.detail ?? (code === 'busy' ? this.#lifecycle.awaited(call.spec) : undefined)
         const error = new FndError(code, detail === undefined ? {} : { detail })
         return this.#refuse(effect.call, error)
       }
       case 'start':
-        void this.#start(effect.instance, effect.key)
+        void this.#lifecycle.start(effect.instance, this.#specs.get(effect.key))
         return
       case 'stop':
-        void this.#stop(effect.instance, effect.why)
+        void this.#lifecycle.stop(effect.instance, effect.why)
         return
       case 'pause':
-        void this.#pause(effect.instance)
+        void this.#lifecycle.pause(effect.instance)
         return
       case 'resume':
-        void this.#resume(effect.instance)
+        void this.#lifecycle.resume(effect.instance)
         return
     }
-  }
-
-  async #start(id: InstanceId, key: string): Promise<void> {
-    const spec = this.#specs.get(key)
-    assert(spec !== undefined, 'the pool starts only what is defined')
-    const running: Running = {
-      id,
-      name: this.#options.ids.next(),
-      spec,
-      instance: null,
-      client: null,
-      starting: new AbortController(),
-      startedMs: this.#now(),
-      readyMs: 0,
-    }
-    this.#instances.set(id, running)
-    this.#event(running, { kind: 'starting' })
-    const started = await this.#startWithDriver(running)
-    const nowMs = this.#now()
-    if (started instanceof FndError) {
-      this.#instances.delete(id)
-      this.#event(running, { kind: 'start-failed', error: started })
-      if (running.starting.signal.aborted) this.#pool.gone(id, nowMs)
-      else this.#pool.failed(id, started.code, started.detail, nowMs)
-    } else {
-      running.instance = started
-      running.readyMs = nowMs
-      const { headBytesMax, bodyBytesMax } = this.#options
-      running.client = started.connect({ headBytesMax, bodyBytesMax })
-      this.#event(running, { kind: 'ready', pid: started.pid, startMs: nowMs - running.startedMs })
-      void this.#watch(running, started)
-      if (running.starting.signal.aborted) void this.#stop(id, 'draining')
-      else this.#pool.ready(id, nowMs, canPause(started))
-    }
-    this.#carryOut()
-  }
-
-  /** An image may take minutes to come; others need not wait their turn behind it. */
-  async #prepare({ id, spec }: Running, driver: Driver): Promise<void> {
-    const fetching = (isFetching: boolean) => {
-      this.#pool.fetching(id, isFetching, this.#now())
-      this.#carryOut()
-    }
-    let isLong = false
-    const timer = setTimeout(() => {
-      isLong = true
-      fetching(true)
-    }, fetchingFromMs)
-    try {
-      await driver.prepare(spec)
-    } finally {
-      clearTimeout(timer)
-    }
-    // When it failed the pool hears of that alone, lest it starts one more in between.
-    if (isLong) fetching(false)
-  }
-
-  /** Why a call waited in vain, where it was not for want of room. */
-  #awaited(spec: FnSpec): string | undefined {
-    return this.#options.drivers.find(candidate => candidate.takes(spec.image))?.awaited?.(spec)
-  }
-
-  async #startWithDriver(running: Running): Promise<Instance | FndError> {
-    const { spec, name, starting } = running
-    const driver = this.#options.drivers.find(candidate => candidate.takes(spec.image))
-    if (driver === undefined) {
-      return new FndError('image-driver-missing', {
-        detail: `'${spec.image}': no driver on this node runs such images`,
-      })
-    }
-    try {
-      if (this.#stopping.size > 0) {
-        await Promise.race([Promise.all(this.#stopping), Bun.sleep(stopsWaitMs)])
-      }
-      await this.#prepare(running, driver)
-      return await driver.start(spec, name, starting.signal)
-    } catch (cause) {
-      if (cause instanceof FndError) return cause
-      throw cause
-    }
-  }
-
-  /** Waits for the end of an instance, however it comes. */
-  async #watch(running: Running, instance: Instance): Promise<void> {
-    const exit = await instance.exited
-    running.client?.close()
-    this.#instances.delete(running.id)
-    this.#pauses.forget(running.id)
-    const reason = exit.outOfMemory ? 'out of memory' : (exit.signal ?? `exit code ${exit.code}`)
-    this.#event(running, { kind: 'gone', reason })
-    this.#pool.gone(running.id, this.#now())
-    this.#carryOut()
-    if (this.#isDraining) this.#checkQuiet()
-  }
-
-  async #stop(id: InstanceId, why: string): Promise<void> {
-    const running = this.#instances.get(id)
-    if (running === undefined) return
-    this.#event(running, { kind: 'stopping', why })
-    if (running.instance === null) return running.starting.abort()
-    const stop = this.#stopInstance(id, running.instance)
-    this.#stopping.add(stop)
-    await stop
-    this.#stopping.delete(stop)
-  }
-
-  async #stopInstance(id: InstanceId, instance: Instance): Promise<void> {
-    await this.#pauses.settled(id)
-    await instance.stop(stopGraceMs)
-  }
-
-  async #pause(id: InstanceId): Promise<void> {
-    const running = this.#instances.get(id)
-    // It may have ended since the pool decided; the pool has heard of that.
-    if (running === undefined || running.instance === null) return
-    const end = await this.#pauses.pause(id, running.instance)
-    if (!this.#instances.has(id)) return
-    if (!(end instanceof FndError)) return this.#event(running, { kind: 'paused' })
-    this.#event(running, { kind: 'pause-failed', error: end })
-    this.#pool.pauseFailed(id, this.#now())
-    this.#carryOut()
-  }
-
-  async #resume(id: InstanceId): Promise<void> {
-    const running = this.#instances.get(id)
-    if (running === undefined || running.instance === null) return
-    const end = await this.#pauses.resume(id, running.instance)
-    if (end === 'not-paused' || !this.#instances.has(id)) return
-    if (end === 'done') {
-      this.#event(running, { kind: 'resumed' })
-      this.#pool.resumed(id, this.#now())
-    } else {
-      this.#event(running, { kind: 'resume-failed', error: end })
-      this.#pool.resumeFailed(id, this.#now())
-    }
-    this.#carryOut()
-  }
-
-  #event(running: Running, event: InstanceNews): void {
-    this.#options.instances.event({ instanceId: running.name, spec: running.spec, ...event })
   }
 
   #onSweep(): void {
@@ -450,6 +303,7 @@ export class Runner {
     this.#sweeps += 1
     if (this.#sweeps % coresEvery === 0) this.#pool.isSaturated = this.#options.isSaturated()
     if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
+    this.#pool.findBlocked(id => this.#lifecycle.running.get(id)?.instance?.mainThread?.(), nowMs)
     this.#pool.tick(nowMs)
     this.#carryOut()
     for (const key of this.#retired) {
@@ -461,7 +315,7 @@ export class Runner {
   #measure(nowMs: number): void {
     const cpuMsOf = new Map<InstanceId, number | undefined>()
     for (const id of this.#pool.toMeasure()) {
-      cpuMsOf.set(id, this.#instances.get(id)?.instance?.cpuMs?.())
+      cpuMsOf.set(id, this.#lifecycle.running.get(id)?.instance?.cpuMs?.())
     }
     if (cpuMsOf.size > 0) this.#pool.observe(cpuMsOf, nowMs)
   }
@@ -491,7 +345,9 @@ export class Runner {
     for (const call of this.#calls.copy()) {
       if (this.#pool.cancel(call, this.#now())) this.#refuse(call, new FndError('shutting-down'))
     }
-    await Promise.all([...this.#instances.keys()].map(id => this.#stop(id, 'draining')))
+    await Promise.all(
+      [...this.#lifecycle.running.keys()].map(id => this.#lifecycle.stop(id, 'draining')),
+    )
   }
 
   #checkQuiet(): void {

@@ -1,6 +1,8 @@
 /** Many calls at once, and what becomes of instances: scaling, retiring, evicting. */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { availableParallelism } from 'node:os'
+import { mainThread } from '../../src/exec/process/proc.ts'
 import { Fnd, isAlive, until } from './fnd.ts'
 
 let fnd: Fnd
@@ -202,4 +204,18 @@ describe('a change under load', () => {
     for (const response of await Promise.all(running)) expect(response.status).toBe(200)
     await until(() => pids.every(pid => !isAlive(pid)), 'its processes end')
   })
+})
+
+test('a call is answered while another of its function computes without end', async () => {
+  const source = `export default input => { while (input === 'spin'); return 'done' }`
+  const fn = await fnd.deploy('spinner', { source }, { settings: { concurrency: 100 } })
+  const ask = (body: string) => fetch(fn.url, { method: 'POST', body })
+  await ask('')
+  const pid = (await fnd.describe(fn.id)).instances[0]?.pid ?? Number.NaN
+  const { cpuMs } = mainThread(pid)
+  const spinning = ask('spin')
+  await until(() => mainThread(pid).cpuMs > cpuMs + 500, 'the computation')
+  expect(await (await ask('')).text()).toBe('done')
+  process.kill(pid, 'SIGKILL')
+  expect((await spinning).status).toBe(502)
 })

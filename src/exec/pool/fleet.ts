@@ -5,7 +5,7 @@
  */
 import { assert, type ErrorCode } from '../../errors.ts'
 import { InstanceList, type PoolInstance } from './instance.ts'
-import { Estimate, runSamplesMin, startMsDefault } from './scale.ts'
+import { Estimate, expectedWaitMs, type Pressure, runSamplesMin, startMsDefault } from './scale.ts'
 import { Spread } from './spread.ts'
 
 export type InstanceId = number
@@ -115,6 +115,9 @@ export class Fleet<C extends object> {
   /** No list below the first index holds an instance, nor one above the second. */
   #partlyFrom = 1
   #partlyTo = 0
+  /** Ready instances that are blocked, and the unused slots of these. */
+  #blocked = 0
+  #blockedSlots = 0
 
   constructor(demand: Demand) {
     assert(demand.memoryMb > 0, 'an instance needs memory')
@@ -126,6 +129,11 @@ export class Fleet<C extends object> {
   /** Instances that take calls or will. */
   get usable(): number {
     return this.ready + this.starting + this.resuming
+  }
+
+  /** Usable instances that no computing call holds. */
+  get unblocked(): number {
+    return this.usable - this.#blocked
   }
 
   get paused(): number {
@@ -161,7 +169,7 @@ export class Fleet<C extends object> {
 
   /** Calls on instances that take more. */
   get running(): number {
-    return this.ready * this.demand.concurrency - this.freeSlots
+    return this.ready * this.demand.concurrency - this.freeSlots - this.#blockedSlots
   }
 
   /**
@@ -226,12 +234,24 @@ export class Fleet<C extends object> {
     assert(instance.running > 0, 'a slot is given back once')
     if (instance.phase === 'ready') this.#unlist(instance)
     instance.running -= 1
+    instance.isBlocked = false
     instance.progressMs = nowMs
     if (instance.running === 0) {
       instance.idleSinceMs = nowMs
       instance.pauseFromMs = nowMs
     }
     if (instance.phase === 'ready') this.#list(instance)
+  }
+
+  setBlocked(instance: PoolInstance<C>, isBlocked: boolean): void {
+    this.#unlist(instance)
+    instance.isBlocked = isBlocked
+    this.#list(instance)
+  }
+
+  #countBlocked({ running }: PoolInstance<C>, sign: 1 | -1): void {
+    this.#blocked += sign
+    this.#blockedSlots += sign * (this.demand.concurrency - running)
   }
 
   add(instance: PoolInstance<C>): void {
@@ -324,6 +344,7 @@ export class Fleet<C extends object> {
   }
 
   #list(instance: PoolInstance<C>): void {
+    if (instance.isBlocked) return this.#countBlocked(instance, 1)
     const { concurrency } = this.demand
     this.freeSlots += concurrency - instance.running
     if (instance.running === 0) {
@@ -339,6 +360,7 @@ export class Fleet<C extends object> {
   }
 
   #unlist(instance: PoolInstance<C>): void {
+    if (instance.isBlocked) return this.#countBlocked(instance, -1)
     this.freeSlots -= this.demand.concurrency - instance.running
     if (instance.running === 0) this.#idle.remove(instance)
     else this.#partly[instance.running]?.remove(instance)
@@ -376,10 +398,35 @@ export class Fleet<C extends object> {
   #waitMs(nowMs: number): number {
     if (this.freeSlots > 0) return 0
     const startMs = this.startTime.ms ?? startMsDefault
-    if (this.ready === 0) return startMs
+    if (this.ready === this.#blocked) return startMs
     const inTurn = (this.waiting + 1) / (this.usable * this.demand.concurrency)
     const waitedMs = this.firstWaiter === undefined ? 0 : nowMs - this.firstWaiter.sinceMs
     return Math.max(waitedMs, inTurn * (this.runTime.ms ?? startMs))
+  }
+
+  /** What scaling decides by; also notes since when calls have waited longer than a start. */
+  pressure(cpus: number, isSaturated: boolean, nowMs: number, oldestMs: number): Pressure {
+    const pressure = {
+      waiting: this.waiting,
+      instances: this.unblocked,
+      starting: this.starting + this.resuming,
+      concurrency: this.demand.concurrency,
+      width: this.widthOf(cpus),
+      runMs: this.runTime.ms,
+      runMsUncrowded: this.runTimeUncrowded.ms,
+      oldestMs,
+      startMs: this.startTime.ms ?? startMsDefault,
+      oldestWaitMs: this.firstWaiter === undefined ? 0 : nowMs - this.firstWaiter.sinceMs,
+      isSaturated,
+      waitingMs: this.waiting === 0 ? 0 : nowMs - this.waitingSinceMs,
+      pressedMs: 0,
+    }
+    if ((expectedWaitMs(pressure) ?? 0) <= pressure.startMs) this.pressedSinceMs = undefined
+    else {
+      this.pressedSinceMs ??= nowMs
+      pressure.pressedMs = nowMs - this.pressedSinceMs
+    }
+    return pressure
   }
 
   /** Age that the oldest running call has at least. Looks at every instance. */

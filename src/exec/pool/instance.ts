@@ -1,4 +1,5 @@
 /** One instance as the pool sees it, and the lists that instances hang in. */
+import { BlockWatch } from './blocking.ts'
 import type { Fleet, InstanceId } from './fleet.ts'
 import type { CpuReading } from './spread.ts'
 
@@ -26,6 +27,9 @@ export class PoolInstance<C extends object> {
   progressMs = 0
   /** Its CPU time when last looked at. */
   cpu: CpuReading | undefined
+  /** A call computes on it, so it offers no slot. */
+  isBlocked = false
+  readonly blockWatch = new BlockWatch()
   newer: PoolInstance<C> | undefined
   older: PoolInstance<C> | undefined
 

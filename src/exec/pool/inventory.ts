@@ -2,7 +2,9 @@
  * The instances of the node: their memory, the starts under way, what is idle and for how long.
  * Knows how to start, stop and make room; when to is the pool's affair.
  */
+
 import { assert, type ErrorCode } from '../../errors.ts'
+import { instancesPerCoreMax, suspectMs } from './blocking.ts'
 import { chooseVictims } from './eviction.ts'
 import type { Fleet, FnLoad, FnStats, InstanceId } from './fleet.ts'
 import { PoolInstance } from './instance.ts'
@@ -287,6 +289,25 @@ export class Inventory<C extends object> {
       for (const { phase, id } of instances) if (phase === 'ready') found.push(id)
     }
     return found
+  }
+
+  /** Instances that a computing call may hold, and that are due for a look. */
+  suspects(nowMs: number): PoolInstance<C>[] {
+    const found: PoolInstance<C>[] = []
+    for (const instance of this.#instances.values()) {
+      const { phase, running, fleet, progressMs, blockWatch } = instance
+      if (phase !== 'ready' || running === 0 || running === fleet.demand.concurrency) continue
+      if (nowMs - progressMs >= suspectMs && nowMs >= blockWatch.dueMs) found.push(instance)
+    }
+    return found
+  }
+
+  /** Whether another instance can take the calls of this one, or can be started for them. */
+  hasStandIn({ fleet, isBlocked }: PoolInstance<C>, cpus: number, nowMs: number): boolean {
+    if (fleet.unblocked > (isBlocked ? 0 : 1)) return true
+    if (this.isClosing(fleet) || nowMs < fleet.backoffUntilMs) return false
+    const most = Math.min(fleet.demand.instancesMax, instancesPerCoreMax * cpus)
+    return fleet.instances.size < most && this.canMakeRoom(fleet)
   }
 
   /** Cores that each function has filled since its last reading; undefined if one is missing. */

@@ -10,6 +10,7 @@
  * them. What is reported of an instance after its stop is ignored, because the two can cross.
  */
 import { assert, type ErrorCode } from '../../errors.ts'
+import type { ThreadReading } from './blocking.ts'
 import { type Demand, Fleet, type FnLoad, type InstanceId, Waiter } from './fleet.ts'
 import type { PoolInstance } from './instance.ts'
 import {
@@ -19,8 +20,7 @@ import {
   type PoolLoad,
   type Strain,
 } from './inventory.ts'
-import type { Pressure } from './scale.ts'
-import { backoffMs, backoffMsMax, expectedWaitMs, startMsDefault, wantsStart } from './scale.ts'
+import { backoffMs, backoffMsMax, wantsStart } from './scale.ts'
 
 export type { Demand, FnStats, InstanceId } from './fleet.ts'
 export type { Effect, StopReason } from './inventory.ts'
@@ -211,9 +211,7 @@ export class Pool<C extends object> {
   /** Gives an instance that became ready what waits for it. */
   #serve(instance: PoolInstance<C>, nowMs: number): void {
     const { fleet } = instance
-    while (fleet.firstWaiter !== undefined && instance.running < fleet.demand.concurrency) {
-      this.#assign(fleet.firstWaiter, instance, nowMs)
-    }
+    this.#fill(instance, nowMs)
     this.#inventory.noteEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.dismiss(fleet)
     this.#afterChange(fleet, nowMs)
@@ -270,7 +268,7 @@ export class Pool<C extends object> {
       this.#afterChange(fleet, nowMs)
       return
     }
-    if (fleet.firstWaiter !== undefined) this.#assign(fleet.firstWaiter, instance, nowMs)
+    this.#fill(instance, nowMs)
     this.#inventory.noteEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
       this.#inventory.dismiss(fleet)
@@ -320,6 +318,19 @@ export class Pool<C extends object> {
     }
   }
 
+  /** Keeps calls away from instances that compute, as long as another one can be had. */
+  findBlocked(threadOf: (id: InstanceId) => ThreadReading | undefined, nowMs: number): void {
+    for (const instance of this.#inventory.suspects(nowMs)) {
+      const { id, fleet, blockWatch, progressMs } = instance
+      const isBlocked =
+        blockWatch.look(threadOf(id), progressMs, nowMs) &&
+        this.#inventory.hasStandIn(instance, this.#limits.cpus, nowMs)
+      if (isBlocked === instance.isBlocked || instance.phase !== 'ready') continue
+      fleet.setBlocked(instance, isBlocked)
+      if (!isBlocked) this.#serve(instance, nowMs)
+    }
+  }
+
   get hasEffects(): boolean {
     return this.#inventory.effects.length > 0
   }
@@ -363,10 +374,15 @@ export class Pool<C extends object> {
     return this.#inventory.strain(nowMs)
   }
 
-  #assign(waiter: Waiter<C>, instance: PoolInstance<C>, nowMs: number): void {
-    this.#unqueue(waiter)
-    waiter.fleet.take(instance, nowMs)
-    this.#inventory.effects.push({ do: 'assign', call: waiter.call, instance: instance.id })
+  /** Gives waiting calls the free slots of an instance. */
+  #fill(instance: PoolInstance<C>, nowMs: number): void {
+    const { fleet } = instance
+    while (fleet.firstWaiter !== undefined && instance.running < fleet.demand.concurrency) {
+      const { call } = fleet.firstWaiter
+      this.#unqueue(fleet.firstWaiter)
+      fleet.take(instance, nowMs)
+      this.#inventory.effects.push({ do: 'assign', call, instance: instance.id })
+    }
   }
 
   #fail(call: C, code: ErrorCode, detail?: string): void {
@@ -414,7 +430,8 @@ export class Pool<C extends object> {
 
   /** Starts one more instance for waiting calls if they need it and the node has room. */
   #maybeStart(fleet: Fleet<C>, nowMs: number, oldestMs: number): boolean {
-    if (!wantsStart(this.#pressure(fleet, nowMs, oldestMs))) return false
+    const pressure = fleet.pressure(this.#limits.cpus, this.isSaturated, nowMs, oldestMs)
+    if (!wantsStart(pressure)) return false
     return this.#grow(fleet, nowMs)
   }
 
@@ -439,30 +456,6 @@ export class Pool<C extends object> {
   #block(fleet: Fleet<C>): void {
     this.#blocked.add(fleet)
     this.#blockedMbMin = Math.min(this.#blockedMbMin, fleet.demand.memoryMb)
-  }
-
-  #pressure(fleet: Fleet<C>, nowMs: number, oldestMs: number): Pressure {
-    const pressure = {
-      waiting: fleet.waiting,
-      instances: fleet.usable,
-      starting: fleet.starting + fleet.resuming,
-      concurrency: fleet.demand.concurrency,
-      width: fleet.widthOf(this.#limits.cpus),
-      runMs: fleet.runTime.ms,
-      runMsUncrowded: fleet.runTimeUncrowded.ms,
-      oldestMs,
-      startMs: fleet.startTime.ms ?? startMsDefault,
-      oldestWaitMs: fleet.firstWaiter === undefined ? 0 : nowMs - fleet.firstWaiter.sinceMs,
-      isSaturated: this.isSaturated,
-      waitingMs: fleet.waiting === 0 ? 0 : nowMs - fleet.waitingSinceMs,
-      pressedMs: 0,
-    }
-    if ((expectedWaitMs(pressure) ?? 0) <= pressure.startMs) fleet.pressedSinceMs = undefined
-    else {
-      fleet.pressedSinceMs ??= nowMs
-      pressure.pressedMs = nowMs - fleet.pressedSinceMs
-    }
-    return pressure
   }
 
   /** Room or a start became free: functions that wait for it come first, then `instancesMin`. */

@@ -24,7 +24,7 @@ import { type Cgroup, openCgroups } from './cgroup.ts'
 import { Reaper } from './child.ts'
 import { isolationOf } from './isolation.ts'
 import { isSystemError } from './libc.ts'
-import { killAll, pidsWithEnv, pidsWithUid } from './proc.ts'
+import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
 import { openSandbox, plainSandbox } from './sandbox.ts'
 import { Spares } from './spare.ts'
 import { UidRange } from './uids.ts'
@@ -179,6 +179,7 @@ export class ProcessDriver implements Driver {
         stop: graceMs => cell.stop(graceMs),
         memoryBytes: () => toldBy(cell, () => cell.memoryBytes()),
         cpuMs: () => toldBy(cell, () => cell.cpuMs()),
+        mainThread: () => toldBy(cell, () => mainThread(cell.child.pid)),
       }
     } catch (cause) {
       await cell.stop(0)
@@ -402,7 +403,7 @@ async function untilReady(
 }
 
 /** Undefined when it has ended, or the host does not say, for want of a descriptor perhaps. */
-function toldBy(cell: Cell, ask: () => number): number | undefined {
+function toldBy<T>(cell: Cell, ask: () => T): T | undefined {
   if (cell.child.hasEnded) return undefined
   try {
     return ask()

@@ -1,5 +1,7 @@
 /** Questions to /proc. A process may end between two reads: that is an answer, not a fault. */
+
 import { readdirSync, readFileSync, statSync } from 'node:fs'
+import type { ThreadReading } from '../pool/blocking.ts'
 
 /** `AT_PAGESZ` of getauxval(3): pairs of words, type and value. */
 const pageSizeType = 6n
@@ -53,15 +55,24 @@ function residentBytes(proc: string, pid: number): number {
 /** The kernel counts CPU time for its users in hundredths of a second, whatever its own clock. */
 const tickMs = 10
 
-/** CPU time of a process and of those children that it has waited for. */
-function usedCpuMs(proc: string, pid: number): number {
-  const stat = readProc(`${proc}/${pid}/stat`) ?? ''
-  // The name, in parentheses, may hold anything. After it, fields 14 to 17 of proc(5).
-  const ticks = stat
-    .slice(stat.lastIndexOf(')') + 2)
-    .split(' ')
-    .slice(11, 15)
+/** The fields of a `stat` file from the third on; the second, the name, may hold anything. */
+function statFields(path: string): string[] {
+  const stat = readProc(path) ?? ''
+  return stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+}
+
+function msOf(ticks: readonly string[]): number {
   return ticks.reduce((sum, each) => sum + Number(each), 0) * tickMs
+}
+
+/** CPU time of a process and of the children that it has waited for: fields 14 to 17 of proc(5). */
+function usedCpuMs(proc: string, pid: number): number {
+  return msOf(statFields(`${proc}/${pid}/stat`).slice(11, 15))
+}
+
+export function mainThread(pid: number): ThreadReading {
+  const fields = statFields(`/proc/${pid}/task/${pid}/stat`)
+  return { isRunnable: fields[0] === 'R', cpuMs: msOf(fields.slice(11, 13)) }
 }
 
 /** As `namespaceBytes`, of the CPU time. */

@@ -1,0 +1,47 @@
+/** A call that computes holds its instance's event loop: where do the next calls go? */
+import { expect, test } from 'bun:test'
+import type { ThreadReading } from '../../src/exec/pool/blocking.ts'
+import type { Demand } from '../../src/exec/pool/pool.ts'
+import { call, hello, poolOf, said } from './pool-harness.ts'
+
+/** A thread that gets a third of a core. */
+const computing = (nowMs: number) => ({ isRunnable: true, cpuMs: nowMs / 3 })
+
+/** A pool on a busy host, whose one instance has run one call for 150 ms. */
+function watched(threadAt: (nowMs: number) => ThreadReading, changes: Partial<Demand> = {}) {
+  const pool = poolOf([{ ...hello, concurrency: 100, ...changes }])
+  pool.isSaturated = true
+  pool.acquire('hello', call('long'), 0)
+  pool.ready(1, 0)
+  said(pool)
+  for (const nowMs of [50, 100, 150]) pool.findBlocked(() => threadAt(nowMs), nowMs)
+  return pool
+}
+
+test('the next call gets another instance, which is started only then', () => {
+  const pool = watched(computing)
+  expect(said(pool)).toEqual([])
+  expect(pool.loadOf('hello', 150)).toMatchObject({ free: 0, running: 1 })
+  pool.acquire('hello', call('a'), 160)
+  pool.ready(2, 180)
+  expect(said(pool)).toEqual(['start hello 2', 'assign a 2'])
+  pool.release(2, 1, 'keep', 181)
+  expect(pool.acquire('hello', call('b'), 190)).toBe(2)
+})
+
+test.each([
+  ['waits for I/O', () => ({ isRunnable: false, cpuMs: 0 }), {}],
+  ['waits for a core', () => ({ isRunnable: true, cpuMs: 0 }), {}],
+  ['is the only one allowed', computing, { instancesMax: 1 }],
+  ['leaves no memory for another', computing, { memoryMb: 1000 }],
+])('an instance that %s keeps taking calls', (_, threadAt, changes) => {
+  expect(watched(threadAt, changes).acquire('hello', call('a'), 160)).toBe(1)
+})
+
+test.each(['ends', 'goes on to wait'])('when the call %s, waiting calls get its instance', how => {
+  const pool = watched(computing)
+  for (const name of ['a', 'b']) pool.acquire('hello', call(name), 160)
+  if (how === 'ends') pool.release(1, 170, 'keep', 170)
+  else for (const ms of [200, 250]) pool.findBlocked(() => ({ isRunnable: false, cpuMs: 50 }), ms)
+  expect(said(pool)).toEqual(['start hello 2', 'assign a 1', 'assign b 1'])
+})
