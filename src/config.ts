@@ -2,11 +2,13 @@
  * The only reader of the environment. Flags win over FND_ variables, those over FN_ variables;
  * `NAME_FILE` names a file that holds the value. Returns a frozen `Config`, or every fault at once.
  */
+
 import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './config-cluster.ts'
 import { type DockerConfig, readDocker } from './config-docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './config-http.ts'
+import { type QueueConfig, readQueue } from './config-queue.ts'
 import { type Env, Reader, timerMsMax } from './config-reader.ts'
 import { readTls, type TlsConfig, type TlsFlags } from './config-tls.ts'
 
@@ -25,6 +27,7 @@ export interface Config {
   readonly cors: CorsConfig
   readonly proxies: ProxyConfig
   readonly limits: Limits
+  readonly queue: QueueConfig
   readonly exec: ExecConfig
   readonly docker: DockerConfig
   readonly cluster: ClusterConfig
@@ -145,6 +148,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     cors: readCors(read),
     proxies: readProxies(read),
     limits: readLimits(read),
+    queue: readQueue(read),
     exec: readExec(read),
     docker: readDocker(read, homeFrom(env)),
     cluster: readCluster(read, flags, beforePeers, parseListen),

@@ -27,7 +27,6 @@ const table = {
   'method-not-allowed': { status: 405, message: 'Method not allowed' },
   'request-too-large': { status: 413, message: 'Content-Length too large for this server' },
   'headers-too-large': { status: 431, message: 'Request header too large for this server' },
-  'feature-removed': { status: 410, message: '' },
   internal: { status: 500, message: 'internal server error' },
   'shutting-down': { status: 503, message: 'Server is shutting down', retryAfterS: 5 },
   'disk-full': { status: 507, message: 'The data directory is out of space', retryAfterS: 60 },
@@ -177,6 +176,19 @@ const table = {
     retryAfterS: 10,
   },
 
+  // The queue.
+  'queue-full': { status: 429, message: 'The queue is full', retryAfterS: 5 },
+  'idempotency-key-reused': {
+    status: 409,
+    message: 'The Idempotency-Key belongs to another request',
+  },
+  'callback-forbidden': { status: 403, message: 'FND_CALLBACK_HOSTS does not allow this host' },
+  'call-ended': { status: 409, message: 'The call has ended' },
+  'call-not-ended': { status: 409, message: 'The call has not ended', retryAfterS: 1 },
+  'call-without-response': { status: 409, message: 'The call ended without a response' },
+  'body-not-found': { status: 410, message: 'No node has the body of the call' },
+  'schedule-not-found': { status: 404, message: 'Schedule not found' },
+
   // The cluster.
   'no-leader': { status: 503, message: 'The cluster has no leader just now', retryAfterS: 1 },
   'no-quorum': {
@@ -273,10 +285,6 @@ const table = {
   'request-body-unexpected': {
     status: 400,
     message: 'A body is not taken with this method; send it with POST or QUERY',
-  },
-  'detached-unsupported': {
-    status: 501,
-    message: 'Detach call functions are not supported on this server',
   },
   'docker-unavailable': {
     status: 503,

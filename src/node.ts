@@ -1,4 +1,5 @@
 /** The composition root: the one place that sees every part, and puts them together. */
+
 import { randomBytes } from 'node:crypto'
 import { ensureAdminToken, makeIsAdmin } from './api/auth.ts'
 import { pastRouter } from './api/direct.ts'
@@ -46,6 +47,8 @@ import { type BalancerNode, openBalancer, PeerCalls } from './wiring/balancer.ts
 import { type ClusterNode, openCluster, referencedBundles } from './wiring/cluster.ts'
 import { Ending, untilStopped } from './wiring/ending.ts'
 import { openListener } from './wiring/listener.ts'
+import { openQueue, type QueueNode } from './wiring/queue.ts'
+import { queueApi } from './wiring/queue-api.ts'
 import { openScale, type Scale } from './wiring/scale.ts'
 
 export interface FndNode extends AsyncDisposable {
@@ -108,22 +111,11 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
       state.isCurrent = true
     })
   await limitRequestHeads(config.limits.requestHeaderBytesMax)
-  const shared = {
-    ids,
-    output,
-    syslog,
-    driver,
-    docker,
-    secrets,
-    metrics,
-    token,
-    state,
-    cluster,
-    balancing,
-    scale,
-  }
+  const common = { ...parts, ids, metrics, state, cluster, balancing }
+  const queue = opening.use(openQueue({ ...common, config, log, handlers: peerCalls.handlers }))
+  const shared = { ...common, output, syslog, driver, docker, secrets, token, scale, queue }
   const forAll = answerForAll(cluster, peerCalls.handlers, { ...parts, output })
-  const server = await listen(config, log, store, { ...parts, ...shared, forAll })
+  const server = await listen(config, log, store, { ...shared, forAll })
   const { url } = server
   cluster.announce(publicUrlOf(config, cluster.address, server.port))
   const { stateDir, dataDir } = config
@@ -326,6 +318,7 @@ type ListenParts = ReturnType<typeof makeExec> & {
   readonly balancing: BalancerNode
   readonly forAll: AnswersForAll
   readonly scale: Scale
+  readonly queue: QueueNode
 }
 
 async function listen(config: Config, log: Logger, store: Store, parts: ListenParts) {
@@ -342,18 +335,13 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     release: (request: Request) => server.bun.timeout(request, idleS),
   }
   const onBug = makeOnBug(log)
-  const callers = new Callers(
-    {
-      isProxy: config.proxies.isNamed,
-      publicUrl: config.publicUrl,
-      isTls: config.tls !== undefined,
-    },
-    request => server.addressOf(request),
-  )
+  const callers = new Callers(callerRules(config), request => server.addressOf(request))
+  const queued = queueApi(config, parts, callers)
   const invoke = {
     unexpected: makeUnexpected({ log, ids, onBug }),
     routes: store.routes,
     invoker: balancing.balancer,
+    enqueue: queued.enqueue,
     explain: { isAllowed: makeIsAdmin(config, token), routeOf: balancing.routeText },
     limits: config.limits,
     callers,
@@ -370,7 +358,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     bundles: replicator,
     images: docker.images,
     secrets,
-    reports,
+    reports: { ...reports, warnings: parts.queue.warnings },
     tryStart: parts.tryStart,
     ...{ cluster: cluster.members, fresh: cluster.fresh, backups: cluster.backups },
     token,
@@ -380,6 +368,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     extra: [
       invokeApi(invoke),
       gatewayApi(invoke),
+      ...queued.resources,
       healthApi({ version, commit, readyChecks: () => readyChecks(state, reports) }),
       metricsApi(metrics),
     ],
@@ -400,6 +389,10 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   // Routes that stream for long ask it to lift the timeout of their connection.
   api.server = server.bun
   return server
+}
+
+function callerRules({ proxies, publicUrl, tls }: Config) {
+  return { isProxy: proxies.isNamed, publicUrl, isTls: tls !== undefined }
 }
 
 function makeOnBug(log: Logger): (error: AssertionError) => void {
@@ -428,7 +421,6 @@ async function collectBundles(store: Store, log: Logger): Promise<void> {
   if (store.member.lead === 0) return
   const removed = await store.bundles.collect(referencedBundles(store), bundleGraceMs)
   if (removed.length > 0) log.info({ bundles: removed }, 'removed bundles that nothing refers to')
-  await store.queue.bodies.collect(bundleGraceMs)
 }
 
 /** Where clients reach the HTTP API from elsewhere. */

@@ -162,7 +162,12 @@ describe('docs/http-api.md', () => {
 
   test('it lists every setting, and no other', () => {
     const settings = /\bfnd\.io\/[a-z-]+/g
-    const known = new Set(textOf('src/store/state/settings.ts').match(settings) ?? [])
+    const known = new Set(
+      ['store/state/settings', 'queue/policy', 'queue/schedule']
+        .map(name => textOf(`src/${name}.ts`))
+        .join()
+        .match(settings) ?? [],
+    )
     const listed = new Set(apiPage.match(settings) ?? [])
     expect(known.size).toBeGreaterThan(4)
     expect([...known].filter(name => !listed.has(name))).toEqual([])

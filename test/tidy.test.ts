@@ -20,7 +20,14 @@ const compositionFiles = [
 ]
 
 /** Leaves that every folder may use. They import nothing but each other. */
-const leafFiles = ['src/clock.ts', 'src/errors.ts', 'src/ids.ts', 'src/text.ts', 'src/version.ts']
+const leafFiles = [
+  'src/clock.ts',
+  'src/duration.ts',
+  'src/errors.ts',
+  'src/ids.ts',
+  'src/text.ts',
+  'src/version.ts',
+]
 
 /** Folder → folders whose files it may import for their values. Types may come from anywhere. */
 const folderMayUse: Readonly<Record<string, readonly string[]>> = {
@@ -32,6 +39,7 @@ const folderMayUse: Readonly<Record<string, readonly string[]>> = {
   'src/exec': ['src/http'],
   'src/watch': ['src/http'],
   'src/lb': ['src/http'],
+  'src/queue': ['src/http'],
   'src/api': ['src/http'],
   'src/wiring': [],
   'src/cli': ['src/http'],
@@ -46,6 +54,11 @@ const openFiles: Readonly<Record<string, string>> = {
   'src/exec/docker/reference.ts': 'pure parsing of names of images',
   'src/exec/certificates.ts': 'the authorities that this machine trusts',
   'src/tls/local-trust.ts': 'the record by which the command line trusts a server',
+  'src/queue/envelope.ts': 'pure functions of bytes',
+  'src/queue/policy.ts': 'pure parsing of annotations',
+  'src/queue/schedule.ts': 'pure parsing of annotations',
+  'src/store/queue/entry.ts': 'pure functions of bytes',
+  'src/store/queue/rows.ts': 'the rows of the queue; no effects',
   'src/log.ts': 'makes the logger that is handed down',
   'src/servers.ts': 'the record by which the command line finds a server',
   'src/store/state/patterns.ts': 'pure parsing of addresses',
@@ -73,6 +86,7 @@ const pairs: readonly (readonly [string, string])[] = [
 
 /** Pure cores: no effects, no time, no chance; they use each other and errors.ts. */
 const coreFiles = [
+  /^src\/queue\/(dispatch|policy|growth)\.ts$/,
   /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
   /^src\/exec\/docker\/(format-\w+|refusal|sniff)\.ts$/,
   /^src\/store\/state\/(apply|checks|kinds?|kinds\/[\w-]+|patch)\.ts$/,
@@ -84,6 +98,7 @@ const coreFiles = [
 ]
 /** Pure files that only serve a core: a core may use them, and they obey the same rules. */
 const coreParts = [
+  'src/duration.ts',
   'src/store/queue/bytes.ts',
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
@@ -367,6 +382,7 @@ describe('what is published', () => {
       [
         ...codeOf('src/config.ts').matchAll(variables),
         ...codeOf('src/config-docker.ts').matchAll(variables),
+        ...codeOf('src/config-queue.ts').matchAll(variables),
         ...codeOf('src/config-tls.ts').matchAll(variables),
         ...codeOf('src/config-http.ts').matchAll(variables),
         ...codeOf('src/config-cluster.ts').matchAll(variables),

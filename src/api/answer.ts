@@ -178,7 +178,7 @@ function readHead(
         named = connectionOptions(value)
         return
       case 'kind':
-        isDetached = value === 'detached'
+        isDetached = value.toLowerCase() === 'detached'
         break
       case 'te':
         if (value !== 'trailers') return
@@ -208,7 +208,7 @@ export function failure(error: FndError, headers: HeaderPairs = []): Response {
   const status = error.code === 'client-gone' ? 499 : error.status
   const pairs: HeaderPairs = [...headers, ['Content-Type', 'application/json; charset=utf-8']]
   if (error.retryAfterS !== undefined) pairs.push(['Retry-After', String(error.retryAfterS)])
-  const body = JSON.stringify({ message: error.message, code: error.code })
+  const body = JSON.stringify({ message: error.message, code: error.code, field: error.field })
   return new Response(`${body}\n`, { status, headers: pairs })
 }
 
@@ -228,6 +228,8 @@ export interface IdleTimer {
 
 export interface CallRouteParts<Route> {
   readonly invoker: Invoker<Route>
+  /** Puts a detached call into the durable queue, and answers 202. Rejects with `FndError`. */
+  readonly enqueue: (request: Request, plan: CallPlan<Route>) => Promise<Response>
   readonly limits: BodyLimits
   readonly callers: Pick<Callers, 'isPlain' | 'addressOf' | 'of'>
   /** For requests that end before they become a call: they too can be asked about by an id. */
@@ -301,9 +303,18 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
     this.#counter.request()
     try {
       const plan = this.#callRoute.plan(this.#parts, this.caller, param)
+      if (plan.head.isDetached) return void this.#enqueue(plan)
       const incoming = incomingBody(this.caller, plan.head, this.#parts.limits)
       if (incoming instanceof Promise) void this.#sendLater(plan, incoming)
       else this.#send(plan, incoming)
+    } catch (error) {
+      this.#fail(error)
+    }
+  }
+
+  async #enqueue(plan: CallPlan<Route>): Promise<void> {
+    try {
+      this.#finish(await this.#parts.enqueue(this.caller, plan))
     } catch (error) {
       this.#fail(error)
     }

@@ -15,7 +15,7 @@ type BodyReader = ReadableStreamDefaultReader<Uint8Array>
  * The body as it arrives. A caller that goes away is not our fault. Who stops early waits until the
  * rest was thrown away: see `discard`.
  */
-export async function* bodyChunks(request: Request): AsyncGenerator<Uint8Array> {
+export async function* bodyChunks(request: Pick<Request, 'body'>): AsyncGenerator<Uint8Array> {
   if (request.body === null) return
   const reader = request.body.getReader() as BodyReader
   let isWhole = false
@@ -28,7 +28,7 @@ export async function* bodyChunks(request: Request): AsyncGenerator<Uint8Array> 
     }
   } catch (cause) {
     isWhole = true
-    throw new FndError('client-gone', { cause })
+    throw cause instanceof FndError ? cause : new FndError('client-gone', { cause })
   } finally {
     if (!isWhole) await discard(reader)
   }
@@ -67,7 +67,7 @@ const wholeDecoder = new TextDecoder('utf-8', asSent)
  * The whole body as text. Stops reading at the limit, whatever Content-Length said. Rejects with
  * `FndError` `request-too-large` or `client-gone`.
  */
-function readText(request: Request, bytesMax: number): Promise<string> {
+export function readText(request: Request, bytesMax: number): Promise<string> {
   const declared = request.headers.get('content-length')
   if (declared !== null && Number(declared) > bytesMax) {
     return discardBody(request).then(() => Promise.reject(tooLarge(declared, bytesMax)))

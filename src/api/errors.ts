@@ -13,7 +13,6 @@ export function errorResponse(error: FndError, requestId?: string): Response {
   const headers = new Headers()
   if (error.retryAfterS !== undefined) headers.set('retry-after', String(error.retryAfterS))
   if (error.code === 'unauthorized') headers.set('www-authenticate', 'Bearer')
-  if (error.code === 'feature-removed') return new Response(null, { status: error.status, headers })
   headers.set('content-type', 'application/json; charset=utf-8')
   const body = {
     message: error.message,

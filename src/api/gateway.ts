@@ -1,9 +1,11 @@
 /** ANY /t/:app/*source: http triggers, fn-api §1.9. */
+
 import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
 import type { Reply } from '../http/client.ts'
 import { isHopByHop } from '../http/headers.ts'
+import { asyncSetting } from '../queue/policy.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
 import { answerCall, type CallPlan, type CallRoute, failure, incomingHead } from './answer.ts'
 import { responseFrom } from './answer-body.ts'
@@ -84,7 +86,9 @@ export function planOf(
   route: FnRoute,
 ): CallPlan<FnRoute> {
   checkInvokeKey(route.app, request.headers)
-  const head = incomingHead(request.headers, headerPrefix)
+  const given = incomingHead(request.headers, headerPrefix)
+  const isAsync = route.fn.annotations[asyncSetting] === 'true'
+  const head = isAsync ? { ...given, isDetached: true } : given
   const method = `fn-intent: httprequest\r\nfn-http-method: ${request.method}\r\n`
   if (head.forwarded === undefined && parts.callers.isPlain) {
     const from = `fn-http-h-x-forwarded-for: ${parts.callers.addressOf(request)}\r\n`

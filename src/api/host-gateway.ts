@@ -7,13 +7,16 @@ import { answer, planOf, withAddress } from './gateway.ts'
 import type { InvokeParts } from './invoke.ts'
 import { parseableUrl, pathOf } from './url.ts'
 
-/** All paths of such a host belong to functions; fnd's own are at its other names. */
+/** The `Location` of a queued call works under the host name that the call came to. */
+const callAddress = /^\w+:\/\/[^/]+\/fnd\/v1\/calls\/\w{26}\./
+
+/** All other paths of such a host belong to functions; fnd's own are at its other names. */
 export function directHost(parts: InvokeParts): Direct {
   const counter = parts.counterOf('any', '/t/:app/*source')
   return request => {
     if (!parts.routes.hasHosts) return undefined
     const name = hostOf(request.url)
-    if (!parts.routes.isHost(name)) return undefined
+    if (!parts.routes.isHost(name) || callAddress.test(request.url)) return undefined
     return answerCall(callRoute, parts, counter, request, name)
   }
 }

@@ -62,7 +62,6 @@ function plan(parts: InvokeParts, request: Request, fnId: string): CallPlan<FnRo
   if (route === undefined) throw new FndError('fn-not-found')
   checkInvokeKey(route.app, request.headers)
   const head = incomingHead(request.headers, '')
-  if (head.isDetached) throw new FndError('detached-unsupported')
   return { route, prelude: callerLines(parts, request, head), head }
 }
 

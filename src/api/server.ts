@@ -34,7 +34,6 @@ import { type Fresh, freshly } from './freshness.ts'
 import { makeNoRoute } from './no-route.ts'
 import { openApiDocument } from './openapi.ts'
 import { appsApi } from './v2/apps.ts'
-import { callsApi } from './v2/calls.ts'
 import { fnsApi } from './v2/fns.ts'
 import { triggersApi } from './v2/triggers.ts'
 
@@ -92,7 +91,7 @@ export function makeApi(parts: ApiParts): AnyElysia {
   app.onError(({ error, request, route }) => count.failed(request, route, mapError(error, request)))
   const { fresh, state } = parts
   const objects = [appsApi, fnsApi, triggersApi, deploysApi]
-  const replicated = [...objects, callsApi, registriesApi, fnReportApi]
+  const replicated = [...objects, registriesApi, fnReportApi]
   for (const resource of replicated) app.use(count.over(freshly(fresh, state, resource(admin))))
   // Only a build that stands for the next version of fnd has it.
   const next = commandVersionGiven === undefined ? [] : [noteApi]

@@ -1,4 +1,4 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { bodyFrom, typed } from './body.ts'
 import { messageOf } from './client.ts'
 import { CliError, type ExitReason } from './failure.ts'
@@ -10,6 +10,17 @@ export interface CallOptions {
   readonly data?: string
   readonly header?: Headers
   readonly contentType?: string
+}
+
+interface QueueOptions {
+  readonly async?: true
+  readonly delay?: string
+  readonly key?: string
+  readonly idempotencyKey?: string
+}
+
+function queued(flags: string, description: string): Option {
+  return new Option(flags, `${description}; implies --async`).implies({ async: true })
 }
 
 export function addCall(program: Command, host: Host): void {
@@ -24,11 +35,16 @@ export function addCall(program: Command, host: Host): void {
       '--content-type <type>',
       'of the data; default: that of the file, application/json for JSON, else text/plain',
     )
+    .option('--async', 'put it into the durable queue, and print its id')
+    .addOption(queued('--delay <time>', 'run it later, such as 90s'))
+    .addOption(queued('--key <key>', 'calls with the same key run one after the other'))
+    .addOption(queued('--idempotency-key <key>', 'the same key within a day is the same call'))
     .action(runs(host, call))
   examples(command, [
     ['fnd call default/hello -d \'{"name":"Ada"}\'', 'send text'],
     ['fnd call default/resize -d @photo.jpg > small.jpg', 'send a file'],
     ['cat big.csv | fnd call default/load', 'send standard input, as it comes'],
+    ['fnd call --async shop/mail -d @order.json', 'have it run, whatever dies meanwhile'],
     ['fnd call default/hello --json', 'status, headers, call id and body'],
   ])
 }
@@ -47,11 +63,28 @@ export function headerLine(text: string, before = new Headers()): Headers {
   }
 }
 
-async function call(session: Session, path: string, options: CallOptions): Promise<void> {
+async function call(
+  session: Session,
+  path: string,
+  options: CallOptions & QueueOptions,
+): Promise<void> {
   // Looked at first: a missing file is told before the server is asked for anything.
   const body = bodyFrom(session, options.data)
   const { fn } = await mustFn(session.client, path)
-  await invoke(session, endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`, body, options)
+  const header = new Headers(options.header)
+  const asked = {
+    'Fn-Invoke-Type': options.async && 'detached',
+    'Fnd-Delay': options.delay,
+    'Fnd-Key': options.key,
+    'Idempotency-Key': options.idempotencyKey,
+  }
+  for (const [name, value] of Object.entries(asked)) {
+    if (value !== undefined) header.set(name, Buffer.from(value).toString('latin1'))
+  }
+  await invoke(session, endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`, body, {
+    ...options,
+    header,
+  })
 }
 
 /** Calls and prints the answer; an answer that is none ends the command. */
@@ -73,25 +106,35 @@ export async function invoke(
     ...(body === undefined ? {} : { body }),
   })
   const callId = response.headers.get('fn-call-id')
-  const shown = session.isJson ? await answerJson(response, callId) : undefined
-  if (shown !== undefined) {
-    await session.print(shown, () => '')
-  } else if (response.ok) {
-    let lastByte: number | undefined
-    for await (const chunk of response.body ?? []) {
-      await session.terminal.write(chunk)
-      lastByte = chunk.at(-1)
-    }
-    // The prompt of a shell begins on a line of its own; a pipe gets the answer as it is.
-    if (session.terminal.isOutTty && lastByte !== 0x0a) await session.terminal.write('\n')
-  }
+  if (response.status === 202 && headers.has('fn-invoke-type'))
+    return printAccepted(session, response)
   if (!response.ok) {
-    const text = shown === undefined ? await response.text() : (shown.body ?? '')
-    throw callFailure(response, callId, text)
+    if (session.isJson) await printAnswer(session, response.clone() as Response)
+    throw callFailure(response, callId, await response.text())
   }
+  await printAnswer(session, response)
   // Calls by id are answered with 200; what the function itself said stands beside it.
   const status = Number(response.headers.get('fn-http-status') ?? 200)
   if (status >= 400) throw new CliError('failed', `the function answered with status ${status}`)
+}
+
+export async function printAnswer(session: Session, response: Response): Promise<void> {
+  if (session.isJson) return session.print(await answerJson(response), () => '')
+  let lastByte: number | undefined
+  for await (const chunk of response.body ?? []) {
+    await session.terminal.write(chunk)
+    lastByte = chunk.at(-1)
+  }
+  // The prompt of a shell begins on a line of its own; a pipe gets the answer as it is.
+  if (session.terminal.isOutTty && lastByte !== 0x0a) await session.terminal.write('\n')
+}
+
+/** Only the id goes to standard output, for `id=$(fnd call --async …)`. */
+export async function printAccepted(session: Session, response: Response): Promise<void> {
+  const accepted = (await response.json()) as { call_id: string }
+  const id = accepted.call_id
+  await session.print({ ...accepted, location: response.headers.get('location') }, () => id)
+  if (!session.isJson) session.terminal.note(`queued; wait for it with: fnd calls result ${id}`)
 }
 
 function callFailure(response: Response, callId: string | null, text: string): CliError {
@@ -120,12 +163,12 @@ interface AnswerJson {
   readonly body_base64?: string
 }
 
-async function answerJson(response: Response, callId: string | null): Promise<AnswerJson> {
+async function answerJson(response: Response): Promise<AnswerJson> {
   const bytes = await response.bytes()
   const common = {
     status: response.status,
     headers: Object.fromEntries(response.headers),
-    call_id: callId,
+    call_id: response.headers.get('fn-call-id'),
   }
   try {
     return { ...common, body: new TextDecoder('utf-8', { fatal: true }).decode(bytes) }

@@ -80,7 +80,28 @@ export interface FnOptions {
   readonly annotation?: Readonly<Record<string, unknown>>
 }
 
+/** Settings for queued calls. Each flag sets the annotation `fnd.io/<its name>`. */
+function queueOptions(): Option[] {
+  const count = (flags: string, text: string) => new Option(flags, text).argParser(wholeNumber(1))
+  return [
+    new Option('--async', 'its addresses always queue calls and answer 202'),
+    count('--attempts <count>', 'attempts until a call has failed'),
+    new Option('--retry-delay <time>', 'the first pause between attempts; it doubles'),
+    new Option('--max-retry-delay <time>', 'the longest pause'),
+    count('--max-running <count>', 'calls that run at once in the cluster'),
+    count('--max-waiting <count>', 'calls that may wait'),
+    new Option('--async-timeout <time>', 'time limit of an attempt, up to 6h'),
+    new Option('--keep-results <time>', 'how long results are kept'),
+    new Option('--keep-failed <time>', 'how long failed calls are kept'),
+    new Option('--on-success <fn or URL>', 'gets the response of each call that succeeded'),
+    new Option('--on-failure <fn or URL>', 'gets the input of each call that failed'),
+  ]
+}
+
 export function addFnOptions(command: Command): Command {
+  for (const option of [...queueOptions(), new Option('--no-async', 'undo --async')]) {
+    command.addOption(option.helpGroup('Queued calls:'))
+  }
   return command
     .option('--memory <MB>', 'memory limit of an instance', wholeNumber(1))
     .option('--timeout <seconds>', 'time limit of a call', wholeNumber(1))
@@ -122,7 +143,12 @@ export function addFnOptions(command: Command): Command {
 /** The options as fields of a v2 function; only what was given. */
 export function fnFieldsFrom(options: FnOptions): Record<string, unknown> {
   const annotations: Record<string, unknown> = { ...options.annotation }
+  const queue = queueOptions().map(one => [
+    `fnd.io/${one.name()}`,
+    Reflect.get(options, one.attributeName()),
+  ])
   const own = {
+    ...Object.fromEntries(queue),
     'fnd.io/concurrency': options.concurrency,
     'fnd.io/min-instances': options.minInstances,
     'fnd.io/max-instances': options.maxInstances,

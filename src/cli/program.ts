@@ -4,6 +4,7 @@ import { commit, version } from '../version.ts'
 import { addApps } from './apps.ts'
 import { addBackup } from './backup.ts'
 import { addCall } from './call.ts'
+import { addCalls } from './calls.ts'
 import { addCompletion } from './completion.ts'
 import { addConfig } from './config.ts'
 import { addDeploy } from './deploy.ts'
@@ -19,6 +20,7 @@ import { addRegistries } from './registries.ts'
 import { addRestore } from './restore.ts'
 import { addRoute } from './route.ts'
 import { addRun } from './run.ts'
+import { addSchedules } from './schedules.ts'
 import { addServe } from './serve.ts'
 import type { Host } from './session.ts'
 import { addStatus } from './status.ts'
@@ -54,6 +56,8 @@ export function makeProgram(host: Host): Command {
   addDeploy(program, host)
   addRun(program, host)
   addCall(program, host)
+  addCalls(program, host)
+  addSchedules(program, host)
   addApps(program, host)
   addFns(program, host)
   addTriggers(program, host)

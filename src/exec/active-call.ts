@@ -12,6 +12,8 @@ import type { InstanceId } from './pool/pool.ts'
 export interface CallAsker {
   /** Of a call that has an id already, because it was elsewhere before. */
   readonly callId?: string
+  /** Replaces the function's own time limit. */
+  readonly timeoutMs?: number | undefined
   /** Header lines for the function, each ended by `\r\n`, without framing and hop-by-hop ones. */
   readonly headers: string
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null

@@ -210,12 +210,13 @@ export class Runner {
     }
     call.running = running
     call.run(nowMs, running.startedMs, running.readyMs)
-    call.deadlineMs = nowMs + call.spec.timeoutMs
+    const { timeoutMs = call.spec.timeoutMs } = call.asker
+    call.deadlineMs = nowMs + timeoutMs
     this.#options.instances.begin(running.name, call.spec.fnId, call.id)
     this.#options.calls.placed(call)
     const head =
       `POST /call HTTP/1.1\r\nhost: localhost\r\nfn-call-id: ${call.id}\r\n` +
-      `fn-deadline: ${this.#deadlines.text(this.#options.clock.nowMs() + call.spec.timeoutMs)}\r\n${call.asker.headers}`
+      `fn-deadline: ${this.#deadlines.text(this.#options.clock.nowMs() + timeoutMs)}\r\n${call.asker.headers}`
     call.exchange = client.exchange(head, call.asker, call)
     if (call.isAbandoned) call.exchange.abort('aborted')
   }

@@ -57,6 +57,10 @@ export class Balancer implements Placer {
   /** Cores are full here, and not everywhere: a warm place here is not the best there is. */
   isCrowded = false
   isDraining = false
+  /** Counts synchronous calls, so that the queue can give way to them. */
+  arrived = 0
+  /** Queued calls that were placed on this node and have not ended, by function. */
+  readonly #queuedHere = new Map<string, number>()
   readonly stats = new PlacementStats()
 
   constructor(parts: BalancerParts) {
@@ -69,6 +73,7 @@ export class Balancer implements Placer {
 
   call(route: FnRoute, asker: CallAsker): void {
     const { here } = this.#parts
+    this.arrived += 1
     if (this.isAlone) return here.call(route, asker)
     const load = here.loadOf(route)
     const isWarm = load !== undefined && load.free > 0 && !this.isDraining
@@ -79,6 +84,32 @@ export class Balancer implements Placer {
     const call = new PlacedCall(this, this.#parts.newCallId(), route, asker)
     this.#placed.add(call)
     call.place()
+  }
+
+  /** The node for a queued call; undefined when only those to `avoid` are left. */
+  placeQueued(route: FnRoute, avoid: readonly number[]): number | undefined {
+    if (this.isAlone) return this.#alone(avoid)?.to
+    const ask = this.#ask(route, avoid)
+    if (ask.own !== undefined) {
+      // Many are placed at once, before the pool has seen the first of them.
+      const { free, running, waiting } = ask.own
+      const unseen = Math.max(0, (this.#queuedHere.get(route.fn.id) ?? 0) - running - waiting)
+      ask.own = {
+        ...ask.own,
+        free: Math.max(0, free - unseen),
+        running: running + Math.min(free, unseen),
+      }
+    }
+    return this.#parts.loads.place(this.#sizeOf(route), ask)?.to
+  }
+
+  /** A queued call was given to a node (1), or is over there (-1). */
+  countQueued(node: number, fnId: string, change: 1 | -1): void {
+    const { loads, selfId } = this.#parts
+    if (node !== selfId) return change === 1 ? loads.sent(node, fnId) : loads.settled(node, fnId)
+    const count = (this.#queuedHere.get(fnId) ?? 0) + change
+    if (count === 0) this.#queuedHere.delete(fnId)
+    else this.#queuedHere.set(fnId, count)
   }
 
   /** A call that another node sent here. */

@@ -7,8 +7,8 @@ import { createHash } from 'node:crypto'
 import { StartError } from '../errors.ts'
 import type { CommittedEntry, LogStore, StateMachine } from '../raft/ports.ts'
 import type { ConfState } from '../raft/types.ts'
+import type { QueueResult } from './queue/commands.ts'
 import type { QueueDb } from './queue/db.ts'
-import type { QueueResult } from './queue/words.ts'
 import type { Outcome } from './state/commands.ts'
 
 /** The state, as `StateDb`: it leads, since it knows the configuration. */

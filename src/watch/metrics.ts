@@ -10,7 +10,7 @@ import { registerNodeMetrics } from './node-metrics.ts'
 import { eventLoopLagS, registerProcessMetrics } from './process-metrics.ts'
 import { registerRecorder } from './raft-metrics.ts'
 import { RaftRecorder } from './raft-recorder.ts'
-import { SeriesRegistry } from './series.ts'
+import { type Series, SeriesRegistry } from './series.ts'
 import type { MetricSources, PoolStats } from './sources.ts'
 
 export interface MetricsOptions {
@@ -73,6 +73,10 @@ export class Metrics {
     const { pool } = sources
     const read = pool === undefined ? {} : { pool: () => (this.#pool ??= pool()) }
     registerNodeMetrics(this.#registry, { ...sources, ...read })
+  }
+
+  add(series: Series): void {
+    this.#registry.add(series)
   }
 
   /** To be kept by who counts, not looked up for each call. */

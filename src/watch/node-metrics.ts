@@ -89,6 +89,7 @@ const queueRows: readonly Row<QueueStats>[] = [
   ['fnd_async_waiting', 'gauge', 'Kept calls that are to run', of => of.waiting],
   ['fnd_async_failed', 'gauge', 'Kept calls that failed for good', of => of.failed],
   ['fnd_async_done', 'gauge', 'Kept calls that ended well or were cancelled', of => of.done],
+  ['fnd_async_keys', 'gauge', 'Idempotency keys in use', of => of.idempotencyKeys],
   ['fnd_async_bytes', 'gauge', 'What all kept calls hold', of => of.bytes],
   ['fnd_async_file_bytes', 'gauge', 'Size of the file that they are in', of => of.fileBytes],
 ]

@@ -66,6 +66,7 @@ export interface BundleStats {
 
 /** Of the durable queue, as of what is applied here. */
 export interface QueueStats {
+  readonly idempotencyKeys: number
   readonly waiting: number
   readonly failed: number
   readonly done: number

@@ -1,6 +1,8 @@
 /** Composition of a backup: the state as of one moment, the bundles it needs, and the keys. */
+
 import { ensureAdminToken, tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/fnd/backup.ts'
+import type { BodyReplicator } from '../cluster/bodies.ts'
 import type { BundleReplicator } from '../cluster/bundles/replicator.ts'
 import { FndError } from '../errors.ts'
 import type { Logger } from '../log.ts'
@@ -21,20 +23,23 @@ interface BackupSources {
   readonly store: Store
   readonly secrets: SecretBox
   readonly replicator: BundleReplicator
+  readonly bodies: BodyReplicator
   readonly log: Logger
 }
 
 /** So that nothing is collected while a slow reader takes it. */
-const keepEveryMs = 10 * 60_000
-const filesAtOnce = 1000
+const keepEveryMs = 5 * 60_000
 
 /** What a new cluster needs of this one, as of one moment. */
 export function backupsOf(sources: BackupSources): Backups {
   return {
     open: async () => {
+      // Calls may end, and be forgotten, while the snapshot that has them waiting is made.
+      const { queue } = sources.store
+      const bodies = [...queue.files()].filter(hash => queue.bodies.keep(hash))
       const snapshot = await sources.store.snapshots.take()
       try {
-        return await backupOf(sources, snapshot)
+        return await backupOf(sources, snapshot, bodies)
       } catch (cause) {
         await snapshot[Symbol.asyncDispose]()
         throw cause
@@ -43,21 +48,28 @@ export function backupsOf(sources: BackupSources): Backups {
   }
 }
 
-async function backupOf(sources: BackupSources, snapshot: TakenSnapshot): Promise<Backup> {
+async function backupOf(
+  sources: BackupSources,
+  snapshot: TakenSnapshot,
+  bodiesBefore: readonly string[],
+): Promise<Backup> {
   const { dataDir, store, secrets } = sources
   const { bundles, missing } = await bundlesOf(sources, snapshot.bundles)
+  const bodies = await bodiesOf(sources, bodiesBefore)
+  const files = store.queue.bodies
   const { clusterId, nodeId } = store.identity
   const parts = [
     partOfBytes('secrets.key', secrets.shared()),
     partOfBytes(tokenFile, new TextEncoder().encode(`${ensureAdminToken(dataDir)}\n`)),
     ...bundles,
-    ...bodiesOf(sources),
+    ...bodies.map(hash => partOfBody(hash, files.sizeOf(hash) ?? 0, () => files.read(hash))),
   ]
   const origin = { version, clusterId, nodeId, createdMs: Date.now() }
   const held = new AsyncDisposableStack()
   held.use(snapshot)
   const keeping = setInterval(() => {
     for (const hash of snapshot.bundles) store.bundles.keep(hash)
+    for (const hash of bodies) files.keep(hash)
   }, keepEveryMs)
   held.defer(() => clearInterval(keeping))
   return {
@@ -88,20 +100,13 @@ async function bundlesOf({ store, replicator, log }: BackupSources, hashes: read
   return { bundles, missing }
 }
 
-/** Of calls that are kept. One that is not here is left out, and its call fails when it runs. */
-function bodiesOf({ store, log }: BackupSources): readonly BackupPart[] {
-  const { queue } = store
-  const parts: BackupPart[] = []
-  for (let after: string | undefined = ''; after !== undefined; ) {
-    const hashes = queue.files(filesAtOnce, after)
-    for (const hash of hashes) {
-      const bytes = queue.bodies.keep(hash) ? queue.bodies.sizeOf(hash) : undefined
-      if (bytes === undefined) log.warn({ hash }, 'a backup lacks the body of a call')
-      else parts.push(partOfBody(hash, bytes, () => queue.bodies.read(hash)))
-    }
-    after = hashes.length < filesAtOnce ? undefined : hashes.at(-1)
-  }
-  return parts
+/** Hashes of the bodies of queued calls. As with bundles, only what no node has is left out. */
+async function bodiesOf({ store, bodies, log }: BackupSources, before: readonly string[]) {
+  const hashes = [...new Set([...before, ...store.queue.files()])]
+  const failures = await bodies.repair(hashes)
+  for (const failure of failures) if (failure.code !== 'body-not-found') throw failure
+  if (failures.length > 0) log.warn({ count: failures.length }, 'a backup lacks bodies of calls')
+  return hashes.filter(hash => store.queue.bodies.keep(hash))
 }
 
 async function isHad(replicator: BundleReplicator, hash: string): Promise<boolean> {

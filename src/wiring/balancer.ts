@@ -170,7 +170,7 @@ function routeReport(
   }
 }
 
-function hereOf({ invocations, runner }: BalancerNodeParts): Here {
+export function hereOf({ invocations, runner }: BalancerNodeParts): Here {
   return {
     call: (route, asker) => invocations.call(route, asker),
     loadOf: route => invocations.loadOf(route),

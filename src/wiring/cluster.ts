@@ -2,10 +2,12 @@
  * Composition of a node's place in its cluster: the store as a member of the group, the peers, who
  * belongs to them, and what travels between them. `node.ts` puts the rest around it.
  */
+
 import { join } from 'node:path'
 import { adoptAdminToken } from '../api/auth.ts'
 import type { Backups } from '../api/fnd/backup.ts'
 import { systemClock } from '../clock.ts'
+import { BodyReplicator } from '../cluster/bodies.ts'
 import { BundleReplicator } from '../cluster/bundles/replicator.ts'
 import { BundleServer } from '../cluster/bundles/serve.ts'
 import { Forwarder } from '../cluster/forward.ts'
@@ -72,6 +74,7 @@ export interface ClusterNode extends AsyncDisposable {
   readonly members: Members
   readonly fresh: Freshness
   readonly replicator: BundleReplicator
+  readonly bodies: BodyReplicator
   /** Where peers reach this node. */
   readonly address: string
   /** It did not join just now. */
@@ -129,11 +132,8 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   const bundleServer = opening.use(new BundleServer(store.bundles))
   const replicator = opening.use(makeReplicator(store, peers, log))
   opening.use(made.members)
-  for (const each of [bundleServer.handlers, transfer.handlers()]) {
-    Object.assign(handlers.calls, each.calls)
-    Object.assign(handlers.uploads, each.uploads)
-    Object.assign(handlers.downloads, each.downloads)
-  }
+  const bodies = opening.use(makeBodyReplicator(store, peers))
+  serveAll(handlers, [bundleServer.handlers, bodies.handlers, transfer.handlers()])
   Object.assign(handlers.calls, made.members.calls, made.forward.calls)
   Object.assign(late, { peers, transfer })
   const state: State = { ...store.state, propose: command => made.forward.propose(command) }
@@ -153,7 +153,8 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   const resources = opening.move()
   return {
     ...{ store, state, secrets, peers, replicator, members: made.members, fresh: made.fresh },
-    backups: backupsOf({ dataDir, store, secrets, replicator, log }),
+    bodies,
+    backups: backupsOf({ dataDir, store, secrets, replicator, bodies, log }),
     address: peers.address,
     wasMember: entered.entry?.joined === undefined,
     announce: apiUrl =>
@@ -164,6 +165,19 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
     handOver: () => handOver(store, made.members),
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
+}
+
+function serveAll(handlers: PeerHandlers, served: readonly PeerHandlers[]): void {
+  for (const each of served) {
+    Object.assign(handlers.calls, each.calls)
+    Object.assign(handlers.uploads, each.uploads)
+    Object.assign(handlers.downloads, each.downloads)
+  }
+}
+
+function makeBodyReplicator({ identity, queue, member }: Store, peers: ClusterPeers) {
+  const conf = () => member.status().confState
+  return new BodyReplicator({ nodeId: identity.nodeId, bodies: queue.bodies, peers, conf })
 }
 
 function observerOf({ recorder, config, log }: ClusterParts) {

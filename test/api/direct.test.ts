@@ -28,6 +28,7 @@ const parts = {
   },
   limits: { requestBytesMax: 0 },
   callers: new Callers({ isProxy: undefined, publicUrl: '' }, () => '192.0.2.1'),
+  enqueue: () => Promise.reject(new Error('no call is detached here')),
   newCallId: () => 'C1',
   unexpected: (error: unknown) => {
     failed.push(error)

@@ -39,6 +39,7 @@ function allInstances() {
     invoker: { call: () => Promise.reject(new FndError('busy')) },
     limits: { requestBytesMax: 0 },
     callers: new Callers({ isProxy: undefined, publicUrl: '' }, () => '192.0.2.1'),
+    enqueue: () => Promise.reject(new Error('no call is detached here')),
     newCallId: () => '',
     unexpected: () => new Response(null, { status: 500 }),
     counterOf: () => ({ request: () => undefined, response: () => undefined }),

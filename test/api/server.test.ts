@@ -78,7 +78,6 @@ describe('the admin token', () => {
     ['GET', '/v2/fns?app_id=x'],
     ['POST', '/v2/fns'],
     ['GET', '/v2/fns/x'],
-    ['GET', '/v2/fns/x/calls'],
     ['GET', '/v2/triggers'],
     ['POST', '/v2/triggers'],
     ['GET', '/v2/runner/apps/x/triggerBySource/http//y'],

@@ -184,18 +184,6 @@ describe('targets and methods', () => {
     }
   })
 
-  test('detached calls are refused by id and unknown to triggers', async () => {
-    const headers = { 'fn-invoke-type': 'detached' }
-    const refused = await fetch(fn.invokeUrl, { method: 'POST', headers })
-    expect(refused.status).toBe(501)
-    expect(await refused.json()).toMatchObject({
-      message: 'Detach call functions are not supported on this server',
-    })
-    const taken = await fetch(fn.url, { method: 'POST', headers })
-    expect(taken.status).toBe(200)
-    await taken.arrayBuffer()
-  })
-
   test('an app with a key refuses calls without it', async () => {
     const locked = await fnd.deploy(
       'locked',

@@ -3,7 +3,7 @@
  * checks are those of the queue's promise: no call that was accepted is missing, none that ended
  * runs again, and no attempt ends twice.
  */
-import { encodeEntry } from '../../src/store/queue/entry.ts'
+
 import type {
   AttemptEnd,
   ChangeResults,
@@ -12,7 +12,8 @@ import type {
   NewCall,
   QueueCommand,
   QueueResult,
-} from '../../src/store/queue/words.ts'
+} from '../../src/store/queue/commands.ts'
+import { encodeEntry } from '../../src/store/queue/entry.ts'
 import type { Cluster } from './cluster.ts'
 import type { SimNode } from './node.ts'
 import type { Prng } from './prng.ts'
@@ -126,7 +127,7 @@ export class QueueLoad {
   #endOf(id: string, attempt: number): AttemptEnd {
     const outcome = this.#prng.pick(['done', 'done', 'failed', 'retry'] as const)
     const times = { dueMs: this.#nowMs(), keepMs, startedMs: 0, endedMs: 0 }
-    return { id, attempt, outcome, ...times, nodeId: 1, status: 200, error: '' }
+    return { id, attempt, outcome, ...times, nodeId: 1, status: 200, error: '', followUps: [] }
   }
 
   #end(ends: readonly AttemptEnd[], done: () => void): void {

@@ -1,6 +1,6 @@
 /** What this node says of itself and of the functions it runs: fnd's own read-only resources. */
 import { Elysia, t } from 'elysia'
-import type { ClusterControl } from '../../cluster/members/control.ts'
+import type { ClusterControl, Warning } from '../../cluster/members/control.ts'
 import { FndError } from '../../errors.ts'
 import { type AdminParts, adminOnly, publicBase } from '../admin.ts'
 import { type AskedNodes, askedNodesHeaders } from '../asked-nodes.ts'
@@ -15,6 +15,8 @@ export interface NodeReports {
   /** Settings, isolation and instances of a function, and which nodes said so. */
   readonly describeFn: (fnId: string) => Promise<AskedNodes & { readonly report: object }>
   readonly status: () => object | Promise<object>
+  /** Warnings besides those about the members. */
+  readonly warnings?: () => readonly Warning[]
   readonly doctor: () => object | Promise<object>
 }
 
@@ -101,7 +103,11 @@ export function nodeApi(
       '/fnd/v1/status',
       async () => {
         const report = await reports.status()
-        return jsonResponse({ ...report, cluster: clusterToWire(await cluster.status()) })
+        const status = await cluster.status()
+        const more = reports.warnings?.() ?? []
+        const health = status.health === 'healthy' && more.length > 0 ? 'degraded' : status.health
+        const warnings = [...status.warnings, ...more]
+        return jsonResponse({ ...report, cluster: clusterToWire({ ...status, health, warnings }) })
       },
       {
         detail: {

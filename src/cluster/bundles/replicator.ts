@@ -9,7 +9,7 @@ import type { Bundle, BundleLimits, Bundles } from '../../store/bundles.ts'
 import type { Peers } from '../link/types.ts'
 import { BundleFetcher } from './fetch.ts'
 import { ReplicationRound } from './round.ts'
-import { fieldOf } from './stream.ts'
+import { fieldOf, noting } from './stream.ts'
 
 export interface ReplicationParts {
   readonly bundles: Bundles
@@ -210,15 +210,5 @@ export class BundleReplicator implements AsyncDisposable {
       if (cause instanceof FndError) return cause
       return new FndError('bundle-unreachable', { detail: String(cause), cause })
     }
-  }
-}
-
-async function* noting(
-  chunks: AsyncIterable<Uint8Array>,
-  onProgress: () => void,
-): AsyncGenerator<Uint8Array> {
-  for await (const chunk of chunks) {
-    onProgress()
-    yield chunk
   }
 }

@@ -71,3 +71,13 @@ async function within<T>(next: Promise<T>, ms: number, closing: AbortSignal): Pr
     closing.removeEventListener('abort', onClosing)
   }
 }
+
+export async function* noting(
+  chunks: AsyncIterable<Uint8Array>,
+  onProgress: () => void,
+): AsyncGenerator<Uint8Array> {
+  for await (const chunk of chunks) {
+    onProgress()
+    yield chunk
+  }
+}

@@ -2,7 +2,7 @@
  * The queue's state machine: rows and a command to rows and a result. Pure and deterministic, as
  * `apply` of the state (state/apply.ts).
  */
-import { type Attempt, type CallRow, calls, fns, type QueueRows } from './rows.ts'
+
 import type {
   AttemptEnd,
   ChangeResult,
@@ -14,12 +14,14 @@ import type {
   QueueCommand,
   QueueLimit,
   QueueResult,
-} from './words.ts'
+} from './commands.ts'
+import { type Attempt, calls, fns, isEnded, type QueueRows } from './rows.ts'
 import { Work } from './work.ts'
 
 /** How long an idempotency key counts, by the leaders' time. */
 const idempotencyMs = 24 * 3_600_000
-const attemptsMax = 8
+/** Attempts that a call remembers; older ones are only counted. */
+const attemptsMax = 25
 const errorLengthMax = 500
 /** How much of what is too old one `sweep` forgets. */
 const sweptMax = 1000
@@ -42,7 +44,7 @@ function resultOf(work: Work, command: QueueCommand): QueueResult {
     case 'keep':
       return keep(work, command.calls, command.limits)
     case 'end':
-      work.makeRoom(0, command.limits, 2 * command.ends.length)
+      work.makeRoom(0, command.limits)
       return command.ends.map(end => endAttempt(work, end))
     case 'cancel':
       return command.ids.map(id => cancel(work, id, command.keepMs))
@@ -60,7 +62,7 @@ function resultOf(work: Work, command: QueueCommand): QueueResult {
 function keep(work: Work, given: readonly NewCall[], limits: Limits): KeepResult {
   let bytes = 0
   for (const { request } of given) bytes += bytesOf(request)
-  work.makeRoom(bytes, limits, 2 * given.length)
+  work.makeRoom(bytes, limits)
   const plan = planFor(work, given, limits)
   if (!plan.ok) return plan
   for (const [at, kept] of plan.calls.entries()) {
@@ -129,8 +131,18 @@ function keepOne(work: Work, call: NewCall): void {
   const keptMs = work.totals.nowMs
   const bytes = work.keepRequest(id, fnId, request)
   const row = work.enter(id, {
-    ...{ fnId, keptMs, dueMs, orderKey, bytes },
-    ...{ attempt: 1, attemptsBefore: 0, endedMs: 0, untilMs: 0, attempts: [] },
+    fnId,
+    state: 'held',
+    seq: 0,
+    keptMs,
+    dueMs,
+    orderKey,
+    attempt: 1,
+    attemptsBefore: 0,
+    endedMs: 0,
+    untilMs: 0,
+    bytes,
+    attempts: [],
   })
   work.rows.put(calls, id, row)
   if (idempotency === undefined) return
@@ -152,11 +164,17 @@ function endAttempt(work: Work, end: AttemptEnd): ChangeResult {
   const error = end.error.slice(0, errorLengthMax)
   const made: Attempt = { startedMs, endedMs, nodeId, status, error }
   const attempts = [...row.attempts, made].slice(-attemptsMax)
-  if (end.outcome === 'retry') {
+  if (end.outcome === 'retry' || end.outcome === 'lost') {
     work.withdraw(row)
-    const next = { ...row, attempts, attempt: row.attempt + 1, dueMs: end.dueMs }
+    const attemptsBefore = row.attemptsBefore + (end.outcome === 'lost' ? 1 : 0)
+    const next = { ...row, attempts, attemptsBefore, attempt: row.attempt + 1, dueMs: end.dueMs }
     work.rows.put(calls, end.id, work.offer(end.id, next))
-  } else work.end(end.id, { ...row, attempts }, end.outcome, end.keepMs, end.answer)
+    return 'ok'
+  }
+  work.end(end.id, { ...row, attempts }, end.outcome, end.keepMs, end.answer)
+  for (const call of end.followUps) {
+    if (work.rows.get(calls, call.id) === undefined) keepOne(work, call)
+  }
   return 'ok'
 }
 
@@ -189,8 +207,4 @@ function drop(work: Work, id: string): ChangeResult {
   if (!isEnded(row)) return 'waiting'
   work.forget(id, row)
   return 'ok'
-}
-
-function isEnded({ state }: CallRow): boolean {
-  return state !== 'waiting' && state !== 'held'
 }

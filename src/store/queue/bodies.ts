@@ -4,12 +4,12 @@
  * that names it, and goes some time after the last one: whoever counts is the queue.
  */
 import { createHash, randomBytes } from 'node:crypto'
-import { createReadStream, mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
+import { mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FndError } from '../../errors.ts'
 import { fsyncDir, writeAll } from '../fsync.ts'
-import type { FileRef } from './words.ts'
+import type { FileRef } from './commands.ts'
 
 const namePattern = /^[0-9a-f]{64}$/
 const draftsName = 'drafts'
@@ -65,9 +65,9 @@ export class Bodies {
     return statSync(join(this.#dir, hash), { throwIfNoEntry: false })?.size
   }
 
-  /** Throws when it is not here. */
-  read(hash: string): AsyncIterable<Uint8Array> {
-    return createReadStream(join(this.#dir, hash))
+  /** The stream fails when the file is not here. */
+  read(hash: string): ReadableStream<Uint8Array> {
+    return Bun.file(join(this.#dir, hash)).stream()
   }
 
   /**
@@ -79,7 +79,7 @@ export class Bodies {
       if (!namePattern.test(name) || this.#isUsed(name)) continue
       const path = join(this.#dir, name)
       const { mtimeMs } = statSync(path, { throwIfNoEntry: false }) ?? { mtimeMs: Infinity }
-      if (Date.now() - mtimeMs > graceMs) await rm(path, { force: true })
+      if (Date.now() - mtimeMs > graceMs) rmSync(path, { force: true })
     }
   }
 }

@@ -88,7 +88,7 @@ const { utf8Slice } = Buffer.prototype as unknown as {
   utf8Slice(this: Uint8Array, start: number, end: number): string
 }
 
-/** An end that comes too early fails an assert: what is read here has had its checksum. */
+/** Throws `RangeError` when the bytes end before a field does. */
 export class ByteReader {
   readonly #bytes: Uint8Array
   #at = 0
@@ -131,7 +131,7 @@ export class ByteReader {
   #take(count: number): number {
     const at = this.#at
     this.#at += count
-    assert(this.#at <= this.#bytes.length, 'a record holds all its fields')
+    if (this.#at > this.#bytes.length) throw new RangeError('a record of the queue ends early')
     return at
   }
 }

@@ -9,12 +9,12 @@ import type { CommittedEntry, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
 import { applyToQueue } from './apply.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
+import type { QueueChanges, QueueResult } from './commands.ts'
 import { decodeEntry, isOfQueue } from './entry.ts'
 import { Layers } from './layers.ts'
 import type { QueueRecords } from './ports.ts'
 import type { QueueRows } from './rows.ts'
 import { sealed, unsealed } from './seal.ts'
-import type { QueueChanges, QueueResult } from './words.ts'
 
 export interface QueueDbLimits {
   /** Rows, bytes and entries in memory after which they are written. */
@@ -99,6 +99,11 @@ export class QueueDb {
     return this.#at.hash === 0n ? '' : this.#at.hash.toString(16).padStart(16, '0')
   }
 
+  /** False while a snapshot is being installed. */
+  get isReadable(): boolean {
+    return this.#records !== noRecords
+  }
+
   get rows(): Pick<QueueRows, 'get' | 'keys'> {
     return this.#rows
   }
@@ -166,6 +171,7 @@ export class QueueDb {
   /** The records are to be closed: until `become` who reads gets `write-overload`. */
   detach(): void {
     assert(this.#state !== 'writing', 'nothing is under way')
+    this.#records = noRecords
     this.#rows = new Layers(noRecords)
   }
 

@@ -4,10 +4,15 @@
  */
 import { StartError } from '../../errors.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
-import type { AttemptEnd, Content, Limits, NewCall, QueueCommand } from './words.ts'
+import type { AttemptEnd, Content, Limits, NewCall, QueueCommand } from './commands.ts'
 
 /** All members must understand commands of this version before one of the queue is proposed. */
 export const queueVersion = 4
+
+/** A longer body goes into a file, of which the entry has the hash. */
+export const inlineBytesMax = 64 * 1024
+/** Calls that are kept, ended or changed by one command. */
+export const callsMax = 1000
 
 const kinds: Readonly<Record<QueueCommand['type'], number>> = {
   keep: 128,
@@ -17,7 +22,7 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
   drop: 132,
   sweep: 133,
 }
-const outcomes = ['done', 'failed', 'retry'] as const
+const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 
 /** Whether an entry is the queue's; one without bytes is nobody's. */
 export function isOfQueue(bytes: Uint8Array): boolean {
@@ -133,6 +138,8 @@ function writeEnd(writer: ByteWriter, end: AttemptEnd): void {
   writer.u48(end.nodeId).u32(end.status).text(end.error)
   writer.u8(end.answer === undefined ? 0 : 1)
   if (end.answer !== undefined) writeContent(writer, end.answer)
+  writer.u32(end.followUps.length)
+  for (const call of end.followUps) writeCall(writer, call)
 }
 
 function readEnd(reader: ByteReader): AttemptEnd {
@@ -148,6 +155,7 @@ function readEnd(reader: ByteReader): AttemptEnd {
     status: reader.u32(),
     error: reader.text(),
     answer: reader.u8() === 1 ? readContent(reader) : undefined,
+    followUps: listOf(reader, readCall),
   }
 }
 

@@ -19,6 +19,7 @@ interface Cell {
 
 /** What the letters of their keys stand for. */
 const byLetter = new Map(tables.map(table => [table.letter, table]))
+const storedKeysMin = 16
 const absentMax = 1000
 /** What a row takes in memory besides its contents, about. */
 const cellBytes = 300
@@ -152,7 +153,8 @@ class Stored {
   constructor(records: QueueRecords, start: string, count: number) {
     this.#records = records
     this.#start = start
-    this.#count = count
+    // Keys that were removed in memory are still on the disk, and have to be stepped over.
+    this.#count = Math.max(count, storedKeysMin)
   }
 
   /** The first one at `key` or behind it; `key` only rises. */

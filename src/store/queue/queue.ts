@@ -1,23 +1,11 @@
 /** The durable queue as the rest of fnd uses it: what it holds (reads.ts), and how to change it. */
-import { assert, FndError } from '../../errors.ts'
+import { FndError } from '../../errors.ts'
 import type { Group } from '../../raft/group.ts'
 import type { Bodies } from './bodies.ts'
+import type { NewCall, QueueChanges, QueueCommand, QueueResult } from './commands.ts'
 import type { QueueDb } from './db.ts'
-import { encodeEntry, queueVersion } from './entry.ts'
+import { callsMax, encodeEntry, queueVersion } from './entry.ts'
 import { QueueReads } from './reads.ts'
-import type {
-  ChangeResults,
-  Content,
-  KeepResult,
-  QueueChanges,
-  QueueCommand,
-  QueueResult,
-} from './words.ts'
-
-/** A longer body goes into a file, of which the command has the hash. */
-export const inlineBytesMax = 64 * 1024
-/** Calls that are kept, ended or changed by one command. */
-export const callsMax = 1000
 
 export interface QueueParts {
   readonly db: QueueDb
@@ -53,25 +41,25 @@ export class Queue extends QueueReads {
     return this.#parts.fileBytes()
   }
 
-  // Changes.
+  get isReadable(): boolean {
+    return this.#parts.db.isReadable
+  }
 
   /**
    * Resolves when a majority has it on the disk and it is applied here. Rejects with `FndError`:
    * `no-leader` when this member does not lead, `upgrade-pending`, `request-too-large`, and what
    * else may befall a change. What cannot be kept is a result that says which limit was reached.
    */
-  async propose(command: QueueCommand & { type: 'keep' }): Promise<KeepResult>
-  async propose(command: Exclude<QueueCommand, { type: 'keep' }>): Promise<ChangeResults>
-  async propose(command: QueueCommand): Promise<QueueResult> {
+  async propose(command: QueueCommand): Promise<{ index: number; result: QueueResult }> {
     const { group, clusterVersion } = this.#parts
     if (clusterVersion() < queueVersion) {
       const detail = `the queue needs version ${queueVersion}, not ${clusterVersion()}`
       throw new FndError('upgrade-pending', { detail })
     }
     mustFit(command)
-    const { result } = await group.propose(encodeEntry(command))
+    const { index, result } = await group.propose(encodeEntry(command))
     // The state machine of such entries is `QueueDb`.
-    return result as QueueResult
+    return { index, result: result as QueueResult }
   }
 
   /** Told in the turn in which a command was applied here. Returns its end. */
@@ -81,25 +69,28 @@ export class Queue extends QueueReads {
   }
 }
 
-/** Who proposes has checked what callers gave. */
+/** A command may come from another node, and a key that LMDB refuses would stop all nodes. */
 function mustFit(command: QueueCommand): void {
-  if (command.type === 'sweep') return
-  const given =
-    command.type === 'keep' ? command.calls : command.type === 'end' ? command.ends : command.ids
-  assert(given.length <= callsMax, 'a command is of a bounded number of calls')
-  if (command.type === 'end') for (const { answer } of command.ends) mustBeShort(answer)
-  if (command.type !== 'keep') return
-  for (const { id, fnId, orderKey, idempotency, request } of command.calls) {
-    const keys = [id, fnId, orderKey || '-', idempotency?.key ?? '-']
-    assert(
-      keys.every(key => keyPattern.test(key)),
-      'ids and digests are short and without blanks',
-    )
-    mustBeShort(request)
+  if (!fits(command)) throw new FndError('invalid-field', { field: 'command' })
+}
+
+function fits(command: QueueCommand): boolean {
+  switch (command.type) {
+    case 'sweep':
+      return true
+    case 'keep':
+      return command.calls.length <= callsMax && command.calls.every(hasKeys)
+    case 'end':
+      return command.ends.every(end => isKey(end.id) && end.followUps.every(hasKeys))
+    default:
+      return command.ids.length <= callsMax && command.ids.every(isKey)
   }
 }
 
-function mustBeShort(content: Content | undefined): void {
-  const bytes = (content?.head.length ?? 0) + (content?.body.length ?? 0)
-  if (bytes > 2 * inlineBytesMax) throw new FndError('request-too-large')
+function hasKeys({ id, fnId, orderKey, idempotency }: NewCall): boolean {
+  return isKey(id) && isKey(fnId) && isKey(orderKey || '-') && isKey(idempotency?.key ?? '-')
+}
+
+function isKey(text: string): boolean {
+  return keyPattern.test(text)
 }

@@ -2,25 +2,26 @@
  * What the queue holds, as of the last entry that was applied here. Calls that wait take no memory:
  * everything is read when it is asked for, a few rows at a time.
  */
+
+import type { Content } from './commands.ts'
 import type { QueueDb } from './db.ts'
 import {
   answers,
   type CallRow,
   calls,
-  delayed,
   due,
   type FnRow,
   failed,
   files,
   fns,
+  listed,
   noTotals,
   numberFrom,
-  numberKey,
   requests,
+  type Table,
   type Totals,
   totals,
 } from './rows.ts'
-import type { Content } from './words.ts'
 
 /** A call that may be given out, and its place among those of its function. */
 export interface DueCall {
@@ -29,9 +30,16 @@ export interface DueCall {
   readonly place: string
 }
 
+export interface ListedCall {
+  readonly id: string
+  readonly place: string
+}
+
 export interface FnInQueue extends FnRow {
   readonly fnId: string
 }
+
+const pageMax = 256
 
 export class QueueReads {
   readonly #rows: () => QueueDb['rows']
@@ -76,43 +84,42 @@ export class QueueReads {
     return found
   }
 
-  /** Functions that have calls, by their ids, in pieces: behind the last of one comes the next. */
-  functions(max: number, after = ''): readonly FnInQueue[] {
-    const rows = this.#rows()
-    return rows
-      .keys(fns, '', after === '' ? '' : `${after} `, max)
-      .map(fnId => ({ fnId, ...this.function(fnId) }))
+  /** Functions that have calls, by id. */
+  functions(): readonly FnInQueue[] {
+    const fnIds = [...this.#keysOf(fns)]
+    return fnIds.map(fnId => ({ fnId, ...this.function(fnId) }))
   }
 
   function(fnId: string): FnRow {
     return this.#rows().get(fns, fnId) ?? { waiting: 0, failed: 0, bytes: 0 }
   }
 
-  /** The next times after `afterMs` at which calls that were put off are due, and whose. */
-  delayed(afterMs: number, max: number): readonly { dueMs: number; fnId: string }[] {
-    const rows = this.#rows()
-    return rows.keys(delayed, '', numberKey(afterMs + 1), max).map(key => ({
-      dueMs: numberFrom(key, 0),
-      fnId: rows.get(delayed, key) ?? '',
-    }))
-  }
-
   // Files.
 
-  /** Those that calls need, by their hashes, in pieces: behind the last of one comes the next. */
-  files(max: number, after = ''): readonly string[] {
-    return this.#rows().keys(files, '', after === '' ? '' : `${after} `, max)
+  /** Hashes of the files that calls need, read a page at a time. */
+  files(): Iterable<string> {
+    return this.#keysOf(files)
   }
 
-  // What failed.
+  *#keysOf(table: Table<unknown>): Generator<string> {
+    for (let from = ''; ; ) {
+      const keys = this.#rows().keys(table, '', from, pageMax)
+      yield* keys
+      if (keys.length < pageMax) return
+      from = `${keys.at(-1)} `
+    }
+  }
 
-  /** Ids of the function's calls, the newest first; behind the last `place` of one piece go on. */
-  failed(fnId: string, max: number, after = ''): readonly { id: string; place: string }[] {
+  // Lists.
+
+  /** A function's calls, the newest first. The next page is `after` the last `place`. */
+  list(fnId: string, which: 'all' | 'failed', max: number, after = ''): readonly ListedCall[] {
     const rows = this.#rows()
+    const table = which === 'all' ? listed : failed
     const start = `${fnId} `
     return rows
-      .keys(failed, start, after === '' ? start : `${after} `, max)
-      .map(place => ({ id: rows.get(failed, place) ?? '', place }))
+      .keys(table, start, after === '' ? start : `${start}${after} `, max)
+      .map(key => ({ id: rows.get(table, key) ?? '', place: key.slice(start.length) }))
   }
 
   get totals(): Totals {

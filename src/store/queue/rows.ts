@@ -3,8 +3,8 @@
  * and times and numbers in them have one length, so that their order is that of the texts.
  */
 import { ByteReader, type ByteWriter } from './bytes.ts'
+import type { Content } from './commands.ts'
 import { readContent, writeContent } from './entry.ts'
-import type { Content } from './words.ts'
 
 export interface Table<Row> {
   readonly letter: string
@@ -36,12 +36,10 @@ export interface CallRow {
   readonly seq: number
   readonly keptMs: number
   readonly dueMs: number
-  /** That time was still to come when it was put into the queue. */
-  readonly isDelayed: boolean
   readonly orderKey: string
   /** Number of the next attempt, or of the last one that was made; the first is 1. */
   readonly attempt: number
-  /** Attempts before it was last asked to run. */
+  /** Attempts that do not count against its limit: those before a redrive, and lost ones. */
   readonly attemptsBefore: number
   /** 0 while it has not ended. */
   readonly endedMs: number
@@ -51,6 +49,10 @@ export interface CallRow {
   readonly bytes: number
   /** The newest ones. */
   readonly attempts: readonly Attempt[]
+}
+
+export function isEnded({ state }: CallRow): boolean {
+  return state !== 'waiting' && state !== 'held'
 }
 
 export interface Attempt {
@@ -112,11 +114,7 @@ export const calls: Table<CallRow> = {
   isFresh: false,
   encode(row, writer) {
     writer.u8(states.indexOf(row.state)).text(row.fnId)
-    writer
-      .u48(row.seq)
-      .u48(row.keptMs)
-      .u48(row.dueMs)
-      .u8(row.isDelayed ? 1 : 0)
+    writer.u48(row.seq).u48(row.keptMs).u48(row.dueMs)
     writer.text(row.orderKey)
     writer.u32(row.attempt).u32(row.attemptsBefore).u48(row.endedMs).u48(row.untilMs)
     writer.u48(row.bytes).u8(row.attempts.length)
@@ -132,7 +130,6 @@ export const calls: Table<CallRow> = {
       seq: reader.u48(),
       keptMs: reader.u48(),
       dueMs: reader.u48(),
-      isDelayed: reader.u8() === 1,
       orderKey: reader.text(),
       attempt: reader.u32(),
       attemptsBefore: reader.u32(),
@@ -217,8 +214,8 @@ function indexTable(letter: string): Table<string> {
 
 /** Calls to be given out, by function, due time and place: their ids. */
 export const due = indexTable('w')
-/** Calls that are to run later, by due time and place: their functions. */
-export const delayed = indexTable('d')
+/** All calls, by function, the newest first: their ids. */
+export const listed = indexTable('l')
 /** Calls with an order key, by function, key and place: their ids. */
 export const ordered = indexTable('o')
 /** Calls that failed, by function, the newest first: their ids. */
@@ -230,7 +227,7 @@ export const expiring = indexTable('e')
 
 export const tables: readonly Table<unknown>[] = [
   ...[calls, requests, answers, fns, files, totals, idempotencyKeys],
-  ...[due, delayed, ordered, failed, finished, expiring],
+  ...[due, listed, ordered, failed, finished, expiring],
 ]
 
 const digits = 10
@@ -248,8 +245,8 @@ export function dueKey(fnId: string, dueMs: number, seq: number): string {
   return `${fnId} ${numberKey(dueMs)}${numberKey(seq)}`
 }
 
-export function delayedKey(dueMs: number, seq: number): string {
-  return numberKey(dueMs) + numberKey(seq)
+export function listedKey(fnId: string, seq: number): string {
+  return `${fnId} ${numberKey(never - seq)}`
 }
 
 export function orderedKey(fnId: string, orderKey: string, seq: number): string {

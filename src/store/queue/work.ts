@@ -3,12 +3,11 @@
  * all that counts them follows. Pure, for apply.ts.
  */
 import { assert } from '../../errors.ts'
+import type { Content, Limits, QueueChanges } from './commands.ts'
 import {
   answers,
   type CallRow,
   calls,
-  delayed,
-  delayedKey,
   due,
   dueKey,
   expiring,
@@ -19,6 +18,8 @@ import {
   fns,
   type IdempotencyRow,
   idempotencyKeys,
+  listed,
+  listedKey,
   noTotals,
   numberFrom,
   ordered,
@@ -30,12 +31,13 @@ import {
   totals,
   untilKey,
 } from './rows.ts'
-import type { Content, Limits, QueueChanges } from './words.ts'
 
 /** What is known of a call takes about that much besides its contents. */
 const callBytes = 512
 /** How many rows of what is too old are forgotten by one command, at the least. */
 const sweptMin = 32
+/** Twice the calls of the largest command, so that eviction keeps ahead of them. */
+const evictedMin = 2000
 
 type Ended = 'done' | 'failed' | 'cancelled'
 
@@ -66,33 +68,31 @@ export class Work {
   // Into the queue and out of it.
 
   /** Behind all that are there. Returns its row. */
-  enter(id: string, call: Omit<CallRow, 'seq' | 'state' | 'isDelayed'>): CallRow {
+  enter(id: string, call: CallRow): CallRow {
     const { fnId, orderKey } = call
     this.#totals.lastSeq += 1
     const seq = this.#totals.lastSeq
     const isHeld = orderKey !== '' && this.#firstOf(fnId, orderKey) !== undefined
     if (orderKey !== '') this.rows.put(ordered, orderedKey(fnId, orderKey, seq), id)
+    this.rows.put(listed, listedKey(fnId, seq), id)
     this.#count(fnId, 1, 0, 0)
-    const row: CallRow = { ...call, seq, state: 'held', isDelayed: false }
+    const row: CallRow = { ...call, seq, state: 'held' }
     return isHeld ? row : this.offer(id, row)
   }
 
   /** It is to be given out when it is due. Returns its row as it is then. */
   offer(id: string, row: CallRow): CallRow {
     const { nowMs } = this.#totals
-    const isDelayed = row.dueMs > nowMs
     const dueMs = Math.max(row.dueMs, nowMs)
     this.rows.put(due, dueKey(row.fnId, dueMs, row.seq), id)
-    if (isDelayed) this.rows.put(delayed, delayedKey(dueMs, row.seq), row.fnId)
     this.changes.fnIds.add(row.fnId)
-    return { ...row, state: 'waiting', dueMs, isDelayed }
+    return { ...row, state: 'waiting', dueMs }
   }
 
   /** It is not to be given out any more. */
-  withdraw({ fnId, dueMs, seq, isDelayed, state }: CallRow): void {
+  withdraw({ fnId, dueMs, seq, state }: CallRow): void {
     if (state !== 'waiting') return
     this.rows.remove(due, dueKey(fnId, dueMs, seq))
-    if (isDelayed) this.rows.remove(delayed, delayedKey(dueMs, seq))
   }
 
   /** For good, whatever comes of it: the next with its order key may run. */
@@ -119,6 +119,7 @@ export class Work {
 
   /** Takes a call that ended out of all that tells of it, but for itself and its request. */
   revive(id: string, row: CallRow): CallRow {
+    this.rows.remove(listed, listedKey(row.fnId, row.seq))
     const answer = this.rows.get(answers, id)
     const answerBytes = answer === undefined ? 0 : this.#dropContent(answers, id, answer)
     if (row.state === 'failed') {
@@ -197,14 +198,15 @@ export class Work {
     this.forget(id, row)
   }
 
-  /** The oldest calls that ended well make room for others, `countMax` of them at the most. */
-  makeRoom(bytes: number, limits: Limits, countMax: number): void {
-    const excess = this.#totals.done - limits.doneMax
-    const isOver = () => this.#totals.bytes + bytes > limits.bytesMax
-    if (excess <= 0 && !isOver()) return
-    for (const [at, key] of this.rows.keys(finished, '', '', countMax).entries()) {
-      if (at >= excess && !isOver()) return
-      this.#expire(finished, key)
+  /** Forgets the successful calls that would expire first, until `bytes` more fit the limits. */
+  makeRoom(bytes: number, { doneMax, bytesMax }: Limits): void {
+    const isOver = () => this.#totals.done > doneMax || this.#totals.bytes + bytes > bytesMax
+    // Bounded, so that a lowered limit does not hold the event loop.
+    let left = evictedMin + bytes / callBytes
+    for (let from = ''; left > 0 && this.#totals.done > 0 && isOver(); left -= sweptMin) {
+      for (from of this.rows.keys(finished, '', from, sweptMin)) {
+        if (isOver()) this.#expire(finished, from)
+      }
     }
   }
 

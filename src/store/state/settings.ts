@@ -3,7 +3,10 @@
  * tools carry them along without knowing them. This file alone knows their names, ranges and
  * defaults; values are compact JSON text, as in `Annotations`.
  */
+
 import { createHash, timingSafeEqual } from 'node:crypto'
+import { policyChecks } from '../../queue/policy.ts'
+import { scheduleFault, schedulePrefix } from '../../queue/schedule.ts'
 import type { Annotations } from './objects.ts'
 import { type Pattern, patternFault, wholePattern } from './patterns.ts'
 
@@ -105,6 +108,7 @@ const checks: Readonly<Record<'app' | 'fn' | 'trigger', ReadonlyMap<string, Chec
     ['fnd.io/pull', oneOf(...pulls)],
     ['fnd.io/pause-after-ms', integerFrom(-1, 3_600_000)],
     [digestSetting, digestForm],
+    ...policyChecks,
   ]),
   trigger: new Map([
     [methodsSetting, methodList],
@@ -119,6 +123,7 @@ export function settingFault(
   text: string,
 ): string | undefined {
   if (!key.startsWith(settingPrefix)) return undefined
+  if (kind === 'fn' && key.startsWith(schedulePrefix)) return scheduleFault(key, JSON.parse(text))
   const check = checks[kind].get(key)
   if (check === undefined) {
     const known = [...checks[kind].keys()].join(', ')

@@ -202,13 +202,6 @@ describe('GET and DELETE', () => {
       `https://fns.example/invoke/${fn.body.id}`,
     )
   })
-
-  test('the removed call records: 410 and an empty body', async () => {
-    for (const path of ['calls', 'calls/c', 'calls/c/log']) {
-      const answer = await api.call('GET', `/v2/fns/f/${path}`)
-      expect([answer.status, answer.text]).toEqual([410, ''])
-    }
-  })
 })
 
 describe('fnd.io settings of a function', () => {

@@ -5,10 +5,10 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import type { CommittedEntry } from '../../../src/raft/ports.ts'
+import type { AttemptEnd, NewCall, QueueCommand } from '../../../src/store/queue/commands.ts'
 import { QueueDb } from '../../../src/store/queue/db.ts'
 import { decodeEntry, encodeEntry } from '../../../src/store/queue/entry.ts'
 import { QueueReads } from '../../../src/store/queue/reads.ts'
-import type { AttemptEnd, NewCall, QueueCommand } from '../../../src/store/queue/words.ts'
 import { seeded } from '../../seed.ts'
 import { MemoryRecords } from './memory-records.ts'
 import { NaiveQueue } from './naive-queue.ts'
@@ -49,7 +49,7 @@ const call: fc.Arbitrary<NewCall> = fc.record({
 const end: fc.Arbitrary<AttemptEnd> = fc.record({
   id,
   attempt: fc.constantFrom(1, 1, 1, 2, 2, 3),
-  outcome: fc.constantFrom('done', 'failed', 'retry'),
+  outcome: fc.constantFrom('done', 'failed', 'retry', 'lost'),
   dueMs: fc.integer({ min: 0, max: 200 }),
   keepMs: fc.integer({ min: 0, max: 100 }),
   startedMs: fc.constant(1),
@@ -58,6 +58,10 @@ const end: fc.Arbitrary<AttemptEnd> = fc.record({
   status: fc.constantFrom(0, 200, 500),
   error: fc.constantFrom('', 'it broke: ü'),
   answer: fc.option(content, { nil: undefined }),
+  followUps: fc.array(
+    call.map(one => ({ ...one, idempotency: undefined })),
+    { maxLength: 1 },
+  ),
 })
 const command = fc.oneof(
   {
@@ -127,8 +131,11 @@ test('any commands come to what a list would hold, whatever the disk does', () =
         db.apply(log.slice(db.appliedIndex))
         expect(db.hash).toBe(hash)
       }
-      expect(new QueueReads(db).files(10)).toEqual(naive.files)
+      expect([...new QueueReads(db).files()]).toEqual(naive.files)
       for (const fnId of fnIds) {
+        const newestFirst = naive.calls.filter(one => one.given.fnId === fnId).reverse()
+        const listed = new QueueReads(db).list(fnId, 'all', 10)
+        expect(listed.map(one => one.id)).toEqual(newestFirst.map(one => one.given.id))
         for (const nowMs of [naive.nowMs, naive.nowMs + 1000]) {
           expect(idsOf(db, fnId, nowMs)).toEqual(naive.due(fnId, nowMs))
         }

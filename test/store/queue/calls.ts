@@ -1,6 +1,6 @@
 /** What tests of the queue keep. */
 
-import type { AttemptEnd, Limits, NewCall } from '../../../src/store/queue/words.ts'
+import type { AttemptEnd, Limits, NewCall } from '../../../src/store/queue/commands.ts'
 import type { Store, StoreOptions } from '../../../src/store/replica.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { openAlone } from '../sample.ts'
@@ -22,7 +22,7 @@ export function aCall(id: string, changes: Partial<NewCall> = {}): NewCall {
 export function anEnd(id: string, changes: Partial<AttemptEnd> = {}): AttemptEnd {
   return {
     ...{ id, attempt: 1, outcome: 'done', dueMs: 0, keepMs: 3_600_000, startedMs: 1, endedMs: 2 },
-    ...{ nodeId: 1, status: 200, error: '' },
+    ...{ nodeId: 1, status: 200, error: '', followUps: [] },
     answer: { head: encoder.encode('{}'), body: encoder.encode(`answer to ${id}`) },
     ...changes,
   }

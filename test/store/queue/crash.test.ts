@@ -33,7 +33,7 @@ test('kill -9 loses no call that was kept, and no end', async () => {
       expect(Buffer.from(queue.request(id)?.body ?? []).toString()).toBe(`body of ${id}`)
     }
     const { waiting, done } = queue.totals
-    expect(waiting).toBe(queue.functions(10).reduce((sum, fn) => sum + fn.waiting, 0))
+    expect(waiting).toBe(queue.functions().reduce((sum, fn) => sum + fn.waiting, 0))
     expect(queue.due('f', Date.now(), 1e6).length).toBe(queue.function('f').waiting)
     expect(waiting + done).toBeGreaterThanOrEqual(2 * kept.length)
   }

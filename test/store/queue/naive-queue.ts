@@ -9,7 +9,7 @@ import type {
   NewCall,
   QueueCommand,
   QueueResult,
-} from '../../../src/store/queue/words.ts'
+} from '../../../src/store/queue/commands.ts'
 
 interface NaiveCall {
   readonly given: NewCall
@@ -22,6 +22,7 @@ interface NaiveCall {
 }
 
 const dayMs = 24 * 3_600_000
+const noLimits = { waitingMax: 1e9, bytesMax: 1e9, idempotencyMax: 1e9, doneMax: 1e9 }
 const callBytes = 512
 
 export class NaiveQueue {
@@ -59,7 +60,7 @@ export class NaiveQueue {
       case 'keep':
         return this.#keep(command.calls, command.limits)
       case 'end':
-        this.#makeRoom(0, command.limits, 2 * command.ends.length)
+        this.#makeRoom(0, command.limits)
         return command.ends.map(end => this.#end(end))
       case 'cancel':
         return command.ids.map(id =>
@@ -85,7 +86,7 @@ export class NaiveQueue {
 
   #keep(given: readonly NewCall[], limits: Limits): KeepResult {
     const bytes = given.reduce((sum, call) => sum + bytesOf(call), 0)
-    this.#makeRoom(bytes, limits, 2 * given.length)
+    this.#makeRoom(bytes, limits)
     const before = { calls: this.calls, keys: this.keys, seq: this.#lastSeq }
     const room = limits.bytesMax - this.bytes
     this.calls = [...this.calls]
@@ -156,13 +157,15 @@ export class NaiveQueue {
   #end(end: AttemptEnd): ChangeResult {
     return this.#change(end.id, isOpen, 'ended', call => {
       if (call.state === 'held' || call.attempt !== end.attempt) return 'stale'
-      if (end.outcome === 'retry') {
+      if (end.outcome === 'retry' || end.outcome === 'lost') {
         call.attempt += 1
         call.dueMs = Math.max(end.dueMs, this.nowMs)
         return 'ok'
       }
       call.answer = end.answer
-      return this.#finish(call, end.outcome, end.keepMs)
+      this.#finish(call, end.outcome, end.keepMs)
+      for (const next of end.followUps) this.#keepOne({ ...next, waitingMax: 1e9 }, noLimits, 1e9)
+      return 'ok'
     })
   }
 
@@ -205,12 +208,12 @@ export class NaiveQueue {
     return isFit(call) ? change(call) : otherwise
   }
 
-  #makeRoom(bytes: number, limits: Limits, countMax: number): void {
+  #makeRoom(bytes: number, limits: Limits): void {
     const done = this.calls
       .filter(({ state }) => state === 'done' || state === 'cancelled')
       .sort((a, b) => a.untilMs - b.untilMs || (a.given.id < b.given.id ? -1 : 1))
     const excess = done.length - limits.doneMax
-    for (const [at, call] of done.slice(0, countMax).entries()) {
+    for (const [at, call] of done.entries()) {
       if (at >= excess && this.bytes + bytes <= limits.bytesMax) return
       this.#forget(call)
     }

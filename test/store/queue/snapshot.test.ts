@@ -31,7 +31,10 @@ function mustBeFull({ queue, state }: Store): void {
 async function mustGoOn(store: Store): Promise<void> {
   const { queue } = store
   const given = { type: 'keep' as const, atMs: 3000, limits, calls: [aCall('later')] }
-  expect(await queue.propose(given)).toEqual({ ok: true, calls: [{ id: 'later', isNew: true }] })
+  expect((await queue.propose(given)).result).toEqual({
+    ok: true,
+    calls: [{ id: 'later', isNew: true }],
+  })
   expect(queue.totals.waiting).toBe(300)
 }
 

@@ -51,7 +51,8 @@ export interface AttemptEnd {
   readonly id: string
   /** Which it was: the call's `attempt` when it was given out. */
   readonly attempt: number
-  readonly outcome: 'done' | 'failed' | 'retry'
+  /** `lost` is a retry that does not count against the call's attempts: it may never have begun. */
+  readonly outcome: 'done' | 'failed' | 'retry' | 'lost'
   /** When it is to run again. */
   readonly dueMs: number
   /** How long what became of it is kept, from the end on. */
@@ -64,6 +65,8 @@ export interface AttemptEnd {
   /** Why it did not come to a good answer; `''` when it did. */
   readonly error: string
   readonly answer?: Content | undefined
+  /** Calls that are enqueued with a final end, whatever the limits: nobody could be refused. */
+  readonly followUps: readonly NewCall[]
 }
 
 /**

@@ -1,0 +1,109 @@
+/** From a request to a queued call and its 202. */
+import { timingSafeEqual } from 'node:crypto'
+import { FndError } from '../../errors.ts'
+import type { Contents } from '../../queue/contents.ts'
+import type { Accepted, Intake } from '../../queue/intake.ts'
+import type { Fn } from '../../store/state/objects.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import { type CallPlan, type IncomingHead, incomingBody, incomingHead } from '../answer.ts'
+import { bodyChunks, readText } from '../body.ts'
+import type { Callers } from '../forwarded.ts'
+import { baseOf } from '../url.ts'
+import { batchBytesMax, parseBatch } from './batch.ts'
+import { type OptionName, optionHeaders, readOptions } from './options.ts'
+
+export interface AcceptorParts {
+  readonly intake: Intake
+  readonly contents: Contents
+  /** A MAC in base64url, under a key that all nodes have. */
+  readonly sign: (text: string) => string
+  readonly callers: Pick<Callers, 'of'>
+  readonly publicUrl: string
+  readonly callbackHosts: readonly string[]
+  /** 0 = no limit. */
+  readonly requestBytesMax: number
+}
+
+/** 132 bits. */
+const macLength = 22
+const jsonType = 'application/json; charset=utf-8'
+const headerOf = (name: OptionName) => optionHeaders[name]
+
+export class Acceptor {
+  readonly #parts: AcceptorParts
+
+  constructor(parts: AcceptorParts) {
+    this.#parts = parts
+  }
+
+  /** Rejects with `FndError`. */
+  async one(request: Request, { route, prelude, head }: CallPlan<FnRoute>): Promise<Response> {
+    const { intake, contents, callbackHosts } = this.#parts
+    const source = {
+      value: (name: OptionName) => request.headers.get(headerOf(name)),
+      field: headerOf,
+    }
+    const options = readOptions(source, callbackHosts, Date.now())
+    contents.mustFit(head.length ?? 0)
+    const incoming = (await incomingBody(request, head, this.#parts)).body ?? new Uint8Array()
+    const body = incoming instanceof Uint8Array ? incoming : bodyChunks({ body: incoming })
+    const accepted = await intake.submit({
+      fn: route.fn,
+      lines: prelude + head.lines,
+      body,
+      options,
+    })
+    return this.answer(request, accepted, head)
+  }
+
+  async batch(request: Request, fn: Fn): Promise<Response> {
+    const { intake, callbackHosts, requestBytesMax } = this.#parts
+    const { headers } = request
+    const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
+    const context = { fn, headers, callbackHosts, nowMs: Date.now() }
+    const all = await intake.submitAll(parseBatch(text.replace(/^\ufeff/, ''), context))
+    const base = this.#baseOf(request, incomingHead(headers, ''))
+    const calls = all.map(({ id }) => ({ call_id: id, location: this.#locationOf(base, id) }))
+    const { index, term, ackedBy } = (all[0] as Accepted).receipt
+    const body = JSON.stringify({ calls, index, term, acked_by: ackedBy })
+    return new Response(`${body}\n`, { status: 202, headers: { 'Content-Type': jsonType } })
+  }
+
+  answer(
+    request: Request,
+    { id, receipt }: Accepted,
+    head = incomingHead(request.headers, ''),
+  ): Response {
+    const { index, term, ackedBy } = receipt
+    const body = JSON.stringify({ call_id: id, index, term, acked_by: ackedBy })
+    const location = this.#locationOf(this.#baseOf(request, head), id)
+    const headers = { 'Content-Type': jsonType, 'Fn-Call-Id': id, Location: location }
+    return new Response(`${body}\n`, { status: 202, headers })
+  }
+
+  /** The id in `<id>.<MAC>`. Throws `FndError` when the MAC is not that call's. */
+  verified(signed: string): string {
+    const id = signed.slice(0, signed.indexOf('.'))
+    const [given, expected] = [Buffer.from(signed), Buffer.from(this.#signed(id))]
+    if (given.length === expected.length && timingSafeEqual(given, expected)) return id
+    throw new FndError('unauthorized', { message: 'This is not the address of a call' })
+  }
+
+  /** The MAC is in the path, so that `/response` and `?wait=` can simply be appended. */
+  #locationOf(base: string, id: string): string {
+    return `${base}/fnd/v1/calls/${this.#signed(id)}`
+  }
+
+  #signed(id: string): string {
+    return `${id}.${this.#parts.sign(`call ${id}`).slice(0, macLength)}`
+  }
+
+  #baseOf(request: Request, { forwarded }: IncomingHead): string {
+    const { publicUrl, callers } = this.#parts
+    if (publicUrl !== '') return publicUrl
+    const base = baseOf(request)
+    if (forwarded === undefined) return base
+    const { scheme, host } = callers.of(request, base.replace(/^\w+:\/\//, ''), forwarded)
+    return `${scheme}://${host}`
+  }
+}

@@ -1,0 +1,89 @@
+/** A batch of calls as NDJSON. Pure. */
+import { FndError } from '../../errors.ts'
+import { payloadOf } from '../../queue/envelope.ts'
+import type { Submission } from '../../queue/intake.ts'
+import { callsMax } from '../../store/queue/entry.ts'
+import type { Fn } from '../../store/state/objects.ts'
+import { incomingHead } from '../answer.ts'
+import { invalidField, optionHeaders, readOptions } from './options.ts'
+
+/** A batch is one entry of the log. */
+export const batchBytesMax = 4 * 2 ** 20
+const headBytesMax = 8192
+const fields = ['body', 'body_base64', 'headers', ...Object.keys(optionHeaders)]
+
+export interface BatchContext {
+  readonly fn: Fn
+  /** The request's own: they hold for lines that say nothing else. */
+  readonly headers: Headers
+  readonly callbackHosts: readonly string[]
+  readonly nowMs: number
+}
+
+export function parseBatch(text: string, context: BatchContext): Submission[] {
+  const submissions: Submission[] = []
+  for (const [at, line] of text.split('\n').entries()) {
+    if (line.trim() === '') continue
+    if (submissions.length === callsMax) {
+      throw new FndError('request-too-large', { detail: `a batch has at most ${callsMax} calls` })
+    }
+    submissions.push(submissionFrom(line, `line ${at + 1}`, context))
+  }
+  if (submissions.length === 0) throw invalidField('body', 'must have a JSON object on each line')
+  return submissions
+}
+
+function submissionFrom(line: string, where: string, context: BatchContext): Submission {
+  const { fn, headers, callbackHosts, nowMs } = context
+  const given = objectFrom(line, where)
+  const unknown = Object.keys(given).find(name => !fields.includes(name))
+  if (unknown !== undefined) {
+    throw invalidField(`${where}: ${unknown.slice(0, 64)}`, `is none of ${fields.join(', ')}`)
+  }
+  const { type, body } = bodyFrom(given, where)
+  const options = readOptions(
+    {
+      value(name) {
+        const shared = headers.get(optionHeaders[name])
+        return given[name] ?? (name === 'idempotency_key' ? shared && `${shared} ${where}` : shared)
+      },
+      field: name => (name in given ? `${where}: ${name}` : optionHeaders[name]),
+    },
+    callbackHosts,
+    nowMs,
+  )
+  return { fn, lines: linesFrom(given.headers, type, `${where}: headers`), body, options }
+}
+
+function objectFrom(line: string, where: string): Record<string, unknown> {
+  if (!line.trimStart().startsWith('{')) throw invalidField(where, 'must be like {"body": "text"}')
+  try {
+    return JSON.parse(line)
+  } catch (cause) {
+    throw new FndError('invalid-json', { field: where, detail: where, cause })
+  }
+}
+
+function bodyFrom({ body, body_base64: encoded }: Record<string, unknown>, where: string) {
+  if (encoded === undefined) return payloadOf(body)
+  if (body !== undefined || typeof encoded !== 'string' || !/^[\w+/-]*={0,2}$/.test(encoded)) {
+    throw invalidField(`${where}: body_base64`, 'must be Base64, and stand in place of body')
+  }
+  return { type: 'application/octet-stream', body: Buffer.from(encoded, 'base64') }
+}
+
+function linesFrom(given: unknown, type: string, field: string): string {
+  if (given === undefined) return `content-type: ${type}\r\n`
+  try {
+    const headers = new Headers(given as Record<string, string>)
+    if (!headers.has('content-type')) headers.set('content-type', type)
+    const { lines } = incomingHead(headers, '')
+    if (lines.length <= headBytesMax && !/[^\t\r\n -~\x80-\xff]/.test(lines)) return lines
+  } catch (cause) {
+    if (!(cause instanceof TypeError)) throw cause
+  }
+  throw invalidField(
+    field,
+    `must be names and values of HTTP headers, ${headBytesMax} bytes at most`,
+  )
+}

@@ -1,0 +1,186 @@
+/** /fnd/v1/calls: looking after queued calls. */
+import { Elysia, t } from 'elysia'
+import { parseDuration } from '../../duration.ts'
+import { FndError } from '../../errors.ts'
+import type { CallView, QueuedCalls } from '../../queue/calls.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import { adminOnly } from '../admin.ts'
+import type { Authorize } from '../auth.ts'
+import { adminSecurity, responses } from '../detail.ts'
+import { checkInvokeKey } from '../invoke-key.ts'
+import { jsonResponse } from '../objects/json.ts'
+import type { Acceptor } from './accept.ts'
+import { invalidField } from './options.ts'
+import { cursorOf, placeFrom } from './page.ts'
+import { callToWire, type Names } from './wire.ts'
+
+export interface CallsApiParts extends Names {
+  readonly calls: QueuedCalls
+  readonly acceptor: Acceptor
+  readonly authorize: Authorize
+}
+
+const waitMsMax = 300_000
+const optional = (description: string) => t.Optional(t.String({ description }))
+const params = t.Object({
+  call_id: t.String({ description: 'The id; or `<id>.<MAC>` of `Location`, which needs no token' }),
+})
+const query = t.Object({ wait: optional('Seconds to wait for the end of the call, up to 300') })
+const ofFunction = { fn_id: optional('Only calls of this function') }
+
+export function described(summary: string, status: number, ...errors: number[]) {
+  const answers = responses({ [status]: { description: summary } }, 404, ...errors, 503)
+  return {
+    parse: 'none' as const,
+    detail: { tags: ['Calls'], security: adminSecurity, summary, responses: answers },
+  }
+}
+
+export function mustRoute({ routes }: Pick<Names, 'routes'>, fnId: string): FnRoute {
+  const route = routes.fnById(fnId)
+  if (route === undefined) throw new FndError('fn-not-found')
+  return route
+}
+
+/** For the administrator, and for whoever holds the call's address. */
+export function callApi(parts: CallsApiParts) {
+  const { calls, acceptor, authorize } = parts
+  const find = (request: Request, name: string, wait?: string) => {
+    if (name.includes('.')) return calls.get(acceptor.verified(name), waitMsFrom(wait))
+    authorize(request)
+    return calls.get(name, waitMsFrom(wait))
+  }
+  const show = (view: CallView, status = 200) => {
+    const response = jsonResponse(callToWire(parts, view), status)
+    response.headers.set('Cache-Control', 'no-store')
+    return response
+  }
+  return new Elysia({ prefix: '/fnd/v1/calls' })
+    .get(
+      '/:call_id',
+      async ({ request, params, query, server }) => {
+        if (query.wait !== undefined) server?.timeout(request, 0)
+        return show(await find(request, params.call_id, query.wait))
+      },
+      { params, query, ...described('The state and the attempts of a queued call', 200, 400) },
+    )
+    .get(
+      '/:call_id/response',
+      async ({ request, params, query, server }) => {
+        if (query.wait !== undefined) server?.timeout(request, 0)
+        return responseOf(calls, await find(request, params.call_id, query.wait))
+      },
+      { params, query, ...described('The response as the function gave it', 200, 400, 409) },
+    )
+    .delete(
+      '/:call_id',
+      async ({ request, params }) => {
+        const view = await find(request, params.call_id)
+        if (view.state === 'cancelled') return show(view)
+        return show(await calls.change('cancel', view))
+      },
+      { params, ...described('Cancel a call, also while it runs', 200, 409) },
+    )
+    .post(
+      '/:call_id/redrive',
+      async ({ request, params }) =>
+        show(await calls.change('redrive', await find(request, params.call_id)), 202),
+      { params, ...described('Run a call that has ended again', 202, 409, 429) },
+    )
+}
+
+export function batchApi(parts: CallsApiParts) {
+  const { parse, detail } = described('Enqueue up to 1,000 calls, all or none', 202, 400, 413, 429)
+  const description = 'NDJSON: a line such as `{"body": …, "key": "a", "delay": "90s"}` for each.'
+  return new Elysia().post(
+    '/invoke/:fn_id/batch',
+    ({ request, params }) => {
+      const route = mustRoute(parts, params.fn_id)
+      checkInvokeKey(route.app, request.headers)
+      return parts.acceptor.batch(request, route.fn)
+    },
+    {
+      parse,
+      params: t.Object({ fn_id: t.String() }),
+      detail: { ...detail, description, security: [] },
+    },
+  )
+}
+
+export function callsAdminApi(parts: CallsApiParts) {
+  const { calls } = parts
+  const fnIdsFrom = (fnId?: string) =>
+    fnId === undefined ? undefined : [mustRoute(parts, fnId).fn.id]
+  const changeFailed = async (type: 'redrive' | 'drop', fnId?: string) =>
+    jsonResponse({ count: await calls.changeFailed(type, fnIdsFrom(fnId)) })
+  const listQuery = t.Object({
+    ...ofFunction,
+    state: optional('`failed` for failed calls only'),
+    cursor: optional('`next_cursor` of the page before'),
+    per_page: optional('1 to 100'),
+  })
+  return new Elysia({ prefix: '/fnd/v1' })
+    .use(adminOnly(parts.authorize))
+    .get(
+      '/calls',
+      async ({ query }) => {
+        const { state: which = 'all' } = query
+        if (which !== 'all' && which !== 'failed')
+          throw invalidField('state', 'must be failed or all')
+        const { after, limit } = placeFrom(query)
+        const { views, next } = await calls.list(
+          { fnIds: fnIdsFrom(query.fn_id), which },
+          limit,
+          after,
+        )
+        return jsonResponse({
+          next_cursor: cursorOf(next),
+          items: views.map(view => callToWire(parts, view)),
+        })
+      },
+      { query: listQuery, ...described('Queued calls, the newest first', 200, 400) },
+    )
+    .get(
+      '/calls/:call_id/request',
+      async ({ params }) => requestOf(calls, await calls.get(params.call_id)),
+      { params, ...described('The body that a call was given, with its type', 200) },
+    )
+    .post(
+      '/calls/:call_id/drop',
+      async ({ params }) => {
+        await calls.change('drop', await calls.get(params.call_id))
+        return new Response(null, { status: 204 })
+      },
+      { params, ...described('Forget a call that has ended', 204, 409) },
+    )
+    .post('/failed-calls/redrive', ({ query }) => changeFailed('redrive', query.fn_id), {
+      query: t.Object(ofFunction),
+      ...described('Run all failed calls again', 200, 429),
+    })
+    .post('/failed-calls/drop', ({ query }) => changeFailed('drop', query.fn_id), {
+      query: t.Object(ofFunction),
+      ...described('Forget all failed calls', 200),
+    })
+}
+
+function waitMsFrom(text = '0'): number {
+  const waitMs = parseDuration(text)
+  if (waitMs !== undefined && waitMs <= waitMsMax) return waitMs
+  throw invalidField('wait', `must be from 0 to ${waitMsMax / 1000} seconds`)
+}
+
+async function responseOf(calls: QueuedCalls, view: CallView): Promise<Response> {
+  const { headers, body } = await calls.response(view)
+  const status = view.row.attempts.at(-1)?.status ?? 200
+  headers.push(['Fn-Call-Id', view.id], ['Fnd-Call-State', view.state])
+  return new Response([204, 205, 304].includes(status) ? null : body, { status, headers })
+}
+
+/** The caller chose body and type, so a browser must not run it as a page of this origin. */
+async function requestOf(calls: QueuedCalls, view: CallView): Promise<Response> {
+  const { headers, body } = await calls.request(view)
+  const shown = headers.filter(([name]) =>
+    /^(content-type|fn-http-(method|request-url))$/.test(name),
+  )
+  return new Response(body, { headers: [...shown, ['Content-Security-Policy', 'sandbox']] })
+}

@@ -1,0 +1,122 @@
+/**
+ * Lets attempts into this node's pool so that synchronous calls go first. A function has at most
+ * one attempt waiting there, which is enough for the pool to start instances, and that one steps
+ * back when a caller waits behind it. The others wait here, and go back to the leader when the
+ * function makes no progress.
+ */
+import { FndError } from '../errors.ts'
+import type { Here } from '../lb/balancer.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { Attempt } from './attempt.ts'
+
+export interface AdmissionParts {
+  readonly here: Here
+  /** Memory for all instances of this node. */
+  readonly memoryMb: number
+}
+
+interface Lane {
+  /** The function as of the newest attempt. */
+  route: FnRoute
+  readonly backlog: Attempt[]
+  readonly admitted: Set<Attempt>
+  /** The admitted attempt that has no place yet. */
+  pending: Attempt | undefined
+  movedMs: number
+}
+
+const stalledMs = 500
+
+export class Admission {
+  readonly #parts: AdmissionParts
+  readonly #lanes = new Map<string, Lane>()
+  #isDue = false
+
+  constructor(parts: AdmissionParts) {
+    this.#parts = parts
+  }
+
+  add(attempt: Attempt, route: FnRoute): void {
+    const { fnId } = attempt.row
+    const lane: Lane = this.#lanes.get(fnId) ?? {
+      route,
+      backlog: [],
+      admitted: new Set(),
+      pending: undefined,
+      movedMs: 0,
+    }
+    this.#lanes.set(fnId, lane)
+    lane.route = route
+    if (lane.backlog.push(attempt) === 1) lane.movedMs = performance.now()
+    this.#admit(lane)
+  }
+
+  began(attempt: Attempt): void {
+    const lane = this.#lanes.get(attempt.row.fnId)
+    if (lane === undefined) return
+    if (lane.pending === attempt) lane.pending = undefined
+    if (lane.backlog.length > 0) this.#admitSoon()
+  }
+
+  finished(attempt: Attempt): void {
+    this.#lanes.get(attempt.row.fnId)?.admitted.delete(attempt)
+    this.began(attempt)
+  }
+
+  tick(): void {
+    const { here } = this.#parts
+    for (const [fnId, lane] of this.#lanes) {
+      const call = lane.pending?.waiting
+      const load = here.loadOf(lane.route)
+      if (call && load && load.waiting > 1 && load.starting === 0) here.withdraw(call)
+      this.#admit(lane)
+      // A start is progress: calls that left now would start the function on other nodes too.
+      if (load !== undefined && load.starting > 0) lane.movedMs = performance.now()
+      if (performance.now() - lane.movedMs > stalledMs) {
+        for (const attempt of lane.backlog.splice(0)) attempt.fail(new FndError('busy'))
+      }
+      if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(fnId)
+    }
+  }
+
+  /** In a later turn, because the pool tells of places in the middle of its own work. */
+  #admitSoon(): void {
+    if (this.#isDue) return
+    this.#isDue = true
+    setImmediate(() => {
+      this.#isDue = false
+      for (const lane of this.#lanes.values()) this.#admit(lane)
+    })
+  }
+
+  #admit(lane: Lane): void {
+    const { here } = this.#parts
+    while (lane.backlog.length > 0 && lane.pending === undefined && this.#hasRoom(lane)) {
+      const attempt = lane.backlog.shift() as Attempt
+      lane.admitted.add(attempt)
+      lane.pending = attempt
+      lane.movedMs = performance.now()
+      attempt.open(() => here.call(lane.route, attempt))
+    }
+  }
+
+  /** Past its first instance a function takes at most half of the memory that other lanes leave. */
+  #hasRoom(lane: Lane): boolean {
+    const { here, memoryMb } = this.#parts
+    if ((here.loadOf(lane.route)?.waiting ?? 0) > 0) return false
+    const { size } = lane.admitted
+    if (size === 0) return true
+    const neededMb = this.#memoryMbOf(lane, size + 1)
+    if (neededMb === this.#memoryMbOf(lane, size)) return true
+    let leftMb = memoryMb
+    for (const other of this.#lanes.values()) {
+      if (other !== lane) leftMb -= this.#memoryMbOf(other, other.admitted.size)
+    }
+    return neededMb <= leftMb / 2
+  }
+
+  #memoryMbOf({ route }: Lane, calls: number): number {
+    const { memoryMb, concurrency } = this.#parts.here.sizeOf(route)
+    return Math.ceil(calls / concurrency) * memoryMb
+  }
+}

@@ -1,0 +1,71 @@
+/** Bodies of requests and responses: inline when they are short, else replicated files. */
+import type { BodyReplicator } from '../cluster/bodies.ts'
+import { FndError } from '../errors.ts'
+import type { Content } from '../store/queue/commands.ts'
+import { inlineBytesMax } from '../store/queue/entry.ts'
+
+export const noBytes = new Uint8Array()
+
+/** More than the log's own reserve, so that ends of calls can still be recorded. */
+const freeBytesMin = 128 * 2 ** 20
+
+export class Contents {
+  readonly #files: BodyReplicator
+  readonly #bytesMax: number
+  readonly #freeBytes: () => number
+
+  constructor(files: BodyReplicator, bytesMax: number, freeBytes: () => number) {
+    this.#files = files
+    this.#bytesMax = bytesMax
+    this.#freeBytes = freeBytes
+  }
+
+  /** Throws `FndError` `request-too-large` or `disk-full`. */
+  mustFit(bytes: number): void {
+    if (bytes > this.#bytesMax) {
+      const detail = `a queued body has at most ${this.#bytesMax} bytes (FND_QUEUE_MAX_BODY)`
+      throw new FndError('request-too-large', { detail })
+    }
+    if (this.#freeBytes() < freeBytesMin + bytes) throw new FndError('disk-full')
+  }
+
+  /** A file is on a majority of the disks when this resolves. Rejects with `FndError`. */
+  async store(head: Uint8Array, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<Content> {
+    const isWhole = body instanceof Uint8Array
+    if (isWhole && body.length <= Math.min(inlineBytesMax, this.#bytesMax)) return { head, body }
+    const rest = this.#bounded(isWhole ? [body] : body)
+    const first: Uint8Array[] = []
+    for (let bytes = 0; bytes <= inlineBytesMax; ) {
+      const { done, value } = await rest.next()
+      if (done === true) return { head, body: Buffer.concat(first) }
+      first.push(value)
+      bytes += value.length
+    }
+    try {
+      return { head, body: noBytes, file: await this.#files.put(joined(first, rest)) }
+    } finally {
+      await rest.return()
+    }
+  }
+
+  /** Fetches a file that this node lacks. Rejects with `FndError`. */
+  async open({ body, file }: Content): Promise<Uint8Array | ReadableStream<Uint8Array>> {
+    return file === undefined ? body : this.#files.read(file.hash)
+  }
+
+  async *#bounded(
+    chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
+  ): AsyncGenerator<Uint8Array, void> {
+    let bytes = 0
+    for await (const chunk of chunks) {
+      bytes += chunk.length
+      this.mustFit(bytes)
+      yield chunk
+    }
+  }
+}
+
+async function* joined(first: readonly Uint8Array[], rest: AsyncIterable<Uint8Array>) {
+  yield* first
+  yield* rest
+}

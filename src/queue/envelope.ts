@@ -1,0 +1,93 @@
+/**
+ * The `head` of stored requests and responses: a line of JSON with instructions for the queue,
+ * mostly empty, and then header lines that end in `\r\n`. All of it is Latin-1, as in HTTP.
+ */
+import { isHopByHop } from '../http/headers.ts'
+
+export interface Instructions {
+  /** The caller's URL for the result. */
+  readonly callback?: string | undefined
+  /** Set in a delivery, which is posted there and runs no function. */
+  readonly url?: string
+  /** How many follow-ups led to this call. */
+  readonly hops?: number
+}
+
+export interface Envelope extends Instructions {
+  readonly lines: string
+}
+
+export function encodeHead(lines: string, instructions: Instructions = {}): Uint8Array {
+  const json = JSON.stringify(instructions)
+  return Buffer.from(`${json === '{}' ? '' : json}\n${lines}`, 'latin1')
+}
+
+export function decodeHead(head: Uint8Array): Envelope {
+  const text = Buffer.from(head.buffer, head.byteOffset, head.length).toString('latin1')
+  const end = text.indexOf('\n')
+  const lines = text.slice(end + 1)
+  return end <= 0 ? { lines } : { ...JSON.parse(text.slice(0, end)), lines }
+}
+
+export function headerPairs(head: Uint8Array): [string, string][] {
+  const { lines } = decodeHead(head)
+  return Array.from(lines.matchAll(/([^:]+): ([^\r]*)\r\n/gy), ([, name = '', value = '']) => [
+    name,
+    value,
+  ])
+}
+
+/** A call's `fnId` names its lane. Deliveries have their own, so a slow receiver delays no call. */
+const deliverySuffix = '>'
+
+export function deliveryLane(fnId: string): string {
+  return fnId + deliverySuffix
+}
+
+export function isDelivery(lane: string): boolean {
+  return lane.endsWith(deliverySuffix)
+}
+
+export function fnIdOf(lane: string): string {
+  return isDelivery(lane) ? lane.slice(0, -1) : lane
+}
+
+export interface AnswerHead {
+  readonly status: number
+  readonly retryAfter: string | undefined
+  readonly head: Uint8Array
+}
+
+const ofTransport = /^(content-length|date|fn-call-id|fn-fdk-.*)$/
+/** Replies of a function mostly share one array of headers. */
+const answerHeads = new WeakMap<readonly string[], AnswerHead>()
+
+/** Status and headers as the function meant them, without the wrapping of http-stream. */
+export function answerHead(headers: readonly string[]): AnswerHead {
+  const known = answerHeads.get(headers)
+  if (known !== undefined) return known
+  let status = 200
+  let retryAfter: string | undefined
+  let type = ''
+  let lines = ''
+  for (let at = 0; at < headers.length; at += 2) {
+    const name = (headers[at] ?? '').toLowerCase().replace(/^fn-http-h-(?=.)/, '')
+    const value = headers[at + 1] ?? ''
+    if (name === 'retry-after') retryAfter = value
+    if (name === 'fn-http-status') status = Number(value) || 200
+    else if (name === 'content-type') type = `content-type: ${value}\r\n`
+    else if (!ofTransport.test(name) && !isHopByHop(name)) lines += `${name}: ${value}\r\n`
+  }
+  const isValid = Number.isInteger(status) && status >= 200 && status <= 599
+  const made = { status: isValid ? status : 502, retryAfter, head: encodeHead(type + lines) }
+  answerHeads.set(headers, made)
+  return made
+}
+
+/** A body given as a JSON value: a string is sent as it is, anything else as JSON. */
+export function payloadOf(value: unknown): { readonly type: string; readonly body: Uint8Array } {
+  if (value === undefined || typeof value === 'string') {
+    return { type: 'text/plain; charset=utf-8', body: Buffer.from(value ?? '') }
+  }
+  return { type: 'application/json', body: Buffer.from(JSON.stringify(value)) }
+}

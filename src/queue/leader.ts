@@ -1,0 +1,216 @@
+/** Carries out one term's `Dispatch`: sends grants, records ends, and notices lost nodes. */
+import { FndError } from '../errors.ts'
+import type { Logger } from '../log.ts'
+import type { AttemptEnd } from '../store/queue/commands.ts'
+import { callsMax } from '../store/queue/entry.ts'
+import type { Queue } from '../store/queue/queue.ts'
+import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
+import { lostAfterMs, type Report, type WorkerPort } from './ports.ts'
+
+export interface LeaderParts {
+  readonly term: number
+  readonly queue: Queue
+  readonly placement: Placement
+  readonly nodes: () => readonly number[]
+  readonly worker: (node: number) => WorkerPort
+  readonly appliedIndex: () => number
+  /** Whether callers wait for synchronous calls on this node. */
+  readonly hasCallers: () => boolean
+  readonly record: (ends: readonly AttemptEnd[]) => Promise<unknown>
+  readonly sweep: () => Promise<unknown>
+  readonly log: Logger
+}
+
+interface Peer {
+  /** `unasked` holds up all grants: the node may be running calls for an earlier leader. */
+  state: 'unasked' | 'alive' | 'lost'
+  isAsked: boolean
+  /** Time of the first question that went unanswered. */
+  silentSinceMs: number | undefined
+  revoked: readonly Grant[]
+  hasCallers: boolean
+}
+
+const surveyEveryMs = 1000
+/** Grants in one turn of the event loop. */
+const grantsMax = 256
+/** While callers wait for synchronous calls, the queue gets short turns with pauses between. */
+const yielding = { grantsMax: 4, pauseMs: 4 }
+
+export class Leader implements Disposable {
+  readonly #parts: LeaderParts
+  readonly #dispatch: Dispatch
+  readonly #peers = new Map<number, Peer>()
+  readonly #stopListening: () => void
+  #surveyedMs = 0
+  #isGrantDue = false
+  #isTidying = false
+  #isOver = false
+
+  /** All entries of earlier terms must be applied. */
+  constructor(parts: LeaderParts) {
+    const { term, queue, placement, nodes } = parts
+    this.#parts = parts
+    this.#dispatch = new Dispatch(term, queue, placement)
+    this.#stopListening = queue.onChange(({ fnIds, endedIds }) => {
+      for (const id of endedIds) this.#dispatch.ended(id)
+      for (const fnId of fnIds) this.#dispatch.wake(fnId)
+      this.#grantSoon()
+    })
+    if (queue.totals.waiting > 0) for (const node of nodes()) this.#peerOf(node).state = 'unasked'
+    this.#surveyAll()
+  }
+
+  [Symbol.dispose](): void {
+    this.#isOver = true
+    this.#stopListening()
+    for (const lease of this.#dispatch.leases) this.#dispatch.release(lease, 'returned')
+  }
+
+  tick(): void {
+    if (performance.now() - this.#surveyedMs >= surveyEveryMs) {
+      this.#surveyAll()
+      this.#dispatch.rewind()
+      if (!this.#isTidying) void this.#tidy()
+    }
+    this.#dispatch.wakeDue(Date.now())
+    this.#grantSoon()
+  }
+
+  async report(node: number, reports: readonly Report[]): Promise<void> {
+    const ended = new Map<Lease, AttemptEnd>()
+    const nowMs = Date.now()
+    for (const { grant, end } of reports) {
+      const lease = this.#dispatch.claim(node, grant, nowMs)
+      if (lease === undefined) continue
+      if (end === undefined) this.#dispatch.release(lease, 'returned')
+      else ended.set(lease, end)
+    }
+    await this.#record(ended)
+  }
+
+  async #record(ended: ReadonlyMap<Lease, AttemptEnd>): Promise<void> {
+    if (ended.size > 0) await this.#parts.record([...ended.values()])
+    for (const lease of ended.keys()) this.#dispatch.release(lease, 'recorded')
+    this.#grantSoon()
+  }
+
+  #grantSoon(): void {
+    if (this.#isGrantDue || !this.#dispatch.isReady) return
+    let hasCallers = this.#parts.hasCallers()
+    for (const peer of this.#peers.values()) {
+      if (peer.state === 'unasked') return
+      hasCallers ||= peer.hasCallers
+    }
+    this.#isGrantDue = true
+    if (hasCallers) setTimeout(this.#grant, yielding.pauseMs, yielding.grantsMax)
+    else setImmediate(this.#grant, grantsMax)
+  }
+
+  readonly #grant = (max: number): void => {
+    this.#isGrantDue = false
+    if (this.#isOver) return
+    const byNode = Map.groupBy(this.#dispatch.grant(Date.now(), max), lease => lease.node)
+    for (const [node, leases] of byNode) void this.#send(node, leases)
+    this.#grantSoon()
+  }
+
+  async #send(node: number, leases: readonly Lease[]): Promise<void> {
+    const { term, worker, appliedIndex } = this.#parts
+    const grants = leases.map(({ id, attempt, token }) => ({ id, attempt, token }))
+    try {
+      await worker(node).run({ term, index: appliedIndex(), grants })
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      // The next survey shows whether the grants arrived.
+      if (error.code === 'peer-outcome-unknown') return
+      for (const lease of leases) this.#dispatch.release(lease, 'returned')
+      this.#grantSoon()
+    }
+  }
+
+  #surveyAll(): void {
+    const { queue, nodes } = this.#parts
+    this.#surveyedMs = performance.now()
+    const byNode = Map.groupBy(this.#dispatch.leases, lease => lease.node)
+    const all = new Set([...nodes(), ...byNode.keys()])
+    for (const node of this.#peers.keys()) if (!all.has(node)) this.#peers.delete(node)
+    for (const node of all) {
+      const peer = this.#peerOf(node)
+      if (queue.totals.waiting === 0) this.#peers.delete(node)
+      else if (!peer.isAsked) void this.#survey(node, peer, byNode.get(node) ?? [])
+    }
+  }
+
+  /** `leases` were sent before this question, so a node that does not name one has lost it. */
+  async #survey(node: number, peer: Peer, leases: readonly Lease[]): Promise<void> {
+    const { term, worker, log } = this.#parts
+    peer.isAsked = true
+    const askedMs = performance.now()
+    try {
+      const { grants, hasCallers } = await worker(node).survey({ term, revoked: peer.revoked })
+      if (this.#isOver) return
+      const tokens = new Set(grants.map(grant => grant.token))
+      for (const lease of leases) lease.isLost ||= !tokens.has(lease.token)
+      const revoked = grants.filter(one => !this.#dispatch.claim(node, one, Date.now()))
+      Object.assign(peer, { state: 'alive', silentSinceMs: undefined, revoked, hasCallers })
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      // One question that timed out may only show that this node itself was paused.
+      const isLost = performance.now() - (peer.silentSinceMs ?? Number.NaN) >= lostAfterMs
+      peer.silentSinceMs ??= askedMs
+      peer.hasCallers = false
+      if (!isLost) return
+      if (peer.state !== 'lost') log.warn({ node }, 'a node is silent: its queued calls run again')
+      peer.state = 'lost'
+      for (const lease of leases) lease.isLost = true
+    } finally {
+      peer.isAsked = false
+      this.#grantSoon()
+    }
+  }
+
+  /** Records lost attempts and forgets what has expired. What fails is found again next time. */
+  async #tidy(): Promise<void> {
+    const { queue, sweep, log } = this.#parts
+    this.#isTidying = true
+    try {
+      const lost = this.#dispatch.leases.filter(lease => lease.isLost).slice(0, callsMax)
+      await this.#record(new Map(lost.map(lease => [lease, lostEnd(lease, Date.now())])))
+      if (queue.totals.sweepMs <= Date.now()) await sweep()
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      log.debug({ reason: error.message }, 'the queue could not be tidied')
+    } finally {
+      this.#isTidying = false
+    }
+  }
+
+  #peerOf(node: number): Peer {
+    const peer = this.#peers.get(node) ?? {
+      state: 'alive',
+      isAsked: false,
+      silentSinceMs: undefined,
+      revoked: [],
+      hasCallers: false,
+    }
+    this.#peers.set(node, peer)
+    return peer
+  }
+}
+
+function lostEnd({ id, attempt, node, grantedMs }: Lease, nowMs: number): AttemptEnd {
+  return {
+    id,
+    attempt,
+    outcome: 'lost',
+    dueMs: 0,
+    keepMs: 0,
+    startedMs: grantedMs,
+    endedMs: nowMs,
+    nodeId: node,
+    status: 0,
+    error: 'The node was lost',
+    followUps: [],
+  }
+}

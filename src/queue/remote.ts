@@ -1,0 +1,101 @@
+/** The ports of the queue across the peer link. Commands travel as they stand in the log. */
+import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
+import { FndError, StartError } from '../errors.ts'
+import type { QueueCommand } from '../store/queue/commands.ts'
+import { decodeEntry, encodeEntry } from '../store/queue/entry.ts'
+import type { Grant } from './dispatch.ts'
+import type { LeaderPort, Receipt, WorkerPort } from './ports.ts'
+
+/** Stands in a command until the leader puts in its own time and limits. */
+export const unstamped = {
+  atMs: 0,
+  limits: { waitingMax: 0, bytesMax: 0, idempotencyMax: 0, doneMax: 0 },
+} as const
+
+const asking = { timeoutMs: 1500 }
+const commitTimeoutMs = 4000
+
+export function remoteWorker(peers: Pick<Peers, 'call'>, node: number): WorkerPort {
+  return {
+    async run(order) {
+      await peers.call(node, 'queue.run', order, asking)
+    },
+    async survey(question) {
+      const { head } = await peers.call(node, 'queue.survey', question, asking)
+      const { grants, hasCallers } = Object(head)
+      return { grants: mustGrants(grants), hasCallers: hasCallers === true }
+    },
+    running: async ids => Object((await peers.call(node, 'queue.running', ids, asking)).head),
+  }
+}
+
+export function remoteLeader(peers: Pick<Peers, 'call'>, node: number): LeaderPort {
+  const send = (method: string, head: unknown, command: QueueCommand) =>
+    peers.call(node, method, head, { body: encodeEntry(command), timeoutMs: commitTimeoutMs })
+  return {
+    commit: async command => (await send('queue.commit', null, command)).head as Receipt,
+    async report(_from, reports) {
+      const ended = reports.filter(({ end }) => end !== undefined)
+      const returned = reports.filter(({ end }) => end === undefined)
+      const grants = [...ended, ...returned].map(({ grant }) => grant)
+      const ends = ended.flatMap(({ end }) => end ?? [])
+      await send('queue.report', grants, { type: 'end', ...unstamped, ends })
+    },
+  }
+}
+
+export function queueHandlers(worker: WorkerPort, leader: LeaderPort): PeerHandlers['calls'] {
+  return {
+    async 'queue.run'({ head }) {
+      const { term, index, grants } = Object(head)
+      await worker.run({
+        term: mustCount(term),
+        index: mustCount(index),
+        grants: mustGrants(grants),
+      })
+      return { head: null }
+    },
+    async 'queue.survey'({ head }) {
+      const { term, revoked } = Object(head)
+      return { head: await worker.survey({ term: mustCount(term), revoked: mustGrants(revoked) }) }
+    },
+    async 'queue.running'({ head }) {
+      return { head: await worker.running(Array.isArray(head) ? head : invalid('ids')) }
+    },
+    async 'queue.commit'(_call, body) {
+      return { head: await leader.commit(mustCommand(body)) }
+    },
+    async 'queue.report'({ from, head }, body) {
+      const command = mustCommand(body)
+      const ends = command.type === 'end' ? command.ends : invalid('command')
+      await leader.report(
+        from,
+        mustGrants(head).map((grant, at) => ({ grant, end: ends[at] })),
+      )
+      return { head: null }
+    },
+  }
+}
+
+function mustCommand(bytes: Uint8Array): QueueCommand {
+  try {
+    return decodeEntry(bytes)
+  } catch (cause) {
+    if (cause instanceof RangeError || cause instanceof StartError) invalid('command')
+    throw cause
+  }
+}
+
+function mustGrants(value: unknown): readonly Grant[] {
+  const isGrant = (one: Partial<Grant> | null) =>
+    one?.id?.length === 26 && Number.isInteger(one.attempt) && Number.isInteger(one.token)
+  return Array.isArray(value) && value.every(isGrant) ? value : invalid('grants')
+}
+
+function mustCount(value: unknown): number {
+  return Number.isSafeInteger(value) ? (value as number) : invalid('term or index')
+}
+
+function invalid(field: string): never {
+  throw new FndError('invalid-field', { field })
+}
