@@ -39,6 +39,7 @@ export async function startBare(
     config,
     limits: exec,
     userProcessesMax: undefined,
+    daemon: { isPodman: false, hasSelinux: false },
   })
   const container = await docker.createContainer(options)
   await container.start()

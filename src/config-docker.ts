@@ -71,7 +71,7 @@ export function readDocker(read: Reader, home: string): DockerConfig {
   })
   const most = { min: 1 }
   return {
-    host: hostText === 'none' ? undefined : dockerHost(read, hostText),
+    host: hostText === 'none' ? undefined : dockerHost(read, hostText, configDir),
     isHostGiven: hostText !== '' && hostText !== 'none',
     authText: dockerAuth(read),
     authFile: join(configDir, 'config.json'),
@@ -128,7 +128,7 @@ function dockerAuth(read: Reader): string {
   return text
 }
 
-function dockerHost(read: Reader, text: string): DockerHost | undefined {
+function dockerHost(read: Reader, text: string, configDir: string): DockerHost | undefined {
   const certDir = read.text(['DOCKER_CERT_PATH'], '')
   const isTls = read.flag(['DOCKER_TLS_VERIFY']) || certDir !== ''
   if (text === '') return { kind: 'unix', path: defaultSocket }
@@ -146,9 +146,11 @@ function dockerHost(read: Reader, text: string): DockerHost | undefined {
     return undefined
   }
   const isHttps = isTls || url.protocol === 'https:'
-  if (isHttps && certDir === '') {
-    read.faults.push('DOCKER_CERT_PATH: names the directory of ca.pem, cert.pem and key.pem')
-  }
   const port = url.port === '' ? (isHttps ? tlsPort : plainPort) : Number(url.port)
-  return { kind: 'tcp', host: url.hostname, port, certDir: isHttps ? certDir : undefined }
+  return {
+    kind: 'tcp',
+    host: url.hostname,
+    port,
+    certDir: isHttps ? certDir || configDir : undefined,
+  }
 }

@@ -24,7 +24,8 @@ const ways = {
   'TCP with TLS, networks made with the container': (): Record<string, string> => ({
     DOCKER_HOST: daemon.tcpHost ?? '',
     DOCKER_TLS_VERIFY: '1',
-    DOCKER_CERT_PATH: daemon.certDir,
+    // Without DOCKER_CERT_PATH the certificates are in Docker's configuration directory.
+    DOCKER_CONFIG: daemon.certDir,
     FND_NETWORK_POOL_SIZE: '0',
   }),
 }

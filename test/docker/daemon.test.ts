@@ -221,7 +221,7 @@ async function proxyTo(target: string, state: { isLossy: boolean }): Promise<str
       })
     }
     client.on('data', chunk => {
-      isLost = state.isLossy && String(chunk).startsWith('POST /containers/create')
+      isLost = state.isLossy && String(chunk).includes('/containers/create')
       daemon.write(chunk)
     })
     daemon.on('data', chunk => {

@@ -5,6 +5,7 @@
  */
 import { spawnSync } from 'node:child_process'
 import {
+  chmodSync,
   closeSync,
   mkdirSync,
   mkdtempSync,
@@ -39,6 +40,8 @@ export interface DaemonOptions {
   readonly storage?: 'overlay2' | 'vfs'
   /** Size of the file system that holds its images and containers; the host's when absent. */
   readonly diskMb?: number
+  /** `userns-remap`: users of containers are others on the host. */
+  readonly isRemapped?: boolean
   /** Containers outlive the daemon. */
   readonly liveRestore?: boolean
   /** Registries (host:port) with plain HTTP or without a valid certificate. Loopback always is. */
@@ -86,6 +89,7 @@ export class Daemon implements AsyncDisposable {
       must('mount', '-t', 'tmpfs', '-o', size, 'fnd-test', join(dir, 'data'))
     }
     this.#arguments = [
+      ...(options.isRemapped === true ? remappedDockerd(dir) : ['dockerd']),
       ...['--host', this.host, '--config-file', join(dir, 'daemon.json')],
       ...['--data-root', join(dir, 'data'), '--exec-root', join(dir, 'exec')],
       ...['--pidfile', join(dir, 'pid'), '--iptables=false', '--ip6tables=false'],
@@ -129,7 +133,7 @@ export class Daemon implements AsyncDisposable {
   async start(): Promise<void> {
     const log = openSync(join(this.dir, 'log'), 'a')
     // It ends with the test, even when the test is killed.
-    const child = Bun.spawn(['setpriv', '--pdeathsig', 'SIGTERM', 'dockerd', ...this.#arguments], {
+    const child = Bun.spawn(['setpriv', '--pdeathsig', 'SIGTERM', ...this.#arguments], {
       stdin: 'ignore',
       stdout: log,
       stderr: log,
@@ -213,6 +217,15 @@ export class Daemon implements AsyncDisposable {
       ...['--tlscert', file('server-cert.pem'), '--tlskey', file('server-key.pem')],
     ]
   }
+}
+
+/** In a mount namespace of its own, so that the machine's /etc/subuid stays as it is. */
+function remappedDockerd(dir: string): string[] {
+  chmodSync(dir, 0o711)
+  const ranges = join(dir, 'subids')
+  writeFileSync(ranges, 'daemon:3000000:65536\n')
+  const script = 'mount --bind "$0" /etc/subuid && mount --bind "$0" /etc/subgid && exec "$@"'
+  return ['unshare', '--mount', 'sh', '-c', script, ranges, 'dockerd', '--userns-remap=daemon']
 }
 
 function isStopped(pid: number): boolean {

@@ -76,7 +76,7 @@ describe('options', () => {
       Memory: 64 * 2 ** 20,
       MemorySwap: 64 * 2 ** 20,
       PidsLimit: 50,
-      Tmpfs: { '/tmp': `size=${64 * 2 ** 20},mode=1777` },
+      Tmpfs: { '/tmp': `size=${64 * 2 ** 20},exec,mode=1777,uid=1000,gid=1000` },
       LogConfig: { Type: 'none' },
       NetworkMode: 'bridge',
       Privileged: false,
@@ -114,7 +114,7 @@ describe('options', () => {
     expect(HostConfig).toMatchObject({
       ReadonlyRootfs: false,
       PidsLimit: 77,
-      Tmpfs: { '/tmp': 'size=1048576,mode=1777,nr_inodes=99' },
+      Tmpfs: { '/tmp': 'size=1048576,exec,mode=1777,nr_inodes=99' },
     })
     expect(HostConfig.CapDrop ?? []).toEqual([])
     expect(HostConfig.SecurityOpt ?? []).toEqual([])

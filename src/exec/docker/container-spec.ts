@@ -5,6 +5,7 @@
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config-docker.ts'
 import type { FnSpec } from '../driver.ts'
+import type { EngineFacts } from './engine.ts'
 
 export const nodeLabel = 'fnd.io/node'
 export const instanceLabel = 'fnd.io/instance'
@@ -32,6 +33,7 @@ export interface ContainerPlan {
   readonly network: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
+  readonly daemon: Pick<EngineFacts, 'isPodman' | 'hasSelinux'>
   /**
    * RLIMIT_NPROC where it must be named: podman takes the kernel's maximum otherwise, which not
    * every root may set. It counts the processes of a user on the host, so it limits no container.
@@ -91,6 +93,19 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
   }
 }
 
+/** Older runc gives a tmpfs the mode of the image's directory, so its owner must be the user. */
+function tmpOwner({ spec, config, daemon }: ContainerPlan): string {
+  if (daemon.isPodman) return ',U'
+  return isConfined(spec, config) ? ',uid=1000,gid=1000' : ''
+}
+
+/** Only `Binds` can ask for an SELinux label; only `Mounts` reports a source that is missing. */
+function iofsMount({ iofsSource, daemon }: ContainerPlan): HostConfig {
+  if (iofsSource === undefined) return {}
+  if (daemon.hasSelinux) return { Binds: [`${iofsSource}:${iofsTarget}:Z`] }
+  return { Mounts: [{ Type: 'bind', Source: iofsSource, Target: iofsTarget }] }
+}
+
 function hostConfig(plan: ContainerPlan): HostConfig {
   const { spec, config, limits } = plan
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
@@ -98,10 +113,8 @@ function hostConfig(plan: ContainerPlan): HostConfig {
   return {
     Init: true,
     ReadonlyRootfs: !config.isRootWritable && spec.dialect !== 'iron',
-    Tmpfs: { '/tmp': `size=${limits.tmpBytesMax},mode=1777${inodes}` },
-    ...(plan.iofsSource === undefined
-      ? {}
-      : { Mounts: [{ Type: 'bind', Source: plan.iofsSource, Target: iofsTarget }] }),
+    Tmpfs: { '/tmp': `size=${limits.tmpBytesMax},exec,mode=1777${tmpOwner(plan)}${inodes}` },
+    ...iofsMount(plan),
     ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,

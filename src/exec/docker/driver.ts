@@ -134,14 +134,14 @@ export class DockerDriver implements Driver {
     let dir: RendezvousDir | undefined
     try {
       if (spec.syslogUrl !== '') await this.#options.checkSyslog(spec.syslogUrl)
-      await engine.facts()
+      const { areUidsMapped } = await engine.facts()
       const image = (await images.ensure(spec)).id
       // Containers of an earlier run may still write to the directories that are removed first.
       if (this.#dirs === undefined) await this.#sweeping
       if (this.#isClosed) throw new FndError('shutting-down')
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       const dirs = await this.#rendezvousDirs()
-      dir = dirs.make(rendezvousName(instanceId), this.#writerFor(spec))
+      dir = dirs.make(rendezvousName(instanceId), this.#writerFor(spec, areUidsMapped))
       const order = { spec, instanceId, image }
       this.#images.set(instanceId, image)
       const place = { ...order, workshop: this.#workshop, limits: answerLimits, engine, dir }
@@ -223,9 +223,9 @@ export class DockerDriver implements Driver {
     }
   }
 
-  #writerFor(spec: FnSpec): Writer {
+  #writerFor(spec: FnSpec, areUidsMapped: boolean): Writer {
     if (spec.format !== 'http-stream') return 'fnd'
-    return isConfined(spec, this.#options.config) ? 'fn' : 'any'
+    return isConfined(spec, this.#options.config) && !areUidsMapped ? 'fn' : 'any'
   }
 
   #areMountsShared(): boolean {
@@ -236,12 +236,11 @@ export class DockerDriver implements Driver {
   }
 
   #rendezvousDirs(): Promise<RendezvousDirs> {
-    const { config, engine, onNotice } = this.#options
+    const { config, onNotice } = this.#options
     this.#dirs ??= openRendezvousDirs({
       base: this.#base,
       dockerBase:
         config.iofsDockerDir === '' ? this.#base : join(config.iofsDockerDir, basename(this.#base)),
-      areUidsReal: !engine.isRootless,
       areMountsShared: this.#areMountsShared(),
       onLeft: reason => onNotice(`a directory for a socket is left: ${reason}`),
     }).catch(cause => {

@@ -12,6 +12,7 @@ import { join } from 'node:path'
 import type Docker from 'dockerode'
 import type { DockerConfig, DockerHost } from '../../config-docker.ts'
 import { AssertionError, FndError } from '../../errors.ts'
+import { negotiate } from './api-version.ts'
 
 /** The daemon answered, and said no. `statusCode` is that of its HTTP answer. */
 export class DockerRefusal extends Error {
@@ -35,8 +36,9 @@ export interface EngineFacts {
   readonly version: string
   readonly apiVersion: string
   readonly cgroupVersion: 1 | 2
-  /** Rootless, or podman's daemon of a user: uids of containers are not those of the host. */
-  readonly isRootless: boolean
+  /** Rootless, or with `userns-remap`: uids of containers are not those of the host. */
+  readonly areUidsMapped: boolean
+  readonly hasSelinux: boolean
   readonly isPodman: boolean
   readonly storageDriver: string
 }
@@ -64,7 +66,8 @@ export class Engine {
   #dueMs = 0
   #isProbing = false
   #isClosed = false
-  #isRootless = false
+  /** Negotiated again by every ping: the daemon may have been upgraded. */
+  #api: { readonly version: string | undefined } | undefined
   /** Requests under way that end when the daemon is found to be down; pulls are not among them. */
   readonly #pending = new Set<(reason: string) => void>()
 
@@ -77,11 +80,6 @@ export class Engine {
 
   get state(): EngineState {
     return this.#state
-  }
-
-  /** As far as it is known; false before the daemon was first reached. */
-  get isRootless(): boolean {
-    return this.#isRootless
   }
 
   /** The operator named a daemon, so that its absence is a fault even while nothing needs it. */
@@ -106,7 +104,19 @@ export class Engine {
   ): Promise<T> {
     if (this.#state.kind === 'down') throw this.#unavailable(this.#state.reason)
     if (this.#isAbsent()) throw new FndError('docker-unavailable', { detail: this.#absence })
-    return this.#ask(act, timeoutMs)
+    return this.#ask(async (docker, signal) => {
+      if (this.#api === undefined) await this.#negotiate(docker, signal)
+      return act(within(docker, signal, this.#api?.version), signal)
+    }, timeoutMs)
+  }
+
+  async #negotiate(docker: Docker, signal: AbortSignal): Promise<void> {
+    const version = await negotiate(at => within(docker, signal, at)).catch(cause => {
+      // A proxy in front of the daemon may forbid these requests and allow others.
+      if (cause.statusCode >= 400) return this.#api?.version
+      throw cause
+    })
+    this.#api = { version }
   }
 
   async #ask<T>(
@@ -127,7 +137,7 @@ export class Engine {
     }, timeoutMs)
     if (timeoutMs <= askTimeoutMs) this.#pending.add(giveUp)
     try {
-      const docker = within(await this.#docker(), deadline.signal)
+      const docker = await this.#docker()
       const result = await Promise.race([act(docker, deadline.signal), expired.promise])
       this.#note({ kind: 'up' })
       return result
@@ -147,9 +157,7 @@ export class Engine {
 
   async #learn(): Promise<EngineFacts> {
     try {
-      const facts = await this.ask(docker => factsOf(docker))
-      this.#isRootless = facts.isRootless
-      return facts
+      return await this.ask(docker => factsOf(docker))
     } catch (cause) {
       this.#facts = undefined
       throw cause
@@ -230,9 +238,8 @@ export class Engine {
       return
     }
     try {
-      await this.#ask(docker => docker.ping(), pingTimeoutMs)
+      await this.#ask((docker, signal) => this.#negotiate(docker, signal), pingTimeoutMs)
     } catch (cause) {
-      if (cause instanceof DockerRefusal) return
       if (!(cause instanceof FndError)) throw cause
       const reason = cause.detail?.slice(`${this.where}: `.length) ?? ''
       this.#note({ kind: 'down', reason })
@@ -258,8 +265,8 @@ export class Engine {
  * The same client, whose requests are broken off with the signal: else those to a daemon that hangs
  * would keep their connections for as long as it does. Streams that are open by then stay.
  */
-function within(docker: Docker, signal: AbortSignal): Docker {
-  const { modem } = docker
+function within(docker: Docker, signal: AbortSignal, version: string | undefined): Docker {
+  const modem: Docker['modem'] = Object.create(docker.modem, { version: { value: version } })
   const dial = (...[options, callback]: Parameters<typeof modem.dial>) =>
     modem.dial({ ...options, abortSignal: options.abortSignal ?? signal }, callback)
   const bounded = Object.create(modem, { dial: { value: dial } })
@@ -303,7 +310,8 @@ async function factsOf(docker: Docker): Promise<EngineFacts> {
     version: version.Version,
     apiVersion: version.ApiVersion,
     cgroupVersion: String(info.CgroupVersion ?? '1') === '2' ? 2 : 1,
-    isRootless: security.some(option => option.includes('rootless')),
+    areUidsMapped: security.some(option => /rootless|name=userns/.test(option)),
+    hasSelinux: security.includes('name=selinux'),
     isPodman: components.some(({ Name = '' }) => /podman/i.test(Name)),
     storageDriver: info.Driver ?? '',
   }

@@ -17,7 +17,7 @@ import type { Engine } from './engine.ts'
 import { decide, refusalOf } from './image-policy.ts'
 import { ImageRecords, type PendingPull } from './image-records.ts'
 import { ImageRemoval } from './image-removal.ts'
-import { type FoundImage, findImage, imageIds } from './inspect.ts'
+import { type FoundImage, findImage, imageIds, isPodman } from './inspect.ts'
 import { faultOf, MessageLines, progressText } from './pull-progress.ts'
 import { type PullStatus, Pulls } from './pulls.ts'
 import { fullName, parseReference, type Reference } from './reference.ts'
@@ -153,11 +153,24 @@ export class Images {
     // Only `docker build` or `docker load` can have brought it: there is nothing to pull.
     const isLocal = local !== undefined && local.digest === undefined
     const pull = isPullGiven ? spec.pull : isLocal ? 'missing' : 'always'
-    const info = await this.ensure({ ...spec, pull }).catch(cause => {
-      if (local === undefined || !mayBeOfDaemonAlone(local, cause)) throw cause
-      return this.ensure({ ...spec, pull: 'missing' })
-    })
-    return { ...info, pin: info.digest ?? info.id }
+    try {
+      const info = await this.ensure({ ...spec, pull })
+      return { ...info, pin: info.digest ?? info.id }
+    } catch (cause) {
+      if (local === undefined || !(await this.#mayBeBuiltHere(local, cause))) throw cause
+      const info = await this.ensure({ ...spec, pull: 'missing' })
+      return { ...info, pin: info.id }
+    }
+  }
+
+  /**
+   * podman and containerd's image store give a digest to locally built images too, so only a
+   * failed pull tells them apart. An image that fnd pulled is never one: it may be out of date.
+   */
+  async #mayBeBuiltHere({ id, digest }: FoundImage, cause: unknown): Promise<boolean> {
+    const refusals = ['image-not-found', 'image-denied', 'pull-failed']
+    if (!(cause instanceof FndError && refusals.includes(cause.code))) return false
+    return !this.#records.all.has(id) && (id === digest || (await isPodman(this.#options.engine)))
   }
 
   /** How far the pull is that the function waits for; undefined when there is none. */
@@ -351,15 +364,6 @@ export class Images {
       throw cause
     }
   }
-}
-
-/**
- * The image store of containerd, Docker 29's own, gives a digest to what was built on the machine
- * too, so that only the registry knows whether it has the image.
- */
-function mayBeOfDaemonAlone({ id, digest }: FoundImage, cause: unknown): boolean {
-  const refusals = ['image-not-found', 'image-denied', 'pull-failed']
-  return id === digest && cause instanceof FndError && refusals.includes(cause.code)
 }
 
 function wantedOf(spec: ImageSpec): Wanted {

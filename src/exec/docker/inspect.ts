@@ -34,7 +34,8 @@ export async function findImage(engine: Engine, name: string): Promise<FoundImag
   const own = digests.find(one => repository === undefined || one.startsWith(`${repository}@`))
   return {
     id: given.Id,
-    digest: own?.slice(own.indexOf('@') + 1),
+    // podman lists the digests of the index and of the platform's manifest, in any order.
+    digest: reference?.digest ?? own?.slice(own.indexOf('@') + 1),
     env: config.Env ?? [],
     entrypoint: listOf(config.Entrypoint),
     cmd: listOf(config.Cmd),
@@ -55,7 +56,7 @@ async function inspect(engine: Engine, name: string) {
   return inspectExactly(engine, short)
 }
 
-async function isPodman(engine: Engine): Promise<boolean> {
+export async function isPodman(engine: Engine): Promise<boolean> {
   try {
     return (await engine.facts()).isPodman
   } catch (cause) {

@@ -215,10 +215,10 @@ export class Networks {
     const archive = pack()
     archive.entry({ name: 'hold', mode: 0o755 }, Buffer.from(pauseProgram(cpu)))
     archive.finalize()
-    const [repo = '', tag = ''] = holderImage.split(':')
     await engine.ask(async docker => {
       const changes = ['ENTRYPOINT ["/hold"]']
-      const answer = await docker.importImage(archive, { repo, tag, changes } as never)
+      // podman ignores a separate `tag`.
+      const answer = await docker.importImage(archive, { repo: holderImage, changes } as never)
       for await (const _ of answer as unknown as AsyncIterable<Uint8Array>);
     })
   }

@@ -8,7 +8,7 @@ import type Docker from 'dockerode'
 import { type ErrorCode, FndError } from '../../errors.ts'
 import type { AuthConfig } from './auth.ts'
 import { DockerRefusal, type Engine } from './engine.ts'
-import { plainText } from './inspect.ts'
+import { isPodman, plainText } from './inspect.ts'
 import {
   faultOf,
   MessageLines,
@@ -113,8 +113,9 @@ export class Pulls {
             }),
           timeoutMs + abortSlackMs,
         )
-      // Of a digest that it has in its store the daemon asks no registry, so a pull proves nothing.
-      if (request.name.includes('@'))
+      // dockerd asks no registry for a digest that it has, so a pull would not check credentials.
+      // podman always asks, and lacks this endpoint.
+      if (request.name.includes('@') && !(await isPodman(engine)))
         await ask(docker => askRegistry(docker, request.name, options))
       const stream = await ask(docker => docker.pull(request.name, options))
       await follow(stream as Readable, progress, signal, ended)

@@ -58,8 +58,6 @@ export interface RendezvousOptions {
   readonly base: string
   /** `base` by the name that the daemon's host has for it. */
   readonly dockerBase: string
-  /** Whether uid 1000 in a container is uid 1000 here. */
-  readonly areUidsReal: boolean
   /** Whether the daemon sees what fnd mounts. */
   readonly areMountsShared: boolean
   /** Told that a directory cannot be removed; a function of another user can bring that about. */
@@ -85,7 +83,7 @@ export async function openRendezvousDirs(options: RendezvousOptions): Promise<Re
       try {
         if (writer !== 'fnd') {
           if (areSmall) mountTmpfs(path)
-          giveAway(path, isRoot && options.areUidsReal && writer === 'fn')
+          giveAway(path, isRoot && writer === 'fn')
         }
       } catch (cause) {
         remove(path, onLeft)

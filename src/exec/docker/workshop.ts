@@ -75,7 +75,7 @@ export class Workshop {
     let container: Container | undefined
     try {
       this.#refuseWhenClosed()
-      const { isPodman } = await engine.facts()
+      const daemon = await engine.facts()
       const options = createOptions({
         spec,
         containerId,
@@ -86,7 +86,10 @@ export class Workshop {
         limits,
         iofsSource,
         network: network.mode,
-        userProcessesMax: isPodman ? Math.min(processesHardMax(), userProcessesMax) : undefined,
+        daemon,
+        userProcessesMax: daemon.isPodman
+          ? Math.min(processesHardMax(), userProcessesMax)
+          : undefined,
       })
       const { id } = await engine.ask(docker => docker.createContainer(options))
       container = new Container({ engine, instanceId, id, output, stdout })

@@ -6,8 +6,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readConfig } from '../../../src/config.ts'
 import { assert, FndError } from '../../../src/errors.ts'
+import { createOptions } from '../../../src/exec/docker/container-spec.ts'
 import { DockerRefusal, Engine, type EngineState } from '../../../src/exec/docker/engine.ts'
-import { eventually } from '../../contract/driver.ts'
+import { eventually, specOf } from '../../contract/driver.ts'
 
 const open: { engine?: Engine; server?: Server } = {}
 let dir = ''
@@ -37,13 +38,13 @@ async function listener(answer: (socket: Socket, request: string) => void): Prom
   return path
 }
 
-function engineOn(env: Record<string, string>): { engine: Engine; states: EngineState[] } {
+function engineOn(env: Record<string, string>) {
   const read = readConfig({}, env)
   assert(read.ok, 'the configuration of a test is valid')
   const states: EngineState[] = []
   const engine = new Engine({ config: read.config.docker, onState: state => states.push(state) })
   open.engine = engine
-  return { engine, states }
+  return { engine, states, config: read.config }
 }
 
 const head = 'HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n'
@@ -151,4 +152,28 @@ test('where no daemon was named and none is there, one may come', async () => {
   await listener(socket => void socket.write(ok('{}')))
   await engine.ask(docker => docker.ping())
   expect(states).toEqual([{ kind: 'up' }])
+})
+
+test.each([
+  ['1.41', '1.12', 'v1.41'],
+  ['1.52', '1.44', 'v1.51'],
+  ['1.100', '1.60', 'v1.60'],
+])('a daemon with the API %s, down to %s, is asked in %s', async (newest, oldest, version) => {
+  const path = await listener((socket, request) => {
+    const body = JSON.stringify({ MinAPIVersion: oldest, path: request.split(' ')[1] })
+    socket.write(ok(body).replace('\r\n', `\r\nApi-Version: ${newest}\r\n`))
+  })
+  const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
+  expect((await engine.ask(docker => docker.info())).path).toBe(`/${version}/info`)
+})
+
+test('a daemon with SELinux is asked to label the directory for the socket', async () => {
+  const path = await listener(socket => socket.write(ok('{"SecurityOptions":["name=selinux"]}')))
+  const { engine, config } = engineOn({ DOCKER_HOST: `unix://${path}` })
+  const { HostConfig } = createOptions({
+    ...{ spec: specOf('i'), image: 'i', containerId: 'c', nodeId: 'n', env: {}, network: 'none' },
+    ...{ config: config.docker, limits: config.exec, userProcessesMax: undefined },
+    ...{ iofsSource: '/data/iofs/a', daemon: await engine.facts() },
+  })
+  expect(HostConfig?.Binds).toEqual(['/data/iofs/a:/tmp/iofs:Z'])
 })

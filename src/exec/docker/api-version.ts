@@ -1,0 +1,36 @@
+/** Which version of the Engine API fnd speaks with a daemon. */
+import type { IncomingMessage } from 'node:http'
+import type Docker from 'dockerode'
+
+/** The newest that fnd was tested with. */
+const newestKnown = '1.51'
+
+/** Pings the daemon. The version for paths, such as `v1.41`; undefined when it names none. */
+export async function negotiate(
+  clientAt: (version: string | undefined) => Docker,
+): Promise<string | undefined> {
+  const offered = String((await ping(clientAt(undefined))).headers['api-version'])
+  if (!/^\d+\.\d+$/.test(offered)) return undefined
+  if (!isUnknown(offered)) return `v${offered}`
+  const { MinAPIVersion: oldest = newestKnown } = await clientAt(`v${offered}`).version()
+  return `v${isUnknown(oldest) ? oldest : newestKnown}`
+}
+
+function isUnknown(version: string): boolean {
+  return version.localeCompare(newestKnown, 'en', { numeric: true }) > 0
+}
+
+/** The library's own ping hides the headers. */
+function ping(docker: Docker): Promise<IncomingMessage> {
+  const request = { path: '/_ping', method: 'GET', isStream: true, statusCodes: { 200: true } }
+  return new Promise((resolve, reject) => {
+    docker.modem.dial(request, (cause, result) => {
+      if (cause) return reject(cause)
+      const response = result as IncomingMessage
+      response
+        .on('error', reject)
+        .on('end', () => resolve(response))
+        .resume()
+    })
+  })
+}
