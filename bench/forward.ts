@@ -31,8 +31,8 @@ const flags = ['--idle-timeout', '3600']
 const hello = deployFrom(home.dir, environment, 'hello', helloSource, flags)
 await cluster.whole()
 const path = new URL(hello.invoke_url).pathname
-await warm(home)
 await drain(front)
+await warm(home)
 await warm(front)
 
 const sideOf = (name: string, { port }: BenchMember, pids: readonly number[]): Side => ({
@@ -60,6 +60,8 @@ async function drain(member: BenchMember): Promise<void> {
   const answer = await home.api('POST', `/fnd/v1/nodes/${id}/drain`)
   if (!answer.ok) throw new Error(`cannot drain: ${await answer.text()}`)
   while ((await fetch(`${member.url}/readyz`)).ok) await Bun.sleep(10)
+  // Time for its load report to reach the other node.
+  await Bun.sleep(500)
 }
 
 async function printRatios(): Promise<void> {
@@ -86,17 +88,17 @@ function verdict(isMet: boolean): string {
   return isMet ? 'met' : 'missed'
 }
 
-/** Instances are children of the node that started them, whichever node tells of them. */
+/** The figures count only if the front node ran none of the calls itself. */
 async function tellWhere(): Promise<void> {
-  const countOf = ({ pid }: BenchMember): number =>
-    Bun.spawnSync(['pgrep', '-P', String(pid)])
-      .stdout.toString()
-      .trim()
+  const metrics = await (await fetch(`${front.url}/metrics`)).text()
+  const countOf = (where: string): number =>
+    metrics
       .split('\n')
-      .filter(Boolean).length
-  const [here, there] = [countOf(front), countOf(home)]
-  console.log(`\ninstances: ${here} on the node that calls came to, ${there} on the other`)
+      .filter(line => line.startsWith(`fnd_lb_calls_total{where="${where}"`))
+      .reduce((sum, line) => sum + Number(line.split(' ')[1]), 0)
+  const [here, there] = [countOf('here'), countOf('other')]
+  console.log(`\ncalls: ${here} ran on the node that they came to, ${there} on the other`)
   if (here === 0 && there > 0) return
-  console.log('The calls did NOT run on the other node: these are no figures of forwarded calls.')
+  console.log('Not all calls were forwarded: these figures do not count.')
   process.exitCode = 1
 }

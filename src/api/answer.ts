@@ -362,7 +362,9 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
   failed(call: AnsweredCall, error: FndError): void {
     const isTooLarge = this.#incoming.isTooLarge()
     const own = isTooLarge ? new FndError('request-body-too-large') : error
-    this.#finish(failure(own, callHeaders(call)))
+    const response = failure(own, callHeaders(call))
+    if (this.#isExplained) this.#explain(call, response)
+    this.#finish(response)
   }
 
   #finish(response: Response): void {

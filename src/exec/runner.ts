@@ -86,6 +86,10 @@ export class Runner {
     return this.#pool.loadOf(key, this.#now())
   }
 
+  get limits(): PoolLimits {
+    return this.#options.pool
+  }
+
   /** By id of the function. */
   load(): PoolLoad {
     const { fns, ...load } = this.#pool.load(this.#now())

@@ -30,6 +30,9 @@ export interface BalancerParts {
   readonly routeOf: (fnId: string) => FnRoute | undefined
   /** Sends a call; undefined when that node cannot be asked now. */
   readonly invoke: (to: number, call: PlacedCall) => Sent | undefined
+  /** Logs that a node broke the protocol, and closes the connection to it. */
+  readonly reject: (nodeId: number, what: string) => void
+  readonly waitMs: number
   readonly newCallId: () => string
   readonly nowMs: () => number
   /** Uniform in [0, 1). */
@@ -69,6 +72,10 @@ export class Balancer implements Placer {
 
   get selfId(): number {
     return this.#parts.selfId
+  }
+
+  get waitMs(): number {
+    return this.#parts.waitMs
   }
 
   call(route: FnRoute, asker: CallAsker): void {
@@ -116,7 +123,10 @@ export class Balancer implements Placer {
   serve(request: ServedRequest, text: string): void {
     const { here, routeOf } = this.#parts
     const head = parseCall(text)
-    if (head === undefined) return request.fail(new FndError('invalid-field'), false)
+    if (head === undefined) {
+      this.#parts.reject(request.from, 'a bad call')
+      return request.fail(new FndError('invalid-field'), false)
+    }
     const route = routeOf(head.fnId)
     if (route === undefined || stampOf(route) < head.stamp) {
       return request.fail(new FndError('version-unknown'), false)
@@ -167,7 +177,9 @@ export class Balancer implements Placer {
     for (const call of [...this.#placed]) {
       const ageMs = nowMs - call.arrivedMs
       if (!call.isWatched && ageMs >= watchedFromMs) this.#watch(call)
-      if (call.isWaiting && ageMs >= movedFromMs) this.#moveIfBetter(call, nowMs)
+      if (!call.isWaiting) continue
+      if (call.isOverdue) call.recall()
+      else if (ageMs >= movedFromMs) this.#moveIfBetter(call, nowMs)
     }
   }
 
@@ -181,10 +193,15 @@ export class Balancer implements Placer {
   #moveIfBetter(call: PlacedCall, nowMs: number): void {
     const { loads } = this.#parts
     const fn = this.#sizeOf(call.route)
-    const better = loads.better(fn, call.at, this.#ask(call.route, call.tried, nowMs))
+    const better = loads.better(
+      fn,
+      call.at,
+      this.#ask(call.route, call.tried, nowMs),
+      call.hasMoved,
+    )
     if (better === undefined || better.to === call.at) return
     this.stats.moved += 1
-    call.move(better)
+    call.recall(better)
   }
 
   #sizeOf(route: FnRoute): Placeable {
@@ -209,9 +226,9 @@ export class Balancer implements Placer {
 
   decide(call: PlacedCall): Decision | undefined {
     const { route, tried } = call
-    const decision =
+    return (
       this.#parts.loads.place(this.#sizeOf(route), this.#ask(route, tried)) ?? this.#alone(tried)
-    return decision
+    )
   }
 
   /** A node that is drained still runs what nobody else takes. */
@@ -234,8 +251,10 @@ export class Balancer implements Placer {
     return this.#parts.here.withdraw(call)
   }
 
-  readReply(text: string) {
-    return this.#replies.read(text)
+  readReply(text: string, from: number) {
+    const reply = this.#replies.read(text)
+    if (reply === undefined) this.#parts.reject(from, 'a bad answer to a call')
+    return reply
   }
 
   refused(call: PlacedCall, by: number, why: Parameters<Loads['refused']>[2]): void {

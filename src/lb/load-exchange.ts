@@ -11,8 +11,8 @@ export interface LoadExchangeParts {
   readonly own: () => PoolLoad & Pick<NodeLoad, 'busy' | 'isDraining'>
   /** Nodes that take calls from here. */
   readonly others: () => readonly number[]
-  /** Rejects with `FndError`. */
-  readonly tell: (to: number, report: LoadReport) => Promise<unknown>
+  /** Resolves with what `heard` returned on that node. Rejects with `FndError`. */
+  readonly tell: (to: number, report: LoadReport) => Promise<boolean>
   readonly nowMs: () => number
 }
 
@@ -24,7 +24,7 @@ export class LoadExchange {
   readonly #parts: LoadExchangeParts
   readonly #reporter = new LoadReporter()
   /** Nodes that were told everything, and whether they are being told something. */
-  readonly #told = new Map<number, { isBusy: boolean; isLevel: boolean }>()
+  readonly #told = new Map<number, { isBusy: boolean; isInSync: boolean }>()
   #toldMs = Number.NEGATIVE_INFINITY
 
   constructor(parts: LoadExchangeParts) {
@@ -46,36 +46,43 @@ export class LoadExchange {
     for (const id of ids) this.#tell(id, report)
   }
 
-  /** Another node told of itself. */
-  heard(from: number, report: LoadReport): void {
-    this.#parts.loads.report(from, report, this.#parts.nowMs())
+  /**
+   * Takes another node's report. Returns false to ask for a full one: this node may have restarted
+   * since the last, or not have known the sender yet.
+   */
+  heard(from: number, report: LoadReport): boolean {
+    const { loads, nowMs } = this.#parts
+    loads.report(from, report, nowMs())
+    return loads.isKnown(from)
   }
 
   /** One that hears late gets everything anew: a change that it missed would stay missing. */
   #tell(id: number, report: LoadReport | undefined): void {
-    const state = this.#told.get(id) ?? { isBusy: false, isLevel: false }
+    const state = this.#told.get(id) ?? { isBusy: false, isInSync: false }
     this.#told.set(id, state)
     if (state.isBusy) {
-      if (report !== undefined) state.isLevel = false
+      if (report !== undefined) state.isInSync = false
       return
     }
-    const reports = state.isLevel ? (report === undefined ? [] : [report]) : this.#reporter.whole()
+    const reports = state.isInSync ? (report === undefined ? [] : [report]) : this.#reporter.whole()
     if (reports.length === 0) return
     state.isBusy = true
-    state.isLevel = true
+    state.isInSync = true
     void this.#send(id, reports, state)
   }
 
   async #send(
     id: number,
     reports: readonly LoadReport[],
-    state: { isBusy: boolean; isLevel: boolean },
+    state: { isBusy: boolean; isInSync: boolean },
   ): Promise<void> {
     try {
-      for (const report of reports) await this.#parts.tell(id, report)
+      for (const report of reports) {
+        if (!(await this.#parts.tell(id, report))) state.isInSync = false
+      }
     } catch (error) {
       if (!(error instanceof FndError)) throw error
-      state.isLevel = false
+      state.isInSync = false
     } finally {
       state.isBusy = false
     }

@@ -130,9 +130,9 @@ export class Loads {
     this.#nodes.get(id)?.refused(fnId, why, nowMs)
   }
 
-  /** Whether a node has told of itself. */
+  /** Whether a node has sent a full report. */
   isKnown(id: number): boolean {
-    return this.#nodes.get(id)?.load !== undefined
+    return this.#nodes.get(id)?.hasFullReport === true
   }
 
   /** Cores are full here, and not on some other node that takes calls. */
@@ -160,10 +160,11 @@ export class Loads {
   }
 
   /** For a call that waits at `at` and has not begun; undefined: let it wait. */
-  better(fn: Placeable, at: number, ask: Ask): Decision | undefined {
+  better(fn: Placeable, at: number, ask: Ask, hasMoved = false): Decision | undefined {
     const places = this.#look(fn, ask)
     const where = places.find(each => each.node === at)
-    return where === undefined ? this.place(fn, ask) : decisionOf(better(places, where, ask.random))
+    if (where === undefined) return this.place(fn, ask)
+    return decisionOf(better(places, where, ask.random, hasMoved))
   }
 
   explain(fn: Placeable, ask: Ask): Explanation {

@@ -59,6 +59,8 @@ export class NodeView {
   readonly id: number
   takesCalls = true
   load: NodeLoad | undefined
+  /** Without a full report, the changes that a node reports say little. */
+  hasFullReport = false
   readonly fns = new Map<string, FnView>()
   /** Memory for the instances that calls of this node start there, since it last told. */
   claimedMb = 0
@@ -86,6 +88,7 @@ export class NodeView {
   hear(report: LoadReport, nowMs: number): void {
     this.back()
     this.load = report.node
+    this.hasFullReport ||= report.isWhole
     this.claimedMb = 0
     this.#reports += 1
     this.#heardMs = nowMs

@@ -247,15 +247,28 @@ function isSilent(each: Place): boolean {
  * For a call that waits at `at` and has not begun: where it would run at once, or much sooner where
  * `at` cannot help itself. Undefined: let it wait. All nodes with calls there ask this about each
  * of them and see the same, so only as many go as even the waits out.
+ *
+ * A call that `hasMoved` joins no further queue. A node that is stuck in a long call expects a
+ * short wait while nothing waits there, so the call would swing between two such nodes.
  */
-export function better(places: readonly Place[], at: Place, random: number): Choice | undefined {
+export function better(
+  places: readonly Place[],
+  at: Place,
+  random: number,
+  hasMoved = false,
+): Choice | undefined {
   const warm = pickWarm(places, random)
   if (warm !== undefined) return warm === at ? undefined : { to: warm, why: 'warm' }
   const isStuck = at.out !== undefined || standingOf(at) === 'full'
   if (!isStuck || at.waitMs <= (at.hasMemory ? crowdedWaitMs : coldMs)) return undefined
   let to: Place | undefined
   for (const each of places) {
-    if (each === at || each.out !== undefined || !(each.hasInstances || canStart(each))) continue
+    if (
+      each === at ||
+      each.out !== undefined ||
+      !(canStart(each) || (each.hasInstances && !hasMoved))
+    )
+      continue
     if (to === undefined || waitOf(each) < waitOf(to)) to = each
   }
   if (to === undefined || 2 * waitOf(to) + coldMs > at.waitMs) return undefined

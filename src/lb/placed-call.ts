@@ -22,6 +22,8 @@ export interface Sent {
 /** What a call needs of the balancer. */
 export interface Placer {
   readonly selfId: number
+  /** How long a call may wait for a slot, on all nodes together. */
+  readonly waitMs: number
   nowMs(): number
   decide(call: PlacedCall): Decision | undefined
   /** Runs it on this node. */
@@ -30,7 +32,7 @@ export interface Placer {
   send(call: PlacedCall, to: number): Sent | undefined
   withdraw(call: ActiveCall): boolean
   /** Reads the head of an answer; undefined when it is none. */
-  readReply(text: string): ReplyRead | undefined
+  readReply(text: string, from: number): ReplyRead | undefined
   refused(call: PlacedCall, by: number, why: Refusal): void
   /** It is over at `at`, where `free` places are left. */
   settled(call: PlacedCall, at: number, free: number | undefined): void
@@ -68,8 +70,6 @@ const refusals: { readonly [Code in ErrorCode]?: Refusal } = {
 const againAfterMs = 100
 const againMsMax = 5000
 
-const noPhases: Phases = { queueMs: 0, startMs: 0, runMs: 0 }
-
 export class PlacedCall implements CallAsker, AnsweredCall {
   readonly #placer: Placer
   readonly route: FnRoute
@@ -85,13 +85,17 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   /** Where it waits for a place, and since when it can be had back. */
   isWaiting = false
   isWatched = false
+  hasMoved = false
   #hasLeft = false
   #hasBegunHere = false
   #isOver = false
   #sent: Sent | undefined
   #local: ActiveCall | undefined
   #next: Decision | undefined
-  #phases = noPhases
+  /** When it went to the node that has it now. */
+  #placedMs = 0
+  /** As that node measured them. */
+  #phases: Phases | undefined
   #free: number | undefined
 
   constructor(placer: Placer, id: string, route: FnRoute, asker: CallAsker) {
@@ -123,12 +127,16 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   }
 
   phases(nowMs: number): Phases {
-    const { queueMs, startMs, runMs } = this.#phases
-    const restMs = Math.max(0, nowMs - this.arrivedMs - queueMs - startMs - runMs)
-    if (this.answeredMs === 0 || this.#phases === noPhases) {
-      return { queueMs: restMs, startMs: 0, runMs: 0 }
-    }
-    return { queueMs, startMs, runMs, wayMs: restMs }
+    const totalMs = nowMs - this.arrivedMs
+    if (this.#phases === undefined) return { queueMs: totalMs, startMs: 0, runMs: 0 }
+    const { startMs, runMs } = this.#phases
+    const queueMs = this.#phases.queueMs + this.#placedMs - this.arrivedMs
+    if (this.at === this.#placer.selfId) return { queueMs, startMs, runMs }
+    return { queueMs, startMs, runMs, wayMs: Math.max(0, totalMs - queueMs - startMs - runMs) }
+  }
+
+  get isOverdue(): boolean {
+    return this.#placer.nowMs() - this.arrivedMs >= this.#placer.waitMs
   }
 
   /** Goes to the next node, or fails with what the last one said. */
@@ -141,6 +149,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
       if (decision === undefined) return this.#again(last ?? new FndError('busy'))
       this.decision = decision
       this.at = decision.to
+      this.#placedMs = placer.nowMs()
       if (decision.to === placer.selfId) return placer.runHere(this)
       this.#sent = placer.send(this, decision.to)
       if (this.#sent !== undefined) return
@@ -161,9 +170,10 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     }, againAfterMs)
   }
 
-  /** Another node would run it sooner: it goes there if it still waits. */
-  move(to: Decision): void {
+  /** Takes it back if it still waits: to go to `to`, or to fail when it is overdue. */
+  recall(to?: Decision): void {
     this.#next = to
+    this.hasMoved = true
     this.isWaiting = false
     if (this.#local === undefined) this.#sent?.recall()
     else if (!this.#placer.withdraw(this.#local)) this.#next = undefined
@@ -182,11 +192,15 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     this.#local = undefined
   }
 
-  #fail(error: FndError): void {
-    if (this.#isOver) return
+  #finish(): void {
     this.#isOver = true
     this.answeredMs = this.#placer.nowMs()
     this.#placer.over(this)
+  }
+
+  #fail(error: FndError): void {
+    if (this.#isOver) return
+    this.#finish()
     this.asker.failed(this, error)
   }
 
@@ -194,6 +208,8 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   #refused(error: FndError): void {
     const { at } = this
     if (this.#hasLeft || !elsewhere.has(error.code)) return this.#fail(error)
+    if (this.isOverdue)
+      return this.#fail(error.code === 'call-moved' ? new FndError('busy') : error)
     // Taken back to go to a better place: its node is none the worse for it.
     if (this.#next === undefined) {
       this.#placer.refused(this, at, refusals[error.code] ?? 'busy')
@@ -217,19 +233,17 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   }
 
   answered(call: AnsweredCall, reply: Reply): void {
-    this.#isOver = true
+    this.#phases = call.phases(call.answeredMs)
     this.#settle()
-    this.#placer.over(this)
-    this.asker.answered(call, reply)
+    this.#finish()
+    this.asker.answered(this, reply)
   }
 
   failed(call: AnsweredCall, error: FndError): void {
     this.#settle()
     if (!this.#hasBegunHere && elsewhere.has(error.code)) return this.#refused(error)
-    if (this.#isOver) return
-    this.#isOver = true
-    this.#placer.over(this)
-    this.asker.failed(call, error)
+    this.#phases = call.phases(call.answeredMs)
+    this.#fail(error)
   }
 
   // On another one.
@@ -250,16 +264,14 @@ export class PlacedCall implements CallAsker, AnsweredCall {
 
   replied(head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void {
     this.isWaiting = false
-    const read = this.#placer.readReply(head.toString('latin1'))
+    const read = this.#placer.readReply(head.toString('latin1'), this.at)
     if (read === undefined) {
-      this.#sent?.cancel()
-      return this.#fail(new FndError('node-lost', { detail: 'its answer cannot be read' }))
+      this.#fail(new FndError('node-lost', { detail: 'its answer cannot be read' }))
+      return this.#sent?.cancel()
     }
     this.#phases = read.phases
     this.#free = read.free
-    this.#isOver = true
-    this.answeredMs = this.#placer.nowMs()
-    this.#placer.over(this)
+    this.#finish()
     const { headers, length } = read
     this.asker.answered(this, { status: 200, headers, length, body })
   }

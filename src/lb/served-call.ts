@@ -7,6 +7,7 @@ import { type CallHead, replyText } from './call-wire.ts'
 
 /** The request, as the connection between nodes has it. */
 export interface ServedRequest {
+  readonly from: number
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
   left: () => void
   ended: () => void

@@ -9,9 +9,9 @@ import type { Runner } from '../exec/runner.ts'
 import type { IdSource } from '../ids.ts'
 import { Balancer, type Here, lookEveryMs } from '../lb/balancer.ts'
 import { type HandOffParts, type Hot, handOff, hotFrom } from '../lb/hand-off.ts'
-import { isReport, type LoadReport } from '../lb/load.ts'
+import { isReport } from '../lb/load.ts'
 import { LoadExchange, tellEveryMs } from '../lb/load-exchange.ts'
-import { type Decision, Loads } from '../lb/loads.ts'
+import { Loads } from '../lb/loads.ts'
 import { reasons, standings } from '../lb/place-reasons.ts'
 import { PlacedCall } from '../lb/placed-call.ts'
 import type { Store } from '../store/replica.ts'
@@ -65,27 +65,31 @@ export function openBalancer(
   parts: BalancerNodeParts,
 ): BalancerNode {
   const { runner, cores, ids } = parts
+  const { waitMs } = runner.limits
   const { nodeId: selfId } = store.identity
   const nowMs = () => performance.now()
   const loads = new Loads(selfId)
   const balancer = new Balancer({
-    ...{ selfId, loads, nowMs, random: Math.random, newCallId: () => ids.next() },
+    ...{ selfId, loads, nowMs, waitMs, random: Math.random, newCallId: () => ids.next() },
     routeOf: fnId => store.routes.fnById(fnId),
     invoke: (to, call) => peers.invoke(to, call),
+    reject: (id, what) => peers.reject(id, what),
     here: hereOf(parts),
   })
   const exchange = new LoadExchange({
     ...{ selfId, loads, nowMs },
     own: () => ({ ...runner.load(), busy: cores.busy, isDraining: balancer.isDraining }),
     others: () => [...peerCalls.ready],
-    tell: (to, report) => peers.call(to, 'load', report, { timeoutMs: 1000 }),
+    tell: async (to, report) =>
+      (await peers.call(to, 'load', report, { timeoutMs: 1000 })).head === true,
   })
   const { handlers } = peerCalls
   handlers.invoke = request => balancer.serve(request, request.head.toString('latin1'))
   Object.assign(handlers.calls, {
     load: async ({ from, head }) => {
-      exchange.heard(from, mustReport(head))
-      return { head: null }
+      if (isReport(head)) return { head: exchange.heard(from, head) }
+      peers.reject(from, 'a bad load report')
+      throw new FndError('invalid-field', { field: 'load' })
     },
     warm: async ({ head }) => {
       await warmed(parts, store, hotFrom(head))
@@ -125,16 +129,20 @@ export function openBalancer(
   const nameOf = (id: number) => ({ id, name: store.state.node(id)?.name ?? `node ${id}` })
   return {
     balancer,
-    route: fnId => routeReport(balancer, store.routes.fnById(fnId), nameOf),
+    route(fnId) {
+      // A node that is alone makes no load reports, not even for itself.
+      exchange.look()
+      return routeReport(balancer, store.routes.fnById(fnId), nameOf)
+    },
     routeText: call => {
-      const { to, why } = (call instanceof PlacedCall && call.decision) || warmHere(selfId)
+      const { to, why } = decisionOf(call, selfId)
       return `${nameOf(to).name}; why=${why}`
     },
     async met() {
       const endMs = nowMs() + meetMsMax
       while (!isMet() && nowMs() < endMs) await Bun.sleep(warmLookMs)
     },
-    drain: () => draining.begin(),
+    drain: () => draining.stop(),
     [Symbol.dispose]() {
       clearInterval(looking)
       clearInterval(telling)
@@ -142,8 +150,9 @@ export function openBalancer(
   }
 }
 
-function warmHere(selfId: number): Decision {
-  return { to: selfId, why: 'warm-here' }
+function decisionOf(call: AnsweredCall, selfId: number) {
+  if (call instanceof PlacedCall && call.decision !== undefined) return call.decision
+  return { to: selfId, why: call.phases(call.answeredMs).startMs > 0 ? 'home' : 'warm-here' }
 }
 
 function routeReport(
@@ -179,11 +188,6 @@ export function hereOf({ invocations, runner }: BalancerNodeParts): Here {
   }
 }
 
-function mustReport(head: unknown): LoadReport {
-  if (!isReport(head)) throw new FndError('invalid-field', { field: 'load' })
-  return head
-}
-
 /** Another node is about to stop: what it had warm is to be warm here. */
 async function warmed(
   { invocations }: BalancerNodeParts,
@@ -208,6 +212,7 @@ class Draining {
   readonly #tell: () => void
   readonly #parts: HandOffParts
   #handingOff: Promise<void> | undefined
+  #isStopping = false
 
   constructor(balancer: Balancer, tell: () => void, parts: HandOffParts) {
     this.#balancer = balancer
@@ -217,14 +222,20 @@ class Draining {
 
   /** What the operators wish, as the cluster has it. */
   wish(isWished: boolean): void {
-    if (isWished) void this.begin()
-    else if (this.#handingOff !== undefined) {
+    if (isWished) void this.#begin()
+    else if (!this.#isStopping) {
       this.#handingOff = undefined
       this.#balancer.isDraining = false
     }
   }
 
-  begin(): Promise<void> {
+  /** Unlike an operator's drain, this cannot be undone. */
+  stop(): Promise<void> {
+    this.#isStopping = true
+    return this.#begin()
+  }
+
+  #begin(): Promise<void> {
     if (this.#handingOff === undefined) {
       const handingOff: Promise<void> = this.#handOff().then(() => {
         if (this.#handingOff !== handingOff) return

@@ -1,6 +1,6 @@
 /** Several fnds of one machine as one cluster: processes on loopback, each on its own data. */
 import { createServer } from 'node:net'
-import { Fnd, until } from '../e2e/fnd.ts'
+import { binary, Fnd, until } from '../e2e/fnd.ts'
 
 /** Long: three nodes and the build of a fourth may share two cores with other tests. */
 export const patienceMs = 60_000
@@ -25,6 +25,18 @@ async function freePorts(count: number): Promise<number[]> {
     if (await isFree(port)) ports.add(port)
   }
   return [...ports]
+}
+
+export async function cli(node: Fnd, ...args: string[]) {
+  const child = Bun.spawn([binary, ...args, '--url', node.url, '--token', node.token], {
+    env: node.environment,
+    ...{ stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' },
+  })
+  const [stdout, stderr] = await Promise.all([
+    new Response(child.stdout).text(),
+    new Response(child.stderr).text(),
+  ])
+  return { code: await child.exited, stdout, stderr }
 }
 
 export class LocalCluster implements AsyncDisposable {

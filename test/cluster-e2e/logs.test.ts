@@ -1,7 +1,7 @@
 /** Whichever node is asked about output and instances, it answers for all. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { binary, type Deployed, type Fnd, until } from '../e2e/fnd.ts'
-import { LocalCluster, patienceMs } from './local-cluster.ts'
+import { type Deployed, type Fnd, until } from '../e2e/fnd.ts'
+import { cli, LocalCluster, patienceMs } from './local-cluster.ts'
 
 setDefaultTimeout(120_000)
 
@@ -48,18 +48,6 @@ const parse = (text: string): Line[] =>
 
 async function linesOf(node: Fnd, path: string): Promise<Line[]> {
   return parse(await (await node.request('GET', path)).text())
-}
-
-async function cli(node: Fnd, ...args: string[]) {
-  const child = Bun.spawn([binary, ...args, '--url', node.url, '--token', node.token], {
-    env: node.environment,
-    ...{ stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' },
-  })
-  const [stdout, stderr] = await Promise.all([
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ])
-  return { code: await child.exited, stdout, stderr }
 }
 
 const idOf = async (node: Fnd): Promise<number> => (await node.api('GET', '/fnd/v1/status')).node_id

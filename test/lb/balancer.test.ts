@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
+import type { FnRoute } from '../../src/store/state/state.ts'
 import { until } from '../cluster/harness.ts'
-import { type Handler, TestCluster } from './test-node.ts'
+import { type Handler, TestCluster, type TestNode } from './test-node.ts'
 
 const where: Handler = (_request, node) => new Response(`${node}`)
 
@@ -11,6 +12,18 @@ async function ranOn({ nodes }: TestCluster, fnId = 'f', rounds = 3): Promise<Se
     for (const node of nodes) seen.add((await node.call(fnId)).text)
   }
   return seen
+}
+
+function knowsWarm({ balancing, routes }: TestNode): boolean {
+  return balancing.balancer.explain(routes.get('f') as FnRoute).decision?.why === 'warm'
+}
+
+/** Starts `f` on its home. */
+async function warmOne(cluster: TestCluster) {
+  const home = cluster.node(Number((await cluster.node(1).call('f')).text))
+  const other = cluster.node(home.id === 1 ? 2 : 1)
+  await until(() => knowsWarm(other))
+  return { home, other }
 }
 
 test('whatever node it comes to, a call runs where the function is warm', async () => {
@@ -87,46 +100,42 @@ test('a node that does not know the version yet refuses, and another runs it', a
 })
 
 test('of a node that is lost, what had begun fails and what waited runs elsewhere', async () => {
-  const begun: number[] = []
-  const handler: Handler = async (_request, node) => {
-    begun.push(node)
-    await Bun.sleep(begun.length === 1 ? 60_000 : 0)
+  let hasBegun = false
+  const handler: Handler = async (request, node) => {
+    if (request.headers.has('x-slow')) {
+      hasBegun = true
+      await Bun.sleep(60_000)
+    }
     return new Response(`${node}`)
   }
   await using cluster = await TestCluster.start(2, { handler, memoryMbMax: 128 })
-  const first = cluster.node(1).call('f')
-  await until(() => begun.length === 1)
-  const home = cluster.node(begun[0] as number)
-  const other = cluster.node(home.id === 1 ? 2 : 1)
-  // The way to the home is fed by the other node alone, so that the fate of its calls shows.
-  const calls = home.id === 1 ? [] : [first]
-  if (home.id === 1) void first
+  const { home, other } = await warmOne(cluster)
+  const begun = other.call('f', { headers: 'x-slow: 1\r\n' })
+  await until(() => hasBegun)
   const waiting = other.call('f')
   await Bun.sleep(20)
   home.peer.peers.stop()
   expect((await waiting).text).toBe(`${other.id}`)
-  for (const call of calls) expect((await call).error?.code).toBe('node-lost')
+  expect((await begun).error?.code).toBe('node-lost')
 })
 
-test('a function learns that its caller left, wherever that was', async () => {
-  let isGone = false
-  const handler: Handler = async request => {
-    request.signal.addEventListener('abort', () => {
-      isGone = true
-    })
-    await Bun.sleep(60_000)
-    return new Response('late')
+test('a function learns that its caller left another node', async () => {
+  let signal: AbortSignal | undefined
+  const handler: Handler = async (request, node) => {
+    if (request.headers.has('x-slow')) {
+      signal = request.signal
+      await Bun.sleep(60_000)
+    }
+    return new Response(`${node}`)
   }
   await using cluster = await TestCluster.start(2, { handler, concurrency: 10 })
-  const leaving = cluster.nodes.map(node => {
-    const controller = new AbortController()
-    void node.call('f', { signal: controller.signal })
-    return controller
-  })
-  await until(() => cluster.starts > 0)
-  await Bun.sleep(300)
-  for (const controller of leaving) controller.abort()
-  await until(() => isGone, 'the function to learn it')
+  const { other } = await warmOne(cluster)
+  const caller = new AbortController()
+  void other.call('f', { headers: 'x-slow: 1\r\n', signal: caller.signal })
+  await until(() => signal !== undefined)
+  caller.abort()
+  await until(() => signal?.aborted === true, 'the function to learn it')
+  expect(other.driver.starts).toBe(0)
 })
 
 test('a call that waits goes to whoever is free first', async () => {
@@ -189,5 +198,53 @@ test('nonsense about its load is refused', async () => {
     const error = await peers.call(2, 'load', head).catch(cause => cause)
     expect(error.code).toBe('invalid-field')
   }
+  expect(cluster.node(2).peer.nonsense[0]).toEqual({ nodeId: 1, what: 'a bad load report' })
   expect((await cluster.node(1).call('f')).error).toBeUndefined()
+})
+
+test('an unreadable answer is a 502, and its node is named', async () => {
+  await using cluster = await TestCluster.start(2, { handler: where })
+  const { home, other } = await warmOne(cluster)
+  home.calls.handlers.invoke = request => request.reply('nonsense', new Uint8Array(0))
+  expect((await other.call('f')).error?.code).toBe('node-lost')
+  expect(other.peer.nonsense).toEqual([{ nodeId: home.id, what: 'a bad answer to a call' }])
+})
+
+test('a call has one wait timeout, not one on each node', async () => {
+  const gate = Promise.withResolvers<void>()
+  let running = 0
+  const handler: Handler = async () => {
+    running += 1
+    await gate.promise
+    return new Response()
+  }
+  await using cluster = await TestCluster.start(3, { handler, memoryMbMax: 128, waitMs: 4000 })
+  const held = cluster.nodes.map(node => node.call('f'))
+  await until(() => running === 3, 'all nodes to be full')
+  const { stats } = cluster.node(1).balancing.balancer
+  const refused = stats.refused
+  expect((await cluster.node(1).call('f')).error?.code).toBe('busy')
+  expect(stats.refused - refused).toBeLessThan(2)
+  gate.resolve()
+  await Promise.all(held)
+})
+
+test('a node that is stopping stays drained when the membership changes', async () => {
+  await using cluster = await TestCluster.start(3, { handler: where })
+  const { home } = await warmOne(cluster)
+  const drained = home.balancing.drain()
+  cluster.setStates({})
+  await drained
+  expect((await ranOn(cluster)).has(`${home.id}`)).toBe(false)
+})
+
+test('a node that learns of its peers late still learns what is warm on them', async () => {
+  await using cluster = await TestCluster.start(2, { handler: where, concurrency: 10 })
+  const { other } = await warmOne(cluster)
+  await Bun.sleep(300)
+  // A node that has just joined has connections before it has rows.
+  other.setStates([])
+  cluster.setStates({})
+  expect(knowsWarm(other)).toBe(false)
+  await until(() => knowsWarm(other), 'a full load report')
 })

@@ -23,6 +23,7 @@ export interface Call {
   readonly from: number
   tried: number[]
   at: number
+  hasMoved?: boolean
 }
 
 /** Which node gets a call that came to `from`; undefined: nobody may be asked. */
@@ -280,7 +281,7 @@ export class SimNode {
   moveWaiting(): void {
     for (const call of this.waiting) {
       if (this.#nowMs - call.arrivedMs < lookMs) continue
-      const better = this.loads.better(call.fn, call.at, this.#ask(call))
+      const better = this.loads.better(call.fn, call.at, this.#ask(call), call.hasMoved)
       const at = this.#cluster.nodes[call.at]
       if (better === undefined || at === undefined) continue
       if (!at.pool.cancel(call, this.#nowMs)) continue
@@ -289,6 +290,7 @@ export class SimNode {
       const to = this.#cluster.nodes[better.to]
       this.#cluster.moved += 1
       call.at = better.to
+      call.hasMoved = true
       if (to !== this) this.loads.sent(better.to, call.fn.id)
       this.#cluster.agenda.after(wayMs, () => to?.take(call))
     }

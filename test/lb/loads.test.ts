@@ -163,6 +163,15 @@ describe('nodes that fail', () => {
 })
 
 describe('a call that waits', () => {
+  test('does not swing between full nodes while another could start an instance', () => {
+    const { nodes, home, next } = away()
+    nodes.tell(home, { memoryMbFree: 0 }, { f: { running: 100, waiting: 1, waitMs: 400 } })
+    nodes.tell(next, { memoryMbFree: 0 }, { f: { running: 100, waitMs: 5 } })
+    const ask = nodes.ask({ random: 0.1 })
+    expect(nodes.loads.better(fn, home, ask)).toEqual({ to: next, why: 'soonest' })
+    expect(nodes.loads.better(fn, home, ask, true)?.why).toBe('next-home')
+  })
+
   test('moves to a free place, and else only from a full node', () => {
     const { nodes, home, next } = away()
     const waits = { running: 100, waiting: 9, waitMs: 400 }

@@ -99,6 +99,7 @@ export interface CallOptions {
 export class TestNode implements AsyncDisposable {
   readonly id: number
   readonly peer: TestPeer
+  readonly calls: PeerCalls
   readonly driver: SocketDriver
   readonly balancing: BalancerNode
   readonly routes = new Map<string, FnRoute>()
@@ -109,14 +110,15 @@ export class TestNode implements AsyncDisposable {
   constructor(id: number, peer: TestPeer, calls: PeerCalls, settings: Settings) {
     this.id = id
     this.peer = peer
+    this.calls = calls
     this.driver = new SocketDriver(id, settings.handler)
-    const { concurrency = 1, memoryMbMax = 1024 } = settings
+    const { concurrency = 1, memoryMbMax = 1024, waitMs = 10_000 } = settings
     const ids = new IdSource(systemClock, { machine: BigInt(id), counter: 0 })
     this.#runner = new Runner({
       ...{ clock: systemClock, ids, drivers: [this.driver], headBytesMax: 65_536, bodyBytesMax: 0 },
       pool: {
         ...{ memoryMbMax, startsMax: 4, cpus: 2 },
-        ...{ waitingPerFnMax: 1000, waitingMax: 1000, waitMs: 10_000 },
+        ...{ waitingPerFnMax: 1000, waitingMax: 1000, waitMs },
       },
       isSaturated: () => false,
       calls: { queued() {}, placed() {}, refused() {}, released() {} },
@@ -174,6 +176,7 @@ export interface Settings {
   readonly handler: Handler
   readonly concurrency?: number
   readonly memoryMbMax?: number
+  readonly waitMs?: number
 }
 
 export class TestCluster implements AsyncDisposable {

@@ -97,6 +97,10 @@ export class CallLink {
     this.#link?.destroy(reason)
   }
 
+  reject(what: string): void {
+    this.#link?.reject(what)
+  }
+
   /** The peer is a member no more: as `stop`, after what it was asked for has ended. */
   async retire(): Promise<void> {
     this.#isStopped = true

@@ -220,6 +220,11 @@ export class ClusterPeers implements Peers {
     return this.#peers.get(to)?.calls.ask(services.invoke, asker)
   }
 
+  /** A peer sent `what`, which breaks the protocol: logs it, and drops the call connection. */
+  reject(nodeId: NodeId, what: string): void {
+    this.#peers.get(nodeId)?.calls.reject(what)
+  }
+
   states(): readonly PeerStatus[] {
     return [...this.#peers.values()].map(({ id, raft, inbound, skewMs, hello }) => {
       const heardMs = Math.max(raft.lastHeardMs, inbound?.lastHeardMs ?? 0)
