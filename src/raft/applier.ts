@@ -15,21 +15,21 @@ export interface ApplierOptions {
   readonly onApplied: (entry: Entry, result: unknown) => void
   /** The state machine cannot apply or settle just now, and is asked again. */
   readonly onStall: (code: 'disk-full' | 'write-overload') => void
-  /** It could again what it could not. */
+  /** The state machine works again after a stall. */
   readonly onResume: () => void
   /** The state machine failed for good. */
   readonly onFail: (error: Error) => void
 }
 
-/** After which the state machine is asked again while somebody else writes, in ms. */
+/** Retry delay while another writer holds the state machine's lock. */
 const heldRetryMs = 2
 
 /**
- * Hands committed entries to the state machine, in order. What it cannot take just now, for want of
- * room, it is offered again until it does: the entries are committed, so there is no way back.
+ * Hands committed entries to the state machine, in order. On a full disk it retries until they are
+ * applied, since committed entries cannot be undone.
  *
- * What it took is settled a little later, many batches at a time: that costs as much for one as
- * for all. Changes of the configuration are settled at once, so that a start knows the newest.
+ * The state machine's transaction is committed (`settle`) a little later, for many batches at once.
+ * Configuration changes are settled immediately, so that a restart knows the newest.
  */
 export class Applier {
   readonly #options: ApplierOptions
@@ -39,9 +39,9 @@ export class Applier {
   #isSettlingDue = false
   #cancelSettle: (() => void) | undefined
   #isStalled = false
-  /** It is asked again soon. */
+  /** A retry is scheduled. */
   #isWaiting = false
-  /** Since when the state machine has been asked in vain. */
+  /** When the current run of failed attempts began. */
   #heldMs: number | undefined
   #onDrained: (() => void) | undefined
   #isClosed = false
@@ -54,18 +54,18 @@ export class Applier {
     return this.#isStalled
   }
 
-  /** What was handed over before is not applied yet. */
+  /** Whether earlier entries are still waiting to be applied. */
   get isHeldUp(): boolean {
     return this.#queue.length > 0
   }
 
-  /** The core's configuration changes here; the state machine keeps what it came to. */
+  /** Also applies configuration changes to the core; the state machine stores the result. */
   add(entries: readonly Entry[]): void {
     this.#enqueue(entries)
     if (!this.#isWaiting && entries.length > 0) this.#run()
   }
 
-  /** In a later turn, unless more is added before; then `done` is called. */
+  /** Applies the entries in a later turn, or with the next `add`; then calls `done`. */
   addSoon(entries: readonly Entry[], done: () => void): void {
     if (entries.length === 0) return
     this.#enqueue(entries)
@@ -90,7 +90,7 @@ export class Applier {
     }
   }
 
-  /** At once when nothing waits. */
+  /** Calls `run` once no entries are waiting, which may be immediately. */
   whenDrained(run: () => void): void {
     assert(this.#onDrained === undefined, 'one Ready at a time is applied')
     if (this.#queue.length === 0) run()
@@ -170,7 +170,7 @@ export class Applier {
     this.#cancelSettle = undefined
   }
 
-  /** Another writer is mostly done within milliseconds; only one that stays is told of. */
+  /** Another writer usually finishes within milliseconds; only a lasting lock is reported. */
   #failed(error: Error & { code?: unknown }, nowMs: number): void {
     const { scheduler, onStall, onFail, limits } = this.#options
     const { code } = error

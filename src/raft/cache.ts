@@ -55,7 +55,7 @@ export class LogCache implements LogReader {
     return this.#newestSnapshot()
   }
 
-  /** These are on the disk; the first took the place of everything at or after its index. */
+  /** Takes entries that are now durable. They replace everything from the first one's index on. */
   appended(entries: readonly Entry[]): void {
     const [first] = entries
     if (first === undefined) return
@@ -64,7 +64,7 @@ export class LogCache implements LogReader {
       this.#entries.push(entry)
       this.#bytes += entry.bytes.length
     }
-    // By halves, so that a drop costs little for each entry.
+    // Dropping half at a time amortises the cost.
     if (this.#bytes > this.#bytesMax) this.#dropOldest(this.#bytesMax / 2)
   }
 

@@ -74,7 +74,7 @@ export function trackerOf(conf: ConfState, lastIndex: number, limits: WindowLimi
   })
 }
 
-/** Copies of the sets of a configuration, in which a change takes shape. */
+/** Mutable copies of a configuration's sets, used while a change is computed. */
 class Draft {
   readonly voters: Set<NodeId>
   readonly outgoing: Set<NodeId>
@@ -96,7 +96,7 @@ class Draft {
 
   ensure(id: NodeId): void {
     if (this.#progress.has(id)) return
-    // Taken for active, so that a check of the quorum does not fail before it could answer.
+    // A new member counts as active, so that check-quorum does not fail before it can answer.
     this.#progress.set(id, new Progress(id, Math.max(1, this.#lastIndex), this.#limits, true))
   }
 

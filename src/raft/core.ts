@@ -1,7 +1,8 @@
 /**
- * Raft as a pure machine: messages, ticks and proposals go in; what is to be persisted, sent and
- * applied comes out. No time, no chance but `config.random`, no effects. Message by message it
- * decides as etcd's raft does (test/raft/conformance); numbers of sections are of Ongaro's thesis.
+ * Raft as a pure state machine: messages, ticks and proposals go in; what is to be persisted, sent
+ * and applied comes out. It has no clock, no effects, and no randomness but `config.random`. It
+ * decides as etcd's raft does, message by message (test/raft/conformance). "Thesis" and section
+ * numbers in this folder refer to Ongaro's dissertation on Raft.
  */
 import { assert } from '../errors.ts'
 import { applyChange, encodeConfChange } from './confchange.ts'
@@ -67,7 +68,7 @@ const leave: Draft = {
 interface Outstanding {
   readonly ready: Ready
   readonly toOneself: readonly Message[]
-  /** That of `ready`, and what was handed out behind it. */
+  /** The Ready's committed entries, plus those from `takeCommitted`. */
   committed: readonly Entry[]
 }
 
@@ -82,7 +83,7 @@ export class RaftCore {
    */
   #deferred: Message | undefined
 
-  /** Begins as a follower of nobody, with what `initial` and `log` remember. */
+  /** Starts as a follower without a leader, from the state in `initial` and `log`. */
   constructor(config: CoreConfig, log: LogReader, initial: Initial) {
     this.#state = new RaftState(config, log, initial)
     this.#hard = initial.hardState
@@ -114,7 +115,6 @@ export class RaftCore {
     return describe(this.#state)
   }
 
-  /** One tick of the clock. */
   tick(): void {
     const state = this.#state
     state.reads.tick(state.config.electionTick)
@@ -134,15 +134,15 @@ export class RaftCore {
   }
 
   /**
-   * A message from the network. Returns why nothing came of it: its sender is no member that could
-   * answer, it must not come from a network, or its proposal was refused.
+   * Handles a message from the network. Returns the reason if it was dropped: an unknown sender, a
+   * local-only type, or a refused proposal.
    */
   step(received: Message): undefined | 'not-known-peer' | 'local-message' | ProposalRefusal {
     const { type, from } = received
     const { id, progress } = this.#state
     if (localTypes.has(type)) return 'local-message'
     if (answerTypes.has(type) && !progress.has(from)) return 'not-known-peer'
-    // What one promises oneself never takes this way. These two name whom they speak for.
+    // Only these two types may name this node as their sender: they are forwarded on its behalf.
     const mayBeOwn = type === 'MsgProp' || type === 'MsgTransferLeader'
     if (from === id && !mayBeOwn) return 'not-known-peer'
     if (type === 'MsgSnap' && this.#outstanding !== undefined) {
@@ -155,7 +155,7 @@ export class RaftCore {
   #step(received: Message): ProposalRefusal | undefined {
     const state = this.#state
     const { type, term } = received
-    // Proposals are of no term: a former leader passes them on.
+    // Proposals carry no term, so that a former leader can forward them.
     const isOfTerm = type !== 'MsgProp'
     if (isOfTerm && term < state.term) {
       this.#answerLowerTerm(received)
@@ -245,7 +245,7 @@ export class RaftCore {
     if (this.#state.role === 'leader') peerUnreachable(this.#state, id)
   }
 
-  /** Every `MsgSnap` needs one: without it or an answer of the peer nothing more is sent there. */
+  /** Must be called for every `MsgSnap`: until then, or until the peer answers, it is paused. */
   reportSnapshot(id: NodeId, isOk: boolean): void {
     if (this.#state.role === 'leader') snapshotReported(this.#state, id, isOk)
   }
@@ -346,7 +346,7 @@ export class RaftCore {
     return ready
   }
 
-  /** What waits for the disk: to others, and to oneself. */
+  /** Messages that wait for the disk write, split into those for peers and those for this node. */
   #takeAnswers(): [others: readonly Message[], toOneself: readonly Message[]] {
     const state = this.#state
     const { id, requests, answers } = state
@@ -363,9 +363,9 @@ export class RaftCore {
   }
 
   /**
-   * What follows `committed` of the outstanding Ready by now, up to `stableIndex`, the last entry
-   * that was on the disk before. It is applied in the same way, before `advance`: an acknowledged
-   * entry need not wait for a write that began behind it.
+   * Entries committed since the outstanding Ready, up to `stableIndex`, the last entry that was
+   * durable before it. They are applied before `advance` too, so that a committed entry need not
+   * wait for the write of later ones.
    */
   takeCommitted(stableIndex: number): readonly Entry[] {
     assert(this.#outstanding !== undefined, 'a Ready is outstanding')
@@ -399,7 +399,7 @@ export class RaftCore {
     const applied = committed[committed.length - 1]
     if (applied === undefined) return
     for (const { term, bytes } of committed) {
-      // Those of earlier terms were not counted.
+      // Entries of earlier terms were never counted.
       if (term === state.term) state.uncommittedBytes -= bytes.length
     }
     state.uncommittedBytes = Math.max(0, state.uncommittedBytes)

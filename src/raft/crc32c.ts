@@ -19,7 +19,6 @@ function makeTables(): readonly [Int32Array, Int32Array, Int32Array, Int32Array]
   return [first, second, third, next(third)]
 }
 
-/** Of those from `start` to `end`. */
 export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number {
   const [t0, t1, t2, t3] = tables
   let sum = -1

@@ -1,4 +1,4 @@
-/** The state of a member for those who look at it from outside. */
+/** A member's state for status reports. */
 import { isLearner } from './confchange.ts'
 import type { RaftState } from './role-state.ts'
 import type { CoreStatus, NodeId, ProgressStatus } from './types.ts'

@@ -1,17 +1,17 @@
 /**
- * One member of a Raft group: the loop around the pure core. What it promises:
+ * One member of a Raft group: the loop around the pure core. Its guarantees:
  *
- * - A vote, an acknowledgement, a refusal leaves after what it rests on is on the disk; appends of
- *   a leader may leave earlier (thesis §10.2.1). One write at a time, one fsync for each.
+ * - Votes, acknowledgements and rejections are sent only after the state behind them is durable; a
+ *   leader's appends may be sent earlier (thesis 10.2.1). One write at a time, one fsync each.
  * - An entry is applied once it is committed and on this disk, in order, and only then answered.
- * - Heartbeats wait for neither: what may leave at once is sent between the steps of a write.
- * - While one write runs, proposals collect; the next takes them all, up to a bound. There is no
- *   timer for that, so an idle member answers after one round.
- * - After a write that failed other than for want of room, nothing more is said or done: the
- *   process must end, because a later fsync may falsely succeed. Without room a member neither
- *   stands for election nor stays leader where anyone else can be.
+ * - Heartbeats wait neither for the disk nor for the state machine.
+ * - Proposals that arrive during a write are batched into the next, up to a limit. There is no
+ *   batching timer, so an idle member answers after one round.
+ * - After a failed write the member stops and the process must exit, because a later fsync may
+ *   falsely succeed. A full disk is the exception: the member then does not campaign, and gives up
+ *   leadership if another voter can take it.
  *
- * Callbacks and no promises, so that a simulation can run it (test/sim).
+ * It uses callbacks rather than promises, so that the simulation can run it (test/sim).
  */
 import { assert, FndError } from '../errors.ts'
 import { Applier } from './applier.ts'
@@ -29,7 +29,7 @@ import { isOnlyVoter, successorOf } from './voters.ts'
 
 /** Readys without a write that are handled in one turn. */
 const readysPerTurn = 16
-/** A turn that took longer than that, in ms, is gone on with behind whatever else waits. */
+/** A turn yields to the event loop after this long. */
 const turnMsMax = 5
 
 export class Member {
@@ -47,21 +47,18 @@ export class Member {
   #state: 'new' | 'open' | 'closing' | 'failed' | 'closed' = 'new'
   /** A `Ready` is out: its write is under way, or what it commits could not be applied yet. */
   #isBusy = false
-  /**
-   * While a write is under way, the last entry that was on the disk before it: up to there can be
-   * applied meanwhile. Otherwise 0.
-   */
+  /** During a write, the last entry that was already durable and so may be applied; otherwise 0. */
   #stableIndex = 0
-  /** Those who wait for something to be applied know of it up to here. */
+  /** The applied index that waiters were last notified of. */
   #toldIndex: number
-  /** There is no room: set until a write or an apply succeeds again. */
+  /** The disk is full. Cleared when a write or an apply succeeds. */
   #isStarved = false
   #isTurnDue = false
   /** The configuration of an earlier snapshot is not noted as installed yet. */
   #isInstallOpen: boolean
   #hard: HardState
   #soft: Pick<CoreStatus, 'role' | 'lead' | 'term'> = { role: 'follower', lead: 0, term: 0 }
-  /** When this member last ceased to be leader, last heard of a leader. */
+  /** When this member last lost leadership. */
   #deposedMs = 0
   #heardMs = 0
   #onQuiet: (() => void) | undefined
@@ -100,7 +97,7 @@ export class Member {
       onApplied: (entry, result) => this.#proposals.applied(entry.index, entry.term, result),
       onStall: () => {
         this.#starve()
-        // What could not be applied is applied from the log by the next start.
+        // The next start replays unapplied entries from the log.
         if (this.#state === 'closing') this.#onQuiet?.()
       },
       onResume: () => {
@@ -121,7 +118,7 @@ export class Member {
     this.#turnSoon()
   }
 
-  /** From the network, in the order of arrival. */
+  /** Takes messages from the network, in the order of arrival. */
   receive(messages: readonly Message[]): void {
     if (!this.#isRunning()) return
     for (const message of messages) {
@@ -154,12 +151,12 @@ export class Member {
     this.#reads.waitFor(index, this.#options.machine.appliedIndex, done)
   }
 
-  /** Somebody at another member waits to read what is committed: it is told without delay. */
+  /** Sends the commit index without delay, because a read on another member waits for it. */
   tellCommit(): void {
     if (this.#isRunning()) this.#outbox.release()
   }
 
-  /** Asks to hand leadership over. What comes of it shows in `status`. */
+  /** Begins a leadership transfer. The outcome shows in `status`. */
   transfer(to: NodeId): void {
     if (!this.#isRunning()) return
     this.#core.transferLeader(to)
@@ -197,7 +194,7 @@ export class Member {
     return this.#isStarved
   }
 
-  /** Called when role, leader or term changed, and after entries were applied. Returns its end. */
+  /** Subscribes to changes of role, leader, term and applied index. Returns an unsubscriber. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
@@ -215,7 +212,7 @@ export class Member {
       this.#reads.endAll()
       done()
     }
-    // What could not be applied is applied from the log by the next start.
+    // The next start replays unapplied entries from the log.
     if (this.#applier.isStalled) this.#onQuiet()
     else this.#turnSoon()
   }
@@ -282,7 +279,7 @@ export class Member {
     const isOfLeader = type === 'MsgApp' || type === 'MsgHeartbeat' || type === 'MsgSnap'
     // Changes reach a leader as calls, which it checks (cluster/forward.ts), and never this way.
     if (type === 'MsgProp') return
-    // Whoever cannot write must not be elected, nor collect answers that cannot leave.
+    // A member that cannot write must not be elected, nor pile up answers that it cannot send.
     if (this.#isStarved && (type === 'MsgTimeoutNow' || type === 'MsgApp')) return
     this.#core.step(message)
     if (!isOfLeader || message.from !== this.#core.lead) return
@@ -294,7 +291,7 @@ export class Member {
   #logProposals(): void {
     if (this.#proposals.waitingCount === 0) return
     if (this.#core.role !== 'leader') return this.#proposals.refuseWaiting('no-leader')
-    // Asked before anything is logged: afterwards there is no way to take it back.
+    // Checked before logging, since a logged proposal cannot be taken back.
     if (!this.#options.log.hasRoom()) return this.#proposals.refuseWaiting('disk-full')
     const taken = this.#proposals.take(this.#limits.batchMax, this.#limits.batchBytesMax)
     const change = taken[0]?.change
@@ -307,7 +304,7 @@ export class Member {
     this.#proposals.logged(taken, proposed.index, proposed.term)
   }
 
-  // What the core wants done.
+  // Handling of a Ready.
 
   #handle(ready: Ready): void {
     this.#isBusy = true
@@ -325,14 +322,14 @@ export class Member {
     const stableIndex = Math.min(this.#options.log.lastIndex, firstIndex - 1)
     const [early, late] = splitAt(ready.committed, stableIndex)
     this.#write(ready, late)
-    // A snapshot takes the place of what could be applied.
+    // The snapshot supersedes any committed entries.
     if (ready.snapshot !== undefined) return this.#applier.add(early)
     this.#stableIndex = stableIndex
     // The log gives the write to the disk in a later turn, which must not wait for this.
     this.#applier.addSoon(early, this.#tellApplied)
   }
 
-  /** What was committed since the write began, and need not wait for it. */
+  /** Applies entries that were committed during the current write and do not depend on it. */
   #applyMeanwhile(stableIndex: number): void {
     if (this.#applier.isHeldUp) return
     this.#applier.add(this.#core.takeCommitted(stableIndex))
@@ -387,14 +384,14 @@ export class Member {
     })
   }
 
-  /** What the answers rest on is on the disk. */
+  /** Continues with a Ready once its write is durable. */
   #logged(ready: Ready, late: readonly Entry[]): void {
     this.#stableIndex = 0
     this.#cache.appended(ready.entries)
     this.#tail.appended(ready.entries)
     this.#route(ready.answers)
     this.#apply(late)
-    // At once: what collected meanwhile goes to the disk before anything else.
+    // Proposals that arrived during the write go to the disk before any other work.
     this.#turn()
   }
 
@@ -411,7 +408,7 @@ export class Member {
     this.#turnSoon()
   }
 
-  /** Also of what was held up when it was handed over, by whoever comes here first. */
+  /** Notifies waiters of the applied index, also for entries whose apply was delayed. */
   readonly #tellApplied = (): void => {
     const { appliedIndex } = this.#options.machine
     if (appliedIndex === this.#toldIndex) return
@@ -447,13 +444,13 @@ export class Member {
     if (role === before.role && lead === before.lead && term === before.term) return
     this.#soft = { role, lead, term }
     const { observer, scheduler } = this.#options
-    // Silence counts from the first word of a leader on, or from the last of one's own.
+    // The heartbeat gap is measured anew when the leader changes.
     if (lead !== before.lead) this.#heardMs = scheduler.monotonicMs()
     if (before.role === 'leader' && role !== 'leader') {
       this.#deposedMs = scheduler.monotonicMs()
       this.#outbox.endBeats()
     }
-    // Whoever is alone has nobody to wait for.
+    // A sole voter campaigns without a timeout.
     if (role === 'pre-candidate' && !this.#isOnlyVoter()) observer.electionTimeout(term)
     observer.leaderChanged(role, lead, term)
     for (const listener of this.#listeners) listener()

@@ -4,7 +4,7 @@ import type { Member } from './driver.ts'
 import type { ConfChange, CoreStatus } from './types.ts'
 
 export interface Applied {
-  /** Where the change stands in the log. */
+  /** Log index of the change. */
   readonly index: number
   /** The state machine's result. */
   readonly result: unknown
@@ -75,7 +75,10 @@ export class Group {
   }
 }
 
-/** What `begin` is told, or false after `timeoutMs`; then what `begin` returned is called. */
+/**
+ * Resolves with the value of `begin`'s callback. After `timeoutMs` it resolves with false, and
+ * calls the cancel function that `begin` returned.
+ */
 function withTimeout(
   timeoutMs: number,
   begin: (done: (isOk: boolean) => void) => (() => void) | void,

@@ -7,7 +7,7 @@
 import { assert } from '../errors.ts'
 import type { Entry, LogReader, Snapshot } from './types.ts'
 
-/** An entry without bytes must count for something where messages are bounded. */
+/** Added to each entry's size, so that empty entries count against message limits. */
 const entryOverhead = 24
 
 export function entrySize(entry: Entry): number {
@@ -16,7 +16,7 @@ export function entrySize(entry: Entry): number {
 
 const none: readonly Entry[] = []
 
-/** Entries `from` on of this term, until the next run. */
+/** Consecutive entries of one term, from index `from` to the next run. */
 interface TermRun {
   readonly from: number
   readonly term: number
@@ -29,7 +29,7 @@ export class RaftLog {
   #tailFrom: number
   /** Entries up to here were handed out to be persisted. */
   #handed: number
-  /** Received, and not yet known to be installed. The log begins behind it. */
+  /** A received snapshot that is not known to be installed yet. The log begins after it. */
   #snapshot: Snapshot | undefined
   #isSnapshotHanded = false
   /** Terms of all entries from the first run on; spares the reads of a disk. Never empty. */
@@ -94,7 +94,7 @@ export class RaftLog {
     return this.#slice(from, this.lastIndex + 1, bytesMax)
   }
 
-  /** Of [from, end). Reads the stable log only below the tail. */
+  /** Entries in [from, end). Reads the stable log only below the tail. */
   #slice(from: number, end: number, bytesMax: number): readonly Entry[] {
     if (from >= end) return none
     if (from >= this.#tailFrom) return this.#tailSlice(from, end, bytesMax, 0)
@@ -122,7 +122,7 @@ export class RaftLog {
     return this.#tail.slice(first, last)
   }
 
-  /** At the end, or in place of everything at or after the first one's index. */
+  /** Appends entries, replacing everything from the first one's index on. */
   append(entries: readonly Entry[]): void {
     const first = entries[0]
     if (first === undefined) return
@@ -159,8 +159,8 @@ export class RaftLog {
   }
 
   /**
-   * A leader's entries behind (prevIndex, prevTerm). Keeps those that are here, replaces from the
-   * first conflict on. Undefined if they do not fit; else the last index that is now the leader's.
+   * Merges a leader's entries that follow (prevIndex, prevTerm), truncating at the first conflict.
+   * Returns the last index known to match the leader, or undefined if the previous entry differs.
    */
   merge(
     prevIndex: number,
@@ -171,13 +171,13 @@ export class RaftLog {
     if (this.term(prevIndex) !== prevTerm) return undefined
     const last = prevIndex + entries.length
     const same = this.#countSame(entries)
-    // Entries that are here stay, also those behind them: the message may be an old one.
+    // Without a conflict nothing is truncated: the message may be stale.
     if (same < entries.length) this.append(same === 0 ? entries : entries.slice(same))
     this.commitTo(Math.min(leaderCommit, last))
     return last
   }
 
-  /** How many of the first of them are here. */
+  /** Length of the prefix of `entries` that this log already has. */
   #countSame(entries: readonly Entry[]): number {
     let count = 0
     for (const { index, term } of entries) {
@@ -200,7 +200,7 @@ export class RaftLog {
     return { index: 0, term: 0 }
   }
 
-  /** Never goes back. */
+  /** Raises the commit index; never lowers it. */
   commitTo(index: number): void {
     if (index <= this.#commit) return
     assert(index <= this.lastIndex, 'nothing is committed beyond the end of the log')
@@ -251,7 +251,7 @@ export class RaftLog {
     return this.#isSnapshotHanded ? undefined : this.#snapshot
   }
 
-  /** What is to be persisted and was not handed out; from here on it is handed out. */
+  /** Takes the entries and snapshot that have not been handed out for persisting yet. */
   handOut(): { readonly entries: readonly Entry[]; readonly snapshot: Snapshot | undefined } {
     const snapshot = this.#unhandedSnapshot
     const first = this.#handed + 1 - this.#tailFrom
@@ -261,13 +261,13 @@ export class RaftLog {
     return { entries, snapshot }
   }
 
-  /** What is to be applied next. Nothing while a snapshot is on its way to be installed. */
+  /** The next entries to apply; none while a snapshot waits to be installed. */
   committed(bytesMax: number): readonly Entry[] {
     if (!this.hasCommitted) return none
     return this.#slice(this.#applied + 1, this.#commit + 1, bytesMax)
   }
 
-  /** The same from `fromIndex` to `stableIndex`, but nothing that was replaced since `handOut`. */
+  /** Committed entries from `fromIndex` to `stableIndex`, unless replaced since `handOut`. */
   committedBetween(fromIndex: number, stableIndex: number, bytesMax: number): readonly Entry[] {
     if (!this.hasCommitted) return none
     const lastIndex = Math.min(stableIndex, this.#handed, this.#commit)

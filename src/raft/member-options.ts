@@ -25,18 +25,18 @@ export interface MemberLimits {
   readonly pendingBytesMax: number
   /** A single proposal larger than this gets `request-too-large`. */
   readonly entryBytesMax: number
-  /** One append takes this much, but at least one entry. */
+  /** Limits of one append, which always takes at least one entry. */
   readonly batchMax: number
   readonly batchBytesMax: number
-  /** What is applied at a stretch, so that other work and heartbeats get their turn. */
+  /** Bytes applied in one turn, so that heartbeats and other work are not starved. */
   readonly applyBytesMax: number
-  /** How long word of a commit waits for an append that tells it as well. */
+  /** How long a commit notice waits to be piggybacked on an append. */
   readonly holdMs: number
-  /** What was applied is settled after that long, or sooner when it is that much. */
+  /** Applied entries are settled after this long, or sooner when enough have accumulated. */
   readonly settleMs: number
   readonly settleMax: number
   readonly settleBytes: number
-  /** On the way to one follower. One that was away is sent all of that in one turn. */
+  /** Appends in flight to one follower. A follower that was away gets them all in one turn. */
   readonly inflightMax: number
   readonly inflightBytesMax: number
   /** Messages that wait to be read; more are dropped, as a network may. */
@@ -52,7 +52,7 @@ export interface MemberLimits {
   /** Applied entries whose checksums are looked at before the start is over; the rest follow. */
   readonly checkedAtStart: number
   readonly checkedPieceBytes: number
-  /** What could not be written or applied for want of room is tried again after this time. */
+  /** Retry delay for a write or an apply that found the disk full. */
   readonly retryMs: number
   /** A proposal logged by a leader that was deposed is unknown after this time. */
   readonly unknownAfterMs: number
@@ -88,7 +88,7 @@ export const memberLimits: MemberLimits = {
   unknownAfterMs: 3000,
 }
 
-/** The core of a member, as its log and its state machine remember it. */
+/** Restores a member's core from its log and state machine. */
 export function newCore(options: MemberOptions, limits: MemberLimits, cache: LogReader): RaftCore {
   const { log, machine, random } = options
   const applied = machine.appliedIndex
@@ -109,7 +109,7 @@ export function newCore(options: MemberOptions, limits: MemberLimits, cache: Log
     },
     cache,
     {
-      // What is applied was committed, also when the note of that was not on the disk yet.
+      // Applied entries were committed, even if the stored commit index lags behind.
       hardState: { ...log.hardState, commit: Math.max(log.hardState.commit, applied) },
       confState: machine.confState,
       applied,

@@ -1,21 +1,21 @@
 /**
- * What a member's driver tells whoever counts and logs. Called on the driver's own path, so every
- * method must return at once, allocate nothing, and not throw.
+ * Driver events for metrics and logs. They are called on the write path, so every method must
+ * return at once, allocate nothing, and not throw.
  */
 import type { NodeId, ProposalRefusal, Role } from './types.ts'
 
 /** How a proposal of this node's own clients ended. */
 export type ProposalOutcome =
-  /** It is durable on a majority, and applied here. */
+  /** Durable on a majority, and applied here. */
   | 'committed'
   | ProposalRefusal
   /** Refused before it was logged: too many wait, or the disk has no room. */
   | 'write-overload'
   | 'disk-full'
   | 'shutting-down'
-  /** It was logged, and another leader's entry took its place. */
+  /** Logged, then overwritten by another leader's entry. */
   | 'lost'
-  /** Whether it is kept is not known. */
+  /** May or may not be committed. */
   | 'outcome-unknown'
 
 export type SnapshotEvent = 'built' | 'sent' | 'send-failed' | 'installed' | 'install-failed'
@@ -27,14 +27,14 @@ export interface DriverObserver {
   applied(count: number, ms: number): void
   /** `count` proposals of this node's own clients wait for their outcome from here on. */
   proposed(count: number): void
-  /** `count` of them ended. What was refused at once was `proposed` too. */
+  /** `count` proposals ended. Those refused immediately were reported as `proposed` too. */
   proposal(outcome: ProposalOutcome, count: number): void
   /**
    * Leader: time between two rounds of heartbeats that it sent. Follower: time between two signs of
    * life of the same leader.
    */
   heartbeatGap(ms: number): void
-  /** How late a tick was: what the event loop did meanwhile. Told of each tick. */
+  /** Event loop lag: how late a tick fired. Called for each tick. */
   stall(ms: number): void
   /**
    * `peer`: the other side, 0 when there is none (`built`). `bytes` and `ms` are those of this
@@ -43,7 +43,7 @@ export interface DriverObserver {
   snapshot(event: SnapshotEvent, peer: NodeId, bytes: number, ms: number): void
   /** Role, leader (0: none is known) or term changed. Also told once at the start. */
   leaderChanged(role: Role, lead: NodeId, term: number): void
-  /** The leader was silent for too long, or an election came to nothing: this node stands. */
+  /** This node campaigns, because the leader was silent or an election had no winner. */
   electionTimeout(term: number): void
   /** A write of the log was refused for want of room, with nothing kept. */
   diskFull(): void
@@ -65,7 +65,7 @@ export const noObserver: DriverObserver = {
   diskFull: nothing,
 }
 
-/** Tells both, `first` first. */
+/** An observer that calls `first`, then `second`. */
 export function tellBoth(first: DriverObserver, second: DriverObserver): DriverObserver {
   return {
     fsync(ms) {

@@ -11,10 +11,10 @@ const none: readonly Message[] = []
 type OutboxParts = Pick<MemberOptions, 'network' | 'scheduler' | 'observer'>
 
 /**
- * Messages on their way out. An append without entries tells a follower only how far its log is
- * committed, and so does the next append with entries. It waits a moment for that one and then need
- * not be sent, nor answered: with few clients that is half of all messages. Whatever else leaves
- * for the same member lets it go first. As raft repeats what is lost, none of it must arrive.
+ * Outgoing messages. An empty append only carries the commit index, as the next real append will.
+ * So it is held briefly and dropped if that one follows, which with few clients saves half of all
+ * messages. Any other message to the same member flushes it first. Losing it is safe, since Raft
+ * retransmits.
  */
 export class Outbox {
   readonly #parts: OutboxParts
@@ -29,7 +29,7 @@ export class Outbox {
     this.#holdMs = holdMs
   }
 
-  /** Returns those that carry snapshots: they take another way. */
+  /** Returns the snapshot messages, which the caller sends separately. */
   send(messages: readonly Message[]): readonly Message[] {
     const due: Message[] = []
     let snapshots = none
@@ -51,7 +51,7 @@ export class Outbox {
     return snapshots
   }
 
-  /** Somebody waits for it: what is held leaves. */
+  /** Sends all held messages now. */
   release(): void {
     this.#releaseUntil(Number.POSITIVE_INFINITY)
   }
@@ -66,12 +66,12 @@ export class Outbox {
     if (due.length > 0) this.#parts.network.send(due)
   }
 
-  /** The next heartbeats are the first of another term. */
+  /** Restarts the measurement of heartbeat gaps, for a new term. */
   endBeats(): void {
     this.#beatMs = 0
   }
 
-  /** Nothing leaves by itself any more. */
+  /** Stops the timer for held messages. */
   close(): void {
     this.#cancel?.()
     this.#held.clear()
@@ -84,14 +84,14 @@ export class Outbox {
     this.#beatMs = nowMs
   }
 
-  /** Not longer than what it takes the place of. */
+  /** Holds a message. If it replaces `before`, it inherits that one's deadline. */
   #hold(message: Message, before: Held | undefined): void {
     const untilMs = before?.untilMs ?? this.#parts.scheduler.monotonicMs() + this.#holdMs
     this.#held.set(message.to, { message, untilMs })
     this.#cancel ??= this.#releaseAfter(this.#holdMs)
   }
 
-  /** One timer for all: what is held when it fires may have come since. */
+  /** One timer serves all held messages, so some may not be due when it fires. */
   #releaseAfter(delayMs: number): () => void {
     return this.#parts.scheduler.after(delayMs, () => {
       this.#cancel = undefined
@@ -104,7 +104,7 @@ export class Outbox {
   }
 }
 
-/** Whoever receives `message` learns what it would from `held`. */
+/** Whether `message` makes `held` redundant. */
 function says(message: Message, held: Message): boolean {
   return message.type === 'MsgApp' && message.term === held.term && message.commit >= held.commit
 }

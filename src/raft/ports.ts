@@ -1,14 +1,14 @@
 /**
- * What the driver needs of the world: a log, a state machine, a network, time. Everything is
- * synchronous or ends in a callback, so that a simulation can decide what happens when.
+ * The driver's dependencies: a log, a state machine, a network, time. Everything is synchronous or
+ * ends in a callback, so that a simulation can decide what happens when.
  */
 import type { ConfState, Entry, HardState, Message, NodeId } from './types.ts'
 
-/** Who this member is; never changes within a data directory. */
+/** A member's identity; never changes within a data directory. */
 export interface Identity {
   readonly clusterId: string
   readonly nodeId: NodeId
-  /** Of the data directory: tells a restarted node from one that was wiped. */
+  /** Identifies the data directory, to tell a restarted node from a wiped one. */
   readonly uuid: string
 }
 
@@ -17,9 +17,9 @@ export interface LogWrite {
   /** Consecutive; the first replaces everything at or after its index. */
   readonly entries: readonly Entry[]
   readonly hardState: HardState
-  /** Entries up to this index are no longer needed: they leave with this write or later. */
+  /** Entries up to this index may be removed, with this write or later. */
   readonly dropThrough: number
-  /** The log begins anew behind this point, before `entries`: a snapshot takes its place. */
+  /** Empties the log before `entries` are appended, because a snapshot replaces it. */
   readonly reset?: LogReset | undefined
   /** The snapshot of an earlier `reset` is installed: forget `installing`. */
   readonly isInstalled?: boolean
@@ -43,7 +43,7 @@ export interface LogStore {
   readonly lastIndex: number
   /** A snapshot that replaced the log and may not be installed yet; `''` for none. */
   readonly installing: string
-  /** Of `firstIndex - 1` to `lastIndex`, else undefined. */
+  /** Defined for `firstIndex - 1` to `lastIndex`. */
   term(index: number): number | undefined
   /**
    * Entries from `fromIndex` on, at most `bytesMax` of them but at least one. Throws `StartError`
@@ -59,23 +59,23 @@ export interface LogStore {
    */
   write(write: LogWrite, done: (error: Error | undefined) => void): void
   /**
-   * Whether there is room for more than what members must be able to write at any time. A leader
-   * asks before it logs a proposal; followers write into the reserve.
+   * Whether the disk has free space beyond the reserve. A leader checks before it logs a proposal;
+   * followers may write into the reserve.
    */
   hasRoom(): boolean
   close(): Promise<void>
 }
 
 export interface CommittedEntry extends Entry {
-  /** Of a `conf*` entry: the configuration that it led to. */
+  /** For a `conf*` entry, the resulting configuration. */
   readonly confState?: ConfState
 }
 
 /**
  * The state machine under the log. `apply` is synchronous and deterministic. Its effect, the index
- * and the configuration are kept in one transaction, so that no entry is applied twice. Whoever
- * reads in this process sees the effect at once; `settle` ends the transaction. A process that is
- * killed loses what it applied since, and its next start applies that from the log.
+ * and the configuration are kept in one transaction, so that no entry is applied twice. Readers in
+ * this process see the effect at once; `settle` ends the transaction. A process that is killed
+ * loses what it applied since, and its next start applies that from the log.
  */
 export interface StateMachine {
   /** Index and term of the last entry that was applied. Zero when nothing was. */
@@ -98,9 +98,9 @@ export interface StateMachine {
    */
   settle(): void
   /**
-   * Settles, and makes what is settled survive a power loss, so that the log may be truncated:
-   * `done` with the index that survives, in a later turn; it is that of an earlier settling when
-   * there is no room now. Meanwhile more may be applied. With an error the process must end.
+   * Settles and fsyncs, so that the log may be truncated. Calls `done` in a later turn with the
+   * durable index, which on a full disk is that of an earlier `settle`. Entries may be applied
+   * meanwhile. After an error the process must exit.
    */
   flush(done: (error: Error | undefined, durableIndex: number) => void): void
   /**
@@ -124,10 +124,9 @@ export interface Network {
 
 /** Time and turns of the event loop. */
 export interface Scheduler {
-  /** Never going back. */
   monotonicMs(): number
-  /** In a later turn, after input that is waiting. */
+  /** Runs `run` in a later turn, after pending I/O. */
   soon(run: () => void): void
-  /** Returns how to cancel it. */
+  /** Returns a function that cancels the timer. */
   after(delayMs: number, run: () => void): () => void
 }

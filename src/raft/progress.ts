@@ -12,7 +12,7 @@ export class Inflights {
   readonly #limits: WindowLimits
   readonly #indexes: number[] = []
   readonly #sizes: number[] = []
-  /** Before it, the arrays hold what already left the window. */
+  /** Position of the oldest message still in flight. */
   #head = 0
   #bytes = 0
 
@@ -68,9 +68,9 @@ export class Progress {
   isHeld = false
   /** Index of the snapshot under way, in state `snapshot`. */
   pendingSnapshot = 0
-  /** Heard of since the last check of the quorum. */
+  /** Whether the member has responded since the last quorum check. */
   isRecentlyActive: boolean
-  /** The highest commit index that is on its way to it. */
+  /** The highest commit index sent to the member. */
   sentCommit = 0
   readonly id: NodeId
   readonly inflights: Inflights
@@ -125,7 +125,7 @@ export class Progress {
     } else if (count > 0) this.isHeld = true
   }
 
-  /** Everything up to `index` is durable there. False: that was known. */
+  /** Records that the member has everything up to `index`. False if that was already known. */
   acknowledged(index: number): boolean {
     if (index <= this.match) return false
     this.match = index
@@ -135,8 +135,8 @@ export class Progress {
   }
 
   /**
-   * An append behind `rejected` did not fit; `guess` is where it may. False: that answer is stale,
-   * which must not move anything. Never goes below `match`, which is durable.
+   * Moves `next` back towards `guess` after a rejected append, never below `match`. Returns false,
+   * and changes nothing, if the rejection is stale.
    */
   rejected(rejected: number, guess: number): boolean {
     if (this.state === 'replicate') {

@@ -25,7 +25,7 @@ interface Logged {
   readonly done: ProposalDone
 }
 
-/** The outcomes that have an error of their own name, and what it is. */
+/** Error codes by outcome. */
 const errorCodes = {
   'no-leader': 'no-leader',
   transferring: 'no-leader',
@@ -74,16 +74,13 @@ export class Proposals {
     this.#waitingBytes += waiting.bytes.length
   }
 
-  /** At once, without having waited. */
+  /** Refuses a proposal that was never queued. */
   refuse(done: ProposalDone, why: Refusal): void {
     this.#observer.proposed(1)
     this.#end(done, why)
   }
 
-  /**
-   * The next to be logged together: either one change of the configuration, or entries of one
-   * append, at least one and otherwise within the limits.
-   */
+  /** Takes the next batch: one configuration change, or as many entries as fit, at least one. */
   take(countMax: number, bytesMax: number): Waiting[] {
     let count = 0
     let bytes = 0
@@ -103,8 +100,8 @@ export class Proposals {
 
   /** The log gave `taken` the indices from `index` on. */
   logged(taken: readonly Waiting[], index: number, term: number): void {
-    // What stood there before was logged in an earlier term of this leader, and is gone from this
-    // log. Another member may hold it, and be elected until an entry of this term is committed.
+    // Proposals at these indexes from an earlier term were overwritten here. Another member may
+    // still hold them, and can be elected until an entry of this term is committed.
     this.#endFrom(index, 'outcome-unknown')
     let next = index
     for (const { done } of taken) this.#logged.push({ index: next++, term, done })
@@ -144,7 +141,7 @@ export class Proposals {
     this.#endFrom(0, why)
   }
 
-  /** A fault that is not of the table of refusals: the member ends. */
+  /** Fails all proposals, because the member is stopping on a fatal error. */
   fail(error: FndError): void {
     const all = [...this.#waiting, ...this.#logged.slice(this.#loggedHead)]
     this.#waiting = []

@@ -10,7 +10,7 @@ function majorityIndex(voters: readonly NodeId[], ackedBy: (id: NodeId) => numbe
   if (voters.length === 0) return Number.POSITIVE_INFINITY
   const quorum = Math.floor(voters.length / 2) + 1
   let highest = 0
-  // Seven voters at most, and this runs for every answer: counting makes nothing to collect.
+  // Runs for every response, with seven voters at most: counting allocates nothing, unlike sorting.
   for (const id of voters) {
     const index = ackedBy(id)
     if (index <= highest) continue
@@ -22,8 +22,8 @@ function majorityIndex(voters: readonly NodeId[], ackedBy: (id: NodeId) => numbe
 }
 
 /**
- * The highest index that a majority of each half acknowledged. `ackedBy` gives 0 for who did not
- * answer. An empty half does not limit: without any voter the index is infinite.
+ * The highest index that a majority of each half acknowledged. `ackedBy` gives 0 for a voter that
+ * did not answer. An empty half does not limit: without any voter the index is infinite.
  */
 export function committedIndex(
   incoming: readonly NodeId[],
@@ -51,7 +51,7 @@ function majorityVote(
   return yes + missing >= quorum ? 'pending' : 'lost'
 }
 
-/** `voteOf` gives undefined for who did not answer. An empty half has won. */
+/** `voteOf` gives undefined for a voter that did not answer. An empty half has won. */
 export function voteResult(
   incoming: readonly NodeId[],
   outgoing: readonly NodeId[],

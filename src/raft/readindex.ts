@@ -1,10 +1,11 @@
 /**
- * Linear reads without a clock (thesis 6.4). A leader that committed in its term remembers its
- * commit index, and confirms by a round of heartbeats begun after the request that it still leads.
+ * Linearizable reads without a clock (thesis 6.4). A leader that committed in its term remembers
+ * its commit index, and confirms by a round of heartbeats begun after the request that it still
+ * leads.
  *
  * Rounds are numbered by a counter of our own, and a quorum's answers confirm all rounds up to the
- * lowest of them. Numbers that callers supply do not do: answers that are late or doubled then
- * confirm reads that they never saw (etcd#20418).
+ * lowest of them. With caller-supplied numbers, late or duplicate answers could confirm newer
+ * reads.
  */
 import type { NodeId, ReadState } from './types.ts'
 
@@ -20,7 +21,7 @@ interface Begun {
   readonly asked: readonly Asked[]
 }
 
-/** A question to the leader that stands for all reads of one turn. */
+/** One `MsgReadIndex` to the leader, for all reads of a turn. */
 interface Forwarded {
   readonly reads: readonly number[]
   ticks: number
@@ -34,7 +35,7 @@ const none: readonly ReadState[] = []
 
 export class Reads {
   #lastRead: number
-  /** Not yet in a round, or not yet sent to the leader. */
+  /** Reads that are not yet in a round, or not yet sent to the leader. */
   #waiting: Asked[] = []
   #begun: Begun[] = []
   #round = 0
@@ -43,8 +44,8 @@ export class Reads {
   #done: ReadState[] = []
 
   /**
-   * `firstRead` differs from one start of the process to the next: a late answer to a question
-   * before a restart must not meet a read of today.
+   * `firstRead` must differ between starts of the process, so that a late answer from before a
+   * restart cannot match a new read.
    */
   constructor(firstRead: number) {
     this.#lastRead = firstRead
@@ -108,7 +109,7 @@ export class Reads {
     return others
   }
 
-  /** The waiting reads leave in one question; returns its number. */
+  /** Batches the waiting reads into one request to the leader; returns its number. */
   forward(): number {
     const reads = this.#waiting.map(({ context }) => context)
     this.#waiting = []
@@ -123,7 +124,7 @@ export class Reads {
     for (const read of question.reads) this.#done.push({ read, index })
   }
 
-  /** Questions without an answer end after `ticksMax`: they or the answer may be lost. */
+  /** Fails requests that are unanswered after `ticksMax`, since messages may be lost. */
   tick(ticksMax: number): void {
     for (const [context, question] of this.#forwarded) {
       question.ticks += 1
@@ -133,7 +134,7 @@ export class Reads {
     }
   }
 
-  /** Another leader or none: every read that is not confirmed ends, other nodes' silently. */
+  /** Fails all unconfirmed reads when the leader changes; other nodes' reads are just dropped. */
   end(): void {
     const own = [...this.#begun.flatMap(({ asked }) => asked), ...this.#waiting]
     for (const { from, context } of own) {

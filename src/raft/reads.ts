@@ -1,6 +1,6 @@
 /**
- * Linear reads (thesis §6.4): first the index that leadership was confirmed at, then the wait until
- * it is applied here. All reads of a turn share one question to the core.
+ * Linearizable reads (thesis 6.4): get a confirmed read index, then wait until it is applied here.
+ * All reads of a turn share one request to the core.
  */
 export type ReadDone = (isConfirmed: boolean) => void
 
@@ -10,10 +10,10 @@ interface Waiting {
 }
 
 export class Reads {
-  /** Not asked yet. */
+  /** Reads that were not passed to the core yet. */
   #fresh: ReadDone[] = []
   readonly #asked = new Map<number, readonly ReadDone[]>()
-  /** Confirmed, or waiting for an index anyway. */
+  /** Reads that wait for an index to be applied. */
   #waiting: Waiting[] = []
 
   get hasFresh(): boolean {

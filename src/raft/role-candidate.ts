@@ -17,7 +17,7 @@ export function stepCandidate(state: RaftState, received: Message): ProposalRefu
       return stepFollower(state, received)
     case 'MsgPreVoteResp':
     case 'MsgVoteResp': {
-      // What is committed stays so, however late this comes: requests name what is on the disk.
+      // Safe however late it arrives: commits are final, and vote requests describe a durable log.
       if (received.reject) learnCommit(state, received.context)
       // Late pre-votes are no votes.
       const isPre = received.type === 'MsgPreVoteResp'

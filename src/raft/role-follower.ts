@@ -33,7 +33,7 @@ export function stepFollower(state: RaftState, received: Message): ProposalRefus
 }
 
 function forwardProposal(state: RaftState, received: Message): ProposalRefusal | undefined {
-  // Who proposed it may lead by now; it asks again, or not.
+  // The proposer may be the leader by now; retrying is up to it.
   if (state.lead === 0 || state.lead === received.from) return 'no-leader'
   state.messages.push({ ...received, to: state.lead })
   return undefined

@@ -7,7 +7,7 @@ import { committedIndex } from './quorum.ts'
 import type { RaftState } from './role-state.ts'
 import type { ConfChange, Entry, EntryKind, Message, NodeId, ProposalRefusal } from './types.ts'
 
-/** An entry before it has its place. */
+/** An entry without index and term. */
 export interface Draft {
   readonly kind: EntryKind
   readonly bytes: Uint8Array
@@ -41,7 +41,7 @@ export function proposeToLog(
   if (state.transferee !== 0) return 'transferring'
   let bytes = 0
   for (const draft of drafts) bytes += draft.bytes.length
-  // One proposal may exceed the limit, so that an entry of any size gets through.
+  // A single proposal may exceed the limit, so that an entry of any size gets through.
   const held = state.uncommittedBytes
   const isTooMuch = held > 0 && bytes > 0 && held + bytes > state.config.uncommittedBytesMax
   if (isTooMuch && !isForced) return 'too-much-uncommitted'
@@ -174,8 +174,8 @@ function broadcastAppend(state: RaftState): void {
 }
 
 /**
- * Sends what it lacks, as far as its window allows. An append without entries tells it of the
- * commit index, even when the window is full (etcd#14633). True if something was sent.
+ * Sends a member the entries that it lacks, as far as its window allows. An empty append carries
+ * the commit index even when the window is full. Returns whether anything was sent.
  */
 function sendAppend(state: RaftState, member: Progress, evenIfEmpty: boolean): boolean {
   if (member.isPaused) return false
@@ -194,7 +194,7 @@ function sendAppend(state: RaftState, member: Progress, evenIfEmpty: boolean): b
   return true
 }
 
-/** The log does not reach back far enough. Nothing is sent to who seems to be down. */
+/** For a member whose entries were compacted away. Skipped while the member seems to be down. */
 function sendSnapshot(state: RaftState, member: Progress): boolean {
   if (!member.isRecentlyActive) return false
   const snapshot = state.log.snapshotToSend()
@@ -276,7 +276,7 @@ export function maybeLeaveJoint(state: RaftState, leave: Draft): void {
   if (state.role === 'leader' && isDue) proposeToLog(state, [leave], true)
 }
 
-/** The peer cannot be reached: what is on its way to it is taken for lost. */
+/** Treats the appends in flight to an unreachable peer as lost. */
 export function peerUnreachable(state: RaftState, id: NodeId): void {
   const member = state.progress.get(id)
   if (member?.state === 'replicate') member.becomeProbe()

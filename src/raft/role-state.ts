@@ -1,6 +1,6 @@
 /**
- * What a member knows and remembers, whatever its role, and how it changes roles. What it does in
- * each of them is in role-follower, role-candidate and role-leader.
+ * State shared by all roles, and the transitions between roles. The behaviour of each is in
+ * role-follower, role-candidate and role-leader.
  */
 import { isVoter, type ProgressMap, type Tracker, trackerOf } from './confchange.ts'
 import { RaftLog } from './log.ts'
@@ -78,17 +78,17 @@ export class RaftState {
   heartbeatElapsed = 0
   /** Ticks; drawn anew with every change of role. */
   electionTimeout = 0
-  /** Leader: who takes over; 0 for nobody. */
+  /** Leader: the target of a leadership transfer; 0 for none. */
   transferee: NodeId = 0
   /** Leader: no change of the configuration is admitted before this index is applied. */
   pendingConfIndex = 0
   /** Leader: bytes of entries of this term that are not applied yet. */
   uncommittedBytes = 0
-  /** May leave before anything is persisted. */
+  /** Messages that may be sent before anything is persisted. */
   messages: Message[] = []
-  /** Claim a term and a log that must be durable before. */
+  /** Vote requests: sent once the term and log that they claim are durable. */
   requests: Message[] = []
-  /** Promise durability; also those to oneself, which count when the promise holds. */
+  /** Responses that promise durability, including this node's own vote and acknowledgement. */
   answers: Message[] = []
 
   constructor(config: CoreConfig, log: LogReader, initial: Initial) {
@@ -110,13 +110,13 @@ export class RaftState {
     return this.#lead
   }
 
-  /** Takes `lead` for the leader. Reads that another one has not confirmed end. */
+  /** Sets the leader. Reads that the previous leader has not confirmed fail. */
   follow(lead: NodeId): void {
     if (this.#lead !== lead) this.reads.end()
     this.#lead = lead
   }
 
-  /** Index up to which it is known to hold the log. */
+  /** A member's match index. */
   readonly matchOf = (id: NodeId): number => this.progress.get(id)?.match ?? 0
 
   get tracker(): Tracker {
@@ -139,7 +139,7 @@ export class RaftState {
     return voteResult(voters, votersOutgoing, isActive) === 'won'
   }
 
-  /** With the own term. Answers and requests for votes wait until the disk has what they claim. */
+  /** Queues a message with the current term. Responses and vote requests wait for the disk. */
   send(type: MessageType, to: NodeId, fields: Fields): void {
     const sent = message(type, this.id, to, fields, this.term)
     if (type === 'MsgAppResp' || type === 'MsgVoteResp' || type === 'MsgPreVoteResp') {

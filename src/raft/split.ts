@@ -2,7 +2,7 @@ import type { Entry } from './types.ts'
 
 const none: readonly never[] = []
 
-/** Those up to `index`, and those behind it. They are consecutive. */
+/** Splits consecutive entries into those up to `index` and those after it. */
 export function splitAt<E extends Entry>(
   entries: readonly E[],
   index: number,

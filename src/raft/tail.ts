@@ -1,7 +1,7 @@
 /**
- * How much of the log is kept. Entries leave once the state machine has made them durable, less a
- * trailing window for members that were away for a short time. The flush runs while other work goes
- * on, and the removal rides in the next write, so that neither delays an answer or a heartbeat.
+ * Log compaction. Entries are removed once the state machine has made them durable, except for a
+ * trailing window for members that were briefly away. The flush runs in the background and the
+ * removal is part of the next write, so neither delays an answer or a heartbeat.
  */
 import { StartError } from '../errors.ts'
 import type { LogCache } from './cache.ts'
@@ -40,13 +40,13 @@ export class LogTail {
   readonly #scheduler: Scheduler
   readonly #limits: TailLimits
   readonly #onFail: (error: Error) => void
-  /** Of the entries that may not leave yet. */
+  /** Sizes of the entries that must still be kept. */
   #window = new Window(1)
   #droppableIndex = 0
   #isFlushing = false
-  /** Snapshots that took the place of the log. */
+  /** How often a snapshot has replaced the log. */
   #resets = 0
-  /** Until the whole log was read once, nothing leaves it. */
+  /** Nothing is compacted until the whole log has been verified once. */
   #isChecked = false
   #isClosed = false
   /** Peer to the index of the snapshot that is on its way there. */
@@ -60,7 +60,7 @@ export class LogTail {
     this.#onFail = options.onFail
   }
 
-  /** Entries up to here may leave with the next write. */
+  /** Entries up to this index may be removed with the next write. */
   get droppableIndex(): number {
     return this.#droppableIndex
   }
@@ -127,7 +127,7 @@ export class LogTail {
     })
   }
 
-  /** These are on the disk. */
+  /** Takes entries that are now durable. */
   appended(entries: readonly Entry[]): void {
     const [first] = entries
     if (first !== undefined) this.#window.dropFrom(first.index)
@@ -156,7 +156,7 @@ export class LogTail {
     return this.#held.keys()
   }
 
-  /** Soon after the answers of a batch went out, at most one at a time. */
+  /** Flushes the state machine if due: after a batch was answered, and one flush at a time. */
   maybeFlush(): void {
     const { trailingMax, trailingBytesMax, flushEveryMax, flushEveryBytes } = this.#limits
     const isDue =
@@ -176,12 +176,12 @@ export class LogTail {
       this.#isFlushing = false
       if (this.#isClosed) return
       if (error !== undefined) return this.#onFail(error)
-      // Said of a log that is gone.
+      // A snapshot replaced the log during the flush.
       if (resets !== this.#resets) return
-      // Of the window as it is by then: entries at its end may have been replaced.
+      // Uses the current window, since its last entries may have been replaced during the flush.
       this.#droppableIndex = Math.min(this.#outside(), durableIndex)
-      // The log lets go of them later and by whole segments: it may keep some of them for long, and
-      // when the next flush is due does not depend on that.
+      // The log removes entries later and by whole segments; the next flush must not depend on
+      // when.
       this.#window.dropBelow(this.#droppableIndex + 1)
     })
   }

@@ -5,7 +5,7 @@ export interface TickerParts {
   readonly scheduler: Scheduler
   readonly observer: DriverObserver
   readonly tickMs: number
-  /** Whether anybody cares how time passes. */
+  /** Whether ticks are needed now. */
   readonly isNeeded: () => boolean
   /** `count` is at least one. */
   readonly onTicks: (count: number) => void
@@ -25,7 +25,7 @@ export class Ticker {
     this.#parts = parts
   }
 
-  /** Begins to count, unless it does so already or nobody cares. */
+  /** Starts the timer, unless it is running or not needed. */
   arm(): void {
     if (this.#cancel !== undefined || this.#isStopped || !this.#parts.isNeeded()) return
     this.#sinceMs = this.#parts.scheduler.monotonicMs()
@@ -50,7 +50,7 @@ export class Ticker {
     const passedMs = nowMs - this.#sinceMs
     observer.stall(Math.max(0, passedMs - tickMs))
     const count = Math.min(ticksAtOnce, Math.max(1, Math.floor(passedMs / tickMs)))
-    // The rest of a tick is not lost, that of a pause is.
+    // A fraction of a tick carries over; the remainder of a long pause does not.
     this.#sinceMs = passedMs < ticksAtOnce * tickMs ? this.#sinceMs + count * tickMs : nowMs
     onTicks(count)
     if (!this.#isStopped && isNeeded()) this.#next(Math.max(1, this.#sinceMs + tickMs - nowMs))

@@ -1,5 +1,5 @@
 /**
- * The words of the pure core. Messages and their fields are those of etcd's raft, so that its
+ * The types of the pure core. Messages and their fields are those of etcd's raft, so that its
  * published scenarios apply (test/raft/conformance). Numbers are integers that fit a double.
  */
 
@@ -21,7 +21,7 @@ export interface Entry {
 export interface ConfChange {
   /** `auto`: simple for one change, joint and left by itself for more. Etcd's V2 rules. */
   readonly transition: 'auto' | 'implicit' | 'explicit'
-  /** None of them and `auto`: leave the joint configuration. */
+  /** An empty list with `auto` leaves the joint configuration. */
   readonly changes: readonly SingleChange[]
 }
 
@@ -50,7 +50,7 @@ export interface Snapshot {
   readonly index: number
   readonly term: number
   readonly confState: ConfState
-  /** The state machine's own; the core carries it. */
+  /** Opaque to the core. */
   readonly data: string
 }
 
@@ -102,7 +102,7 @@ export interface Message {
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
 
-/** What `ready` hands out. The driver's duties, in order: see `RaftCore.ready`. */
+/** The result of `RaftCore.ready`, which lists the driver's duties in order. */
 export interface Ready {
   /** Present when it changed. */
   readonly soft: { readonly lead: NodeId; readonly role: Role } | undefined
@@ -114,10 +114,10 @@ export interface Ready {
   readonly snapshot: Snapshot | undefined
   /** To be applied once `entries` are persisted. */
   readonly committed: readonly Entry[]
-  /** May leave before anything is persisted. */
+  /** May be sent before anything is persisted. */
   readonly messages: readonly Message[]
   /**
-   * Leave after everything above is persisted: answers that promise durability, and requests for
+   * Sent after everything above is persisted: answers that promise durability, and requests for
    * votes, whose term and log must not be forgotten once others voted for them.
    */
   readonly answers: readonly Message[]
@@ -171,7 +171,7 @@ export interface LogReader {
   readonly firstIndex: number
   /** `base.index` when the log is empty. */
   readonly lastIndex: number
-  /** Also of `firstIndex - 1`, whose entry is gone but whose term stays known. */
+  /** Also defined for `firstIndex - 1`, whose entry is gone. */
   term(index: number): number | undefined
   /** Entries of [fromIndex, endIndex), cut after `bytesMax` but at least one. All are held. */
   entries(fromIndex: number, endIndex: number, bytesMax: number): readonly Entry[]
@@ -198,7 +198,7 @@ export interface CoreConfig {
   readonly committedBytesMax: number
   /** Bytes of entries a leader holds that are not committed; more proposals are refused. */
   readonly uncommittedBytesMax: number
-  /** Uniform in [0, n). The only chance that the core sees. */
+  /** Uniform in [0, n). The core's only source of randomness. */
   readonly random: (n: number) => number
 }
 

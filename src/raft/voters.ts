@@ -1,6 +1,6 @@
 import type { ConfState, CoreStatus, NodeId } from './types.ts'
 
-/** To whom a leader that must go hands over: the living voter that has most of its log. */
+/** The best target for a leadership transfer: the active voter with the highest match index. */
 export function successorOf({ id, progress }: CoreStatus): NodeId | undefined {
   let best: { readonly peer: NodeId; readonly match: number } | undefined
   for (const [peer, { match, isLearner, isRecentlyActive }] of progress) {
@@ -10,7 +10,6 @@ export function successorOf({ id, progress }: CoreStatus): NodeId | undefined {
   return best?.peer
 }
 
-/** Nobody else has a say. */
 export function isOnlyVoter({ voters, votersOutgoing }: ConfState, nodeId: NodeId): boolean {
   return voters.length === 1 && voters[0] === nodeId && votersOutgoing.length === 0
 }

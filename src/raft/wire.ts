@@ -1,19 +1,19 @@
 /**
- * The bytes of messages between members: a batch is one version byte, a CRC-32 of all that
- * follows, a count, and the messages one after the other. Numbers are little-endian; those that
- * may pass 2^32 are doubles, which hold every integer of types.ts exactly. A receiver takes any
- * bytes for possible: it answers with a fault, and allocates no more than it was sent. The checksum
- * is the one that Bun computes natively: CRC-32C took three quarters of the time of encoding.
+ * The bytes of messages between members: a batch is one version byte, a CRC-32 of all that follows,
+ * a count, and the messages one after the other. Numbers are little-endian; those that may pass
+ * 2^32 are doubles, which hold every integer of types.ts exactly. The decoder trusts no input: it
+ * returns a fault, and allocates no more than it was sent. The checksum is the one that Bun
+ * computes natively: CRC-32C took three quarters of the time of encoding.
  */
 import { assert } from '../errors.ts'
 import type { ConfState, Entry, EntryKind, Message, MessageType, Snapshot } from './types.ts'
 
 const wireVersion = 1
 
-/** Of one encoded batch. A single message may be that large, so no entry may be. */
+/** Size limit of an encoded batch, and so of a message; an entry must be smaller. */
 export const batchBytesMax = 16 * 1024 * 1024
 
-/** Their order is their number on the wire: new ones go to the end. */
+/** A type's position is its number on the wire: add new ones at the end. */
 const messageTypes = [
   'MsgProp',
   'MsgApp',
@@ -50,7 +50,7 @@ const entryHeadBytes = 1 + 8 + 8 + 4
 /** Index, term, auto-leave, four counts of ids. */
 const snapshotHeadBytes = 8 + 8 + 1 + 4 * 4
 
-/** What a message adds to a batch. */
+/** Encoded size of a message. */
 export function messageBytes(message: Message): number {
   let bytes = messageHeadBytes
   for (const entry of message.entries) bytes += entryHeadBytes + entry.bytes.length
@@ -198,7 +198,7 @@ class Writer {
   }
 }
 
-/** Every read beyond the end, or of what cannot be, sets `fault` and gives zeros. */
+/** A read past the end, or of an invalid value, sets `fault` and returns zeros. */
 class Reader {
   readonly #bytes: Uint8Array
   readonly #view: DataView
@@ -208,7 +208,7 @@ class Reader {
 
   constructor(bytes: Uint8Array) {
     this.#end = bytes.length
-    // What came may be a `Buffer`, whose `slice` would be no copy.
+    // The input may be a `Buffer`, whose `slice` does not copy.
     const { buffer, byteOffset, length } = bytes
     this.#bytes = new Uint8Array(buffer, byteOffset, length)
     this.#view = new DataView(buffer, byteOffset, length)
@@ -243,7 +243,7 @@ class Reader {
     return 0
   }
 
-  /** Of things that take `size` bytes each at the least. */
+  /** Reads a count of items, and checks that so many of at least `size` bytes can follow. */
   #count(size: number): number {
     const count = this.u32()
     return this.#has(count * size) ? count : 0

@@ -1,27 +1,25 @@
 import { statfsSync } from 'node:fs'
 
-/** What a filesystem has for us, in bytes. */
+/** Bytes available on the filesystem of `dir`. */
 export function freeBytesOf(dir: string): number {
   const { bavail, bsize } = statfsSync(dir)
   return bavail * bsize
 }
 
 /**
- * Whether the filesystem has room, without asking it at every write: that would be some percent of
- * what a write takes of the event loop.
+ * Caches the free space of the filesystem, since a `statfs` for each write would cost some percent
+ * of its CPU time.
  *
- * Where there was room, this is not asked again for `lookMs`, unless what the log took meanwhile
- * may have come to `spentShare` of `freeBytesMin`, the state's part included. So this node by
- * itself uses no more than that of its reserve unseen, which is little beside what the reserve is
- * for. Others may fill the disk within that time; they may do so as well between a look and the
- * write behind it, and then LMDB and SQLite refuse, of which nothing is lost. Where there was no
- * room, every question is a look: a node goes on as soon as there is.
+ * A positive result holds for `lookMs`, or until log and state may have used 1/`spentShare` of
+ * `freeBytesMin`. Other processes may fill the disk meanwhile; then LMDB and SQLite refuse the
+ * write and nothing is lost. A negative result is not cached, so a node resumes as soon as there is
+ * space.
  */
 const lookMs = 100
 const spentShare = 16
 /**
- * What an entry comes to on the disk besides its own bytes, at the most that is usual: pages of the
- * log, and in SQLite's WAL each page of table or index that its effect touches.
+ * A generous estimate of an entry's disk overhead: pages of the log, and each table or index page
+ * that it dirties in SQLite's WAL.
  */
 const entryBytes = 64 * 1024
 
@@ -45,7 +43,7 @@ export class FreeSpace {
     return this.look(nowMs) >= bytes
   }
 
-  /** Bytes that are free by the filesystem's own word. */
+  /** Asks the filesystem for its free bytes, bypassing the cache. */
   look(nowMs: number): number {
     this.#freeBytes = this.#look()
     this.#spentBytes = 0
@@ -53,9 +51,9 @@ export class FreeSpace {
     return this.#freeBytes
   }
 
-  /** So many entries, of so many bytes together, are about to be written. */
+  /** Accounts for entries that are about to be written; `bytes` is their total. */
   spend(entries: number, bytes: number): void {
-    // Their bytes are in the log, and then in the state.
+    // The bytes are stored twice: in the log and in the state.
     this.#spentBytes += 2 * bytes + entries * entryBytes
   }
 }

@@ -1,4 +1,4 @@
-/** Which of two hard states of one member is the later one. */
+/** Ordering of a member's hard states. */
 import type { HardState } from '../../raft/types.ts'
 
 /** Whether a member at `before` may come to `after`: raft undoes no term, no commit and no vote. */

@@ -1,4 +1,4 @@
-/** The journal's two files: made with their size, and written through to the disk. */
+/** The journal's two files: preallocated, and written synchronously. */
 import { ptr } from 'bun:ffi'
 import {
   closeSync,
@@ -20,12 +20,12 @@ import { cure } from './records.ts'
 
 const fileNames = ['log-0.journal', 'log-1.journal'] as const
 const pageBytes = 4096
-/** Written at a time when a file is made, so that it takes no memory to speak of. */
+/** Chunk size for filling a new file with zeros. */
 const zerosBytes = 64 * 1024
 
 /**
- * Makes empty files, on the disk, in the place of any that are there. They have all their bytes
- * from then on, so that a write finds its room. Rejects with `StartError`.
+ * Creates or replaces the files, durably and fully allocated, so that later writes cannot find the
+ * disk full. Rejects with `StartError`.
  */
 export async function makeJournalFiles(dir: string, fileBytes: number): Promise<void> {
   try {
@@ -55,7 +55,7 @@ export class SyncedJournalFiles implements JournalFiles {
     return this.#paths.map(path => readable(() => readFileSync(path)))
   }
 
-  /** From the beginning of a page on, as direct writes ask for it. */
+  /** Page-aligned memory, as direct I/O requires. */
   memory(length: number): Uint8Array {
     const memory = new Uint8Array(length + pageBytes)
     const excess = ptr(memory) % pageBytes
@@ -94,8 +94,8 @@ async function writeZeros(path: string, length: number): Promise<void> {
 }
 
 /**
- * For writes that go through to the disk, and past the page cache where the filesystem and the disk
- * take sectors that way: that is a sixth faster, and a quarter less CPU time.
+ * Opens a file for synchronous writes, with direct I/O where filesystem and disk support it: that
+ * is a sixth faster, and takes a quarter less CPU time.
  */
 function openThrough(path: string, sector: Uint8Array): number {
   const flags = constants.O_RDWR | constants.O_DSYNC

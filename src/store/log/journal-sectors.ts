@@ -1,5 +1,5 @@
 /**
- * What is in the journal's files, as bytes. Pure.
+ * The format of the journal's files. Pure.
  *
  * A file is a row of sectors of 512 bytes, each of which a disk writes whole or not at all. A write
  * of the journal takes whole sectors, one behind the other, and no sector of another write: u32
@@ -10,7 +10,7 @@
  * Numbers go up by one with each write, and a write begins when the one before it is on the disk.
  * So only the last write can be torn, and its sectors tell: each is whole, or as it was before,
  * with a lower number. Anything else is damage, also in the last write, which a checksum over all
- * of it could not tell from a torn one (raft.md §2.2).
+ * of it could not tell from a torn one.
  */
 import { StartError } from '../../errors.ts'
 import { crc32c } from '../../raft/crc32c.ts'
@@ -19,7 +19,7 @@ import { cure } from './records.ts'
 export const sectorBytes = 512
 const headerBytes = 20
 const partBytes = sectorBytes - headerBytes
-/** Where the checksum begins to count. */
+/** Offset of the first byte that the checksum covers. */
 const sumFrom = 4
 
 export interface JournalWrite {
@@ -28,7 +28,7 @@ export interface JournalWrite {
 }
 
 export interface Scan {
-  /** Those after `settled`, consecutive. */
+  /** The consecutive writes after `settled`. */
   readonly writes: readonly JournalWrite[]
   /** The highest number in use, if only by a write that is torn; at least `settled`. */
   readonly lastNumber: number
@@ -46,10 +46,9 @@ export function sectorCount(length: number): number {
   return Math.max(1, Math.ceil(length / partBytes))
 }
 
-/** Memory that writes take shape in, one after the other. */
+/** A reusable buffer for encoding writes. */
 export interface SectorRoom {
   readonly bytes: Uint8Array
-  /** Of the same. */
   readonly view: DataView
 }
 
@@ -57,7 +56,7 @@ export function sectorRoom(bytes: Uint8Array): SectorRoom {
   return { bytes, view: new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength) }
 }
 
-/** Writes it into the beginning of `room`; returns what of it that took. */
+/** Encodes a write at the start of `room`; returns the part that it used. */
 export function encodeSectors({ number, bytes }: JournalWrite, room: SectorRoom): Uint8Array {
   const count = sectorCount(bytes.length)
   const sectors = room.bytes.subarray(0, count * sectorBytes)
@@ -76,8 +75,8 @@ export function encodeSectors({ number, bytes }: JournalWrite, room: SectorRoom)
 }
 
 /**
- * What `files` hold that came after write `settled`: it begins at the beginning of one of them, and
- * may go on at the beginning of the other. Throws `StartError` at damage.
+ * Finds the writes after number `settled`. They begin at the start of one file and may continue at
+ * the start of the other. Throws `StartError` on corruption.
  */
 export function scanJournal(files: readonly Uint8Array[], settled: number): Scan {
   const writes: JournalWrite[] = []
@@ -91,7 +90,7 @@ export function scanJournal(files: readonly Uint8Array[], settled: number): Scan
       writes.push(write)
       at += sectorCount(write.bytes.length)
     }
-    // It begins here, but is torn.
+    // The write begins here, but is torn.
     if (at === 0) break
   }
   const lastNumber = Math.max(...files.map(file => highestNumber(file, settled)))
@@ -101,13 +100,13 @@ export function scanJournal(files: readonly Uint8Array[], settled: number): Scan
   return { writes, lastNumber }
 }
 
-/** Undefined when it is not there or torn. */
+/** Undefined when the write is missing or torn. */
 function writeAt(file: Uint8Array, from: number, number: number): JournalWrite | undefined {
   const first = partAt(file, from, number, 0)
   if (first === undefined) return undefined
   const bytes = new Uint8Array(first.length)
   let isWhole = true
-  // To the end also of a torn one: none of its sectors may be damaged.
+  // A torn write is read to its end too, since none of its sectors may be corrupt.
   for (let part = 0; part < sectorCount(first.length); part++) {
     const found = partAt(file, from + part, number, part)
     if (found === undefined) isWhole = false
@@ -116,7 +115,7 @@ function writeAt(file: Uint8Array, from: number, number: number): JournalWrite |
   return isWhole ? { number, bytes } : undefined
 }
 
-/** What is there of write `number`; undefined when the sector is of an older one. */
+/** One sector's part of write `number`; undefined when the sector belongs to an older write. */
 function partAt(file: Uint8Array, at: number, number: number, part: number): Sector | undefined {
   const sector = sectorAt(file, at)
   if (sector === 'damaged') throw damaged(`has a damaged sector in write ${number}`)
@@ -128,7 +127,7 @@ function highestNumber(file: Uint8Array, settled: number): number {
   const view = new DataView(file.buffer, file.byteOffset, file.byteLength)
   let highest = settled
   for (let at = 0; (at + 1) * sectorBytes <= file.length; at++) {
-    // The checksum is of interest only where it would count.
+    // Only sectors that would raise the result need their checksum verified.
     if (view.getFloat64(at * sectorBytes + 8, true) <= highest) continue
     const sector = sectorAt(file, at)
     if (sector !== 'damaged') highest = Math.max(highest, sector?.number ?? 0)

@@ -1,7 +1,7 @@
 /**
- * The journal of the log: two files that have their size already, so that a write is one page or
- * few behind each other and one flush. They take turns: while what is in one goes home into LMDB,
- * the other is written, and whatever is home is written over (log.ts).
+ * The log's write-ahead journal: two preallocated files, so that a write is a few consecutive
+ * sectors and one flush. They alternate: while one is checkpointed into LMDB the other is written,
+ * and a checkpointed file is overwritten (log.ts).
  */
 import { assert } from '../../errors.ts'
 import {
@@ -16,11 +16,11 @@ import {
 } from './journal-sectors.ts'
 import type { JournalFiles, Written } from './ports.ts'
 
-/** Of each file: a settling for every few thousand small writes, which takes some milliseconds. */
+/** Size of each file: one checkpoint of a few milliseconds per few thousand small writes. */
 export const journalBytes = 2 * 1024 * 1024
-/** That part of each file is for votes, while LMDB has no room. */
+/** 1/32 of each file is reserved for votes, for when LMDB has no space. */
 const reserveShare = 32
-/** A write of more than that part of a file goes home at once. */
+/** A write larger than a quarter of a file goes straight to LMDB. */
 const largeShare = 4
 
 export interface OpenJournal {
@@ -30,7 +30,7 @@ export interface OpenJournal {
 
 export class Journal {
   readonly #files: JournalFiles
-  /** Of the write under way. */
+  /** Buffer of the current write. */
   readonly #room: SectorRoom
   /** Number of the last write in each file. */
   readonly #last: [number, number]
@@ -41,7 +41,7 @@ export class Journal {
   /** The next sector of the active file. */
   #at = 0
 
-  /** With what was written after `settled`: that and all before is home. Throws `StartError`. */
+  /** Also returns the writes after `settled`, the last one in LMDB. Throws `StartError`. */
   static open(files: JournalFiles, settled: number): OpenJournal {
     const scan = scanJournal(files.read(), settled)
     return { journal: new Journal(files, settled, scan), writes: scan.writes }
@@ -54,16 +54,16 @@ export class Journal {
     this.#room = sectorRoom(files.memory(roomBytes))
     this.#settled = settled
     this.#number = lastNumber
-    // Where a write is torn, none may follow in its place: until all is home both count as full.
+    // Nothing may follow a torn write, so both files count as full until the next checkpoint.
     this.#last = [lastNumber, lastNumber]
     if (lastNumber === settled) return
     this.#at = this.#fileSectors
-    // Whoever wrote it may have ended before its flush did. It counts from here on, also while LMDB
-    // has no room for it.
+    // The previous process may have died before its flush. Its writes count from now on, even while
+    // LMDB has no space for them.
     files.flush()
   }
 
-  /** Of the last write. */
+  /** Number of the last write. */
   get number(): number {
     return this.#number
   }
@@ -83,14 +83,14 @@ export class Journal {
     return this.#at + sectorCount(length) <= this.#fileSectors - reserved
   }
 
-  /** Whether all that is in the other file is home. */
+  /** Whether the other file is fully checkpointed. */
   get canTurn(): boolean {
     return this.#last[this.#active === 0 ? 1 : 0] <= this.#settled
   }
 
-  /** Goes on in the other file. */
+  /** Switches to the other file. */
   turn(): void {
-    assert(this.canTurn, 'what is not home is not written over')
+    assert(this.canTurn, 'only a checkpointed file is overwritten')
     this.#active = this.#active === 0 ? 1 : 0
     this.#at = 0
   }
@@ -109,7 +109,7 @@ export class Journal {
     this.#files.write(this.#active, sectors, at, done)
   }
 
-  /** All up to write `number` is home. */
+  /** Records that all writes up to `number` are in LMDB. */
   settle(number: number): void {
     this.#settled = number
     if (this.isSettled) this.#at = 0

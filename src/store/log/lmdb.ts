@@ -10,11 +10,11 @@ import type { LogKey } from './records.ts'
 /** Numbers are before strings in LMDB's order, and names are strings. */
 const allSegments = { start: [0, 0], end: [Number.MAX_SAFE_INTEGER, 0] }
 
-/** Of each segment; the others are few and short. */
+/** Disk overhead allowed for each segment; other records are few and short. */
 const segmentSlackBytes = 32 * 1024
 
 export class LmdbLog extends LmdbRecords<LogKey> implements LogRecords {
-  /** Opens them, or makes them in a directory that is there. Rejects with `StartError`. */
+  /** Opens or creates the file in an existing directory. Rejects with `StartError`. */
   static async open(dir: string): Promise<LmdbLog> {
     const path = join(dir, 'log.mdb')
     const root = openEnvironment<LogKey>(path, freeBytesOf(dir))

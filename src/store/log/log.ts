@@ -1,13 +1,12 @@
 /**
- * The log: LMDB (tree.ts) behind a journal. Writes go into the journal, which is one write of
- * consecutive pages and one flush, half of what a transaction of LMDB takes (bench/flush.ts). When
- * one of the journal's two files is full, all that is in it goes home into LMDB in one transaction,
- * while the other is written; that is to settle. A write that is large, or that replaces the log by
- * a snapshot, goes home at once, with all that was written before.
+ * The log: a write-ahead journal in front of LMDB (tree.ts). A journal write needs one flush, half
+ * of what an LMDB transaction needs (bench/flush.ts). When one of the journal's two files is full,
+ * it is checkpointed (`settle`) into LMDB in one transaction while the other is written. A large
+ * write, or one that replaces the log by a snapshot, goes straight to LMDB together with all
+ * earlier writes.
  *
- * What is not home is kept in memory too, so that the journal is read only by a start. LMDB knows
- * the number of the last write of the journal that it has, in the same transaction, so that each
- * counts once.
+ * Entries that are not checkpointed are also kept in memory, so the journal is read only at start.
+ * Each checkpoint stores the number of its last journal write, so that none is replayed twice.
  */
 import { assert, FndError, StartError } from '../../errors.ts'
 import type { Identity, LogStore, LogWrite, Scheduler } from '../../raft/ports.ts'
@@ -21,7 +20,7 @@ import type { JournalFiles } from './ports.ts'
 import { cure, decodeTurn, encodeTurn } from './records.ts'
 import { LogTree, type LogTreeOptions, lacks } from './tree.ts'
 
-/** What is promised already may be written into all of the reserve but this part of it. */
+/** Entries that a leader has accepted may use the reserve down to a quarter. */
 const reserveShare = 4
 
 export interface JournaledLogOptions extends LogTreeOptions {
@@ -30,16 +29,16 @@ export interface JournaledLogOptions extends LogTreeOptions {
    * enough to apply what the log accepted. Writes are refused at a quarter of it.
    */
   readonly freeBytesMin: number
-  /** Of each of the journal's files, always the same for one directory; 2 MiB unless given. */
+  /** Size of each journal file, fixed for a directory; 2 MiB by default. */
   readonly journalBytes?: number
 }
 
-/** What a log is made of: a simulation has its own (test/sim). */
+/** The log's dependencies, which the simulation replaces (test/sim). */
 export interface LogParts {
   readonly tree: LogTree
   readonly files: JournalFiles
   readonly freeBytesMin: number
-  /** Of the filesystem. */
+  /** Free space of the filesystem. */
   readonly freeBytes: () => number
   readonly scheduler: Pick<Scheduler, 'monotonicMs' | 'soon'>
 }
@@ -61,19 +60,19 @@ export class JournaledLog implements LogStore {
   /** The entries from `#tailFirst` on, whatever the tree has there. */
   #tail: Entry[] = []
   #tailFirst: number
-  /** With the next settling. */
+  /** Entries up to this index are removed by the next checkpoint. */
   #dropThrough = 0
-  /** Where entries were written since the settling under way began. */
+  /** Lowest index written since the current checkpoint began. */
   #writtenFrom = Number.POSITIVE_INFINITY
   #isSettling = false
   #underWay: UnderWay | undefined
   #onSettled: (() => void) | undefined
   #onWritten: (() => void) | undefined
   #state: 'open' | 'closed' | 'failed' = 'open'
-  /** What the tree said when it failed. */
+  /** The error of a failed LMDB write. */
   #failure: FndError | undefined
 
-  /** Opens the log, or makes one in a directory that is there. Rejects with `StartError`. */
+  /** Opens or creates the log in an existing directory. Rejects with `StartError`. */
   static async open(options: JournaledLogOptions): Promise<JournaledLog> {
     const { dir, freeBytesMin, journalBytes: fileBytes = journalBytes } = options
     const tree = await LogTree.open(options)
@@ -85,7 +84,7 @@ export class JournaledLog implements LogStore {
       const freeBytes = () => freeBytesOf(dir)
       const log = new JournaledLog({ tree, files, freeBytesMin, freeBytes, scheduler })
       const error = await new Promise<FndError | undefined>(done => log.settle(done))
-      // Without room it stays in the journal, and in memory.
+      // On a full disk the entries stay in the journal, and in memory.
       if (error !== undefined && error.code !== 'disk-full') throw error
       return log
     } catch (error) {
@@ -95,10 +94,7 @@ export class JournaledLog implements LogStore {
     }
   }
 
-  /**
-   * With what an earlier process left in the journal, which `settle` brings home. Throws
-   * `StartError`.
-   */
+  /** Replays the journal into memory; `settle` then checkpoints it. Throws `StartError`. */
   constructor({ tree, files, freeBytesMin, freeBytes, scheduler }: LogParts) {
     const { journal, writes } = Journal.open(files, tree.settled ?? 0)
     this.#tree = tree
@@ -144,7 +140,7 @@ export class JournaledLog implements LogStore {
     for (let at = fromIndex + read.length - this.#tailFirst; at < this.#tail.length; at++) {
       const entry = this.#tail[at] as Entry
       bytes += entry.bytes.length
-      // More than asked for is no answer, except that one entry always is.
+      // Only the first entry may exceed `bytesMax`.
       if (bytes > bytesMax && read.length > 0) return read
       read.push(entry)
     }
@@ -173,11 +169,11 @@ export class JournaledLog implements LogStore {
   }
 
   /**
-   * After the write that is under way, all that is in the journal goes home; `done` at once when
-   * nothing is left there. With `FndError` `disk-full` it stays. Nothing is written meanwhile.
+   * Checkpoints the journal after the current write; calls `done` at once if it is empty. With
+   * `FndError` `disk-full` the journal stays as it is. Nothing is written meanwhile.
    */
   settle(done: Done): void {
-    // Its number is given out already, and a member whose state finds no room does not wait for it.
+    // A member with a full disk does not wait for its current write, which already has a number.
     if (this.#underWay !== undefined) {
       assert(this.#onWritten === undefined, 'the end comes once')
       this.#onWritten = () => this.settle(done)
@@ -189,7 +185,7 @@ export class JournaledLog implements LogStore {
     })
   }
 
-  /** Settles, if there is room. Rejects when that failed. */
+  /** Checkpoints first, if the disk has space. Rejects when that fails. */
   async close(): Promise<void> {
     if (this.#state === 'closed') return
     const error = await new Promise<FndError | undefined>(done => this.settle(done))
@@ -200,7 +196,7 @@ export class JournaledLog implements LogStore {
     if (error !== undefined && error.code !== 'disk-full') throw error
   }
 
-  /** What no member may do, whatever it was told: these are the promises of raft to its log. */
+  /** Asserts Raft's invariants on a write. */
   #mustFollow({ entries, hardState, reset }: LogWrite): void {
     const old = this.#hardState
     assert(follows(hardState, old), 'no term, commit or vote is undone')
@@ -224,7 +220,7 @@ export class JournaledLog implements LogStore {
     if (refusal !== undefined) return this.#refuse(refusal)
     const bytes = encodeTurn(write)
     const isOfSnapshot = write.reset !== undefined || write.isInstalled === true
-    if (isOfSnapshot || this.#journal.isLarge(bytes.length)) this.#writeHome(write)
+    if (isOfSnapshot || this.#journal.isLarge(bytes.length)) this.#writeToTree(write)
     else if (this.#journal.fits(bytes.length, write.entries.length === 0)) this.#append(bytes)
     else this.#makeWay(bytes)
   }
@@ -245,7 +241,7 @@ export class JournaledLog implements LogStore {
     return undefined
   }
 
-  /** Of the write under way. */
+  /** Appends the current write to the journal. */
   #append(bytes: Uint8Array): void {
     this.#journal.append(bytes, this.#appended)
   }
@@ -260,7 +256,7 @@ export class JournaledLog implements LogStore {
     this.#written(undefined)
   }
 
-  /** The file in use has no room for it. */
+  /** Frees journal space for a write that does not fit the active file. */
   #makeWay(bytes: Uint8Array): void {
     this.#whenSettled(() => {
       if (this.#journal.canTurn) {
@@ -268,7 +264,7 @@ export class JournaledLog implements LogStore {
         this.#journal.turn()
         return this.#append(bytes)
       }
-      // What did not find its way home before goes with what was written since.
+      // Writes whose checkpoint failed earlier are included in this one.
       this.#settle(error => {
         if (error === undefined) this.#append(bytes)
         else this.#written(error)
@@ -282,14 +278,14 @@ export class JournaledLog implements LogStore {
     this.#onSettled = run
   }
 
-  /** All that is in the journal goes home. */
+  /** Checkpoints the whole journal into LMDB. */
   #settle(done: Done): void {
     const { number } = this.#journal
     const entries = [...this.#tail]
     this.#writtenFrom = Number.POSITIVE_INFINITY
     this.#isSettling = true
     const write = { entries, hardState: this.#hardState, dropThrough: this.#dropThrough }
-    this.#home(write, number, error => {
+    this.#commitToTree(write, number, error => {
       this.#isSettling = false
       if (error === undefined) {
         const last = entries.at(-1)?.index ?? this.#tailFirst - 1
@@ -302,13 +298,13 @@ export class JournaledLog implements LogStore {
     })
   }
 
-  /** With all that was written before. */
-  #writeHome(write: LogWrite): void {
+  /** Writes straight to LMDB, together with everything in the journal. */
+  #writeToTree(write: LogWrite): void {
     this.#whenSettled(() => {
       const first = write.reset === undefined ? (write.entries[0]?.index ?? Infinity) : 0
       const before = this.#tail.filter(({ index }) => index < first)
       const { number } = this.#journal
-      this.#home({ ...write, entries: [...before, ...write.entries] }, number, error => {
+      this.#commitToTree({ ...write, entries: [...before, ...write.entries] }, number, error => {
         if (error === undefined) {
           this.#hardState = write.hardState
           this.#dropThrough = write.dropThrough
@@ -320,9 +316,9 @@ export class JournaledLog implements LogStore {
     })
   }
 
-  #home(write: LogWrite, number: number, done: Done): void {
+  #commitToTree(write: LogWrite, number: number, done: Done): void {
     if (this.#state === 'failed') {
-      // It waited for what failed: after that a transaction may falsely succeed.
+      // The write before this one failed, and after that a transaction may falsely succeed.
       return this.#scheduler.soon(() => done(new FndError('store-failed')))
     }
     this.#tree.write(write, number, error => {
@@ -337,7 +333,7 @@ export class JournaledLog implements LogStore {
 
   #keep({ entries, hardState, dropThrough }: LogWrite): void {
     this.#hardState = hardState
-    // Only from here on: what may leave is committed by this hard state, not by the one before.
+    // Set only now: the entries to drop are committed by this hard state, not by the previous one.
     this.#dropThrough = dropThrough
     const first = entries[0]
     if (first === undefined) return

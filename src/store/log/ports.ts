@@ -1,11 +1,11 @@
 /**
- * What the log needs of the disk. Everything is synchronous or ends in a callback, so that a
+ * The log's storage interfaces. Everything is synchronous or ends in a callback, so that a
  * simulation can decide what happens when (test/sim).
  */
 import type { FndError } from '../../errors.ts'
 import type { LogKey } from './records.ts'
 
-/** Records under their keys, which change together: LMDB (lmdb.ts). */
+/** A transactional key-value store: LMDB (lmdb.ts). */
 export interface LogRecords {
   /** Throws `StartError` when it cannot be read. */
   get(key: LogKey): Uint8Array | undefined
@@ -17,7 +17,7 @@ export interface LogRecords {
    * nothing may be written any more. One at a time.
    */
   write(change: RecordChange, done: (error: FndError | undefined) => void): void
-  /** Not during a write. */
+  /** Must not be called during a write. */
   close(): Promise<void>
 }
 
@@ -26,11 +26,11 @@ export interface RecordChange {
   readonly put: readonly (readonly [LogKey, Uint8Array])[]
 }
 
-/** The two files of the journal, which have their size already (journal-files.ts). */
+/** The two preallocated files of the journal (journal-files.ts). */
 export interface JournalFiles {
-  /** Of each. */
+  /** Size of each file. */
   readonly fileBytes: number
-  /** All bytes of each. Throws `StartError`. */
+  /** The contents of both files. Throws `StartError`. */
   read(): readonly Uint8Array[]
   /** Memory that `write` can write from. */
   memory(length: number): Uint8Array
@@ -39,9 +39,9 @@ export interface JournalFiles {
    * disk. After an error what follows on the disk is not known. One at a time.
    */
   write(file: 0 | 1, sectors: Uint8Array, at: number, done: Written): void
-  /** What can be read is on the disk from then on. */
+  /** Makes the current contents durable. */
   flush(): void
-  /** Not during a write. */
+  /** Must not be called during a write. */
   close(): void
 }
 

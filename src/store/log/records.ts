@@ -16,12 +16,12 @@ import type { Entry, EntryKind, HardState } from '../../raft/types.ts'
 
 const recordVersion = 1
 const segmentVersion = 2
-/** So that a version of fnd without a journal does not go on behind what is in one. */
+/** A version of its own, so that an fnd without a journal refuses a log that has one. */
 const journaledVersion = 3
 const headerBytes = 24
 const segmentHeaderBytes = 48
 const entryHeaderBytes = 16
-/** Where the checksum begins to count. */
+/** Offset of the first byte that the checksum covers. */
 const sumFrom = 8
 
 /**
@@ -39,12 +39,12 @@ export const cure =
   'was alone is restored from a backup.'
 
 /**
- * Of a record in the root of the environment: a segment's first and last index, or a name. Whatever
- * else there may be in the root is databases of other parts, which have names of their own.
+ * Key of a record in LMDB's root database: a segment's first and last index, or a name. Other keys
+ * there are named databases, which the log ignores.
  */
 export type LogKey = string | [first: number, last: number]
 
-/** What the log begins behind. */
+/** The entry before the log's first. */
 export interface Base {
   readonly index: number
   readonly term: number
@@ -144,7 +144,7 @@ function segmentIn(record: Uint8Array, name: string): Segment {
   return { entries, hardState: { term, vote, commit: view.getFloat64(40, true) } }
 }
 
-/** Of a segment. */
+/** The key of a segment. */
 export function keyOf(entries: readonly Entry[]): [first: number, last: number] {
   return [entries[0]?.index ?? 0, entries.at(-1)?.index ?? 0]
 }
@@ -196,7 +196,7 @@ export function decodeHard(record: Uint8Array, name: string): HardRecord {
   return { hardState, settled }
 }
 
-/** What one write of the log brings into the journal: a segment, or a hard state alone. */
+/** Encodes one write for the journal: a segment, or a hard state alone. */
 export function encodeTurn({ entries, hardState }: Segment): Uint8Array {
   return entries.length > 0
     ? encodeSegment(entries, hardState)
@@ -212,7 +212,7 @@ export function baseRecord({ index, term }: Base): Uint8Array {
   return encodeRecord({ index, term, bytes: new Uint8Array() })
 }
 
-/** Of a log that is new, and begins behind `base`; `settled` as in its hard state. */
+/** The records of a new log that begins after `base`. */
 export function firstRecords(
   identity: Identity,
   base: Base = { index: 0, term: 0 },

@@ -2,11 +2,11 @@
  * The log in LMDB. One write is one transaction: entries, hard state, the base, how far the journal
  * is in it, and the removal of entries that are old or overwritten. LMDB gives atomicity, so that
  * there is no torn tail to repair: whatever is missing or has another checksum is damage, and the
- * log does not open or read (raft.md §2.2).
+ * log does not open or read.
  *
  * Entries are kept in segments, one value for many, keyed by the first and last index: that takes a
- * third less time than a value for each. Old entries leave by whole segments. The entry before the
- * first is the base, of which index and term stay known.
+ * third less time than a value for each. Old entries are removed by whole segments. The entry
+ * before the first is the base, of which index and term stay known.
  *
  * Logs of versions without a journal have one transaction for each write, and the newest hard state
  * may be the one in their last segment, which is that of the write that left it.
@@ -41,7 +41,7 @@ import { Terms } from './terms.ts'
 export interface LogTreeOptions {
   /** The directory that holds `log.mdb`. */
   readonly dir: string
-  /** Who this member is, asked only when the log is new. */
+  /** Called only when the log is new. */
   readonly identity: () => Identity | Promise<Identity>
   /** Where a new log begins, for a state that is there already; index and term 0 unless given. */
   readonly base?: Base
@@ -52,7 +52,7 @@ interface Span {
   readonly last: number
 }
 
-/** What one transaction does to the entries, and what the log is after it. */
+/** The changes of one transaction, and the log's bounds after it. */
 interface Plan {
   readonly removed: readonly Span[]
   readonly added: readonly (readonly Entry[])[]
@@ -76,7 +76,7 @@ export class LogTree {
   #terms = new Terms()
   #isWriting = false
 
-  /** Opens it, or makes one in a directory that is there. Rejects with `StartError`. */
+  /** Opens or creates the log in an existing directory. Rejects with `StartError`. */
   static async open({ dir, identity, base }: LogTreeOptions): Promise<LogTree> {
     const records = await LmdbLog.open(dir)
     try {
@@ -95,7 +95,7 @@ export class LogTree {
     }
   }
 
-  /** What an earlier process left. Undefined when that is nothing. Throws `StartError`. */
+  /** Loads an existing log; undefined if there is none. Throws `StartError`. */
   static load(records: LogRecords): LogTree | undefined {
     const tree = new LogTree(records)
     return explained(() => tree.#load()) ? tree : undefined
@@ -135,7 +135,7 @@ export class LogTree {
     return this.#settled
   }
 
-  /** As of the log, but entries before `endIndex` only. */
+  /** Like `LogStore.read`, for entries before `endIndex`. */
   read(fromIndex: number, endIndex: number, bytesMax: number): Entry[] {
     const read: Entry[] = []
     let bytes = 0
@@ -145,7 +145,7 @@ export class LogTree {
       const { entries } = this.#segment(segment)
       for (const entry of entries.slice(index - segment.first, endIndex - segment.first)) {
         bytes += entry.bytes.length
-        // More than asked for is no answer, except that one entry always is.
+        // Only the first entry may exceed `bytesMax`.
         if (bytes > bytesMax && read.length > 0) return read
         read.push(entry)
         index += 1
@@ -220,7 +220,7 @@ export class LogTree {
     return this.#segment(cut).entries.slice(0, firstNew.index - cut.first)
   }
 
-  /** The transaction is on the disk: the log is what it says. */
+  /** Updates the in-memory index after a transaction became durable. */
   #keep(write: LogWrite, plan: Plan, settled: number): void {
     const { entries, reset } = write
     this.#hardState = write.hardState
@@ -261,7 +261,7 @@ export class LogTree {
     return decodeSegment(record, first, last)
   }
 
-  /** False when there is nothing. */
+  /** Returns false if there is no log yet. */
   #load(): boolean {
     for (const [first, last] of this.#records.segmentKeys()) this.#segments.push({ first, last })
     const hard = this.#records.get('hard')
@@ -284,7 +284,7 @@ export class LogTree {
     return true
   }
 
-  /** Given what the record `hard` says. */
+  /** The later of the `hard` record and the last segment's hard state. */
   #latest(own: HardState): HardState {
     const last = this.#segments.at(-1)
     if (last === undefined) return own
