@@ -1,6 +1,6 @@
 /**
- * One question to all other nodes at once. A node that is away, stands still or is too old to know
- * the question does not hold up the answer: it is named as missing.
+ * Sends one request to all other nodes at once. A node that is down, frozen or too old to know the
+ * method does not hold up the result: it is reported as missing.
  */
 import { FndError } from '../errors.ts'
 import type { NodeId } from '../raft/types.ts'
@@ -11,7 +11,7 @@ export const askTimeoutMs = 1000
 
 export interface Asked<T> {
   readonly answers: readonly { readonly node: NodeId; readonly value: T }[]
-  /** Nodes that did not answer, or not so that it could be read. */
+  /** Nodes that did not answer, or whose answer was malformed. */
   readonly missing: readonly NodeId[]
 }
 

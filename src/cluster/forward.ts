@@ -1,8 +1,9 @@
 /**
- * Changes that come to any node. The command goes to the leader once, which stamps it with its own
- * time; the answer goes out when this node has applied it too, so that what a client wrote it can
- * read here. What was surely not sent, or refused, may be asked again: `no-leader`, `no-quorum`.
- * What was sent and not answered may be kept or not: `outcome-unknown`. It is never sent twice.
+ * Forwards commands to the leader, which stamps them with its own time. The answer waits until this
+ * node has applied the command too, so that a client reads its own writes.
+ *
+ * A command is never sent twice. After `no-leader` or `no-quorum` it had no effect and the client
+ * may retry; after `outcome-unknown` it may or may not be committed.
  */
 import { FndError } from '../errors.ts'
 import type { NodeId } from '../raft/types.ts'
@@ -13,7 +14,7 @@ import type { PeerHandlers, Peers } from './link/types.ts'
 
 /** The driver and the codec, as far as they are needed here. */
 export interface ProposalPort {
-  /** 0: none is known. */
+  /** The leader's id; 0 if none is known. */
   readonly lead: NodeId
   /**
    * Resolves when it is applied here. Rejects with `FndError`: `no-leader` says that it was not
@@ -21,7 +22,7 @@ export interface ProposalPort {
    */
   propose(command: Command): Promise<{ readonly index: number; readonly outcome: Outcome }>
   readonly appliedIndex: number
-  /** The others learn without delay what is committed. */
+  /** Sends the commit index to the followers without delay. */
   tellCommit(): void
   /** After role, leader or term changed, and after entries were applied. Returns how to stop. */
   onChange(listener: () => void): () => void
@@ -38,7 +39,7 @@ export interface ForwardParts {
   readonly whyLeaderless: () => FndError
 }
 
-/** Until the answer of the leader. It may have to wait for a slow disk of a majority. */
+/** Long, because the leader may have to wait for slow disks. */
 const answerTimeoutMs = 10_000
 /** Requests that wait for an election to end; more are refused at once. */
 const waitingMax = 1000
@@ -63,12 +64,12 @@ export class Forwarder {
           throw new FndError('no-leader', { detail: `node ${nodeId} does not lead` })
         }
         const command = decodeJson(body)?.value
-        // The version is the leader's own to raise: who does not know it ends at reading it.
+        // Only the leader may raise the cluster version: a node that does not know it stops.
         if (!mayBeCommand(command) || command.type === 'cluster.version') {
           throw new FndError('invalid-field', { field: 'command' })
         }
         const { index, outcome } = await member.propose(restamped(command, nowMs()))
-        // Whoever asked answers its client when it has applied that itself.
+        // The forwarding node answers its client only after it has applied the entry.
         member.tellCommit()
         return { head: { index }, body: encoder.encode(JSON.stringify(outcome)) }
       },
@@ -77,7 +78,7 @@ export class Forwarder {
 
   propose(command: Command): Promise<Outcome> {
     const { member, nodeId } = this.#parts
-    // Most changes come to the leader, and there each promise on their way can be felt.
+    // Fast path: most changes come to the leader, where each extra promise is measurable.
     if (member.lead === nodeId) return member.propose(command).then(outcomeOf)
     return this.#propose(command)
   }
@@ -127,7 +128,7 @@ export class Forwarder {
     }
   }
 
-  /** The change is kept; only that it can be read here is not certain when this rejects. */
+  /** If this rejects, the change is still committed, but may not be readable here yet. */
   async #applied(index: number): Promise<void> {
     const { member } = this.#parts
     if (await until(member, () => member.appliedIndex >= index, answerTimeoutMs)) return

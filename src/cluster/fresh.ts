@@ -1,4 +1,4 @@
-/** How fresh what this node reads is, at a client's wish (raft thesis §6.4). */
+/** Consistency levels of reads (Raft thesis, 6.4). */
 import { FndError } from '../errors.ts'
 import { until } from './forward.ts'
 
@@ -47,8 +47,8 @@ export class Freshness {
   }
 
   /**
-   * Resolves when this node has caught up after its start. Without a leader nobody can say: then
-   * one that `wasMember` before goes by what it knew, and a new one waits.
+   * Resolves when this node has caught up after its start. Without a leader, a node that
+   * `wasMember` before uses the state that it has, and a new one waits.
    */
   async current(wasMember: boolean): Promise<void> {
     for (;;) {

@@ -9,7 +9,7 @@ const countNames = ['waiting', 'starting', 'idle', 'busy', 'paused'] as const
 
 type Counts = Readonly<Record<(typeof countNames)[number], number>>
 
-/** As the API has it. */
+/** In the shape of the API's response. */
 export interface FnInstances extends Counts {
   readonly instances: readonly object[]
 }
@@ -28,7 +28,7 @@ export interface InstancesParts {
 
 const method = 'fn.instances'
 
-/** What other nodes ask of this one. */
+/** Peer handlers that report this node's instances. */
 export function instanceCalls({ here }: Pick<InstancesParts, 'here'>): PeerHandlers['calls'] {
   return {
     [method]: async ({ head }) => {

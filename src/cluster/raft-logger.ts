@@ -1,6 +1,6 @@
 /**
- * The Raft group in the log of the node: what whoever runs a cluster looks for after a bad night.
- * What repeats is told at most every ten seconds, with how often it happened meanwhile.
+ * Logs Raft's events for operators. Repeated events are logged at most every ten seconds, with a
+ * count.
  */
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../log.ts'
@@ -10,7 +10,7 @@ import type { NodeId, Role } from '../raft/types.ts'
 export interface RaftLoggerOptions {
   readonly log: Logger
   readonly clock: Clock
-  /** Heartbeats that are further apart are told of; a third of the election timeout. */
+  /** Longer gaps between heartbeats are logged; a third of the election timeout. */
   readonly heartbeatGapMs: number
 }
 
@@ -34,7 +34,7 @@ class Repeating {
     this.#text = text
   }
 
-  /** `ms`: how bad it was; the line tells the worst since the one before. */
+  /** The line reports the largest `ms` since the previous line. */
   tell(about: Readonly<Record<string, unknown>>, ms = 0): void {
     const nowMs = this.#options.clock.monotonicMs()
     this.#worstMs = Math.max(this.#worstMs, ms)
@@ -86,7 +86,7 @@ export class RaftLogger implements DriverObserver {
   }
 
   proposed(): void {
-    // Each is answered to whoever asked.
+    // Not logged: the client gets the outcome.
   }
 
   proposal(): void {

@@ -1,14 +1,14 @@
 /**
- * Snapshots on their way between members, each over a connection of its own, so that heartbeats
- * never wait behind them. A transfer that broke goes on where it ended. The receiver steps the
- * `MsgSnap` of what it really received, which may be newer than what its leader's core had in mind.
+ * Sends and receives snapshots, apart from Raft's connection so that heartbeats never wait behind
+ * them. A broken transfer resumes. The receiver steps a `MsgSnap` for the snapshot that it got,
+ * which may be newer than the one that the leader's core asked for.
  */
 import type { DriverObserver } from '../raft/observer.ts'
 import type { Message, NodeId, Snapshot } from '../raft/types.ts'
 import { countOf, fieldOf } from './bundles/stream.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 
-/** What this node takes of its own state. The file goes when it is disposed. */
+/** A snapshot of this node's state. Disposing it removes the file. */
 interface Taken extends AsyncDisposable {
   readonly name: string
   readonly path: string
@@ -29,13 +29,13 @@ export interface TransferParts {
     ): Promise<Snapshot>
   }
   readonly observer: DriverObserver
-  /** To the member of this node. */
+  /** Delivers messages to this node's Raft member. */
   readonly receive: (messages: readonly Message[]) => void
-  /** Why one could not be sent; raft asks for another. */
+  /** A snapshot could not be sent; Raft will ask for another. */
   readonly onFailure: (to: NodeId, error: unknown) => void
 }
 
-/** One snapshot is offered that often before the next is taken. */
+/** Attempts to send one snapshot before a new one is taken. */
 const attemptsMax = 5
 const pauseMs = 200
 

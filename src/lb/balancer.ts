@@ -1,7 +1,6 @@
 /**
- * Stands between the API and this node's functions, and offers the same as they do. A call that
- * finds a warm free place here goes there at once; any other is placed by what is known of all
- * nodes.
+ * The invoker between the API and this node's runner. A call that finds a free slot on a warm
+ * instance here runs at once; any other is placed by the known load of all nodes.
  */
 import { FndError } from '../errors.ts'
 import type { ActiveCall, CallAsker } from '../exec/active-call.ts'
@@ -19,7 +18,7 @@ export interface Here {
   call(route: FnRoute, asker: CallAsker): void
   loadOf(route: FnRoute): FnLoad | undefined
   withdraw(call: ActiveCall): boolean
-  /** What one instance takes. */
+  /** Memory and concurrency of one instance. */
   sizeOf(route: FnRoute): { readonly memoryMb: number; readonly concurrency: number }
 }
 
@@ -39,9 +38,9 @@ export interface BalancerParts {
   readonly random: () => number
 }
 
-/** Between looks at calls that were placed. */
+/** Interval of `look`. */
 export const lookEveryMs = 50
-/** Only calls of some age are worth the cost of hearing that their caller left. */
+/** Only calls of this age get a listener for their caller's disconnect, which is costly. */
 const watchedFromMs = 100
 /** A wait shorter than this is not worth a move. */
 const movedFromMs = 50
@@ -51,13 +50,13 @@ export class Balancer implements Placer {
   readonly #placed = new Set<PlacedCall>()
   readonly #replies = new ReplyReader()
   #sizes = new WeakMap<FnRoute, Placeable>()
-  /** Whether other nodes can be asked at all. */
+  /** No other node can be reached. */
   isAlone = true
-  /** Calls that are on other nodes, or whose answers still come from there; and the reverse. */
+  /** Calls in flight to other nodes, and from them. */
   #away = 0
   #serving = 0
   #onQuiet: (() => void) | undefined
-  /** Cores are full here, and not everywhere: a warm place here is not the best there is. */
+  /** This node's cores are busy and another's are not, so a warm slot here may not be best. */
   isCrowded = false
   isDraining = false
   /** Counts synchronous calls, so that the queue can give way to them. */
@@ -157,7 +156,7 @@ export class Balancer implements Placer {
     return this.#parts.loads.explain(this.#sizeOf(route), this.#ask(route, []))
   }
 
-  /** Who gets the calls of a function when this node takes none. */
+  /** The node that gets a function's calls when this one takes none. */
   heirOf(fnId: string): number | undefined {
     const { loads, routeOf, selfId } = this.#parts
     const route = routeOf(fnId)
@@ -166,12 +165,12 @@ export class Balancer implements Placer {
     return loads.place(this.#sizeOf(route), ask)?.to
   }
 
-  /** Code came to this node, which says how many calls an instance takes. */
+  /** Called when a bundle arrives, since its manifest may set a function's concurrency. */
   forgetSizes(): void {
     this.#sizes = new WeakMap()
   }
 
-  /** Looks after calls that wait for a place, and for their callers. */
+  /** Moves or times out waiting calls, and watches for callers that disconnect. */
   look(): void {
     const nowMs = this.nowMs()
     for (const call of [...this.#placed]) {
@@ -218,7 +217,7 @@ export class Balancer implements Placer {
     return { own: here.loadOf(route), tried, random: random(), nowMs }
   }
 
-  // For the calls that are placed.
+  // The `Placer` interface.
 
   nowMs(): number {
     return this.#parts.nowMs()

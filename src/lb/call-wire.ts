@@ -5,7 +5,7 @@ import type { FnRoute } from '../store/state/state.ts'
 export interface CallHead {
   readonly callId: string
   readonly fnId: string
-  /** Of the function as the sender knows it: see `stampOf`. */
+  /** The sender's version of the function: see `stampOf`. */
   readonly stamp: number
   /** Declared length of a streamed body. */
   readonly length: number | undefined
@@ -15,7 +15,7 @@ export interface CallHead {
 
 /**
  * Grows with each change of the function or its app. All nodes see the same changes in one order,
- * so whoever has a lesser stamp does not know this version yet.
+ * so a node with a lower stamp does not know this version yet.
  */
 export function stampOf({ app, fn }: FnRoute): number {
   return app.updatedMs + fn.updatedMs
@@ -25,7 +25,7 @@ export function callText({ callId, fnId, stamp, length, headers }: CallHead): st
   return `${callId}\n${fnId}\n${stamp}\n${length ?? ''}\n${headers}`
 }
 
-/** Undefined when it is none. */
+/** Undefined if malformed. */
 export function parseCall(text: string): CallHead | undefined {
   const first = text.indexOf('\n')
   const second = text.indexOf('\n', first + 1)
@@ -46,7 +46,7 @@ export function parseCall(text: string): CallHead | undefined {
 
 export interface ReplyHead {
   readonly phases: Phases
-  /** Places of the function that are free there now. */
+  /** Free slots of the function on the answering node. */
   readonly free: number
   /** Known length of a streamed body. */
   readonly length: number | undefined
@@ -72,11 +72,11 @@ function hundredths(ms: number): number {
   return Math.round(ms * 100)
 }
 
-/** Reads replies. Headers that came before are the same object, by which others keep things. */
+/** Parses replies. Equal headers yield the same array, which other caches use as a key. */
 export class ReplyReader {
   readonly #known = new Map<string, readonly string[]>()
 
-  /** Undefined when it is none. */
+  /** Undefined if malformed. */
   read(text: string): ReplyHead | undefined {
     const end = text.indexOf('\n')
     const numbers = text.slice(0, end).split(' ').map(Number)

@@ -1,6 +1,6 @@
 /**
- * Before a node stops, or is worked on, the nodes that will get its calls start what these need. So
- * planned work costs no caller a cold start.
+ * Before a node stops or drains, the nodes that will get its calls start instances for them, so
+ * that planned work causes no cold starts.
  */
 import { FndError } from '../errors.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
@@ -48,7 +48,7 @@ export async function handOff({ fns, heirOf, warm }: HandOffParts): Promise<void
   )
 }
 
-/** The list as another node sent it. Undefined when it is none. */
+/** Parses the list that another node sent. Undefined if malformed. */
 export function hotFrom(head: unknown): readonly Hot[] | undefined {
   if (!Array.isArray(head) || head.length > hotMax) return undefined
   const isHot = (each: unknown): each is Hot => {

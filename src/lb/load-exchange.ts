@@ -1,4 +1,4 @@
-/** Nodes tell each other of their load: soon after it changed, and once a second in any case. */
+/** Exchanges load reports between nodes: soon after a change, and at least once a second. */
 import { FndError } from '../errors.ts'
 import type { PoolLoad } from '../exec/pool/inventory.ts'
 import type { LoadReport, NodeLoad } from './load.ts'
@@ -16,14 +16,14 @@ export interface LoadExchangeParts {
   readonly nowMs: () => number
 }
 
-/** Between looks at what changed. */
+/** Interval of `look`. */
 export const tellEveryMs = 100
 const dueMs = 1000
 
 export class LoadExchange {
   readonly #parts: LoadExchangeParts
   readonly #reporter = new LoadReporter()
-  /** Nodes that were told everything, and whether they are being told something. */
+  /** For each peer: whether a report is in flight, and whether it has all earlier ones. */
   readonly #told = new Map<number, { isBusy: boolean; isInSync: boolean }>()
   #toldMs = Number.NEGATIVE_INFINITY
 
@@ -56,7 +56,7 @@ export class LoadExchange {
     return loads.isKnown(from)
   }
 
-  /** One that hears late gets everything anew: a change that it missed would stay missing. */
+  /** A peer that missed a report gets a full one, since changes are sent only once. */
   #tell(id: number, report: LoadReport | undefined): void {
     const state = this.#told.get(id) ?? { isBusy: false, isInSync: false }
     this.#told.set(id, state)

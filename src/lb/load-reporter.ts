@@ -1,11 +1,11 @@
 /**
- * What a node tells the others of itself: what changed enough to matter since it last told. Pure.
- * All hear the same, so one that comes later gets all that was told so far, and is then level.
+ * Makes a node's load reports, each with the significant changes since the last. Pure. All peers
+ * get the same reports; a late one catches up with a full report.
  */
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isNothing, type LoadReport, type NodeLoad, nothing } from './load.ts'
 
-/** Functions in one report: less than 100 KB of JSON. What is over follows with the next one. */
+/** Functions in one report: less than 100 KB of JSON. The rest follow in the next. */
 export const reportFnsMax = 1000
 /** A change by less than this share of the larger figure is not told. */
 const materialShare = 0.5
@@ -18,7 +18,7 @@ export class LoadReporter {
   readonly #told = new Map<string, FnLoad>()
   #node: NodeLoad | undefined
 
-  /** Undefined when nothing changed that matters. The caller tells once a second even so. */
+  /** Returns undefined if nothing significant changed, unless a report `isDue`. */
   next(node: NodeLoad, fns: ReadonlyMap<string, FnLoad>, isDue: boolean): LoadReport | undefined {
     const changed: Record<string, FnLoad> = {}
     let left = reportFnsMax
@@ -42,7 +42,7 @@ export class LoadReporter {
     return { isWhole: false, node, fns: changed }
   }
 
-  /** For a node that comes: all that the others were told, in pieces. */
+  /** Everything reported so far, for a peer that is new or out of sync. */
   whole(): LoadReport[] {
     const node = this.#node
     if (node === undefined) return []
@@ -67,7 +67,7 @@ function isMaterial(told: FnLoad, now: FnLoad): boolean {
   )
 }
 
-/** Between none and some there always is a difference. */
+/** A change from or to zero is always significant. */
 function differs(told: number, now: number): boolean {
   if (told === now) return false
   return told === 0 || now === 0 || Math.abs(told - now) >= materialShare * Math.max(told, now)

@@ -1,23 +1,23 @@
-/** What nodes tell each other of themselves. JSON on the wire, so that it can be read there. */
+/** The load reports that nodes exchange, as JSON. */
 import type { FnLoad } from '../exec/pool/fleet.ts'
 
 export interface NodeLoad {
   readonly memoryMbMax: number
-  /** Without pushing idle instances out. */
+  /** Memory available without evicting idle instances. */
   readonly memoryMbFree: number
-  /** What idle instances take that could be pushed out. */
+  /** Memory of the idle instances that could be evicted. */
   readonly memoryMbIdle: number
-  /** How long the first of those to go has been idle; 0 without one. */
+  /** Idle time of the next instance to evict; 0 without one. */
   readonly idleMs: number
   /** Share of its cores that is busy, 0 to 1; of fnd's own thread where that is more. */
   readonly busy: number
   /** Calls that wait, of all functions. */
   readonly waiting: number
-  /** It is about to stop, or is being worked on, and what it had warm is warm elsewhere. */
+  /** The node is stopping or drained, and has handed its warm functions off. */
   readonly isDraining?: boolean
 }
 
-/** All that a node has, or what changed since it last told. */
+/** A node's full load, or the changes since its last report. */
 export interface LoadReport {
   readonly isWhole: boolean
   readonly node: NodeLoad
@@ -29,15 +29,15 @@ export function isNothing(load: FnLoad): boolean {
   return load.free + load.running + load.waiting + load.starting + load.paused === 0
 }
 
-/** Where a call ends each half millisecond, sending one on takes as much as running it. */
+/** At one call per half millisecond, forwarding a call costs as much as running it. */
 const quickMs = 0.5
 
-/** Full cores are no reason to send its calls on: that would fill them as much. */
+/** Whether forwarding the function's calls would load this node as much as running them. */
 export function isQuick({ runMs, running }: FnLoad): boolean {
   return runMs > 0 && runMs < quickMs * running
 }
 
-/** What is told of a function that has neither instances nor calls any more. */
+/** The load of a function without instances or calls. */
 export const nothing: FnLoad = Object.freeze({
   free: 0,
   running: 0,
@@ -48,7 +48,7 @@ export const nothing: FnLoad = Object.freeze({
   runMs: 0,
 })
 
-/** What came from another node may be anything. */
+/** Validates a report from another node. */
 export function isReport(value: unknown): value is LoadReport {
   const { node, fns } = (value ?? {}) as Record<string, unknown>
   return hasCounts(node, nodeFields) && isRecord(fns) && Object.values(fns).every(isFnLoad)

@@ -1,9 +1,9 @@
 /**
- * What this node knows of all nodes, itself included, and where a call runs by that. Pure: time and
- * chance come in as arguments.
+ * This node's view of the load of all nodes, and placement by it. Pure: time and randomness are
+ * arguments.
  *
- * News are old when they arrive, and a burst of calls is sent before the next ones. So calls that
- * this node has sent since count against what a node said it has.
+ * Reports are stale when they arrive, so calls sent since a node's last report are subtracted from
+ * its capacity.
  */
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isQuick, type LoadReport } from './load.ts'
@@ -30,7 +30,7 @@ export interface Placeable {
 }
 
 export interface Ask {
-  /** The function on this node, just now; undefined: it has nothing here. */
+  /** The function's current load on this node; undefined if it has nothing here. */
   readonly own: FnLoad | undefined
   /** Nodes that this call was sent to in vain. */
   readonly tried: readonly number[]
@@ -50,10 +50,12 @@ export interface Explanation {
   readonly seen: readonly (Place & { readonly standing: Standing })[]
 }
 
-/** Functions whose order is kept. */
+/** Size of the cache of rendezvous orders. */
 const ordersMax = 10_000
-/** So many calls sent on in so short a time cost more than an instance here, which takes some tens
- * of milliseconds of a core once, while a call on its way takes some tens of microseconds. */
+/**
+ * Forwarding this many calls in this time costs more than a local instance: a start takes tens of
+ * milliseconds of CPU once, a forwarded call tens of microseconds.
+ */
 const oftenCalls = 500
 const oftenMs = 5000
 
@@ -61,7 +63,7 @@ interface Order {
   readonly epoch: number
   readonly memoryMb: number
   readonly nodes: readonly NodeView[]
-  /** Calls that were sent on, and since when they are counted. */
+  /** Calls forwarded since `sinceMs`. */
   sentOn: number
   sinceMs: number
 }
@@ -72,9 +74,9 @@ export class Loads {
   readonly #selfId: number
   readonly #nodes = new Map<number, NodeView>()
   readonly #orders = new Map<string, Order>()
-  /** Counts changes of who the nodes are and what they weigh; an older order is made anew. */
+  /** Incremented when nodes or their weights change, which invalidates cached orders. */
   #epoch = 0
-  /** Filled anew for each decision, because there may be thousands a second. */
+  /** Reused for each decision, because there may be thousands a second. */
   #places: Mutable<Place>[] = []
 
   constructor(selfId: number) {
@@ -94,7 +96,7 @@ export class Loads {
     this.#epoch += 1
   }
 
-  /** What a node told of itself; this one tells itself too. */
+  /** Takes a node's load report, which may be this node's own. */
   report(from: number, report: LoadReport, nowMs: number): void {
     const node = this.#nodes.get(from)
     if (node === undefined) return
@@ -102,7 +104,7 @@ export class Loads {
     node.hear(report, nowMs)
   }
 
-  /** An answer came, with what the function has there now. Told after `settled`. */
+  /** Takes the count of free slots that came with an answer. Called after `settled`. */
   answered(from: number, fnId: string, free: number, nowMs: number): void {
     this.#nodes.get(from)?.answered(fnId, free, nowMs)
   }
@@ -116,12 +118,12 @@ export class Loads {
     this.#nodes.get(to)?.settled(fnId)
   }
 
-  /** It did not answer, or the connection broke. */
+  /** The node stopped responding, or its connection broke. */
   lost(id: number, nowMs: number): void {
     this.#nodes.get(id)?.lost(nowMs)
   }
 
-  /** It can be reached again, and gets calls once it has told of itself. */
+  /** The node is reachable again, and gets calls after its next report. */
   back(id: number): void {
     this.#nodes.get(id)?.back()
   }

@@ -1,22 +1,22 @@
-/** What is known of one node: what it told, what came with answers, and what was sent since. */
+/** The known load of one node: its reports, figures from answers, and the calls sent since. */
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isNothing, type LoadReport, type NodeLoad } from './load.ts'
 import type { Outage } from './place.ts'
 
 export type Refusal = 'busy' | 'draining' | 'unknown-version'
 
-/** A node tells of itself at least once a second; one that has missed three is not counted on. */
+/** A node reports at least once a second; after three missed reports it counts as silent. */
 const silentAfterMs = 3500
-/** Figures that came with an answer hold until the node must have told of such a change itself. */
+/** Figures from an answer override the last report until a new one must have arrived. */
 const answerHoldsMs = 500
 const backoffMsMin = 100
 const backoffMsMax = 5000
-/** How long a node stays out that was lost once, and at most; doubles with each loss. */
+/** Flap damping: bounds of the time that a lost node is left out, which doubles with each loss. */
 const outMsMin = 250
 const outMsMax = 60_000
 /** After this long without a loss the earlier ones are forgotten. */
 const steadyMs = 120_000
-/** Functions of one node that are kept; what it tells of more is left out. */
+/** Limit of the functions tracked for one node. */
 const fnsMax = 10_000
 const sweepMs = 10_000
 
@@ -25,12 +25,12 @@ export class FnView {
   told: FnLoad | undefined
   freeAnswered = 0
   answeredMs = Number.NEGATIVE_INFINITY
-  /** Calls of this node that are there or on their way, and how many they were at the last news. */
+  /** This node's calls in flight to that node: now, and at its last report or answer. */
   underWay = 0
   underWayThen = 0
   refusals = 0
   refusedUntilMs = 0
-  /** Reports of the node when a call of this one last claimed memory there; -1: none has. */
+  /** The node's report count when a call from here last claimed memory there; -1 for never. */
   claimedAt = -1
 
   /** Calls that the node's figures do not hold yet. */
@@ -43,7 +43,7 @@ export class FnView {
     return Math.max(0, (isAnswer ? this.freeAnswered : (this.told?.free ?? 0)) - this.unseen)
   }
 
-  /** Places that come with instances on their start, and that no call has claimed. */
+  /** Unclaimed slots of the instances that are starting. */
   coming(concurrency: number): number {
     if (this.told === undefined) return this.unseen > 0 ? concurrency - this.unseen : 0
     return this.told.starting * concurrency - this.told.waiting - this.unseen
@@ -62,7 +62,7 @@ export class NodeView {
   /** Without a full report, the changes that a node reports say little. */
   hasFullReport = false
   readonly fns = new Map<string, FnView>()
-  /** Memory for the instances that calls of this node start there, since it last told. */
+  /** Memory of the instances that calls from here have started there since its last report. */
   claimedMb = 0
   #heardMs = Number.NEGATIVE_INFINITY
   #reports = 0
@@ -153,7 +153,7 @@ export class NodeView {
     this.#isLost = true
     this.#lostMs = nowMs
     this.#outUntilMs = nowMs + Math.min(outMsMax, outMsMin * 2 ** Math.min(this.#losses - 1, 16))
-    // It may come back as a new process, so what it had counts when it tells of it again.
+    // The node may come back as a new process, so its old figures do not count.
     this.#heardMs = Number.NEGATIVE_INFINITY
   }
 

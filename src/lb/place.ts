@@ -1,41 +1,40 @@
 /**
- * Where a call runs. A pure function of what is known of the nodes, listed in the function's own
- * order (`rendezvous.ts`), and of one random number.
+ * Decides where a call runs: a pure function of the nodes' known load, listed in the function's
+ * rendezvous order, and of one random number.
  *
- * A warm free place here comes first, because it needs no way; then one elsewhere. Without any, the
- * call goes to the first node of the order that has room, and this is all there is of a home set:
- * it grows because a full node has no room, and shrinks because a quiet one has. A home that can
- * help itself is left to do so, since its pool knows best when one more instance is worth its
- * start; so the cluster starts no more of them than one machine would.
+ * A free warm slot here comes first, because it needs no hop; then one elsewhere. Without any, the
+ * call goes to the first node in the order that has room. So the set of home nodes needs no state:
+ * it grows when they are full and shrinks when they are quiet. A home with room keeps its calls,
+ * since its pool knows best when another instance is worth starting.
  */
 
 /** One node as a place for one function. */
 export interface Place {
   readonly node: number
   readonly isHere: boolean
-  /** Why it is not asked, if so. */
+  /** Why the node is excluded, if it is. */
   readonly out: Outage | undefined
   /** Calls that would run at once. */
   readonly free: number
-  /** Calls that would run once the instances are there that are being started or resumed. */
+  /** Slots of the instances that are starting or resuming. */
   readonly coming: number
   readonly running: number
   readonly paused: number
   readonly hasInstances: boolean
   readonly waitMs: number
-  /** Its calls take less of a node than sending them on would. */
+  /** Running the function's calls costs less than forwarding them. */
   readonly isQuick: boolean
   /** Share of its cores that is busy. */
   readonly busy: number
-  /** There is memory for one more instance, and nobody's is taken for it. */
+  /** One more instance fits without an eviction. */
   readonly hasMemory: boolean
-  /** How long the instance has been idle that would have to make room; undefined: none could. */
+  /** Idle time of the instance that would be evicted; undefined if eviction cannot make room. */
   readonly idleMs: number | undefined
 }
 
 export type Outage = 'lost' | 'silent' | 'draining' | 'refused' | 'asked'
 
-/** What a place is worth to the next call, best first. */
+/** How suitable a node is for the next call, best first. */
 export type Standing =
   | 'warm'
   /** Would run at once, but on cores that are full. */
@@ -75,10 +74,9 @@ export interface Choice {
 export const crowdedShare = 0.5
 /** Below this share a node can take what others have too much of. */
 export const quietShare = 0.3
-/** A wait shorter than this is not worth a start elsewhere; between a process and a container. */
+/** A shorter wait is not worth a start elsewhere. Between a process's start and a container's. */
 const coldMs = 100
-/** The same where there is memory but the cores are full: a burst is over soon, load that is too
- * much is not. */
+/** That limit for a node with memory but busy cores: long enough to sit out a burst. */
 const crowdedWaitMs = 2000
 
 export function standingOf(place: Place): Standing {
@@ -89,7 +87,7 @@ export function standingOf(place: Place): Standing {
   return place.hasMemory && place.busy < crowdedShare ? 'room' : 'full'
 }
 
-/** `isOften`: this node has sent many calls of the function on. Undefined: no node may be asked. */
+/** `isOften`: this node forwards many calls of the function. Undefined if no node is eligible. */
 export function place(
   places: readonly Place[],
   random: number,
@@ -115,7 +113,7 @@ function isHere(each: Place): boolean {
   return each.isHere
 }
 
-/** Of the warm ones up to the first that is quiet: what is quiet alone keeps no others warm. */
+/** Picks among the warm nodes up to the first quiet one, so that later ones can go cold. */
 function pickWarm(places: readonly Place[], random: number): Place | undefined {
   let count = 0
   let first: Place | undefined
@@ -129,9 +127,8 @@ function pickWarm(places: readonly Place[], random: number): Place | undefined {
 }
 
 /**
- * Two of the first `count` places with this standing, at random, and of these one by how few calls
- * run there. Always the better one would send everybody to the same node until that tells how busy
- * it has become.
+ * Power of two choices among the first `count` places with this standing, weighted by running
+ * calls. Always taking the better one would send every call to one node until its next report.
  */
 function pickOfTwo(
   places: readonly Place[],
@@ -149,9 +146,9 @@ function pickOfTwo(
   return (second - step) * (a.running + b.running + 2) < b.running + 1 ? a : b
 }
 
-/** Moves as many of the calls as evens the two out, and not all of them. */
+/** Whether to move this call, with a probability that evens out the two nodes. */
 function isRelief(from: Place, to: Place, random: number): boolean {
-  // The digits that chose `to` say nothing about the ones after them.
+  // The low digits are independent of those that chose `to`.
   const chance = (random * 4096) % 1
   return chance * (from.running + to.running) < from.running - to.running
 }
@@ -220,7 +217,7 @@ function placeCold(places: readonly Place[]): Choice | undefined {
   return last === undefined ? undefined : { to: last, why: last === first ? 'home' : 'next-home' }
 }
 
-/** Where a place is free first; here unless that is sooner by more than its news are worth. */
+/** The node with the shortest wait. This node's counts half, since others' figures are stale. */
 function soonestOf(places: readonly Place[]): Place | undefined {
   let soonest: Place | undefined
   for (const each of places) {
@@ -238,15 +235,14 @@ function hasMemory(each: Place): boolean {
   return each.out === undefined && each.hasMemory
 }
 
-/** Better than nobody: it may only have had nothing to say. */
+/** A silent node is the last resort: its reports may only be late. */
 function isSilent(each: Place): boolean {
   return each.out === 'silent'
 }
 
 /**
- * For a call that waits at `at` and has not begun: where it would run at once, or much sooner where
- * `at` cannot help itself. Undefined: let it wait. All nodes with calls there ask this about each
- * of them and see the same, so only as many go as even the waits out.
+ * A better node for a call that waits at `at`: one with a free slot or, if `at` is full, a much
+ * shorter wait. All waiting calls see the same figures, so only a random share of them moves.
  *
  * A call that `hasMoved` joins no further queue. A node that is stuck in a long call expects a
  * short wait while nothing waits there, so the call would swing between two such nodes.

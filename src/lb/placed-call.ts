@@ -1,6 +1,6 @@
 /**
- * A call that did not find a warm free place on the node to which it came. It goes from node to
- * node until one takes it; from when it has begun on one, it is that node's.
+ * A call that found no free warm slot on the node that received it. It is offered to one node after
+ * another until it starts, and is never moved after that.
  */
 import { type ErrorCode, FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
@@ -19,24 +19,23 @@ export interface Sent {
   recall(): void
 }
 
-/** What a call needs of the balancer. */
+/** The balancer, as a placed call uses it. */
 export interface Placer {
   readonly selfId: number
   /** How long a call may wait for a slot, on all nodes together. */
   readonly waitMs: number
   nowMs(): number
   decide(call: PlacedCall): Decision | undefined
-  /** Runs it on this node. */
   runHere(call: PlacedCall): void
-  /** Undefined when it cannot be asked now. */
+  /** Undefined if the node cannot be reached now. */
   send(call: PlacedCall, to: number): Sent | undefined
   withdraw(call: ActiveCall): boolean
-  /** Reads the head of an answer; undefined when it is none. */
+  /** Parses the head of an answer; undefined if malformed. */
   readReply(text: string, from: number): ReplyRead | undefined
   refused(call: PlacedCall, by: number, why: Refusal): void
-  /** It is over at `at`, where `free` places are left. */
+  /** The attempt on node `at` has ended, leaving `free` slots there. */
   settled(call: PlacedCall, at: number, free: number | undefined): void
-  /** It has its answer, or its failure. */
+  /** The call has its answer or its error. */
   over(call: PlacedCall): void
 }
 
@@ -47,7 +46,7 @@ interface ReplyRead {
   readonly headers: readonly string[]
 }
 
-/** What another node may do better, as long as the call has not begun. */
+/** Errors after which another node is tried, provided that the call has not begun. */
 const elsewhere: ReadonlySet<ErrorCode> = new Set([
   'busy',
   'shutting-down',
@@ -66,7 +65,7 @@ const refusals: { readonly [Code in ErrorCode]?: Refusal } = {
   'version-unknown': 'unknown-version',
 }
 
-/** Until a call that all nodes refused is tried again, and for how long that goes on. */
+/** Retry delay after all nodes refused, and how long such retries go on. */
 const againAfterMs = 100
 const againMsMax = 5000
 
@@ -80,9 +79,9 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   /** Nodes that refused it. */
   readonly tried: number[] = []
   decision: Decision | undefined
-  /** Where it is; 0: nowhere. */
+  /** The node that has the call; 0 for none. */
   at = 0
-  /** Where it waits for a place, and since when it can be had back. */
+  /** The call is queued for a slot, and can be taken back. */
   isWaiting = false
   isWatched = false
   hasMoved = false
@@ -158,7 +157,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     }
   }
 
-  /** All refused. Full nodes are overload; others may be back, or know it, in a moment. */
+  /** All nodes refused. Overload is final; a restart or a missing version may pass in a moment. */
   #again(last: FndError): void {
     const isLate = this.#placer.nowMs() - this.arrivedMs > againMsMax
     if (last.code === 'busy' || last.code === 'node-too-small' || isLate) return this.#fail(last)
@@ -210,7 +209,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     if (this.#hasLeft || !elsewhere.has(error.code)) return this.#fail(error)
     if (this.isOverdue)
       return this.#fail(error.code === 'call-moved' ? new FndError('busy') : error)
-    // Taken back to go to a better place: its node is none the worse for it.
+    // A call that was recalled to move does not count as refused.
     if (this.#next === undefined) {
       this.#placer.refused(this, at, refusals[error.code] ?? 'busy')
       this.tried.push(at)
@@ -218,7 +217,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     this.place(error)
   }
 
-  // On this node.
+  // Callbacks of this node's runner.
 
   waits(call: ActiveCall): void {
     this.#local = call
@@ -246,7 +245,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     this.#fail(error)
   }
 
-  // On another one.
+  // Callbacks of the connection to another node.
 
   get requestHead(): string {
     const { callId, route, length, headers } = this
@@ -285,7 +284,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   }
 }
 
-/** Unread until a node wants it, so that one that refuses leaves it for the next. */
+/** Reads the body lazily, so that a node that refuses leaves it intact for the next. */
 function piecesOf(body: ReadableStream<Uint8Array>): Pieces {
   let reader: ReadAhead | undefined
   return {

@@ -10,13 +10,13 @@ export interface PlacedCount {
 export class PlacementStats {
   readonly #here = new Map<Why, number>()
   readonly #other = new Map<Why, number>()
-  /** Found a warm free place here, and were not placed. */
+  /** Calls that found a free warm slot here and skipped placement. */
   direct = 0
-  /** Came from other nodes. */
+  /** Calls that other nodes sent here. */
   served = 0
   /** Tries that a node refused, or that were lost, before the call began. */
   refused = 0
-  /** Taken back while they waited, to run sooner elsewhere. */
+  /** Waiting calls that were taken back to run sooner elsewhere. */
   moved = 0
   /** Time between nodes, of all calls that ran on others. */
   wayMs = 0

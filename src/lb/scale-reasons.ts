@@ -2,7 +2,7 @@
 import type { Finding, Lack } from './scale.ts'
 import { periodS, periodsMax } from './usage.ts'
 
-/** Shorter waits are no part of the story. */
+/** Shorter waits are not mentioned. */
 const waitMsMin = 100
 
 const fullTexts: Readonly<Record<Lack, string>> = {

@@ -1,22 +1,20 @@
 /**
- * Whether the cluster needs another machine, or could do with fewer: from what its nodes went
- * through in the last minutes to a hint. Nothing is remembered between two hints, so all nodes come
- * to the same one.
+ * The scale hint: whether the cluster needs more machines or fewer, from its nodes' usage in the
+ * last minutes. It keeps no state, so all nodes give the same hint.
  *
- * `out` needs calls that more memory or more cores would have helped, on most nodes: where the
- * others have room, another machine is not what is missing. What a function's own limits cause no
- * machine mends, nor what a single call takes to compute. `in` needs long quiet, and that the nodes
- * which are left would have carried all there was, with room to spare. Between the two is a wide
- * gap, and `out` ends later than it begins, so that the hint does not flip.
+ * `out` needs a shortage of memory or cores on most nodes. Waits caused by a function's own limits,
+ * or by a single call that computes, do not count, since no machine would help. `in` needs a long
+ * quiet period whose load the remaining nodes could have carried with headroom. The gap between the
+ * two, and hysteresis on `out`, keep the hint from flapping.
  */
 import { type NodeUsage, periodsMax, type Usage } from './usage.ts'
 
 /** The nodes that take calls; those that drain or leave do not count. */
 export interface ScaleView {
   readonly nodes: readonly NodeUsage[]
-  /** Names of those that could not be asked. */
+  /** Names of the nodes that could not be asked. */
   readonly missing: readonly string[]
-  /** With fewer nodes than voters, fewer could be lost at the same time. */
+  /** The lower bound for `in`: fewer nodes would tolerate fewer failures. */
   readonly voters: number
 }
 
@@ -24,13 +22,13 @@ export interface ScaleHint {
   readonly hint: 'out' | 'in' | 'steady'
   /** How many nodes there should be. */
   readonly wanted: number
-  /** How many there are, with those that could not be asked. */
+  /** The current number of nodes, including missing ones. */
   readonly there: number
-  /** The weightiest first; never empty. */
+  /** The most important first; never empty. */
   readonly findings: readonly Finding[]
 }
 
-/** What calls lacked: memory for functions, cores, or time of fnd's own thread. */
+/** The scarce resource: memory for functions, cores, or time of fnd's own thread. */
 export type Lack = 'memory' | 'cores' | 'fnd'
 
 export type Finding =
@@ -42,18 +40,18 @@ export type Finding =
       readonly waitMs: number
       readonly refused: number
     }
-  /** Lacks that are no reason for another machine: not for long enough, or not on most nodes. */
+  /** A shortage that was too brief, or on too few nodes, to justify another machine. */
   | { readonly code: 'brief' | 'uneven' }
   | { readonly code: 'missing'; readonly names: readonly string[] }
   | { readonly code: 'voters'; readonly nodes: number }
-  /** Since when the nodes are these. */
+  /** The membership changed `periods` ago. */
   | { readonly code: 'changed'; readonly periods: number }
-  /** What `left` nodes would have had to carry: too much, or little enough. */
+  /** The load that `left` nodes would have carried: too much, or little enough. */
   | ({ readonly code: 'load' | 'quiet'; readonly left: number } & Load)
 
 export interface Load {
   readonly of: Lack
-  /** Of what is left of it, at the busiest time. */
+  /** Peak use as a share of the remaining capacity. */
   readonly share: number
 }
 
@@ -67,14 +65,14 @@ const wellMin = 18
 const waitMsMax = 200
 /** From this share on cores are full, and so is fnd's own thread. */
 const fullShare = 0.9
-/** How much is missing does not show while all is full: a quarter more, and then another look. */
+/** Saturated nodes do not show how much is missing: add a quarter, then measure again. */
 const growth = 0.25
-/** What may be in use on the nodes that are left when others go. */
+/** Highest acceptable use on the remaining nodes after scaling in. */
 const leftShareMax: Readonly<Record<Lack, number>> = { memory: 0.8, cores: 0.6, fnd: 0.6 }
 
 export function scaleHint({ nodes: asked, missing, voters }: ScaleView): ScaleHint {
   const there = asked.length + missing.length
-  // What was before the youngest node came says nothing of the nodes that there are now.
+  // Usage from before the newest node joined does not describe the current cluster.
   const length = Math.min(periodsMax, ...asked.map(({ periods }) => periods.length))
   const nodes = asked.map(node => latest(node, length))
   const unasked: Finding[] = missing.length > 0 ? [{ code: 'missing', names: missing }] : []
@@ -135,7 +133,7 @@ function shortSince(nodes: readonly NodeUsage[], length: number): number | undef
   return since
 }
 
-/** What was lacking, by how many nodes lacked it. */
+/** The shortages, ordered by how many nodes had them. */
 function lacksOf(nodes: readonly NodeUsage[]): (Finding & { readonly nodes: number })[] {
   const lacks = allLacks.map(code => {
     const short = nodes
@@ -161,7 +159,7 @@ function passedLacks(nodes: readonly NodeUsage[]): Finding[] {
   return [...lacks, { code: isMost(short, nodes) ? 'brief' : 'uneven' }]
 }
 
-/** What would have been scarcest if only `left` nodes had been there, whichever go. */
+/** The scarcest resource with only `left` nodes, whichever are removed. */
 function heaviest(nodes: readonly NodeUsage[], left: number): Load {
   const loads = allLacks.map(of => {
     const rooms = nodes.map(node => roomOf(node, of)).sort((a, b) => a - b)

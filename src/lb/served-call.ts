@@ -24,7 +24,7 @@ export interface Pieces {
 }
 
 export interface ServedCallParts {
-  /** Places of the function that are free now. */
+  /** The function's free slots. */
   readonly free: () => number
   readonly withdraw: (call: ActiveCall) => boolean
 }
@@ -95,7 +95,7 @@ function piecesOf(body: ReadableStream<Uint8Array>): Pieces {
   const reader = new ReadAhead(body)
   return {
     next: () => reader.read(),
-    // How it ends is no news to whoever leaves.
+    // The rest is cancelled, so an error no longer matters.
     leave: () => void reader.cancel().then(undefined, () => undefined),
   }
 }

@@ -1,4 +1,4 @@
-/** What a node went through in the last minutes, from regular looks: calls pay nothing for it. */
+/** A node's resource usage in the last minutes. Sampled, so that it adds nothing to a call. */
 import { FndError } from '../errors.ts'
 import type { Strain } from '../exec/pool/inventory.ts'
 
@@ -10,11 +10,11 @@ export interface Usage {
   readonly own: number
   /** Calls under way that could as well have run elsewhere, on average. */
   readonly calls: number
-  /** The most that instances took, idle ones included. */
+  /** Peak memory of instances, including idle ones. */
   readonly memoryMb: number
-  /** How long a call waited for a place at most, save where its function's own limits are why. */
+  /** The longest wait for a slot, unless caused by the function's own limits. */
   readonly waitMs: number
-  /** The same where want of memory is why. */
+  /** The longest wait that was caused by a lack of memory. */
   readonly memoryWaitMs: number
   /** Calls refused at once for want of memory. */
   readonly refused: number
@@ -26,7 +26,7 @@ export interface NodeUsage {
   readonly name: string
   readonly cores: number
   readonly memoryMb: number
-  /** The oldest first, `periodsMax` at most: since it started, and since nodes came or went. */
+  /** Oldest first, at most `periodsMax`, since the last restart or change of membership. */
   readonly periods: readonly Usage[]
 }
 
@@ -65,7 +65,7 @@ export class UsageHistory {
     this.#periods = [...this.#periods, usage].slice(-periodsMax)
   }
 
-  /** Nodes came or went: what was before says nothing about how it is with these. */
+  /** Discards the history, because the membership changed. */
   restart(): void {
     this.#looks = []
     this.#periods = []
@@ -105,7 +105,7 @@ export function figuresOf({ id, name, cores, memoryMb, periods }: NodeUsage): No
 
 const names = ['cores', 'own', 'calls', 'memoryMb', 'waitMs', 'memoryWaitMs', 'refused'] as const
 
-/** What another node tells of itself. Throws `FndError` where that makes no sense. */
+/** Parses another node's usage. Throws `FndError` if malformed. */
 export function usageFrom(head: unknown): Omit<NodeUsage, 'id' | 'name'> {
   const { cores, memoryMb, periods } = (head ?? {}) as Partial<NodeUsage>
   const isAmount = (value: unknown) => Number.isFinite(value) && (value as number) >= 0

@@ -72,7 +72,7 @@ export class Autopilot implements Governor {
     const prng = this.#prng
     const lost = [...this.#rows.keys()].filter(id => this.#cluster.isLost(id))
     for (const id of lost) {
-      // They have to be told that it does not come back; its successor takes its seat before that.
+      // They have to be told that it does not come back; its successor takes its vote before that.
       if (this.isPeaceful || prng.chance(0.5)) this.#set(id, 'leaving')
     }
     const living = [...this.#rows.values()].filter(({ id }) => !this.#cluster.isLost(id))

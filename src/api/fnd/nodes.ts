@@ -180,10 +180,10 @@ const drainRoute = route(
 const undrainRoute = route('End the draining of a node', 'It takes calls again.', 'Node')
 const promoteRoute = route(
   'Make a node a voter',
-  'It takes the seat of another one, so that the number of voters stays odd.',
+  'It replaces another one, so that the number of voters stays odd.',
   'Node',
 )
-const demoteRoute = route('Make a voter a learner', 'Another node takes its seat.', 'Node')
+const demoteRoute = route('Make a voter a learner', 'Another node takes its vote.', 'Node')
 
 const transferRoute = {
   body: transferBody,

@@ -1,7 +1,6 @@
 /**
- * Brings bundles to this node from others, by hash. What a call waits for goes before what is
- * fetched ahead; each bundle is fetched once at a time, from one node after the other until one
- * gives the right bytes.
+ * Fetches bundles from other nodes, by hash. Bundles that calls wait for go before prefetches.
+ * There is one fetch per bundle at a time, which tries node after node until the bytes verify.
  */
 import { AssertionError, FndError } from '../../errors.ts'
 import type { Logger } from '../../log.ts'
@@ -14,13 +13,13 @@ export interface FetchParts {
   readonly bundles: Pick<Bundles, 'get' | 'put'>
   readonly peers: Pick<Peers, 'download' | 'states'>
   readonly self: () => NodeId
-  /** What functions refer to, and so must be here though nobody asks. */
+  /** Hashes of the bundles that functions refer to; these are prefetched. */
   readonly referenced: () => ReadonlySet<string>
   readonly log: Logger
   readonly fetchesMax: number
   /** A transfer without a byte for so long is given up. */
   readonly stallMs: number
-  /** What could not be fetched ahead is tried again after this time, which doubles. */
+  /** First delay before a failed prefetch is retried; doubles each time. */
   readonly retryMs: number
   /** Ends all fetches with `shutting-down`. */
   readonly closing: AbortSignal
@@ -29,7 +28,7 @@ export interface FetchParts {
 export interface FetchStats {
   readonly fetchedTotal: number
   readonly fetchedBytesTotal: number
-  /** Attempts at one node. */
+  /** Failed attempts, counting each node that was tried. */
   readonly failuresTotal: number
   /** Bundles that functions refer to, that are on their way here or cannot be had. */
   readonly missing: number
@@ -50,7 +49,7 @@ const retryMsMax = 60_000
 export class BundleFetcher {
   readonly #parts: FetchParts
   readonly #fetches = new Map<string, Fetch>()
-  /** Fetched ahead in vain. */
+  /** Hashes whose prefetch failed. */
   readonly #missed = new Set<string>()
   #retryMs: number
   #timer: ReturnType<typeof setTimeout> | undefined
@@ -174,7 +173,7 @@ export class BundleFetcher {
       const got = await this.#from(id, hash)
       if (!(got instanceof FndError)) return got
       if (this.#isClosed) break
-      // Of this node's own disk: another peer would not help.
+      // This node's own disk is full, so another peer would not help.
       if (got.code === 'disk-full') throw got
       if (got.code !== 'bundle-not-found') failures.push(`node ${id}: ${got.message}`)
     }

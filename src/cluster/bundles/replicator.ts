@@ -1,6 +1,6 @@
 /**
- * The bundles of a cluster: a deploy is answered when a majority of the voters has its code on the
- * disk. The other nodes get it behind that, and what a node misses it fetches (`bundle-fetch.ts`).
+ * Replicates bundles: a deploy is answered when a majority of the voters has its code on disk. The
+ * other nodes get it afterwards, and fetch what they missed (`fetch.ts`).
  */
 import { AssertionError, FndError } from '../../errors.ts'
 import type { Logger } from '../../log.ts'
@@ -22,16 +22,16 @@ export interface ReplicationParts {
 }
 
 export interface ReplicationTiming {
-  /** A deploy is refused when for so long no voter takes anything or confirms. */
+  /** A deploy is refused when no voter makes progress for this long. */
   readonly quorumMs: number
-  /** And after this time, however much comes. */
+  /** A deploy is refused after this long, regardless of progress. */
   readonly quorumMsMax: number
   readonly askMs: number
-  /** Between two attempts at one voter; doubles. */
+  /** First delay between attempts at one voter; doubles each time. */
   readonly retryMs: number
   /** A fetch without a byte for so long is given up. */
   readonly stallMs: number
-  /** Between two attempts to fetch ahead; doubles. */
+  /** First delay between attempts to prefetch; doubles each time. */
   readonly aheadRetryMs: number
 }
 
@@ -100,8 +100,8 @@ export class BundleReplicator implements AsyncDisposable {
   }
 
   /**
-   * As `Bundles.put`, and besides that on a majority of the voters. Rejects with `FndError`
-   * `no-quorum` when it is not: then it is kept here, and putting it again goes on from there.
+   * Like `Bundles.put`, and replicates to a majority of the voters. On `FndError` `no-quorum` the
+   * bundle is kept here, and a repeated put resumes the replication.
    */
   async put(
     hash: string,
@@ -117,7 +117,7 @@ export class BundleReplicator implements AsyncDisposable {
     return this.#parts.bundles.get(hash)
   }
 
-  /** False when it is not here. Rejects with `FndError` `no-quorum` as `put` does. */
+  /** Replicates a stored bundle; false if it is not here. Rejects as `put` does. */
   async confirm(hash: string): Promise<boolean> {
     if (!this.#parts.bundles.keep(hash)) return false
     await this.#secure(hash)
@@ -129,7 +129,7 @@ export class BundleReplicator implements AsyncDisposable {
     return this.#fetcher.ensure(hash)
   }
 
-  /** A function refers to it: it is fetched ahead of the first call. */
+  /** Prefetches a bundle that a function refers to. */
   want(hash: string): void {
     this.#fetcher.want(hash)
   }
@@ -162,7 +162,7 @@ export class BundleReplicator implements AsyncDisposable {
     for (const id of learners.filter(one => !round.asks(one))) this.#offerBehind(id, hash)
   }
 
-  /** Offers it to one voter until that has it, or nobody waits for that any more. */
+  /** Offers a bundle to one voter until it has it or the round is over. */
   async #convince(round: ReplicationRound, id: NodeId, hash: string): Promise<void> {
     for (let delayMs = this.#timing.retryMs; ; delayMs = Math.min(2 * delayMs, 2000)) {
       const refusal = await this.#offer(id, hash, () => round.progress())
@@ -176,12 +176,12 @@ export class BundleReplicator implements AsyncDisposable {
 
   #offerBehind(id: NodeId, hash: string): void {
     this.#behind = this.#behind.then(async () => {
-      // What goes wrong is counted; the node fetches it when it needs it.
+      // A failure is only counted: the node fetches the bundle when it needs it.
       if (!this.#isClosed) await this.#offer(id, hash, () => undefined)
     })
   }
 
-  /** Undefined when the node has it on its disk. */
+  /** Resolves with the error, or with undefined once the node has the bundle on disk. */
   #offer(id: NodeId, hash: string, onProgress: () => void): Promise<FndError | undefined> {
     const key = `${id} ${hash}`
     const running = this.#offers.get(key)

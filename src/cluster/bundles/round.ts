@@ -1,4 +1,4 @@
-/** The wait for a majority of the voters to have a bundle: who has it, and for how long to wait. */
+/** Waits, with timeouts, until a majority of the voters has a bundle. */
 import { FndError } from '../../errors.ts'
 import type { ConfState, NodeId } from '../../raft/types.ts'
 
@@ -22,7 +22,7 @@ function needed(ids: readonly NodeId[]): number {
 }
 
 export class ReplicationRound {
-  /** Voters but this node. */
+  /** The voters other than this node. */
   readonly others: readonly NodeId[]
   /** Rejects with `FndError` `no-quorum`. */
   readonly settled: Promise<void>
@@ -55,7 +55,7 @@ export class ReplicationRound {
     return this.others.includes(id) || this.#held.has(id)
   }
 
-  /** A voter took some of it. */
+  /** Restarts the stall timeout: a voter received more bytes. */
   progress(): void {
     this.#progressMs = performance.now()
   }

@@ -1,4 +1,4 @@
-/** What other nodes ask of this one: whether it has a bundle, to take one, to give one. */
+/** Peer handlers that check for a bundle, receive one, and send one. */
 import { AssertionError, FndError } from '../../errors.ts'
 import type { Bundle, Bundles } from '../../store/bundles.ts'
 import type { PeerHandlers } from '../link/types.ts'
@@ -16,7 +16,7 @@ export class BundleServer implements AsyncDisposable {
   constructor(bundles: Bundles, stallMs = stallMsDefault) {
     this.handlers = {
       calls: {
-        // Whoever asks counts on it, so it must not be collected just then.
+        // The peer will count this copy, so it must not be garbage-collected right now.
         'bundle.has': async call => ({ head: { isHeld: bundles.keep(hashOf(call.head)) } }),
       },
       uploads: {
@@ -55,7 +55,7 @@ export class BundleServer implements AsyncDisposable {
   }
 }
 
-/** What the disk refuses, or was removed meanwhile, is this node's trouble and no bug. */
+/** Turns read errors into `FndError`: a failing disk or a removed file is not a bug. */
 async function* readable(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   try {
     yield* chunks

@@ -1,4 +1,4 @@
-/** What travels between nodes of a bundle: names and sizes of requests, and the tar's bytes. */
+/** Parsing of bundle requests between nodes, and supervision of their transfers. */
 import { FndError } from '../../errors.ts'
 
 /** The `hash` of a request. Throws `FndError`. */
@@ -48,7 +48,7 @@ export async function* watched(
       yield step.value
     }
   } finally {
-    // Nobody waits for a peer that hangs; it has been given up, and how that ends is no news.
+    // Not awaited: the peer may hang, and the transfer has been given up already.
     if (!isOver) void chunks.return?.().then(undefined, () => undefined)
   }
 }

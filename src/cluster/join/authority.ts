@@ -30,7 +30,7 @@ const fileNames = {
 /** PEM texts. */
 export type ClusterFiles = Readonly<Record<keyof typeof fileNames, string>>
 
-/** Looked at that often whether it is time to renew, at most. */
+/** Longest interval between checks whether the certificate is due for renewal. */
 const renewCheckMsMax = 60 * 60 * 1000
 
 /** Writes what is given; each file is whole or absent, and on the disk when this resolves. */
@@ -40,13 +40,13 @@ export async function writeClusterFiles(
 ): Promise<void> {
   const dir = clusterDir(dataDir)
   await makeDir(dir, 0o700)
-  // At the same time, since a first start waits for it: no order of theirs is relied on.
+  // In parallel, since a first start waits for this and the order does not matter.
   const pathOf = (name: string) => join(dir, fileNames[name as keyof ClusterFiles])
   await Promise.all(Object.entries(files).map(([name, text]) => writeWhole(pathOf(name), text)))
   await fsyncDir(dir)
 }
 
-/** For a directory that becomes another cluster's by recovery; what else is there stays. */
+/** Removes the certificates and keys when recovery turns a directory into a new cluster. */
 export async function removeClusterFiles(dataDir: string): Promise<void> {
   const dir = clusterDir(dataDir)
   await makeDir(dir, 0o700)
@@ -70,7 +70,7 @@ function readFile(dataDir: string, name: keyof ClusterFiles): string | undefined
 export interface AuthorityOptions extends PeerName {
   readonly dataDir: string
   readonly wallMs: () => number
-  /** Of a node's certificate. */
+  /** Lifetime of a node's certificate. */
   readonly lifeMs?: number
   /** Makes a new authority where there is none: only for the first node of a cluster. */
   readonly isFirst: boolean
@@ -117,12 +117,12 @@ export class Authority {
     return authority
   }
 
-  /** What this node shows to others. */
+  /** This node's TLS credentials. */
   get credentials(): Credentials {
     return { authority: this.#pair.certificate, certificate: this.#certificate, key: this.#key }
   }
 
-  /** With the key: for nodes that join, and for nothing else. */
+  /** The authority with its private key. Only for nodes that join. */
   get pair(): AuthorityPair {
     return this.#pair
   }
@@ -132,7 +132,7 @@ export class Authority {
     return Date.parse(new X509Certificate(this.#certificate).validTo)
   }
 
-  /** A certificate for a node that joins. Throws when the key is none that fits. */
+  /** Issues a certificate for a joining node. Throws if the key is unsuitable. */
   issue(nodeId: number, publicKey: string): Promise<string> {
     const { clusterId, wallMs } = this.#options
     const request = { clusterId, nodeId, publicKey, nowMs: wallMs(), lifeMs: this.#lifeMs }
@@ -144,7 +144,7 @@ export class Authority {
     return this.#renew(undefined)
   }
 
-  /** `made`: an authority that is not on the disk yet. It has signed nothing else before it is. */
+  /** `made` is a new authority, which is written to disk before it signs anything else. */
   async #renew(made: AuthorityPair | undefined): Promise<void> {
     const { publicKey, privateKey } = makeKeyPair()
     const certificate = await this.issue(this.#options.nodeId, publicKey)

@@ -9,10 +9,10 @@ import { nodeUri, type PeerName, tlsName } from '../link/identity.ts'
 
 const dayMs = 24 * 60 * 60 * 1000
 
-/** Certificates begin to hold this long before they are made: clocks of members may differ. */
+/** Certificates are backdated by this much, since members' clocks may differ. */
 export const backdatedMs = dayMs
 
-/** Of a node's certificate, unless told otherwise. */
+/** Default lifetime of a node's certificate. */
 export const nodeLifeMsDefault = 90 * dayMs
 
 /** The authority outlives the machines; nothing renews it. */
@@ -61,7 +61,7 @@ export interface NodeRequest extends PeerName {
   readonly lifeMs: number
 }
 
-/** PEM. Throws when the public key is none, or not on P-256. */
+/** Returns PEM. Throws if the public key is malformed or not on P-256. */
 export function issueNode(authority: AuthorityPair, request: NodeRequest): Promise<string> {
   const { clusterId, nodeId, nowMs, lifeMs } = request
   const key = createPublicKey(request.publicKey)
@@ -186,7 +186,7 @@ function extensionsOf(
   ]
 }
 
-/** Of the public key, whether that or its private key is given. */
+/** DER of the public key, given the PEM of either key of a pair. */
 function derOf(pem: string): Buffer {
   return createPublicKey(pem).export({ type: 'spki', format: 'der' })
 }
@@ -200,7 +200,7 @@ function keyIdOf(pem: string): ArrayBuffer {
   return bufferOf(hash.subarray(0, 20))
 }
 
-/** The library takes buffers for all of their bytes, which those of Node are not. */
+/** The library reads whole `ArrayBuffer`s, and a `Buffer` may be a view into a shared pool. */
 function bufferOf(bytes: Uint8Array): ArrayBuffer {
   return new Uint8Array(bytes).buffer
 }

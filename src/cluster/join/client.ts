@@ -1,7 +1,7 @@
 /**
- * The joining node's side. It verifies the cluster before it says anything: by the token's hash,
- * or, without a token, by holding on to the authority that it saw first, whose key is part of the
- * fingerprint that an operator compares. Writes nothing: what it returns makes a member.
+ * The joining node's side. It verifies the cluster before it sends anything: by the token's hash
+ * or, without a token, by pinning the first authority that it sees, whose key is part of the
+ * fingerprint that an operator compares. It writes nothing; the caller stores the result.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { FndError } from '../../errors.ts'
@@ -43,7 +43,7 @@ export interface JoinOptions {
   readonly version: string
   readonly commandVersion: number
   readonly wallMs: () => number
-  /** For people who watch: told when it changes. */
+  /** Called when the step changes, for the operator's terminal. */
   readonly onProgress: (step: JoinStep) => void
   /** Given up after so long without reaching a leader. Waiting for approval does not count. */
   readonly patienceMs?: number
@@ -54,7 +54,7 @@ export interface JoinOptions {
 export type JoinStep =
   /** A member could not be used; others are tried, and then all again. */
   | { readonly kind: 'trying'; readonly target: string; readonly reason: string }
-  /** Until `fnd nodes approve <fingerprint>`. */
+  /** Waiting for `fnd nodes approve <fingerprint>`. */
   | { readonly kind: 'waiting'; readonly target: string; readonly fingerprint: string }
 
 export interface JoinResult extends JoinGrant {
@@ -64,7 +64,7 @@ export interface JoinResult extends JoinGrant {
   readonly authorityHash: string
 }
 
-/** What of it goes to `<data>/cluster`. */
+/** The parts of the result that are stored in `<data>/cluster`. */
 export function clusterFilesOf(result: JoinResult): ClusterFiles {
   return {
     authority: result.authority.certificate,
@@ -76,10 +76,10 @@ export function clusterFilesOf(result: JoinResult): ClusterFiles {
 
 const patienceMsDefault = 60_000
 const connectTimeoutMs = 5000
-/** Between two rounds over all targets: growing from the first to the last. */
+/** Bounds of the growing pause between rounds over all targets. */
 const pauseMsMin = 100
 const pauseMsMax = 2000
-/** A member that lets us wait says every second that it lives. */
+/** While approval is pending, the member sends a keepalive every second. */
 const silentMsMax = 15_000
 const targetsMax = 32
 
@@ -87,7 +87,7 @@ type Outcome =
   | { readonly kind: 'granted'; readonly grant: JoinGrant }
   /** The cluster has said no; to ask again, or another member, would not change it. */
   | { readonly kind: 'refused'; readonly reason: string }
-  /** This target is not one of the cluster, or of none. */
+  /** The target belongs to another cluster, or is not fnd. */
   | { readonly kind: 'wrong'; readonly reason: string }
   | { readonly kind: 'later'; readonly reason: string }
   | { readonly kind: 'elsewhere'; readonly address: string; readonly token: string }
@@ -104,7 +104,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
 class Joining {
   readonly #options: JoinOptions
   readonly #keys: KeyPair = makeKeyPair()
-  /** Of the authority: pinned by the token, else by the first that was seen. */
+  /** Hash of the expected authority: from the token, or else the first one seen. */
   #pin: Buffer | undefined
   #token: string
   #targets: Endpoint[]
@@ -149,7 +149,7 @@ class Joining {
     }
   }
 
-  /** Puts what was learned of other members to use; returns why this one was of none. */
+  /** Adds the members that an outcome names to the targets; returns why this attempt failed. */
   #follow(outcome: Exclude<Outcome, { kind: 'granted' | 'refused' }>, at: number): string {
     if (outcome.kind === 'elsewhere') {
       const leader = parseEndpoint(outcome.address, 0)
@@ -166,7 +166,7 @@ class Joining {
     return leaderless
   }
 
-  /** Into the list of this round; once only, since the next rounds come to it anyway. */
+  /** Inserts a new target into the current round. */
   #learn(endpoint: Endpoint, at: number): void {
     const text = formatEndpoint(endpoint)
     const isKnown = this.#targets.some(target => formatEndpoint(target) === text)
@@ -210,7 +210,7 @@ class Joining {
     return outcome
   }
 
-  /** Once for each reason in a row. */
+  /** Reports a failed attempt, unless the reason is the same as last time. */
   #tell(endpoint: Endpoint, reason: string): void {
     const target = formatEndpoint(endpoint)
     if (this.#told.get(target) === reason) return
@@ -248,7 +248,7 @@ class Joining {
     })
   }
 
-  /** What each frame leads to; undefined: the conversation goes on. */
+  /** Handlers by frame kind. Each returns an outcome, or undefined to continue. */
   #steps(link: Link, target: Endpoint) {
     let isGreeted = false
     let isVerified = false
@@ -262,7 +262,7 @@ class Joining {
       }
       if (kind === frameKinds.welcome && !isGreeted) {
         isGreeted = true
-        // Whether the two fit was judged by the member, who knows the same as we do.
+        // The member has already checked that the two hellos are compatible.
         return parseHello(value) === undefined ? stranger : undefined
       }
       if (kind === frameKinds.join && isGreeted && !isVerified) {
@@ -279,7 +279,7 @@ class Joining {
     }
   }
 
-  /** Whether the one that we talk to is of the cluster that we want. A sentence if not. */
+  /** Returns why the peer is not of the expected cluster; undefined if it is. */
   #verify(link: Link, value: unknown): string | undefined {
     const { authority } = (value ?? {}) as Record<string, unknown>
     const pem = typeof authority === 'string' ? certificateFrom(authority) : undefined
@@ -352,7 +352,7 @@ function certificateFrom(pem: string): X509Certificate | undefined {
   try {
     return new X509Certificate(pem)
   } catch (cause) {
-    // The text is the other side's: whatever the parser dislikes, it is no certificate.
+    // The text is untrusted: any parse error means that it is not a certificate.
     if (cause instanceof Error) return undefined
     throw cause
   }

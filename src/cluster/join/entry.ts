@@ -1,7 +1,7 @@
 /**
- * Who this node is to be, when its data directory holds no log yet: the first of a new cluster, or
- * what the cluster that it joins makes of it. What the cluster shares is on the disk before the log
- * is, so that a crash between the two only joins once more, as the same node.
+ * Gives an identity to a node whose data directory has no log yet: as the first of a new cluster,
+ * or by joining one. The cluster's keys are written before the log, so that after a crash between
+ * the two the node simply joins again, with the same id.
  */
 import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
@@ -28,9 +28,9 @@ export interface EntryOptions {
 
 export interface Entry {
   readonly identity: Identity
-  /** Where the peer port is to listen: fixed when others were told of it already. */
+  /** The peer port to listen on; fixed if it was already advertised. */
   readonly port: number
-  /** Members to begin with, and what the new ones share. */
+  /** The initial members and the cluster's keys, if this node joined. */
   readonly joined: JoinResult | undefined
 }
 
@@ -49,7 +49,7 @@ export async function enter(options: EntryOptions): Promise<Entry> {
   return { identity: { clusterId, nodeId, uuid }, port: told, joined }
 }
 
-/** Made with the directory; the same when joining is tried again. */
+/** The data directory's uuid, which stays the same across attempts to join. */
 async function ownUuid(dataDir: string): Promise<string> {
   const dir = clusterDir(dataDir)
   const path = join(dir, 'uuid')
@@ -67,8 +67,8 @@ async function ownUuid(dataDir: string): Promise<string> {
 }
 
 /**
- * From here on the log holds it. Left behind, it would give a node whose log was removed and that
- * joins again the id of its former self, which has voted for what it does not remember.
+ * Removes the uuid file once the log holds the uuid. Otherwise a node whose log was deleted would
+ * rejoin under its old id, having forgotten its votes.
  */
 export async function forgetUuid(dataDir: string): Promise<void> {
   const dir = clusterDir(dataDir)

@@ -1,9 +1,9 @@
 /**
- * Who on this machine is at the other end of a connection. Functions reach the peer port as
- * everything on the machine does (docs/isolation.md), and what a joining node is given rules the
- * cluster: so a loopback address alone proves nothing. A process is trusted that runs as root or
- * as this node's user, in the namespaces of this node: such a process could read the data
- * directory as well. The kernel knows: it lists sockets with their inodes, and who has them open.
+ * Identifies the local process at the other end of a TCP connection, for joins without a token. A
+ * loopback address proves nothing: functions can reach the peer port too (docs/isolation.md), and a
+ * joining node is given the cluster's keys. A process is trusted if it runs as root or as this
+ * node's user, in this node's namespaces, since it could read the data directory anyway. /proc
+ * lists each socket's inode and the processes that have it open.
  */
 import { readdir, readFile, readlink, stat } from 'node:fs/promises'
 
@@ -31,7 +31,7 @@ export async function isTrustedLocalProcess(ends: Ends): Promise<boolean> {
   return trusts.every(isTrusted => isTrusted)
 }
 
-/** The other end's line: what is remote to us is local to it. Columns: proc_net_tcp of Linux. */
+/** Finds the inode of the other end's socket in /proc/net/tcp: our remote is its local. */
 export function inodeOf(table: string, ends: Ends): string | undefined {
   for (const line of table.split('\n').slice(1)) {
     const columns = line.trim().split(/\s+/)
@@ -93,7 +93,7 @@ async function holdersOf(inode: string): Promise<Holder[]> {
   return holders
 }
 
-/** A container, or a function, has others than this node. */
+/** A container or a function has other namespaces than this node. */
 async function namespacesOf(pid: string): Promise<string | undefined> {
   const names = await Promise.all(['pid', 'user'].map(name => target(`/proc/${pid}/ns/${name}`)))
   return names.includes(undefined) ? undefined : names.join(' ')
@@ -111,7 +111,7 @@ async function target(path: string): Promise<string | undefined> {
   return await expected(readlink(path))
 }
 
-/** Processes end while they are looked at, others are not ours to look at, descriptors run out. */
+/** Ignores system errors: processes exit during the scan, access is denied, descriptors run out. */
 async function expected<T>(promise: Promise<T>): Promise<T | undefined> {
   try {
     return await promise

@@ -1,14 +1,14 @@
 /**
- * What a joining node and a member say to each other after their hellos, as JSON. Pure. In order:
- * the member shows the authority; the node, once it has verified that, says who it is; the member
- * lets it wait, sends it to the leader, or takes it in.
+ * The JSON messages of the join protocol, which follow the hellos. Pure. The member sends the
+ * authority; the joining node verifies it and sends its request; the member makes it wait,
+ * redirects it to the leader, or admits it.
  */
 import type { NodeId } from '../../raft/types.ts'
 import { parseEndpoint } from '../link/hello.ts'
 import { clusterIdPattern } from '../link/identity.ts'
 import type { AuthorityPair } from './certificates.ts'
 
-/** Of one frame in either direction. */
+/** Size limit of a frame in either direction. */
 export const joinFrameBytesMax = 1024 * 1024
 
 export interface JoinRequest {
@@ -26,14 +26,14 @@ export interface JoinRequest {
   readonly address: string
 }
 
-/** While it lasts. */
+/** A member's interim answer. */
 export type JoinProgress =
   | { readonly state: 'waiting'; readonly fingerprint: string }
-  /** To the leader. `token` stands for what was proved already, `''` if nothing was. */
+  /** Redirect to the leader. `token` is set if this member has authenticated the node already. */
   | { readonly state: 'redirect'; readonly address: string; readonly token: string }
   | { readonly state: 'no-leader'; readonly addresses: readonly string[] }
 
-/** What makes a member. Holds secrets: it goes to files of mode 0600 and nowhere else. */
+/** A member's final answer. Holds secrets: it goes to files of mode 0600 and nowhere else. */
 export interface JoinGrant {
   readonly clusterId: string
   readonly nodeId: NodeId
@@ -82,7 +82,7 @@ export function faultOfRequest(value: unknown): string | undefined {
   return undefined
 }
 
-/** Undefined when it is none. */
+/** Undefined if malformed. */
 export function parseProgress(value: unknown): JoinProgress | undefined {
   const fields = fieldsOf(value)
   const { state, fingerprint, address, token, addresses } = fields
@@ -95,7 +95,7 @@ export function parseProgress(value: unknown): JoinProgress | undefined {
   return undefined
 }
 
-/** Undefined when it is none. */
+/** Undefined if malformed. */
 export function parseGrant(value: unknown): JoinGrant | undefined {
   const grant = fieldsOf(value)
   const authority = fieldsOf(grant.authority)

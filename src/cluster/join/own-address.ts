@@ -1,4 +1,4 @@
-/** What this machine is called by others. */
+/** Finds the address at which other machines reach this one. */
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
@@ -31,7 +31,7 @@ async function addressTowards(host: string): Promise<string | undefined> {
       socket.close()
     }
   } catch (cause) {
-    // No such name, or no route: whoever connects there will say so.
+    // An unknown name or a missing route is reported later, by the real connection.
     if ((cause as NodeJS.ErrnoException).code !== undefined) return undefined
     throw cause
   }

@@ -23,17 +23,17 @@ import {
 import { judgeToken, mintToken } from './token.ts'
 
 const pendingMax = 64
-/** From one address, so that one machine cannot keep the others from being seen. */
+/** A limit per address, so that one machine cannot fill the list. */
 const pendingPerAddressMax = 8
 const pendingLifeMsDefault = 60 * 60 * 1000
 
 /** How often a waiting node hears that it waits, and whether somebody else leads. */
 const tickMs = 1000
 
-/** What a node that was vouched for here proves to the leader with. */
+/** Lifetime of the token that an authenticated node gets with its redirect to the leader. */
 const passLifeMs = 5 * 60 * 1000
 
-/** Who leads, as far as this node knows. */
+/** The leader, as far as this node knows. */
 export type Leader =
   | { readonly kind: 'self' }
   | { readonly kind: 'other'; readonly address: string }
@@ -47,8 +47,8 @@ export interface JoinServerOptions {
   /** Peer addresses of the members. */
   readonly addresses: () => readonly string[]
   /**
-   * Commits `node.join`. The same uuid gets the same id again. An `FndError` refuses the node in
-   * its words, or sends it to try again where it says that the same may succeed later.
+   * Commits `node.join`; the same uuid gets the same id again. An `FndError` refuses the node with
+   * its message or, if it is retryable, makes the node try again.
    */
   readonly propose: (
     request: JoinRequest,
@@ -64,11 +64,11 @@ export interface JoinServerOptions {
   readonly pendingLifeMs?: number
 }
 
-/** A node that waits for approval. Its texts come from anybody. */
+/** A node that waits for approval. Its strings are untrusted. */
 export interface PendingJoin {
   readonly fingerprint: string
   readonly name: string
-  /** Where it says that its peer port is. */
+  /** The peer address that it advertises. */
   readonly address: string
   /** Where it connects from. */
   readonly remoteAddress: string
@@ -100,14 +100,14 @@ export class JoinServer {
     })
   }
 
-  /** Lets it in. Throws `join-not-found`. Resolves when it is a member, with its id. */
+  /** Admits a pending node, and resolves with its id. Throws `join-not-found`. */
   async approve(fingerprint: string): Promise<NodeId> {
     const waiting = this.#mustWaiting(fingerprint)
     this.#forget(waiting)
     return await this.#grant(waiting.link, waiting.request)
   }
 
-  /** Turns it away. Throws `join-not-found`. */
+  /** Refuses a pending node. Throws `join-not-found`. */
   refuse(fingerprint: string): void {
     const waiting = this.#mustWaiting(fingerprint)
     this.#forget(waiting)
@@ -121,7 +121,7 @@ export class JoinServer {
     }
   }
 
-  /** Takes over a link whose hellos are done, for `PeerEvents.joiner`. Its time is short. */
+  /** Takes over a link after the hellos (`PeerEvents.joiner`). The handshake timeout still runs. */
   serve(link: Link, hello: Hello): void {
     const { authority } = this.#options
     link.reader.sizeMax = joinFrameBytesMax
@@ -158,7 +158,7 @@ export class JoinServer {
     }
     if (!isVouched) return this.#wait(link, request)
     await this.#grant(link, request).catch(error => {
-      // The joiner has been told; whoever is to know on this side has thrown it.
+      // The joiner has received the refusal already.
       assert(error instanceof FndError, 'a refusal of a node is an operational error')
     })
   }
@@ -194,7 +194,7 @@ export class JoinServer {
     onPending(waiting)
   }
 
-  /** Shows those who wait that we live, and sends them on when another node leads. */
+  /** Sends keepalives to pending nodes, and redirects them when another node leads. */
   #tick(): void {
     const { leader, addresses, pendingLifeMs = pendingLifeMsDefault } = this.#options
     const lead = leader()
@@ -274,7 +274,7 @@ function isKey(publicKey: string): boolean {
   try {
     return createPublicKey(publicKey).asymmetricKeyDetails?.namedCurve === 'prime256v1'
   } catch (cause) {
-    // The text is the joiner's: whatever the parser dislikes, it is no key.
+    // The text is untrusted: any parse error means that it is not a key.
     if (cause instanceof Error) return false
     throw cause
   }

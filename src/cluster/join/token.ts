@@ -1,7 +1,7 @@
 /**
  * Join tokens: `fnd-<hash of the authority>.<expiry>.<mac>`. The hash lets the joining node know
  * the cluster before it sends anything, the mac lets any member know the token without having
- * stored it. Whoever has the token may join until it expires.
+ * stored it. Any holder of the token may join until it expires.
  */
 import { createHmac, createPrivateKey, hkdfSync, timingSafeEqual } from 'node:crypto'
 import { authorityHash } from '../link/identity.ts'
@@ -9,7 +9,7 @@ import type { AuthorityPair } from './certificates.ts'
 
 export const tokenLifeMsDefault = 24 * 60 * 60 * 1000
 
-/** 128 bits: guesses are made over the network, against a clock. */
+/** 128 bits suffice: guesses need the network, and tokens expire. */
 const macBytes = 16
 
 const tokenPattern = /^fnd-([A-Za-z0-9_-]{43})\.([0-9a-z]{1,10})\.([A-Za-z0-9_-]{22})$/
@@ -28,7 +28,7 @@ export interface ParsedToken {
   readonly expiresMs: number
 }
 
-/** What a joining node can tell without the key. Undefined when it is no token at all. */
+/** Parses a token without verifying it. Undefined if malformed. */
 export function parseToken(token: string): ParsedToken | undefined {
   const [, hash, expiry] = tokenPattern.exec(token.trim()) ?? []
   if (hash === undefined || expiry === undefined) return undefined
@@ -36,7 +36,7 @@ export function parseToken(token: string): ParsedToken | undefined {
   return { authority: Buffer.from(hash, 'base64url'), expiresMs }
 }
 
-/** Why a member does not take this token: a sentence. Undefined: it is good. */
+/** Returns why a token is invalid; undefined if it is valid. */
 export function judgeToken(
   authority: AuthorityPair,
   token: string,

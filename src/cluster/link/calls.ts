@@ -1,7 +1,7 @@
 /**
- * A connection to a peer that is kept, for many requests at a time: small ones with their answers
- * here, heads and bodies of any size in `requests-{in,out}.ts`. The difference that matters
- * to a caller is whether a request may have been received: only if not is it safe to ask again.
+ * A persistent, multiplexed connection to a peer. Small requests and their answers are handled
+ * here, streamed ones in `requests-{in,out}.ts`. Errors tell the caller whether a request may have
+ * been received, since only otherwise is a retry safe.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -17,13 +17,13 @@ import { callBytesMax, type PeerHandlers } from './types.ts'
 
 export const callTimeoutMsDefault = 10_000
 
-/** Head and body, and what frames them. */
+/** Head and body, plus framing. */
 export const callFrameBytesMax = callBytesMax + 64 * 1024
 
-/** Of requests that wait because the peer or the network is slow. */
+/** Limit of the bytes queued for a slow peer or network. */
 const queueBytesMax = 64 * 1024 * 1024
 
-/** Of one peer, being carried out here; beyond these bytes no more is read from it. */
+/** Limits of one peer's requests in progress here; beyond the bytes, reading pauses. */
 const runningMax = 1024
 const runningBytesMax = 32 * 1024 * 1024
 
@@ -42,7 +42,7 @@ export interface CallLinkOptions {
   readonly self: Self
   readonly nodeId: NodeId
   readonly address: () => string
-  /** Whether exchanges can be asked for, when that changes. */
+  /** Called when the link becomes usable for exchanges, or stops being so. */
   readonly onReady?: (isReady: boolean) => void
   readonly onNonsense: (what: string) => void
 }
@@ -81,18 +81,18 @@ export class CallLink {
     return this.#send(link, id, frame, deadlineMs)
   }
 
-  /** Undefined when it cannot be asked now; then `asker` hears nothing. */
+  /** Returns undefined, and never calls `asker`, if the link is not usable now. */
   ask(service: Service, asker: Asker): Asked | undefined {
     return this.#asking?.ask(service, asker)
   }
 
-  /** Resolves when there is a connection, with whether exchanges can be asked for on it. */
+  /** Resolves once connected, with whether the peer supports exchanges. */
   async connect(): Promise<boolean> {
     if (this.#link === undefined) await this.#openBefore(performance.now() + callTimeoutMsDefault)
     return this.#asking !== undefined
   }
 
-  /** Those that wait for an answer learn that none will come. */
+  /** Closes the connection, which fails all pending requests. */
   drop(reason: string): void {
     this.#link?.destroy(reason)
   }
@@ -101,7 +101,7 @@ export class CallLink {
     this.#link?.reject(what)
   }
 
-  /** The peer is a member no more: as `stop`, after what it was asked for has ended. */
+  /** Like `stop`, after pending exchanges have ended. For a peer that was removed. */
   async retire(): Promise<void> {
     this.#isStopped = true
     await this.#asking?.retire()
@@ -212,7 +212,7 @@ function idBytes(id: number): Uint8Array {
 export interface CallServing {
   readonly from: NodeId
   readonly calls: PeerHandlers['calls']
-  /** By service. */
+  /** Handlers by service. */
   readonly exchanges: ReadonlyMap<number, ServedHandler>
   /** A handler failed with something other than an `FndError`. */
   readonly onBug: (error: unknown) => void

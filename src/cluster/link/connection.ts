@@ -1,7 +1,6 @@
 /**
- * A connection from its first byte to the point where both sides know each other: TLS, then one
- * hello each way. The one that connects judges as strictly as the one that is called, and sends
- * its certificate only to a node of its own cluster.
+ * The handshake between nodes: TLS, then one hello each way. The client checks as strictly as the
+ * server, and sends its certificate only to a node of its own cluster.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -24,7 +23,7 @@ import { type Credentials, connectTls, type Link } from './transport.ts'
 const dialTimeoutMs = 4000
 
 export interface Self {
-  /** What this node tells of itself. `wallMs` and `purpose` are filled in for each hello. */
+  /** This node's hello, without the fields that differ for each connection. */
   readonly hello: () => Omit<Hello, 'wallMs' | 'purpose'>
   readonly credentials: () => Credentials
   readonly wallMs: () => number
@@ -42,7 +41,7 @@ export type Dialed =
   | { readonly ok: true; readonly link: Link; readonly hello: Hello }
   | { readonly ok: false; readonly reason: string; readonly refusal?: Refusal }
 
-/** What the two certificates and addresses of a link say. */
+/** The peer's certificate and the addresses of a link. */
 export function sightOf(link: Link): Sight {
   const certificate = link.peerCertificate
   const name = certificate === undefined ? undefined : peerNameOf(certificate)
@@ -69,7 +68,7 @@ function faultOfServer(self: Self, nodeId: NodeId, link: Link): string | undefin
   return wrongCluster({ clusterId }, other.clusterId).message
 }
 
-/** Never rejects: what can go wrong here is expected. */
+/** Never rejects: failures are part of the result. */
 export async function dial(self: Self, options: Dial): Promise<Dialed> {
   const endpoint = parseEndpoint(options.address, 0)
   if (endpoint === undefined) return { ok: false, reason: `"${options.address}" is no host:port` }
@@ -98,7 +97,7 @@ function greet(self: Self, link: Link, options: Greeting): Promise<Dialed> {
   return new Promise(resolve => {
     const finish = (outcome: Dialed) => {
       clearTimeout(timer)
-      // First, since the end of the link has a reason as well, which is not the cause.
+      // Resolved first, or closing the link would report its own reason instead of the cause.
       resolve(outcome)
       if (!outcome.ok) link.destroy()
     }
@@ -140,14 +139,14 @@ export function parseRefusal(value: unknown): Refusal | undefined {
 
 export interface Reception {
   readonly self: Self
-  /** Whether the node is a member, by its id; also told of refused ones, in the log of the node. */
+  /** Returns a refusal if the node is not a member. */
   readonly admit: (nodeId: NodeId, hello: Hello) => Refusal | undefined
   readonly onRefused: (refusal: Refusal, hello: Hello, remoteAddress: string) => void
-  /** Both sides know each other. Sets the end of the link. */
+  /** Called after a member's handshake; must set `link.end`. */
   readonly onMember: (link: Link, hello: Hello) => void
   /**
-   * A node that wants to join, and may do nothing else. Sets the end of the link, and settles it
-   * when it is worth waiting for.
+   * Called for a node that wants to join, and may do nothing else. Must set `link.end`, and call
+   * `link.settle` to lift the handshake timeout.
    */
   readonly onJoiner: (link: Link, hello: Hello) => void
 }
@@ -162,7 +161,7 @@ export function receive(reception: Reception, link: Link): void {
   link.end = {
     closed: () => undefined,
     frame: (kind, payload) => {
-      // Whatever comes while a refusal leaves is not read.
+      // Input is ignored while the refusal is sent.
       link.end = { frame: () => undefined, closed: () => undefined }
       const hello = parseHello(decodeJson(payload)?.value)
       if (kind !== frameKinds.hello || hello === undefined) {

@@ -6,11 +6,11 @@ import type { FndError } from '../../errors.ts'
 import { failureOf } from './failure.ts'
 import { type FrameKind, frameHeadBytes, frameKinds, sealFrame } from './frames.ts'
 
-/** What follows a head: nothing, the whole body in the same frame, or pieces of it. */
+/** How a body travels: not at all, in the head's frame, or in chunks. */
 export const bodyForms = { none: 0, whole: 1, pieces: 2 } as const
 export type BodyForm = (typeof bodyForms)[keyof typeof bodyForms]
 
-/** What is asked for: the function to be called, or what a method of the cluster takes or gives. */
+/** The kinds of exchange: a function call, an upload, or a download. */
 export const services = { invoke: 1, upload: 2, download: 3 } as const
 export type Service = (typeof services)[keyof typeof services]
 
@@ -51,7 +51,7 @@ export function openFrame({ id, sentMs, service, form, head, body }: Opening): B
   return frame
 }
 
-/** Undefined when it is none. */
+/** Undefined if malformed. */
 export function parseOpen(payload: Buffer): Opened | undefined {
   if (payload.length < openBytes) return undefined
   const end = openBytes + payload.readUInt32LE(10)
@@ -100,7 +100,7 @@ export function parseReply(payload: Buffer): Replied | undefined {
   }
 }
 
-/** A frame that is only numbers: of exchanges, or of one and a count of bytes. */
+/** A frame of numbers only: exchange ids, or one id and a byte count. */
 export function numbersFrame(kind: FrameKind, ...numbers: readonly number[]): Buffer {
   const frame = Buffer.allocUnsafe(frameHeadBytes + 4 * numbers.length)
   for (const [at, number] of numbers.entries()) {
@@ -110,7 +110,7 @@ export function numbersFrame(kind: FrameKind, ...numbers: readonly number[]): Bu
   return frame
 }
 
-/** What comes before a piece of a body, which follows as it is. */
+/** The header of a body chunk; the chunk follows it without being copied. */
 export function pieceHead(id: number, bytes: number): Buffer {
   const size = bytes + 5
   const frame = Buffer.allocUnsafe(frameHeadBytes + 4)

@@ -1,8 +1,7 @@
-/** Errors on their way from one node to another. */
+/** Encoding of errors between nodes. */
 import { FndError, type FndErrorOptions, isErrorCode } from '../../errors.ts'
 import { decodeJson, encodeJson } from './frames.ts'
 
-/** What crosses the wire of an error. */
 export function failureOf(error: FndError): Uint8Array {
   const { code, detail, field, message } = error
   return encodeJson({ code, detail, field, message: message.slice(0, 4000) })
@@ -23,7 +22,7 @@ export function failureFrom(bytes: Uint8Array): FndError {
   return new FndError(code, { message, ...(field === undefined ? {} : { field }) })
 }
 
-/** What the other side gets to know of an error. */
+/** Converts an error for the peer; anything but an `FndError` is also reported as a bug. */
 export function fndErrorOf(error: unknown, onBug: (error: unknown) => void): FndError {
   if (error instanceof FndError) return error
   onBug(error)

@@ -1,22 +1,22 @@
 /**
- * One direction of a body on a connection that many share. The reader says how much it takes; more
- * is not sent, so that neither a slow reader nor a large body holds up the others.
+ * Credit-based flow control for one body on a shared connection, so that neither a slow reader nor
+ * a large body holds up the other exchanges.
  */
 import { free } from '../../http/relay.ts'
 import { numbersFrame, pieceHead } from './exchange-frames.ts'
 import { frameKinds } from './frames.ts'
 import type { Link } from './transport.ts'
 
-/** What a reader takes ahead of what it has read. */
+/** How many bytes a reader accepts ahead of what it has consumed. */
 export const windowBytes = 512 * 1024
 const pieceBytesMax = 64 * 1024
-/** Of a connection, while it cannot send: then bodies wait, and small frames go on. */
+/** With this many unsent bytes on a connection, bodies wait; small frames are still queued. */
 const pendingBytesMax = 1024 * 1024
 
 /** A body that is read piece by piece. */
 export interface Pieces {
   next(): Promise<{ readonly done?: boolean | undefined; readonly value?: Uint8Array | undefined }>
-  /** Nobody wants the rest. */
+  /** Cancels the rest of the body. */
   leave(): void
 }
 
@@ -41,7 +41,7 @@ export class Outflow {
     this.#wake?.()
   }
 
-  /** The connection takes more. */
+  /** Called when the connection can take more. */
   drained(): void {
     this.#wake?.()
   }
@@ -55,7 +55,7 @@ export class Outflow {
 
   /** Sends the body to its end, unless it is stopped. Rejects when reading it does. */
   async run(): Promise<void> {
-    // Unread until it is wanted, so that what is refused can be sent elsewhere.
+    // The body stays unread until there is credit, so that a refused call can go elsewhere.
     await this.#mayLeave()
     while (!this.#isStopped) {
       const { done, value } = await this.#pieces.next()
@@ -93,13 +93,13 @@ export class Outflow {
 export class Inflow {
   readonly #link: Link
   readonly #id: number
-  /** Granted, and not received yet. */
+  /** Credit that was granted and not used yet. */
   #open: number
   #isWanted: boolean
   #controller: ReadableStreamDefaultController<Uint8Array> | undefined
   readonly stream: ReadableStream<Uint8Array>
 
-  /** `open`: what the other side may send unasked. `onLeft`: the reader wants no more. */
+  /** `open` is the sender's initial credit. `onLeft` is called when the reader cancels. */
   constructor(link: Link, id: number, open: number, onLeft: () => void) {
     this.#link = link
     this.#id = id
@@ -120,7 +120,7 @@ export class Inflow {
     )
   }
 
-  /** Somebody is about to read it. */
+  /** Grants credit, because the body is about to be read. */
   want(): void {
     if (this.#isWanted) return
     this.#isWanted = true
@@ -135,7 +135,7 @@ export class Inflow {
     this.#link.writeSoon(numbersFrame(frameKinds.credit, this.#id, more))
   }
 
-  /** False when it is more than was asked for; the last piece may run over. */
+  /** Returns false if the sender had no credit left; its last chunk may exceed the credit. */
   receive(payload: Buffer): boolean {
     this.#open -= payload.length
     if (this.#open < -pieceBytesMax) return false
@@ -154,7 +154,7 @@ export class Inflow {
   }
 }
 
-/** Who passes a body on frees each piece, so that it must not share its memory. */
+/** A relay frees each chunk after writing it, so a chunk must not share its memory. */
 function ownedPiece(payload: Buffer): Uint8Array {
   const isAlone = payload.buffer.byteLength - payload.length < 64
   return isAlone ? payload : Uint8Array.prototype.slice.call(payload)

@@ -1,11 +1,11 @@
 /**
- * What travels between nodes is frames: length (4 bytes, little-endian, of kind and payload), kind,
- * payload. A frame longer than its reader allows ends the connection before it is received.
+ * Framing between nodes: length (4 bytes, little-endian, of kind and payload), kind, payload. A
+ * frame longer than its reader allows ends the connection before it is received.
  */
 
 export const frameHeadBytes = 5
 
-/** By kind: the first three begin every connection, the others belong to one purpose of it. */
+/** The first three kinds begin every connection; the others depend on its purpose. */
 export const frameKinds = {
   hello: 1,
   welcome: 2,
@@ -40,7 +40,7 @@ export type FrameKind = (typeof frameKinds)[keyof typeof frameKinds]
 
 const knownKinds: ReadonlySet<number> = new Set(Object.values(frameKinds))
 
-/** Of kind and payload, before the other side has said who it is. */
+/** Frame size limit until the peer is identified. */
 export const helloBytesMax = 64 * 1024
 
 /** Fills the first `frameHeadBytes` of `frame`, whose rest is the payload. */
@@ -116,7 +116,7 @@ export type OnFrame = (kind: FrameKind, payload: Buffer) => void
 
 /** Cuts a stream of bytes into frames. A payload is a view of what was pushed, or of a copy. */
 export class FrameReader {
-  /** Of kind and payload; may be raised between frames, once the sender is known. */
+  /** Frame size limit; may be raised between frames, once the sender is known. */
   sizeMax = helloBytesMax
   readonly #head = new Uint8Array(frameHeadBytes)
   #headFilled = 0

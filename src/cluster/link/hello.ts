@@ -1,14 +1,14 @@
 /**
- * What two nodes tell each other first, and who is turned away. Pure. A refusal is a sentence that
- * says what to do; it is read at both ends, so it names nodes instead of speaking of "this" one.
+ * The hello that two nodes exchange first, and the rules for refusing a peer. Pure. A refusal says
+ * what to do; it is logged at both ends, so it names nodes instead of saying "this node".
  */
 import type { NodeId } from '../../raft/types.ts'
 import { clusterIdPattern, type PeerName } from './identity.ts'
 
-/** Of frames and their contents. A range, so that neighbouring versions work together. */
+/** Protocol versions that this build speaks. A range, to allow rolling upgrades. */
 export const protocolMin = 1
 export const protocolMax = 2
-/** From this one on, nodes exchange heads and bodies of any size on connections that they keep. */
+/** The first protocol version with streamed exchanges on persistent connections. */
 export const exchangesFrom = 2
 
 /** A joiner's clock may differ by this much. Certificates and tokens depend on clocks. */
@@ -26,15 +26,15 @@ export interface Hello {
   readonly nodeId: NodeId
   /** Which Raft group of the cluster; there is one. */
   readonly groupId: number
-  /** Drawn at each start of the process. */
+  /** Random for each start of the process. */
   readonly incarnation: string
   /** The newest version of commands that it understands. */
   readonly commandVersion: number
-  /** fnd's. */
+  /** The version of fnd. */
   readonly version: string
   /** Where its peer port is reached, `host:port`. */
   readonly address: string
-  /** Its clock. */
+  /** The sender's wall clock. */
   readonly wallMs: number
 }
 
@@ -61,13 +61,13 @@ function refusal(code: Refusal['code'], message: string): Refusal {
 export interface Sight {
   readonly remoteAddress: string
   readonly localAddress: string
-  /** What the other's certificate says, if it is of our authority. */
+  /** The name in the peer's certificate, if our authority signed it. */
   readonly name: PeerName | undefined
-  /** What it says if it is of another, for the sentence. */
+  /** The name in a certificate of another authority, for the error message. */
   readonly strangeName: PeerName | undefined
 }
 
-/** Undefined when they are not a hello. */
+/** Undefined if malformed. */
 export function parseHello(value: unknown): Hello | undefined {
   if (typeof value !== 'object' || value === null) return undefined
   const hello = value as Record<string, unknown>
@@ -83,7 +83,7 @@ export function parseHello(value: unknown): Hello | undefined {
   return value as Hello
 }
 
-/** Why `ours` does not speak with `theirs`. Whether they are a member is asked elsewhere. */
+/** Returns why two nodes are incompatible. Membership is checked elsewhere. */
 export function judgeHello(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefined {
   return (
     judgeProtocol(ours, theirs) ??
@@ -143,7 +143,7 @@ function judgeMember(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefi
   return undefined
 }
 
-/** Two clusters meet. */
+/** The refusal for a node of another cluster. */
 export function wrongCluster(ours: Pick<Hello, 'clusterId'>, theirClusterId: string): Refusal {
   return refusal(
     'wrong-cluster',
@@ -176,8 +176,8 @@ function judgeJoin(ours: Hello, theirs: Hello): Refusal | undefined {
 }
 
 /**
- * A loopback address leads another machine to itself. Either side may be wrong; both directions
- * fail alike, so that it shows at the first contact.
+ * Refuses a loopback address that is advertised to another machine. Both directions fail alike, so
+ * that the mistake shows at the first contact.
  */
 function judgeAddresses(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefined {
   if (isSameMachine(sight)) return undefined
@@ -199,7 +199,7 @@ export function isLoopbackHost(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^(::ffff:)?127\.\d+\.\d+\.\d+$/.test(host)
 }
 
-/** Of `host:port` or `[v6]:port`. */
+/** The host of `host:port` or `[v6]:port`. */
 export function hostOf(address: string): string {
   const match = /^(?:\[([^\]]*)\]|(.*)):\d+$/.exec(address)
   return match?.[1] ?? match?.[2] ?? address

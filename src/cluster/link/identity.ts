@@ -1,4 +1,4 @@
-/** Who a peer is: what its certificate says, and what the cluster's authority vouches for. */
+/** A peer's identity, as its certificate states it and the cluster's authority signs it. */
 import { createHash, X509Certificate } from 'node:crypto'
 import type { NodeId } from '../../raft/types.ts'
 
@@ -13,7 +13,7 @@ export interface PeerName {
  */
 export const tlsName = 'peer.fnd.internal'
 
-/** What a cluster is called: part of URIs and of names of certificates. */
+/** Cluster ids are part of URIs and certificate names. */
 export const clusterIdPattern = /^[A-Za-z0-9_-]{1,64}$/
 
 export function nodeUri({ clusterId, nodeId }: PeerName): string {
@@ -58,8 +58,9 @@ export function isInForce(certificate: X509Certificate, nowMs: number): boolean 
 }
 
 /**
- * What a person compares when a node joins without a token: 80 bits over the joiner's public key
- * and the authority that it sees, so that somebody between the two cannot show both the same.
+ * The fingerprint that an operator compares when a node joins without a token: 80 bits over the
+ * joiner's public key and the authority that it sees, so that a man in the middle cannot show both
+ * sides the same.
  */
 export function joinFingerprint(publicKeyDer: Uint8Array, authority: Uint8Array): string {
   const hash = createHash('sha256').update('fnd join\0').update(authority).update(publicKeyDer)

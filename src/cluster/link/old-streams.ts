@@ -1,8 +1,8 @@
 /**
- * Transfers with nodes whose protocol is 1, so that clusters can be upgraded node by node: a
+ * Transfers with nodes of protocol 1 (fnd 0.1.0), so that clusters can be upgraded node by node: a
  * connection for each, in pieces that wait until the reader wants them. The sender holds one piece,
- * the reader at most `bufferBytesMax`, the rest waits in the kernels. Each side says every few
- * seconds that it lives, so that a slow one is told from a dead one.
+ * the reader at most `bufferBytesMax`, the rest waits in the kernels. Each side sends a keepalive
+ * every few seconds, so that a slow one is told from a dead one.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -13,9 +13,9 @@ import type { Link } from './transport.ts'
 import type { PeerHandlers } from './types.ts'
 
 const chunkBytesMax = 256 * 1024
-/** A head and an answer are JSON of at most that. */
+/** Size limit of the JSON of a head or an answer. */
 const streamFrameBytesMax = 1024 * 1024
-/** What a reader has received and not taken, until it stops receiving. */
+/** Receiving pauses when this many bytes are unread. */
 const bufferBytesMax = 1024 * 1024
 
 const aliveMs = 5000
@@ -33,7 +33,7 @@ class StreamEnd {
   #isEnded = false
   #error: FndError | undefined
   #answer: { readonly value: unknown } | undefined
-  /** Who waits for something to arrive, and who waits until a piece has left. */
+  /** Wake the task that waits for input, and the one that waits for a chunk to be sent. */
   #wake: (() => void) | undefined
   #wakeSender: (() => void) | undefined
   #isDiscarding = false
@@ -76,7 +76,7 @@ class StreamEnd {
   }
 
   #tick(): void {
-    // A paused reader hears nothing, not even that the sender lives.
+    // A paused reader receives no keepalives either.
     this.#quietTicks = this.#isPaused ? 0 : this.#quietTicks + 1
     if (this.#quietTicks * aliveMs > silentMsMax) return this.#link.destroy('it has gone silent')
     if (this.#link.pendingBytes === 0) this.#link.write(makeFrame(frameKinds.alive))
@@ -89,7 +89,7 @@ class StreamEnd {
     this.#wakeSender?.()
   }
 
-  /** Until something arrived. */
+  /** Resolves when the next frame arrives. */
   #news(): Promise<void> {
     return new Promise(resolve => {
       this.#wake = () => {
@@ -99,7 +99,7 @@ class StreamEnd {
     })
   }
 
-  /** What the other side answered. Rejects with its failure, or when it is gone. */
+  /** The peer's answer. Rejects with its failure, or when the connection is lost. */
   async answer(): Promise<unknown> {
     while (this.#answer === undefined) {
       if (this.#error !== undefined) throw this.#error
@@ -114,8 +114,8 @@ class StreamEnd {
   }
 
   /**
-   * The body that comes in. Who leaves the iteration early does not want the rest, but may still
-   * answer: so the rest is received and thrown away until the sender has read why.
+   * The incoming body. A consumer that stops early may still answer, so the rest is received and
+   * discarded until the sender has read that answer.
    */
   async *body(): AsyncGenerator<Uint8Array> {
     try {
@@ -129,7 +129,7 @@ class StreamEnd {
           }
           yield chunk
         } else if (this.#isEnded) {
-          // Before the error: who has sent everything closes the connection.
+          // Checked before the error, since a sender closes the connection when it is done.
           return
         } else if (this.#error !== undefined) {
           throw this.#error
@@ -157,7 +157,7 @@ class StreamEnd {
     this.#link.write(makeFrame(frameKinds.end))
   }
 
-  /** Until the kernel has taken everything, or nobody wants it any more. */
+  /** Resolves when the kernel has taken all written bytes, or the stream is over. */
   #left(): Promise<void> {
     if (this.isBroken || this.#link.pendingBytes === 0) return Promise.resolve()
     return new Promise(resolve => {
@@ -176,7 +176,7 @@ class StreamEnd {
     this.#link.write(makeFrame(frameKinds.failure, failureOf(error)))
   }
 
-  /** In good order: what was written still leaves. */
+  /** Closes gracefully, after pending writes. */
   close(): void {
     clearInterval(this.#aliveTimer)
     this.#link.close()

@@ -1,4 +1,4 @@
-/** Looks at the connections to other nodes now and then, for the log and the metrics. */
+/** Polls the connections to other nodes, for the log and the metrics. */
 import type { Logger } from '../../log.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { PeerState } from './types.ts'
@@ -9,7 +9,7 @@ type Seen = PeerState & { readonly problem?: string | undefined }
 export interface PeerWatchParts {
   readonly states: () => readonly Seen[]
   readonly log: Logger
-  /** A round trip that was not told before. */
+  /** Called once for each new round-trip time. */
   readonly rtt: (peer: NodeId, ms: number) => void
   /** The node is a peer no more. */
   readonly forget: (peer: NodeId) => void

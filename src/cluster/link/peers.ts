@@ -1,7 +1,7 @@
 /**
- * The peers of this node: who they are, what connects to them, and what comes in. One listener for
- * members and for nodes that want to join; per peer one connection for Raft's messages, one for
- * calls, and one for what is large, so that neither waits behind it.
+ * This node's connections to its peers. One listener serves members and joining nodes. Each peer
+ * has three connections, so that nothing urgent waits behind bulk data: for Raft's messages, for
+ * calls, and for large transfers.
  */
 import { assert, FndError } from '../../errors.ts'
 import type { Message, NodeId } from '../../raft/types.ts'
@@ -19,7 +19,7 @@ import { download, transferHandlers, upload } from './transfers.ts'
 import { type Credentials, type Link, PeerListener } from './transport.ts'
 import type { PeerHandlers, PeerState, Peers } from './types.ts'
 
-/** Of a frame of messages: a batch and its kind. */
+/** Size limit of a frame of Raft messages: a batch and its kind. */
 const messagesFrameBytesMax = 17 * 1024 * 1024
 
 /** Clocks of members that differ by more are reported: certificates and tokens depend on them. */
@@ -27,14 +27,14 @@ const skewMsWarned = 5000
 
 const closeMsMax = 500
 
-/** Until a connection that was lost, or did not come about, is tried again. */
+/** Delay before a lost or failed connection is retried. */
 const keepAfterMs = 200
 
 export interface PeersOptions {
   readonly clusterId: string
   readonly nodeId: NodeId
   readonly groupId: number
-  /** Drawn at each start of the process. */
+  /** Random for each start of the process. */
   readonly incarnation: string
   readonly commandVersion: number
   readonly version: string
@@ -45,7 +45,7 @@ export interface PeersOptions {
   /** `host:port` where others reach it, from the port that it got. */
   readonly advertise: (port: number) => string
   readonly wallMs: () => number
-  /** Older ones are spoken while there are nodes that know no other. */
+  /** The newest protocol version to offer. */
   readonly protocolMax?: number
   /** Uniform in [0, 1). */
   readonly random: () => number
@@ -53,15 +53,15 @@ export interface PeersOptions {
   readonly events: PeerEvents
 }
 
-/** What the peers tell the rest of the node. Never called within a call of `Peers`. */
+/** Events for the rest of the node. Never called synchronously from a method of `Peers`. */
 export interface PeerEvents {
-  /** From `from`, which may pass on what others sent. Their own array, to keep. */
+  /** Messages received from `from`, which may have forwarded them. The array may be kept. */
   messages(from: NodeId, messages: Message[]): void
   /** Something to this peer was lost, or it cannot be connected to. */
   unreachable(nodeId: NodeId): void
   /**
-   * Whether the node may be a member. A node that this one has not heard of yet may be, since
-   * whoever is behind must listen to a newer leader to learn of it; one that was removed may not.
+   * Refuses a node that was removed. An unknown node is admitted, since a member that is behind
+   * must listen to a newer leader to learn of it.
    */
   admit(nodeId: NodeId, hello: Hello): Refusal | undefined
   /** A member said hello: perhaps one that `setMembers` is to name, or from a new address. */
@@ -70,13 +70,13 @@ export interface PeerEvents {
   problem(nodeId: NodeId, reason: string, refusal: Refusal | undefined): void
   /** For the log: a node was turned away. */
   refused(refusal: Refusal, hello: Hello, remoteAddress: string): void
-  /** Whether functions can be called there, when that changes. */
+  /** Called when a peer becomes reachable for function calls, or stops being so. */
   takesCalls(nodeId: NodeId, isReady: boolean): void
-  /** For the log: a member sent what makes no sense, and its connection was closed. */
+  /** For the log: a member broke the protocol, and its connection was closed. */
   nonsense(nodeId: NodeId, what: string): void
   /** For the log: clocks differ. Told once until they agree again. */
   skew(nodeId: NodeId, skewMs: number): void
-  /** A node that wants to join. Sets the end of the link, and settles it when it may stay. */
+  /** A node wants to join. Must set `link.end`, and call `link.settle` if it may stay. */
   joiner(link: Link, hello: Hello): void
   /** A handler failed with something other than an `FndError`. */
   bug(error: unknown): void
@@ -104,7 +104,7 @@ interface Peer {
   readonly raft: RaftLink
   readonly calls: CallLink
   readonly transfers: CallLink
-  /** What it sends to us. */
+  /** The connection on which the peer sends its Raft messages. */
   inbound: Link | undefined
   skewMs: number | undefined
   isSkewTold: boolean
@@ -116,7 +116,7 @@ export class ClusterPeers implements Peers {
   readonly #self: Self
   readonly #peers = new Map<NodeId, Peer>()
   readonly #listener: PeerListener
-  /** What is served, by service. */
+  /** Handlers by service. */
   readonly #exchanges: ReadonlyMap<number, ServedHandler>
   #credentials: Credentials
   #isStopped = false
@@ -157,7 +157,7 @@ export class ClusterPeers implements Peers {
     return this.#listener.port
   }
 
-  /** For connections from here on; those that are open stay. */
+  /** Uses new credentials for future connections; open ones are kept. */
   async renew(credentials: Credentials): Promise<void> {
     this.#credentials = credentials
     await this.#listener.renew(credentials)
@@ -180,7 +180,7 @@ export class ClusterPeers implements Peers {
     }
   }
 
-  /** This member answers there, as somebody found out. */
+  /** Sets a member's address as found by discovery. */
   found(id: NodeId, address: string): void {
     const peer = this.#peers.get(id)
     if (peer?.raft.isConnected === false) peer.raft.setAddress(address)
@@ -215,7 +215,7 @@ export class ClusterPeers implements Peers {
     return await oldStreams.download(this.#oldTarget(to), method, head)
   }
 
-  /** Calls a function there. Undefined when that cannot be asked for now. */
+  /** Calls a function on a peer. Undefined if the link is not usable now. */
   invoke(to: NodeId, asker: Asker): Asked | undefined {
     return this.#peers.get(to)?.calls.ask(services.invoke, asker)
   }
@@ -239,7 +239,7 @@ export class ClusterPeers implements Peers {
     })
   }
 
-  /** As `stop`, once the last answers have left. */
+  /** Like `stop`, after pending answers are sent. */
   async close(): Promise<void> {
     this.#isStopped = true
     await this.#listener.close(closeMsMax)
@@ -289,7 +289,7 @@ export class ClusterPeers implements Peers {
         },
         onSkew: skewMs => this.#skewSeen(peer, skewMs),
         onProblem: (reason, refusal) => {
-          // What silences one connection silences them all.
+          // If the Raft connection is dead, the peer's other connections are too.
           peer.calls.drop(reason)
           peer.transfers.drop(reason)
           events.problem(id, reason, refusal)
@@ -309,7 +309,7 @@ export class ClusterPeers implements Peers {
     return peer
   }
 
-  /** Calls of functions do not wait for a connection, so there is one while the peer is there. */
+  /** Keeps the call connection open, since function calls never wait for one. */
   #keepCalls(peer: Peer): void {
     if (this.#peers.get(peer.id) !== peer || !peer.raft.isConnected) return
     peer.calls.connect().catch(() => setTimeout(() => this.#keepCalls(peer), keepAfterMs))
@@ -351,13 +351,13 @@ export class ClusterPeers implements Peers {
     link.peerId = from
     link.onNonsense = what => events.nonsense(from, what)
     const onBug = (error: unknown) => events.bug(error)
-    // First: it may be the first that this node hears of that member, which then becomes a peer.
+    // Reported first, because an unknown member becomes a peer by this event.
     events.hello(from, hello)
     const peer = this.#peers.get(from)
     if (peer !== undefined) {
       peer.hello = hello
       this.#skewSeen(peer, hello.wallMs - this.#options.wallMs())
-      // It knows best where it is, and that it is there: the next try need not wait.
+      // The peer's own address is authoritative, and it is up: reconnect without backoff.
       peer.raft.setAddress(hello.address)
       peer.raft.wake()
     }

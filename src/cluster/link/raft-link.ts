@@ -1,7 +1,7 @@
 /**
- * The way of Raft's messages to one peer: a connection of their own, so that they never wait
- * behind a bulk. All messages of a turn leave in one write. What cannot leave soon is dropped,
- * since Raft repeats what matters and a stale message helps nobody.
+ * Sends Raft's messages to one peer, on a connection of their own, so that they never wait behind
+ * bulk data. All messages of a turn go in one write. Messages that cannot be sent soon are dropped,
+ * since Raft retransmits.
  */
 import type { Message, NodeId } from '../../raft/types.ts'
 import { batchEnd, encodeMessages, messageBytes } from '../../raft/wire.ts'
@@ -10,10 +10,10 @@ import { frameHeadBytes, frameKinds, makeFrame, sealFrame } from './frames.ts'
 import type { Hello, Refusal } from './hello.ts'
 import type { Link } from './transport.ts'
 
-/** Of messages that wait because the peer or the network is slow. */
+/** Limit of the bytes queued for a slow peer or network. */
 const queueBytesMax = 64 * 1024 * 1024
 
-/** Batches are not made much larger than that, and none while that much is on its way. */
+/** Target size of a batch; no batch is encoded while this much is still unsent. */
 const batchBytesAim = 1024 * 1024
 
 const pingMs = 1000
@@ -23,7 +23,6 @@ const unansweredMax = 3
 const retryMsMin = 50
 const retryMsMax = 1000
 
-/** A message has some bytes of its own even when it is empty. */
 export interface RaftLinkOptions {
   readonly self: Self
   readonly nodeId: NodeId
@@ -32,7 +31,7 @@ export interface RaftLinkOptions {
   readonly onUnreachable: () => void
   readonly onUp: (hello: Hello, link: Link) => void
   readonly onSkew: (skewMs: number) => void
-  /** Told when it differs from the last one. */
+  /** Called when the reason changes. */
   readonly onProblem: (reason: string, refusal: Refusal | undefined) => void
   /** Uniform in [0, 1). */
   readonly random: () => number

@@ -1,7 +1,7 @@
 /**
- * The answering end of exchanges. It says that it has a request before it begins with it. What was
- * on its way for long is refused, since whoever asked may have gone elsewhere: that is so after a
- * pause of this process, when a network comes back, and while this process is far behind.
+ * The server side of exchanges. It acknowledges a request before it starts it, and refuses one that
+ * was long in transit, because the client may have retried it elsewhere. That happens after this
+ * process was paused or overloaded, and when a partition heals.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -17,21 +17,21 @@ import { Inflow, Outflow, type Pieces, windowBytes } from './flow.ts'
 import { type FrameKind, frameKinds, makeFrame } from './frames.ts'
 import type { Link } from './transport.ts'
 
-/** Older requests are refused. Less than half of what the asking end waits for a sign of it. */
+/** Older requests are refused. Less than half of the client's acknowledgement timeout. */
 const lateMs = 250
-/** What waited here begins only if the asking end was heard so lately. */
+/** A queued request starts only if the client was heard this recently. */
 const heardWithinMs = 500
 /**
- * The quickest way of the last one or two of these spans is what others are compared with. Long, so
- * that a machine which is overloaded for a while does not make late ones look quick.
+ * Window for the fastest transit time, which is the baseline for delays. Long, so that a spell of
+ * overload does not shift the baseline.
  */
 const spanMs = 60_000
-/** Longer replies go in pieces, which wait until they are taken. */
+/** Longer replies are streamed, with flow control. */
 const wholeBytesMax = 64 * 1024
-/** Requests in hand; more are refused. */
+/** Limit of concurrent requests. */
 const servedMax = 16_384
 
-/** How long frames were on their way, less the quickest: two clocks agree on that only. */
+/** Measures a frame's delay relative to the fastest recent one, which needs no common clock. */
 export class Lateness {
   #spanFromMs = Number.NEGATIVE_INFINITY
   #least = Number.POSITIVE_INFINITY
@@ -42,7 +42,7 @@ export class Lateness {
   of(sentMs: number, nowMs: number): number {
     const between = Math.trunc(nowMs) - sentMs
     this.#first ??= between
-    // More than the first one, or less: as 32 bits with a sign, since the counts begin anew.
+    // Signed 32-bit difference to the first sample, since the counter wraps.
     const wayMs = (between - this.#first) | 0
     if (nowMs - this.#spanFromMs > spanMs) {
       this.#spanFromMs = nowMs
@@ -63,11 +63,11 @@ export class Served {
   readonly head: Buffer
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
   readonly id: number
-  /** Nobody waits for the answer any more. */
+  /** Called when the client cancels or disconnects. */
   left: () => void = () => undefined
-  /** It is over, and its answer has left. */
+  /** Called when the request is over and its answer is written. */
   ended: () => void = () => undefined
-  /** The asking end would have it back, if it has not begun. */
+  /** Called when the client wants a queued request back. */
   recalled: () => void = () => undefined
   hasBegun = true
   isOver = false
@@ -90,13 +90,13 @@ export class Served {
     this.body = inflow?.stream ?? body
   }
 
-  /** It has to wait, and may be recalled until it begins. */
+  /** Tells the client that the request is queued, and can be recalled. */
   waits(): void {
     this.hasBegun = false
     this.#serving.tell(frameKinds.waits, this.id)
   }
 
-  /** After `waits`: false when it must not begin, as the asking end may have gone elsewhere. */
+  /** Marks the start. False if the request must not start: the client may have gone elsewhere. */
   begins(): boolean {
     if (this.isOver) return false
     if (!this.hasBegun) {
@@ -114,7 +114,7 @@ export class Served {
     this.#serving.reply(this, head, body)
   }
 
-  /** `hasBegun`: it may have had effects, so that nobody may ask elsewhere. */
+  /** With `hasBegun` the request may have had effects, and must not be retried. */
   fail(error: FndError, hasBegun = true): void {
     if (!this.isOver) this.#serving.fail(this, error, hasBegun)
   }
@@ -126,7 +126,7 @@ export class IncomingRequests {
   readonly #handlers: ReadonlyMap<number, ServedHandler>
   readonly #served = new Map<number, Served>()
   readonly #lateness = new Lateness()
-  /** Of the chunk that is being read. */
+  /** Requests in the chunk that is being read. */
   #came: { readonly served: Served; readonly handler: ServedHandler }[] = []
   #heardMs = 0
 
@@ -141,11 +141,11 @@ export class IncomingRequests {
   }
 
   tell(kind: FrameKind, id: number): void {
-    // At once: what begins has to be known before it does.
+    // Written at once: the client must be told before the request starts.
     this.#link.write(numbersFrame(kind, id))
   }
 
-  /** Whether it was one of these, and right. */
+  /** Returns false for a malformed or unexpected frame. */
   receive(kind: FrameKind, payload: Buffer): boolean {
     if (kind === frameKinds.open) return this.#open(payload)
     if (payload.length < 4) return false
@@ -208,7 +208,7 @@ export class IncomingRequests {
     return true
   }
 
-  /** A chunk was read: says what came with it, then begins. */
+  /** Acknowledges the requests of the chunk just read, then starts them. */
   flush(): void {
     const came = this.#came
     if (came.length === 0) return

@@ -1,8 +1,7 @@
 /**
- * The asking end of exchanges. What matters to whoever asks is whether the other side may have
- * begun with it: only if it has not is it safe to ask elsewhere. So the other side says that it has
- * a request before it begins, and refuses what was on its way for long; and what it did not take in
- * good time is taken back here, once it is certain to be refused there.
+ * The client side of exchanges. A request may be retried elsewhere only if the peer cannot have
+ * started it. So the peer acknowledges a request before starting, and refuses one that was long in
+ * transit; an unacknowledged request is given up here only once it would be refused there.
  */
 import { FndError } from '../../errors.ts'
 import { unreachable } from './connection.ts'
@@ -20,12 +19,12 @@ import { Inflow, Outflow, type Pieces, windowBytes } from './flow.ts'
 import { type FrameKind, frameKinds } from './frames.ts'
 import type { Link } from './transport.ts'
 
-/** Who asks, and hears what comes of it. */
+/** A request, and the callbacks for its outcome. */
 export interface Asker {
   /** Latin-1. */
   readonly requestHead: string
   readonly requestBody: Uint8Array | Pieces | null
-  /** It is there, and has to wait: until it begins it may be recalled. */
+  /** The request is queued on the peer, and can be recalled until it starts. */
   waitsThere(): void
   /** At most once. `head` is valid during this call. The iteration of a body may fail later. */
   replied(head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void
@@ -33,23 +32,23 @@ export interface Asker {
   ended(error: FndError | undefined, hasBegun: boolean): void
 }
 
-/** Between looks at what was not taken yet. */
+/** Interval of the sweep for unacknowledged requests. */
 const sweepMs = 100
 /**
- * Looks until a request that is not taken is taken back. Counted in looks and not in time, so that
- * a pause of this process is not blamed on the other. More than twice `lateMs` of the serving end.
+ * Acknowledgement timeout of a call. Counted in sweeps, so that a pause of this process is not
+ * blamed on the peer. More than twice the server's `lateMs`.
  */
 const sweepsMax = 6
-/** The same for what can be asked for again, so that a busy node is given time. */
+/** Acknowledgement timeout of a transfer, which gives a busy node more time. */
 const sweepsMaxPatient = 40
-/** The same until requests that wait there are taken back, when nothing at all was heard. */
+/** Queued requests are given up after this many sweeps without any frame from the peer. */
 const silentSweepsMax = 10
-/** A node that was taken out has ended its calls before; answers may still be on their way. */
+/** How long to wait for the last answers of a removed node. */
 const retireSweepsMax = 100
-/** Looks between signs of life; more often while requests wait on the other side. */
+/** Sweeps between keepalives; fewer while requests are queued on the peer. */
 const clockEvery = 20
 const clockEveryWaiting = 2
-/** Of what cannot leave: beyond it nothing more is asked for on this connection. */
+/** With more unsent bytes than this, the connection takes no new requests. */
 const queueBytesMax = 16 * 1024 * 1024
 
 type State = 'sent' | 'taken' | 'waiting' | 'replied'
@@ -58,7 +57,7 @@ export class Asked {
   readonly #asking: OutgoingRequests
   readonly id: number
   readonly asker: Asker
-  /** The look at which it is taken back, if it was not taken. */
+  /** The sweep at which the request is given up unless it was acknowledged. */
   readonly untilSweep: number
   state: State = 'sent'
   outflow: Outflow | undefined
@@ -71,12 +70,12 @@ export class Asked {
     this.untilSweep = untilSweep
   }
 
-  /** Nobody wants it any more. The asker hears no more of it but that it ended, in this call. */
+  /** Cancels the request; the asker's `ended` is called synchronously. */
   cancel(): void {
     this.#asking.cancel(this)
   }
 
-  /** Takes it back if it still waits there; `ended` tells. */
+  /** Takes the request back if it is still queued; the asker's `ended` reports that. */
   recall(): void {
     this.#asking.recall(this)
   }
@@ -85,7 +84,7 @@ export class Asked {
 export class OutgoingRequests {
   readonly #link: Link
   readonly #what: string
-  /** The other side does not take requests, or does so again. */
+  /** Called when the peer stops responding, and when it responds again. */
   readonly #onSilent: (isSilent: boolean) => void
   readonly #asked = new Map<number, Asked>()
   readonly #timer: Timer
@@ -104,7 +103,7 @@ export class OutgoingRequests {
     this.#tellClock()
   }
 
-  /** Undefined when it cannot be sent now; then `asker` hears nothing. */
+  /** Returns undefined, and never calls `asker`, if the link is not usable now. */
   ask(service: Service, asker: Asker): Asked | undefined {
     const link = this.#link
     if (this.isSilent || this.isRetired || !link.isOpen || link.pendingBytes > queueBytesMax)
@@ -162,7 +161,7 @@ export class OutgoingRequests {
     asked.state = state
   }
 
-  /** Nothing more is asked; what waits there is taken back. Resolves when all has ended. */
+  /** Stops new requests and takes queued ones back. Resolves when all have ended. */
   async retire(): Promise<void> {
     this.isRetired = true
     for (const asked of [...this.#asked.values()]) this.recall(asked)
@@ -184,7 +183,7 @@ export class OutgoingRequests {
     }
   }
 
-  /** Whether it was one of these, and right. */
+  /** Returns false for a malformed or unexpected frame. */
   receive(kind: FrameKind, payload: Buffer): boolean {
     this.#heardSweep = this.#sweep
     if (this.isSilent) {
@@ -194,7 +193,7 @@ export class OutgoingRequests {
     if (kind === frameKinds.alive) return true
     if (payload.length < 4) return false
     if (kind === frameKinds.taken) return this.#taken(payload)
-    // What nobody waits for any more came too late.
+    // Frames for a request that is already over are ignored.
     const asked = this.#asked.get(payload.readUInt32LE(0))
     if (asked === undefined) return kind >= frameKinds.open
     switch (kind) {
@@ -260,7 +259,7 @@ export class OutgoingRequests {
     }
   }
 
-  /** What has begun there may still be answered. */
+  /** Gives up the requests that have not started; the others may still be answered. */
   #fallSilent(): void {
     this.isSilent = true
     this.#onSilent(true)

@@ -10,12 +10,12 @@ import type { Served, ServedHandler } from './requests-in.ts'
 import type { Asker } from './requests-out.ts'
 import type { PeerHandlers } from './types.ts'
 
-/** UTF-8 in the clothes of Latin-1, as heads of exchanges are. */
+/** UTF-8 bytes as a Latin-1 string, which is how heads of exchanges are passed. */
 function jsonHead(value: unknown): string {
   return Buffer.from(encodeJson(value)).toString('latin1')
 }
 
-/** A source whose own failure is kept, for whoever started the transfer. */
+/** A body source that keeps its own error, for the caller of the transfer. */
 class Source implements Pieces {
   readonly #iterator: AsyncIterator<Uint8Array>
   readonly #onFault: (cause: unknown) => unknown
@@ -35,7 +35,7 @@ class Source implements Pieces {
   }
 
   leave(): void {
-    // How it ends is no news: nobody wants the rest.
+    // The rest is cancelled, so an error no longer matters.
     void this.#iterator.return?.().then(undefined, () => undefined)
   }
 }
@@ -65,7 +65,7 @@ class Transfer implements Asker {
   }
 
   waitsThere(): void {
-    // Transfers begin as they come.
+    // Transfers are never queued.
   }
 
   replied(head: Buffer, body: Answer['body']): void {
@@ -73,7 +73,7 @@ class Transfer implements Asker {
   }
 
   ended(error: FndError | undefined): void {
-    // After the answer nobody hears this.
+    // No effect if the answer has arrived already.
     if (error !== undefined) this.#answer.reject(this.#fault?.cause ?? error)
   }
 }
@@ -115,7 +115,7 @@ function streamOf(body: Answer['body']): ReadableStream<Uint8Array> {
     : new Blob([body as Uint8Array<ArrayBuffer>]).stream()
 }
 
-/** The answering ends, by service. */
+/** The server's handlers, by service. */
 export function transferHandlers(
   handlers: PeerHandlers,
   onBug: (error: unknown) => void,

@@ -1,7 +1,7 @@
 /**
- * Frames over TLS. `Link` is one connection: it keeps what the kernel does not take yet, and tells
- * when that is gone. Certificates are asked for and checked against the authority by the TLS
- * library; what follows from the outcome is decided by whoever holds the link.
+ * Frames over TLS. A `Link` is one connection: it buffers what the kernel does not take yet, and
+ * reports when that has drained. The TLS library verifies certificates against the authority; the
+ * link's owner decides what follows from the result.
  */
 import { X509Certificate } from 'node:crypto'
 import type { Socket, TCPSocketListener, TLSOptions } from 'bun'
@@ -9,7 +9,7 @@ import type { NodeId } from '../../raft/types.ts'
 import { FrameReader, type OnFrame } from './frames.ts'
 import { tlsName } from './identity.ts'
 
-/** PEM texts of this node. Those without a `certificate` of their own may only ask to join. */
+/** PEM texts. A node without a `certificate` may only ask to join. */
 export interface Credentials {
   readonly authority: string | undefined
   readonly certificate: string | undefined
@@ -18,9 +18,9 @@ export interface Credentials {
 
 export interface LinkEnd {
   frame: OnFrame
-  /** Once. `reason` is for people; undefined when one of the two sides ended it in good order. */
+  /** Called once. `reason` is for the log; undefined after a graceful close by either side. */
   closed(reason: string | undefined): void
-  /** All frames of what came at once were handed over. */
+  /** Called after the last frame of a received chunk. */
   chunkRead?(): void
   /** Everything that was written is with the kernel. */
   drained?(): void
@@ -28,20 +28,20 @@ export interface LinkEnd {
 
 type Raw = Socket<Link>
 
-/** Of Bun's sockets, but missing from its types: replaces the certificate before a handshake. */
+/** A method that Bun's sockets have but its types lack: sets the certificate for a handshake. */
 interface KeyCertSocket {
   setKeyCert(context: unknown): void
 }
 
 export class Link {
-  /** Who reads. Replaced when the purpose of the connection is known. */
+  /** The receiver of frames. Replaced when the purpose of the connection is known. */
   end: LinkEnd
   readonly reader = new FrameReader()
   /** The member at the other end of a connection that came in, once it is known. */
   peerId: NodeId | undefined
-  /** Of a connection that came in: to be called once the other side has said who it is. */
+  /** Lifts the handshake timeout of an inbound connection, once the peer is identified. */
   settle: () => void = () => undefined
-  /** A member sent what makes no sense, for the log. */
+  /** Reports a member's protocol violation, for the log. */
   onNonsense: (what: string) => void = () => undefined
   readonly #socket: Raw
   #isClosed = false
@@ -98,9 +98,8 @@ export class Link {
   }
 
   /**
-   * Takes all of it; it leaves at the end of this turn of the event loop, together with what else
-   * was written so. A record of TLS and a system call for each of many small frames cost more than
-   * all that the frames ask for.
+   * Queues bytes for one write at the end of this turn of the event loop. A TLS record and a system
+   * call for each small frame would cost more than the work that the frames ask for.
    */
   writeSoon(bytes: Uint8Array): void {
     if (this.#isClosed || this.#isEnding) return
@@ -117,7 +116,7 @@ export class Link {
     this.write(soon.length === 1 ? (soon[0] as Uint8Array) : Buffer.concat(soon))
   }
 
-  /** Takes all of it. What it returns says whether the kernel did too. */
+  /** Buffers what the kernel does not take; returns whether it took everything. */
   write(bytes: Uint8Array): boolean {
     if (this.#soon.length > 0) this.#flushSoon()
     if (this.#isClosed || this.#isEnding) return false
@@ -141,7 +140,7 @@ export class Link {
     if (!this.#isClosed) this.#socket.resume()
   }
 
-  /** Ends it once everything is written. */
+  /** Closes the connection after pending writes. */
   close(): void {
     if (this.#isClosed || this.#isEnding) return
     this.#flushSoon()
@@ -150,13 +149,13 @@ export class Link {
     if (this.#pending.length === 0) this.#socket.end()
   }
 
-  /** Ends it at once, because of what a member sent. */
+  /** Reports a protocol violation, and closes the connection at once. */
   reject(what: string): void {
     this.onNonsense(what)
     this.destroy(`it sent ${what}`)
   }
 
-  /** Ends it at once. */
+  /** Closes the connection at once. */
   destroy(reason?: string): void {
     if (this.#isClosed) return
     this.#reason ??= reason
@@ -164,7 +163,7 @@ export class Link {
     this.onClose(undefined)
   }
 
-  // What follows is called by the socket alone.
+  // Socket callbacks.
 
   onDrain(): void {
     while (this.#pending.length > 0) {
@@ -203,12 +202,12 @@ export class Link {
   }
 }
 
-/** Who was told that this is the end, and does not end it too, is cut off. In seconds. */
+/** A peer that does not close its side within this time is cut off. */
 const lingerS = 30
 
 const silentEnd: LinkEnd = { frame: () => undefined, closed: () => undefined }
 
-/** A socket that listens for both families sees IPv4 in the clothes of IPv6. */
+/** A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6. */
 function plainAddress(address: string): string {
   return address.replace(/^::ffff:(?=\d+\.)/, '')
 }
@@ -220,7 +219,7 @@ function tlsOf(credentials: Credentials): TLSOptions {
     ...(certificate === undefined ? {} : { cert: certificate }),
     ...(key === undefined ? {} : { key }),
     requestCert: true,
-    // A joining node has no certificate yet: who has none is refused anything else by its hello.
+    // A joining node has no certificate yet; the hello refuses it everything but joining.
     rejectUnauthorized: false,
   }
 }
@@ -230,7 +229,7 @@ export interface ListenOptions {
   /** 0: any. */
   readonly port: number
   readonly credentials: Credentials
-  /** The handshake is done. Sets the end of the link. */
+  /** Called after the TLS handshake; must set `link.end`. */
   readonly onLink: (link: Link) => void
 }
 
@@ -238,11 +237,11 @@ export interface ListenOptions {
 const linksMax = 2048
 
 /**
- * Of those who have not said who they are. The oldest has to go for a new one, since a member needs
- * a moment only: so whoever holds connections open keeps no member out.
+ * Limit of unidentified connections. A new one evicts the oldest, and a member needs only a moment,
+ * so idle connections cannot lock members out.
  */
 const strangersMax = 256
-/** And so long they may take, for TLS and hello together. */
+/** Timeout for TLS and hello together. */
 const strangerMsMax = 10_000
 
 export class PeerListener {
@@ -275,7 +274,7 @@ export class PeerListener {
         },
         data: (socket, chunk) => socket.data.onData(chunk),
         drain: socket => socket.data.onDrain(),
-        // Nothing is half open here: who has said everything has no use for an answer.
+        // The protocol has no use for half-open connections.
         end: socket => socket.data.close(),
         error: (socket, error) => socket.data.destroy(error.message),
         close: (socket, error) => {
@@ -303,7 +302,7 @@ export class PeerListener {
     return this.#listener.port
   }
 
-  /** From the next connection on. Those that are open keep what they were opened with. */
+  /** Uses new credentials for future connections; open ones are kept. */
   async renew(credentials: Credentials): Promise<void> {
     const { createSecureContext } = await import('node:tls')
     const { authority, certificate, key } = credentials
@@ -315,7 +314,7 @@ export class PeerListener {
     for (const link of [...this.#links]) if (link.peerId === nodeId) link.destroy()
   }
 
-  /** Takes nothing new, and resolves when what was written has left, or after `graceMs`. */
+  /** Stops accepting; resolves when pending writes are sent, or after `graceMs`. */
   async close(graceMs: number): Promise<void> {
     this.#listener.stop()
     for (const link of this.#links) link.close()
@@ -351,7 +350,7 @@ export function connectTls(options: ConnectOptions): Promise<Connected> {
     const fail = (reason: string, isStranger = false) => {
       isOver = true
       clearTimeout(timer)
-      // First, since the end of the link has a reason as well, which is not the cause.
+      // Resolved first, or closing the link would report its own reason instead of the cause.
       resolve({ ok: false, reason, isStranger })
       link?.destroy()
     }
@@ -365,7 +364,7 @@ export function connectTls(options: ConnectOptions): Promise<Connected> {
         open: socket => {
           link = new Link(socket, { frame: () => undefined, closed })
           socket.data = link
-          // It cannot be called off while it connects.
+          // A connection attempt cannot be cancelled, so it may succeed after the timeout.
           if (isOver) return link.destroy()
           socket.setNoDelay(true)
         },
@@ -386,7 +385,7 @@ export function connectTls(options: ConnectOptions): Promise<Connected> {
         connectError: (_socket, error) => fail(connectFault(error)),
       },
     })
-    // It tells by `connectError` as well; here are those that never became a socket.
+    // Covers failures before there is a socket; the others also reach `connectError`.
     opening.catch((error: Error) => fail(connectFault(error)))
   })
 }
@@ -403,7 +402,7 @@ function faultOfHandshake(link: Link, error: Error | null): string | undefined {
   return `the TLS handshake failed (${error?.message ?? 'no certificate'})`
 }
 
-/** What came back was no TLS. */
+/** Whether the peer answered with something other than TLS. */
 function isNoTls(error: Error | null): boolean {
   return error?.message.includes('WRONG_VERSION_NUMBER') === true
 }

@@ -37,14 +37,14 @@ export interface Peers {
     head: unknown,
     options?: { readonly body?: Uint8Array; readonly timeoutMs?: number },
   ): Promise<{ readonly head: unknown; readonly body: Uint8Array }>
-  /** A body of any size, on a connection of its own. Resolves with the handler's answer. */
+  /** Streams a body of any size to a peer. Resolves with the handler's answer. */
   upload(
     to: NodeId,
     method: string,
     head: unknown,
     body: AsyncIterable<Uint8Array>,
   ): Promise<unknown>
-  /** The other way: resolves when the answer begins. The iteration throws if it is cut short. */
+  /** Streams a body from a peer; resolves when it begins. Iterating throws if it is cut short. */
   download(
     to: NodeId,
     method: string,

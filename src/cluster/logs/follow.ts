@@ -1,6 +1,6 @@
 /**
- * Follows a function's output on all other nodes at once. A node that is lost is told of and tried
- * again, and goes on where it was; one that joins is followed as well.
+ * Follows a function's output on all other nodes. A lost node is reported, retried, and resumed
+ * where it stopped; a node that joins is followed too.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -59,7 +59,7 @@ export class Follow {
     for (const node of this.#followed.keys()) if (!members.has(node)) this.#followed.delete(node)
     for (const { id, isConnected } of states) {
       const followed = this.#followed.get(id) ?? this.#add(id)
-      // It may be another fnd when it is back.
+      // The node may come back upgraded.
       if (!isConnected) followed.retryMs = 0
       const isDue = !followed.isBusy && performance.now() >= followed.retryMs
       if (isDue && (isConnected || !followed.isLost)) void this.#follow(followed, isConnected)
@@ -75,7 +75,7 @@ export class Follow {
     return followed
   }
 
-  /** Until it is lost. */
+  /** Follows one node until the stream ends. */
   async #follow(followed: Followed, isConnected: boolean): Promise<void> {
     followed.isBusy = true
     const reason = isConnected ? await this.#read(followed) : 'it cannot be reached'
@@ -113,7 +113,7 @@ export class Follow {
     if (!this.#closing.signal.aborted) await this.#parts.listener(lines)
   }
 
-  /** In the place where it matters, as a line of output. */
+  /** Inserts a notice into the output. */
   #tell(what: string): Promise<void> {
     const { fnId, nodeId: node } = this.#parts
     const line = { callId: '', fnId, node, timeMs: Date.now(), number: 0 }

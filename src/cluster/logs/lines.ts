@@ -16,7 +16,7 @@ export function encodeLines(lines: readonly LogLine[]): Uint8Array {
   return encoder.encode(lines.map(textOf).join(''))
 }
 
-/** As many of the newest lines as fit, and whether they are fewer. */
+/** Encodes as many of the newest lines as fit, and says whether any were left out. */
 export function encodeNewest(
   lines: readonly LogLine[],
   bytesMax: number,

@@ -1,4 +1,4 @@
-/** What functions print, asked on any node for all of them: each keeps what was printed on it. */
+/** Collects the output of functions from all nodes; each node keeps only its own. */
 import type { LogLine } from '../../exec/output/call-log.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { askAll } from '../ask.ts'
@@ -17,7 +17,7 @@ export interface ClusterLogsParts {
 
 export interface FoundLines {
   readonly lines: readonly NodeLine[]
-  /** Those that answered, this one included, and those that could not be asked. */
+  /** The nodes that answered, including this one. */
   readonly nodes: readonly NodeId[]
   readonly missing: readonly NodeId[]
 }
@@ -33,13 +33,13 @@ export interface CallLines extends FoundLines {
   readonly isKnown: boolean
 }
 
-/** Of one answer, and of those of all nodes to one question. */
+/** Size limits of one node's answer, and of all answers to one request. */
 const answerBytesMax = 8 * 1024 * 1024
 const answersBytesMax = 64 * 1024 * 1024
 
 export class ClusterLogs {
   readonly #parts: ClusterLogsParts
-  /** What other nodes ask of this one. */
+  /** Peer handlers that serve this node's output. */
   readonly handlers: PeerHandlers
 
   constructor(parts: ClusterLogsParts) {
@@ -94,7 +94,7 @@ export class ClusterLogs {
       await before
       await listener(marked(lines))
     })
-    // Printed while the others were asked. In the turn of `follow`: so none is lost or doubled.
+    // Lines printed while the others were asked; read in this turn, so none is lost or doubled.
     const after = lastNumbers.get(nodeId) ?? 0
     const missed = linesSince(output, { fnId, after, sinceMs: 0 })
     if (missed.length > 0) before = listener(marked(missed))

@@ -3,7 +3,7 @@ import type { LogLine } from '../../exec/output/call-log.ts'
 import type { NodeId } from '../../raft/types.ts'
 
 export interface NodeLine extends LogLine {
-  /** Where it was written. */
+  /** The node that printed the line. */
   readonly node: NodeId
 }
 
@@ -11,14 +11,14 @@ export interface NodeLines {
   readonly node: NodeId
   /** Oldest first. */
   readonly lines: readonly LogLine[]
-  /** There are older ones, which are not here. */
+  /** Older lines were left out. */
   readonly isCut: boolean
 }
 
 /**
- * The newest `count` lines, oldest first, by the clocks of their nodes. Those of one node stay in
- * its order, whatever its clock did. Where the lines of a node were cut, all end: what is older
- * would have holes.
+ * The newest `count` lines, oldest first, by their nodes' clocks. Each node's lines keep their
+ * order even if its clock stepped. The result reaches back no further than any truncated source,
+ * since it would have gaps there.
  */
 export function newestOf(sources: readonly NodeLines[], count: number): NodeLine[] {
   const left = sources.map(({ node, lines, isCut }) => ({ node, lines, isCut, end: lines.length }))

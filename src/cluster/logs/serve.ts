@@ -1,4 +1,4 @@
-/** What other nodes ask of this one about output: what it has, and what comes. */
+/** Peer handlers that serve stored output, and stream new output. */
 import { FndError } from '../../errors.ts'
 import type { LogLine } from '../../exec/output/call-log.ts'
 import type { CallOutput } from '../../exec/output/output.ts'
@@ -8,18 +8,18 @@ import { encodeLines, encodeNewest } from './lines.ts'
 
 export type Output = Pick<CallOutput, 'ofCall' | 'ofFn' | 'lastNumber' | 'follow'>
 
-/** A follower that was cut off goes on where it was, but not with more lines than these. */
+/** Limit of the missed lines that a reconnecting follower gets. */
 const missedMax = 10_000
-/** Tells the follower that this node lives, and this node that the follower does. */
+/** Keepalive interval, by which both ends notice a dead peer. */
 export const beatMs = 1000
 const blank = encodeLines([])
 const beat = new TextEncoder().encode('\n')
 
 export interface Since {
   readonly fnId: string
-  /** Only lines numbered above, */
+  /** Only lines with a higher number are sent. */
   readonly after: number
-  /** and not older. */
+  /** Only lines from this time on are sent. */
   readonly sinceMs: number
 }
 
@@ -51,7 +51,7 @@ export function logHandlers(output: Output): PeerHandlers {
   }
 }
 
-/** What was printed since, all of it or the newest. */
+/** The newest stored lines that match, up to `missedMax`. */
 export function linesSince(output: Output, { fnId, after, sinceMs }: Since): readonly LogLine[] {
   const lines = output.ofFn(fnId, missedMax + 1, after).filter(line => line.timeMs >= sinceMs)
   if (lines.length <= missedMax) return lines
@@ -63,7 +63,7 @@ function noticeBefore([first]: readonly LogLine[], text: string): LogLine[] {
   return first === undefined ? [] : [{ ...first, stream: 'stderr', text }]
 }
 
-/** What was printed since, then what comes; a blank line where nothing does. */
+/** Missed lines, then new ones; blank lines are keepalives. */
 async function* followed(output: Output, since: Since): AsyncGenerator<Uint8Array> {
   let lines: readonly LogLine[] = []
   let news = Promise.withResolvers<void>()
@@ -83,7 +83,7 @@ async function* followed(output: Output, since: Since): AsyncGenerator<Uint8Arra
       const [batch, batchTaken] = [lines, taken]
       lines = []
       yield batch.length === 0 ? beat : encodeLines(batch)
-      // Not before it has left, so that a slow link fills the follower's bounded buffer.
+      // Only after the batch is sent, so that a slow link fills the follower's bounded buffer.
       if (batch.length > 0) batchTaken.resolve()
     }
   } finally {

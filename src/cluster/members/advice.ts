@@ -1,11 +1,11 @@
-/** What is not as it should be, in words for an operator who was woken by it: and what to do. */
+/** Warnings about the cluster for operators, each with what to do about it. */
 import { majority } from './autopilot.ts'
 import type { ClusterHealth, NodeReport, Warning } from './control.ts'
 
 export interface Findings {
   readonly selfId: number
   readonly leaderId: number | undefined
-  /** Of both halves while the configuration is joint. */
+  /** In a joint configuration, the voters of both halves. */
   readonly voters: readonly number[]
   readonly votersOutgoing: readonly number[]
   readonly nodes: readonly NodeReport[]
@@ -24,7 +24,7 @@ export interface Advice {
   readonly warnings: readonly Warning[]
 }
 
-/** More than NTP leaves, and enough to confuse whoever reads the logs of two nodes side by side. */
+/** More skew than NTP leaves, and enough to confuse a comparison of two nodes' logs. */
 const skewMsMax = 2000
 const backlogMax = 10_000
 
@@ -96,7 +96,7 @@ function ofNode(node: NodeReport, { selfId }: Findings, hasQuorum: boolean): War
   if (node.state === 'replaced') {
     found.push({
       code: 'node-replaced',
-      message: `${who} was wiped and joined anew; its old self keeps a seat until that is caught up`,
+      message: `${who} was wiped and joined anew; its old self stays a voter until that is caught up`,
       hint: 'wait; or add a node',
     })
   } else if (node.state === 'leaving') {

@@ -3,7 +3,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { Command, Outcome } from '../../store/state/commands.ts'
 import type { Node } from '../../store/state/objects.ts'
 
-/** What this node says of itself. */
+/** The fields of its row that a node sets itself. */
 type Own = Pick<Node, 'uuid' | 'name' | 'apiUrl' | 'version' | 'commandVersion' | 'peerAddress'>
 
 interface Rows {
@@ -14,7 +14,7 @@ interface Rows {
 
 const retryMs = 500
 
-/** Keeps this node's own row true: where it is, and what it understands. */
+/** Keeps this node's row up to date with its addresses and versions. */
 export class Announcer {
   readonly #nodeId: NodeId
   readonly #rows: Rows
@@ -29,7 +29,7 @@ export class Announcer {
     this.#isVoter = isVoter
   }
 
-  /** Tries until the row says so. */
+  /** Retries until the row matches. */
   announce(own: Own): void {
     void this.#step(own)
   }
@@ -44,7 +44,7 @@ export class Announcer {
     try {
       await this.#rows.propose({ type: 'node.join', ...own, id: this.#nodeId, atMs: Date.now() })
     } catch (error) {
-      // Again, until there is a leader that takes it.
+      // Retried until a leader accepts the change.
       if (!(error instanceof FndError)) throw error
       this.#timer = setTimeout(() => void this.#step(own), retryMs)
     }
@@ -52,8 +52,8 @@ export class Announcer {
 
   #isTold(own: Own): boolean {
     const row = this.#rows.node(this.#nodeId)
-    // Whoever was removed does not come back by this; who votes without a row was recovered or
-    // restored, as the first node of another cluster.
+    // A removed node must not add itself again. A voter without a row is the first node of a
+    // recovered or restored cluster.
     if (row === undefined) return this.#nodeId < this.#rows.nextNodeId() && !this.#isVoter()
     return Object.entries(own).every(([key, value]) => row[key as keyof Node] === value)
   }

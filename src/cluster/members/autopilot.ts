@@ -1,24 +1,22 @@
 /**
- * Which node is a voter, decided by the leader from what it sees. Rows say what is wanted, the
- * configuration what is; one change at a time closes the gap.
+ * Decides on the leader which nodes vote. Rows hold the desired state and Raft's configuration the
+ * actual one; one change at a time closes the gap.
  *
- * Seats. The wanted number of voters is the largest odd number that is no more than `votersMax`
- * and than the nodes there are for it: an even one is as many copies more, but tolerates no failure
- * more. Seats go to, in this order: voters that live (the leader first), learners that have caught
- * up, voters that drain, voters that are dead or replaced. So a learner takes the seat of a dead or
- * draining voter, and never that of a living one; and what is changed once is not changed back.
+ * The target number of voters is the largest odd number within `votersMax` and the eligible nodes,
+ * since an even number tolerates no more failures. Candidates rank in this order: live voters (the
+ * leader first), caught-up learners, draining voters, dead or replaced voters. So a learner
+ * replaces a dead or draining voter but never a live one, and no change is reverted.
  *
- * What removing does to the quorum. A change is made only if
- * 1. a majority of the new voters is healthy now, as is one of the old: else it would not commit,
- *    or be the last to do so;
- * 2. the living voters do not become fewer than a majority of the living nodes that could be one
- *    and do not drain: of two voters none is taken out to make their number odd, as an acknowledged
- *    change would then be on one disk alone;
- * 3. a dead voter gives its seat up without a successor only if three living ones remain: of three
- *    voters with one dead, two stay responsible for the third's return. An operator who removes the
- *    dead one says that it does not come back, and this rule does not hold for it.
- * Where the wanted number breaks one of these, the next larger one is tried, up to as many as now;
- * if none is left the configuration stays, and `advice.ts` says why.
+ * A voter is removed only if:
+ * 1. a majority of both the old and the new voters is healthy, or the change would not commit, or
+ *    be the last to do so;
+ * 2. the live voters remain a majority of the live, eligible nodes that do not drain. Two voters
+ *    are not reduced to one, as an acknowledged change would then be on a single disk;
+ * 3. for a dead voter without a successor, three live voters remain. This rule does not apply when
+ *    an operator removes the node.
+ *
+ * If the target breaks a rule, the next larger number is tried, up to the current one. If none
+ * works the configuration stays, and `advice.ts` says why.
  */
 import type { ConfChange, ConfState, NodeId, SingleChange } from '../../raft/types.ts'
 import type { Node } from '../../store/state/objects.ts'
@@ -36,7 +34,7 @@ export interface AutopilotSettings {
 }
 
 export interface NodeHealth {
-  /** Since it was last heard, or since it was waited for; Infinity where that is not known. */
+  /** Time since the node was last heard, or first expected; Infinity if unknown. */
   readonly silentMs: number
   /** For how long it was healthy without a break; undefined when it is not. */
   readonly healthyForMs: number | undefined
@@ -44,11 +42,11 @@ export interface NodeHealth {
   readonly lag: number
 }
 
-/** What the leader sees. Its own health is not asked for. */
+/** The leader's view of the cluster. The leader itself counts as healthy. */
 export interface AutopilotView {
   readonly leaderId: NodeId
   readonly rows: readonly Node[]
-  /** As applied. */
+  /** The applied configuration. */
   readonly confState: ConfState
   /** A change of the configuration is in the log and not applied, or leadership moves. */
   readonly isBusy: boolean
@@ -97,7 +95,7 @@ const silent: NodeHealth = {
   lag: Number.POSITIVE_INFINITY,
 }
 
-/** The view with what follows from it. */
+/** The view, and facts derived from it. */
 class Scene {
   readonly view: AutopilotView
   readonly voters: readonly NodeId[]
@@ -140,7 +138,7 @@ class Scene {
     return this.row(id)?.state === 'active'
   }
 
-  /** Taken out whatever becomes of its seat; a node without a row is one that was removed. */
+  /** Whether the node goes even without a successor. A node without a row was removed. */
   isDeparting(id: NodeId): boolean {
     const state = this.row(id)?.state
     return state === undefined || state === 'leaving'
@@ -185,7 +183,7 @@ function successor(scene: Scene): NodeId | undefined {
   return successors(scene.view).find(id => scene.isCaughtUp(id))
 }
 
-/** Who leadership may go to, those first that have the most of the log. */
+/** Candidates for leadership, the most up to date first. */
 export function successors(view: AutopilotView): NodeId[] {
   const scene = new Scene(view)
   return scene.voters
@@ -213,7 +211,7 @@ function planVoterSet(scene: Scene): Action | undefined {
   return change(changes, `voters ${scene.voters.join(', ')} become ${next.join(', ')}`)
 }
 
-/** Who sits where, best first: see the top of this file. */
+/** Candidates for the voter set, best first: see the top of this file. */
 function rankCandidates(scene: Scene): { order: NodeId[]; living: number } {
   const { leaderId } = scene.view
   const staying = scene.voters.filter(id => !scene.isDeparting(id))
@@ -239,7 +237,7 @@ function votersWanted(scene: Scene): readonly NodeId[] | undefined {
   const largest = Math.min(order.length, Math.max(wanted, scene.voters.length))
   for (let size = wanted; size <= largest; size++) {
     const next = withLeader(scene, order.slice(0, size))
-    // A leader that departs may sit in excess; nobody gives up a seat for an even number.
+    // A departing leader may be one voter too many; nobody is demoted to reach an even number.
     const isLossForNothing = next.length % 2 === 0 && isVoterDropped(scene, next)
     if (!isLossForNothing && isAllowed(scene, next, living)) {
       return next.length < scene.voters.length && isCandidateNear(scene) ? undefined : next
@@ -248,12 +246,12 @@ function votersWanted(scene: Scene): readonly NodeId[] | undefined {
   return undefined
 }
 
-/** Whether somebody who lives and wants to stay is voted out. */
+/** Whether `next` drops a live voter that is not leaving. */
 function isVoterDropped(scene: Scene, next: readonly NodeId[]): boolean {
   return scene.voters.some(id => !next.includes(id) && scene.isActive(id) && !scene.isDead(id))
 }
 
-/** A learner that only has to prove itself a moment longer is worth the wait before a seat goes. */
+/** Whether a learner will be stable soon, which is worth waiting for before the set shrinks. */
 function isCandidateNear(scene: Scene): boolean {
   return scene.learners.some(
     id => scene.isActive(id) && scene.isHealthy(id) && scene.isCaughtUp(id) && !scene.isStable(id),
@@ -278,7 +276,7 @@ function isAllowed(scene: Scene, next: readonly NodeId[], living: number): boole
   return lost.length <= gained || livingNext >= 3
 }
 
-/** Nothing where both are the same. Who loses a seat and stays a node is a learner after that. */
+/** The changes that make `next` the voters. A dropped voter that stays becomes a learner. */
 function changesTo(scene: Scene, next: readonly NodeId[]): SingleChange[] {
   const added = next
     .filter(id => !scene.voters.includes(id))
@@ -317,7 +315,7 @@ function planVersion(scene: Scene): Action | undefined {
   return { type: 'raise-version', version, reason: `every node understands version ${version}` }
 }
 
-/** An operator's wish. The worst voter that is not the leader makes room. */
+/** Plans `fnd nodes promote`. The lowest-ranked voter other than the leader is demoted. */
 export function planPromotion(view: AutopilotView, id: NodeId): Planned {
   const scene = new Scene(view)
   if (view.isBusy || isJoint(view.confState)) return refused('cluster-busy')
@@ -339,7 +337,7 @@ function worstOf(scene: Scene, order: readonly NodeId[]): NodeId | undefined {
   return [...order].reverse().find(id => scene.voters.includes(id) && id !== scene.view.leaderId)
 }
 
-/** An operator's wish. A learner takes the seat; without one, only one of two gives it up. */
+/** Plans `fnd nodes demote`. A learner is promoted instead, except from two voters to one. */
 export function planDemotion(view: AutopilotView, id: NodeId): Planned {
   const scene = new Scene(view)
   if (view.isBusy || isJoint(view.confState)) return refused('cluster-busy')

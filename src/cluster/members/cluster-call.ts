@@ -38,7 +38,7 @@ export class ClusterCall {
     return { cluster: async ({ head }) => ({ head: await this.#answer(askFrom(head)) }) }
   }
 
-  /** Of the leader, wherever it is. Rejects with `FndError`. */
+  /** Sends a request to the leader, which may be this node. Rejects with `FndError`. */
   askLeader(ask: Ask): Promise<unknown> {
     const { raft, nodeId } = this.#parts
     const { lead } = raft.status()
@@ -47,7 +47,7 @@ export class ClusterCall {
     return this.ask(lead, ask, leaderTimeoutMs)
   }
 
-  /** Of another node. Rejects with `FndError`. */
+  /** Sends a request to another node. Rejects with `FndError`. */
   async ask(to: NodeId, ask: Ask, timeoutMs: number): Promise<unknown> {
     return (await this.#parts.peers.call(to, 'cluster', ask, { timeoutMs })).head
   }
@@ -75,7 +75,7 @@ export class ClusterCall {
   }
 }
 
-/** Throws `FndError` for what no node of this version asks. */
+/** Parses a request. Throws `FndError` if it is malformed or unknown. */
 function askFrom(head: unknown): Ask {
   const { op, id, to, fingerprint } = (head ?? {}) as Record<string, unknown>
   const isAsk =
@@ -89,7 +89,7 @@ function askFrom(head: unknown): Ask {
   return head as Ask
 }
 
-/** Where those are that this node is connected to, for one that looks for them. */
+/** Addresses of the connected peers, for another node's discovery. */
 function connectedAt(peers: readonly SeenPeer[]): readonly Where[] {
   return peers.filter(({ isConnected }) => isConnected).map(({ id, address }) => ({ id, address }))
 }

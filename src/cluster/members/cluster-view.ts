@@ -38,13 +38,13 @@ export class ClusterView {
     return this.#isLeader
   }
 
-  /** To be called regularly: who is well, and for how long, is known from these looks. */
+  /** Samples the health of the peers. To be called regularly. */
   look(): void {
     const { raft, rows, peers, nodeId, monotonicMs } = this.#parts
     const isLeader = raft.status().role === 'leader'
     if (isLeader && !this.#isLeader) this.#book.restart(monotonicMs())
     this.#isLeader = isLeader
-    // Who is heard but cannot be sent to can neither follow nor vote.
+    // A node that is heard but cannot be sent to can neither follow nor vote.
     const heard = peers.states().filter(({ isConnected }) => isConnected)
     const states = new Map(heard.map(({ id, lastHeardMs }) => [id, lastHeardMs]))
     const others = rows.nodes().filter(row => row.id !== nodeId)
@@ -79,7 +79,7 @@ export class ClusterView {
     return { seenBy: facts.selfId, leaderId, nodes: nodeReports(facts) }
   }
 
-  /** `no-quorum` or `no-leader`, with the reason, for whoever needs the leader. */
+  /** The error for a request that needs a leader: `no-quorum` or `no-leader`, with the reason. */
   whyLeaderless(): FndError {
     const { health, warnings } = this.status()
     const code = health === 'no-quorum' ? 'no-quorum' : 'no-leader'

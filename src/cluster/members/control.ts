@@ -1,4 +1,4 @@
-/** What the API, and with it the command line, sees of the cluster. `members.ts` implements it. */
+/** The cluster's interface to the API and the command line. `members.ts` implements it. */
 import type { NodeId } from '../../raft/types.ts'
 import type { NodeState } from '../../store/state/objects.ts'
 
@@ -33,18 +33,18 @@ export interface NodeReport {
 }
 
 export interface NodesReport {
-  /** Whose view this is: the leader's, or that of the asked node where no leader answers. */
+  /** The reporting node: the leader, or the asked node if no leader answers. */
   readonly seenBy: NodeId
   readonly leaderId: NodeId | undefined
   /** Ids ascending. */
   readonly nodes: readonly NodeReport[]
 }
 
-/** What an operator should look at, worst first. */
+/** A problem that an operator should look at. */
 export interface Warning {
   readonly code: string
   readonly message: string
-  /** What to do. */
+  /** The suggested remedy. */
   readonly hint: string
 }
 
@@ -61,7 +61,7 @@ export interface ClusterStatus {
   readonly term: number
   readonly leaderId: NodeId | undefined
   readonly leaderName: string | undefined
-  /** Of both halves while the configuration is joint. */
+  /** In a joint configuration, the voters of both halves. */
   readonly voters: readonly NodeId[]
   readonly learners: readonly NodeId[]
   readonly isJoint: boolean
@@ -77,10 +77,10 @@ export interface ClusterStatus {
 
 /** A node that asked to join without a token. */
 export interface PendingJoin {
-  /** Of its key: what `fnd` there shows, so that an operator can compare. */
+  /** Fingerprint of the node's key, which it prints too, for an operator to compare. */
   readonly fingerprint: string
   readonly name: string
-  /** Where it says that its peer port is. */
+  /** The peer address that it advertises. */
   readonly address: string
   /** Where it connects from. */
   readonly remoteAddress: string
@@ -96,14 +96,14 @@ export interface JoinToken {
   readonly address: string
 }
 
-/** All reject with `FndError`; whatever takes the leader is brought to it. */
+/** All methods reject with `FndError`. Those that need the leader are forwarded to it. */
 export interface ClusterControl {
-  /** Of this node alone, so that it answers without a quorum. */
+  /** This node's own view, so that it works without a quorum. */
   status(): Promise<ClusterStatus>
   nodes(): Promise<NodesReport>
   /** Takes a node out for good. One that cannot be reached is refused unless `isForced`. */
   remove(id: NodeId, isForced: boolean): Promise<void>
-  /** No new calls, and no voter if another can be. */
+  /** The node takes no new calls, and stops voting if another node can. */
   drain(id: NodeId): Promise<void>
   undrain(id: NodeId): Promise<void>
   promote(id: NodeId): Promise<void>
@@ -111,7 +111,7 @@ export interface ClusterControl {
   /** Resolves with the new leader. Undefined: to the voter that is most up to date. */
   transfer(to: NodeId | undefined): Promise<NodeId>
   pending(): Promise<readonly PendingJoin[]>
-  /** Resolves when it is a node, with its id. */
+  /** Admits a pending node, and resolves with its id. */
   approve(fingerprint: string): Promise<NodeId>
   mintToken(lifeMs: number): Promise<JoinToken>
   /** Resolves once this node is on its way out; it ends by itself when it is out. */

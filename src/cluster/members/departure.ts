@@ -1,4 +1,4 @@
-/** A node's own way out of its cluster: it ends its calls, and asks until it was taken out. */
+/** A node leaves its cluster: it drains its calls, then polls until it has been removed. */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ClusterCall } from './cluster-call.ts'
@@ -28,7 +28,7 @@ export class Departure {
     return this.#hasBegun
   }
 
-  /** Another node said that this one is no member: if it is on its way out, it has arrived. */
+  /** A peer refused this node as a non-member, which confirms the removal. */
   turnedAway(): void {
     this.#isTurnedAway = true
   }
@@ -50,7 +50,7 @@ export class Departure {
     let heardMs = monotonicMs()
     while (!this.#isStopped) {
       const answer = this.#isTurnedAway ? 'out' : await this.#askWhetherOut()
-      // Who was told to leave and is alone may go: the others take it out in either case.
+      // A leaving node that reaches nobody may stop: the others remove it anyway.
       const isGivenUp = monotonicMs() - heardMs > config.voterDeadAfterMs
       if (answer === 'out' || isGivenUp) {
         log.info(isGivenUp ? 'no other node answers: going' : 'out of the cluster')

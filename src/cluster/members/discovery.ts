@@ -1,6 +1,6 @@
 /**
- * What a node that is a member already does with `--join`: it looks there for members that are not
- * where they were, and notices when the addresses are those of another cluster.
+ * The use of `--join` on an existing member: it finds members whose addresses changed, and notices
+ * addresses that belong to another cluster.
  */
 import { X509Certificate } from 'node:crypto'
 import { type Place, placeText } from '../../config-cluster.ts'
@@ -26,7 +26,7 @@ export interface DiscoveryParts {
   /** No leader is known here. */
   readonly isLost: () => boolean
   readonly peers: Pick<Peers, 'call' | 'states'> & {
-    /** That member answers there. */
+    /** Reports a member's current address. */
     found(id: NodeId, address: string): void
   }
 }
@@ -35,9 +35,9 @@ const everyMs = 2000
 const timeoutMs = 2000
 
 /**
- * A member tells the others when its address changes. Where several change at once they may not
- * find each other; so who knows no leader asks those that it finds for the rest, and, as all may
- * have moved, looks where its `--join` says.
+ * A member announces a change of its address, but several that move at once may lose each other. So
+ * a node without a leader asks the peers that it reaches for the others' addresses, and also tries
+ * its `--join` targets.
  */
 export class Discovery implements Disposable {
   readonly #parts: DiscoveryParts
@@ -78,7 +78,7 @@ export class Discovery implements Disposable {
         if (typeof other === 'number' && typeof address === 'string') peers.found(other, address)
       }
     } catch (cause) {
-      // It is asked again, like the others, as long as there is no leader.
+      // The peer is asked again for as long as there is no leader.
       if (!(cause instanceof FndError)) throw cause
     }
   }
@@ -86,7 +86,7 @@ export class Discovery implements Disposable {
 
 type Link = Parameters<typeof sightOf>[0]
 
-/** Who answers there, by its certificate; undefined when it is nobody that can be named. */
+/** The name in the certificate of the node at an address; undefined if there is none. */
 async function nameAt(
   target: Place,
   authority: string | undefined,
@@ -107,8 +107,8 @@ async function nameAt(
 }
 
 /**
- * Whoever gives `--join` to a directory that is a cluster of its own means another one. Asked only
- * while this node knows no other; a member that cannot be reached says nothing either way.
+ * Refuses a start with `--join` on a directory that is a cluster of its own. Checked only while
+ * this node knows no other; unreachable targets prove nothing.
  */
 export async function mustBeOfThisCluster(
   config: { readonly dataDir: string; readonly cluster: { readonly join: readonly Place[] } },

@@ -18,8 +18,8 @@ export class HealthTracker {
   }
 
   /**
-   * `heard`: when each was last heard, undefined for never. Who was never heard counts as heard
-   * when it was first asked about, so that nobody is dead before there was time to hear it.
+   * `heard` says when each node was last heard. One that never was counts as heard at its first
+   * sample, so that no node is declared dead before it had time to connect.
    */
   sample(heard: ReadonlyMap<NodeId, number | undefined>, nowMs: number): void {
     for (const id of this.#tracks.keys()) if (!heard.has(id)) this.#tracks.delete(id)
@@ -32,7 +32,7 @@ export class HealthTracker {
     }
   }
 
-  /** `lag`: as the leader knows it. Of a node that was never sampled: silent for ever. */
+  /** A node that was never sampled counts as silent forever. */
   of(id: NodeId, lag: number, nowMs: number): NodeHealth {
     const track = this.#tracks.get(id)
     if (track === undefined) {

@@ -1,7 +1,6 @@
 /**
- * The cluster for its operators, as one object: what they ask is answered from what this node sees
- * or brought to the leader, and what they wish of a node is written into its row. A regular look
- * keeps that going.
+ * Membership operations for operators. Queries are answered from this node's view or by the leader;
+ * requested changes are written into a node's row, and a timer acts on the rows.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -65,7 +64,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     return this.#cluster.status()
   }
 
-  /** `no-quorum` or `no-leader`, with the reason, for whoever needs the leader. */
+  /** The error for a request that needs a leader: `no-quorum` or `no-leader`, with the reason. */
   whyLeaderless(): FndError {
     return this.#cluster.whyLeaderless()
   }
@@ -77,7 +76,7 @@ export class Members implements ClusterControl, AsyncDisposable {
         const head = await this.#clusterCall.ask(lead, { op: 'nodes' }, reportTimeoutMs)
         return head as NodesReport
       } catch (error) {
-        // At three in the morning half an answer is better than none.
+        // Without the leader, this node's own view is better than no answer.
         if (!(error instanceof FndError)) throw error
       }
     }
@@ -138,7 +137,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     return this.#parts.joins.mint(lifeMs)
   }
 
-  /** First it drains, so that calls end and another voter is found while it is still one. */
+  /** Drains first, so that calls end and a successor is promoted while this node still votes. */
   async leave(): Promise<void> {
     const { nodeId, rows } = this.#parts
     if (!this.#hasOther(nodeId)) throw new FndError('last-node')
@@ -152,8 +151,8 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   /**
-   * Another node said that this one is no member: on its way out, it has arrived. False when it is
-   * not on its way: then it was removed while it did not look, and can only end.
+   * A peer refused this node as a non-member. Returns true if it was leaving; otherwise it was
+   * removed without noticing, and must stop.
    */
   turnedAway(): boolean {
     this.#departure.turnedAway()

@@ -15,13 +15,13 @@ interface Listener {
   setMembers(members: readonly { readonly id: NodeId; readonly address: string }[]): void
 }
 
-/** Who the other nodes are: by the rows, and by what nodes say before their rows are here. */
+/** The peers and their addresses: from the rows, and from hellos that precede the rows. */
 export class PeerDirectory {
   readonly #rows: Rows
   readonly #told = new Map<NodeId, string>()
   #peers: Listener | undefined
 
-  /** `given`: what a node that has just joined was told. */
+  /** `given` is the member list that a node received when it joined. */
   constructor(rows: Rows, given: readonly Node[]) {
     this.#rows = rows
     for (const { id, peerAddress } of given) this.#told.set(id, peerAddress)

@@ -1,4 +1,4 @@
-/** What `members.ts` and its parts need of the rest of a node. */
+/** The dependencies of `members.ts` and its parts. */
 import type { Logger } from '../../log.ts'
 import type { ConfChange, CoreStatus, NodeId } from '../../raft/types.ts'
 import type { Node, NodeState } from '../../store/state/objects.ts'
@@ -11,7 +11,7 @@ export interface RaftPort {
   status(): CoreStatus
   /** There is no room on the disk of this node. */
   isStarved(): boolean
-  /** What comes of it shows in `status`. */
+  /** Begins a leadership transfer. The outcome shows in `status`. */
   transfer(to: NodeId): void
   /** Resolves when it is applied here. Rejects with `FndError`. */
   proposeConf(change: ConfChange): Promise<void>
@@ -31,7 +31,7 @@ export interface NodeRows {
 /** Requests to join that wait for an operator, in the memory of the leader; and join tokens. */
 export interface JoinControl {
   pending(): readonly PendingJoin[]
-  /** Resolves when it is a node. Rejects with `join-not-found` when none such waits. */
+  /** Admits a pending node. Rejects with `join-not-found`. */
   approve(fingerprint: string): Promise<NodeId>
   mint(lifeMs: number): JoinToken
 }
@@ -49,7 +49,7 @@ export interface MembersParts {
     readonly voterDeadAfterMs: number
     readonly electionTimeoutMs: number
   }
-  /** Never going back; the clock of `PeerState.lastHeardMs`. */
+  /** The clock of `PeerState.lastHeardMs`. */
   readonly monotonicMs: () => number
   /** No new calls here; resolves when the running ones have ended or had their time. */
   readonly drainCalls: () => Promise<void>

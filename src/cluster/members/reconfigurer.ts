@@ -1,7 +1,4 @@
-/**
- * The leader changes who votes and who leads: of its own accord, as `autopilot.ts` plans it, and
- * as operators wish.
- */
+/** Carries out changes of voters and leadership on the leader, for the autopilot and operators. */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import {
@@ -52,7 +49,7 @@ export class Reconfigurer {
     return this.#carryOut(planDemotion(this.#cluster.view(), id))
   }
 
-  /** To `wanted`, or to whoever takes it soonest. */
+  /** Transfers leadership to `wanted`, or to the first voter that takes it. */
   async handOver(wanted: NodeId | undefined): Promise<NodeId> {
     const { raft, nodeId, monotonicMs, config } = this.#parts
     const view = this.#cluster.view()

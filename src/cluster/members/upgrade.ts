@@ -1,7 +1,7 @@
 /**
  * How a cluster goes from one version of fnd to the next, node by node. Each node tells in its row
  * which commands it understands. The replicated cluster version says which may be proposed: the
- * leader raises it when every member understands more, and it never falls (raft.md §7).
+ * leader raises it when every member understands more, and it never falls.
  */
 import { FndError } from '../../errors.ts'
 import type { ConfState, NodeId } from '../../raft/types.ts'
@@ -17,13 +17,13 @@ export interface UpgradeView {
 }
 
 /**
- * What the leader is to raise the cluster version to; undefined: it stays. Learners count, since
- * they apply every command, and so do nodes that are down: they will read the log when they come
- * back. One that never will is `replaced`, or removed by an operator (`fnd nodes rm`).
+ * The next cluster version; undefined if it cannot be raised. Learners count, since they apply
+ * every command, and so do nodes that are down: they will read the log when they come back. One
+ * that never will is `replaced`, or removed by an operator (`fnd nodes rm`).
  */
 export function versionToRaise({ clusterVersion, conf, nodes }: UpgradeView): number | undefined {
   const known = new Set(nodes.map(({ id }) => id))
-  // What a member without a row understands is not known.
+  // The version of a member without a row is unknown.
   if (membersOf(conf).some(id => !known.has(id))) return undefined
   const staying = nodes.filter(({ state }) => state !== 'replaced')
   if (staying.length === 0) return undefined
@@ -65,9 +65,9 @@ export function joinRefusal(
 }
 
 /**
- * Why a node may not join with this peer address; undefined: it may. Of a node that was wiped the
- * new self comes with the address of the old one, which then cannot be there any more. Where that
- * one still is, the address was given by mistake, and would cost a living node its seat.
+ * Returns why a node may not join with this peer address. A wiped node rejoins with its old address
+ * and replaces its old member. If that member is still reachable, the address is a mistake, and
+ * would evict a live node.
  */
 export function addressRefusal(
   given: { readonly uuid: string; readonly address: string },

@@ -33,7 +33,7 @@ describe('the number of voters', () => {
     expect(ends(given)).toBe(end)
   })
 
-  test('a leader with a high number keeps its seat', () => {
+  test('a leader with a high number stays a voter', () => {
     expect(ends({ voters: [1, 2, 3, 4, 5], rows: 5, votersMax: 3, leader: 5 })).toBe('1,2,*5+3,4')
   })
 
@@ -65,7 +65,7 @@ const dead = { silentMs: 3_600_000, healthyForMs: undefined, lag: 9 }
 const suspect = { silentMs: 20_000, healthyForMs: undefined, lag: 9 }
 
 describe('a voter that is lost', () => {
-  test('a learner takes the seat of a dead voter in one step', () => {
+  test('a learner replaces a dead voter in one step', () => {
     const given = { voters: [1, 2, 3], rows: 4, learners: [4], health: { 3: dead } }
     expect(ends(given)).toBe('*1,2,4+3')
     expect(stepsOf(given)).toMatchObject([
@@ -85,7 +85,7 @@ describe('a voter that is lost', () => {
     expect(ends(given)).toBe('*1,2,3+4')
   })
 
-  test('without a learner its seat stays', () => {
+  test('without a learner it stays a voter', () => {
     expect(ends({ voters: [1, 2, 3], rows: 3, health: { 3: dead } })).toBe('*1,2,3')
     const five = { voters: [1, 2, 3, 4, 5], rows: 5, health: { 4: dead, 5: dead } }
     expect(ends(five)).toBe('*1,2,3,4,5')
@@ -168,7 +168,7 @@ describe('leaving and draining', () => {
     expect(ends({ voters: [1], learners: [2], rows: 1 })).toBe('*1')
   })
 
-  test('a draining voter gives its seat to a learner, and keeps it where there is none', () => {
+  test('a draining voter gives its vote to a learner, and keeps it where there is none', () => {
     const states = { 3: 'draining' } as const
     expect(ends({ voters: [1, 2, 3], rows: 4, learners: [4], states })).toBe('*1,2,4+3')
     expect(ends({ voters: [1, 2, 3], rows: 3, states })).toBe('*1,2,3')
@@ -220,7 +220,7 @@ describe('wishes of an operator', () => {
     expect(ends({ voters: [1, 2, 4], rows: 4, learners: [3] })).toBe('*1,2,4+3')
   })
 
-  test('demote lets a learner take the seat, and it stays so', () => {
+  test('demote lets a learner take the vote, and it stays so', () => {
     const planned = planDemotion(viewOf(four), 2)
     expect(planned).toMatchObject({
       ok: true,
