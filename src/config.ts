@@ -8,6 +8,7 @@ import { join, resolve } from 'node:path'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './config-cluster.ts'
 import { type DockerConfig, readDocker } from './config-docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './config-http.ts'
+import { type LegacyConfig, readLegacy, withIronVariables } from './config-legacy.ts'
 import { type QueueConfig, readQueue } from './config-queue.ts'
 import { type Env, Reader, timerMsMax } from './config-reader.ts'
 import { readTls, type TlsConfig, type TlsFlags } from './config-tls.ts'
@@ -31,6 +32,7 @@ export interface Config {
   readonly exec: ExecConfig
   readonly docker: DockerConfig
   readonly cluster: ClusterConfig
+  readonly legacy: LegacyConfig
 }
 
 /** Zero means "no limit" where the text says so. */
@@ -106,7 +108,7 @@ export function isLoopback(host: string): boolean {
 }
 
 export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
-  const read = new Reader(env)
+  const read = new Reader(withIronVariables(env))
   const port = read.text(['FN_PORT'], '')
   const fallbackListen = port === '' ? '0.0.0.0:8080' : `0.0.0.0:${port}`
   const listenText = flags.listen ?? read.text(['FND_LISTEN'], fallbackListen)
@@ -150,6 +152,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     limits: readLimits(read),
     queue: readQueue(read),
     exec: readExec(read),
+    legacy: readLegacy(read, env),
     docker: readDocker(read, homeFrom(env)),
     cluster: readCluster(read, flags, beforePeers, parseListen),
   }

@@ -137,6 +137,16 @@ const table = {
   'trigger-not-found': { status: 404, message: 'Trigger not found' },
   'trigger-id-mismatch': { status: 400, message: 'ID in path does not match ID in body' },
 
+  // API v1 and fnlb.
+  'route-exists': { status: 409, message: 'Route already exists' },
+  'route-not-found': { status: 404, message: 'Route not found' },
+  'route-path-immutable': { status: 409, message: 'Could not update - path is immutable' },
+  'not-acceptable': {
+    status: 406,
+    message: 'unable to respond within acceptable response content types',
+  },
+  'no-healthy-node': { status: 503, message: 'No healthy node could be reached', retryAfterS: 3 },
+
   // Annotations.
   'annotation-key-invalid': {
     status: 400,

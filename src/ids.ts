@@ -5,6 +5,7 @@ import type { Clock } from './clock.ts'
  * machine, 32 of a counter, so that ids sort by creation. Clients treat them as opaque.
  */
 const alphabet = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
+export const idForm = new RegExp(`^[${alphabet}]{26}$`)
 
 export class IdSource {
   readonly #clock: Clock

@@ -46,6 +46,7 @@ import { type AnswersForAll, answerForAll } from './wiring/answers.ts'
 import { type BalancerNode, openBalancer, PeerCalls } from './wiring/balancer.ts'
 import { type ClusterNode, openCluster, referencedBundles } from './wiring/cluster.ts'
 import { Ending, untilStopped } from './wiring/ending.ts'
+import { legacyApis, legacyCounts } from './wiring/legacy.ts'
 import { openListener } from './wiring/listener.ts'
 import { openQueue, type QueueNode } from './wiring/queue.ts'
 import { queueApi } from './wiring/queue-api.ts'
@@ -141,6 +142,7 @@ function tellStart(
     },
     `fnd listens on ${url}`,
   )
+  for (const warning of config.legacy.warnings) log.warn(warning)
   if (config.isAuthOff) {
     log.warn('no admin token is asked for: anything on this machine may administer, functions too')
   }
@@ -230,6 +232,7 @@ function makeExec(config: Config, { store, replicator }: ClusterNode, parts: Exe
   const { ids, output, syslog, drivers, metrics, log } = parts
   const cpus = coresFor()
   const counter = new CallCounter(spec => metrics.fn(spec))
+  const counts = legacyCounts(config, counter)
   const watch = new InstanceWatch(output, syslog, log)
   const cores = new Cores()
   const runner = new Runner({
@@ -247,7 +250,7 @@ function makeExec(config: Config, { store, replicator }: ClusterNode, parts: Exe
     headBytesMax: config.limits.responseHeaderBytesMax,
     bodyBytesMax: config.limits.responseBytesMax,
     isSaturated: () => cores.areFull(),
-    calls: counter,
+    calls: counts,
     instances: watch,
   })
   const { pauseAfterMs } = config.docker
@@ -272,7 +275,7 @@ function makeExec(config: Config, { store, replicator }: ClusterNode, parts: Exe
   })
   const tryStartOf = (app: App, fn: Fn) =>
     tryStart(specOf({ app, fn }), { drivers, newId: () => ids.next() })
-  return { runner, invocations, watch, cores, tryStart: tryStartOf }
+  return { runner, invocations, watch, cores, counts, tryStart: tryStartOf }
 }
 
 /** With the functions that there are at the start. */
@@ -368,6 +371,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     extra: [
       invokeApi(invoke),
       gatewayApi(invoke),
+      ...legacyApis(config, invoke, parts),
       ...queued.resources,
       healthApi({ version, commit, readyChecks: () => readyChecks(state, reports) }),
       metricsApi(metrics),

@@ -138,10 +138,12 @@ describe('docs/http-api.md', () => {
     const { paths } = (await answer.json()) as { paths: Record<string, Record<string, object>> }
     const served = Object.entries(paths).flatMap(([path, methods]) => {
       const names = Object.keys(methods).map(method => method.toUpperCase())
-      return names.includes('PATCH') ? [`ANY ${path}`] : names.map(name => `${name} ${path}`)
+      return names.includes('OPTIONS') ? [`ANY ${path}`] : names.map(name => `${name} ${path}`)
     })
     const listed = new Set(
-      [...apiPage.matchAll(/`((?:ANY|GET|HEAD|POST|PUT|DELETE) \/[^`]*)`/g)].map(([, one]) => one),
+      [...apiPage.matchAll(/`((?:ANY|GET|HEAD|POST|PUT|PATCH|DELETE) \/[^`]*)`/g)].map(
+        ([, one]) => one,
+      ),
     )
     expect(served.length).toBeGreaterThan(20)
     expect(served.filter(route => !listed.has(route))).toEqual([])

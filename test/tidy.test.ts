@@ -59,6 +59,8 @@ const openFiles: Readonly<Record<string, string>> = {
   'src/queue/schedule.ts': 'pure parsing of annotations',
   'src/store/queue/entry.ts': 'pure functions of bytes',
   'src/store/queue/rows.ts': 'the rows of the queue; no effects',
+  'src/config-legacy.ts': 'pure parsing of settings; its environment is an argument',
+  'src/api/v1/route-fields.ts': 'the pure mapping from routes to functions',
   'src/log.ts': 'makes the logger that is handed down',
   'src/servers.ts': 'the record by which the command line finds a server',
   'src/store/state/patterns.ts': 'pure parsing of addresses',
@@ -180,6 +182,7 @@ function folderOf(path: string): string {
 function mayUse(path: string, used: string): boolean {
   if (compositionFiles.includes(path)) return true
   if (used === 'src/offline.ts') return /^src\/cli\/(recover|restore)\.ts$/.test(path)
+  if (used === 'src/wiring/standalone-lb.ts') return path === 'src/cli/lb.ts'
   if (compositionFiles.includes(used)) return path === 'src/cli/serve.ts'
   if (leafFiles.includes(used) || used in openFiles || !used.startsWith('src/')) return true
   if (pairs.some(([user, usedByIt]) => user === path && usedByIt === used)) return true
@@ -384,6 +387,7 @@ describe('what is published', () => {
         ...codeOf('src/config-docker.ts').matchAll(variables),
         ...codeOf('src/config-queue.ts').matchAll(variables),
         ...codeOf('src/config-tls.ts').matchAll(variables),
+        ...codeOf('src/config-legacy.ts').matchAll(variables),
         ...codeOf('src/config-http.ts').matchAll(variables),
         ...codeOf('src/config-cluster.ts').matchAll(variables),
       ].map(([name]) => name),

@@ -29,8 +29,7 @@ export function adminGuard(
   { config, authorize }: Pick<AdminParts, 'config' | 'authorize'>,
   { isBodyOptional = false } = {},
 ) {
-  const { adminBodyBytesMax, requestBytesMax } = config.limits
-  const bytesMax = Math.min(adminBodyBytesMax, requestBytesMax || adminBodyBytesMax)
+  const bytesMax = adminBodyBytesMax(config)
   return new Elysia()
     .onParse({ as: 'scoped' }, ({ request }) => {
       authorize(request)
@@ -40,6 +39,10 @@ export function adminGuard(
       return hasBody && !isLeftOut ? readObject(request, bytesMax) : {}
     })
     .onTransform({ as: 'scoped' }, ({ request }) => authorize(request))
+}
+
+export function adminBodyBytesMax({ limits }: Config): number {
+  return Math.min(limits.adminBodyBytesMax, limits.requestBytesMax || Infinity)
 }
 
 /** For resources whose bodies are not JSON, or that have none. */

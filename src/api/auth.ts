@@ -78,7 +78,11 @@ function sha256(text: string): Uint8Array {
 /** Throws `FndError` unless the request may administer this server. */
 export type Authorize = (request: Request) => void
 
-export function makeAuthorize(config: Config, token: string): Authorize {
+interface Access extends Pick<Config, 'isAuthOff' | 'publicUrl'> {
+  readonly cors: Pick<Config['cors'], 'origins'>
+}
+
+export function makeAuthorize(config: Access, token: string): Authorize {
   if (config.isAuthOff) return makeSameOriginCheck(config)
   const expected = sha256(token)
   return request => {
@@ -113,7 +117,7 @@ export function makeIsAdmin(config: Config, token: string): (request: Request) =
  * A page whose own name was made to point here (DNS rebinding) is of the same origin, and reads
  * without saying so; but it cannot help naming itself as Host.
  */
-function makeSameOriginCheck(config: Config): Authorize {
+function makeSameOriginCheck(config: Access): Authorize {
   const allowed = new Set(config.cors.origins)
   const publicHost = config.publicUrl === '' ? undefined : new URL(config.publicUrl).host
   return request => {

@@ -102,7 +102,7 @@ async function readChunks(request: Request, bytesMax: number): Promise<string> {
 
 type JsonObject = Record<string, unknown>
 
-function isPlainObject(value: unknown): value is JsonObject {
+export function isPlainObject(value: unknown): value is JsonObject {
   return (
     typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype
   )
@@ -133,10 +133,16 @@ function fieldOf(name: string, value: unknown): unknown {
   return name === 'config' ? configOf(value) : true
 }
 
-/** The first JSON object of the body. A null field is an absent one, as in Go. */
-export async function readObject(request: Request, bytesMax: number): Promise<JsonObject> {
+/** The first JSON object of the body. */
+export async function readJson(request: Request, bytesMax: number): Promise<JsonObject> {
   const object = parseFirstObject(await readText(request, bytesMax))
   if (object === undefined) throw new FndError('invalid-json')
+  return object
+}
+
+/** An object of API v2. A null field is an absent one, as in Go. */
+export async function readObject(request: Request, bytesMax: number): Promise<JsonObject> {
+  const object = await readJson(request, bytesMax)
   const fields: [string, unknown][] = []
   for (const [name, value] of Object.entries(object)) {
     if (value === null) continue

@@ -13,6 +13,7 @@ export type SchemaName =
   | 'Trigger'
   | 'TriggerList'
   | 'Error'
+  | 'V1Error'
   | 'Bundle'
   | 'Registry'
   | 'RegistryList'

@@ -23,6 +23,16 @@ export function errorResponse(error: FndError, requestId?: string): Response {
   return new Response(`${JSON.stringify(body)}\n`, { status: error.status, headers })
 }
 
+/** The error in the shape of the API that the request is for: v1 and fnlb have their own. */
+export function errorResponseTo(request: Request, error: FndError, requestId?: string): Response {
+  const usual = errorResponse(error, requestId)
+  const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(pathOf(request.url))?.[1]
+  if (api === undefined) return usual
+  const { message } = error
+  const body = api === '1/lb' ? { msg: message } : { request_id: requestId, error: { message } }
+  return new Response(`${JSON.stringify(body)}\n`, { status: usual.status, headers: usual.headers })
+}
+
 export interface UnexpectedParts {
   readonly log: Logger
   readonly ids: IdSource
@@ -41,7 +51,7 @@ export function makeUnexpected(
       { err: error, requestId, method: request.method, path: pathOf(request.url) },
       'request failed',
     )
-    return errorResponse(new FndError('internal'), requestId)
+    return errorResponseTo(request, new FndError('internal'), requestId)
   }
 }
 
@@ -62,7 +72,7 @@ function invalidRequest(error: ValidationError): FndError {
 export function makeErrorMapper(parts: ErrorParts): (error: unknown, request: Request) => Response {
   const unexpected = makeUnexpected(parts)
   const mapError = (error: unknown, request: Request): Response => {
-    if (error instanceof FndError) return errorResponse(error)
+    if (error instanceof FndError) return errorResponseTo(request, error)
     if (error instanceof NotFoundError) return parts.noRoute(request)
     if (error instanceof ValidationError) return errorResponse(invalidRequest(error))
     // Elysia wraps what a body parser throws, our own errors included.

@@ -85,7 +85,7 @@ export function planOf(
   url: string,
   route: FnRoute,
 ): CallPlan<FnRoute> {
-  checkInvokeKey(route.app, request.headers)
+  checkInvokeKey(route, request.headers)
   const given = incomingHead(request.headers, headerPrefix)
   const isAsync = route.fn.annotations[asyncSetting] === 'true'
   const head = isAsync ? { ...given, isDetached: true } : given

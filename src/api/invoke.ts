@@ -60,7 +60,7 @@ export function directInvoke(parts: InvokeParts): Direct {
 function plan(parts: InvokeParts, request: Request, fnId: string): CallPlan<FnRoute> {
   const route = parts.routes.fnById(fnId)
   if (route === undefined) throw new FndError('fn-not-found')
-  checkInvokeKey(route.app, request.headers)
+  checkInvokeKey(route, request.headers)
   const head = incomingHead(request.headers, '')
   return { route, prelude: callerLines(parts, request, head), head }
 }

@@ -1,7 +1,7 @@
 /** Answers for what no route takes: Fn's 404, 405 and redirect of a trailing slash. */
 import type { AnyElysia } from 'elysia'
 import { FndError } from '../errors.ts'
-import { errorResponse } from './errors.ts'
+import { errorResponseTo } from './errors.ts'
 import { pathOf, queryOf } from './url.ts'
 
 interface Route {
@@ -17,8 +17,16 @@ function patternOf(path: string): RegExp {
   return new RegExp(`^${parts.join('/')}$`)
 }
 
+export function pathNotFound(request: Request): Response {
+  const detail = `${request.method} ${pathOf(request.url)}`
+  return errorResponseTo(request, new FndError('path-not-found', { detail }))
+}
+
 /** Built once, used only when nothing matched. */
-export function makeNoRoute(app: AnyElysia): (request: Request) => Response {
+export function makeNoRoute(
+  app: AnyElysia,
+  notFound = pathNotFound,
+): (request: Request) => Response {
   const routes: readonly Route[] = app.routes.map(({ method, path }) => ({
     method,
     pattern: patternOf(path),
@@ -32,9 +40,13 @@ export function makeNoRoute(app: AnyElysia): (request: Request) => Response {
   return request => {
     const path = pathOf(request.url)
     const methods = methodsOf(path)
+    // Go clients drop the slash of the route `/`, and the old servers redirected them to it.
+    if (path.endsWith('/routes') && methodsOf(`${path}/`).includes(request.method)) {
+      return new Response(null, { status: 307, headers: { location: `${path}/` } })
+    }
     if (methods.length > 0) {
       const error = new FndError('method-not-allowed', { detail: `${request.method} ${path}` })
-      const response = errorResponse(error)
+      const response = errorResponseTo(request, error)
       response.headers.set('allow', methods.join(', '))
       return response
     }
@@ -44,6 +56,6 @@ export function makeNoRoute(app: AnyElysia): (request: Request) => Response {
       const status = request.method === 'GET' ? 301 : 307
       return new Response(null, { status, headers: { location: shorter + queryOf(request.url) } })
     }
-    return errorResponse(new FndError('path-not-found', { detail: `${request.method} ${path}` }))
+    return notFound(request)
   }
 }

@@ -53,6 +53,7 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   Trigger: triggerSchema,
   TriggerList: listOf('Trigger'),
   Error: errorSchema,
+  V1Error: t.Object({ error: t.Object({ message: t.String() }) }),
   Bundle: bundleSchema,
   Registry: registrySchema,
   RegistryList: listOf('Registry'),
@@ -201,6 +202,8 @@ export function openApiDocument(app: AnyElysia, version: string): object {
       { name: 'Watching', description: 'Health and metrics.' },
       { name: 'Cluster', description: 'The nodes, and who they are.' },
       { name: 'Node', description: 'The server itself.' },
+      { name: 'API v1', description: 'For clients of Fn 0.3 and IronFunctions.' },
+      { name: 'fnlb', description: 'The management API of fnlb.' },
     ],
     paths: Object.fromEntries(paths.map(([path, item]) => pathItem(path, item, bodies))),
     components: {

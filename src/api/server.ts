@@ -33,6 +33,9 @@ import { type TryStart, trialsApi } from './fnd/trials.ts'
 import { type Fresh, freshly } from './freshness.ts'
 import { makeNoRoute } from './no-route.ts'
 import { openApiDocument } from './openapi.ts'
+import { v1AppsApi } from './v1/apps.ts'
+import { v1NotFound } from './v1/no-route.ts'
+import { v1RoutesApi } from './v1/routes.ts'
 import { appsApi } from './v2/apps.ts'
 import { fnsApi } from './v2/fns.ts'
 import { triggersApi } from './v2/triggers.ts'
@@ -90,7 +93,7 @@ export function makeApi(parts: ApiParts): AnyElysia {
   const count = new RequestCount(parts.counterOf)
   app.onError(({ error, request, route }) => count.failed(request, route, mapError(error, request)))
   const { fresh, state } = parts
-  const objects = [appsApi, fnsApi, triggersApi, deploysApi]
+  const objects = [v1AppsApi, v1RoutesApi, appsApi, fnsApi, triggersApi, deploysApi]
   const replicated = [...objects, registriesApi, fnReportApi]
   for (const resource of replicated) app.use(count.over(freshly(fresh, state, resource(admin))))
   // Only a build that stands for the next version of fnd has it.
@@ -116,6 +119,6 @@ export function makeApi(parts: ApiParts): AnyElysia {
     const cors = makeCors(corsOptions)
     app.wrap(handle => withCors(cors, handle as unknown as RequestHandler))
   }
-  noRoute = makeNoRoute(app)
+  noRoute = makeNoRoute(app, request => v1NotFound(request, parts.config.legacy.dialect))
   return app
 }

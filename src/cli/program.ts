@@ -11,6 +11,8 @@ import { addDeploy } from './deploy.ts'
 import { addDoctor } from './doctor.ts'
 import { CliError, exitCodes, exitCodesHelp } from './failure.ts'
 import { addFns } from './fns.ts'
+import { addImport } from './import/command.ts'
+import { addLb, withGoFlags } from './lb.ts'
 import { addLeave } from './leave.ts'
 import { addLogs } from './logs.ts'
 import { addNodes } from './nodes.ts'
@@ -72,6 +74,8 @@ export function makeProgram(host: Host): Command {
   addBackup(program, host)
   addRestore(program, host)
   addRecover(program, host)
+  addImport(program, host)
+  addLb(program, host)
   addDoctor(program, host)
   addVersion(program, host)
   addCompletion(program, host)
@@ -94,7 +98,7 @@ function isJson(host: Host): boolean {
 export async function runCli(host: Host): Promise<number> {
   const program = makeProgram(host)
   try {
-    await program.parseAsync([...host.argv], { from: 'user' })
+    await program.parseAsync(withGoFlags(host.argv), { from: 'user' })
     return exitCodes.ok
   } catch (error) {
     if (error instanceof CommanderError) {

@@ -94,7 +94,10 @@ function endOnBugs(logger: Logger): void {
 }
 
 /** The first signal stops in order, the second at once. */
-export function stopOnSignals(node: FndNode, onFirst: (signal: NodeJS.Signals) => void): void {
+export function stopOnSignals(
+  node: Pick<FndNode, 'stop'>,
+  onFirst: (signal: NodeJS.Signals) => void,
+): void {
   let isStopping = false
   const stop = (signal: NodeJS.Signals) => {
     if (isStopping) process.exit(signal === 'SIGINT' ? 130 : 143)

@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../errors.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client.ts'
+import type { RouteSettings } from '../store/state/settings.ts'
 import type { ThreadReading } from './pool/blocking.ts'
 
 /** Everything that an instance is made from. Two specs with the same `key` may share instances. */
@@ -26,6 +27,7 @@ export interface FnSpec {
   readonly format: Format
   /** Whose rules hold where the older formats of Fn and IronFunctions differ (fn-api.md §3.4). */
   readonly dialect: 'fn' | 'iron'
+  readonly route?: Pick<RouteSettings, 'path' | 'milliCpus' | 'tmpMb'>
   /** When the image is fetched from its registry. */
   readonly pull: 'missing' | 'always' | 'never'
   /** The image is this one (`sha256:<hex>`), wherever its tag points; absent: as the tag says. */
@@ -40,7 +42,7 @@ export interface FnSpec {
  * `http-stream`: HTTP over a unix socket. `http` and `json`: call after call over stdin and stdout.
  * `default`: a container for each call.
  */
-export type Format = 'http-stream' | 'http' | 'json' | 'default'
+export type Format = 'http-stream' | 'http' | 'json' | 'cloudevent' | 'default'
 
 /** Where an instance's output goes. `text` holds whole lines or pieces of them, not yet split. */
 export interface OutputSink {

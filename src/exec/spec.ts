@@ -1,6 +1,7 @@
 /** What an instance of a function is made from: pure, from the stored objects. */
 import { createHash } from 'node:crypto'
 import type { App, Fn } from '../store/state/objects.ts'
+import { routeSettings } from '../store/state/settings.ts'
 import type { FnSpec, Format } from './driver.ts'
 
 /** fnd's own settings of a function; absent where nobody set them. */
@@ -29,6 +30,8 @@ export interface SpecDefaults {
 export function specOf(app: App, fn: Fn, settings: SpecSettings, defaults: SpecDefaults): FnSpec {
   const format = settings.format ?? 'http-stream'
   const dialect = settings.dialect ?? 'fn'
+  const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
+  const routeMax = format === 'default' ? undefined : hotInstancesMax
   const spec = {
     fnId: fn.id,
     fnName: fn.name,
@@ -42,10 +45,11 @@ export function specOf(app: App, fn: Fn, settings: SpecSettings, defaults: SpecD
     // The older formats carry one call at a time; that is all their protocols can say.
     concurrency: format === 'http-stream' ? (settings.concurrency ?? defaults.concurrency) : 1,
     instancesMin: settings.instancesMin ?? 0,
-    instancesMax: settings.instancesMax ?? instancesMaxDefault,
+    instancesMax: settings.instancesMax ?? routeMax ?? instancesMaxDefault,
     network: settings.network ?? 'host',
     format,
     dialect,
+    route,
     pull: settings.pull ?? 'missing',
     pauseAfterMs: settings.pauseAfterMs ?? defaults.pauseAfterMs,
     syslogUrl: app.syslogUrl,
@@ -68,7 +72,7 @@ function environmentOf(app: App, fn: Fn, format: Format): Record<string, string>
     FN_FORMAT: format,
     ...(format === 'http-stream' ? { FN_LISTENER: 'unix:/tmp/iofs/lsnr.sock' } : {}),
     FN_MEMORY: String(fn.memoryMb),
-    FN_TYPE: 'sync',
+    FN_TYPE: fn.annotations['fnd.io/async'] === 'true' ? 'async' : 'sync',
     FN_FN_ID: fn.id,
     FN_APP_ID: app.id,
     FN_APP_NAME: app.name,

@@ -1,4 +1,5 @@
 /** Composition of what any node answers for all: questions about output and instances. */
+import { askAll } from '../cluster/ask.ts'
 import { type AllInstances, allInstances, instanceCalls } from '../cluster/instances.ts'
 import type { PeerHandlers } from '../cluster/link/types.ts'
 import { ClusterLogs } from '../cluster/logs/logs.ts'
@@ -11,6 +12,8 @@ import type { ClusterNode } from './cluster.ts'
 export interface AnswersForAll {
   readonly logs: ClusterLogs
   readonly allInstances: (fnId: string) => Promise<AllInstances>
+  /** Serves `list` to the other nodes; the result joins the lists of all nodes that answer. */
+  gather<Q, T>(method: string, list: (query: Q) => T[]): (query: Q) => Promise<T[]>
 }
 
 /** Other nodes may ask this one from here on. */
@@ -28,5 +31,18 @@ export function answerForAll(
   const here = (fnId: string) => instancesHere({ ...parts, store }, fnId)
   Object.assign(handlers.calls, logs.handlers.calls, instanceCalls({ here }))
   Object.assign(handlers.downloads, logs.handlers.downloads)
-  return { logs, allInstances: fnId => allInstances({ nodeId, peers, here }, fnId) }
+  const gather = <Q, T>(method: string, list: (query: Q) => T[]) => {
+    const serve = async ({ head }: { head: Q }) => ({
+      head: {},
+      body: Buffer.from(JSON.stringify(list(head))),
+    })
+    Object.assign(handlers.calls, { [method]: serve })
+    return async (head: Q) => {
+      const { answers } = await askAll(peers, { method, head }, ({ body }): T[] =>
+        JSON.parse(Buffer.from(body).toString()),
+      )
+      return [...list(head), ...answers.flatMap(({ value }) => value)]
+    }
+  }
+  return { logs, gather, allInstances: fnId => allInstances({ nodeId, peers, here }, fnId) }
 }

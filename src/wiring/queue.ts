@@ -36,6 +36,7 @@ export interface QueueNodeParts extends BalancerNodeParts {
 
 export interface QueueNode extends AsyncDisposable {
   readonly intake: Intake
+  readonly leader: LeaderPort
   readonly calls: QueuedCalls
   readonly contents: Contents
   readonly nodeName: (id: number) => string
@@ -97,6 +98,7 @@ export function openQueue(parts: QueueNodeParts): QueueNode {
   ]
   return {
     ...{ intake, contents: shared.contents, nodeName: shared.nodeName },
+    leader,
     calls: new QueuedCalls({ ...shared, leader, reachable }),
     warnings: () => upkeep.warnings(),
     [Symbol.asyncDispose]: () => opened.disposeAsync(),

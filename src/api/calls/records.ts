@@ -65,7 +65,7 @@ export async function logOf(
   return lines.map(({ text }) => `${text}\n`).join('')
 }
 
-function boundFrom(query: RecordQuery, field: 'from_time' | 'to_time'): number | undefined {
+export function boundFrom(query: RecordQuery, field: 'from_time' | 'to_time'): number | undefined {
   const text = query[field] ?? ''
   if (text === '') return undefined
   const timeMs = /^-?\d{1,12}$/.test(text) ? Number(text) * 1000 : parseTime(text)

@@ -96,7 +96,7 @@ export function batchApi(parts: CallsApiParts) {
     '/invoke/:fn_id/batch',
     ({ request, params }) => {
       const route = mustRoute(parts, params.fn_id)
-      checkInvokeKey(route.app, request.headers)
+      checkInvokeKey(route, request.headers)
       return parts.acceptor.batch(request, route.fn)
     },
     {

@@ -9,7 +9,7 @@ export const httpEndpointKey = 'fnproject.io/trigger/httpEndpoint'
 export const derivedKeys: ReadonlySet<string> = new Set([invokeEndpointKey, httpEndpointKey])
 
 /** Go's zero time, which Fn's CLI sends where it has none. */
-const zeroTimeMs = Date.parse('0001-01-01T00:00:00Z')
+export const zeroTimeMs = Date.parse('0001-01-01T00:00:00Z')
 
 export function timeText(ms: number): string {
   return new Date(ms).toISOString()
@@ -29,7 +29,7 @@ export function parseTime(text: string): number | 'absent' | undefined {
   return ms === zeroTimeMs ? 'absent' : ms
 }
 
-function annotationsToWire(
+export function annotationsToWire(
   annotations: Annotations,
   derived: Readonly<Record<string, string>>,
 ): Readonly<Record<string, unknown>> | undefined {

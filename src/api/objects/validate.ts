@@ -11,6 +11,8 @@ import {
   digestSetting,
   hiddenValue,
   invokeKeySetting,
+  longSettings,
+  routeSetting,
   settingFault,
   settingsFault,
   storedInvokeKey,
@@ -99,7 +101,8 @@ function checkAnnotation(kind: Kind, key: string, text: string): void {
   if (!/^[!-~]+$/.test(key)) throw new FndError('annotation-key-invalid', { field: 'annotations' })
   refuseIf(key.length > annotationKeyBytesMax, 'annotation-key-long', field)
   refuseIf(isEmptyJson(text), 'annotation-value-invalid', field)
-  refuseIf(Buffer.byteLength(text) > annotationValueBytesMax, 'annotation-value-long', field)
+  const isLong = Buffer.byteLength(text) > annotationValueBytesMax
+  refuseIf(isLong && !longSettings.includes(key), 'annotation-value-long', field)
   const fault = settingFault(kind, key, text)
   if (fault !== undefined) {
     throw new FndError('invalid-field', { field, message: `${key} ${fault}` })
@@ -221,10 +224,18 @@ interface FnNumbers {
   readonly memory: number
   readonly timeout: number
   readonly idleTimeout: number
+  readonly isRoute: boolean
 }
 
-function checkFnNumbers({ memory, timeout, idleTimeout }: FnNumbers): void {
-  refuseIf(timeout < 1 || timeout > 300, 'fn-timeout-range', 'timeout')
+/** IronFunctions had no limit. */
+const routeTimeoutMaxS = 86_400
+
+function checkFnNumbers({ memory, timeout, idleTimeout, isRoute }: FnNumbers): void {
+  if (isRoute && timeout > routeTimeoutMaxS) {
+    const message = `timeout value is out of range, must be between 0 and ${routeTimeoutMaxS}`
+    throw new FndError('fn-timeout-range', { field: 'timeout', message })
+  }
+  refuseIf(timeout < 1 || (timeout > 300 && !isRoute), 'fn-timeout-range', 'timeout')
   refuseIf(idleTimeout < 1 || idleTimeout > 3600, 'fn-idle-timeout-range', 'idle_timeout')
   refuseIf(memory < 1 || memory > 8192, 'fn-memory-range', 'memory')
 }
@@ -241,7 +252,7 @@ export function newFn(input: FnInput, stamp: Stamp): Fn {
   const memory = input.memory || 128
   const timeout = input.timeout || 30
   const idleTimeout = input.idle_timeout || 30
-  checkFnNumbers({ memory, timeout, idleTimeout })
+  checkFnNumbers({ memory, timeout, idleTimeout, isRoute: !!input.annotations?.[routeSetting] })
   return {
     id: stamp.id,
     name,
@@ -263,6 +274,7 @@ export function fnPatch(input: FnInput, old: Fn): FnPatch {
     memory: input.memory || old.memoryMb,
     timeout: input.timeout || old.timeoutS,
     idleTimeout: input.idle_timeout || old.idleTimeoutS,
+    isRoute: !!(input.annotations?.[routeSetting] ?? old.annotations[routeSetting]),
   })
   return {
     ...(input.image ? { image: input.image } : {}),

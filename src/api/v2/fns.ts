@@ -1,5 +1,6 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
+import { idForm } from '../../ids.ts'
 import type { Fn } from '../../store/state/objects.ts'
 import {
   type AdminParts,
@@ -39,6 +40,14 @@ const listRoute = {
 }
 
 const createRoute = {
+  query: t.Object(
+    {
+      id: t.Optional(
+        t.String({ pattern: idForm.source, description: 'An id to keep, as `fnd import` does.' }),
+      ),
+    },
+    { additionalProperties: true },
+  ),
   body: wire.fnSchema,
   detail: {
     tags,
@@ -109,8 +118,8 @@ export function fnsApi(parts: AdminParts & EnvironmentParts) {
     )
     .post(
       '/v2/fns',
-      async ({ body, request }) => {
-        const fn = newFn(body, stampFrom(parts))
+      async ({ body, query, request }) => {
+        const fn = newFn(body, { ...stampFrom(parts), ...(query.id && { id: query.id }) })
         const app = state.app(fn.appId)
         if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
         checkFnStarts(parts, app, fn)

@@ -55,6 +55,10 @@ export function parseAuths(text: string): AuthsResult {
     // The parser quotes its input, which is a secret.
     return { ok: false, fault: 'is not JSON, such as {"auths": {"<registry>": {"auth": "…"}}}' }
   }
+  // IronFunctions has a list of `{name, username, password}`.
+  if (Array.isArray(parsed) && typeof parsed[0]?.name === 'string') {
+    parsed = Object.fromEntries(parsed.map(entry => [entry?.name, entry]))
+  }
   if (!isFields(parsed)) return { ok: false, fault: 'is not a JSON object with "auths"' }
   const isModern = ['auths', 'credHelpers', 'credsStore'].some(key => key in (parsed as Fields))
   const entries = isModern ? (parsed.auths ?? {}) : parsed

@@ -63,8 +63,12 @@ export function labelsOf(
 
 /** Whether it runs as uid 1000 without capabilities, whatever user its image names. */
 export function isConfined(spec: FnSpec, config: DockerConfig): boolean {
-  // IronFunctions ran its containers as the image's user, on a root that they could write to.
-  return !config.isPrivileged && spec.dialect !== 'iron'
+  // Both servers of API v1 ran containers as the image's user.
+  return !config.isPrivileged && spec.dialect !== 'iron' && !isOldRoute(spec)
+}
+
+export function isOldRoute({ route, format }: FnSpec): boolean {
+  return route?.path !== undefined && format !== 'http-stream'
 }
 
 export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
@@ -109,15 +113,19 @@ function iofsMount({ iofsSource, daemon }: ContainerPlan): HostConfig {
 function hostConfig(plan: ContainerPlan): HostConfig {
   const { spec, config, limits } = plan
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
+  const { milliCpus, tmpMb } = spec.route ?? {}
+  const tmpBytes = tmpMb ? tmpMb * mib : limits.tmpBytesMax
   const same = (Name: string, value: number) => ({ Name, Soft: value, Hard: value })
   return {
     Init: true,
     ReadonlyRootfs: !config.isRootWritable && spec.dialect !== 'iron',
-    Tmpfs: { '/tmp': `size=${limits.tmpBytesMax},exec,mode=1777${tmpOwner(plan)}${inodes}` },
+    Tmpfs: { '/tmp': `size=${tmpBytes},exec,mode=1777${tmpOwner(plan)}${inodes}` },
     ...iofsMount(plan),
     ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
+    // The kernel takes no quota below a millisecond.
+    ...(milliCpus && { CpuPeriod: 100_000, CpuQuota: Math.max(1000, milliCpus * 100) }),
     PidsLimit: limits.pidsMax,
     Ulimits: [
       same('nofile', limits.openFilesMax),

@@ -17,6 +17,8 @@ export interface FormatCall {
   readonly url: string
   /** The path that the function knows itself by: that of the trigger, without its app. */
   readonly path: string
+  /** The path's parameters: `id=7&name=a%20b`. */
+  readonly parameters?: string | undefined
   readonly contentType: string
   /**
    * The caller's headers in Go's spelling, Content-Length included where it is known. Those of the
@@ -56,6 +58,7 @@ export function readCall(head: string, fnId: string): FormatCall {
     method: methodPattern.test(method) ? method : 'POST',
     url: url.href,
     path: routeOf(url.pathname),
+    parameters: own.get('fnd-params'),
     contentType: own.get('content-type') ?? '',
     headers: isTrigger ? callerHeaders(pairs) : ownHeaders(pairs),
   }

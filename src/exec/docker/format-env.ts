@@ -15,7 +15,10 @@ const reservedNames: ReadonlySet<string> = new Set([
 ])
 
 type Env = Record<string, string>
-type EnvSpec = Pick<FnSpec, 'env' | 'format' | 'dialect' | 'fnName' | 'appName' | 'memoryMb'>
+type EnvSpec = Pick<
+  FnSpec,
+  'env' | 'format' | 'dialect' | 'fnName' | 'appName' | 'memoryMb' | 'route'
+>
 
 /**
  * The environment of a container, for every format. A hot container is made before its first call,
@@ -24,7 +27,7 @@ type EnvSpec = Pick<FnSpec, 'env' | 'format' | 'dialect' | 'fnName' | 'appName' 
 export function containerEnv(spec: EnvSpec): Env {
   const env = spec.dialect === 'iron' ? upperCased(spec.env) : { ...spec.env }
   if (spec.format === 'http-stream') return env
-  const route = `/${spec.fnName}`
+  const { path: route = `/${spec.fnName}`, milliCpus, tmpMb = 0 } = spec.route ?? {}
   if (spec.dialect === 'iron') {
     return {
       APP_NAME: spec.appName,
@@ -33,14 +36,20 @@ export function containerEnv(spec: EnvSpec): Env {
       ...env,
     }
   }
-  // 0 stands for no limit, as in Fn. FN_CPUS is set only where there is one, and fnd has none.
-  return { FN_TMPSIZE: '0', ...env, FN_PATH: route }
+  // 0 stands for no limit, as in Fn. FN_CPUS is set only where there is one.
+  return {
+    FN_TMPSIZE: String(tmpMb),
+    ...env,
+    ...(milliCpus && { FN_CPUS: `${milliCpus}m` }),
+    FN_PATH: route,
+  }
 }
 
 /** The environment of a container of the format `default`, which lives for this one call. */
 export function callEnv(spec: EnvSpec, call: FormatCall): Env {
   const env = containerEnv(spec)
-  if (spec.dialect === 'iron') return { ...env, ...ironCallEnv(call) }
+  if (spec.dialect === 'iron')
+    return { ...env, ...ironCallEnv(call), ROUTE: spec.route?.path ?? call.path }
   Object.assign(env, {
     FN_PATH: call.path,
     FN_CALL_ID: call.id,
@@ -60,9 +69,11 @@ export function callEnv(spec: EnvSpec, call: FormatCall): Env {
 export function ironCallEnv(call: FormatCall): Env {
   const env: Env = {
     METHOD: call.method,
-    ROUTE: call.path,
     REQUEST_URL: call.url,
     CALL_ID: call.id,
+  }
+  for (const [name, value] of new URLSearchParams(call.parameters)) {
+    env[`PARAM_${envName(name)}`] = value.replaceAll('\0', '')
   }
   for (const [name, value] of joined(call.headers, ' ')) env[`HEADER_${envName(name)}`] = value
   return env

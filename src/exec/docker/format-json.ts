@@ -12,25 +12,29 @@ export const jsonAnswerBytesMax = 64 * 1024 * 1024
 
 /** What goes to stdin, its line feed included. */
 export function requestText(call: FormatCall, body: Uint8Array): string {
+  const object = {
+    call_id: call.id,
+    content_type: utf8From(call.contentType),
+    deadline: call.deadline,
+    body: new TextDecoder('utf-8', { ignoreBOM: true }).decode(body),
+    protocol: protocolOf(call),
+  }
+  return `${JSON.stringify(object)}\n`
+}
+
+export function protocolOf(call: FormatCall): object {
   const headers = new Map<string, string[]>()
   for (const [name, value] of call.headers) {
     const values = headers.get(name)
     if (values === undefined) headers.set(name, [utf8From(value)])
     else values.push(utf8From(value))
   }
-  const object = {
-    call_id: call.id,
-    content_type: utf8From(call.contentType),
-    deadline: call.deadline,
-    body: new TextDecoder('utf-8', { ignoreBOM: true }).decode(body),
-    protocol: {
-      type: 'http',
-      method: call.method,
-      request_url: call.url,
-      headers: Object.fromEntries(headers),
-    },
+  return {
+    type: 'http',
+    method: call.method,
+    request_url: call.url,
+    headers: Object.fromEntries(headers),
   }
-  return `${JSON.stringify(object)}\n`
 }
 
 const quote = 34
@@ -119,6 +123,10 @@ export function answerFrom(text: string): JsonAnswer | { readonly fault: string 
     if (!(cause instanceof SyntaxError)) throw cause
     return { fault: cause.message }
   }
+  return answerOf(object)
+}
+
+export function answerOf(object: unknown): JsonAnswer | { readonly fault: string } {
   if (!isRecord(object)) return { fault: 'it must be an object' }
   const { body = '', content_type: type = '', protocol } = object
   if (typeof body !== 'string') return { fault: '"body" must be a string' }
@@ -167,7 +175,7 @@ function isHeaderValue(text: string): boolean {
   return !/[\u0000-\u0008\u000a-\u001f\u007f]/.test(text)
 }
 
-function isRecord(value: unknown): value is Record<string, unknown> {
+export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 

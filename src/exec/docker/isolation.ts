@@ -1,6 +1,6 @@
 import type { DockerConfig } from '../../config-docker.ts'
 import type { FnSpec, Isolation, IsolationMeasure } from '../driver.ts'
-import type { ContainerLimits } from './container-spec.ts'
+import { type ContainerLimits, isOldRoute } from './container-spec.ts'
 
 export interface ContainerFacts {
   readonly config: DockerConfig
@@ -14,9 +14,11 @@ export interface ContainerFacts {
 export function containerIsolation(facts: ContainerFacts): Isolation {
   const { config, limits, spec } = facts
   const isIron = spec?.dialect === 'iron'
-  const isConfined = !config.isPrivileged && !isIron
+  const isRoute = spec !== undefined && isOldRoute(spec)
+  const isConfined = !config.isPrivileged && !isIron && !isRoute
   const isReadOnly = !config.isRootWritable && !isIron
-  const why = isIron ? 'fnd.io/dialect is iron' : 'FND_DISABLE_UNPRIVILEGED_CONTAINERS is set'
+  const setting = isRoute ? 'fnd.io/route' : 'FND_DISABLE_UNPRIVILEGED_CONTAINERS'
+  const why = isIron ? 'fnd.io/dialect is iron' : `${setting} is set`
   const measure = (name: string, enforced: boolean, note: string): IsolationMeasure => ({
     name,
     enforced,

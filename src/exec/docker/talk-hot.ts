@@ -2,12 +2,14 @@
  * Calls over stdin and stdout of one container, in the formats `http` and `json`. Nothing in them
  * says which call an answer is for, so whatever is out of step ends the container.
  */
+
 import { FndError } from '../../errors.ts'
 import { chunkFrom } from '../../http/wire.ts'
 import type { FnSpec } from '../driver.ts'
 import type { Stdio, TalkLimits } from './bridge.ts'
 import type { ServedCall } from './bridge-socket.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'
+import { answerFromEvent, eventText } from './format-cloudevent.ts'
 import { AnswerBodyReader, AnswerHeadReader, isBlank, requestHead } from './format-http.ts'
 import {
   answerFrom,
@@ -55,7 +57,7 @@ export class HotTalk {
     served.gone.addEventListener('abort', onGone, { once: true })
     try {
       const call = readCall(served.head, this.#spec.fnId)
-      const talk = this.#spec.format === 'json' ? this.#json : this.#http
+      const talk = this.#spec.format === 'http' ? this.#http : this.#json
       const rest = await talk.call(this, served, call)
       served.gone.removeEventListener('abort', onGone)
       // First, so that no call is let in behind an answer that was not the last word.
@@ -132,9 +134,10 @@ export class HotTalk {
 
   async #json(served: ServedCall, call: FormatCall): Promise<Uint8Array> {
     const body = await wholeBody(served, jsonBodyBytesMax)
-    const sending = this.#write(Buffer.from(requestText(call, body)))
+    const isEvent = this.#spec.format === 'cloudevent'
+    const sending = this.#write(Buffer.from((isEvent ? eventText : requestText)(call, body)))
     const [{ text, rest }] = await Promise.all([this.#object(), sending])
-    const answer = answerFrom(text)
+    const answer = isEvent ? answerFromEvent(call, text) : answerFrom(text)
     if ('fault' in answer) throw invalidAnswer('json', answer.fault)
     const head = replyHead(call, answer, sniffedType(answer.body), answer.body.length)
     await new ReplyWriter(served, answer.body.length).write(head, answer.body, true)

@@ -50,7 +50,28 @@ export interface TriggerSettings {
   readonly host?: { readonly name: string; readonly pattern: Pattern }
 }
 
-const formats = ['http-stream', 'http', 'json', 'default'] as const
+export type Dialect = (typeof dialects)[number]
+export type RouteHeaders = Readonly<Record<string, readonly string[]>>
+
+/** The fields of a route of API v1 that a function of v2 does not have. */
+export interface RouteSettings {
+  readonly path?: string
+  readonly headers?: RouteHeaders
+  readonly jwtKey?: string
+  readonly milliCpus?: number
+  readonly tmpMb?: number
+  /** IronFunctions' `max_concurrency`, which does not limit the format `default`. */
+  readonly hotInstancesMax?: number
+}
+
+export const dialectSetting = 'fnd.io/dialect'
+export const routeSetting = 'fnd.io/route'
+export const jwtKeySetting = 'fnd.io/jwt-key'
+/** These may exceed the 512 bytes of an annotation, as they could in a route. */
+export const longSettings: readonly string[] = [routeSetting, jwtKeySetting, 'fnd.io/headers']
+export const milliCpusMax = 1_024_000
+
+export const formats = ['http-stream', 'http', 'json', 'cloudevent', 'default'] as const
 const dialects = ['fn', 'iron'] as const
 const pulls = ['missing', 'always', 'never'] as const
 
@@ -80,6 +101,26 @@ const invokeKey: Check = value =>
     ? undefined
     : `must be a string of at least ${invokeKeyLengthMin} characters`
 
+const routePath: Check = value =>
+  typeof value === 'string' && /^\/\P{Cc}{0,4095}$/u.test(value)
+    ? undefined
+    : 'must be a path of at most 4096 characters'
+
+const jwtKey: Check = value =>
+  typeof value === 'string' && value.length <= 4096
+    ? undefined
+    : 'must be a string of at most 4096 characters'
+
+const headerMap: Check = value => {
+  const isLine = (text: unknown) => typeof text === 'string' && !/\p{Cc}/u.test(text)
+  const isHeader = ([name, values]: [string, unknown]) =>
+    /^[\w!#$%&'*+.^`|~-]+$/.test(name) && Array.isArray(values) && values.every(isLine)
+  const isMap = typeof value === 'object' && value !== null && !Array.isArray(value)
+  return isMap && Object.entries(value).every(isHeader) && JSON.stringify(value).length <= 16_384
+    ? undefined
+    : 'must map header names to lists of one-line values, in at most 16384 characters'
+}
+
 const methodList: Check = value =>
   Array.isArray(value) && value.length > 0 && value.every(one => /^[A-Z]{1,20}$/.test(String(one)))
     ? undefined
@@ -97,14 +138,23 @@ const hostAddress: Check = value => {
 }
 
 const checks: Readonly<Record<'app' | 'fn' | 'trigger', ReadonlyMap<string, Check>>> = {
-  app: new Map([[invokeKeySetting, invokeKey]]),
+  app: new Map([
+    [invokeKeySetting, invokeKey],
+    [dialectSetting, oneOf(...dialects)],
+  ]),
   fn: new Map([
     ['fnd.io/concurrency', integerFrom(1, 1000)],
     ['fnd.io/min-instances', integerFrom(0, 1000)],
     ['fnd.io/max-instances', integerFrom(1, 1000)],
     ['fnd.io/network', oneOf('host', 'none')],
     ['fnd.io/format', oneOf(...formats)],
-    ['fnd.io/dialect', oneOf(...dialects)],
+    [dialectSetting, oneOf(...dialects)],
+    [routeSetting, routePath],
+    [jwtKeySetting, jwtKey],
+    ['fnd.io/headers', headerMap],
+    ['fnd.io/cpus', integerFrom(1, milliCpusMax)],
+    ['fnd.io/tmpfs-size', integerFrom(1, 2 ** 20)],
+    ['fnd.io/max-concurrency', integerFrom(1, 2 ** 31 - 1)],
     ['fnd.io/pull', oneOf(...pulls)],
     ['fnd.io/pause-after-ms', integerFrom(-1, 3_600_000)],
     [digestSetting, digestForm],
@@ -159,6 +209,25 @@ export function fnSettings(annotations: Annotations): FnSettings {
     ...(pause === undefined ? {} : { pauseAfterMs: pause < 0 ? Infinity : pause }),
     ...(digest === undefined ? {} : { digest: JSON.parse(digest) as string }),
   }
+}
+
+/** Calls read these, so they are parsed once for each version of a function. */
+const parsedRoutes = new WeakMap<Annotations, RouteSettings>()
+
+export function routeSettings(annotations: Annotations): RouteSettings {
+  const known = parsedRoutes.get(annotations)
+  if (known !== undefined) return known
+  const read = (key: string) => JSON.parse(annotations[key] ?? 'null') ?? undefined
+  const settings = {
+    path: read(routeSetting),
+    headers: read('fnd.io/headers'),
+    jwtKey: read(jwtKeySetting),
+    milliCpus: read('fnd.io/cpus'),
+    tmpMb: read('fnd.io/tmpfs-size'),
+    hotInstancesMax: read('fnd.io/max-concurrency'),
+  }
+  parsedRoutes.set(annotations, settings)
+  return settings
 }
 
 const noTriggerSettings: TriggerSettings = {}

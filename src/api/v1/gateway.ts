@@ -1,0 +1,156 @@
+/** ANY /r/:app/*route: a call through an HTTP trigger, answered as Fn 0.3 or IronFunctions did. */
+import { Elysia } from 'elysia'
+import type { Clock } from '../../clock.ts'
+import { FndError } from '../../errors.ts'
+import type { AnsweredCall } from '../../exec/active-call.ts'
+import type { Reply } from '../../http/client.ts'
+import { goDuration } from '../../http/go-duration.ts'
+import { isHopByHop } from '../../http/headers.ts'
+import type { App } from '../../store/state/objects.ts'
+import { type Dialect, type RouteHeaders, routeSettings } from '../../store/state/settings.ts'
+import type { FnRoute, FoundRoute, Routes } from '../../store/state/state.ts'
+import { answerCall, type CallPlan, type CallRoute } from '../answer.ts'
+import { answer, planOf, withAddress } from '../gateway.ts'
+import type { InvokeParts } from '../invoke.ts'
+import { decodePath, parseableUrl, pathOf } from '../url.ts'
+import type { CallHistory } from './call-history.ts'
+import { dialectOf, storedDialect, texts } from './dialect.ts'
+import { cleanPath, wildcardOf } from './route-fields.ts'
+
+interface Options {
+  readonly dialect: Dialect | undefined
+  readonly history: CallHistory
+  readonly clock: Clock
+}
+
+export function v1GatewayApi(parts: InvokeParts, options: Options) {
+  const counter = parts.counterOf('any', '/r/:app/*route')
+  const serve = async (request: Request) => {
+    const call = new RouteCall(options)
+    return call.finish(await answerCall(call, parts, counter, request, ''))
+  }
+  const about = { parse: 'none' as const, detail: { tags: ['API v1'], summary: 'Call a route' } }
+  return new Elysia()
+    .all('/r/:app', async ({ request }) => await serve(request), about)
+    .all('/r/:app/*', async ({ request }) => await serve(request), about)
+}
+
+/** One request: remembers its route and its wait, which the answer and the call record need. */
+class RouteCall implements CallRoute<FnRoute, InvokeParts> {
+  readonly #options: Options
+  readonly #createdMs: number
+  #dialect: Dialect = 'fn'
+  /** Set once the request is admitted. */
+  #route: FnRoute | undefined
+  #path = ''
+  /** Set once the function has answered. */
+  #waitMs: number | undefined
+
+  constructor(options: Options) {
+    this.#options = options
+    this.#createdMs = options.clock.nowMs()
+  }
+
+  plan(parts: InvokeParts, request: Request): CallPlan<FnRoute> {
+    const url = parseableUrl(request.url)
+    const [, appName = '', path = '/'] = /^\/r\/([^/]*)(.+)?$/.exec(pathOf(url)) ?? []
+    const app = parts.routes.appByName(decodePath(appName))
+    if (app === undefined) throw new FndError('app-not-found')
+    const found = lookUp(parts.routes, app, request.method, path)
+    this.#dialect =
+      storedDialect(found?.route.fn) ??
+      dialectOf({ request, configured: this.#options.dialect, stored: storedDialect(app) })
+    if (found === undefined) {
+      throw new FndError('route-not-found', { message: texts[this.#dialect].noRouteToCall })
+    }
+    const plan = planOf(parts, request, url, found.route)
+    this.#route = found.route
+    this.#path = path
+    return withAddress(plan, withWildcard(found, path), `/r/${appName}`)
+  }
+
+  answer(call: AnsweredCall, reply: Reply, method: string): Response {
+    const response = answer(call, reply, method)
+    const { queueMs, startMs } = call.phases(call.answeredMs)
+    this.#waitMs = queueMs + startMs
+    response.headers.set('XXX-FXLB-WAIT', goDuration(this.#waitMs))
+    const own = this.#route && routeSettings(this.#route.fn.annotations).headers
+    if (own !== undefined) addHeaders(response.headers, own, this.#dialect)
+    return response
+  }
+
+  /** Leaves the function's own answer as it is, and rewrites fnd's in the shapes of API v1. */
+  finish(response: Response): Response | Promise<Response> {
+    const { status, headers } = response
+    const id = headers.get('fn-call-id')
+    if (id === null) return response
+    headers.set('Fn_call_id', id)
+    if (this.#waitMs !== undefined) this.#record(id, 'success')
+    else if (status === 202) return jsonWith({ call_id: id }, status, headers)
+    else if (status >= 400) return this.#failure(id, response)
+    return response
+  }
+
+  async #failure(id: string, response: Response): Promise<Response> {
+    const { status, headers } = response
+    const { message, code } = (await response.json()) as { message: string; code: string }
+    this.#record(id, status === 504 ? 'timeout' : 'error', message)
+    if (status === 401) headers.set('www-authenticate', 'Bearer realm=""')
+    const error = { message }
+    if (this.#dialect === 'fn' || !this.#route) return jsonWith({ error }, status, headers)
+    const isRunFailure = status === 502 || code.startsWith('image-')
+    return jsonWith({ request_id: id, error }, isRunFailure ? 500 : status, headers)
+  }
+
+  #record(id: string, status: string, error?: string): void {
+    if (this.#route === undefined) return
+    this.#options.history.add({
+      id,
+      appId: this.#route.app.id,
+      path: recordedPath(this.#path),
+      status,
+      error,
+      createdMs: this.#createdMs,
+      startedMs: this.#createdMs + Math.floor(this.#waitMs ?? 0),
+      completedMs: this.#options.clock.nowMs(),
+    })
+  }
+}
+
+/** A bounded copy: a slice would keep the whole URL alive for as long as the record. */
+function recordedPath(path: string): string {
+  return Buffer.from(cleanPath(decodePath(path)).slice(0, 256)).toString()
+}
+
+function jsonWith(body: object, status: number, headers: Headers): Response {
+  return new Response(`${JSON.stringify(body)}\n`, { status, headers })
+}
+
+function lookUp(routes: Routes, app: App, method: string, path: string): FoundRoute | undefined {
+  const source = decodePath(path) || path
+  const route = routes.fnBySource(app, source) ?? routes.fnBySource(app, cleanPath(source))
+  if (route !== undefined) return { route, prefix: undefined, parameters: '' }
+  return routes.fnByPath(app, method, path) ?? routes.fnByPath(app, method, cleanPath(path))
+}
+
+/** Adds the value of `*rest` to the parameters; it keeps its leading slash. */
+function withWildcard(found: FoundRoute, path: string): FoundRoute {
+  if (found.prefix === undefined) return found
+  const name = wildcardOf(routeSettings(found.route.fn.annotations).path ?? '')
+  if (name === undefined) return found
+  const rest = cleanPath(decodePath(cleanPath(path).slice(found.prefix.length)))
+  const before = found.parameters === '' ? '' : `${found.parameters}&`
+  return { ...found, parameters: `${before}${name}=${encodeURIComponent(rest)}` }
+}
+
+/** IronFunctions sends only the first value of each header. */
+function addHeaders(headers: Headers, own: RouteHeaders, dialect: Dialect): void {
+  for (const [name, values] of Object.entries(own)) {
+    const lower = name.toLowerCase()
+    if (isHopByHop(lower) || lower === 'content-length' || lower === 'fn-call-id') continue
+    if (lower === 'content-type') headers.delete(name)
+    for (const value of dialect === 'iron' ? values.slice(0, 1) : values) {
+      headers.append(name, Buffer.from(value).toString('latin1'))
+    }
+  }
+}

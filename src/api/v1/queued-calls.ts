@@ -1,0 +1,70 @@
+/** The calls of the durable queue as call records of API v1. */
+import { FndError } from '../../errors.ts'
+import { idForm } from '../../ids.ts'
+import type { QueuedCalls } from '../../queue/calls.ts'
+import type { QueueReads } from '../../store/queue/reads.ts'
+import type { State } from '../../store/state/state.ts'
+import { recordOf } from '../calls/records.ts'
+import type { CallQuery, CallRecord } from './call-history.ts'
+import { routesOf } from './route-store.ts'
+
+interface Parts {
+  readonly state: State
+  readonly queue: QueueReads
+  readonly calls: Pick<QueuedCalls, 'get'>
+}
+
+export async function queuedRecords(parts: Parts, query: CallQuery): Promise<CallRecord[]> {
+  const { appId, id, path, limit } = query
+  const app = parts.state.app(appId)
+  const routes = app ? routesOf(parts.state, app).filter(one => !path || one.path === path) : []
+  const pathByFn = new Map(routes.map(route => [route.fn.id, route.path]))
+  const ids: string[] = []
+  if (id === undefined) {
+    for (const fnId of pathByFn.keys()) ids.push(...(await newestIds(parts.queue, fnId, query)))
+  } else if (idForm.test(id)) ids.push(id)
+  const views = await Promise.all(
+    ids
+      .sort()
+      .slice(-limit)
+      .map(one => parts.calls.get(one).catch(unlessGone)),
+  )
+  return views.flatMap(view => {
+    const path = view && pathByFn.get(view.row.fnId)
+    if (view === undefined || path === undefined) return []
+    const { id, status, error, started_at } = recordOf(view)
+    const { keptMs: createdMs, endedMs: completedMs } = view.row
+    return {
+      id,
+      appId,
+      path,
+      status,
+      error,
+      createdMs,
+      startedMs: Date.parse(started_at),
+      completedMs,
+    }
+  })
+}
+
+function unlessGone(error: unknown): undefined {
+  if (!(error instanceof FndError) || error.code !== 'call-not-found') throw error
+}
+
+const sliceLength = 1000
+
+/** The queue has no index by id or time, so a long list is searched in slices. */
+async function newestIds(queue: QueueReads, fnId: string, query: CallQuery): Promise<string[]> {
+  const { before, fromMs = 0, toMs = Infinity, limit } = query
+  const ids: string[] = []
+  for (let after = ''; ; await Bun.sleep(0)) {
+    const slice = queue.list(fnId, 'all', sliceLength, after)
+    for (const { id, place } of slice) {
+      after = place
+      if (before && id >= before) continue
+      const keptMs = queue.call(id)?.keptMs ?? 0
+      if (keptMs > fromMs && keptMs < toMs) ids.push(id)
+    }
+    if (ids.length >= limit || slice.length < sliceLength) return ids.sort().slice(-limit)
+  }
+}

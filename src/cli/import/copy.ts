@@ -1,0 +1,195 @@
+/** Brings an app in fnd up to date with its source, through API v2. It deletes no object. */
+import { cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../api/v1/route-fields.ts'
+import { FndError } from '../../errors.ts'
+import { idForm } from '../../ids.ts'
+import { type Dialect, dialectSetting } from '../../store/state/settings.ts'
+import type { FndClient } from '../client.ts'
+import { CliError } from '../failure.ts'
+import { findApp, listFns, listTriggers, type WireFn, type WireTrigger } from '../objects.ts'
+import { differenceOf } from './difference.ts'
+import type { SourceApp } from './source.ts'
+
+type Kind = 'app' | 'fn' | 'trigger'
+
+export interface Result {
+  readonly kind: Kind
+  readonly name: string
+  readonly outcome: 'created' | 'updated' | 'unchanged' | 'kept' | 'refused'
+  readonly why: string
+}
+
+export interface CopyOptions {
+  readonly client: FndClient
+  readonly dialect: Dialect
+  readonly isDryRun: boolean
+}
+
+interface Step {
+  readonly kind: Kind
+  readonly name: string
+  readonly present: { readonly id: string; readonly image?: string } | undefined
+  /** Fields that are set once, at creation. */
+  readonly fixed: object
+  readonly wanted: () => object
+  /** The id to create it with. */
+  readonly id?: string | undefined
+}
+
+/** A route that no longer has one of these at the source loses it in fnd too. */
+const unsetRoute = Object.fromEntries(
+  ['async', 'headers', 'jwt-key', 'cpus', 'tmpfs-size'].map(name => [`fnd.io/${name}`, '']),
+)
+
+export class AppCopy {
+  readonly #options: CopyOptions
+  readonly #source: SourceApp
+  readonly #results: Result[] = []
+  readonly #matchedIds = new Set<string>()
+  readonly #newNames = new Set<string>()
+  #appId = ''
+  #fns: readonly WireFn[] = []
+  #triggers: readonly WireTrigger[] = []
+
+  constructor(source: SourceApp, options: CopyOptions) {
+    this.#source = source
+    this.#options = options
+  }
+
+  async run(): Promise<readonly Result[]> {
+    const { client, dialect } = this.#options
+    const { name, shape, config, syslog_url, fns, routes } = this.#source
+    const mark = dialect === 'iron' ? { [dialectSetting]: dialect } : {}
+    const annotations = { ...this.#source.annotations, ...mark }
+    const present = await findApp(client, name)
+    const wanted = () => ({ config, annotations, syslog_url })
+    const appId = await this.#sync({ kind: 'app', name, present, fixed: { name, shape }, wanted })
+    if (appId === undefined) return this.#results
+    this.#appId = appId
+    if (present !== undefined) {
+      this.#fns = await listFns(client, appId)
+      this.#triggers = await listTriggers(client, appId)
+    }
+    for (const fn of fns) await this.#copyFn(fn)
+    for (const route of routes) await this.#copyRoute(route)
+    const isExtra = ({ id }: { id: string }) => !this.#matchedIds.has(id)
+    for (const fn of this.#fns.filter(isExtra)) {
+      this.#report({ kind: 'fn', name: `${name}/${fn.name}` }, 'kept', 'only in fnd')
+    }
+    for (const { source } of this.#triggers.filter(isExtra)) {
+      this.#report({ kind: 'trigger', name: name + source }, 'kept', 'only in fnd')
+    }
+    return this.#results
+  }
+
+  async #copyFn(fn: SourceApp['fns'][number]): Promise<void> {
+    const { id, name, image, memory, timeout, idle_timeout, config } = fn
+    const annotations = { ...fn.annotations, ...(fn.format && { 'fnd.io/format': fn.format }) }
+    const wanted = () => ({ image, memory, timeout, idle_timeout, config, annotations })
+    const fnId = await this.#syncFn(name, wanted, id)
+    if (fnId === undefined) return
+    for (const trigger of this.#source.triggers.filter(one => one.fn_id === id)) {
+      await this.#syncTrigger(fnId, trigger)
+    }
+  }
+
+  async #copyRoute(route: SourceApp['routes'][number]): Promise<void> {
+    const path = cleanPath(route.path)
+    const source = sourceOf(path)
+    const rival = this.#source.triggers.find(trigger => trigger.source === source)
+    if (rival !== undefined) {
+      const why = `the route has the path of trigger ${rival.name}; in fnd /r/ and /t/ share paths`
+      return this.#report({ kind: 'trigger', name: this.#source.name + path }, 'refused', why)
+    }
+    const name = this.#fnNameAt(path)
+    const fnId = await this.#syncFn(name, () => {
+      const fields = fnFieldsOf({ ...route, path }, this.#options.dialect)
+      return { ...fields, annotations: { ...unsetRoute, ...fields.annotations } }
+    })
+    if (fnId === undefined) return
+    await this.#syncTrigger(fnId, {
+      name: nameOf(path),
+      source,
+      annotations: route.annotations ?? {},
+    })
+  }
+
+  /** The function that serves a path, or that an interrupted import made for it, or a free name. */
+  #fnNameAt(path: string): string {
+    const trigger = this.#triggers.find(({ source }) => source === sourceOf(path))
+    const known = this.#fns.find(fn =>
+      trigger ? fn.id === trigger.fn_id : fn.annotations?.['fnd.io/route'] === path,
+    )
+    const isTaken = (name: string) =>
+      this.#newNames.has(name) || this.#fns.some(fn => fn.name === name)
+    return known?.name ?? nameOf(path, isTaken)
+  }
+
+  #syncFn(name: string, wanted: () => object, id?: string) {
+    this.#newNames.add(name)
+    const present = this.#fns.find(fn => fn.name === name)
+    const fixed = { name, app_id: this.#appId }
+    return this.#sync({
+      kind: 'fn',
+      name: `${this.#source.name}/${name}`,
+      present,
+      fixed,
+      wanted,
+      id,
+    })
+  }
+
+  #syncTrigger(fn_id: string, { name, source, annotations }: SourceApp['triggers'][number]) {
+    const present =
+      this.#triggers.find(one => one.source === source) ??
+      this.#triggers.find(one => one.fn_id === fn_id && one.name === name)
+    const fixed = { name, app_id: this.#appId, type: 'http' }
+    const wanted = () => ({ fn_id, source, annotations })
+    return this.#sync({ kind: 'trigger', name: this.#source.name + source, present, fixed, wanted })
+  }
+
+  /** The object's id in fnd; undefined when fnd refused to create it. */
+  async #sync(step: Step): Promise<string | undefined> {
+    const { present } = step
+    try {
+      if (present === undefined) return await this.#create(step)
+      this.#matchedIds.add(present.id)
+      if (present.image?.startsWith('bundle:'))
+        this.#report(step, 'kept', 'runs code deployed to fnd')
+      else await this.#update(step, present)
+    } catch (error) {
+      const isRefusal =
+        error instanceof FndError || (error instanceof CliError && error.reason === 'failed')
+      if (!isRefusal) throw error
+      this.#report(step, 'refused', error.message)
+    }
+    return present?.id
+  }
+
+  async #create(step: Step): Promise<string> {
+    const body = { ...differenceOf(step.wanted(), {}).patch, ...step.fixed }
+    const isIdKept = idForm.test(step.id ?? '')
+    const path = `/v2/${step.kind}s${isIdKept ? `?id=${step.id}` : ''}`
+    const created = (await this.#write('POST', path, body)) as { id: string } | undefined
+    this.#report(
+      step,
+      'created',
+      step.id && !isIdKept ? 'with a new id, so its /invoke URL changes' : '',
+    )
+    return created?.id ?? ''
+  }
+
+  async #update(step: Step, present: { readonly id: string }): Promise<void> {
+    const { patch, changed, extra } = differenceOf(step.wanted(), present)
+    if (changed.length > 0) await this.#write('PUT', `/v2/${step.kind}s/${present.id}`, patch)
+    const why = [...changed, ...extra.map(key => `config ${key} is only in fnd and was kept`)]
+    this.#report(step, changed.length > 0 ? 'updated' : 'unchanged', why.join(', '))
+  }
+
+  async #write(method: string, path: string, body: object): Promise<unknown> {
+    return this.#options.isDryRun ? undefined : await this.#options.client.json(method, path, body)
+  }
+
+  #report({ kind, name }: Pick<Step, 'kind' | 'name'>, outcome: Result['outcome'], why: string) {
+    this.#results.push({ kind, name, outcome, why })
+  }
+}

@@ -1,0 +1,43 @@
+/** What an object in fnd lacks to equal its source, as an update of API v2. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+
+type Fields = Readonly<Record<string, unknown>>
+
+export interface Difference {
+  readonly patch: Fields
+  /** Names of fields only: values may be secret. */
+  readonly changed: readonly string[]
+  /** Config that only fnd has. */
+  readonly extra: readonly string[]
+}
+
+/** The annotations that hold a server's own addresses. */
+const derived = /^fnproject\.io\/.*Endpoint$/
+
+/** An annotation that is `''` in `wanted` is removed; any other that only fnd has is kept. */
+export function differenceOf(wanted: object, present: object): Difference {
+  const { config = {}, annotations = {}, ...plain } = wanted as Record<string, Fields>
+  const old = present as Record<string, Fields | undefined>
+  const fields = differing(plain, old, '')
+  const variables = differing(config, old.config, undefined)
+  const notes = differing(annotations, old.annotations, '').filter(([key]) => !derived.test(key))
+  return {
+    patch: {
+      ...Object.fromEntries(fields),
+      config: Object.fromEntries(variables),
+      empty_config: variables.filter(([, value]) => value === '').map(([key]) => key),
+      annotations: Object.fromEntries(notes),
+    },
+    changed: [
+      ...[...fields, ...notes].map(([key]) => key),
+      ...variables.map(([key]) => `config ${key}`),
+    ],
+    extra: Object.keys(old.config ?? {}).filter(key => !Object.hasOwn(config, key)),
+  }
+}
+
+function differing(wanted: Fields, present: Fields | undefined, absent: unknown) {
+  return Object.entries(wanted).filter(
+    ([key, value]) => value !== undefined && !isDeepStrictEqual(value, present?.[key] ?? absent),
+  )
+}
