@@ -337,7 +337,7 @@ function makeMembership(made: {
   const propose = (command: Command) =>
     store.state.proposeHere(command).catch(error => {
       const isPending = error instanceof FndError && error.code === 'upgrade-pending'
-      throw isPending ? holdouts(store, command, error) : error
+      return isPending ? proposeOnceUpgraded(store, command) : Promise.reject(error)
     })
   // A disk without room keeps this node from leading, and perhaps the others as well.
   const whyLeaderless = () =>
@@ -464,4 +464,19 @@ async function handOver(store: Store, members: Members): Promise<void> {
     // Nobody can take it: then the others elect somebody when this node is gone.
     if (!(error instanceof FndError)) throw error
   }
+}
+
+const versionWaitMs = 2000
+
+/** A new cluster agrees on its version a moment after it listens; changes wait for that. */
+async function proposeOnceUpgraded(store: Store, command: Command) {
+  const { state } = store
+  const needed = versionNeeded(command)
+  const endMs = performance.now() + versionWaitMs
+  const isNear = () => state.nodes().every(node => node.commandVersion >= needed)
+  while (state.clusterVersion() < needed && isNear() && performance.now() < endMs)
+    await Bun.sleep(10)
+  return state.proposeHere(command).catch(error => {
+    throw error.code === 'upgrade-pending' ? holdouts(store, command, error) : error
+  })
 }
