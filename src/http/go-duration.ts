@@ -1,4 +1,4 @@
-/** Durations as Go prints them (`1m2.5s`, `340µs`), for `XXX-FXLB-WAIT` and IronFunctions' log. */
+/** Durations as Go prints them (`1m2.5s`, `340µs`), for `Xxx-Fxlb-Wait` and IronFunctions' log. */
 
 /** Always in milliseconds: Go parses that at any size, and `µ` does not belong in a header. */
 export function goDuration(ms: number): string {

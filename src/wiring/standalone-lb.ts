@@ -10,7 +10,7 @@ import { parseableUrl, pathOf, queryOf } from '../api/url.ts'
 import { FndError } from '../errors.ts'
 import { listenHttp } from '../http/server.ts'
 import { HealthChecks, type HealthOptions } from '../lb/standalone/health.ts'
-import { proxy } from '../lb/standalone/proxy.ts'
+import { ReverseProxy } from '../lb/standalone/proxy.ts'
 import { Upstreams } from '../lb/standalone/upstreams.ts'
 import type { Logger } from '../log.ts'
 import type { FndNode } from '../node.ts'
@@ -32,6 +32,8 @@ export interface LbOptions {
   readonly drainMs: number
 }
 
+const lastBytesMs = 200
+
 export async function startLb(
   options: LbOptions,
   log: Logger,
@@ -49,25 +51,28 @@ export async function startLb(
     remove: node => upstreams.remove(node),
     samples: () => upstreams.samples(performance.now()),
   })
+  const proxy = new ReverseProxy(upstreams, log)
   const apart = options.managementListen && (await serve(options.managementListen, manage))
   const front = await serve(options.listen, (request): Response | Promise<Response> => {
     const url = parseableUrl(request.url)
     const path = pathOf(url)
     if (apart === undefined && path.startsWith('/1/lb/')) return manage(request)
     const clientAddress = bareAddress(front.server.addressOf(request))
-    return proxy(upstreams, log, { request, path, query: queryOf(url), clientAddress }).catch(
-      error => {
-        if (error instanceof FndError) return errorResponseTo(request, error)
-        log.error({ err: error, path }, 'request failed')
-        return errorResponseTo(request, new FndError('internal'))
-      },
-    )
+    return proxy.pass({ request, path, query: queryOf(url), clientAddress }).catch(error => {
+      if (error instanceof FndError) return errorResponseTo(request, error)
+      log.error({ err: error, path }, 'request failed')
+      return errorResponseTo(request, new FndError('internal'))
+    })
   })
   log.info({ url: front.url, management: (apart ?? front).url }, `fnd lb listens on ${front.url}`)
   const closed = Promise.withResolvers<void>()
   const stop = async () => {
-    if (options.drainMs > 0) setTimeout(closed.resolve, options.drainMs).unref()
-    await Promise.all([front.server.stop(), apart?.server.stop()])
+    const endMs = performance.now() + (options.drainMs || Infinity)
+    void apart?.server.stop()
+    const drained = front.server.stop()
+    while (front.server.bun.pendingRequests > 0 && performance.now() < endMs) await Bun.sleep(20)
+    // Idle connections would keep `drained` waiting for ever.
+    await Promise.race([drained, Bun.sleep(lastBytesMs)])
     checks[Symbol.dispose]()
     closed.resolve()
   }

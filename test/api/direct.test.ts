@@ -8,7 +8,7 @@ import type { App, Fn } from '../../src/store/state/objects.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
 
 const app = { id: 'A1', name: 'shop', annotations: {} } as unknown as App
-const route: FnRoute = { app, fn: { id: 'F1' } as unknown as Fn }
+const route: FnRoute = { app, fn: { id: 'F1', annotations: {} } as unknown as Fn }
 const failed: unknown[] = []
 const parts = {
   routes: {

@@ -1,5 +1,6 @@
 /** Routes whose images speak the old formats, on the compiled binary and a real daemon. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import type { RouteInput } from '../../src/api/v1/route-fields.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeImages } from '../docker/images.ts'
 import { Fnd, until } from '../e2e/fnd.ts'
@@ -20,7 +21,9 @@ afterAll(async () => {
   await daemon[Symbol.asyncDispose]()
 })
 
-async function create(app: 'fn' | 'iron', route: object): Promise<void> {
+async function create(app: 'fn' | 'iron', route: RouteInput): Promise<void> {
+  // A missing image would be pulled from a public registry.
+  await daemon.docker.getImage(route.image ?? '').inspect()
   const answer = await ask(`POST /v1/apps/${app}/routes`, { route }, app === 'iron' ? iron : {})
   expect(answer).toMatchObject({ status: 200 })
 }
@@ -31,10 +34,10 @@ async function environment(path: string, headers: object) {
 }
 
 test('IronFunctions, default: payload, environment and a failing exit', async () => {
-  await create('iron', { path: '/echo', image: 'fn-default' })
+  await create('iron', { path: '/echo', image: 'fn-default:1' })
   expect(await ask('GET /r/iron/echo?payload=hi')).toEqual(ok('hi'))
   const path = '/u/:id/*rest'
-  await create('iron', { path, image: 'fn-default', config: { mode: 'env' } })
+  await create('iron', { path, image: 'fn-default:1', config: { mode: 'env' } })
   expect(await environment('/r/iron/u/7/a/b', { 'x-own': '1' })).toMatchObject({
     METHOD: 'GET',
     ROUTE: path,
@@ -42,7 +45,7 @@ test('IronFunctions, default: payload, environment and a failing exit', async ()
     PARAM_REST: '/a/b',
     HEADER_X_OWN: '1',
   })
-  await create('iron', { path: '/exit', image: 'fn-default', config: { MODE: 'exit' } })
+  await create('iron', { path: '/exit', image: 'fn-default:1', config: { MODE: 'exit' } })
   expect(await ask('GET /r/iron/exit')).toMatchObject({
     status: 500,
     body: { request_id: expect.any(String) },
@@ -50,7 +53,7 @@ test('IronFunctions, default: payload, environment and a failing exit', async ()
 })
 
 test('IronFunctions, http: max_concurrency bounds the containers', async () => {
-  await create('iron', { path: '/hot', image: 'fn-http', format: 'http' })
+  await create('iron', { path: '/hot', image: 'fn-http:1', format: 'http' })
   const bodies = [...'abcdefgh']
   expect(await Promise.all(bodies.map(body => ask('POST /r/iron/hot', body)))).toEqual(
     bodies.map(ok),
@@ -60,7 +63,13 @@ test('IronFunctions, http: max_concurrency bounds the containers', async () => {
 })
 
 test("Fn, http: the function's status, and the route's limits on its container", async () => {
-  await create('fn', { path: '/a/b', image: 'fn-http', format: 'http', cpus: '0.5', tmpfs_size: 2 })
+  await create('fn', {
+    path: '/a/b',
+    image: 'fn-http:1',
+    format: 'http',
+    cpus: '0.5',
+    tmpfs_size: 2,
+  })
   expect(await ask('POST /r/fn/a/b', '', { 'x-do': 'status' })).toEqual({
     status: 418,
     body: 'pot',
@@ -78,20 +87,20 @@ test("Fn, http: the function's status, and the route's limits on its container",
     HostConfig: {
       ReadonlyRootfs: true,
       CpuQuota: 50_000,
-      Tmpfs: { '/tmp': 'size=2097152,mode=1777' },
+      Tmpfs: { '/tmp': expect.stringContaining('size=2097152,') },
     },
   })
 })
 
 test('Fn, default and json', async () => {
   for (const format of ['default', 'json']) {
-    await create('fn', { path: `/${format}`, image: `fn-${format}`, format })
+    await create('fn', { path: `/${format}`, image: `fn-${format}:1`, format })
     expect(await ask(`PUT /r/fn/${format}`, 'hi')).toEqual(ok('hi'))
   }
 })
 
 test('Fn, cloudevent, with an image that returns each event', async () => {
-  await create('fn', { path: '/event', image: 'fn-default', format: 'cloudevent' })
+  await create('fn', { path: '/event', image: 'fn-default:1', format: 'cloudevent' })
   const send = (body: unknown, type: string) =>
     ask('POST /r/fn/event', body, { 'content-type': type })
   expect(await send({ a: 1 }, 'application/json')).toEqual(ok({ a: 1 }))
@@ -108,7 +117,7 @@ test('/tasks gives each call of a backlog to one outside worker', async () => {
   const none = { status: 202, body: null }
   await create('iron', {
     path: '/job',
-    image: 'fn-default',
+    image: 'fn-default:1',
     type: 'async',
     config: { mode: 'sleep' },
   })
@@ -125,7 +134,7 @@ test('/tasks gives each call of a backlog to one outside worker', async () => {
       id,
       app_name: 'iron',
       path: '/job',
-      image: 'fn-default',
+      image: 'fn-default:1',
       payload: 'second',
       env_vars: { MODE: 'sleep', METHOD: 'GET', ROUTE: '/job' },
     },

@@ -15,7 +15,7 @@ class Plain {
   listen(port: number): Bun.Server<undefined> {
     const fetch = (request: Request) => {
       if (request.url.endsWith('/version')) return Response.json(this.health, this.health)
-      const headers = { 'XXX-FXLB-WAIT': this.wait }
+      const headers = { 'Xxx-Fxlb-Wait': this.wait }
       return this.handle?.(request) ?? new Response(this.node, { headers })
     }
     return Bun.serve({ hostname: '127.0.0.1', port, fetch })
@@ -61,7 +61,7 @@ test('one server dies, one answers 503 with a valid version, and they come back'
   expect(new Set(before)).toEqual(new Set([a.node, b.node, c.node]))
   await a.server.stop(true)
   await becomes(a, 'offline')
-  const survivor = expect.stringMatching(`${b.node}|${c.node}`)
+  const survivor = expect.stringMatching(new RegExp(`${b.node}|${c.node}`))
   expect(await homes()).toEqual(before.map(node => (node === a.node ? survivor : node)))
   b.health.status = 503
   await becomes(b, 'offline')
@@ -93,7 +93,7 @@ test('a refused connection is tried elsewhere, a request that arrived is not', a
   }
 })
 
-test('a function that waits long spills over; administration stays on the first server', async () => {
+test('a slow function spills over; administration stays on the first server', async () => {
   await start([a, b])
   const home = (await ask('GET /r/app/f')).body
   const [slow, other] = home === a.node ? [a, b] : [b, a]

@@ -73,7 +73,7 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
     const response = answer(call, reply, method)
     const { queueMs, startMs } = call.phases(call.answeredMs)
     this.#waitMs = queueMs + startMs
-    response.headers.set('XXX-FXLB-WAIT', goDuration(this.#waitMs))
+    response.headers.set('Xxx-Fxlb-Wait', goDuration(this.#waitMs))
     const own = this.#route && routeSettings(this.#route.fn.annotations).headers
     if (own !== undefined) addHeaders(response.headers, own, this.#dialect)
     return response

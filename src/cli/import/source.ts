@@ -18,7 +18,7 @@ export interface SourceApp extends Named<AppInput> {
   readonly routes: readonly (RouteInput & { readonly path: string })[]
 }
 
-/** Fn served API v1, then both versions with separate objects, then v2; all that answer are read. */
+/** Fn served API v1, then both versions with separate objects, then v2; each is read. */
 export async function readApps(
   source: Source,
   isWanted: (name: string) => boolean,

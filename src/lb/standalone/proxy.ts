@@ -1,15 +1,24 @@
-/** Passes a request of `fnd lb` to a server, and its answer back. */
+/**
+ * Passes a request of `fnd lb` to a server, and its answer back. It uses `node:http`, because
+ * `fetch` adds headers and silently repeats a GET whose connection broke, which runs it twice.
+ */
+import { once } from 'node:events'
+import { Agent, type ClientRequest, request as httpRequest, type IncomingMessage } from 'node:http'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
 import { FndError } from '../../errors.ts'
 import { parseGoDuration } from '../../http/go-duration.ts'
-import { connectionOptions, hopByHopNames } from '../../http/headers.ts'
+import { connectionOptions, isHopByHop } from '../../http/headers.ts'
+import { relay } from '../../http/relay.ts'
 import type { Logger } from '../../log.ts'
-import type { Upstreams } from './upstreams.ts'
+import type { Upstream, Upstreams } from './upstreams.ts'
 
-/** Bodies up to this size are held, so that another server can get them; others stream. */
-const heldBytesMax = 1024 * 1024
+/** An answer up to this size is read whole, so that it keeps its Content-Length. */
+const wholeBytesMax = 1024 * 1024
 const keyCharsMax = 256
-/** These errors come before the first byte is sent, so no function has begun. */
-const connectErrors = ['ConnectionRefused', 'FailedToOpenSocket', 'ECONNREFUSED', 'ENOTFOUND']
+const connectMsMax = 5000
+/** Below the idle timeouts of common servers, so that none closes a connection as it is reused. */
+const idleMsMax = 4000
 
 export interface Incoming {
   readonly request: Request
@@ -18,65 +27,100 @@ export interface Incoming {
   readonly clientAddress: string
 }
 
-/** Rejects with `FndError`. */
-export async function proxy(
-  upstreams: Upstreams,
-  log: Logger,
-  incoming: Incoming,
-): Promise<Response> {
-  const { request, path, query } = incoming
-  const init = await outgoing(incoming)
-  const key = path.slice(0, keyCharsMax)
-  for (let tries = upstreams.all.length; tries > 0; tries--) {
-    const upstream = upstreams.choose(key, performance.now())
-    if (upstream === undefined) break
+export class ReverseProxy {
+  readonly #upstreams: Upstreams
+  readonly #log: Logger
+  readonly #agent = new Agent({ keepAlive: true, timeout: idleMsMax })
+
+  constructor(upstreams: Upstreams, log: Logger) {
+    this.#upstreams = upstreams
+    this.#log = log
+  }
+
+  /** Rejects with `FndError`. */
+  async pass(incoming: Incoming): Promise<Response> {
+    const key = incoming.path.slice(0, keyCharsMax)
+    for (let tries = this.#upstreams.all.length; tries > 0; tries--) {
+      const upstream = this.#upstreams.choose(key, performance.now())
+      if (upstream === undefined) break
+      const response = await this.#ask(upstream, incoming)
+      if (response === undefined) continue
+      upstream.answered(key, waitMsOf(response.headers), performance.now())
+      return response
+    }
+    throw new FndError('no-healthy-node')
+  }
+
+  /** Undefined when there was no connection: nothing was sent, so another server may be asked. */
+  async #ask(upstream: Upstream, incoming: Incoming): Promise<Response | undefined> {
+    const { method, signal, body } = incoming.request
+    const path = incoming.path + incoming.query
+    const options = { method, path, signal, headers: headersFor(incoming), agent: this.#agent }
+    const outgoing = httpRequest(`http://${upstream.address}`, options)
+    let isSent = false
     upstream.running += 1
     try {
-      const response = await fetch(`http://${upstream.address}${path}${query}`, init)
-      const { status, headers } = response
-      upstream.answered(key, waitMsOf(headers), performance.now())
-      const body = request.method === 'HEAD' ? null : await bodyOf(response)
-      return new Response(body, { status, headers: endToEnd(headers) })
+      const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+        outgoing.on('response', resolve).on('error', reject)
+        const send = async () => {
+          isSent = true
+          if (body === null) outgoing.end()
+          else await pipeline(body, outgoing)
+        }
+        connected(outgoing).then(send).catch(reject)
+      })
+      return await responseOf(answer, method)
     } catch (cause) {
-      if (request.signal.aborted) throw new FndError('client-gone', { cause })
-      const { code = '', message: reason } = cause as NodeJS.ErrnoException
-      const isUnsent = connectErrors.includes(code)
-      log.warn({ node: upstream.address, reason }, isUnsent ? 'node is offline' : 'request failed')
-      if (!isUnsent) throw new FndError('node-lost', { cause })
+      outgoing.destroy()
+      if (signal.aborted) throw new FndError('client-gone', { cause })
+      const about = { node: upstream.address, reason: (cause as Error).message }
+      this.#log.warn(about, isSent ? 'request failed' : 'node is offline')
+      if (isSent) throw new FndError('node-lost', { cause })
       upstream.declare(false)
-      if (init.body instanceof ReadableStream) break
+      return undefined
     } finally {
       upstream.running -= 1
     }
   }
-  throw new FndError('no-healthy-node')
 }
 
-async function outgoing({ request, clientAddress }: Incoming) {
-  const headers = endToEnd(request.headers)
+async function connected(outgoing: ClientRequest): Promise<void> {
+  const [socket] = await once(outgoing, 'socket')
+  if (!outgoing.reusedSocket)
+    await once(socket, 'connect', { signal: AbortSignal.timeout(connectMsMax) })
+}
+
+function headersFor({ request, clientAddress }: Incoming): Record<string, string> {
+  const headers = endToEnd([...request.headers], request.headers.get('connection'))
   headers.delete('expect')
   headers.append('x-forwarded-for', clientAddress)
-  if (request.body === null && Number(headers.get('content-length')) > 0) {
-    throw new FndError('request-body-unexpected')
+  if (request.body === null) {
+    if (Number(headers.get('content-length')) > 0) throw new FndError('request-body-unexpected')
+  } else if (!headers.has('content-length')) headers.set('transfer-encoding', 'chunked')
+  return Object.fromEntries(headers)
+}
+
+async function responseOf(answer: IncomingMessage, method: string): Promise<Response> {
+  const { statusCode: status = 502, rawHeaders: raw } = answer
+  const pairs = raw.flatMap((name, at): [string, string][] =>
+    at % 2 === 0 ? [[name, raw[at + 1] ?? '']] : [],
+  )
+  const init = { status, headers: endToEnd(pairs, answer.headers.connection) }
+  if (method === 'HEAD' || status === 204 || status === 304) {
+    answer.resume()
+    return new Response(null, init)
   }
-  const body = await bodyOf(request).catch(cause => {
-    throw new FndError('client-gone', { cause })
-  })
-  const { method, signal } = request
-  // The function's own timeout ends a call.
-  const untouched = { redirect: 'manual', decompress: false, timeout: false } as const
-  return { method, headers, body, signal, ...untouched }
+  if (Number(answer.headers['content-length']) <= wholeBytesMax) {
+    return new Response(Buffer.concat(await answer.toArray()), init)
+  }
+  const stream = Readable.toWeb(answer, { strategy: { highWaterMark: 1 } })
+  return new Response(relay(stream as unknown as ReadableStream<Uint8Array>), init)
 }
 
-async function bodyOf(message: Request | Response) {
-  const length = Number(message.headers.get('content-length') ?? Infinity)
-  if (length === 0) return null
-  return length <= heldBytesMax ? await message.bytes() : message.body
-}
-
-function endToEnd(headers: Headers): Headers {
-  const dropped = [...hopByHopNames, ...connectionOptions(headers.get('connection'))]
-  return new Headers([...headers].filter(([name]) => !dropped.includes(name)))
+function endToEnd(pairs: [string, string][], connection: string | null | undefined): Headers {
+  const named = connectionOptions(connection)
+  const isKept = (name: string) => !isHopByHop(name) && !named.includes(name)
+  return new Headers(pairs.filter(([name]) => isKept(name.toLowerCase())))
 }
 
 /** fnd reports the wait of a call in `Server-Timing`, Fn 0.3 in a header of its own. */
