@@ -79,7 +79,9 @@ test('the command line names the node, and tells silent calls from unknown ones'
   const asked = cluster.node(0)
   const sees = async () => (await cli(asked, 'logs', id)).stdout !== ''
   await until(sees, 'the line is there', patienceMs)
-  expect((await cli(asked, 'logs', id)).stdout).toMatch(/Z node \d \w{8} stdout for people\n$/)
+  expect((await cli(asked, 'logs', id)).stdout).toMatch(
+    new RegExp(`Z node \\d ${id} stdout for people\n$`),
+  )
   const silent = await cli(asked, 'logs', await call(cluster.node(1), ''))
   expect(silent).toEqual({ code: 0, stdout: '', stderr: 'the call printed nothing that is kept\n' })
   const unknown = await cli(asked, 'logs', '01KAB3D5Y00000000000000012')

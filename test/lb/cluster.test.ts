@@ -40,7 +40,9 @@ describe('first calls that come all at once', () => {
     fc.assert(
       fc.property(herd, ({ nodes, ...given }) => {
         const fn = { ...js, ...given }
-        const alone = startsOf(1, fn)
+        // One pool's count jumps at its thresholds: 5 starts for calls of 10 ms, 43 for 12.5 ms.
+        // Network delay can tip a cluster over one, so the baseline covers both sides.
+        const alone = Math.max(startsOf(1, fn), startsOf(1, { ...fn, runMs: 1.25 * fn.runMs }))
         const together = startsOf(nodes, fn)
         // What would keep all cores of one node busy for seconds is worth a start on others too.
         const isLong = given.computes && 1000 * given.runMs > 3000
