@@ -1,6 +1,7 @@
 /**
- * What is done to a data directory while no server has it: it puts the parts of the store together
- * as `node.ts` does for a server. All throw `StartError` when the directory is in use or damaged.
+ * Operations on a data directory that no server has open. This file puts the parts of the store
+ * together as `node.ts` does for a server. All throw `StartError` when the directory is in use or
+ * damaged.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
@@ -24,7 +25,7 @@ export { isFreeToRestore }
 export interface DataSummary {
   readonly clusterId: string
   readonly nodeId: number
-  /** Of the configuration as applied. */
+  /** Voters of the applied configuration. */
   readonly voters: readonly number[]
   readonly appliedIndex: number
   /** Known to be committed. */
@@ -43,7 +44,7 @@ export interface Restored {
   readonly missing: readonly string[]
 }
 
-/** Changes nothing that counts. */
+/** Reads a data directory without changing its contents. */
 export async function inspectData(dataDir: string): Promise<DataSummary> {
   const storeDir = mustHoldData(dataDir)
   using _lock = new DataLock(dataDir)
@@ -79,8 +80,8 @@ export async function recoverData(dataDir: string): Promise<Restored> {
   using _lock = new DataLock(dataDir)
   const clusterId = randomUUID()
   const { identity, index } = await recoverStore({ storeDir, clusterId, uuid: randomUUID() })
-  // Of the old cluster. Behind the log, which does not start with them: so it shows when this
-  // broke off. The next start makes an authority of the new cluster.
+  // Removes the old cluster's certificates; the next start makes a new authority. This comes last:
+  // the new log does not start with them, so an interrupted recovery is noticed.
   await removeClusterFiles(dataDir)
   return { clusterId, nodeId: identity.nodeId, index, missing: await missingBundles(dataDir) }
 }

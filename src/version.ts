@@ -8,8 +8,8 @@ declare const FND_COMMAND_VERSION: number | undefined
 export const version: string = typeof FND_VERSION === 'string' ? FND_VERSION : pkg.version
 export const commit: string = typeof FND_COMMIT === 'string' ? FND_COMMIT : 'dev'
 /**
- * Of a build that stands for the next version of fnd, so that upgrades can be tried before there is
- * one (`build.ts --command-version`); else undefined.
+ * Set in a build that stands for the next version of fnd, so that upgrades can be tried before
+ * there is one (`build.ts --command-version`); else undefined.
  */
 export const commandVersionGiven: number | undefined =
   typeof FND_COMMAND_VERSION === 'number' ? FND_COMMAND_VERSION : undefined

@@ -1,4 +1,4 @@
-/** What an app sees of the address at which it is called: the part that is its own. */
+/** A request's URL relative to the address at which an app is mounted. */
 export interface OwnAddress {
   /** Path and query as the app sees them. */
   readonly target: string
@@ -7,8 +7,8 @@ export interface OwnAddress {
 }
 
 /**
- * Of a trigger's URL. `prefix` is the part of its path that is the app's address; without one the
- * whole path is, and the app sees `/`.
+ * Splits a trigger's URL. `prefix` is the part of its path that is the app's address; without one
+ * the whole path is, and the app sees `/`.
  */
 export function belowAddress(url: string, prefix?: string): OwnAddress {
   const start = url.indexOf('/', url.indexOf('://') + 3)

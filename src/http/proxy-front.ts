@@ -1,6 +1,6 @@
 /**
- * Stands before the HTTP server where proxies speak the PROXY protocol, which Bun's server does not
- * know: takes the header off, and passes the rest on over loopback.
+ * A front for the PROXY protocol, which Bun's server does not speak: it strips the header, and
+ * relays the connection to the server over loopback.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { parseProxyHeader } from './proxy-protocol.ts'
@@ -20,7 +20,7 @@ export class ProxyFront {
   readonly #options: ProxyFrontOptions
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
-  /** By the port from which a connection goes on to the server. */
+  /** Client addresses, by the source port of the relayed connection. */
   readonly #callers = new Map<number, string>()
 
   /** Rejects when the address cannot be had. */
@@ -43,7 +43,7 @@ export class ProxyFront {
     return typeof address === 'object' && address !== null ? address.port : 0
   }
 
-  /** Who calls by the connection that the server sees from this port. */
+  /** The client address of the connection that the server sees from this port. */
   callerAt(port: number): string | undefined {
     return this.#callers.get(port)
   }

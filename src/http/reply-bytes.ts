@@ -1,4 +1,4 @@
-/** Bytes of replies, taken apart with as little for the collector as can be. */
+/** Helpers that slice replies with as little garbage as possible. */
 import type { ReplyHead } from './wire.ts'
 
 /** The head of a reply, to be recognised by its bytes when the next reply has the same. */
@@ -6,7 +6,7 @@ export class LastHead {
   #head: ReplyHead | null = null
   #bytes: Buffer = Buffer.alloc(0)
 
-  /** Of the head with its final empty line. */
+  /** Length of the head, including its final empty line. */
   get length(): number {
     return this.#bytes.length
   }

@@ -84,7 +84,7 @@ export function parseHead(text: string): ReplyHead | HeadFault {
   return { status, headers, framing: 'until-close', isKeepAlive: false }
 }
 
-/** `trim` would take more: the last byte of "à" in UTF-8 is a blank in Latin-1. */
+/** `trim` would remove too much: the last byte of "à" in UTF-8 is a space in Latin-1. */
 function withoutBlanks(text: string, from: number, to: number): string {
   let start = from
   let end = to
@@ -115,7 +115,7 @@ export function chunkFrom(piece: Uint8Array): Buffer {
 
 export const lineEnd = Buffer.from('\r\n')
 const chunkLineBytesMax = 4096
-/** Trailers are for nobody. */
+/** Trailers are read and discarded, up to this size. */
 const trailerBytesMax = 64 * 1024
 const carriageReturn = 13
 const newline = 10

@@ -2,7 +2,7 @@
  * Bundles by content: `<dir>/sha256-<hex>/` holds the unpacked tar whose SHA-256 is `<hex>`, and
  * `<dir>/sha256-<hex>.tar` the tar itself, for other nodes: its bytes cannot be had back from what
  * was unpacked. A bundle appears by renames after everything in it is on the disk, and never
- * changes, so whoever sees the directory may use it.
+ * changes, so a directory that exists is ready for use.
  */
 import { randomBytes } from 'node:crypto'
 import {
@@ -45,7 +45,7 @@ const chunkBytes = 64 * 1024
 export class Bundles implements AsyncDisposable {
   readonly #dir: string
   readonly #cache = new Map<string, Bundle>()
-  /** Renamed into place, and not on the disk yet. */
+  /** Bundles that were renamed into place but not fsynced yet. */
   readonly #settling = new Set<string>()
   readonly #listeners = new Set<(hash: string) => void>()
   /** Removal of what an earlier process left behind. */
@@ -101,7 +101,7 @@ export class Bundles implements AsyncDisposable {
     }
   }
 
-  /** Told of each bundle that is here from then on. Returns the way to stop. */
+  /** Subscribes to newly stored bundles. Returns an unsubscriber. */
   onStored(listener: (hash: string) => void): () => void {
     this.#listeners.add(listener)
     return () => {
@@ -110,8 +110,8 @@ export class Bundles implements AsyncDisposable {
   }
 
   /**
-   * Whether a deploy may count on the bundle, tar included; then it is as good as put just now:
-   * `collect` leaves it for the deploy that is under way.
+   * Whether the bundle and its tar are here. Also renews its grace period, so that `collect` leaves
+   * it for the deploy in progress.
    */
   keep(hash: string): boolean {
     if (!namePattern.test(hash) || this.#settling.has(hash)) return false
@@ -121,7 +121,7 @@ export class Bundles implements AsyncDisposable {
     return true
   }
 
-  /** As `keep`. */
+  /** `keep` as a promise, the form that a cluster's replicator has. */
   async confirm(hash: string): Promise<boolean> {
     return this.keep(hash)
   }
@@ -160,7 +160,7 @@ export class Bundles implements AsyncDisposable {
     const removed: string[] = []
     for (const hash of this.list()) {
       if (referenced.has(hash)) continue
-      // From here to the rename in one turn: `keep` may be asked between any two.
+      // No `await` between here and the rename, or `keep` could run in between.
       const { mtimeMs } = statSync(join(this.#dir, hash))
       if (Date.now() - mtimeMs < olderThanMs) continue
       this.#cache.delete(hash)
@@ -215,8 +215,8 @@ export class Bundles implements AsyncDisposable {
 }
 
 /**
- * Gives `stream` to `use`, and what passes to a file, which is on the disk when this returns. Not
- * readable by functions, whose own bundle is enough for them.
+ * Passes `stream` to `use` and copies it to a file, which is durable when this returns and which
+ * functions cannot read.
  */
 async function keepingTar<T>(
   path: string,
@@ -243,7 +243,7 @@ async function* copied(
   }
 }
 
-/** Opens the file for each chunk, so that whoever stops in the middle leaves nothing open. */
+/** Opens the file for each chunk, so that an abandoned iteration leaves nothing open. */
 async function* chunksOf(path: string, bytes: number): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes; at += chunkBytes) {
     yield await Bun.file(path)

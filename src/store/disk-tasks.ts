@@ -19,18 +19,18 @@ export type DiskRequest =
   | { readonly kind: 'checkpoint'; readonly database: string }
   /** Puts `staged` in the place of the database, which nobody writes meanwhile. */
   | { readonly kind: 'swap'; readonly database: string; readonly staged: string }
-  /** Puts a copy of the queue behind a copy of the state, which are one snapshot from then on. */
+  /** Appends a copy of the queue to a copy of the state, making one snapshot. */
   | { readonly kind: 'join'; readonly snapshot: string; readonly queue: string }
-  /** Writes the queue of a snapshot into a file of its own. Of no bytes: it has none. */
+  /** Extracts a snapshot's queue into its own file; 0 bytes if it has none. */
   | { readonly kind: 'part'; readonly snapshot: string; readonly queue: string }
-  /** Gives back what an earlier `swap` replaced: whoever else had it open has closed it. */
+  /** Frees the file that a `swap` replaced, once all other connections are closed. */
   | { readonly kind: 'release' }
 
 export type DiskAnswer =
   | ({ readonly ok: true } & Found)
   | { readonly ok: false; readonly code: string | undefined; readonly message: string }
 
-/** Of a file that was copied or hashed. */
+/** Facts about a file that was copied or hashed. */
 interface Found {
   readonly bytes: number
   readonly sha256: string
@@ -51,7 +51,7 @@ const beginTimeoutMs = 5000
 let oldFile: number | undefined
 let newDatabase: Database | undefined
 
-/** Does it here and now. */
+/** Carries out a request synchronously. */
 export function answerTo(request: DiskRequest): DiskAnswer {
   try {
     return { ok: true, ...(done(request) ?? nothing) }
@@ -77,7 +77,7 @@ function done(request: DiskRequest): Found | undefined {
     case 'part':
       return { ...nothing, bytes: extractQueue(request.snapshot, request.queue) }
     case 'release':
-      // Its last reference: the filesystem frees a gigabyte here.
+      // Closing the last descriptor frees the file's blocks, which is slow for a large one.
       if (oldFile !== undefined) closeSync(oldFile)
       oldFile = undefined
       newDatabase?.close(true)
@@ -87,7 +87,7 @@ function done(request: DiskRequest): Found | undefined {
 }
 
 function vacuum({ database, copy }: DiskRequest & { kind: 'vacuum' }) {
-  // A connection of its own: what it reads is one moment, whatever is written meanwhile.
+  // A separate connection reads a consistent snapshot while writes go on.
   const db = new Database(database, { readonly: true })
   try {
     db.run('PRAGMA busy_timeout = 5000')
@@ -126,7 +126,7 @@ function checkpoint(database: string): undefined {
   const db = new Database(database, { readwrite: true, create: false })
   try {
     db.run('PRAGMA busy_timeout = 0')
-    // Twice while others write; then little is left to do while they cannot.
+    // Two passive checkpoints leave little for the final one, which blocks writers.
     for (const mode of ['PASSIVE', 'PASSIVE']) db.run(`PRAGMA wal_checkpoint(${mode})`)
     for (let count = 0; count < truncatesMax; count++) {
       if (isTruncated(db)) return beginWal(db)
@@ -143,8 +143,8 @@ function isTruncated(db: Database): boolean {
 }
 
 /**
- * Who is the first to write into an empty WAL waits until its header is on the disk: that must not
- * be the event loop. What is written is there already.
+ * The first write to an empty WAL waits for an fsync of its header. This makes a write that changes
+ * nothing, so that the event loop is never first.
  */
 function beginWal(db: Database): undefined {
   const row = db.query<{ user_version: number }, []>('PRAGMA user_version').get()
@@ -166,7 +166,7 @@ function swap({ database, staged }: DiskRequest & { kind: 'swap' }): undefined {
   oldFile ??= openSync(database, 'r')
   cutQueue(staged)
   swapIn(staged, database)
-  // Whoever opens it next finds a WAL that is begun, as long as this connection is open.
+  // While this connection is open, the next one finds an initialised WAL.
   newDatabase = new Database(database, { readwrite: true, create: false })
   newDatabase.run('PRAGMA journal_mode = WAL')
   beginWal(newDatabase)

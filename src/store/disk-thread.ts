@@ -1,6 +1,6 @@
 /**
- * The program of the thread that does what would hold the event loop, and with it the heartbeats.
- * One message in, one out.
+ * The worker thread for disk work that would block the event loop, and with it the heartbeats. One
+ * message in, one out.
  */
 import { answerTo, type DiskRequest } from './disk-tasks.ts'
 

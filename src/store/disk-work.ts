@@ -9,7 +9,7 @@ export interface DiskWork {
   ask(request: DiskRequest, done: DiskDone): void
 }
 
-/** A thread that nobody asked for anything takes memory for nothing. */
+/** An idle thread is stopped after this time, to save its memory. */
 const idleMs = 5000
 
 export class DiskThread implements DiskWork, Disposable {
@@ -21,7 +21,7 @@ export class DiskThread implements DiskWork, Disposable {
   /** `done` in a later turn; sooner once this is disposed. */
   ask(request: DiskRequest, done: DiskDone): void {
     clearTimeout(this.#idleTimer)
-    // What a swap replaced is held by the thread.
+    // The thread holds the replaced file open, and so must stay.
     if (request.kind === 'swap') this.#isKept = true
     if (request.kind === 'release') this.#isKept = false
     this.#waiting.push(done)
@@ -36,7 +36,7 @@ export class DiskThread implements DiskWork, Disposable {
   #start(): Worker {
     const thread = new Worker(diskThreadUrl())
     thread.onmessage = (event: MessageEvent<DiskAnswer>) => this.#answered(event.data)
-    // The program catches what its work throws, so that the thread itself is broken.
+    // The thread catches the errors of its tasks, so this means that the thread itself broke.
     thread.onerror = ({ message }) => {
       this.#end()
       for (const done of this.#waiting.splice(0)) done({ ok: false, code: undefined, message })

@@ -39,13 +39,13 @@ export async function makeDir(path: string, mode: number): Promise<void> {
   }
 }
 
-/** All of the chunk: a write may take less than it is given. */
+/** Writes a whole chunk, continuing after short writes. */
 export async function writeAll(file: FileHandle, chunk: Uint8Array): Promise<void> {
   let at = 0
   while (at < chunk.length) at += (await file.write(chunk, at)).bytesWritten
 }
 
-/** A secret in a file of its own, which is whole or absent. Its name is still to be flushed. */
+/** Writes a secret's file atomically. The caller must still fsync the directory. */
 export async function writeWhole(path: string, text: string | Uint8Array): Promise<void> {
   const draft = `${path}.${process.pid}.partial`
   const handle = await open(draft, 'w', 0o600)

@@ -69,7 +69,7 @@ class MemoryFiles implements Disposable {
   }
 }
 
-/** What of the addon is replaced before lmdb sees it. */
+/** The exports of the addon that are replaced before lmdb sees them. */
 export interface AddonExports {
   globalBuffer: Buffer
   readonly setGlobalBuffer: (buffer: Buffer) => void

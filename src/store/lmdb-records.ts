@@ -22,13 +22,13 @@ export interface LmdbOptions<K> {
   /** The file of the environment. */
   readonly path: string
   /**
-   * What a transaction takes at the most besides its records: for this one, ends of pages and the
-   * pages of the tree above it.
+   * Upper bound of a record's overhead in a transaction: page padding, and the branch pages above
+   * it.
    */
   readonly slackOf: (key: K) => number
 }
 
-/** The same in all: LMDB's list of free pages, and the roots. */
+/** Overhead of a whole transaction: LMDB's list of free pages, and the roots. */
 const slackBytes = 128 * 1024
 
 export class LmdbRecords<K extends Key> {
@@ -118,8 +118,8 @@ export class LmdbRecords<K extends Key> {
   }
 
   /**
-   * So much must be free, or LMDB is not asked: where it finds no room it writes a message into
-   * memory that is too short for it, which may end the process (mdb.c of lmdb, `mdb_page_flush`).
+   * The free space that a change needs. It is checked first, because on a full disk lmdb overflows
+   * the buffer of its error message, which may crash the process (`mdb_page_flush`).
    */
   #bytesOf({ removed, put }: Change<K>): number {
     let bytes = slackBytes

@@ -3,7 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../errors.ts'
 
-/** What it keeps in the data directory. */
+/** The lock's files in the data directory. */
 export const lockFiles = ['lock.db', 'lock.db-journal', 'lock.pid'] as const
 
 /**

@@ -1,7 +1,7 @@
 /**
- * What the log is applied to: the state on SQLite, and the queue. Each knows how far it has come
- * and skips what it had, so that one may lag behind the other on the disk. A start brings the queue
- * to where the state is (`catchUp`), and from then on it is never behind.
+ * The log's two state machines: the state on SQLite, and the queue. Each tracks its applied index
+ * and skips older entries, so that one may lag on disk. A start replays the queue up to the state's
+ * index (`catchUp`), and from then on it is never behind.
  */
 import { createHash } from 'node:crypto'
 import { StartError } from '../errors.ts'
@@ -23,7 +23,7 @@ export type FollowingMachine = Pick<
   'appliedIndex' | 'hash' | 'mustHaveRoom' | 'apply' | 'flush'
 >
 
-/** As `StateMachine.install`, of what of a snapshot is the queue. */
+/** Like `StateMachine.install`, for the queue's part of a snapshot. */
 export type Install = (data: string, done: (error: Error | undefined) => void) => void
 
 const readBytesMax = 1024 * 1024
@@ -51,7 +51,7 @@ export class Machines implements StateMachine {
     return this.#state.confState
   }
 
-  /** Over everything applied to either; equal on all nodes at the same index. */
+  /** Hash over everything applied to both; equal on all nodes at the same index. */
   get hash(): string {
     const { stateHash } = this.#state
     const { hash } = this.#queue
@@ -60,14 +60,14 @@ export class Machines implements StateMachine {
   }
 
   apply(entries: readonly CommittedEntry[]): readonly (Outcome | QueueResult | undefined)[] {
-    // Asked first: what the state took is not offered again.
+    // Checked first, since entries that the state has applied are not offered again.
     this.#queue.mustHaveRoom()
     const outcomes = this.#state.apply(entries)
     const results = this.#queue.apply(entries)
     return outcomes.map((outcome, at) => outcome ?? results[at])
   }
 
-  /** The log is what the queue is made of again. */
+  /** Only the state is settled: after a crash the queue is replayed from the log. */
   settle(): void {
     this.#state.settle()
   }
@@ -79,7 +79,7 @@ export class Machines implements StateMachine {
     })
   }
 
-  /** The state last: what it came to says whether all was done. */
+  /** The state is installed last, so that its index shows whether both are done. */
   install(data: string, done: (error: Error | undefined) => void): void {
     this.#installQueue(data, error => {
       if (error === undefined) this.#state.install(data, done)

@@ -17,7 +17,7 @@ export interface Manifest {
   readonly listens?: true
   /** The `tsconfig.json` by which the runtime has to compile; absent: by its own rules. */
   readonly tsconfig?: string
-  /** What a module leaves to another program: to a framework that loads it and serves. */
+  /** A framework's launcher, which loads the module and serves it. */
   readonly start?: { readonly entry: string; readonly args: readonly string[] }
 }
 

@@ -19,7 +19,7 @@ import { StartError } from '../errors.ts'
 const keyBytes = 32
 const nonceBytes = 12
 const tagBytes = 16
-/** First in every sealed text: how it was made. */
+/** Format version at the start of every sealed text. */
 const formPrefix = 'v1.'
 
 interface Keys {
@@ -64,7 +64,9 @@ export class SecretBox {
     }
   }
 
-  /** Tells this secret from another. Who has no key cannot try guesses against it. */
+  /**
+   * A keyed hash that tells secrets apart; without the key, guesses cannot be tested against it.
+   */
   fingerprint(secret: string): string {
     return createHmac('sha256', this.#mustKeys().marking).update(secret).digest('base64url')
   }
@@ -81,7 +83,7 @@ export class SecretBox {
   }
 }
 
-/** Two uses, two keys. */
+/** Derives separate keys for sealing and for fingerprints. */
 function keysFrom(key: Uint8Array): Keys {
   const derived = (use: string) => new Uint8Array(hkdfSync('sha256', key, '', use, keyBytes))
   return { sealing: derived('fnd seal'), marking: derived('fnd fingerprint') }

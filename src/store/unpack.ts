@@ -14,7 +14,7 @@ import { fsyncDir, writeAll } from './fsync.ts'
 import { entryPath } from './manifest.ts'
 
 export interface BundleLimits {
-  /** Of the tar. Unpacked files are never larger than the tar that holds them. */
+  /** Size limit of the tar, and so of the unpacked files. */
   readonly bytesMax: number
   /** Files and directories. */
   readonly filesMax: number
@@ -88,7 +88,7 @@ class Unpacker {
       throw asFndError(cause)
     }
     await this.#allSynced()
-    // Last, so that nothing is written through one.
+    // Links are made last, so that nothing is written through one.
     for (const [path, target] of this.#links) await symlink(target, join(this.#root, path))
     // Children before parents, so that no directory on the disk names what is not there.
     const depthOf = (dir: string) => (dir === '' ? 0 : dir.split('/').length)
@@ -172,7 +172,7 @@ class Unpacker {
     await this.#makeDir(parent(path), shown)
   }
 
-  /** Links lead from one place of the bundle to another, and say so without any detour outside. */
+  /** A link must point inside the bundle, by a path that never leaves it. */
   async #addLink(path: string, target: string, shown: string): Promise<void> {
     const isInside = entryPath(join(parent(path), target)) !== undefined
     // Behind another link, `..` would lead elsewhere than it reads.
@@ -203,7 +203,7 @@ const pieceBytes = 64 * 1024
 /** Files and directories that go to the disk at a time: it takes many almost as fast as one. */
 const syncsMax = 32
 
-/** That the archive broke, for whoever waits for more of it. */
+/** Signals a broken archive to a reader that waits for more of it. */
 class Breakage {
   isThere = false
   #onTold: (() => void) | undefined
@@ -223,7 +223,7 @@ class Breakage {
   }
 }
 
-/** The file, still open, with what came of its contents. */
+/** Writes a file, and returns it still open. */
 async function written(path: string, contents: Readable, breakage: Breakage): Promise<FileHandle> {
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW
   const file = await open(path, flags, 0o600)
@@ -260,7 +260,7 @@ function invalid(detail: string): FndError {
   return new FndError('bundle-invalid', { detail })
 }
 
-/** What the library throws is about the archive; what the file system throws has a code. */
+/** Errors of the file system have a code; all others come from the tar library. */
 function asFndError(cause: unknown): unknown {
   if (cause instanceof FndError) return cause
   const { code, message, syscall } = cause as NodeJS.ErrnoException

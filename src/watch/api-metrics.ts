@@ -1,10 +1,10 @@
-/** What is counted of HTTP requests, per route template: looked up once per route, then numbers. */
+/** Metrics of HTTP requests by route template, looked up once for each route. */
 import { Buckets, type Sample, type SeriesRegistry } from './series.ts'
 
 /** Whose fault a failure is, in Fn's words. */
 export type Blame = '' | 'user' | 'service'
 
-/** Fn's own, in milliseconds, so that its dashboards keep working. */
+/** Fn's buckets, so that its dashboards keep working. */
 const boundsMs = [1, 10, 50, 100, 250, 500, 1000, 10_000, 60_000, 120_000]
 const routesMax = 500
 const methods = new Set(['GET', 'POST', 'PUT', 'PATCH', 'DELETE', 'HEAD', 'OPTIONS'])

@@ -1,7 +1,7 @@
 /**
- * What is counted of each function. The runner looks a `FnMetrics` up once per function and keeps
- * it; each of its methods writes a few numbers and allocates nothing. The text of all stays below
- * a bound: counters and histograms of functions that come later are shared, and called `other`.
+ * Metrics of each function. The runner looks a `FnMetrics` up once per function and keeps it; each
+ * of its methods writes a few numbers and allocates nothing. The text of all stays below a bound:
+ * counters and histograms of functions that come later are shared, and called `other`.
  */
 import { Buckets, type Sample, type SeriesRegistry } from './series.ts'
 
@@ -14,7 +14,7 @@ export interface FnLabels {
 
 /** How a call that got a slot ended. */
 export type CallEnd = 'completed' | 'canceled' | 'timeout' | 'error'
-/** How a call that never got one ended. */
+/** How a call that never got a slot ended. */
 export type WaitEnd = 'canceled' | 'busy' | 'error' | 'moved'
 
 /** From a hot call on a fast machine to the longest timeout that Fn allows. */
@@ -134,7 +134,7 @@ export class FnMetricsTable {
     return metrics
   }
 
-  /** The function was deleted: its series end. Calls still running count into the void. */
+  /** Removes a deleted function's series. Calls that still run are no longer counted. */
   forget(fnId: string): void {
     this.#fns.delete(fnId)
     this.#timesBytes -= this.#times.get(fnId)?.bytes ?? 0

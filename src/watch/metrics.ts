@@ -34,7 +34,7 @@ export class Metrics {
   /** Told by the driver of this node's member. */
   readonly raft: RaftRecorder
   #lagS = 0
-  /** Of the scrape under way: all series of the pool are read from it. */
+  /** The pool's figures for the current scrape. */
   #pool: PoolStats | undefined
   #scraping: Promise<string> | undefined
   #text = ''
@@ -79,7 +79,7 @@ export class Metrics {
     this.#registry.add(series)
   }
 
-  /** To be kept by who counts, not looked up for each call. */
+  /** Callers keep the result, rather than look it up for each call. */
   fn(labels: FnLabels): FnMetrics {
     return this.#fns.of(labels)
   }
@@ -89,7 +89,7 @@ export class Metrics {
     this.#fns.forget(fnId)
   }
 
-  /** To be kept by who counts. `path` is a route's template. */
+  /** Callers keep the result. `path` is a route's template. */
   route(method: string, path: string): RouteMetrics {
     return this.#api.route(method, path)
   }

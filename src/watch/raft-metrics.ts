@@ -1,4 +1,4 @@
-/** The Raft group and what travels in it, under names that whoever runs etcd will recognise. */
+/** Metrics of the Raft group and its traffic, named after etcd's. */
 import type { RaftRecorder } from './raft-recorder.ts'
 import type { Sample, SeriesRegistry } from './series.ts'
 import type { BundleStats, RaftPeerStats, RaftStats } from './sources.ts'
@@ -76,7 +76,7 @@ const bundleRows: readonly Row<BundleStats>[] = [
   ['fnd_bundle_calls_held', 'gauge', 'Calls that wait for a bundle', of => of.callsHeld],
 ]
 
-/** Those of the driver, which are there whether or not the rest is. */
+/** Registers the driver's metrics, which exist before the other sources do. */
 export function registerRecorder(registry: SeriesRegistry, recorder: RaftRecorder): void {
   registerRows(registry, recorderRows, () => recorder)
   registry.add({

@@ -1,6 +1,6 @@
 /**
- * What is counted of a member of the Raft group while it works. Its methods write numbers into
- * what was made before; `raft-metrics.ts` reads them when somebody asks.
+ * Records a Raft member's events in preallocated counters, which `raft-metrics.ts` reads at scrape
+ * time.
  */
 import type { Clock } from '../clock.ts'
 import type { DriverObserver, ProposalOutcome, SnapshotEvent } from '../raft/observer.ts'

@@ -1,4 +1,4 @@
-/** What the metrics read from the rest of fnd, each part behind the smallest face that serves. */
+/** The minimal interfaces through which the metrics read the rest of fnd. */
 
 /** Instances by what they do now. `wait`: not started yet for want of memory or of a turn. */
 export interface InstanceCounts {
@@ -51,7 +51,7 @@ export interface RaftPeerStats {
   readonly matchLag: number | undefined
 }
 
-/** Of `BundleReplicator`. */
+/** Figures from `BundleReplicator`. */
 export interface BundleStats {
   readonly sentTotal: number
   readonly sentBytesTotal: number
@@ -60,11 +60,11 @@ export interface BundleStats {
   readonly fetchedBytesTotal: number
   readonly fetchFailuresTotal: number
   readonly missing: number
-  /** Calls that wait for one. */
+  /** Calls that wait for a bundle. */
   readonly callsHeld: number
 }
 
-/** Of the durable queue, as of what is applied here. */
+/** Figures of the durable queue, as applied on this node. */
 export interface QueueStats {
   readonly idempotencyKeys: number
   readonly waiting: number
@@ -74,7 +74,7 @@ export interface QueueStats {
   readonly fileBytes: number
 }
 
-/** Of `CallOutput`. */
+/** Figures from `CallOutput`. */
 export interface LogStats {
   readonly heldBytes: number
   readonly linesTotal: number
@@ -82,7 +82,7 @@ export interface LogStats {
   readonly followers: number
 }
 
-/** Of `SyslogSender`. */
+/** Figures from `SyslogSender`. */
 export interface SyslogStats {
   readonly sentTotal: number
   readonly droppedTotal: number
@@ -91,7 +91,7 @@ export interface SyslogStats {
   readonly connections: number
 }
 
-/** Of `Images`. */
+/** Figures from `Images`. */
 export interface ImageStats {
   readonly images: number
   readonly bytes: number
@@ -104,11 +104,11 @@ export interface ImageStats {
 export interface ScaleStats {
   readonly wanted: number
   readonly there: number
-  /** Code of the weightiest reason. */
+  /** Code of the most important reason. */
   readonly reason: string
 }
 
-/** Of the balancer: calls that came to this node. */
+/** The balancer's figures for the calls that came to this node. */
 export interface BalancerStats {
   placed(): Iterable<{
     readonly where: 'here' | 'other'
@@ -132,7 +132,6 @@ export interface MetricSources {
   readonly logs?: () => LogStats
   readonly syslog?: () => SyslogStats
   readonly images?: () => ImageStats
-  /** Undefined where another node tells. */
   readonly balancer?: () => BalancerStats
   readonly scale?: () => ScaleStats | undefined
   /** Free bytes where the data directory lies. */

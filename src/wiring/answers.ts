@@ -1,4 +1,4 @@
-/** Composition of what any node answers for all: questions about output and instances. */
+/** Wires the cluster-wide queries for output and instances. */
 import { askAll } from '../cluster/ask.ts'
 import { type AllInstances, allInstances, instanceCalls } from '../cluster/instances.ts'
 import type { PeerHandlers } from '../cluster/link/types.ts'
@@ -16,7 +16,7 @@ export interface AnswersForAll {
   gather<Q, T>(method: string, list: (query: Q) => T[]): (query: Q) => Promise<T[]>
 }
 
-/** Other nodes may ask this one from here on. */
+/** Also registers the handlers by which other nodes ask this one. */
 export function answerForAll(
   { store, peers }: ClusterNode,
   handlers: PeerHandlers,

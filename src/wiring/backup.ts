@@ -1,4 +1,4 @@
-/** Composition of a backup: the state as of one moment, the bundles it needs, and the keys. */
+/** Wires backups: a snapshot of the state, the bundles that it needs, and the keys. */
 
 import { ensureAdminToken, tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/fnd/backup.ts'
@@ -27,10 +27,9 @@ interface BackupSources {
   readonly log: Logger
 }
 
-/** So that nothing is collected while a slow reader takes it. */
+/** Interval at which a backup's bundles are protected from collection during a slow download. */
 const keepEveryMs = 5 * 60_000
 
-/** What a new cluster needs of this one, as of one moment. */
 export function backupsOf(sources: BackupSources): Backups {
   return {
     open: async () => {
@@ -125,7 +124,7 @@ function mustTar(store: Store, hash: string): AsyncIterable<Uint8Array> {
   return tar.chunks
 }
 
-/** `held` goes when the body was read, and also when nobody began to. */
+/** Disposes of `held` when the body has been read, or is dropped unread. */
 function disposing(
   body: AsyncGenerator<Uint8Array>,
   held: AsyncDisposable,

@@ -1,4 +1,4 @@
-/** Composition of the desk at which machines ask to become nodes. */
+/** Wires the server that admits joining nodes. */
 import { ensureAdminToken } from '../api/auth.ts'
 import type { Authority } from '../cluster/join/authority.ts'
 import { JoinServer } from '../cluster/join/server.ts'

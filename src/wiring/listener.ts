@@ -7,7 +7,7 @@ import type { Logger } from '../log.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
 
 export interface Listener extends HttpServer {
-  /** Where it answers, for people on this machine. */
+  /** The node's URL for clients on this machine. */
   readonly url: string
 }
 

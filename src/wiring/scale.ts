@@ -1,6 +1,6 @@
 /**
- * Composition of the hint whether the cluster needs another machine: every node looks at itself
- * once a second, and whoever is asked asks all.
+ * Wires the scale hint: every node samples its usage once a second, and the node that is asked
+ * collects the samples of all.
  */
 import type { ScaleReport } from '../api/fnd/scale.ts'
 import { askAll } from '../cluster/ask.ts'
@@ -17,7 +17,7 @@ import type { ClusterNode } from './cluster.ts'
 export interface Scale extends Disposable {
   /** Asks all nodes. */
   report(): Promise<ScaleReport>
-  /** What the leader found last; undefined elsewhere, lest the same is told several times. */
+  /** The last hint, on the leader only, so that a cluster exports it once. */
   stats(): ScaleStats | undefined
 }
 
@@ -85,7 +85,7 @@ async function reportFrom(
   return { ...hint, reasons, nodes: nodes.map(figuresOf), missing }
 }
 
-/** Those that take calls, or should: not the ones that drain, leave or were replaced. */
+/** Nodes that should take calls: not draining, leaving or replaced. */
 function activeRows({ state }: ClusterNode['store']): Node[] {
   return state.nodes().filter(row => row.state === 'active')
 }

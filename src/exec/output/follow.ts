@@ -95,7 +95,7 @@ export class Followers {
     for (const follower of followers) follower.add(line)
   }
 
-  /** Returns what ends it; ending it twice is allowed. */
+  /** Returns a function that unsubscribes; it is idempotent. */
   add(fnId: string, listener: LogListener): () => void {
     if (this.#count >= followersMax) {
       throw new FndError('too-many-followers', { detail: `at most ${followersMax} at a time` })

@@ -109,7 +109,7 @@ export class LineSplitter {
       if (byte >= 0xc0) return at - from
       if (byte < 0x80) break
     }
-    // Not UTF-8: there is no character to spare.
+    // Not UTF-8, so there is no character to keep whole.
     return this.#bytesMax
   }
 

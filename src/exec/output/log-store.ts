@@ -18,7 +18,7 @@ interface FnLogs {
   heldBytes: number
 }
 
-/** What one function's place in the maps weighs. */
+/** Memory of one function's map entries. */
 const fnOverheadBytes = 512
 const encoder = new TextEncoder()
 
@@ -43,7 +43,7 @@ export class LogStore {
     return this.#heldBytes
   }
 
-  /** Of the newest line of all. */
+  /** Number of the newest line. */
   get lastNumber(): number {
     return this.#lastNumber
   }
@@ -74,7 +74,7 @@ export class LogStore {
     this.#lastNumber += 1
     const cost = headerBytes + bytes.length
     if (callId === '') {
-      // Every instance of the function adds to it, so it is a window, not a beginning.
+      // Every instance of the function adds to this log, so it keeps the newest lines.
       while (log.heldBytes + cost > this.#limits.callBytesMax && !log.isEmpty) {
         this.#hold(fnId, -log.dropOldest())
       }

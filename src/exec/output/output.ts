@@ -80,14 +80,14 @@ class InstanceOutput {
   copy: LineCopy | undefined
   readonly stdout: Reading
   readonly stderr: Reading
-  /** In order of their beginning. */
+  /** Ids of the running calls, oldest first. */
   readonly running: string[] = []
   readonly #lately: string[] = []
   #latelyNext = 0
   lastCallId = ''
   /** Output before the first call. */
   startLines: LogLine[] = []
-  /** The reader may go on from here on, on the monotonic clock. */
+  /** Reading is throttled until this time, on the monotonic clock. */
   paidUntilMs = 0
 
   constructor(
@@ -241,12 +241,12 @@ export class CallOutput implements OutputSink {
     return this.#store.ofFn(fnId, lines, after)
   }
 
-  /** Of the newest line that is kept. */
+  /** Number of the newest stored line. */
   get lastNumber(): number {
     return this.#store.lastNumber
   }
 
-  /** What an instance wrote last, for a message about its failure to start. */
+  /** An instance's last lines, for a message about its failure to start. */
   tail(instanceId: string): LogLine[] {
     const instance = this.#instances.get(instanceId)
     if (instance === undefined) return []
@@ -258,7 +258,7 @@ export class CallOutput implements OutputSink {
     return lines
   }
 
-  /** Each kept line from now on. Throws `too-many-followers`. Returns what ends it. */
+  /** Subscribes to a function's lines; returns an unsubscriber. Throws `too-many-followers`. */
   follow(fnId: string, listener: LogListener): () => void {
     return this.#followers.add(fnId, listener)
   }
@@ -288,7 +288,7 @@ export class CallOutput implements OutputSink {
     return instance
   }
 
-  /** What the instance said before it was known whose it is becomes output of its function. */
+  /** Files the lines that an instance printed before its function was known under that function. */
   #adopt(instance: InstanceOutput, fnId: string): void {
     instance.fnId = fnId
     for (const { stream, text, timeMs } of instance.startLines) {
@@ -319,7 +319,7 @@ export class CallOutput implements OutputSink {
     reading.lines.flush()
   }
 
-  /** No line of the chunk could be kept, so none need be looked for. */
+  /** Whether all lines of the chunk would be discarded, so that splitting it can be skipped. */
   #isWorthless(instance: InstanceOutput, reading: Reading, chunk: Uint8Array): boolean {
     if (!this.#store.isFull(instance.currentCallId, instance.fnId)) return false
     const { unfinished, isContinued } = reading.lines
@@ -388,9 +388,8 @@ export class CallOutput implements OutputSink {
   }
 
   /**
-   * A bucket that leaks 10 MB/s, for what was kept as much as for what was not, and for the time
-   * that a flood of tiny lines takes. Instances in debt share 50 MB/s, so that many of them do not
-   * starve the event loop either.
+   * A leaky bucket of 10 MB/s for each instance, charged for all bytes read and for the CPU time of
+   * splitting them. Throttled instances share 50 MB/s, so that many cannot starve the event loop.
    */
   #slow(instance: InstanceOutput, bytes: number, startMs: number): Promise<void> | undefined {
     const nowMs = this.#clock.monotonicMs()

@@ -16,7 +16,7 @@ import {
 import type { SyslogTarget } from './syslog-url.ts'
 
 export interface SyslogLimits {
-  /** What one receiver's messages may take while they wait, and those of all together. */
+  /** Memory limits of queued messages: for one receiver, and for all together. */
   readonly heldBytesMax: number
   readonly allHeldBytesMax: number
   readonly connectMs: number
@@ -24,7 +24,7 @@ export interface SyslogLimits {
   readonly checkMs: number
   /** A connection without messages is closed after this time. */
   readonly idleMs: number
-  /** Between attempts; it doubles from the first to the second. */
+  /** Bounds of the reconnect delay, which doubles. */
   readonly retryMsMin: number
   readonly retryMsMax: number
   /** A connection that takes nothing for so long is given up. */
@@ -35,7 +35,7 @@ export interface SyslogLimits {
   readonly datagramSocketMs: number
 }
 
-/** What all receivers of a node share. */
+/** State shared by all receivers of a node. */
 export interface SyslogShared {
   readonly limits: SyslogLimits
   readonly socket: SyslogSocketOptions
@@ -56,7 +56,7 @@ interface Outage {
   dropped: number
 }
 
-/** What is being written: whole messages, one after the other. */
+/** The messages of the current write. */
 interface Batch {
   readonly messages: readonly Uint8Array[]
   readonly bytes: Uint8Array
@@ -64,9 +64,9 @@ interface Batch {
 }
 
 const batchBytesMax = 64 * 1024
-/** By then a host on this planet has said that nobody listens there. */
+/** Time to wait for an ICMP "port unreachable". */
 const probeMs = 500
-/** What an array and a place in the queue weigh besides the bytes of a message. */
+/** Memory of a queued message besides its bytes. */
 const overheadBytes = 128
 const none = new Uint8Array(0)
 
@@ -118,7 +118,7 @@ export class SyslogEndpoint {
     this.#makeRoom()
     if (this.#isPumpDue) return
     this.#isPumpDue = true
-    // The lines of one chunk go out together, and never in the turn of who wrote them.
+    // Deferred, so that the lines of one chunk are sent together and the writer never waits.
     setImmediate(() => {
       this.#isPumpDue = false
       this.#pump()
@@ -135,7 +135,7 @@ export class SyslogEndpoint {
     return this.#opening
   }
 
-  /** To be called a few times a second. False when it may be forgotten. */
+  /** To be called a few times a second. Returns false when the endpoint can be discarded. */
   sweep(): boolean {
     const nowMs = this.#shared.nowMs()
     const { limits } = this.#shared
@@ -161,13 +161,13 @@ export class SyslogEndpoint {
     return true
   }
 
-  /** Tries at once, whatever went before: the node is about to end. */
+  /** Connects now, ignoring the backoff, because the node is stopping. */
   hurry(): void {
     this.#retryAtMs = 0
     this.#pump()
   }
 
-  /** What was not sent is dropped and counted. */
+  /** Unsent messages are dropped and counted. */
   close(): void {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -299,7 +299,7 @@ export class SyslogEndpoint {
     this.#beginOutage(reason)
   }
 
-  /** Said once, however often it fails until it works again. */
+  /** Logs once for each outage. */
   #beginOutage(reason: string): void {
     if (this.#outage !== undefined) return
     const held = this.#shared.limits.heldBytesMax
@@ -329,7 +329,7 @@ export class SyslogEndpoint {
     this.#compact()
   }
 
-  /** The oldest ones. */
+  /** Drops the oldest messages. */
   #drop(count: number): void {
     for (let left = count; left > 0; left -= 1) this.#release([this.#takeFirst()])
     this.#countDropped(count)
@@ -338,7 +338,7 @@ export class SyslogEndpoint {
   #takeFirst(): Uint8Array {
     const message = this.#queue[this.#first]
     assert(message !== undefined, 'a message is taken only where there is one')
-    // Its place stays for a while, its bytes need not.
+    // Frees the bytes now; the queue is compacted later.
     this.#queue[this.#first] = none
     this.#first += 1
     return message

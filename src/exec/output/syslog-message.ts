@@ -8,9 +8,9 @@
  */
 import type { Stream } from './call-log.ts'
 
-/** What all messages of an instance share. */
+/** The fields that all messages of an instance share. */
 export interface SyslogSource {
-  /** Of the node; '' where it has none. */
+  /** The node's host name; '' if it has none. */
   readonly hostname: string
   readonly appId: string
   readonly appName: string
@@ -29,7 +29,7 @@ export interface SyslogLine {
 
 /** The parts of a message that do not change from line to line. */
 export interface SyslogHead {
-  /** From the host to the instance. */
+  /** The header fields from the host name to the instance. */
   readonly before: string
   /** The structured data, still open for the call. */
   readonly data: string

@@ -1,6 +1,6 @@
 /**
- * The ways to a syslog receiver, behind one face: TCP, TLS, unix streams, UDP, unix datagrams.
- * Nothing here buffers: what the kernel does not take stays with the caller.
+ * One interface over the syslog transports: TCP, TLS, unix streams, UDP, unix datagrams. Nothing
+ * here buffers: bytes that the kernel does not take stay with the caller.
  */
 import { rootCertificates } from '../certificates.ts'
 import type { SyslogTarget } from './syslog-url.ts'
@@ -12,7 +12,7 @@ export interface SyslogSocket {
    * it is worth trying again. -1: the connection is gone, and `lost` has been or will be called.
    */
   write(bytes: Uint8Array): number
-  /** What was taken is still sent. Nothing is called after this. Idempotent. */
+  /** Written bytes are still sent. No event follows. Idempotent. */
   close(): void
 }
 

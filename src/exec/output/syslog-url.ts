@@ -1,7 +1,7 @@
 /** Where syslog messages go, from an app's `syslog_url`. Pure. */
 
 export type SyslogTarget = {
-  /** As it was given: what people know it by. */
+  /** The URL as it was given, for messages. */
   readonly url: string
 } & (
   | { readonly transport: 'udp' | 'tcp' | 'tls'; readonly host: string; readonly port: number }
@@ -69,7 +69,7 @@ function refused(reason: string): SyslogUrlResult {
   return { ok: false, reason }
 }
 
-/** `undefined` for what percent signs make no text of. */
+/** `undefined` for invalid percent-encoding. */
 function decoded(text: string): string | undefined {
   try {
     return decodeURIComponent(text)

@@ -1,7 +1,7 @@
 /**
  * Sends what functions print to the syslog receivers of their apps. Functions with the same
- * `syslog_url` share one connection; each message names its app, function and call. Who prints
- * never waits: messages are held, up to a bound, and dropped beyond it.
+ * `syslog_url` share one connection; each message names its app, function and call. A function
+ * never waits for syslog: messages are held, up to a bound, and dropped beyond it.
  */
 import { hostname } from 'node:os'
 import { FndError } from '../../errors.ts'
@@ -21,7 +21,7 @@ export interface SyslogOptions {
 }
 
 export interface SyslogStats {
-  /** Messages that the kernel took. Whether the receiver has them nobody is told. */
+  /** Messages that the kernel took; syslog has no acknowledgements. */
   readonly sentTotal: number
   readonly droppedTotal: number
   /** Connections that failed or broke. */
@@ -44,7 +44,7 @@ const limitsDefault: SyslogLimits = {
   datagramSocketMs: 60_000,
 }
 const sweepMs = 250
-/** For what is held when the node ends. */
+/** Time to send queued messages at shutdown. */
 const flushMs = 1000
 const flushPollMs = 10
 
@@ -98,7 +98,7 @@ export class SyslogSender implements AsyncDisposable {
     }
   }
 
-  /** What takes the lines of an instance; `undefined` where its app has no syslog receiver. */
+  /** The sink for an instance's lines; `undefined` if its app has no syslog receiver. */
   copyFor(spec: FnSpec, instanceId: string): LineCopy | undefined {
     if (spec.syslogUrl === '') return undefined
     const parsed = parseSyslogUrl(spec.syslogUrl)

@@ -19,11 +19,11 @@ const headName = 'backup.json'
 const sumName = 'backup.json.sha256'
 const statePath = 'store/state.db'
 const bundlePattern = /^bundles\/(sha256-([0-9a-f]{64}))\.tar$/
-/** Of a tar that this node is given by its operator: only against mistakes. */
+/** Generous: the tar comes from the operator, so the limits only guard against mistakes. */
 const unpackLimits = { bytesMax: 1024 ** 4, filesMax: 100_000 }
 
 export interface BackupOrigin {
-  /** Of fnd. */
+  /** The version of fnd that made the backup. */
   readonly version: string
   readonly clusterId: string
   readonly nodeId: number

@@ -1,7 +1,7 @@
 /**
- * A snapshot is a whole database in one file, written by `VACUUM INTO`: everything that it says of
- * itself is in its own rows. It is called `<index>-<term>-<SHA-256>`, which is what raft carries as
- * its `data`, and what a receiver checks.
+ * A snapshot is a whole database in one file, written by `VACUUM INTO`: its metadata is in its own
+ * rows. It is called `<index>-<term>-<SHA-256>`, which is what raft carries as its `data`, and what
+ * a receiver checks.
  */
 import { Database } from 'bun:sqlite'
 import { existsSync, renameSync, rmSync } from 'node:fs'
@@ -19,13 +19,13 @@ export interface SnapshotName {
   readonly sha256: string
 }
 
-/** What a snapshot says of itself. */
+/** A snapshot's metadata. */
 export interface Described {
   readonly index: number
   readonly term: number
   readonly confState: ConfState
   readonly schemaVersion: number
-  /** Of the newest commands that may be in it. */
+  /** Version of the newest commands that may have been applied to it. */
   readonly clusterVersion: number
   readonly stateHash: string
 }
@@ -34,7 +34,7 @@ export function snapshotName({ index, term, sha256 }: SnapshotName): string {
   return `${index}-${term}-${sha256}`
 }
 
-/** Throws `FndError` for what is no name of a snapshot. */
+/** Throws `FndError` if the name is malformed. */
 export function snapshotNameFrom(text: string): SnapshotName {
   const [, index, term, sha256] = /^(\d{1,16})-(\d{1,16})-([0-9a-f]{64})$/.exec(text) ?? []
   if (sha256 === undefined) throw new FndError('snapshot-invalid', { detail: 'its name' })
@@ -42,8 +42,8 @@ export function snapshotNameFrom(text: string): SnapshotName {
 }
 
 /**
- * Reads what the snapshot in this file says of itself. Throws `FndError` `snapshot-invalid` when it
- * is none, or of a newer fnd.
+ * Reads a snapshot's metadata. Throws `FndError` `snapshot-invalid` if the file is not a snapshot,
+ * or is from a newer fnd.
  */
 export function describeSnapshot(path: string): Described {
   try {
@@ -77,12 +77,12 @@ function newer(what: string): FndError {
   })
 }
 
-/** Of a staged snapshot that is not there or not whole, whatever the reason. */
+/** The error for a staged snapshot that is missing or incomplete. */
 export function cannotInstall(path: string, fault: string): StartError {
   return new StartError(`The snapshot ${path} cannot be installed: ${fault}. ${cure}`)
 }
 
-/** What makes the file unfit to be the state. Reads all of it. */
+/** Checks the whole file, and returns why it cannot be used as the state. */
 export function faultOf(path: string): string | undefined {
   if (!existsSync(path)) return 'it is not there'
   try {
@@ -97,8 +97,8 @@ export function faultOf(path: string): string | undefined {
 /**
  * Puts the file in the place of a database that nobody writes or opens meanwhile. SQLite would take
  * a WAL that it finds beside a database for that database's own, so the old one goes first, for
- * good. Who has the old database open reads on in it, and does nothing to the new one by closing
- * it: SQLite sees that its file was moved.
+ * good. Open connections keep reading the old database, and closing them does not harm the new one:
+ * SQLite sees that its file was moved.
  */
 export function swapIn(staged: string, path: string): void {
   const dir = dirname(path)

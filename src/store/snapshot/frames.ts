@@ -7,7 +7,7 @@ import { FndError } from '../../errors.ts'
 import { crc32c } from '../../raft/crc32c.ts'
 
 export const frameBytesMax = 1024 * 1024
-/** What is sent in one, so that checksum and encryption of a piece hold nobody up for long. */
+/** Small enough that checksum and encryption of a frame do not block the event loop. */
 export const frameBytesAim = 256 * 1024
 const headerBytes = 8
 

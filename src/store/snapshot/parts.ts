@@ -31,7 +31,7 @@ export function appendQueue(snapshot: string, queue: string): void {
   rmSync(queue)
 }
 
-/** Returns how long it is; 0 when there is none, and then no file is made. */
+/** Returns the queue's size; 0 if there is none, and then no file is made. */
 export function extractQueue(snapshot: string, queue: string): number {
   return withFile(snapshot, 'r', source => {
     const at = databaseBytesOf(source)
@@ -49,7 +49,7 @@ export function extractQueue(snapshot: string, queue: string): number {
   })
 }
 
-/** Leaves the database alone. */
+/** Truncates a snapshot to its database. */
 export function cutQueue(snapshot: string): void {
   withFile(snapshot, 'r+', file => {
     const bytes = databaseBytesOf(file)
@@ -59,7 +59,7 @@ export function cutQueue(snapshot: string): void {
   })
 }
 
-/** By its header: the size of a page, and the count of pages (sqlite.org/fileformat.html). */
+/** The database's size, from the page size and page count in its header. */
 function databaseBytesOf(file: number): number {
   const header = Buffer.alloc(headerBytes)
   readSync(file, header, 0, headerBytes, 0)
@@ -67,7 +67,7 @@ function databaseBytesOf(file: number): number {
   return (pageBytes === 1 ? 65_536 : pageBytes) * header.readUInt32BE(28)
 }
 
-/** All from `from` on. Returns how much that was. */
+/** Copies everything from offset `from` on. Returns the number of bytes. */
 function copy(source: number, from: number, target: number, to: number): number {
   const piece = Buffer.allocUnsafe(pieceBytes)
   for (let bytes = 0; ; ) {

@@ -22,7 +22,7 @@ export interface RecoverOptions {
   /** Holds `state.db`, and `log.mdb` unless it is of a backup. */
   readonly storeDir: string
   readonly clusterId: string
-  /** Of the data directory; the log's own where there is a log. */
+  /** The data directory's uuid; an existing log's takes precedence. */
   readonly uuid: string
 }
 

@@ -15,9 +15,9 @@ import { type BackupHead, bundleHashOf, importBackup } from './backup.ts'
 import { type Recovered, recoverStore } from './recover.ts'
 
 const draftName = '.restoring'
-/** What a restored directory may hold. The store last: without it there is nothing to start. */
+/** Entries of a restored directory. The store is moved last: without it no server starts. */
 const restoredNames = ['secrets.key', 'admin.token', 'cluster', 'bundles', 'bodies', 'store']
-/** Of bundles that a server took when they were deployed. */
+/** Generous: these bundles passed a server's limits when they were deployed. */
 const bundleLimits = { bytesMax: 1024 ** 4, filesMax: 1_000_000 }
 
 export interface RestoredStore {
@@ -44,7 +44,7 @@ export async function restoreBackup(
   dataDir: string,
   identity: { readonly clusterId: string; readonly uuid: string },
 ): Promise<RestoredStore> {
-  // Before anything is made there, and again when nobody else can.
+  // Checked before anything is created, and again under the lock.
   mustBeFree(dataDir)
   const isOurs = !existsSync(dataDir)
   await makeDir(dataDir, 0o711)
@@ -98,7 +98,7 @@ async function unpackBundles(dataDir: string, head: BackupHead): Promise<void> {
   for (const hash of hashes) {
     const path = join(packed, `${hash}.tar`)
     await bundles.put(hash, createReadStream(path), bundleLimits)
-    // At once, so that no more than one of them is there twice.
+    // Removed at once, so that only one bundle at a time takes double space.
     await rm(path)
   }
   await rmdir(packed)

@@ -1,6 +1,6 @@
 /**
- * Takes snapshots of the state: one file each, in a directory that is emptied at the start. Whoever
- * took one removes it.
+ * Takes snapshots of the state: one file each, in a directory that is emptied at the start. The
+ * caller disposes of each.
  */
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync, statfsSync, statSync } from 'node:fs'
@@ -16,7 +16,7 @@ import { type Described, describeSnapshot, snapshotName } from './file.ts'
  * the event loop goes on.
  */
 export interface TakenSnapshot extends Described, AsyncDisposable {
-  /** What raft carries: see `snapshotName`. */
+  /** The name that Raft carries: see `snapshotName`. */
   readonly name: string
   readonly path: string
   readonly bytes: number
@@ -26,14 +26,14 @@ export interface TakenSnapshot extends Described, AsyncDisposable {
 }
 
 export interface CopiedQueue {
-  /** Of its file. */
+  /** Size of the queue's file. */
   readonly bytes: number
   /** At least as new as it was before the call; false, and no file, when nothing was ever in it. */
   copyTo(path: string): Promise<boolean>
 }
 
 export interface SnapshotsOptions {
-  /** Of the state machine. */
+  /** Path of the state machine's database. */
   readonly database: string
   /** Settles what was applied: a copy holds only what is settled. */
   readonly settle: () => void
@@ -43,7 +43,7 @@ export interface SnapshotsOptions {
   readonly dir: string
   /** None is begun that would leave less room than this: changes would be refused meanwhile. */
   readonly freeBytesMin?: number
-  /** That of the state machine: while it copies a database it puts no other in its place. */
+  /** The state machine's thread, so that a copy and a swap never overlap. */
   readonly thread?: DiskThread
 }
 
@@ -72,8 +72,8 @@ export class Snapshots {
   }
 
   /**
-   * Of everything that was applied before the call, and perhaps more. Rejects with `FndError`
-   * `disk-full` or `snapshot-failed`.
+   * Takes a snapshot of everything that was applied before the call, and perhaps more. Rejects with
+   * `FndError` `disk-full` or `snapshot-failed`.
    */
   take(): Promise<TakenSnapshot> {
     const taken = this.#last.then(
@@ -113,8 +113,8 @@ export class Snapshots {
   }
 
   /**
-   * The queue is copied later than the state, and so may be ahead of it: whoever installs both is
-   * sent the entries behind the state, of which the queue skips what it has.
+   * The queue is copied later than the state, and so may be ahead of it: a node that installs both
+   * is sent the entries after the state's index, of which the queue skips what it has.
    */
   async #withQueue(snapshot: string, state: Answered): Promise<Answered> {
     const queue = queueOf(snapshot)

@@ -30,7 +30,7 @@ export interface StagingOptions {
 
 export interface Offer {
   readonly name: string
-  /** Of the whole snapshot. */
+  /** Size of the whole snapshot. */
   readonly bytes: number
 }
 
@@ -48,7 +48,7 @@ export class Staging {
     for (const name of readdirSync(dir)) if (name !== keep) rmSync(join(dir, name))
   }
 
-  /** How much of it is here: where the sender may go on. */
+  /** The offset at which the sender may resume. */
   receivedBytes(name: string): number {
     snapshotNameFrom(name)
     return sizeOf(join(this.#dir, name)) ?? sizeOf(join(this.#dir, name + partEnd)) ?? 0
@@ -103,7 +103,7 @@ export class Staging {
       await file.close()
     }
     await this.#mustBeWhatItIsCalled(part, offer.name).catch(async cause => {
-      // Not to be gone on with.
+      // A corrupt transfer must not be resumed.
       await rm(part, { force: true })
       throw cause
     })
@@ -111,7 +111,7 @@ export class Staging {
     await fsyncDir(this.#dir)
   }
 
-  /** Parts of others are of senders that gave up, and of the whole ones only the newest matter. */
+  /** Removes abandoned partial transfers, and all but the newest complete snapshots. */
   async #makeRoom({ name, bytes }: Offer): Promise<void> {
     const whole: string[] = []
     for (const other of readdirSync(this.#dir)) {
