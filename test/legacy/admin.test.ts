@@ -31,6 +31,12 @@ describe('refusals', () => {
     ['POST /v1/apps', { app: { name: 'x', config: { 'a\nb': 1 } } }, 400, 'Invalid JSON'],
     ['POST /v1/apps', { app: { name: 'x', created_at: 'noon' } }, 400, 'Invalid JSON'],
     ['POST /v1/apps', { name: 'x' }, 400, 'Missing new application'],
+    [
+      'POST /v1/apps',
+      { app: { name: 'x'.repeat(31) } },
+      400,
+      'App name must be 30 characters or less',
+    ],
     ['POST /v1/apps', { app: {} }, 400, 'Missing app name'],
     ['POST /v1/apps', { app: { name: 'a&b' } }, 400, 'Invalid app name'],
     ['POST /v1/apps', { App: { Name: 'a', config: null } }, 409, 'App already exists'],
@@ -68,12 +74,6 @@ describe('refusals', () => {
     ['DELETE /v1/apps/a/routes/none', undefined, 404, 'Route not found'],
   ]
   const ofFn: Row[] = [
-    [
-      'POST /v1/apps',
-      { app: { name: 'x'.repeat(256) } },
-      400,
-      'App name must be 255 characters or less',
-    ],
     ['PATCH /v1/apps/a', { app: { name: 'b' } }, 409, 'Could not update - name is immutable'],
     ['GET /v1/apps/none/routes', undefined, 404, 'App not found'],
     ['PATCH /v1/apps/none/routes/x', { route: {} }, 404, 'App not found'],
@@ -99,12 +99,6 @@ describe('refusals', () => {
     ['GET /v1/apps/a/calls/x/log', undefined, 404, 'Call log not found'],
   ]
   const ofIron: Row[] = [
-    [
-      'POST /v1/apps',
-      { app: { name: 'x'.repeat(31) } },
-      400,
-      'App name must be 30 characters or less',
-    ],
     ['PATCH /v1/apps/a', { app: { name: 'b' } }, 400, 'Could not update app - name is immutable'],
     ['DELETE /v1/apps/a', undefined, 400, 'Cannot remove apps with routes'],
     ['DELETE /v1/apps/none/routes/x', undefined, 404, 'Route not found'],
@@ -232,6 +226,23 @@ test('routes made at once share their new app; Fn gets pages, IronFunctions all'
     next_cursor: 'YQ',
     apps: [{ name: 'a' }],
   })
+})
+
+test.each([
+  ['curl/8', {}, 'fn'],
+  ['curl/8', { max_concurrency: 2 }, 'iron'],
+  ['go-resty v0.10', {}, 'iron'],
+  ['Swagger-Codegen/0.1.29/go', {}, 'iron'],
+  ['Go-http-client/1.1', { format: 'json' }, 'fn'],
+])('%s with %j speaks %s', async (agent, fields, dialect) => {
+  const { body } = await askGo('POST /v1/apps/a/routes', route(fields), { 'user-agent': agent })
+  await fnd.api('DELETE', '/v1/apps/a/routes/new')
+  expect('app_id' in body.route ? 'fn' : 'iron').toBe(dialect)
+})
+
+test("Fn 0.3's syslog scheme tls is taken", async () => {
+  const { body } = await ask('POST /v1/apps', { app: { name: 't', syslog_url: 'tls://localhost' } })
+  expect(body.app.syslog_url).toBe('tcp+tls://localhost')
 })
 
 test('the route / is addressed with and without its slash', async () => {

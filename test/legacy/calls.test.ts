@@ -108,7 +108,7 @@ test('records and logs of synchronous and queued calls', async () => {
   expect(accepted).toEqual({ status: 202, body: { call_id: expect.any(String) } })
   const second = accepted.body.call_id
   const get = async (rest: string) => (await ask(`GET /v1/apps/c/calls${rest}`)).body
-  await until(async () => (await get(`/${second}`)).call.status === 'success')
+  await until(async () => (await get(`/${second}`)).call !== undefined)
   const now = expect.stringMatching(/^20/)
   const common = {
     status: 'success',
@@ -181,4 +181,17 @@ test('a second node is listed at /1/lb/nodes, and knows the calls of the first',
   })
   expect((await fetch(`${fnd.url}/1/lb/nodes`)).status).toBe(401)
   expect((await ask('POST /1/lb/nodes')).status).toBe(405)
+})
+
+test('metric lines as JSON, also of a call that finds no room', async () => {
+  await using small = await Fnd.start({ FND_LOG_METRICS: '1', FND_MAX_WAITING_PER_FN: '1' })
+  const settings = { concurrency: 1, 'max-instances': 1 }
+  await small.deploy('x', { source }, { settings, timeout: 1 })
+  const call = () => fetch(`${small.url}/r/e2e/x`, { method: 'POST', body: 'hang' })
+  const answers = await Promise.all([call(), call(), call(), call()])
+  expect(answers.find(({ status }) => status === 503)?.headers.get('retry-after')).toBe('15')
+  for (const name of ['queue.full', 'run.e2e.timeout', 'run.e2e.error']) {
+    expect(small.logText()).toContain(`"name":"${name}","type":"count","value":1}`)
+  }
+  expect(small.logText()).toMatch(/"name":"run.exec_time","type":"time","value":\d{9,}}/)
 })

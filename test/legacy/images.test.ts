@@ -139,8 +139,8 @@ test('/tasks gives each call of a backlog to one outside worker', async () => {
       env_vars: { MODE: 'sleep', METHOD: 'GET', ROUTE: '/job' },
     },
   ])
-  const status = async () => (await ask(`GET /v1/apps/iron/calls/${id}`)).body.call.status
-  expect(await status()).toBe('delayed')
+  const status = async () => (await ask(`GET /v1/apps/iron/calls/${id}`)).body.call?.status
+  expect(await status()).toBeUndefined()
   expect((await ask('DELETE /tasks', { id: running })).status).toBe(404)
   expect((await ask('DELETE /tasks', {})).status).toBe(400)
   expect(await ask('DELETE /tasks', tasks[0])).toEqual({ status: 202, body: tasks[0] })

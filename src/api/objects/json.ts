@@ -9,7 +9,7 @@ export const httpEndpointKey = 'fnproject.io/trigger/httpEndpoint'
 export const derivedKeys: ReadonlySet<string> = new Set([invokeEndpointKey, httpEndpointKey])
 
 /** Go's zero time, which Fn's CLI sends where it has none. */
-export const zeroTimeMs = Date.parse('0001-01-01T00:00:00Z')
+const zeroTimeMs = Date.parse('0001-01-01T00:00:00Z')
 
 export function timeText(ms: number): string {
   return new Date(ms).toISOString()

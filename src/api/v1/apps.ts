@@ -18,6 +18,7 @@ import {
 } from './admin.ts'
 import { storedDialect, texts } from './dialect.ts'
 import { appToV1 } from './json.ts'
+import { appFieldsOf } from './route-fields.ts'
 import { appEnvelope } from './schemas.ts'
 import { newV1App, refuseIf } from './validate.ts'
 
@@ -81,7 +82,7 @@ async function update(parts: V1Parts, request: Request, name: string): Promise<R
   const dialect = dialectFor(parts, { request, body, stored: storedDialect(old) })
   const isRenamed = !!body.name && body.name !== name
   refuseIf(isRenamed && dialect === 'iron', 'Could not update app - name is immutable')
-  const patch = appPatch(body, old)
+  const patch = appPatch(appFieldsOf(body), old)
   checkAppStarts(parts, { id: old.id, config: { ...old.config, ...patch.config } })
   const atMs = parts.clock.nowMs()
   const app = appOf(await parts.state.propose({ type: 'app.update', id: old.id, atMs, patch }))

@@ -7,7 +7,6 @@ export interface CallRecord {
   readonly status: string
   readonly error: string | undefined
   readonly createdMs: number
-  /** 0 until the call gets there. */
   readonly startedMs: number
   readonly completedMs: number
 }

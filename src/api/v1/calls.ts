@@ -4,7 +4,7 @@ import type { ClusterLogs } from '../../cluster/logs/logs.ts'
 import { FndError } from '../../errors.ts'
 import type { App } from '../../store/state/objects.ts'
 import { boundFrom } from '../calls/records.ts'
-import { jsonResponse, timeText, zeroTimeMs } from '../objects/json.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
 import { pageFrom } from '../objects/page.ts'
 import { mustApp, operation, queryIn, type V1Parts, v1Guard } from './admin.ts'
 import type { CallQuery, CallRecord } from './call-history.ts'
@@ -60,9 +60,11 @@ async function show(parts: Parts, params: Params): Promise<Response> {
 }
 
 async function showLog(parts: Parts, request: Request, params: Params): Promise<Response> {
-  const found = (await findCall(parts, params)) && (await parts.logs.ofCall(params.call))
-  if (!found?.isKnown) throw new FndError('call-not-found', { message: 'Call log not found' })
-  const log = found.lines.map(line => `${line.text}\n`).join('')
+  if ((await findCall(parts, params)) === undefined) {
+    throw new FndError('call-not-found', { message: 'Call log not found' })
+  }
+  const { lines } = await parts.logs.ofCall(params.call)
+  const log = lines.map(line => `${line.text}\n`).join('')
   const accept = request.headers.get('accept') ?? '*/*'
   const type = ['application/json', 'text/plain', '*/*'].find(one => accept.includes(one))
   if (type === undefined) throw new FndError('not-acceptable')
@@ -81,7 +83,7 @@ function callToV1(app: App, call: CallRecord): object {
     app_name: app.name,
     path: call.path,
     created_at: timeText(call.createdMs),
-    started_at: timeText(call.startedMs || zeroTimeMs),
-    completed_at: timeText(call.completedMs || zeroTimeMs),
+    started_at: timeText(call.startedMs),
+    completed_at: timeText(call.completedMs),
   }
 }

@@ -54,8 +54,11 @@ function writtenIn(request: Request, body: Readonly<Record<string, unknown>>): D
   return isGoClient(request) ? 'iron' : undefined
 }
 
+/** The last two are those of IronFunctions' `fn deploy`. */
+const goAgents = /^(Go-http-client\/|go-resty|Swagger-Codegen\/.*\/go$)/
+
 /** Both command lines use generated Go clients, whose headers are the same. */
 export function isGoClient({ headers }: Request): boolean {
-  const isGo = headers.get('user-agent')?.startsWith('Go-http-client/') === true
+  const isGo = goAgents.test(headers.get('user-agent') ?? '')
   return isGo && headers.get('accept') === 'application/json'
 }

@@ -1,4 +1,7 @@
-/** The calls of the durable queue as call records of API v1. */
+/**
+ * The ended calls of the durable queue as call records of API v1. Fn wrote a record at the end of a
+ * call, and its clients poll until there is one.
+ */
 import { FndError } from '../../errors.ts'
 import { idForm } from '../../ids.ts'
 import type { QueuedCalls } from '../../queue/calls.ts'
@@ -31,7 +34,7 @@ export async function queuedRecords(parts: Parts, query: CallQuery): Promise<Cal
   )
   return views.flatMap(view => {
     const path = view && pathByFn.get(view.row.fnId)
-    if (view === undefined || path === undefined) return []
+    if (view === undefined || path === undefined || view.row.endedMs === 0) return []
     const { id, status, error, started_at } = recordOf(view)
     const { keptMs: createdMs, endedMs: completedMs } = view.row
     return {
@@ -62,8 +65,8 @@ async function newestIds(queue: QueueReads, fnId: string, query: CallQuery): Pro
     for (const { id, place } of slice) {
       after = place
       if (before && id >= before) continue
-      const keptMs = queue.call(id)?.keptMs ?? 0
-      if (keptMs > fromMs && keptMs < toMs) ids.push(id)
+      const { keptMs = 0, endedMs = 0 } = queue.call(id) ?? {}
+      if (endedMs > 0 && keptMs > fromMs && keptMs < toMs) ids.push(id)
     }
     if (ids.length >= limit || slice.length < sliceLength) return ids.sort().slice(-limit)
   }

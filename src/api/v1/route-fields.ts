@@ -1,7 +1,7 @@
 /** How a route of API v1 maps to a function and an HTTP trigger. Pure. */
 import { FndError } from '../../errors.ts'
 import { type Dialect, milliCpusMax, type RouteHeaders } from '../../store/state/settings.ts'
-import type { FnInput } from '../objects/validate.ts'
+import type { AppInput, FnInput } from '../objects/validate.ts'
 
 /** A route as clients write it. Zero and `''` mean "not given", as in Go. */
 export interface RouteInput {
@@ -20,6 +20,16 @@ export interface RouteInput {
   readonly jwt_key?: string
   /** Stored on the trigger, where fnd's settings take none of the 100 keys allowed. */
   readonly annotations?: Readonly<Record<string, unknown>>
+}
+
+/** An app in the fields of API v2. `dialect` is given for a new app. */
+export function appFieldsOf(app: AppInput, dialect?: Dialect): AppInput {
+  const { annotations, syslog_url: url } = app
+  return {
+    ...app,
+    ...(url && { syslog_url: url.replace(/^tls:/, 'tcp+tls:') }),
+    ...(dialect === 'iron' && { annotations: { ...annotations, 'fnd.io/dialect': dialect } }),
+  }
 }
 
 /** The function behind a new route, in the fields of API v2. */

@@ -2,24 +2,22 @@
 import { FndError } from '../../errors.ts'
 import type { App, Fn } from '../../store/state/objects.ts'
 import { patternFault } from '../../store/state/patterns.ts'
-import { type Dialect, dialectSetting, formats } from '../../store/state/settings.ts'
+import { type Dialect, formats } from '../../store/state/settings.ts'
 import { type AppInput, newApp, type Stamp } from '../objects/validate.ts'
 import { texts } from './dialect.ts'
 import { typeOf } from './json.ts'
-import { type RouteInput, sourceOf } from './route-fields.ts'
+import { appFieldsOf, type RouteInput, sourceOf } from './route-fields.ts'
 
 export function refuseIf(condition: boolean, message: string): void {
   if (condition) throw new FndError('invalid-field', { message })
 }
 
 export function newV1App(input: AppInput, dialect: Dialect, stamp: Stamp): App {
-  const { name = '', config = {}, annotations = {}, syslog_url = '' } = input
+  const { name = '' } = input
   refuseIf(name === '', 'Missing app name')
-  if (dialect === 'fn') return newApp({ name, config, annotations, syslog_url }, stamp)
   refuseIf(Buffer.byteLength(name) > 30, 'App name must be 30 characters or less')
   refuseIf(!/^[\w-]+$/.test(name), 'Invalid app name')
-  const marked = { ...annotations, [dialectSetting]: dialect }
-  return newApp({ name, config, annotations: marked, syslog_url }, stamp)
+  return newApp(appFieldsOf(input, dialect), stamp)
 }
 
 export function checkNewPath(path: string, dialect: Dialect): void {

@@ -1,8 +1,8 @@
 /** Brings an app in fnd up to date with its source, through API v2. It deletes no object. */
-import { cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../api/v1/route-fields.ts'
+import { appFieldsOf, cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../api/v1/route-fields.ts'
 import { FndError } from '../../errors.ts'
 import { idForm } from '../../ids.ts'
-import { type Dialect, dialectSetting } from '../../store/state/settings.ts'
+import type { Dialect } from '../../store/state/settings.ts'
 import type { FndClient } from '../client.ts'
 import { CliError } from '../failure.ts'
 import { findApp, listFns, listTriggers, type WireFn, type WireTrigger } from '../objects.ts'
@@ -57,9 +57,8 @@ export class AppCopy {
 
   async run(): Promise<readonly Result[]> {
     const { client, dialect } = this.#options
-    const { name, shape, config, syslog_url, fns, routes } = this.#source
-    const mark = dialect === 'iron' ? { [dialectSetting]: dialect } : {}
-    const annotations = { ...this.#source.annotations, ...mark }
+    const { name, shape, fns, routes } = this.#source
+    const { config, annotations, syslog_url } = appFieldsOf(this.#source, dialect)
     const present = await findApp(client, name)
     const wanted = () => ({ config, annotations, syslog_url })
     const appId = await this.#sync({ kind: 'app', name, present, fixed: { name, shape }, wanted })

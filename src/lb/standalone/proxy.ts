@@ -4,7 +4,6 @@
  */
 import { once } from 'node:events'
 import { Agent, type ClientRequest, request as httpRequest, type IncomingMessage } from 'node:http'
-import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { FndError } from '../../errors.ts'
 import { parseGoDuration } from '../../http/go-duration.ts'
@@ -13,7 +12,7 @@ import { relay } from '../../http/relay.ts'
 import type { Logger } from '../../log.ts'
 import type { Upstream, Upstreams } from './upstreams.ts'
 
-/** An answer up to this size is read whole, so that it keeps its Content-Length. */
+/** A body up to this size is read whole, which is cheaper and keeps an answer's Content-Length. */
 const wholeBytesMax = 1024 * 1024
 const keyCharsMax = 256
 const connectMsMax = 5000
@@ -53,7 +52,8 @@ export class ReverseProxy {
 
   /** Undefined when there was no connection: nothing was sent, so another server may be asked. */
   async #ask(upstream: Upstream, incoming: Incoming): Promise<Response | undefined> {
-    const { method, signal, body } = incoming.request
+    const { method, signal, body, headers } = incoming.request
+    const isShort = Number(headers.get('content-length') ?? Infinity) <= wholeBytesMax
     const path = incoming.path + incoming.query
     const options = { method, path, signal, headers: headersFor(incoming), agent: this.#agent }
     const outgoing = httpRequest(`http://${upstream.address}`, options)
@@ -65,6 +65,7 @@ export class ReverseProxy {
         const send = async () => {
           isSent = true
           if (body === null) outgoing.end()
+          else if (isShort) outgoing.end(await incoming.request.bytes())
           else await pipeline(body, outgoing)
         }
         connected(outgoing).then(send).catch(reject)
@@ -113,8 +114,22 @@ async function responseOf(answer: IncomingMessage, method: string): Promise<Resp
   if (Number(answer.headers['content-length']) <= wholeBytesMax) {
     return new Response(Buffer.concat(await answer.toArray()), init)
   }
-  const stream = Readable.toWeb(answer, { strategy: { highWaterMark: 1 } })
-  return new Response(relay(stream as unknown as ReadableStream<Uint8Array>), init)
+  return new Response(relay(streamOf(answer)), init)
+}
+
+function streamOf(answer: IncomingMessage): ReadableStream<Uint8Array> {
+  const chunks = answer[Symbol.asyncIterator]()
+  return new ReadableStream({
+    async pull(sink) {
+      const { done, value } = await chunks.next().catch(cause => {
+        throw new FndError('node-lost', { cause })
+      })
+      if (done) sink.close()
+      // A copy, because `relay` frees each chunk, and Node's may share their memory.
+      else sink.enqueue(new Uint8Array(value))
+    },
+    cancel: () => void answer.destroy(),
+  })
 }
 
 function endToEnd(pairs: [string, string][], connection: string | null | undefined): Headers {
