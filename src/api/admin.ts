@@ -45,7 +45,7 @@ export function adminBodyBytesMax({ limits }: Config): number {
   return Math.min(limits.adminBodyBytesMax, limits.requestBytesMax || Infinity)
 }
 
-/** For resources whose bodies are not JSON, or that have none. */
+/** The guard of resources that have no JSON body. */
 export function adminOnly(authorize: Authorize) {
   return new Elysia().onTransform({ as: 'scoped' }, ({ request }) => authorize(request))
 }

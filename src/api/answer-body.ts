@@ -1,10 +1,10 @@
-/** What of a function's reply goes to its caller, framed as the request and the status want it. */
+/** Turns a reply's body into a response, framed as the method and the status require. */
 import type { Reply } from '../http/client.ts'
 import { relay, skim } from '../http/relay.ts'
 
 export interface AnswerStart {
   readonly status: number
-  /** Not kept, and as it was when this returns. */
+  /** These headers are borrowed: they are neither retained nor left changed. */
   readonly headers: Headers
   /** Length that GET would have, where the function says so in its answer to HEAD. */
   readonly lengthSaid?: number | undefined

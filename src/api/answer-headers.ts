@@ -3,7 +3,7 @@ import type { AnsweredCall } from '../exec/active-call.ts'
 
 export type HeaderPairs = [string, string][]
 
-/** What every answer to a call carries: its id, and where its time went (milliseconds). */
+/** The headers of every answer to a call: its id, and its phases in milliseconds. */
 export function callHeaders(call: AnsweredCall): HeaderPairs {
   return [
     ['Fn-Call-Id', call.id],
@@ -32,7 +32,7 @@ export class AnswerHeaders {
     this.#timing = this.#headers.get('server-timing')
   }
 
-  /** Valid until it is asked for the next call. */
+  /** The returned headers are reused for the next call. */
   of(call: AnsweredCall): Headers {
     const timing = serverTiming(call)
     this.#headers.set('Fn-Call-Id', call.id)

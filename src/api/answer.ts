@@ -1,4 +1,4 @@
-/** From a request to what a function is given, and from its reply to what the caller gets. */
+/** Turns a request into a call, and the function's reply into a response. */
 import { FndError } from '../errors.ts'
 import type { AnsweredCall, CallAsker } from '../exec/active-call.ts'
 import type { Reply } from '../http/client.ts'
@@ -97,7 +97,7 @@ function bounded(body: ReadableStream<Uint8Array>, bytesMax: number): IncomingBo
   return { body: counted, length: undefined, isTooLarge: () => bytes > bytesMax }
 }
 
-/** What a request's headers say to fnd, and what is left of them for the function. */
+/** A request's headers: the values that fnd acts on, and the lines for the function. */
 export interface IncomingHead {
   /** Lines for the function, each ended by `\r\n`. */
   readonly lines: string
@@ -108,7 +108,7 @@ export interface IncomingHead {
   readonly isDetached: boolean
   /** `Fnd-Explain` asks where the call ran, and why. */
   readonly isExplained: boolean
-  /** What proxies, or the caller, say of who calls; not in `lines`. Undefined for nothing. */
+  /** The forwarding headers, if any; they are not in `lines`. */
   readonly forwarded: ForwardedHeaders | undefined
 }
 
@@ -220,7 +220,7 @@ export interface CallPlan<Route> {
   readonly head: IncomingHead
 }
 
-/** Given where silent connections are closed: one that waits for a function is not idle. */
+/** Suspends the idle timeout of a connection while it waits for a function. */
 export interface IdleTimer {
   hold(request: Request): void
   release(request: Request): void
@@ -232,9 +232,9 @@ export interface CallRouteParts<Route> {
   readonly enqueue: (request: Request, plan: CallPlan<Route>) => Promise<Response>
   readonly limits: BodyLimits
   readonly callers: Pick<Callers, 'isPlain' | 'addressOf' | 'of'>
-  /** For requests that end before they become a call: they too can be asked about by an id. */
+  /** Makes an id for a request that is refused before it becomes a call. */
   readonly newCallId: () => string
-  /** What a fault of fnd's own is answered with; it is logged there. */
+  /** Logs an unexpected error and makes its response. */
   readonly unexpected: (error: unknown, request: Request) => Response
   readonly idleTimer?: IdleTimer
   readonly explain?: {
@@ -369,7 +369,7 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
 
   #finish(response: Response): void {
     const { status } = response
-    // What a function does wrong is the fault of who wrote it.
+    // Fn's metrics blame a function's failure or timeout on the user.
     const blame = status === 502 || status === 504 ? 'user' : undefined
     this.#counter.response(status, performance.now() - this.#startedMs, blame)
     this.#parts.idleTimer?.release(this.caller)

@@ -1,4 +1,4 @@
-/** What an answer says of the nodes that it comes from. */
+/** Response headers that name the nodes which answered, and those which did not. */
 import type { NodeId } from '../raft/types.ts'
 
 export const nodesHeader = 'fnd-nodes'

@@ -1,6 +1,6 @@
 /**
- * Who may administer: whoever holds the token that the first start wrote to the data directory.
- * Only its SHA-256 is kept in memory, and digests are compared in constant time.
+ * Admin authorization by the token that the first start wrote to the data directory. Tokens are
+ * compared by their SHA-256, in constant time.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import {
@@ -97,7 +97,7 @@ export function makeAuthorize(config: Access, token: string): Authorize {
   }
 }
 
-/** Whether a call comes from somebody who may administer. */
+/** Tells whether a request is an administrator's, without throwing. */
 export function makeIsAdmin(config: Config, token: string): (request: Request) => boolean {
   const authorize = makeAuthorize(config, token)
   return request => {

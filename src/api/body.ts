@@ -12,8 +12,8 @@ function tooLarge(bytes: number | string, bytesMax: number): FndError {
 type BodyReader = ReadableStreamDefaultReader<Uint8Array>
 
 /**
- * The body as it arrives. A caller that goes away is not our fault. Who stops early waits until the
- * rest was thrown away: see `discard`.
+ * The body as it arrives; a disconnect throws `client-gone`. Stopping early waits until the rest is
+ * drained: see `discard`.
  */
 export async function* bodyChunks(request: Pick<Request, 'body'>): AsyncGenerator<Uint8Array> {
   if (request.body === null) return
@@ -52,7 +52,7 @@ async function discard(reader: BodyReader): Promise<void> {
   }
 }
 
-/** Of a request that is refused for its length alone. */
+/** Drains the body of a request that is refused for its length. */
 export async function discardBody(request: Request): Promise<void> {
   if (request.body === null || request.body.locked) return
   await discard(request.body.getReader() as BodyReader)
@@ -60,7 +60,7 @@ export async function discardBody(request: Request): Promise<void> {
 
 /** A byte order mark is no JSON, to Go. */
 const asSent = { ignoreBOM: true }
-/** For texts that are there as a whole. */
+/** The decoder for complete bodies, which can be shared because it keeps no state. */
 const wholeDecoder = new TextDecoder('utf-8', asSent)
 
 /**

@@ -19,7 +19,7 @@ export class RequestCount {
     this.#counterOf = counterOf
   }
 
-  /** For the error hook, which has the last word on a request that failed. */
+  /** Counts a failed request; the error hook calls it with the final response. */
   failed(request: Request, route: string, response: Response): Response {
     // A body that is refused ends a request before its first hook here.
     if (this.#routes.has(route) && !this.#begun.has(request)) this.#begin(request, route)
@@ -27,7 +27,7 @@ export class RequestCount {
     return response
   }
 
-  /** The same routes, counted. A hook after the response would cost a timer and a promise more. */
+  /** Wraps routes to count them. An after-response hook would cost a timer and a promise more. */
   over(instance: AnyElysia): AnyElysia {
     for (const { path } of instance.routes) this.#routes.add(path)
     return new Elysia()

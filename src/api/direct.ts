@@ -4,7 +4,7 @@
  * It has the same routes still, for whatever is left and for the OpenAPI document.
  */
 
-/** Undefined for a request that is left to the router. Never rejects. */
+/** A handler that returns undefined to leave a request to the router. Never rejects. */
 export type Direct = (request: Request) => Promise<Response> | undefined
 
 type Fetch = (request: Request) => Response | Promise<Response>

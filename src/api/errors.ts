@@ -56,7 +56,7 @@ export function makeUnexpected(
 }
 
 export interface ErrorParts extends UnexpectedParts {
-  /** What a path or method that no route takes gets. */
+  /** Answers a request that matches no route. */
   readonly noRoute: (request: Request) => Response
 }
 

@@ -1,6 +1,6 @@
 /**
- * Who calls, and by which address: what the connection shows, and what proxies say (RFC 7239, and
- * the older headers) where the operator named them. Pure.
+ * The caller's address, scheme and host: from the connection, or from the headers of trusted
+ * proxies (RFC 7239 and X-Forwarded-*). Pure.
  */
 
 export const forwardedNames = [
@@ -10,7 +10,7 @@ export const forwardedNames = [
   'forwarded',
 ] as const
 
-/** As they came; undefined where there is none. */
+/** The forwarding headers of a request, as received. */
 export type ForwardedHeaders = { readonly [name in (typeof forwardedNames)[number]]?: string }
 
 /** Tells who makes a request. */
@@ -26,7 +26,7 @@ export class Callers {
     this.#peerOf = peerOf
   }
 
-  /** Where the connection comes from. */
+  /** The peer address of the connection. */
   addressOf(request: Request): string {
     const peer = this.#peerOf(request)
     return peer.includes(':') ? bareAddress(peer) : peer
@@ -41,7 +41,7 @@ export class Callers {
 export interface CallerRules {
   /** Whether this address is that of a proxy; undefined where the operator named none. */
   readonly isProxy: ((address: string) => boolean) | undefined
-  /** Where callers reach the server, or `''`. */
+  /** The server's public URL, or `''`. */
   readonly publicUrl: string
   /** The listener itself speaks TLS. */
   readonly isTls?: boolean
@@ -49,7 +49,7 @@ export interface CallerRules {
 
 /** How a function is to see its caller. */
 export interface Caller {
-  /** Of the URL that the caller typed. */
+  /** Scheme and host are those of the URL that the caller used. */
   readonly scheme: string
   readonly host: string
   readonly headers: ForwardedHeaders
@@ -121,7 +121,7 @@ function elementsOf(text: string): ForwardedElement[] {
   })
 }
 
-/** Without the port and the brackets that some write, and IPv4 as such. */
+/** An address without port, brackets or the prefix of IPv4-mapped IPv6. */
 export function bareAddress(text: string): string {
   const address = text.trim()
   const match = /^\[([^\]]+)\](?::\d+)?$|^(\d+\.\d+\.\d+\.\d+):\d+$/.exec(address)

@@ -1,7 +1,7 @@
 /**
- * How fresh the reads of the admin API are. `linear`, unless told otherwise: they see whatever was
- * acknowledged before, on any node. `local`: what this node knows, also without a majority. At
- * least an index: what another answer has shown (raft thesis §6.4.1). Calls never come here.
+ * Consistency of admin reads. `linear`, the default, sees every acknowledged change. `local` reads
+ * this node's state, also without a majority. A minimum index waits until this node has applied
+ * what an earlier answer showed, so a client never reads backwards. Calls never come here.
  */
 import { type AnyElysia, Elysia } from 'elysia'
 import { FndError } from '../errors.ts'
@@ -42,7 +42,7 @@ function wantedBy(request: Request): Wanted {
       message: 'min-index must be a number, as an answer has it in Fnd-Applied-Index',
     })
   }
-  // Who names an index asks for what it saw before, and no more.
+  // A minimum index alone asks only for what the client has already seen.
   const isLinear = consistency === 'linear' || (consistency === '' && minIndex === '')
   return { isLinear, index }
 }

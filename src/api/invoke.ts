@@ -1,4 +1,4 @@
-/** POST /invoke/:fn_id: the raw http-stream contract, fn-api §1.8. */
+/** POST /invoke/:fn_id: calls by id, with the headers of http-stream passed as they are. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
@@ -65,7 +65,7 @@ function plan(parts: InvokeParts, request: Request, fnId: string): CallPlan<FnRo
   return { route, prelude: callerLines(parts, request, head), head }
 }
 
-/** Without a proxy there are none: to look the address up would cost each call two microseconds. */
+/** Forwarding headers, only behind a proxy: an address lookup costs a call two microseconds. */
 function callerLines(parts: InvokeParts, request: Request, { forwarded }: IncomingHead): string {
   if (forwarded === undefined) return ''
   const host = request.headers.get('host') ?? ''
@@ -84,7 +84,7 @@ function answer(call: AnsweredCall, reply: Reply, method: string): Response {
 /** Replies of a function mostly share their head (`LastHead`), and so what becomes of it. */
 const passedOn = new WeakMap<readonly string[], AnswerHeaders>()
 
-/** Everything the function said, but what belongs to its connection or is set by fnd. */
+/** The reply's headers, except hop-by-hop ones and those that fnd sets. */
 function passedHeaders(from: readonly string[]): HeaderPairs {
   const to: HeaderPairs = []
   const ofConnection = connectionOptions(headerOf(from, 'connection'))

@@ -8,7 +8,7 @@ import { errorResponse } from './errors.ts'
 export interface LogsOptions {
   readonly logs: Pick<ClusterLogs, 'ofCall' | 'ofFn' | 'follow'>
   readonly hasFn: (fnId: string) => boolean
-  /** Between blank lines on a quiet stream, which keep proxies from closing it. */
+  /** Interval of the blank lines that keep proxies from closing a quiet stream. */
   readonly heartbeatMs?: number
 }
 
@@ -116,7 +116,7 @@ function followStream(
   heartbeatMs: number,
 ): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
-  // Of all nodes that have handed lines over since the client read last.
+  // Every node that has delivered lines waits on this promise until the client reads.
   let wanted: PromiseWithResolvers<void> | undefined
   let end: (() => void) | undefined
   let heartbeat: ReturnType<typeof setInterval> | undefined

@@ -76,7 +76,7 @@ const schemas: Readonly<Record<SchemaName, object>> = {
 type Operation = Record<string, unknown>
 type PathItem = Record<string, Operation>
 
-/** What the bodies of operations are, by the schema that their routes check. */
+/** The documented request body for each schema that routes check. */
 const bodyNames = new Map<unknown, SchemaName | object>([
   [appSchema, 'App'],
   [fnSchema, 'Fn'],
@@ -112,7 +112,7 @@ function withId(operation: Operation, method: string, path: string): Operation {
   return { ...operation, operationId, responses }
 }
 
-/** What goes through `freshly` in `server.ts`: replicated rows, read and changed. */
+/** The paths whose operations document the consistency options. */
 const replicated = /^\/(v2\/|fnd\/v1\/apps\/|fnd\/v1\/fns\/\{fn_id\}$)/
 
 const freshParameters = [
@@ -134,7 +134,7 @@ const freshParameters = [
   },
 ]
 
-/** What any operation on replicated rows may be asked for, and may come to. */
+/** Adds the consistency parameters and the 503 to an operation on replicated rows. */
 function withFreshness(operation: Operation, method: string, path: string): Operation {
   if (!replicated.test(path)) return operation
   const own = Array.isArray(operation.parameters) ? operation.parameters : []

@@ -61,9 +61,9 @@ export interface ApiParts {
   /** Must end the process: the program is in a state that its author ruled out. */
   readonly onBug: (error: AssertionError) => void
   readonly counterOf: CounterOf
-  /** Open to everyone: calls, health, metrics. */
+  /** Resources that are public or bring their own guard. */
   readonly extra: readonly AnyElysia[]
-  /** Behind the admin token: logs. */
+  /** Resources to put behind the admin token. */
   readonly extraAdmin: readonly AnyElysia[]
 }
 
@@ -96,7 +96,7 @@ export function makeApi(parts: ApiParts): AnyElysia {
   const objects = [v1AppsApi, v1RoutesApi, appsApi, fnsApi, triggersApi, deploysApi]
   const replicated = [...objects, registriesApi, fnReportApi]
   for (const resource of replicated) app.use(count.over(freshly(fresh, state, resource(admin))))
-  // Only a build that stands for the next version of fnd has it.
+  // The note resource exists only in builds that simulate the next version of fnd.
   const next = commandVersionGiven === undefined ? [] : [noteApi]
   const nodes = [trialsApi, nodesApi, nodeWishesApi, tokenApi, backupApi]
   for (const resource of [bundlesApi, imagesApi, nodeApi, ...nodes, ...next]) {

@@ -3,7 +3,7 @@ import { appliedIndexHeader } from './freshness.ts'
 
 export interface DownloadStream {
   readonly body: AsyncIterable<Uint8Array>
-  /** What it is as of: the index of the last change in it. */
+  /** The log index of the last change that the download contains. */
   readonly index: number
   readonly fileName: string
 }

@@ -9,11 +9,11 @@ import { ExchangeError } from '../http/exchange-error.ts'
 
 const wholeBytesMax = 16 * 1024 * 1024
 const heldBytesMax = 64 * 1024 * 1024
-/** Between two pieces, and for all. */
+/** Time limits of buffering: between two chunks, and in total. */
 const pauseMsMax = 250
 const gatherMsMax = 2000
 
-/** Of answers that are gathered, or wait for their callers to take them. */
+/** Bytes of answers that are being buffered or are not yet sent. */
 let heldBytes = 0
 /** A `Response` lives until its caller has all of it. */
 const sent = new FinalizationRegistry<number>(bytes => {
@@ -28,7 +28,7 @@ export function gatherable({ body, length = 0 }: Reply): number {
   return heldBytes + length > heldBytesMax ? 0 : length
 }
 
-/** The same reply, whole if it came in time. `respond` makes the answer of it. */
+/** Buffers the reply if it arrives in time, and passes it to `respond`. */
 export async function respondWhole(
   reply: Reply,
   respond: (reply: Reply) => Response,
@@ -57,12 +57,12 @@ async function gathered(reply: Reply, length: number): Promise<Reply['body']> {
   }
 }
 
-/** It shows again to whoever reads on. */
+/** A read error can be dropped here, because the next read reports it again. */
 function broken(error: unknown): undefined {
   if (!(error instanceof ExchangeError)) throw error
 }
 
-/** What was read, then what comes. */
+/** A stream of the buffered chunks followed by the rest. */
 function resumed(
   start: Uint8Array,
   next: ReturnType<Reader['read']>,

@@ -10,7 +10,7 @@ export interface Backup extends DownloadStream {
 }
 
 export interface Backups {
-  /** As of one moment; `FndError` `disk-full` where there is no room to prepare it. */
+  /** A consistent backup. Rejects with `disk-full` when there is no room to prepare it. */
   open(): Promise<Backup>
 }
 

@@ -1,4 +1,4 @@
-/** What this node says of itself and of the functions it runs: fnd's own read-only resources. */
+/** Read-only reports on this node and its functions. */
 import { Elysia, t } from 'elysia'
 import type { ClusterControl, Warning } from '../../cluster/members/control.ts'
 import { FndError } from '../../errors.ts'
@@ -33,7 +33,7 @@ export const statusSchema = t.Object(
 /** Functions in one answer of the list: few answers for thousands, and none that takes long. */
 const listedMax = 1000
 
-/** What the rows say of functions, so as fresh as any other read of them. */
+/** Reports on functions. They read replicated rows, so the consistency options apply. */
 export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports }) {
   const { state, reports, config } = parts
   const list = new Elysia().use(adminOnly(parts.authorize)).get(
@@ -92,7 +92,7 @@ export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports 
   )
 }
 
-/** What this node says of itself, whatever the others do. */
+/** Reports on this node, which need no other node. */
 export function nodeApi(
   parts: AdminParts & { readonly reports: NodeReports; readonly cluster: ClusterControl },
 ) {

@@ -340,7 +340,7 @@ export function nodesApi(parts: ClusterParts) {
     )
 }
 
-/** What may be wished of a single node. */
+/** Operations on a single node. */
 export function nodeWishesApi(parts: ClusterParts) {
   const { cluster } = parts
   /** Does something with a node, and tells what it is then. */

@@ -100,7 +100,7 @@ function hostFrom(parameter: unknown): string {
   return host
 }
 
-/** What is sealed: the username stays readable, so that people can tell what is set. */
+/** The secret part of a login. The username stays readable, so that it can be listed. */
 function secretFrom(body: typeof registryBody.static): { username: string; secret: string } {
   const { username = '', password = '', identity_token: token = '' } = body
   const fault = (field: string, message: string): FndError =>

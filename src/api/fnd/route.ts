@@ -1,4 +1,4 @@
-/** Where the next call of a function would run, and why: for people who wonder. */
+/** Explains on which node the next call of a function would run. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'

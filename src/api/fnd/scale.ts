@@ -1,4 +1,4 @@
-/** Whether the cluster needs another machine, for whoever adds and removes them. */
+/** The scaling advice: whether the cluster needs more machines or fewer. */
 import { Elysia, t } from 'elysia'
 import type { ScaleHint } from '../../lb/scale.ts'
 import type { NodeFigures } from '../../lb/usage.ts'

@@ -1,4 +1,4 @@
-/** Whether programs can be started with what config says: the kernel bounds an environment. */
+/** Checks that config fits into a program's environment, which the kernel bounds. */
 import { FndError } from '../../errors.ts'
 import type { App, Config, Fn } from '../../store/state/objects.ts'
 import type { State } from '../../store/state/state.ts'
@@ -7,7 +7,7 @@ import type { Bundles } from '../fnd/bundles.ts'
 /** execve(2): one `NAME=value` with its NUL, and all of them with their addresses. */
 const variableBytesMax = 128 * 1024
 const environmentBytesMax = 2 * 1024 * 1024
-/** What fnd and the image add: names, paths, Docker's own. */
+/** Room for the variables that fnd, Docker and the image add. */
 const reservedBytes = 32 * 1024
 const addressBytes = 8
 
@@ -29,7 +29,7 @@ export function checkFnStarts(
   if (message !== undefined) throw new FndError('invalid-field', { field: 'config', message })
 }
 
-/** The same of all functions of an app, which are looked at only where its config is large. */
+/** Checks every function of an app. Skipped while the app's config is small. */
 export function checkAppStarts(parts: EnvironmentParts, app: Pick<App, 'id' | 'config'>): void {
   if (JSON.stringify(app.config).length < variableBytesMax / 4) return
   const limit = 100

@@ -41,7 +41,7 @@ export function annotationsToWire(
   return entries.length === 0 ? undefined : Object.fromEntries(entries)
 }
 
-/** For JSON, which leaves out what is undefined. */
+/** Turns `''` into undefined, which JSON omits. */
 function unlessEmpty(text: string): string | undefined {
   return text === '' ? undefined : text
 }
@@ -105,7 +105,7 @@ function shownPath({ source }: Trigger): string {
   return source.endsWith('/*') ? source.slice(0, -2) : source
 }
 
-/** Kept, because a `Response` copies them faster than it reads an object. */
+/** Shared headers: a `Response` copies them faster than it reads a plain object. */
 const jsonHeaders = new Headers({ 'content-type': 'application/json; charset=utf-8' })
 
 /** A success answer in Fn's form. */

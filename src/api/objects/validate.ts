@@ -66,7 +66,7 @@ const annotationKeyBytesMax = 128
 const annotationValueBytesMax = 512
 const annotationsMax = 100
 const wordName = /^[\p{L}\p{N}_-]+$/u
-/** What Go's url.PathEscape leaves as it is. */
+/** The characters that Go's url.PathEscape leaves unescaped. */
 const pathName = /^[A-Za-z0-9\-_.~$&+:=@]+$/
 const shapes = ['', 'GENERIC_X86', 'GENERIC_ARM', 'GENERIC_X86_ARM']
 
@@ -85,7 +85,7 @@ function checkName(name: string, kind: Kind): void {
   refuseIf(!rule.test(name), `${kind}-name-invalid`, 'name')
 }
 
-/** What clients may write: derived keys are dropped, and a hidden value leaves what it hides. */
+/** The annotations to store, without derived keys and the placeholder of a hidden value. */
 function annotationsFrom(input: CommonInput): Annotations {
   const texts: [string, string][] = []
   for (const [key, value] of Object.entries(input.annotations ?? {})) {
@@ -240,7 +240,7 @@ function checkFnNumbers({ memory, timeout, idleTimeout, isRoute }: FnNumbers): v
   refuseIf(memory < 1 || memory > 8192, 'fn-memory-range', 'memory')
 }
 
-/** Everything but the app, which the caller looks up next: `shape` comes from it. */
+/** Checks all but the function's app, which the caller looks up and takes `shape` from. */
 export function newFn(input: FnInput, stamp: Stamp): Fn {
   const { name = '', image = '', app_id: appId = '' } = input
   refuseIf(!isUnset(input.id), 'fn-id-given', 'id')
