@@ -82,10 +82,17 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     ...(start === undefined ? {} : { start: { entry: place(start.file), args: start.args } }),
     ...(traced.tsconfig === undefined ? {} : { tsconfig: place(traced.tsconfig) }),
     ...(traced.isServer ? { listens: true } : {}),
+    ...(usesDeno(traced) ? { deno: true } : {}),
     ...talkOf(entry, traced),
   }
   const notes = notesOf(project, traced, rest?.left ?? [])
   return { manifest, files, links, inputs: [...traced.files.keys()], notes }
+}
+
+/** Code that asks whether there is a `Deno` also runs without. */
+function usesDeno({ own }: Traced): boolean {
+  const asks = /\btypeof Deno\b|\bglobalThis\.Deno\b|"Deno" in\b/
+  return [...own.values()].some(code => /\bDeno\.\w+[.(]/.test(code) && !asks.test(code))
 }
 
 function mustExist(path: string): string {

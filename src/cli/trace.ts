@@ -22,7 +22,7 @@ export interface Traced {
   readonly own: ReadonlyMap<string, string>
   /** The `tsconfig.json` without which the code would be compiled to something else. */
   readonly tsconfig: string | undefined
-  /** Some of the code can start an HTTP server. */
+  /** Some of the code can start an HTTP server of Node. */
   readonly isServer: boolean
   /** What the code names and is not deployed, because nobody should find it there. */
   readonly left: ReadonlySet<string>
@@ -131,7 +131,6 @@ class Tracer implements Traced {
       return
     }
     this.own.set(path, source.code)
-    if (/\b(?:Bun|Deno)\.serve\b|\bserve\b.*\bfrom "bun"/.test(source.code)) this.isServer = true
     if (tsconfig !== undefined && isCompiledBy(tsconfig.options, { path, code: source.code })) {
       this.tsconfig ??= tsconfig.path
     }
@@ -177,7 +176,7 @@ class Tracer implements Traced {
 
   /** False when there is no such module. */
   #import({ specifier, isRequire }: SourceImport, from: string, isNeeded: boolean): boolean {
-    if (/^(?:node:)?https?$/.test(specifier)) this.isServer = true
+    if (/^(?:(?:node:)?https?|ws)$/.test(specifier)) this.isServer = true
     if (isBuiltin(specifier) || /^(bun|node|data|https?):/.test(specifier)) return true
     const found = this.#resolve(specifier, from, isRequire)
     if (found === undefined) return false

@@ -1,3 +1,4 @@
+import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import type { FndError } from '../errors.ts'
 import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/client.ts'
 import type { ExchangeFault } from '../http/exchange-error.ts'
@@ -56,6 +57,8 @@ export interface Running {
   client: Exchanger | null
   readonly startedMs: number
   readyMs: number
+  /** It takes no more calls, and is stopped after its last one. */
+  isUnfit: boolean
 }
 
 /** What a call needs of the runner. */
@@ -78,6 +81,8 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
   readonly id: string
   readonly spec: FnSpec
   readonly asker: CallAsker
+  /** `open` once the function has accepted the handshake; from then on it has no deadline. */
+  webSocket: 'none' | 'asked' | 'open' = 'none'
   /** The caller left. */
   isAbandoned = false
   /** Whether somebody listens to the caller's signal. */
@@ -101,12 +106,30 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     this.asker = asker
   }
 
+  /** Sends the call. `start` is the request line and fnd's own header lines. */
+  send(client: Exchanger, start: string): Exchange {
+    const { asker } = this
+    const { headers } = asker
+    if (!isHandshake(asker)) return client.exchange(start + headers, asker, this)
+    if (client.takesWebSockets !== true) {
+      return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)
+    }
+    this.webSocket = 'asked'
+    return client.exchange(start + headers, { body: null, frames: asker.body }, this)
+  }
+
   replied(reply: Reply): void {
+    if (this.webSocket === 'asked' && isAccepted(reply)) {
+      this.webSocket = 'open'
+      this.deadlineMs = Number.POSITIVE_INFINITY
+    }
     this.#keeper.replied(this, reply)
   }
 
   exchangeEnded(status: number, fault: ExchangeFault | null): void {
     this.exchange = null
+    // However a WebSocket ends, its call was served.
+    if (this.webSocket === 'open') return this.#keeper.release(this, 200)
     this.#keeper.release(this, fault === null ? status : endOf(status, fault))
   }
 }

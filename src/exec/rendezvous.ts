@@ -9,22 +9,26 @@ import { closeSync, constants, fstatSync, openSync, readlinkSync } from 'node:fs
 /** Path only: opens a socket or directory without connecting, reading, or waiting. */
 const pathOnly = 0o10000000
 const socketName = 'lsnr.sock'
-/** A function whose link leads to this name is an HTTP server like others. */
-export const plainSocketName = 'http.sock'
-/** Behind this one there is an app with routes of its own. */
-const appSocketName = 'app.sock'
+
+/** Who listens: a plain HTTP server, fnd's worker, or other code that speaks http-stream. */
+interface Listener {
+  readonly speaker: 'server' | 'worker' | 'fdk'
+  /** The code has routes of its own. */
+  readonly isApp: boolean
+}
+
+/** The name that the link leads to says who listens. */
+const listeners: ReadonlyMap<string, Listener> = new Map([
+  ['http.sock', { speaker: 'server', isApp: true }],
+  ['app.sock', { speaker: 'worker', isApp: true }],
+  ['fnd.sock', { speaker: 'worker', isApp: false }],
+])
 
 export type Meeting =
   | { readonly kind: 'absent' }
   | { readonly kind: 'refused'; readonly reason: string }
   /** `connect` to `path` reaches the socket for as long as `fd` is open. */
-  | {
-      readonly kind: 'ready'
-      readonly fd: number
-      readonly path: string
-      readonly isPlain: boolean
-      readonly isApp: boolean
-    }
+  | ({ readonly kind: 'ready'; readonly fd: number; readonly path: string } & Listener)
 
 /** Undefined when the directory is gone, with the process whose it was. */
 export function openRendezvous(path: string): number | undefined {
@@ -56,9 +60,8 @@ export function meet(dirFd: number): Meeting {
     closeSync(fd)
     return { kind: 'refused', reason: `${socketName} is not a socket` }
   }
-  const isPlain = target === plainSocketName
-  const isApp = isPlain || target === appSocketName
-  return { kind: 'ready', fd, path: `/proc/self/fd/${fd}`, isPlain, isApp }
+  const listener = listeners.get(target) ?? { speaker: 'fdk', isApp: false }
+  return { kind: 'ready', fd, path: `/proc/self/fd/${fd}`, ...listener }
 }
 
 /** The link's text; the name itself where a function bound its socket there without a link. */

@@ -220,8 +220,8 @@ export class Runner {
     this.#options.calls.placed(call)
     const head =
       `POST /call HTTP/1.1\r\nhost: localhost\r\nfn-call-id: ${call.id}\r\n` +
-      `fn-deadline: ${this.#deadlines.text(this.#options.clock.nowMs() + timeoutMs)}\r\n${call.asker.headers}`
-    call.exchange = client.exchange(head, call.asker, call)
+      `fn-deadline: ${this.#deadlines.text(this.#options.clock.nowMs() + timeoutMs)}\r\n`
+    call.exchange = call.send(client, head)
     if (call.isAbandoned) call.exchange.abort('aborted')
   }
 
@@ -249,7 +249,10 @@ export class Runner {
     this.#options.instances.end(running.name, call.id)
     this.#options.calls.released(call, end)
     const verdict = verdictOf(end, call.spec.concurrency)
-    this.#pool.release(running.id, call.phases(nowMs).runMs, verdict, nowMs)
+    if (verdict === 'unfit') running.isUnfit = true
+    // The life of a WebSocket says nothing of how long calls take.
+    const runMs = call.webSocket === 'open' ? 0 : call.phases(nowMs).runMs
+    this.#pool.release(running.id, runMs, verdict, nowMs)
     const code = codeOf(end)
     if (call.answeredMs === 0 && code !== undefined) void this.#failBroken(call, code)
     this.#carryOutSoon()
@@ -302,7 +305,7 @@ export class Runner {
   #onSweep(): void {
     const nowMs = this.#now()
     for (const call of this.#calls.copy()) {
-      if (call.deadlineMs <= nowMs) call.exchange?.abort('timed-out')
+      if (call.deadlineMs <= nowMs || this.#holdsUpStop(call)) call.exchange?.abort('timed-out')
       if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
     }
     this.#sweeps += 1
@@ -315,6 +318,17 @@ export class Runner {
       if (this.#pool.has(key)) continue
       if (this.#retired.delete(key)) this.#specs.delete(key)
     }
+  }
+
+  /** A WebSocket would keep an instance alive for ever that is meant to go. */
+  #holdsUpStop({ webSocket, spec, running }: ActiveCall): boolean {
+    if (webSocket !== 'open') return false
+    return this.#isDraining || this.#retired.has(spec.key) || running?.isUnfit === true
+  }
+
+  /** Ends the WebSockets that are open now, so that their callers connect to another node. */
+  closeWebSockets(): void {
+    for (const call of this.#calls.copy()) if (call.webSocket === 'open') call.deadlineMs = 0
   }
 
   #measure(nowMs: number): void {

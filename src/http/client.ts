@@ -35,6 +35,8 @@ export interface OutgoingBody {
   readonly length?: number | undefined
   /** The reply has no body, whatever its head says: the request was HEAD. */
   readonly isBodiless?: boolean
+  /** Makes it a WebSocket handshake: these follow a reply of 101, whose body is frames too. */
+  readonly frames?: ReadableStream<Uint8Array> | undefined
 }
 
 /** Hears of an exchange: of its reply at most once, of its end exactly once. */
@@ -58,6 +60,8 @@ export interface Exchange {
 /** Carries calls to one instance, as requests and replies of Fn's http-stream contract. */
 export interface Exchanger {
   readonly isClosed: boolean
+  /** Whether a request may have `frames`. */
+  readonly takesWebSockets?: boolean
   /**
    * Sends a request; `sink` hears what comes of it, never within this call. `head` is the request
    * line and headers, each line ended by `\r\n`, without the framing of the body.

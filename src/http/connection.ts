@@ -31,6 +31,8 @@ export class Connection {
   #bodyBytes = 0
   #interimBytes = 0
   #isBodiless = false
+  /** Set during a WebSocket handshake. */
+  #frames: ReadableStream<Uint8Array> | undefined
   #isKeepAlive = false
   #isPaused = false
   /** Unsent tail of what was written, and who waits for it to drain. */
@@ -52,7 +54,10 @@ export class Connection {
     this.#status = 0
     this.#isBodiless = request.isBodiless === true
     const { body } = request
-    if (body === null) {
+    this.#frames = request.frames
+    if (this.#frames !== undefined) {
+      this.#writeWhole(`${head}\r\n`, noBytes)
+    } else if (body === null) {
       this.#writeWhole(`${head}content-length: 0\r\n\r\n`, noBytes)
     } else if (body instanceof Uint8Array) {
       this.#writeWhole(`${head}content-length: ${body.length}\r\n\r\n`, body)
@@ -172,8 +177,8 @@ export class Connection {
     if (head === 'too-many-headers') return this.abort('head-too-large')
     if (typeof head === 'string') return this.abort('bad-reply')
     if (head.status < 200) {
-      // 100 Continue and its kin are not the reply; 101 was never asked for.
-      if (head.status === 101) return this.abort('bad-reply')
+      if (head.status === 101) return this.#upgrade(head, bytes, end)
+      // 100 Continue and its kin are not the reply.
       this.#interimBytes += end
       if (this.#interimBytes > this.#client.limits.headBytesMax) return this.abort('head-too-large')
       if (bytes.length > end) this.data(bytes.subarray(end))
@@ -183,11 +188,19 @@ export class Connection {
     this.#startReply(head, bytes, end)
   }
 
+  /** From here on bytes pass unframed in both directions, until the connection ends. */
+  #upgrade(head: ReplyHead, bytes: Buffer, end: number): void {
+    if (this.#frames === undefined) return this.abort('bad-reply')
+    void this.#sendStream(this.#frames, Number.POSITIVE_INFINITY)
+    this.#startReply({ ...head, framing: 'until-close' }, bytes, end)
+  }
+
   /** `end` is where the head ends in `bytes`. */
   #startReply(head: ReplyHead, bytes: Buffer, end: number): void {
     const { status, headers } = head
     const framing = this.#isBodiless ? 0 : head.framing
-    this.#isKeepAlive = head.isKeepAlive
+    // A server may have taken the socket from its HTTP parser for a handshake that it then refused.
+this.#isKeepAlive = head.isKeepAlive && this.#frames === undefined
     this.#status = status
     const sink = this.#sink
     assert(sink !== null, 'a reply has somebody who waits for it')
@@ -292,7 +305,7 @@ export class Connection {
   #enqueue(piece: Uint8Array): void {
     if (this.#reply === null) return
     this.#bodyBytes += piece.length
-    const bytesMax = this.#client.limits.bodyBytesMax
+    const bytesMax = this.#status === 101 ? 0 : this.#client.limits.bodyBytesMax
     if (bytesMax > 0 && this.#bodyBytes > bytesMax) return this.abort('body-too-large')
     this.#reply.enqueue(piece)
   }
@@ -324,7 +337,7 @@ export class Connection {
     this.#handOver(sink)
     this.#sink = null
     if (!isExact) this.#isKeepAlive = false
-    if (this.#upload === null) this.#settleConnection()
+    if (this.#upload === null || this.#status === 101) this.#settleConnection()
     sink.exchangeEnded(this.#status, null)
   }
 
@@ -336,6 +349,8 @@ export class Connection {
 
   /** Breaks the exchange in progress, if any, and closes the connection. */
   abort(fault: ExchangeFault): void {
+    if (fault === 'closed' && this.#status === 101 && this.#reply !== null) {
+return this.#endStream(true)}
     const sink = this.#sink
     const controller = this.#reply
     this.#sink = null

@@ -67,49 +67,57 @@ export function contractHeaders(status: number, headers: readonly string[]): rea
   return all
 }
 
+/** Functions repeat their heads, and readers of replies recognise one by its array. */
+const translatedHeads = new WeakMap<readonly string[], readonly string[]>()
+
+function inContract({ status, headers, length, body }: Reply): Reply {
+  let known = translatedHeads.get(headers)
+  if (known === undefined) {
+    known = contractHeaders(status, headers)
+    translatedHeads.set(headers, known)
+  }
+  return { status: 200, headers: known, length, body }
+}
+
 export class PlainClient extends Client {
-  /** Functions repeat their heads; whoever reads the answer knows one by its array. */
-  readonly #known = new WeakMap<readonly string[], readonly string[]>()
+  readonly takesWebSockets = true
 
   override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
     const plain = plainRequest(head)
-    const translated = new PlainSink(sink, reply => this.#inContract(reply))
-    return super.exchange(
-      plain.head,
-      { ...request, ...bodyOf(request), isBodiless: plain.isHead },
-      translated,
-    )
-  }
-
-  #inContract({ status, headers, length, body }: Reply): Reply {
-    let known = this.#known.get(headers)
-    if (known === undefined || known[1] !== String(status)) {
-      known = contractHeaders(status, headers)
-      this.#known.set(headers, known)
-    }
-    return { status: 200, headers: known, length, body }
+    const { body, length, frames } = request
+    const outgoing = { body, length, frames, isBodiless: plain.isHead }
+    return super.exchange(plain.head, outgoing, new PlainSink(sink))
   }
 }
 
-/** Its fields may be getters, which a spread would leave out. */
-function bodyOf({ body, length }: OutgoingBody): OutgoingBody {
-  return { body, length }
+/** For fnd's own worker, which speaks the contract, and takes handshakes as `GET /call`. */
+export class WorkerClient extends Client {
+  readonly takesWebSockets = true
+
+  override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
+    if (request.frames === undefined) return super.exchange(head, request, sink)
+    // The worker's server needs these under their own names, the handler with the prefix.
+    const needed = /^(?:fn-http-h-(?=sec))?((?:upgrade|connection|sec-websocket-(?:key|version)):.*)/gm
+    const handshake = head.replace('POST', 'GET').replace(needed, `$1\r\n${callerPrefix}$1`)
+    return super.exchange(handshake, request, {
+      replied: reply => sink.replied(reply.status === 101 ? inContract(reply) : reply),
+      exchangeEnded: (status, fault) => sink.exchangeEnded(status, fault),
+    })
+  }
 }
 
 class PlainSink implements ExchangeSink {
   readonly #sink: ExchangeSink
-  readonly #translate: (reply: Reply) => Reply
 
-  constructor(sink: ExchangeSink, translate: (reply: Reply) => Reply) {
+  constructor(sink: ExchangeSink) {
     this.#sink = sink
-    this.#translate = translate
   }
 
   replied(reply: Reply): void {
-    this.#sink.replied(this.#translate(reply))
+    this.#sink.replied(inContract(reply))
   }
 
-  /** A server that answered is whole, whatever its status was. */
+  /** A server that answered is healthy, whatever its status was. */
   exchangeEnded(status: number, fault: ExchangeFault | null): void {
     this.#sink.exchangeEnded(status === 0 ? 0 : 200, fault)
   }

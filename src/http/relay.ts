@@ -69,7 +69,7 @@ export async function skim(body: ReadableStream<Uint8Array>): Promise<void> {
 }
 
 /** The function's connection broke, or that to the node on which it runs. */
-function isExpected(error: unknown): boolean {
+export function isExpected(error: unknown): boolean {
   return error instanceof ExchangeError || error instanceof FndError
 }
 

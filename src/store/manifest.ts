@@ -15,6 +15,8 @@ export interface Manifest {
   readonly cwd?: string
   /** The code may start a server of its own. */
   readonly listens?: true
+  /** The code uses the `Deno` global. */
+  readonly deno?: true
   /** The `tsconfig.json` by which the runtime has to compile; absent: by its own rules. */
   readonly tsconfig?: string
   /** A framework's launcher, which loads the module and serves it. */
@@ -62,6 +64,7 @@ export function parseManifest(text: string): Manifest {
     ...(cwd === undefined ? {} : { cwd }),
     ...(tsconfig === undefined ? {} : { tsconfig }),
     ...(fields.listens === true ? { listens: true } : {}),
+    ...(fields.deno === true ? { deno: true } : {}),
     ...(start === undefined ? {} : { start }),
   }
 }

@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import type { ExecConfig } from '../../config.ts'
 import { assert, FndError } from '../../errors.ts'
 import { Client } from '../../http/client.ts'
-import { PlainClient } from '../../http/plain.ts'
+import { PlainClient, WorkerClient } from '../../http/plain.ts'
 import type { Manifest } from '../../store/manifest.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { openFilesHardMax } from '../host.ts'
@@ -370,6 +370,8 @@ function socketsDirFor(runDir: string, name: string): string {
   return isShort ? dir : join(tmpdir(), name)
 }
 
+const clients = { server: PlainClient, worker: WorkerClient, fdk: Client } as const
+
 /** Resolves to where it listens. Rejects with `FndError`; the cell is the caller's to stop. */
 async function untilReady(
   cell: Cell,
@@ -382,7 +384,7 @@ async function untilReady(
       const meeting = dirFd === undefined ? undefined : meet(dirFd)
       if (meeting?.kind === 'ready') {
         cell.keep(meeting.fd)
-        const Kind = meeting.isPlain ? PlainClient : Client
+        const Kind = clients[meeting.speaker]
         return { connect: limits => new Kind(meeting.path, limits), isApp: meeting.isApp }
       }
       if (meeting?.kind === 'refused') {

@@ -2,6 +2,7 @@
  * What a module offers to be called: each platform has its own form, and people bring them all. The
  * exports say which it is; where two forms look alike, the names of the parameters decide.
  */
+import type { ServerForm } from './listen.ts'
 import type { RequestListener, Server } from 'node:http'
 import { answerResponse, answerValue, callerRequest, inputFrom, type Stamp } from './answer.ts'
 import { hasRoutes, isApp } from './app.ts'
@@ -19,7 +20,7 @@ export type Handle = (request: Request) => Answer
  */
 export type Form =
   | { readonly handle: Handle; readonly isApp?: boolean }
-  | { readonly listener: RequestListener | Server }
+  | ServerForm
 
 export interface FormParts {
   readonly env: Readonly<Record<string, string>>
@@ -59,6 +60,8 @@ function candidatesOf(module: Exports): readonly unknown[] {
 async function formOfExport(exported: unknown, parts: FormParts): Promise<Form | undefined> {
   const app = exported as Exports | undefined | null
   if (app === undefined || app === null) return undefined
+  const own = ownServerOf(app)
+  if (own !== undefined) return own
   if (typeof app.fetch === 'function') return fetchForm(app, parts)
   const listener = await listenerOf(app, parts)
   if (listener !== undefined) return { listener }
@@ -72,6 +75,19 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
 }
 
 type Method = (...args: unknown[]) => unknown
+
+/** Exports whose WebSockets or routes work only in the server that they were written for. */
+function ownServerOf(app: Exports): ServerForm | undefined {
+  const isTable = (value: unknown) => typeof value === 'object' && !Array.isArray(value)
+  const isOptions = Object.getPrototypeOf(app) === Object.prototype
+  if (isOptions && (isTable(app.websocket) || isTable(app.routes))) {
+    return { listen: port => Bun.serve({ ...app, port } as never) }
+  }
+  const isElysia = Array.isArray(app.routes) && app.routes.some(route => route?.method === 'WS')
+  const isExpressWs = typeof app === 'function' && 'ws' in app && 'listen' in app
+  if (!isElysia && !isExpressWs) return undefined
+  return { listen: port => (app.listen as Method).call(app, port) }
+}
 
 /** Apps of Node's frameworks, and servers that do not listen yet. */
 async function listenerOf(
@@ -87,7 +103,7 @@ async function listenerOf(
   // Fastify.
   if (has('ready', 'inject', 'routing')) {
     await (app.ready as Method).call(app)
-    return app.routing as RequestListener
+    return app.server as Server
   }
   // h3 before its version 2.
   if (Array.isArray(app.stack) && has('use', 'handler')) {

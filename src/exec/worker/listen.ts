@@ -17,6 +17,11 @@ export interface ListeningOptions {
   readonly ended: (callId: string) => void
 }
 
+/** An exported server: one of Node or its handler, or the way to make it listen. */
+export type ServerForm =
+  | { readonly listener: RequestListener | Server }
+  | { readonly listen: (port: number) => void }
+
 type Options = Record<string, unknown>
 
 export class Listening {
@@ -51,13 +56,8 @@ export class Listening {
     symlinkSync(socketName, join(dirname(listener), basename(listener)))
   }
 
-  /** Puts this in the way of whatever listens. */
-  install(): void {
-    this.#installBun()
-    this.#installNode()
-  }
-
-  #installBun(): void {
+  /** Intercepts `Bun.serve`. */
+  installBun(): void {
     const serve = Bun.serve
     const replaced = (given: Options) => {
       const port = Number(given.port ?? process.env.PORT ?? 3000)
@@ -86,7 +86,8 @@ export class Listening {
     Bun.serve = replaced as unknown as typeof Bun.serve
   }
 
-  #installNode(): void {
+  /** Intercepts `listen` of Node's HTTP servers. */
+  installNode(): void {
     const { Server: Servers, ServerResponse } = require('node:http') as typeof import('node:http')
     takeAnySocket(ServerResponse.prototype)
     const listening = this
@@ -100,7 +101,12 @@ export class Listening {
   }
 
   /** Serves what the code exported and did not start. */
-  serve(exported: RequestListener | Server): Promise<void> {
+  serve(form: ServerForm): Promise<void> {
+    if ('listen' in form) {
+form.listen(Number(process.env.PORT))
+return this.begun
+}
+const exported = form.listener
     const { createServer } = require('node:http') as typeof import('node:http')
     const server = typeof exported === 'function' ? createServer(exported) : exported
     this.#listen(server, Number(process.env.PORT ?? 0), path => server.listen({ path }))

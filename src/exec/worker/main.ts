@@ -4,6 +4,8 @@
  * stdin, imports the bundle, and shows its socket. It trusts nothing it imports, and fnd trusts
  * nothing it says: whatever isolates the function was done before this program began.
  */
+import { installDeno } from './deno.ts'
+import { FunctionSocket, serveHandshake } from './websocket.ts'
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, closeSync, openSync, readSync, renameSync, symlinkSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -21,7 +23,7 @@ export interface WorkerJob {
   readonly env: Readonly<Record<string, string>>
   /** Where the bundle is. */
   readonly cwd: string
-  readonly manifest: Pick<Manifest, 'entry' | 'cwd' | 'start' | 'listens'>
+  readonly manifest: Pick<Manifest, 'entry' | 'cwd' | 'start' | 'listens' | 'deno'>
   readonly version: string
 }
 
@@ -41,12 +43,13 @@ function failure(error: unknown): Response {
   return answerError(502, message, String(error), stamp)
 }
 
-function serveCall(request: Request): Answer {
-  const url = request.url
-  const path = url.indexOf('/', 8)
-  if (request.method !== 'POST' || url.slice(path) !== '/call') return refuse('Bad request')
-  const callId = request.headers.get('fn-call-id') ?? ''
-  return calls.run(callId, runCall, request, callId)
+function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
+  const { url, method, headers } = request
+  if (url.slice(url.indexOf('/', 8)) !== '/call') return refuse('Bad request')
+  const callId = headers.get('fn-call-id') ?? ''
+  if (method === 'POST') return calls.run(callId, runCall, request, callId)
+  if (!headers.has('upgrade')) return refuse('Bad request')
+  return serveHandshake(request, server, () => calls.run(callId, runCall, request, callId))
 }
 
 function runCall(request: Request, callId: string): Answer {
@@ -101,6 +104,7 @@ function listen(listener: string) {
     idleTimeout: 0,
     maxRequestBodySize: Number.MAX_SAFE_INTEGER,
     fetch: serveCall,
+    websocket: FunctionSocket.handler,
     error: failure,
   }
   const server = Bun.serve(options as unknown as Bun.Serve.Options<undefined>)
@@ -144,12 +148,14 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   const listener = listenerOf(env)
   process.chdir(join(cwd, manifest.cwd ?? ''))
   const listening = new Listening({ listener, calls, ended: callId => output.end(callId) })
-  if (manifest.listens === true) listening.install()
+  listening.installBun()
+  // Loading `node:http` would add to the cold start of every function.
+  if (manifest.listens === true) listening.installNode()
   const entry = join(cwd, manifest.entry)
   process.argv = [process.execPath, entry]
   // A server may take calls before its module is through, which it may never be.
   const module = await Promise.race([
-    import(entry),
+    manifest.deno === true ? importForDeno(entry) : import(entry),
     listening.begun.then(() => Bun.sleep(settleMs)),
   ])
   const load = (name: string) => createRequire(entry)(name)
@@ -167,9 +173,15 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   if (form !== undefined) {
     // It may listen by itself in a moment, when its database is there.
     await Promise.race([listening.begun, idle(), Bun.sleep(settleMs)])
-    if (!listening.hasBegun) await listening.serve(form.listener)
+    if (!listening.hasBegun) await listening.serve(form)
   } else await untilListening(listening, cwd, manifest)
   listening.show()
+}
+
+/** The module's own exports, or what it gives to `Deno.serve`. */
+function importForDeno(entry: string) {
+  const served = installDeno()
+  return Promise.race([served, import(entry).then(own => ('default' in own ? own : served))])
 }
 
 interface Stoppable {

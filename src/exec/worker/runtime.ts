@@ -1,9 +1,10 @@
 /** What the code finds besides what Bun offers, so that it runs as where it comes from. */
+import { WebSocketPair } from './websocket.ts'
 import { readdirSync, readFileSync } from 'node:fs'
 import { awslambda } from './lambda.ts'
 
 export function installRuntime(): void {
-  Object.assign(globalThis, { awslambda })
+  Object.assign(globalThis, { awslambda, WebSocketPair })
   installFetch()
   if (process.pid === 1) process.on('SIGCHLD', reapLater)
 }

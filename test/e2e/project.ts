@@ -1,0 +1,32 @@
+/** Source files beside this repository's packages, deployed by the compiled command line. */
+import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { binary, type Fnd } from './fnd.ts'
+
+const root = join(import.meta.dir, '../..')
+
+export type Files = Readonly<Record<string, string | Uint8Array>>
+
+/** The code blocks of a page, by the file name in their first line. */
+export function examplesOf(page: string): Map<string, string> {
+  const text = readFileSync(join(root, page), 'utf8')
+  const blocks = text.matchAll(/^```\w+\n(?:\/\/|#) (\S+)\n([\s\S]*?)^```/gm)
+  return new Map([...blocks].map(([, name = '', code = '']) => [name, code]))
+}
+
+/** Writes the files and runs `fnd deploy`. Resolves to the URL, or rejects with what it said. */
+export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Promise<string> {
+  const cwd = join(fnd.dir, 'project')
+  for (const [path, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(cwd, path)), { recursive: true })
+    writeFileSync(join(cwd, path), content)
+  }
+  const modules = join(cwd, 'node_modules')
+  if (!existsSync(modules)) symlinkSync(join(root, 'node_modules'), modules)
+  const env = fnd.environment
+  const command = [binary, 'deploy', '--json', '--url', fnd.url, ...args]
+  const child = Bun.spawn(command, { cwd, env, stderr: 'pipe' })
+  const [out, said] = await Promise.all([child.stdout.text(), child.stderr.text()])
+  if ((await child.exited) !== 0) throw new Error(out + said)
+  return JSON.parse(out).url
+}

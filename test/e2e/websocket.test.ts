@@ -1,0 +1,148 @@
+/** The life of a WebSocket: handshake, limits, and its end by either side, a deploy or a node. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
+import { type Deployed, Fnd, header, parseReply, RawConnection, until } from './fnd.ts'
+
+setDefaultTimeout(120_000)
+
+const source = `
+  let lastClose
+  export default { fetch(request, env) {
+    if (request.headers.get('upgrade') !== 'websocket') return new Response(lastClose)
+    if (request.url.endsWith('?stranger')) return new Response('no entry', { status: 403 })
+    const { 1: socket } = new WebSocketPair()
+    socket.send('version ' + (env.VERSION ?? 1))
+    socket.onclose = ({ code, reason }) => { lastClose = code + ' ' + reason }
+    socket.onmessage = ({ data }) => {
+      if (data === 'close') socket.close(4001, 'as asked')
+      else if (data === 'crash') process.exit(1)
+      else socket.send(data === 'too much' ? new Uint8Array(2 ** 24 + 1) : data)
+    }
+    const headers = [['set-cookie', 'a=1'], ['set-cookie', 'b=2']]
+    if (request.url.endsWith('?pick')) headers.push(['sec-websocket-protocol', 'second'])
+    return new Response(null, { status: 101, headers })
+  } }`
+const fields = { memory: 512, settings: { concurrency: 100 } }
+
+/** Resolves when the function's greeting is here. */
+async function connect(url: string) {
+  const socket = new WebSocket(url.replace('http', 'ws'))
+  const closed = new Promise<string>(resolve => {
+    socket.onclose = ({ code, reason }) => resolve(`${code} ${reason}`)
+  })
+  const next = () =>
+    new Promise<unknown>(resolve => {
+      socket.onmessage = ({ data }) => resolve(data)
+      void closed.then(resolve)
+    })
+  const ask = (data: string | Uint8Array<ArrayBuffer>) => {
+    socket.send(data)
+    return next()
+  }
+  return { socket, closed, ask, greeting: await next() }
+}
+
+const restart = '1012 service restart'
+
+describe.each([
+  ['one node', {}],
+  ['with limits and CORS', { FND_HTTP_IDLE_TIMEOUT: '60', FND_CORS_ORIGINS: '*', FND_MAX_RESPONSE_SIZE: '1000' }],
+])('%s', (_, env) => {
+  let fnd: Fnd
+  let fn: Deployed
+  beforeAll(async () => {
+    fnd = await Fnd.start(env)
+    fn = await fnd.deploy('live', { source }, fields)
+  })
+  afterAll(() => fnd[Symbol.asyncDispose]())
+
+  async function handshake(path: string, version = 13) {
+    using connection = new RawConnection(fnd.port)
+    connection.send(
+      `GET /t/e2e/${path} HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\n` +
+        'Connection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n' +
+        `Sec-WebSocket-Version: ${version}\r\nSec-WebSocket-Key: ${'A'.repeat(22)}==\r\n` +
+        'Sec-WebSocket-Protocol: first, second\r\n\r\n',
+    )
+    return parseReply(await connection.read(/\r\n\r\n./s))
+  }
+
+  test('the function decides on the handshake, its subprotocol and its cookies', async () => {
+    const valuesOf = async (path: string, name: string) =>
+      (await handshake(path)).headers.filter(([own]) => own === name).map(([, value]) => value)
+    expect(await valuesOf('live?pick', 'sec-websocket-protocol')).toEqual(['second'])
+    expect(await valuesOf('live', 'sec-websocket-protocol')).toEqual([])
+    expect(await valuesOf('live', 'set-cookie')).toEqual(['a=1', 'b=2'])
+    expect(await handshake('live?stranger')).toMatchObject({ status: 403, body: 'no entry' })
+    expect((await handshake('nothing')).status).toBe(404)
+    const old = await handshake('live', 8)
+    expect([old.status, header(old, 'sec-websocket-version')]).toEqual([400, '13'])
+  })
+
+  test('a function that has no WebSockets answers a handshake like a GET', async () => {
+    const fdk = `Bun.serve({ unix: process.env.FN_LISTENER.slice(5), fetch: async request =>
+      new Response(request.headers.get('fn-http-method') + await request.text()) })`
+    await fnd.deploy('fdk', { source: fdk })
+    expect(await handshake('fdk')).toMatchObject({ status: 200, body: 'GET' })
+  })
+
+  test('messages pass up to 16 MiB', async () => {
+    const { ask } = await connect(fn.url)
+    for (const size of [0, 126, 65_536, 2 ** 24]) {
+      const bytes = Buffer.alloc(size, 'abcdefg')
+      expect(bytes.equals((await ask(bytes)) as Buffer)).toBe(true)
+    }
+    expect(await ask('too much')).toStartWith('1009')
+  })
+
+  test('each side learns how the other has ended, and the slot is given back', async () => {
+    const hears = (text: string) => until(async () => (await (await fetch(fn.url)).text()) === text)
+    expect(await (await connect(fn.url)).ask('crash')).toStartWith('1011')
+    await fnd.api('PUT', `/v2/fns/${fn.id}`, { annotations: { 'fnd.io/max-instances': 1 } })
+    expect(await (await connect(fn.url)).ask('close')).toBe('4001 as asked')
+    const [polite, lost] = [await connect(fn.url), await connect(fn.url)]
+    polite.socket.close(4002, 'bye')
+    await hears('4002 bye')
+    lost.socket.terminate()
+    await hears('1001 ')
+    await until(async () => (await fnd.describe(fn.id)).busy === 0)
+  })
+
+  test('a connection outlives the timeouts, but not a deploy or its node', async () => {
+    const old = await connect(fn.url)
+    const change = { config: { VERSION: '2' }, timeout: 2, idle_timeout: 1 }
+    await fnd.api('PUT', `/v2/fns/${fn.id}`, change)
+    expect(await old.closed).toBe(restart)
+    const { greeting, ask, closed } = await connect(fn.url)
+    await Bun.sleep(2200)
+    expect([greeting, await ask('still')]).toEqual(['version 2', 'still'])
+    expect([await fnd.stop(), await closed]).toEqual([0, restart])
+  })
+})
+
+test('any node relays, and callers reconnect when the node of the function goes', async () => {
+  await using cluster = await LocalCluster.start(3)
+  const fn = await cluster.node(0).deploy('live', { source }, fields)
+  await cluster.agrees()
+  const urlAt = (node: Fnd) => `${node.url}/t/e2e/live`
+  const hosts = async () => {
+    const counts = await Promise.all(cluster.nodes.map(node => node.metric('fn_running')))
+    return cluster.nodes.filter((_, at) => counts[at] !== 0)
+  }
+  const first = await connect(fn.url)
+  const [drained = cluster.node(0)] = await hosts()
+  const id = cluster.nodes.indexOf(drained) + 1
+  await drained.api('POST', `/fnd/v1/nodes/${id}/drain`)
+  expect(await first.closed).toBe(restart)
+
+  expect(await (await connect(urlAt(drained))).ask('close')).toBe('4001 as asked')
+  await until(async () => (await hosts()).length === 0)
+  const relayed = await connect(urlAt(drained))
+  const long = 'abcdefg'.repeat(500_000)
+  expect((await relayed.ask(long)) === long).toBe(true)
+  const [host = drained] = await hosts()
+  expect(host.url).not.toBe(drained.url)
+  await host.stop('SIGKILL')
+  expect(await relayed.closed).toBe(restart)
+  expect((await connect(urlAt(drained))).greeting).toBe('version 1')
+})

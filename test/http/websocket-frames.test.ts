@@ -1,0 +1,47 @@
+import { expect, test } from 'bun:test'
+import fc from 'fast-check'
+import { MessageReader, opcodes } from '../../src/http/websocket/frames.ts'
+
+function serverFrame(first: number, payload: Buffer): Buffer {
+  const { length } = payload
+  const low = [length >> 8, length]
+  const size = length < 126 ? [length] : length < 65_536 ? [126, ...low] : [127, 0, 0, 0, 0, 0, length >> 16, ...low]
+  return Buffer.concat([Uint8Array.of(first, ...size), payload])
+}
+
+test('fragments are joined, with pings between them, however the bytes are cut', () => {
+  const sizes = fc.array(fc.constantFrom(0, 1, 125, 126, 65_535, 65_536), { minLength: 1 })
+  const property = fc.property(sizes, fc.integer({ min: 1, max: 5000 }), (lengths, step) => {
+    const parts = lengths.map((length, at) => Buffer.alloc(length, `part ${at}`))
+    const ping = { opcode: opcodes.ping, payload: Buffer.from('ping') }
+    const frames = parts.flatMap((part, at) => [
+      serverFrame(0x80 | ping.opcode, ping.payload),
+      serverFrame((at === 0 ? opcodes.binary : 0) | (at === parts.length - 1 ? 0x80 : 0), part),
+    ])
+    const bytes = Buffer.concat([...frames, ...frames])
+    const reader = new MessageReader()
+    const read = []
+    for (let at = 0; at < bytes.length; at += step) {
+      reader.push(bytes.subarray(at, at + step))
+      for (let next = reader.next(); typeof next === 'object'; next = reader.next()) read.push(next)
+    }
+    const once = [...parts.map(() => ping), { opcode: opcodes.binary, payload: Buffer.concat(parts) }]
+    expect(read).toEqual([...once, ...once])
+  })
+  fc.assert(property, { numRuns: 50 })
+})
+
+test.each([
+  ['a reserved bit', 'c100', 'malformed'],
+  ['an unknown opcode', '8300', 'malformed'],
+  ['a mask', '8180', 'malformed'],
+  ['a fragmented ping', '0900', 'malformed'],
+  ['a long ping', '897e', 'malformed'],
+  ['a continuation of nothing', '8000', 'malformed'],
+  ['a message inside another', '01008100', 'malformed'],
+  ['fragments that add up to too much', '020100807f0000000001000000', 'too-large'],
+] as const)('%s is refused', (_, hex, fault) => {
+  const reader = new MessageReader()
+  reader.push(Buffer.from(hex, 'hex'))
+  expect(reader.next()).toBe(fault)
+})
