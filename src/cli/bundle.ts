@@ -6,9 +6,10 @@ import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import type { Manifest } from '../store/manifest.ts'
 import { bundleFilesMax } from '../store/state/objects.ts'
-import { installedProgram, type StartScript, startScriptOf } from './entry.ts'
 import { CliError } from './failure.ts'
 import { filesIn, isDataDir } from './files.ts'
+import { launchOf, starterOf } from './launch.ts'
+import { checkExecutable } from './script.ts'
 import { type Traced, trace } from './trace.ts'
 
 export interface BundleFile {
@@ -39,9 +40,6 @@ export interface BundleLink {
 /** A bundle's own file at its root. */
 const manifestName = 'fnd.json'
 
-/** A module keeps this many calls going where it does not say otherwise: it mostly waits. */
-const moduleConcurrency = 100
-
 export interface ModuleOptions {
   /** Given with `--include`, as typed. */
   readonly include?: readonly string[]
@@ -55,7 +53,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
   const project = options.dir === undefined ? projectOf(entry) : realpathSync(options.dir)
   const included = (options.include ?? []).map(mustExist)
   const alone = trace(entry, { project, included })
-  const start = isServing(entry, alone) ? undefined : starterOf(project, entry, alone)
+  const start = starterOf(project, entry, alone)
   const traced =
     start === undefined ? alone : trace(entry, { project, included: [...included, start.file] })
   const rest = options.dir === undefined ? undefined : restOf(project, traced)
@@ -81,52 +79,15 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     ...(project === root ? {} : { cwd: place(project) }),
     ...(start === undefined ? {} : { start: { entry: place(start.file), args: start.args } }),
     ...(traced.tsconfig === undefined ? {} : { tsconfig: place(traced.tsconfig) }),
-    ...(traced.isServer ? { listens: true } : {}),
-    ...(usesDeno(traced) ? { deno: true } : {}),
-    ...talkOf(entry, traced),
+    ...launchOf(entry, traced),
   }
   const notes = notesOf(project, traced, rest?.left ?? [])
   return { manifest, files, links, inputs: [...traced.files.keys()], notes }
 }
 
-/** Code that asks whether there is a `Deno` also runs without. */
-function usesDeno({ own }: Traced): boolean {
-  const asks = /\btypeof Deno\b|\bglobalThis\.Deno\b|"Deno" in\b/
-  return [...own.values()].some(code => /\bDeno\.\w+[.(]/.test(code) && !asks.test(code))
-}
-
 function mustExist(path: string): string {
   if (existsSync(path)) return resolve(path)
   throw new CliError('usage', `--include: there is no file or directory ${path}`)
-}
-
-/** Whether the code exports something to call, or listens; if not, another program serves it. */
-function isServing(entry: string, traced: Traced): boolean {
-  const code = traced.own.get(entry) ?? ''
-  const known = /\b(?:export default|as default|module\.exports|handler|GET|POST)\b/
-  return known.test(code) || [...traced.own.values()].some(one => /\b(?:listen|serve)\b/.test(one))
-}
-
-/** The program that `npm start` names, or that of the framework which the code registers with. */
-function starterOf(project: string, entry: string, traced: Traced): StartScript | undefined {
-  const script = startScriptOf(project)
-  if (script !== undefined) return script.file === entry ? undefined : script
-  const google = /functions-framework['"]/
-  const code = [...traced.own.values()].find(one => google.test(one))
-  const target = /\.(?:http|cloudEvent|event)\(\s*['"]([\w-]+)['"]/.exec(code ?? '')?.[1]
-  const file = target === undefined ? undefined : installedProgram(project, 'functions-framework')
-  return file === undefined ? undefined : { file, args: [`--target=${target}`] }
-}
-
-/** Programs that open Fn's socket themselves take one call at a time, as do handlers of Lambda. */
-function talkOf(entry: string, traced: Traced): Pick<Manifest, 'form' | 'concurrency'> {
-  const isFdk = [...traced.files.keys()].some(path => /@fnproject[\\/]fdk[\\/]/.test(path))
-  const isOwnListener = [...traced.own.values()].some(code => code.includes('FN_LISTENER'))
-  if (isFdk || isOwnListener) return { form: 'fdk' }
-  const code = traced.own.get(entry) ?? ''
-  const isLambda = /\bexports\.handler\s*=|\bexport\b[^;]*\bhandler\b/.test(code)
-  const hasDefault = /\bexport default\b|\bas default\b|\bmodule\.exports\s*=/.test(code)
-  return { concurrency: isLambda && !hasDefault ? 1 : moduleConcurrency }
 }
 
 /** More than this beside the code is left where it is, unless it is asked for. */
@@ -149,7 +110,11 @@ function restOf(dir: string, traced: Traced): { files: string[]; left: string[] 
 function notesOf(project: string, traced: Traced, left: readonly string[]): readonly string[] {
   const near = (path: string) => relative(project, path) || '.'
   const hidden = [...traced.left].map(near).sort().join(', ')
+  const forks = [...traced.own.values()].some(code =>
+    /(?:from |require\()"(?:node:)?cluster"/.test(code),
+  )
   return [
+    ...(forks ? ['workers of node:cluster get no calls: listen in the first process'] : []),
     ...(hidden === '' ? [] : [`not deployed: ${hidden}; add it with --include, or use --config`]),
     ...left.map(() => 'the directory is large: only what the code names is deployed'),
   ]
@@ -180,6 +145,7 @@ export function bundleProgram(path: string, entryName: string | undefined): Bund
   const stat = statSync(path, { throwIfNoEntry: false })
   if (stat === undefined) throw new CliError('usage', `there is no file or directory ${path}`)
   if (stat.isFile()) {
+    checkExecutable(path)
     const entry = basename(path)
     const content = { file: resolve(path), bytes: stat.size }
     return {
@@ -191,6 +157,7 @@ export function bundleProgram(path: string, entryName: string | undefined): Bund
   const files: BundleFile[] = []
   addFilesBelow(realpathSync(path), '', files)
   const entry = programEntry(path, files, entryName)
+  checkExecutable(join(path, entry.path))
   return {
     manifest: { version: 1, kind: 'program', entry: entry.path },
     files: files.map(file => (file === entry ? { ...file, isExecutable: true } : file)),

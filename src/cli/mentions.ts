@@ -12,7 +12,7 @@ const textPattern = /"((?:[^"\\\n]|\\.)*)"|'((?:[^'\\\n]|\\.)*)'|`((?:[^`\\]|\\.
 /** Code that deals with places at all; elsewhere a plain word is no name of a directory. */
 const placePattern = new RegExp(
   [
-    String.raw`\b(?:__(?:dir|file)name|import\.meta|cwd|read\w*|file|static|join|resolve|Worker)\b`,
+    String.raw`\b(?:__(?:dir|file)name|import\.meta|cwd|read\w*|file|fs|\w*[sS]tatic\w*|join|resolve|Worker)\b`,
     String.raw`\b(?:import|require)\(\s*(?!['"\s)])`,
   ].join('|'),
 )
@@ -58,14 +58,14 @@ export interface Place {
 /** Files and directories that the code names, absolute. Never one that holds the code itself. */
 export function mentionedPaths(code: string, place: Place): ReadonlySet<string> {
   const found = new Set<string>()
-  if (!placePattern.test(code)) return found
+  const groups = placePattern.test(code) ? textsIn(code) : evidentPaths(code)
   const own = dirname(place.file)
   const bases = [own, place.top]
   if (code.includes('..')) {
     for (let dir = own; dir.startsWith(place.top + sep); dir = dirname(dir))
       bases.push(dirname(dir))
   }
-  for (const group of textsIn(code)) {
+  for (const group of groups) {
     for (let from = 0; from < group.length; from++) {
       for (const base of new Set(bases)) {
         const path = deepest(base, group.slice(from))
@@ -74,6 +74,12 @@ export function mentionedPaths(code: string, place: Place): ReadonlySet<string> 
     }
   }
   return found
+}
+
+/** Strings that look like paths whatever the code does with them, apart from its imports. */
+function evidentPaths(code: string): readonly (readonly string[])[] {
+  const texts = textsIn(code.replace(/\b(?:from|import|require)[ (]"[^"\n]*"/g, '')).flat()
+  return texts.filter(text => /^\.\.?\/|\w\.\w+$/.test(text)).map(text => [text])
 }
 
 /** The path that the texts lead to, one after the other, as far as there is something. */

@@ -78,6 +78,7 @@ class Tracer implements Traced {
     this.#add(entry, true)
     for (const path of this.#included) this.#addAll(path)
     for (let next = this.#work.pop(); next !== undefined; next = this.#work.pop()) this.#read(next)
+    for (const path of this.left) if (this.files.has(path)) this.left.delete(path)
     const [first] = this.#faults
     if (first === undefined) return
     const isResolve = this.#faults.some(fault => fault.text.includes('Could not resolve'))
@@ -131,18 +132,24 @@ class Tracer implements Traced {
       return
     }
     this.own.set(path, source.code)
-    if (tsconfig !== undefined && isCompiledBy(tsconfig.options, { path, code: source.code })) {
+    if (
+      tsconfig !== undefined &&
+      isCompiledBy(tsconfig.options, { path, text, code: source.code })
+    ) {
       this.tsconfig ??= tsconfig.path
     }
     for (const one of source.imports) {
       if (this.#import(one, path, isNeeded) || !isNeeded || !one.isNeeded) continue
       if (this.#faults.length >= missingMax) return
       const at = positionOf(text, one.specifier)
-      const what = `Could not resolve: "${one.specifier}"`
+      const what = /^(?:cloudflare|npm|jsr|https?):/.test(one.specifier)
+        ? `"${one.specifier}" needs another runtime: fnd imports files and installed packages`
+        : `Could not resolve: "${one.specifier}"`
       this.#faults.push({ text: `${shown}:${at}: ${what}`, file: path })
     }
     if (/\bjsx(?:s|DEV)?_\w+\(/.test(source.code)) {
-      this.#addJsx(path, String(tsconfig?.options.jsxImportSource ?? 'react'))
+      const pragma = /@jsxImportSource\s+([^\s*]+)/.exec(text)?.[1]
+      this.#addJsx(path, pragma ?? String(tsconfig?.options.jsxImportSource ?? 'react'))
     }
     for (const named of mentionedPaths(source.code, { file: path, top: this.#project })) {
       if (isPrivate(basename(named))) this.left.add(named)
@@ -177,11 +184,19 @@ class Tracer implements Traced {
   /** False when there is no such module. */
   #import({ specifier, isRequire }: SourceImport, from: string, isNeeded: boolean): boolean {
     if (/^(?:(?:node:)?https?|ws)$/.test(specifier)) this.isServer = true
-    if (isBuiltin(specifier) || /^(bun|node|data|https?):/.test(specifier)) return true
+    if (isBuiltin(specifier) || /^(bun|node|data):/.test(specifier)) return true
+    if (/^https?:/.test(specifier)) return false
     const found = this.#resolve(specifier, from, isRequire)
     if (found === undefined) return false
     this.#noteLinks(specifier, from)
     this.#add(found, isNeeded)
+    // The worker serves an exported router with this adapter.
+    if (specifier === '@trpc/server') {
+      this.#import({ specifier: `${specifier}/adapters/fetch`, isRequire, isNeeded }, from, false)
+    }
+    if (/^dotenv\b/.test(specifier) && existsSync(join(this.#project, '.env'))) {
+      this.left.add(join(this.#project, '.env'))
+    }
     return true
   }
 

@@ -2,9 +2,11 @@
  * `tsconfig.json` as the runtime reads it. Bun follows `extends` to other files but not into
  * packages, so what counts when code runs is put into one file, and that is deployed.
  */
+
 import { dirname, relative } from 'node:path'
 import { createPathsMatcher, getTsconfig, type TsConfigResult } from 'get-tsconfig'
 import { CliError } from './failure.ts'
+import { readSource } from './source.ts'
 
 /** The options that change what code does. */
 const runtimeOptions = [
@@ -21,9 +23,11 @@ const runtimeOptions = [
 /** Whether compiled code is what it is because of its options, and not like any other. */
 export function isCompiledBy(
   options: Readonly<Record<string, unknown>>,
-  { path, code }: { readonly path: string; readonly code: string },
+  { path, text, code }: Readonly<Record<'path' | 'text' | 'code', string>>,
 ): boolean {
   if (/\b__legacy(?:Decorate|Metadata)/.test(code)) return true
+  const mayAssignFields = options.useDefineForClassFields === false && /\bclass\b/.test(code)
+  if (mayAssignFields && readSource(path, text).code !== code) return true
   const { jsx, jsxFactory, jsxFragmentFactory, jsxImportSource } = options
   const isOwnJsx = jsx === 'react' || Boolean(jsxFactory ?? jsxFragmentFactory ?? jsxImportSource)
   return isOwnJsx && /\.[jt]sx$/i.test(path)
@@ -66,6 +70,8 @@ function optionsOf(
   const all = config.compilerOptions ?? {}
   const options: Record<string, unknown> = {}
   for (const name of runtimeOptions) if (all[name] !== undefined) options[name] = all[name]
+  // TypeScript's default for targets without class fields.
+  if (/^es(?:\d|201\d|202[01])$/i.test(all.target ?? '')) options.useDefineForClassFields ??= false
   const dir = dirname(path)
   const near = (absolute: string) => `./${relative(dir, absolute)}`
   // An inherited path begins where the file stands that has it. The pattern itself, with its star,

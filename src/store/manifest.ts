@@ -17,6 +17,8 @@ export interface Manifest {
   readonly listens?: true
   /** The code uses the `Deno` global. */
   readonly deno?: true
+  /** The entry runs as the main module, as under `node entry`, not as an imported one. */
+  readonly main?: true
   /** The `tsconfig.json` by which the runtime has to compile; absent: by its own rules. */
   readonly tsconfig?: string
   /** A framework's launcher, which loads the module and serves it. */
@@ -65,6 +67,7 @@ export function parseManifest(text: string): Manifest {
     ...(tsconfig === undefined ? {} : { tsconfig }),
     ...(fields.listens === true ? { listens: true } : {}),
     ...(fields.deno === true ? { deno: true } : {}),
+    ...(fields.main === true ? { main: true } : {}),
     ...(start === undefined ? {} : { start }),
   }
 }

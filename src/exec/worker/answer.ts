@@ -208,7 +208,7 @@ export async function inputFrom(request: Request): Promise<unknown> {
 }
 
 /** In the charset that the request declares; UTF-8 where there is none, or none that exists. */
-async function textOf(request: Request, type: string): Promise<string> {
+export async function textOf(request: Request | Blob, type: string): Promise<string> {
   const [, charset = 'utf-8'] = /;\s*charset="?([^\s;"]+)/.exec(type) ?? []
   if (/^utf-?8$/.test(charset)) return request.text()
   try {

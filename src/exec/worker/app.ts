@@ -15,6 +15,14 @@ export function hasRoutes(call: (...args: unknown[]) => unknown): boolean {
   return comparesPaths(text) || handsOn(text) || isOfApp(text)
 }
 
+/** An app's `fetch` on its own, or what an adapter makes of it: `req => app.fetch(req)`. */
+export function isAppFetch(call: unknown): boolean {
+  const text = Function.prototype.toString.call(call)
+  if (!/^(?:async\s*)?(?:function\b[^(]*)?\(?req(?:uest)?\b/.test(text)) return false
+  const isAdapter = /\.fetch\(req(?:uest)?[,)]|\bfetchRequestHandler\(/.test(text)
+  return isAdapter || (isOfApp(text) && /\breq(?:uest)?\.method\b/.test(text))
+}
+
 /** With paths as they are at home: one that begins with `/t/` knows fnd's own addresses. */
 function comparesPaths(text: string): boolean {
   if (/\bnew URLPattern\(|\bpathname\]/.test(text)) return true
@@ -28,7 +36,8 @@ function handsOn(text: string): boolean {
   const [, alone, first] = /^(?:async\s+)?(?:(\w+)\s*=>|[^(]*\(\s*(\w+))/.exec(text) ?? []
   const name = alone ?? first
   const handed = String.raw`\b(?!globalThis|self)\w+\.(?:fetch|handle|handler)\(\s*${name}\b`
-  return name !== undefined && new RegExp(handed).test(text)
+  // Adapters are plain functions: `fetchRequestHandler({ req, router })` of tRPC.
+  return name !== undefined && (new RegExp(handed).test(text) || /RequestHandler\(/.test(text))
 }
 
 /** `fetch: app.fetch`, which is bound to its app in one way or the other. */

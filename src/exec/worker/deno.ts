@@ -2,6 +2,7 @@
  * The part of the `Deno` global that HTTP functions use. Only code that names it gets it, since
  * packages take its presence for the whole runtime.
  */
+import { peerOf } from './peer.ts'
 import { upgradeWebSocket } from './websocket.ts'
 
 type Handler = (request: Request, info: object) => unknown
@@ -29,7 +30,7 @@ export function installDeno(): Promise<{ readonly default: object }> {
     if (handler === undefined) throw new TypeError('Deno.serve needs a handler')
     const addr = { transport: 'tcp', hostname: '0.0.0.0', port: options.port ?? 8000 }
     const fetch = (request: Request) => {
-      const hostname = request.headers.get('x-forwarded-for')?.split(',').at(-1)?.trim() ?? ''
+      const hostname = peerOf(request.headers.get('x-forwarded-for')) ?? ''
       const info = { remoteAddr: { ...addr, hostname, port: 0 } }
       return Promise.try(handler, request, info).catch(options.onError)
     }

@@ -2,14 +2,16 @@
  * What a module offers to be called: each platform has its own form, and people bring them all. The
  * exports say which it is; where two forms look alike, the names of the parameters decide.
  */
-import type { ServerForm } from './listen.ts'
+
 import type { RequestListener, Server } from 'node:http'
 import { answerResponse, answerValue, callerRequest, inputFrom, type Stamp } from './answer.ts'
-import { hasRoutes, isApp } from './app.ts'
+import { hasRoutes, isApp, isAppFetch } from './app.ts'
 import { Context } from './context.ts'
-import { type LambdaHandler, lambdaCaller } from './lambda.ts'
+import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
+import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
 import { isMethods, type Methods, methodsCaller } from './routes.ts'
+import { serviceWorker } from './service-worker.ts'
 
 export type Answer = Response | Promise<Response>
 export type Handle = (request: Request) => Answer
@@ -18,15 +20,15 @@ export type Handle = (request: Request) => Answer
  * Called by fnd's own server in the worker, or a server of Node that is called itself. An app has
  * routes of its own, which begin at its address.
  */
-export type Form =
-  | { readonly handle: Handle; readonly isApp?: boolean }
-  | ServerForm
+export type Form = { readonly handle: Handle; readonly isApp?: boolean } | ServerForm
 
 export interface FormParts {
   readonly env: Readonly<Record<string, string>>
   readonly stamp: Stamp
+  /** The module opens Fn's socket itself, so its named exports are no handlers. */
+  readonly isFdk: boolean
   /** Loads a package that the module's own code can load. */
-  readonly load: (name: string) => Record<string, unknown>
+  readonly load: (name: string) => Promise<Record<string, unknown>>
 }
 
 type Exports = Readonly<Record<string, unknown>>
@@ -37,17 +39,27 @@ export async function formOf(module: Exports, parts: FormParts): Promise<Form | 
     const form = await formOfExport(exported, parts)
     if (form !== undefined) return form
   }
-  const named = { ...(module.default as Exports | undefined), ...module }
-  if (typeof named.handler === 'function') {
-    const handle = lambdaCaller(named.handler as LambdaHandler, parts.env, parts.stamp)
-    return { handle, isApp: true }
+  if (parts.isFdk) return undefined
+  return formOfNamed({ ...(module.default as Exports | undefined), ...module }, parts)
+}
+
+async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | undefined> {
+  // Google, Firebase and the Serverless Framework let a function have any name.
+  const functions = new Set(Object.values(named).filter(one => typeof one === 'function'))
+  const [only] = functions.size === 1 ? functions : []
+  const handler = named.handler ?? named.lambdaHandler
+  if (isLambdaHandler(handler)) return lambdaForm(handler, parts)
+  if (isMethods(named)) {
+    const hasApp = [...functions].some(isAppFetch)
+    return { handle: webCaller(methodsCaller(named as Methods), parts, hasApp), isApp: hasApp }
   }
-  if (isMethods(named)) return { handle: webCaller(methodsCaller(named as Methods), parts, false) }
-  // Functions of Google and Firebase stand under a name of their own.
-  const functions = Object.values(named).filter(one => typeof one === 'function')
-  const [only] = functions
-  if (new Set(functions).size !== 1 || !isRequestListener(only)) return undefined
-  return { listener: withHelpers(only) }
+  const listener = [handler, only].find(isRequestListener)
+  const form = await formOfExport(listener ?? named.app ?? serviceWorker(), parts)
+  return form ?? (takesEvent(only) ? lambdaForm(only, parts) : undefined)
+}
+
+function lambdaForm(handler: LambdaHandler, { env, stamp }: FormParts): Form {
+  return { handle: lambdaCaller(handler, env, stamp), isApp: true }
 }
 
 /** Compilers to CommonJS put the default export into an object of its own. */
@@ -60,6 +72,7 @@ function candidatesOf(module: Exports): readonly unknown[] {
 async function formOfExport(exported: unknown, parts: FormParts): Promise<Form | undefined> {
   const app = exported as Exports | undefined | null
   if (app === undefined || app === null) return undefined
+  if (Object.hasOwn(app, 'createCaller')) return trpcForm(app, parts)
   const own = ownServerOf(app)
   if (own !== undefined) return own
   if (typeof app.fetch === 'function') return fetchForm(app, parts)
@@ -68,6 +81,7 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
   if (typeof exported !== 'function') return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
+  if (isAppFetch(call)) return { handle: webCaller(call, parts, true), isApp: true }
   if (isWebHandler(call)) {
     return { handle: webCaller(call, parts, false), isApp: hasRoutes(call) }
   }
@@ -75,6 +89,12 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
 }
 
 type Method = (...args: unknown[]) => unknown
+
+async function trpcForm(router: Exports, parts: FormParts): Promise<Form> {
+  const { fetchRequestHandler } = await parts.load('@trpc/server/adapters/fetch')
+  const fetch: Method = req => (fetchRequestHandler as Method)({ endpoint: '', req, router })
+  return { handle: webCaller(fetch, parts, true), isApp: true }
+}
 
 /** Exports whose WebSockets or routes work only in the server that they were written for. */
 function ownServerOf(app: Exports): ServerForm | undefined {
@@ -107,7 +127,7 @@ async function listenerOf(
   }
   // h3 before its version 2.
   if (Array.isArray(app.stack) && has('use', 'handler')) {
-    return (parts.load('h3').toNodeListener as Method)(app) as RequestListener
+    return ((await parts.load('h3')).toNodeListener as Method)(app) as RequestListener
   }
   // Hapi and Restify keep their server in a field.
   const server = [app, app.listener, app.server].find(isServer)

@@ -2,9 +2,12 @@
  * Handlers of AWS Lambda, called as behind an HTTP API or a function URL: events of version 2.0, to
  * which the fields of version 1.0 are added where both have none of the same name.
  */
+
 import type { PassThrough } from 'node:stream'
 import type { Stamp } from './answer.ts'
 import { answerResponse, answerValue, callerRequest, inputFrom, isTrigger } from './answer.ts'
+import { isRequestListener } from './node.ts'
+import { peerOf } from './peer.ts'
 
 type Env = Readonly<Record<string, string>>
 type Callback = (error: unknown, value?: unknown) => void
@@ -39,6 +42,16 @@ export const awslambda = {
       return stream
     },
   },
+}
+
+/** For an export named `handler`, which others than Lambda give to `(req, res)`. */
+export function isLambdaHandler(call: unknown): call is LambdaHandler {
+  return typeof call === 'function' && (streams in call || !isRequestListener(call))
+}
+
+/** For an export of any other name. */
+export function takesEvent(call: unknown): call is LambdaHandler {
+  return typeof call === 'function' && (streams in call || /^[^(]*\(_?event\b/.test(String(call)))
 }
 
 export function lambdaCaller(
@@ -117,7 +130,7 @@ async function eventOf(request: Request): Promise<object> {
         method,
         path,
         protocol: 'HTTP/1.1',
-        sourceIp: headers['x-forwarded-for']?.split(',').at(-1)?.trim() ?? '127.0.0.1',
+        sourceIp: peerOf(headers['x-forwarded-for']) ?? '127.0.0.1',
         userAgent: headers['user-agent'] ?? '',
       },
       requestId: headers['fn-call-id'] ?? '',
@@ -184,12 +197,12 @@ async function streamed(
   }
   const begun = new Promise(resolve => stream.once('readable', resolve).once('end', resolve))
   const call = handler as unknown as (event: unknown, out: Stream, context: object) => unknown
-  const done = Promise.resolve(call(event, stream, context)).then(() => stream.end())
+  const done = Promise.resolve(call(event, stream, context))
   done.catch(error => {
     console.error('Error in function:', error)
     stream.destroy(error as Error)
   })
-  await Promise.race([begun, done])
+  await Promise.race([begun, done.then(() => begun)])
   const answer = stream[prelude] ?? { headers: { 'content-type': type } }
   return new Response(Readable.toWeb(stream) as unknown as ReadableStream, {
     status: answer.statusCode ?? 200,

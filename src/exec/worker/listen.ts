@@ -2,10 +2,12 @@
  * Servers that the code starts itself. They ask for a port; here they get a socket of their
  * instance, so that many of them run beside each other, and fnd calls them as any proxy would.
  */
+
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { basename, dirname, join } from 'node:path'
+import { peerOf } from './peer.ts'
 
 const socketName = 'http.sock'
 
@@ -76,6 +78,7 @@ export class Listening {
         unix: this.#place(),
       } as never) as unknown as Options
       Object.defineProperties(server, {
+        requestIP: { value: requestIP },
         port: { value: port },
         hostname: { value: hostname },
         url: { value: new URL(`http://${hostname}:${port}/`) },
@@ -103,10 +106,10 @@ export class Listening {
   /** Serves what the code exported and did not start. */
   serve(form: ServerForm): Promise<void> {
     if ('listen' in form) {
-form.listen(Number(process.env.PORT))
-return this.begun
-}
-const exported = form.listener
+      form.listen(Number(process.env.PORT))
+      return this.begun
+    }
+    const exported = form.listener
     const { createServer } = require('node:http') as typeof import('node:http')
     const server = typeof exported === 'function' ? createServer(exported) : exported
     this.#listen(server, Number(process.env.PORT ?? 0), path => server.listen({ path }))
@@ -118,12 +121,14 @@ const exported = form.listener
     const { calls, ended } = this.#options
     const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
     server.emit = (event: string, ...args: unknown[]) => {
-      if (event !== 'request') return emit(event, ...args)
+      if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
       const [request, response] = args as [
-        { headers: Record<string, string> },
+        { headers: Record<string, string>; socket: object },
         { once(event: string, then: () => void): void },
       ]
       const callId = request.headers['fn-call-id'] ?? ''
+      const value = peerOf(request.headers['x-forwarded-for'])
+      Object.defineProperty(request.socket, 'remoteAddress', { value, configurable: true })
       response.once('close', () => ended(callId))
       return calls.run(callId, emit, event, ...args)
     }
@@ -163,6 +168,12 @@ const exported = form.listener
       Object.entries(route).map(([name, one]) => [name, this.#wrapped(one)]),
     )
   }
+}
+
+function requestIP({ headers }: Request): Bun.SocketAddress | null {
+  const address = peerOf(headers.get('x-forwarded-for'))
+  if (address === undefined) return null
+  return { address, family: address.includes(':') ? 'IPv6' : 'IPv4', port: 0 }
 }
 
 /**

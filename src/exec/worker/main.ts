@@ -4,18 +4,19 @@
  * stdin, imports the bundle, and shows its socket. It trusts nothing it imports, and fnd trusts
  * nothing it says: whatever isolates the function was done before this program began.
  */
-import { installDeno } from './deno.ts'
-import { FunctionSocket, serveHandshake } from './websocket.ts'
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, closeSync, openSync, readSync, renameSync, symlinkSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { basename, dirname, join } from 'node:path'
 import type { Manifest } from '../../store/manifest.ts'
 import { answerError } from './answer.ts'
+import { installDeno } from './deno.ts'
 import { type Answer, formOf, type Handle } from './forms.ts'
 import { Listening } from './listen.ts'
 import { CallOutput } from './output.ts'
 import { installRuntime } from './runtime.ts'
+import { FunctionSocket, serveHandshake } from './websocket.ts'
 
 /** The line that turns a spare into an instance. */
 export interface WorkerJob {
@@ -23,7 +24,7 @@ export interface WorkerJob {
   readonly env: Readonly<Record<string, string>>
   /** Where the bundle is. */
   readonly cwd: string
-  readonly manifest: Pick<Manifest, 'entry' | 'cwd' | 'start' | 'listens' | 'deno'>
+  readonly manifest: Omit<Manifest, 'version'>
   readonly version: string
 }
 
@@ -153,13 +154,15 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   if (manifest.listens === true) listening.installNode()
   const entry = join(cwd, manifest.entry)
   process.argv = [process.execPath, entry]
+  if (manifest.main === true) Object.assign(Bun, { main: entry })
   // A server may take calls before its module is through, which it may never be.
   const module = await Promise.race([
     manifest.deno === true ? importForDeno(entry) : import(entry),
     listening.begun.then(() => Bun.sleep(settleMs)),
   ])
-  const load = (name: string) => createRequire(entry)(name)
-  const form = listening.hasBegun ? undefined : await formOf(module ?? {}, { env, stamp, load })
+  const load = (name: string) => loadPackage(name, entry)
+  const parts = { env, stamp, load, isFdk: manifest.form === 'fdk' }
+  const form = listening.hasBegun ? undefined : await formOf(module ?? {}, parts)
   if (form !== undefined && 'handle' in form) {
     handle = form.handle
     const dir = dirname(listener)
@@ -176,6 +179,15 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
     if (!listening.hasBegun) await listening.serve(form)
   } else await untilListening(listening, cwd, manifest)
   listening.show()
+}
+
+/** A package may have a build for `import` and one for `require`; only the used one is deployed. */
+async function loadPackage(name: string, entry: string): Promise<Record<string, unknown>> {
+  try {
+    return createRequire(entry)(name)
+  } catch {
+    return await import(Bun.resolveSync(name, dirname(entry)))
+  }
 }
 
 /** The module's own exports, or what it gives to `Deno.serve`. */
@@ -208,7 +220,9 @@ async function untilListening(
   process.on('unhandledRejection', () => {
     if (!listening.hasBegun) process.exit(1)
   })
-  const isIdle = idle().then(() => true)
+  // A module that keeps a connection open never falls idle.
+  const waits = start === undefined ? [idle()] : [idle(), Bun.sleep(settleMs)]
+  const isIdle = Promise.race(waits).then(() => true)
   if (!(await Promise.race([listening.begun, isIdle]))) return
   if (start === undefined) return giveUpSoon()
   const file = join(cwd, start.entry)

@@ -1,5 +1,7 @@
-/** Handlers of Node, `(request, response)`, with what Vercel and Next.js add to both. */
+/** Handlers of Node, `(request, response)`, with what Vercel and Google add to both. */
+
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
+import { textOf as decoded } from './answer.ts'
 
 type Call = (...args: unknown[]) => unknown
 
@@ -27,7 +29,9 @@ export function isRequestListener(call: unknown): call is Call {
 /** Whether the handler wants the body read for it, and does not read it itself. */
 function wantsBody(call: Call): boolean {
   const text = textOf(call)
-  return /\bbody\b/.test(text) && !/\.(?:on|pipe|setEncoding)\(|\bfor await\b/.test(text)
+  return (
+    /\b(?:body|rawBody)\b/.test(text) && !/\.(?:on|pipe|setEncoding)\(|\bfor await\b/.test(text)
+  )
 }
 
 export function withHelpers(call: Call): RequestListener {
@@ -36,10 +40,11 @@ export function withHelpers(call: Call): RequestListener {
     addAnswers(response)
     addParts(request)
     const run = async () => {
-      if (isRead) Object.assign(request, { body: await bodyOf(request) })
+      if (isRead && !(await addBody(request)))
+        return void response.writeHead(400).end('Invalid JSON')
       const value = await call(request, response)
       // As micro has it: what is returned is the answer, unless there was one.
-      if (value !== undefined && !response.headersSent && !response.writableEnded) {
+      if (isData(value) && !response.headersSent && !response.writableEnded) {
         ;(response as Answering).send(value)
       }
     }
@@ -51,8 +56,18 @@ export function withHelpers(call: Call): RequestListener {
   }
 }
 
+/** Not the timer or stream that an arrow function happens to return before it has answered. */
+function isData(value: unknown): boolean {
+  if (typeof value !== 'object') return typeof value === 'string'
+  if (value === null || Array.isArray(value) || value instanceof Uint8Array) return true
+  return Object.getPrototypeOf(value) === Object.prototype
+}
+
 interface Answering extends ServerResponse {
   status(code: number): Answering
+  set(name: string | Record<string, string>, value?: string): Answering
+  type(type: string): Answering
+  sendStatus(code: number): Answering
   send(value: unknown): Answering
   json(value: unknown): Answering
   redirect(status: number | string, url?: string): Answering
@@ -64,6 +79,14 @@ function addAnswers(plain: ServerResponse): void {
     response.statusCode = code
     return response
   }
+  response.set = (name, value = '') => {
+    const all = typeof name === 'string' ? { [name]: value } : name
+    for (const [own, text] of Object.entries(all)) response.setHeader(own, text)
+    return response
+  }
+  response.type = type =>
+    response.set('content-type', type.includes('/') ? type : Bun.file(`file.${type}`).type)
+  response.sendStatus = code => response.status(code).end()
   response.json = value => {
     if (!response.hasHeader('content-type')) {
       response.setHeader('content-type', 'application/json; charset=utf-8')
@@ -72,6 +95,8 @@ function addAnswers(plain: ServerResponse): void {
     return response
   }
   response.send = value => {
+    const isUntyped = !response.headersSent && !response.hasHeader('content-type')
+    if (typeof value === 'string' && isUntyped) response.type('text/html; charset=utf-8')
     if (typeof value === 'string' || value instanceof Uint8Array) response.end(value)
     else if (value === undefined || value === null) response.end()
     else response.json(value)
@@ -105,20 +130,34 @@ function addParts(request: IncomingMessage): void {
     })
     return Object.fromEntries(all)
   })
+  lazily('path', () => request.url?.split('?')[0])
+  lazily('get', () => (name: string) => request.headers[name.toLowerCase()])
   lazily('cookies', () => {
     return Object.fromEntries(new Bun.CookieMap(request.headers.cookie ?? ''))
   })
 }
 
-async function bodyOf(request: IncomingMessage): Promise<unknown> {
+/** False for a body that is declared as JSON and is not. */
+async function addBody(request: IncomingMessage): Promise<boolean> {
   const chunks: Uint8Array[] = []
   for await (const chunk of request) chunks.push(chunk as Uint8Array)
-  const bytes = Buffer.concat(chunks)
-  const type = request.headers['content-type'] ?? ''
-  if (bytes.length === 0) return undefined
-  if (/^application\/([\w.-]+\+)?json\b/.test(type)) return JSON.parse(bytes.toString())
-  if (type.startsWith('application/x-www-form-urlencoded')) {
-    return Object.fromEntries(new URLSearchParams(bytes.toString()))
+  const rawBody = Buffer.concat(chunks)
+  const type = (request.headers['content-type'] ?? '').toLowerCase()
+  try {
+    Object.assign(request, { rawBody, body: await bodyOf(rawBody, type) })
+    return true
+  } catch (cause) {
+    if (!(cause instanceof SyntaxError)) throw cause
+    return false
   }
-  return type.startsWith('text/') ? bytes.toString() : bytes
+}
+
+async function bodyOf(bytes: Buffer, type: string): Promise<unknown> {
+  if (bytes.length === 0) return undefined
+  const text = () => decoded(new Blob([bytes]), type)
+  if (/^application\/([\w.-]+\+)?json\b/.test(type)) return JSON.parse(await text())
+  if (type.startsWith('application/x-www-form-urlencoded')) {
+    return Object.fromEntries(new URLSearchParams(await text()))
+  }
+  return type.startsWith('text/') ? text() : bytes
 }

@@ -21,7 +21,7 @@ export function methodsCaller(methods: Methods): (...args: unknown[]) => unknown
     }
     return takesEvent(handler)
       ? handler(eventOf(request as Request, env), undefined)
-      : handler(withUrl(request as Request), { params: {} })
+      : handler(withUrl(request as Request), { params: paramsOf(request as Request) })
   }
 }
 
@@ -32,11 +32,15 @@ function takesEvent(handler: Handler): boolean {
   return /\b(?:request|url|params|cookies|locals|platform)\b/.test(parts)
 }
 
+function paramsOf({ headers }: Request): Record<string, string> {
+  return Object.fromEntries(new URLSearchParams(headers.get('fnd-params') ?? ''))
+}
+
 function eventOf(request: Request, env: unknown): object {
   return {
     request,
     url: new URL(request.url),
-    params: {},
+    params: paramsOf(request),
     locals: {},
     platform: { env },
     fetch,

@@ -1,11 +1,14 @@
 /** What the code finds besides what Bun offers, so that it runs as where it comes from. */
-import { WebSocketPair } from './websocket.ts'
+
 import { readdirSync, readFileSync } from 'node:fs'
 import { awslambda } from './lambda.ts'
+import { installFetchEvents } from './service-worker.ts'
+import { WebSocketPair } from './websocket.ts'
 
 export function installRuntime(): void {
   Object.assign(globalThis, { awslambda, WebSocketPair })
   installFetch()
+  installFetchEvents()
   if (process.pid === 1) process.on('SIGCHLD', reapLater)
 }
 

@@ -25,7 +25,9 @@ export class FunctionSocket extends EventTarget {
     const handshake = handshakes.getStore()
     if (handshake !== undefined) handshake.socket = this
     for (const type of ['open', 'message', 'close']) {
-      this.addEventListener(type, event => Reflect.get(this, `on${type}`)?.call(this, event))
+      this.addEventListener(type, event =>
+        Reflect.get(this as object, `on${type}`)?.call(this, event),
+      )
     }
   }
 

@@ -1,0 +1,70 @@
+/** Reads from a module's code how it has to be started, for the manifest of its bundle. */
+import { relative } from 'node:path'
+import type { Manifest } from '../store/manifest.ts'
+import { installedProgram, type StartScript, startScriptOf } from './entry.ts'
+import type { Traced } from './trace.ts'
+
+/** Calls that a module takes at a time unless told otherwise: it mostly waits. */
+const moduleConcurrency = 100
+
+const defaultExport = /\bexport default\b|\bas default\b/
+const namedHandler = /\bexports?\b[^;]*\b(?:handler|GET|POST)\b/
+const listens = /\b(?:listen|serve)\b/
+
+/** The program that serves a module which neither exports a handler nor listens. */
+export function starterOf(
+  project: string,
+  entry: string,
+  { own }: Traced,
+): StartScript | undefined {
+  const code = own.get(entry) ?? ''
+  const google = [...own.values()].find(one => /functions-framework['"]/.test(one))
+  const target = /\b(?:http|cloudEvent)\)?\(\s*['"]([\w-]+)['"]/.exec(google ?? '')?.[1]
+  const isServing =
+    defaultExport.test(code) ||
+    namedHandler.test(code) ||
+    code.includes('module.exports') ||
+    [...own.values()].some(one => listens.test(one))
+  if (target === undefined && isServing) return undefined
+  const script = startScriptOf(project)
+  if (script !== undefined && script.file !== entry) return script
+  const file = target === undefined ? undefined : installedProgram(project, 'functions-framework')
+  if (file === undefined) return undefined
+  return { file, args: [`--target=${target}`, `--source=${relative(project, entry)}`] }
+}
+
+type Launch = Pick<Manifest, 'listens' | 'deno' | 'main' | 'form' | 'concurrency'>
+
+export function launchOf(entry: string, traced: Traced): Launch {
+  const code = traced.own.get(entry) ?? ''
+  const all = [...traced.own.values()]
+  const isFdk =
+    [...traced.files.keys()].some(path => /@fnproject[\\/]fdk[\\/]/.test(path)) ||
+    all.some(one => one.includes('FN_LISTENER'))
+  return {
+    ...(traced.isServer ? { listens: true } : {}),
+    ...(all.some(needsDeno) ? { deno: true } : {}),
+    ...(runsAsMain(code) ? { main: true } : {}),
+    ...(isFdk ? { form: 'fdk' } : { concurrency: isLambda(code) ? 1 : moduleConcurrency }),
+  }
+}
+
+/** Code that asks whether there is a `Deno` also runs without. */
+function needsDeno(code: string): boolean {
+  return (
+    /\bDeno\.\w+[.(]/.test(code) && !/\btypeof Deno\b|\bglobalThis\.Deno\b|"Deno" in\b/.test(code)
+  )
+}
+
+/** Behind `if (import.meta.main)` a server starts itself, but a handler has its command line. */
+function runsAsMain(code: string): boolean {
+  if (!/\b(?:import\.meta|require)\.main\b/.test(code) || defaultExport.test(code)) return false
+  return listens.test(code) || !/\bexports?\b/.test(code)
+}
+
+/** Lambda gives an instance one event at a time, and handlers rely on that. */
+function isLambda(code: string): boolean {
+  if (defaultExport.test(code) || /\bmodule\.exports = [^{]|\.listen\(|\bserve\(/.test(code))
+    return false
+  return /\bexports?\b[^;]*(?:\b(?:lambdaH|h)andler\b|\(_?event\b)/.test(code)
+}

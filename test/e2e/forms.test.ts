@@ -1,0 +1,120 @@
+/** Variants of the forms in docs/functions.md, through the compiled command line and a node. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd } from './fnd.ts'
+import { deployFiles, type Files } from './project.ts'
+
+setDefaultTimeout(60_000)
+
+let fnd: Fnd
+let count = 0
+beforeAll(async () => {
+  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+})
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+/** Deploys the first of the files from a directory of their own. */
+function deploy(code: string | Files, ...flags: string[]): Promise<string> {
+  count += 1
+  const given = typeof code === 'string' ? { 'main.ts': code } : code
+  const files = Object.entries(given).map(([name, text]) => [`f${count}/${name}`, text] as const)
+  const args = [...flags, files[0]?.[0] ?? '', '--name', `f${count}`]
+  return deployFiles(fnd, Object.fromEntries(files), ...args)
+}
+
+const textAt = async (url: string, init?: RequestInit) => (await fetch(url, init)).text()
+
+const hono = `import { Hono } from 'hono'
+  import { handle } from 'hono/vercel'
+  const app = new Hono().get('/below', c => c.text('fine'));`
+
+const apps: Record<string, string | Files> = {
+  'an app exported by name': `${hono} export { app }`,
+  "an app's fetch alone": `${hono} export default app.fetch`,
+  "Vercel's adapter": `${hono} export default handle(app)`,
+  'an app behind GET': `${hono} export const GET = handle(app)`,
+  "Bun's routes": `export default { routes: { '/below': () => new Response('fine') } }`,
+  'a fetch event': `addEventListener('fetch', event => event.respondWith(new Response('fine')))`,
+  'a Lambda handler of any name': `export const hi = async event => ({ statusCode: 200, body: 'fine' })`,
+  'a Lambda stream that outlives its handler': `
+    export const handler = awslambda.streamifyResponse(async (event, out) => {
+      out.write('fi')
+      setTimeout(() => out.end('ne'), 20)
+    })`,
+  'a handler that returns a timer': `export const handler = (req, res) => setTimeout(() => res.end('fine'), 20)`,
+  'a server behind import.meta.main': `if (import.meta.main) Bun.serve({ fetch: () => new Response('fine') })`,
+  'a server behind require.main': {
+    'main.cjs': `const server = require('http').createServer((_, res) => res.end('fine'))
+      if (require.main === module) server.listen(3000)`,
+  },
+  'static files': {
+    'main.ts': `import { Hono } from 'hono'
+      import { serveStatic as files } from 'hono/bun'
+      export default new Hono().use(files({ root: './public' }))`,
+    'public/below': 'fine',
+  },
+}
+
+test.each(Object.entries(apps))('%s answers below its address', async (_, code) => {
+  expect(await textAt(`${await deploy(code)}/below`)).toBe('fine')
+})
+
+const functions: Record<string, string | Files> = {
+  'a command line of its own': `export default () => 'fine'; if (import.meta.main) process.exit(1)`,
+  'a script that it runs': {
+    'main.ts': `export default () => Bun.spawnSync(['sh', 'say.sh']).stdout`,
+    'say.sh': 'printf fine',
+  },
+  'a JSX pragma': {
+    'main.tsx': `/** @jsxImportSource hono/jsx */\nexport default () => String(<>fine</>)`,
+  },
+  'a target without class fields': {
+    'main.ts': `class Base { text = 'fine' }
+      class Model extends Base { text: string }
+      export default () => new Model().text`,
+    'tsconfig.json': '{ "compilerOptions": { "target": "ES2020" } }',
+  },
+}
+
+test.each(Object.entries(functions))('a function with %s answers', async (_, code) => {
+  expect(await textAt(await deploy(code))).toBe('fine')
+})
+
+test.each([
+  'export default (req, res) => res.end(req.socket.remoteAddress)',
+  'Bun.serve({ fetch: (request, server) => new Response(server.requestIP(request).address) })',
+  'Deno.serve((_, info) => new Response(info.remoteAddr.hostname))',
+])('a server sees the address of the connection, not a claimed one: %s', async code => {
+  const headers = { 'x-forwarded-for': '192.0.2.1' }
+  expect(await textAt(await deploy(code), { headers })).toBe('127.0.0.1')
+})
+
+test('a route handler gets the parameters of its address', async () => {
+  await deploy('export const GET = (_, { params }) => Response.json(params)', '--path', '/u/:id')
+  expect(await textAt(`${fnd.url}/t/default/u/a%20b`)).toBe('{"id":"a b"}')
+})
+
+test('(req, res) has the common helpers of Express, and a body in its charset', async () => {
+  const url = await deploy(`export default (req, res) => req.body === undefined
+    ? res.sendStatus(418)
+    : res.set({ 'x-a': req.get('X-A') }).type('css').send(req.path + req.body + req.rawBody.length)`)
+  const post = (type: string, body: string | Uint8Array) =>
+    fetch(`${url}/p?q`, { method: 'POST', headers: { 'content-type': type, 'x-a': 'b' }, body })
+  const answer = await post('text/plain; charset=latin1', Uint8Array.of(0xfc))
+  expect([await answer.text(), answer.headers.get('x-a')]).toEqual(['/pü1', 'b'])
+  expect(answer.headers.get('content-type')).toStartWith('text/css')
+  expect((await post('application/json', '{')).status).toBe(400)
+  expect((await fetch(url)).status).toBe(418)
+})
+
+test.each([
+  ['byte order mark', '\ufeff#!/bin/sh\n'],
+  ['CRLF', '#!/bin/sh\r\n'],
+  ['no #! line', 'print(1)\n'],
+])('a script that cannot be executed is refused: %s', async (reason, run) => {
+  await expect(deploy({ run }, '--exec')).rejects.toThrow(reason)
+})
+
+test('an import of another runtime is refused by name', async () => {
+  const reason = /main.ts:1:8: .*cloudflare:workers.* needs another runtime/
+  await expect(deploy(`import 'cloudflare:workers'`)).rejects.toThrow(reason)
+})
