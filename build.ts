@@ -1,11 +1,21 @@
 /**
  * Makes dist/fnd: one executable that holds Bun, the program, the LMDB addon and all assets.
  * `bun build.ts [--target linux-x64|linux-arm64|linux-x64-musl|linux-arm64-musl] [--outfile PATH]
- * [--command-version N]`; the last for tests of upgrades.
+ * [--release DIR] [--command-version N]`; the last for tests of upgrades.
  * See docs/building.md for what each target needs.
  */
+
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, readFileSync, realpathSync, renameSync, rmSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
+import { createRequire } from 'node:module'
 import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { BunPlugin } from 'bun'
@@ -40,8 +50,15 @@ function hostTarget(): Target {
   return found
 }
 
+/** Where fnd is another project's dependency, its own dependencies may lie further up. */
+function installedAt(name: string): string {
+  const folders = createRequire(import.meta.path).resolve.paths(name) ?? []
+  const found = folders.map(folder => join(folder, name)).find(path => existsSync(path))
+  return found ?? join(root, 'node_modules', name)
+}
+
 function installedVersion(name: string): string {
-  const path = join(root, 'node_modules', name, 'package.json')
+  const path = join(installedAt(name), 'package.json')
   return (JSON.parse(readFileSync(path, 'utf8')) as { version: string }).version
 }
 
@@ -50,7 +67,7 @@ function installedVersion(name: string): string {
  * npm, in the version of `sibling`, and kept under node_modules/.cache.
  */
 function foreignPackage(name: string, sibling: string): string {
-  const installed = join(root, 'node_modules', name)
+  const installed = installedAt(name)
   if (existsSync(join(installed, 'package.json'))) return installed
   const version = installedVersion(sibling)
   const folder = join(root, 'node_modules/.cache/fnd-build', `${name}-${version}`)
@@ -183,12 +200,14 @@ function programsPlugin(worker: string, diskThread: string): BunPlugin {
 function commitOf(): string {
   const given = process.env.FND_COMMIT
   if (given !== undefined && given !== '') return given
+  // An installed package may lie inside another project's repository.
+  if (!existsSync(join(root, '.git'))) return 'unknown'
   const git = (...args: string[]) =>
     execFileSync('git', args, { cwd: root, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
   try {
     return git('rev-parse', '--short', 'HEAD').trim()
   } catch {
-    // No git, or no repository: a source archive builds too.
+    // A machine without git builds too.
     return 'unknown'
   }
 }
@@ -248,31 +267,54 @@ export async function build(options: BuildOptions): Promise<void> {
   }
 }
 
+async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
+  const { outfile, target } = options
+  const startedMs = performance.now()
+  await build({ entry: join(root, 'src/main.ts'), ...options })
+  const megabytes = (Bun.file(outfile).size / 1e6).toFixed(0)
+  const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
+  console.error(`${outfile}: ${target.name}, ${megabytes} MB, built in ${seconds} s`)
+}
+
+/** One executable for each target, and their checksums as `sha256sum -c` reads them. */
+async function release(dir: string, chosen: readonly Target[]): Promise<void> {
+  let sums = ''
+  for (const target of chosen) {
+    const name = `fnd-${manifest.version}-${target.name}`
+    await buildFnd({ outfile: join(dir, name), target })
+    sums += `${Bun.CryptoHasher.hash('sha256', readFileSync(join(dir, name)), 'hex')}  ${name}\n`
+  }
+  writeFileSync(join(dir, 'SHA256SUMS'), sums)
+  writeFileSync(join(dir, 'LICENSE'), readFileSync(join(root, 'LICENSE')))
+}
+
+function usage(text: string): never {
+  console.error(text)
+  process.exit(2)
+}
+
 if (import.meta.main) {
   const { values } = parseArgs({
     options: {
       target: { type: 'string' },
       outfile: { type: 'string' },
+      release: { type: 'string' },
       'command-version': { type: 'string' },
     },
   })
   const host = hostTarget()
-  const target = targets.find(({ name }) => name === (values.target ?? host.name))
-  if (target === undefined) {
-    console.error(`--target is one of ${targets.map(({ name }) => name).join(', ')}`)
-    process.exit(2)
-  }
-  const suffix = target.name === host.name ? '' : `-${target.name}`
-  const outfile = resolve(values.outfile ?? join(root, 'dist', `fnd${suffix}`))
+  const target =
+    targets.find(({ name }) => name === (values.target ?? host.name)) ??
+    usage(`--target is one of ${targets.map(({ name }) => name).join(', ')}`)
   const commandVersion = Number(values['command-version'] ?? 0)
   if (!Number.isSafeInteger(commandVersion) || commandVersion < 0 || commandVersion > 255) {
-    console.error('--command-version is a whole number up to 255')
-    process.exit(2)
+    usage('--command-version is a whole number up to 255')
   }
-  const startedMs = performance.now()
-  const raised = commandVersion === 0 ? {} : { commandVersion }
-  await build({ entry: join(root, 'src/main.ts'), outfile, target, ...raised })
-  const megabytes = (Bun.file(outfile).size / 1e6).toFixed(0)
-  const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
-  console.error(`${outfile}: ${target.name}, ${megabytes} MB, built in ${seconds} s`)
+  if (values.release === undefined) {
+    const suffix = target.name === host.name ? '' : `-${target.name}`
+    const outfile = resolve(values.outfile ?? join(root, 'dist', `fnd${suffix}`))
+    await buildFnd({ outfile, target, ...(commandVersion === 0 ? {} : { commandVersion }) })
+  } else if (values.outfile !== undefined || commandVersion > 0) {
+    usage('--release takes neither --outfile nor --command-version')
+  } else await release(resolve(values.release), values.target === undefined ? targets : [target])
 }

@@ -3,13 +3,16 @@
  * place by an install script; where such scripts are off, the executable still lies in the package
  * of the platform, so it is looked for there too. Plain Node, because it runs before Bun does.
  */
+
 import { spawn } from 'node:child_process'
 import { existsSync, statSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { constants } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-const modules = join(dirname(dirname(fileURLToPath(import.meta.url))), 'node_modules')
+/** Where fnd is another project's dependency, Bun may lie further up. */
+const moduleFolders = createRequire(import.meta.url).resolve.paths('bun')
 
 /** The placeholder, which the install script of `bun` replaces, is a few hundred bytes long. */
 const executableBytesMin = 1024 * 1024
@@ -27,13 +30,13 @@ export function bunPath() {
   const cpu = process.arch === 'arm64' ? 'aarch64' : process.arch
   const platform = `bun-${process.platform}-${cpu}`
   const packages = isMusl() ? [`${platform}-musl`] : [platform]
-  const paths = [
+  const paths = moduleFolders.flatMap(modules => [
     join(modules, 'bun', 'bin', 'bun.exe'),
     ...packages.map(name => join(modules, '@oven', name, 'bin', 'bun')),
-  ]
+  ])
   const found = paths.find(isExecutable)
   if (found === undefined) {
-    throw new Error(`no Bun in node_modules; looked at ${paths.join(', ')}. Run: npm install`)
+    throw new Error(`no Bun for ${platform} in node_modules. Run: npm install`)
   }
   return found
 }
