@@ -1,8 +1,7 @@
 /**
  * Runs what lies beside the repository, where it does: etcd's scenarios for the Raft core, what
  * released versions promised, functions as people have them, and small things that must come out
- * right. Ends with one line, `N passed, N failed`. What is not right yet is named here, and fails
- * the run once it is, so that it is taken off the list.
+ * right. Ends with one line, `N passed, N failed`.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -11,10 +10,6 @@ import { join } from 'node:path'
 const shared = join(import.meta.dirname, '../../shared')
 const root = join(import.meta.dirname, '..')
 const binary = 'dist/fnd'
-
-const notYet = new Set(['zoo websocket-ws', 'cases busy-instance'])
-/** Depend on how busy the machine is: they may come out right all the same. */
-const uncertain = new Set(['cases busy-instance'])
 
 const shim = ['--', 'node', 'scripts/bun.mjs', 'test/raft/conformance/shim.ts']
 const checks = [
@@ -39,18 +34,12 @@ function run({ name, program, args }) {
   const seconds = Math.round((performance.now() - startedMs) / 1000)
   const lines = stdout.split('\n')
   const wrong = lines.filter(line => /^(WRONG|FAIL) /.test(line))
-  const isKnown = line => notYet.has(`${name} ${line.split(/[ :]+/)[1]}`)
-  const news = wrong.filter(line => !isKnown(line))
-  const mended = [...notYet].filter(
-    one => one.startsWith(`${name} `) && !uncertain.has(one) && wrong.every(line => !isKnown(line)),
-  )
-  const isRight = news.length + mended.length === 0 && (status === 0 || wrong.length > 0)
+  const isRight = status === 0 && wrong.length === 0
   if (isRight) passed += 1
   else failed += 1
   const summary = lines.findLast(line => line.trim() !== '') ?? stderr.trim().slice(-2000)
   console.log(`${isRight ? 'ok   ' : 'FAIL '} ${name}: ${summary}, ${seconds} s`)
-  for (const line of wrong) console.log(`  ${isKnown(line) ? 'not yet: ' : ''}${line}`)
-  for (const one of mended) console.log(`  right now, so take it off the list: ${one}`)
+  for (const line of wrong) console.log(`  ${line}`)
   if (!isRight && wrong.length === 0) console.log(`${stdout.slice(-4000)}\n${stderr.slice(-4000)}`)
 }
 

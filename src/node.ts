@@ -343,7 +343,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   const invoke = {
     unexpected: makeUnexpected({ log, ids, onBug }),
     routes: store.routes,
-    invoker: balancing.balancer,
+    invoker: balancing.webSockets,
     enqueue: queued.enqueue,
     explain: { isAllowed: makeIsAdmin(config, token), routeOf: balancing.routeText },
     limits: config.limits,
@@ -389,7 +389,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
       ? (request: Request) => host(request) ?? api.fetch(request)
       : pastRouter(host, directInvoke(invoke), directGateway(invoke), api.fetch)
   const options = { hostname: config.host, port: config.port, idleTimeout: idleS, fetch }
-  const server = await openListener(config, options, log)
+  const server = await openListener(config, balancing.webSockets.addTo(options), log)
   // Routes that stream for long ask it to lift the timeout of their connection.
   api.server = server.bun
   return server

@@ -190,7 +190,8 @@ export function answer(call: AnsweredCall, reply: Reply, method: string): Respon
     passedOn.set(reply.headers, passed)
   }
   const { status } = passed
-  if (!Number.isInteger(status) || status < 200 || status > 599) {
+  // The reply's own status is 101 for an accepted WebSocket, and 200 otherwise.
+  if (!Number.isInteger(status) || status < reply.status || status > 599) {
     if (reply.body instanceof ReadableStream) void reply.body.cancel()
     return failure(new FndError('function-response-invalid'), callHeaders(call))
   }

@@ -27,9 +27,10 @@ export class WebSockets<Route> implements Invoker<Route> {
     this.#invoker = invoker
   }
 
-  /** The handlers of a server that answers with `fetch`, and takes WebSockets too. */
-  around(fetch: Fetch): Required<Pick<ServerOptions, 'fetch' | 'websocket'>> {
+  /** The options of a server that takes WebSockets too. */
+  addTo({ fetch, ...options }: ServerOptions): ServerOptions {
     return {
+      ...options,
       websocket: tunnelHandler,
       fetch: (request, server) =>
         asksForWebSocket(request) ? this.#upgrade(fetch, request, server) : fetch(request, server),
@@ -66,7 +67,7 @@ export class WebSockets<Route> implements Invoker<Route> {
     if (!server.upgrade(request, { headers, data: tunnel })) {
       // A stream that has failed meanwhile needs no cancelling.
       frames.cancel().catch(() => undefined)
-      return failure(new FndError('websocket-invalid'))
+      return failure(new FndError('client-gone'))
     }
     this.#open.add(tunnel)
     void tunnel.run(frames).finally(() => this.#open.delete(tunnel))
@@ -82,7 +83,7 @@ function asksForWebSocket(request: Request): boolean {
 /** RFC 6455 §4.2.1 and §4.4. */
 function refusalOf(headers: Headers): Response | undefined {
   const refuse = (detail: string) =>
-    failure(new FndError('websocket-invalid', { detail }), [['Sec-WebSocket-Version', '13']])
+    failure(new FndError('invalid-field', { detail }), [['Sec-WebSocket-Version', '13']])
   if (headers.get('sec-websocket-version') !== '13') {
     return refuse('Sec-WebSocket-Version must be 13')
   }

@@ -1,7 +1,7 @@
-import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import type { FndError } from '../errors.ts'
 import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/client.ts'
 import type { ExchangeFault } from '../http/exchange-error.ts'
+import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import { type CallEnd, CallLife, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'

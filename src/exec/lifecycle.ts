@@ -41,7 +41,7 @@ export class Lifecycle {
       starting: new AbortController(),
       startedMs: this.#now(),
       readyMs: 0,
-isUnfit: false,
+      isUnfit: false,
     }
     this.running.set(id, running)
     this.#event(running, { kind: 'starting' })

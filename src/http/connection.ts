@@ -200,7 +200,7 @@ export class Connection {
     const { status, headers } = head
     const framing = this.#isBodiless ? 0 : head.framing
     // A server may have taken the socket from its HTTP parser for a handshake that it then refused.
-this.#isKeepAlive = head.isKeepAlive && this.#frames === undefined
+    this.#isKeepAlive = head.isKeepAlive && this.#frames === undefined
     this.#status = status
     const sink = this.#sink
     assert(sink !== null, 'a reply has somebody who waits for it')
@@ -350,7 +350,8 @@ this.#isKeepAlive = head.isKeepAlive && this.#frames === undefined
   /** Breaks the exchange in progress, if any, and closes the connection. */
   abort(fault: ExchangeFault): void {
     if (fault === 'closed' && this.#status === 101 && this.#reply !== null) {
-return this.#endStream(true)}
+      return this.#endStream(true)
+    }
     const sink = this.#sink
     const controller = this.#reply
     this.#sink = null

@@ -97,7 +97,8 @@ export class WorkerClient extends Client {
   override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
     if (request.frames === undefined) return super.exchange(head, request, sink)
     // The worker's server needs these under their own names, the handler with the prefix.
-    const needed = /^(?:fn-http-h-(?=sec))?((?:upgrade|connection|sec-websocket-(?:key|version)):.*)/gm
+    const needed =
+      /^(?:fn-http-h-(?=sec))?((?:upgrade|connection|sec-websocket-(?:key|version)):.*)/gm
     const handshake = head.replace('POST', 'GET').replace(needed, `$1\r\n${callerPrefix}$1`)
     return super.exchange(handshake, request, {
       replied: reply => sink.replied(reply.status === 101 ? inContract(reply) : reply),

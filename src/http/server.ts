@@ -9,7 +9,10 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { ProxyFront } from './proxy-front.ts'
 
-export interface ServerOptions {
+export type ServerOptions = HttpOptions &
+  ({ readonly websocket: Bun.WebSocketHandler<unknown> } | { readonly websocket?: never })
+
+interface HttpOptions {
   readonly hostname: string
   readonly port: number
   /** Seconds, at most 255; 0 = none. */
@@ -17,7 +20,7 @@ export interface ServerOptions {
   readonly fetch: (request: Request, server: Server) => Response | Promise<Response>
 }
 
-export type Server = Bun.Server<undefined>
+export type Server = Bun.Server<unknown>
 
 /** A server at its port. */
 export type Bound = Pick<HttpServer, 'bun' | 'stop'>
@@ -78,7 +81,8 @@ async function bindPlain(options: ServerOptions): Promise<Bound> {
   return { bun, stop: isForced => bun.stop(isForced) }
 }
 
-async function serveAsNode({ hostname, port, fetch }: ServerOptions): Promise<Server | undefined> {
+async function serveAsNode(options: ServerOptions): Promise<Server | undefined> {
+  const { hostname, port, fetch } = options
   const nodeServer = createServer({ keepAliveTimeout: 0, headersTimeout: 0, requestTimeout: 0 })
   nodeServer.on('clientError', refuse)
   const sockets = new Map<string, Socket>()
@@ -102,6 +106,7 @@ async function serveAsNode({ hostname, port, fetch }: ServerOptions): Promise<Se
     return sockets.get(nameOf(from?.address, from?.port))
   }
   server.reload({
+    ...options,
     fetch: request => {
       const { headers } = request
       if ((headers.get('transfer-encoding') ?? 'chunked').toLowerCase() !== 'chunked') {

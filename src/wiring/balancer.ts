@@ -1,5 +1,7 @@
 /** Composition of the balancer: this node's functions, what is known of the others, and the way. */
+
 import type { RouteReport } from '../api/fnd/route.ts'
+import { WebSockets } from '../api/websockets.ts'
 import type { PeerHandlers } from '../cluster/link/types.ts'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
@@ -33,6 +35,8 @@ export class PeerCalls {
 
 export interface BalancerNode extends Disposable {
   readonly balancer: Balancer
+  /** The balancer for the listener's calls, some of which are WebSockets. */
+  readonly webSockets: WebSockets<FnRoute>
   /**
    * Resolves when the other nodes have told of themselves, or had their time: before, calls would
    * start here what is warm elsewhere.
@@ -96,7 +100,11 @@ export function openBalancer(
       return { head: null }
     },
   } satisfies PeerHandlers['calls'])
-  const draining = new Draining(balancer, () => exchange.look(), {
+  const onDrained = () => {
+    exchange.look()
+    runner.closeWebSockets()
+  }
+  const draining = new Draining(balancer, onDrained, {
     fns: () => runner.load().fns,
     heirOf: fnId => balancer.heirOf(fnId),
     warm: (to, hot) => peers.call(to, 'warm', hot, { timeoutMs: handOffMsMax }),
@@ -122,13 +130,10 @@ export function openBalancer(
     balancer.isCrowded = loads.isCrowdedHere(nowMs())
   }, tellEveryMs)
   store.bundles.onStored(() => balancer.forgetSizes())
-  const isMet = () =>
-    store.state.nodes().every(({ id, state }) => {
-      return id === selfId || state !== 'active' || loads.isKnown(id)
-    })
   const nameOf = (id: number) => ({ id, name: store.state.node(id)?.name ?? `node ${id}` })
   return {
     balancer,
+    webSockets: new WebSockets(balancer),
     route(fnId) {
       // A node that is alone makes no load reports, not even for itself.
       exchange.look()
@@ -138,16 +143,22 @@ export function openBalancer(
       const { to, why } = decisionOf(call, selfId)
       return `${nameOf(to).name}; why=${why}`
     },
-    async met() {
-      const endMs = nowMs() + meetMsMax
-      while (!isMet() && nowMs() < endMs) await Bun.sleep(warmLookMs)
-    },
+    met: () => untilMet(store, loads),
     drain: () => draining.stop(),
     [Symbol.dispose]() {
       clearInterval(looking)
       clearInterval(telling)
     },
   }
+}
+
+async function untilMet(store: Store, loads: Loads): Promise<void> {
+  const isMet = () =>
+    store.state.nodes().every(({ id, state }) => {
+      return id === store.identity.nodeId || state !== 'active' || loads.isKnown(id)
+    })
+  const endMs = performance.now() + meetMsMax
+  while (!isMet() && performance.now() < endMs) await Bun.sleep(warmLookMs)
 }
 
 function decisionOf(call: AnsweredCall, selfId: number) {
@@ -209,14 +220,14 @@ async function warmed(
 /** Whether this node is being worked on, or about to stop. */
 class Draining {
   readonly #balancer: Balancer
-  readonly #tell: () => void
+  readonly #onDrained: () => void
   readonly #parts: HandOffParts
   #handingOff: Promise<void> | undefined
   #isStopping = false
 
-  constructor(balancer: Balancer, tell: () => void, parts: HandOffParts) {
+  constructor(balancer: Balancer, onDrained: () => void, parts: HandOffParts) {
     this.#balancer = balancer
-    this.#tell = tell
+    this.#onDrained = onDrained
     this.#parts = parts
   }
 
@@ -240,7 +251,7 @@ class Draining {
       const handingOff: Promise<void> = this.#handOff().then(() => {
         if (this.#handingOff !== handingOff) return
         this.#balancer.isDraining = true
-        this.#tell()
+        this.#onDrained()
       })
       this.#handingOff = handingOff
     }

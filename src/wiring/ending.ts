@@ -42,6 +42,7 @@ export function untilStopped(
   const closed = Promise.withResolvers<void>()
   /** Calls that run here, and those that came here and run elsewhere. */
   const ended = async () => {
+    balancing.webSockets.close()
     const { drainMs } = config.limits
     const away = Promise.race([balancing.balancer.quiet(), Bun.sleep(drainMs)])
     await Promise.all([runner.drain(drainMs), away])

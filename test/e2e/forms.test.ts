@@ -34,14 +34,17 @@ const apps: Record<string, string | Files> = {
   'an app behind GET': `${hono} export const GET = handle(app)`,
   "Bun's routes": `export default { routes: { '/below': () => new Response('fine') } }`,
   'a fetch event': `addEventListener('fetch', event => event.respondWith(new Response('fine')))`,
-  'a Lambda handler of any name': `export const hi = async event => ({ statusCode: 200, body: 'fine' })`,
+  'a Lambda handler of any name': `
+    export const hi = async event => ({ statusCode: 200, body: 'fine' })`,
   'a Lambda stream that outlives its handler': `
     export const handler = awslambda.streamifyResponse(async (event, out) => {
       out.write('fi')
       setTimeout(() => out.end('ne'), 20)
     })`,
-  'a handler that returns a timer': `export const handler = (req, res) => setTimeout(() => res.end('fine'), 20)`,
-  'a server behind import.meta.main': `if (import.meta.main) Bun.serve({ fetch: () => new Response('fine') })`,
+  'a handler that returns a timer': `
+    export const handler = (req, res) => setTimeout(() => res.end('fine'), 20)`,
+  'a server behind import.meta.main': `
+    if (import.meta.main) Bun.serve({ fetch: () => new Response('fine') })`,
   'a server behind require.main': {
     'main.cjs': `const server = require('http').createServer((_, res) => res.end('fine'))
       if (require.main === module) server.listen(3000)`,
@@ -96,7 +99,8 @@ test('a route handler gets the parameters of its address', async () => {
 test('(req, res) has the common helpers of Express, and a body in its charset', async () => {
   const url = await deploy(`export default (req, res) => req.body === undefined
     ? res.sendStatus(418)
-    : res.set({ 'x-a': req.get('X-A') }).type('css').send(req.path + req.body + req.rawBody.length)`)
+    : res.set({ 'x-a': req.get('X-A') }).type('css')
+        .send(req.path + req.body + req.rawBody.length)`)
   const post = (type: string, body: string | Uint8Array) =>
     fetch(`${url}/p?q`, { method: 'POST', headers: { 'content-type': type, 'x-a': 'b' }, body })
   const answer = await post('text/plain; charset=latin1', Uint8Array.of(0xfc))

@@ -26,12 +26,15 @@ test('each form echoes text and bytes, and closes cleanly', async () => {
   const { 'rooms.mjs': rooms, ...echoes } = urls
   const seen = await inBrowser(`${echoScript}
     const seen = {}
-    for (const [name, url] of ${JSON.stringify(Object.entries(echoes))}) seen[name] = await echo(url)
+    for (const [name, url] of ${JSON.stringify(Object.entries(echoes))}) {
+      seen[name] = await echo(url)
+    }
     const src = '${rooms}/socket.io/socket.io.js'
     await new Promise(onload => {
       document.head.append(Object.assign(document.createElement('script'), { src, onload }))
     })
-    const socket = io('${fnd.url}', { path: '/t/default/rooms/socket.io', transports: ['websocket'] })
+    const path = '/t/default/rooms/socket.io'
+    const socket = io('${fnd.url}', { path, transports: ['websocket'] })
     return { ...seen, rooms: await socket.emitWithAck('echo', { a: 1 }) }`)
   const expected = Object.keys(echoes).map(name => [name, echoed])
   expect(expected).toHaveLength(7)

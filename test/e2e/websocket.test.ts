@@ -46,7 +46,10 @@ const restart = '1012 service restart'
 
 describe.each([
   ['one node', {}],
-  ['with limits and CORS', { FND_HTTP_IDLE_TIMEOUT: '60', FND_CORS_ORIGINS: '*', FND_MAX_RESPONSE_SIZE: '1000' }],
+  [
+    'with limits and CORS',
+    { FND_HTTP_IDLE_TIMEOUT: '60', FND_CORS_ORIGINS: '*', FND_MAX_RESPONSE_SIZE: '1000' },
+  ],
 ])('%s', (_, env) => {
   let fnd: Fnd
   let fn: Deployed
@@ -125,13 +128,17 @@ test('any node relays, and callers reconnect when the node of the function goes'
   const fn = await cluster.node(0).deploy('live', { source }, fields)
   await cluster.agrees()
   const urlAt = (node: Fnd) => `${node.url}/t/e2e/live`
+  const runningOn = async (node: Fnd): Promise<number> => {
+    const { items, seen_by } = await node.api('GET', `/fnd/v1/fns/${fn.id}/route`)
+    return items.find(({ id }: { id: number }) => id === seen_by.id).running
+  }
   const hosts = async () => {
-    const counts = await Promise.all(cluster.nodes.map(node => node.metric('fn_running')))
+    const counts = await Promise.all(cluster.nodes.map(runningOn))
     return cluster.nodes.filter((_, at) => counts[at] !== 0)
   }
   const first = await connect(fn.url)
   const [drained = cluster.node(0)] = await hosts()
-  const id = cluster.nodes.indexOf(drained) + 1
+  const { id } = (await drained.api('GET', `/fnd/v1/fns/${fn.id}/route`)).seen_by
   await drained.api('POST', `/fnd/v1/nodes/${id}/drain`)
   expect(await first.closed).toBe(restart)
 

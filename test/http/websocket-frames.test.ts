@@ -5,7 +5,12 @@ import { MessageReader, opcodes } from '../../src/http/websocket/frames.ts'
 function serverFrame(first: number, payload: Buffer): Buffer {
   const { length } = payload
   const low = [length >> 8, length]
-  const size = length < 126 ? [length] : length < 65_536 ? [126, ...low] : [127, 0, 0, 0, 0, 0, length >> 16, ...low]
+  const size =
+    length < 126
+      ? [length]
+      : length < 65_536
+        ? [126, ...low]
+        : [127, 0, 0, 0, 0, 0, length >> 16, ...low]
   return Buffer.concat([Uint8Array.of(first, ...size), payload])
 }
 
@@ -25,7 +30,10 @@ test('fragments are joined, with pings between them, however the bytes are cut',
       reader.push(bytes.subarray(at, at + step))
       for (let next = reader.next(); typeof next === 'object'; next = reader.next()) read.push(next)
     }
-    const once = [...parts.map(() => ping), { opcode: opcodes.binary, payload: Buffer.concat(parts) }]
+    const once = [
+      ...parts.map(() => ping),
+      { opcode: opcodes.binary, payload: Buffer.concat(parts) },
+    ]
     expect(read).toEqual([...once, ...once])
   })
   fc.assert(property, { numRuns: 50 })

@@ -97,7 +97,8 @@ export class Tunnel {
   }
 
   #refuse(fault: FrameFault): void {
-    if (fault === 'too-large') this.#close(closeCodes.tooLarge, 'the function sent too much at once')
+    if (fault === 'too-large')
+      this.#close(closeCodes.tooLarge, 'the function sent too much at once')
     else this.#close(closeCodes.failed, 'the function sent a malformed frame')
   }
 
