@@ -279,7 +279,7 @@ describe('deploy --exec', () => {
       'data/list.txt': 'x',
       '.git/config': 'y',
       'fnd-data/admin.token': 'the token of a server that keeps its data here',
-      helper: 'z',
+      helper: '#!/bin/sh\n',
     })
     chmodSync(join(root, 'run'), 0o700)
     symlinkSync('data/list.txt', join(root, 'link.txt'))

@@ -114,7 +114,8 @@ test('apps of frameworks of Node', async () => {
   const forms = [
     `const app = ${listener}; module.exports = Object.assign(app, { handle() {}, use() {} })`,
     `module.exports = { use() {}, callback: () => ${listener} }`,
-    `module.exports = { ready: async () => {}, inject() {}, routing: ${listener} }`,
+    `module.exports = { ready: async () => {}, inject() {}, routing() {},
+      server: require('node:http').createServer(${listener}) }`,
     `module.exports = { use() {}, handler: ${listener} }`,
     `module.exports = require('node:http').createServer(${listener})`,
     `module.exports = { listener: require('node:http').createServer(${listener}) }`,
