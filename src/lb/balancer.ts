@@ -7,6 +7,7 @@ import type { ActiveCall, CallAsker } from '../exec/active-call.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { parseCall, ReplyReader, stampOf } from './call-wire.ts'
+import type { HandOffParts } from './hand-off.ts'
 import { isQuick } from './load.ts'
 import type { Decision, Explanation, Loads, Placeable } from './loads.ts'
 import { PlacedCall, type Placer, type Sent } from './placed-call.ts'
@@ -31,6 +32,7 @@ export interface BalancerParts {
   readonly invoke: (to: number, call: PlacedCall) => Sent | undefined
   /** Logs that a node broke the protocol, and closes the connection to it. */
   readonly reject: (nodeId: number, what: string) => void
+  readonly warm: HandOffParts['warm']
   readonly waitMs: number
   readonly newCallId: () => string
   readonly nowMs: () => number
@@ -48,6 +50,8 @@ const movedFromMs = 50
 export class Balancer implements Placer {
   readonly #parts: BalancerParts
   readonly #placed = new Set<PlacedCall>()
+  /** Functions for which an instance is being started ahead of their calls. */
+  readonly #prewarming = new Set<string>()
   readonly #replies = new ReplyReader()
   #sizes = new WeakMap<FnRoute, Placeable>()
   /** No other node can be reached. */
@@ -106,7 +110,9 @@ export class Balancer implements Placer {
         running: running + Math.min(free, unseen),
       }
     }
-    return this.#parts.loads.place(this.#sizeOf(route), ask)?.to
+    const decision = this.#parts.loads.place(this.#sizeOf(route), ask)
+    // No caller waits for a queued call, so it can take the cold start itself.
+    return decision?.prewarm ?? decision?.to
   }
 
   /** A queued call was given to a node (1), or is over there (-1). */
@@ -225,9 +231,23 @@ export class Balancer implements Placer {
 
   decide(call: PlacedCall): Decision | undefined {
     const { route, tried } = call
-    return (
-      this.#parts.loads.place(this.#sizeOf(route), this.#ask(route, tried)) ?? this.#alone(tried)
-    )
+    const fn = this.#sizeOf(route)
+    const decision = this.#parts.loads.place(fn, this.#ask(route, tried))
+    if (decision?.prewarm !== undefined) void this.#prewarm(decision.prewarm, fn.id)
+    return decision ?? this.#alone(tried)
+  }
+
+  async #prewarm(node: number, id: string): Promise<void> {
+    if (this.#prewarming.has(id)) return
+    this.#prewarming.add(id)
+    try {
+      await this.#parts.warm(node, [{ id, places: 1 }])
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      this.#parts.loads.refused(node, id, 'busy', this.nowMs())
+    } finally {
+      this.#prewarming.delete(id)
+    }
   }
 
   /** A node that is drained still runs what nobody else takes. */

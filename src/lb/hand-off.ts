@@ -30,11 +30,12 @@ export async function handOff({ fns, heirOf, warm }: HandOffParts): Promise<void
     .sort(([, a], [, b]) => b.running - a.running)
     .slice(0, hotMax)
   const byHeir = new Map<number, Hot[]>()
-  for (const [id, { running }] of hot) {
+  for (const [id, { running, free }] of hot) {
     const heir = heirOf(id)
     if (heir === undefined) continue
     const list = byHeir.get(heir) ?? []
-    list.push({ id, places: Math.max(1, running) })
+    // `running` is one instant, so some of the free slots count too; leftovers of a burst do not.
+    list.push({ id, places: running + Math.min(free, running + 2) })
     byHeir.set(heir, list)
   }
   await Promise.all(

@@ -42,6 +42,7 @@ export interface Ask {
 export interface Decision {
   readonly to: number
   readonly why: Why
+  readonly prewarm?: number | undefined
 }
 
 /** For people: all nodes in the function's order, and what the decision was made of. */
@@ -251,7 +252,9 @@ function canMakeRoom({ load, claimedMb }: NodeView, memoryMb: number): boolean {
 }
 
 function decisionOf(choice: Choice | undefined): Decision | undefined {
-  return choice === undefined ? undefined : { to: choice.to.node, why: choice.why }
+  return choice === undefined
+    ? undefined
+    : { to: choice.to.node, why: choice.why, prewarm: choice.prewarm?.node }
 }
 
 function emptyPlace(node: NodeView): Mutable<Place> {

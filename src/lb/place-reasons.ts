@@ -8,8 +8,8 @@ export const reasons: Readonly<Record<Why, string>> = {
   starting: 'an instance starts there already',
   home: 'it is warm nowhere, and that node is its home',
   'next-home': 'it is warm nowhere, and nodes before that one in its order have no room',
-  often: 'so many calls are sent on that an instance on the asked node costs less',
-  spread: 'cores are full where it is warm, and not there',
+  often: 'so many calls are sent on that an instance starts on the asked node',
+  spread: 'it is warm there; cores are full, so an instance starts on another node too',
   soonest: 'no node has room; a place is free there soonest',
   'make-room': 'no node has room; there an instance has been idle for longest',
 }

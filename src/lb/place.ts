@@ -59,7 +59,7 @@ export type Why =
   /** No instance is free: the function's first node with room, or a further one. */
   | 'home'
   | 'next-home'
-  /** Cores are full where it is warm, and not where this call starts it. */
+  /** Cores are full where it is warm, so an instance starts on another node. */
   | 'spread'
   /** No node has room: where a place is free soonest, or where an instance has long been idle. */
   | 'soonest'
@@ -68,6 +68,8 @@ export type Why =
 export interface Choice {
   readonly to: Place
   readonly why: Why
+  /** A node that should start an instance for later calls. This call does not wait for it. */
+  readonly prewarm?: Place
 }
 
 /** Above this share of busy cores one more call slows the others down. */
@@ -98,7 +100,11 @@ export function place(
   if (here !== undefined) {
     if (standing === 'warm') return { to: here, why: 'warm-here' }
     if (standing === 'crowded' && here.isQuick) return { to: here, why: 'warm-here' }
-    if (standing === 'room' && isOften) return { to: here, why: 'often' }
+    if (standing === 'room' && isOften) {
+      const to = place(places, random)?.to
+      const isWarm = to !== undefined && to.free > 0
+      return isWarm ? { to, why: 'often', prewarm: here } : { to: here, why: 'often' }
+    }
   }
   const warm = pickWarm(places, random)
   if (here !== undefined && standing === 'crowded') {
@@ -163,7 +169,7 @@ function nth(places: readonly Place[], standing: Standing, index: number): Place
   return undefined
 }
 
-/** Warm, but only where the cores are full. One call starts an instance where they are not. */
+/** Warm, but only where the cores are full. An instance is started where they are not. */
 function placeCrowded(places: readonly Place[], random: number, here?: Place): Choice | undefined {
   let count = 0
   let running = 0
@@ -179,12 +185,14 @@ function placeCrowded(places: readonly Place[], random: number, here?: Place): C
     else if (each.busy < quietShare) quiet ??= each
   }
   if (count === 0) return undefined
+  const to = here ?? pickOfTwo(places, 'crowded', count, random)
+  if (to === undefined) return undefined
   // A function that runs one call now and then is not what fills the cores, and stays.
   const isCause = running >= 2
-  if (isCause && quiet !== undefined && !isGrowing) return { to: quiet, why: 'spread' }
-  if (here !== undefined) return { to: here, why: 'warm-here' }
-  const to = pickOfTwo(places, 'crowded', count, random)
-  return to === undefined ? undefined : { to, why: 'warm' }
+  if (isCause && quiet !== undefined && !isGrowing) {
+    return quiet.paused > 0 ? { to: quiet, why: 'paused' } : { to, why: 'spread', prewarm: quiet }
+  }
+  return { to, why: to === here ? 'warm-here' : 'warm' }
 }
 
 /** No instance has a free place. */

@@ -73,8 +73,9 @@ export function openBalancer(
   const { nodeId: selfId } = store.identity
   const nowMs = () => performance.now()
   const loads = new Loads(selfId)
+  const warm = warmer({ store, peers }, parts)
   const balancer = new Balancer({
-    ...{ selfId, loads, nowMs, waitMs, random: Math.random, newCallId: () => ids.next() },
+    ...{ selfId, loads, nowMs, waitMs, warm, random: Math.random, newCallId: () => ids.next() },
     routeOf: fnId => store.routes.fnById(fnId),
     invoke: (to, call) => peers.invoke(to, call),
     reject: (id, what) => peers.reject(id, what),
@@ -107,7 +108,7 @@ export function openBalancer(
   const draining = new Draining(balancer, onDrained, {
     fns: () => runner.load().fns,
     heirOf: fnId => balancer.heirOf(fnId),
-    warm: (to, hot) => peers.call(to, 'warm', hot, { timeoutMs: handOffMsMax }),
+    warm,
   })
   const meet = () => {
     const rows = store.state.nodes()
@@ -150,6 +151,16 @@ export function openBalancer(
       clearInterval(telling)
     },
   }
+}
+
+function warmer(
+  { store, peers }: Pick<ClusterNode, 'store' | 'peers'>,
+  parts: BalancerNodeParts,
+): HandOffParts['warm'] {
+  return (to, hot) =>
+    to === store.identity.nodeId
+      ? warmed(parts, store, hot)
+      : peers.call(to, 'warm', hot, { timeoutMs: handOffMsMax })
 }
 
 async function untilMet(store: Store, loads: Loads): Promise<void> {

@@ -183,6 +183,17 @@ test('a node that is drained has its functions warm elsewhere first', async () =
   expect((await cluster.node(Number(home)).call('f')).error).toBeUndefined()
 })
 
+test('a function spreads to another node without a call that waits for the start', async () => {
+  await using cluster = await TestCluster.start(2, { handler: where, concurrency: 100 })
+  const { other } = await warmOne(cluster)
+  other.driver.startMs = 200
+  for (let isHere = false; !isHere; ) {
+    const answers = await Promise.all(Array.from({ length: 20 }, () => other.call('f')))
+    for (const { call } of answers) expect(call.phases(call.answeredMs).startMs).toBe(0)
+    isHere = answers.some(({ text }) => text === `${other.id}`)
+  }
+})
+
 test('a thousand first calls at once start no more instances than one node would', async () => {
   await using cluster = await TestCluster.start(3, { handler: where, concurrency: 100 })
   const calls = Array.from({ length: 1000 }, (_, at) => cluster.node((at % 3) + 1).call('f'))

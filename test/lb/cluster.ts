@@ -185,7 +185,16 @@ export class SimNode {
   }
 
   place(call: Call): number | undefined {
-    return this.loads.place(call.fn, this.#ask(call))?.to
+    const decision = this.loads.place(call.fn, this.#ask(call))
+    const cold = this.#cluster.nodes[decision?.prewarm ?? -1]
+    if (cold !== undefined) this.#cluster.agenda.after(wayMs, () => cold.#prewarm(call.fn))
+    return decision?.to
+  }
+
+  #prewarm(fn: SimFn): void {
+    this.#define(fn)
+    this.pool.warm(fn.id, 1, this.#nowMs)
+    this.#settle()
   }
 
   #ask(call: Call) {
@@ -193,13 +202,17 @@ export class SimNode {
     return { own, tried: call.tried, random: chance(), nowMs: this.#nowMs }
   }
 
-  take(call: Call): void {
-    const { fn } = call
+  #define(fn: SimFn): void {
     if (!this.#fns.has(fn.id)) {
       this.#fns.set(fn.id, fn)
       this.pool.define(demandOf(fn), this.#nowMs)
     }
     this.#isChanged = true
+  }
+
+  take(call: Call): void {
+    const { fn } = call
+    this.#define(fn)
     const placement = this.pool.acquire(fn.id, call, this.#nowMs)
     if (typeof placement === 'number') this.#begin(call, placement)
     else if (placement === 'waiting') this.#cluster.nodes[call.from]?.waiting.add(call)

@@ -68,18 +68,18 @@ test('a function that is called here all the time gets an instance here', () => 
   }
   const first = Array.from({ length: 500 }, call)
   expect(new Set(first.map(each => each?.to))).toEqual(new Set([home]))
-  expect(call()).toEqual({ to: last, why: 'often' })
+  expect(call()).toEqual({ to: home, why: 'often', prewarm: last })
   expect(call()?.to).toBe(home)
 })
 
 describe('full cores', () => {
   const crowded = { busy: 0.95 }
 
-  test('one call starts the function on a quiet node, the rest stay until it is warm', () => {
+  test('the function starts on a quiet node, and calls stay until it is warm', () => {
     const { nodes, home, next } = away()
     nodes.tell(home, crowded, { f: { free: 60, running: 40 } })
-    expect(nodes.place()).toEqual({ to: next, why: 'spread' })
-    nodes.loads.sent(next, 'f')
+    expect(nodes.place()).toEqual({ to: home, why: 'spread', prewarm: next })
+    nodes.tell(next, {}, { f: { starting: 1 } })
     expect(nodes.place()).toEqual({ to: home, why: 'warm' })
     nodes.tell(next, {}, { f: { free: 99, running: 1 } })
     expect(nodes.place()).toEqual({ to: next, why: 'warm' })

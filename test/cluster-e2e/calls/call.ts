@@ -1,6 +1,7 @@
 /** One call over a connection of its own, as ordinary load balancers make them. */
 import type { Socket } from 'bun'
 
+const port = 8080
 /** For an instance, in seconds: `FND_WAIT_TIMEOUT` of the nodes. */
 export const waitS = 30
 /** Of a call that runs, in seconds. */
@@ -21,6 +22,8 @@ export interface Reply {
   readonly outcome: Outcome
   /** For how long the call waited for an instance to start. */
   readonly startMs: number
+  /** `Fnd-Route`: where the call ran, and why. */
+  readonly route?: string | undefined
 }
 
 interface Exchange {
@@ -38,16 +41,17 @@ const handlers = {
   connectError: () => undefined,
 }
 
-function requestOf(path: string, id: string): string {
+function requestOf(path: string, id: string, token: string): string {
   const head = `POST ${path} HTTP/1.1\r\nHost: fnd\r\nConnection: close\r\n`
-  return `${head}Content-Type: text/plain\r\nContent-Length: ${id.length}\r\n\r\n${id}`
+  const explain = `Fnd-Explain: 1\r\nAuthorization: Bearer ${token}\r\n`
+  return `${head}${explain}Content-Type: text/plain\r\nContent-Length: ${id.length}\r\n\r\n${id}`
 }
 
 export async function call(
   hostname: string,
-  port: number,
   path: string,
   id: string,
+  token: string,
 ): Promise<Reply> {
   const exchange: Exchange = { text: '', ended: Promise.withResolvers<void>() }
   const late = Promise.withResolvers<'late'>()
@@ -58,10 +62,11 @@ export async function call(
     const socket = await Promise.race([connecting, late.promise])
     if (socket === undefined) return { outcome: 'refused', startMs: 0 }
     if (socket === 'late') return { outcome: 'hangs', startMs: 0 }
-    socket.write(requestOf(path, id))
+    socket.write(requestOf(path, id, token))
     const end = await Promise.race([exchange.ended.promise, late.promise])
     socket.terminate()
-    return end === 'late' ? { outcome: 'hangs', startMs: 0 } : read(exchange.text, id)
+    if (end === 'late') return { outcome: 'hangs', startMs: 0 }
+    return { ...read(exchange.text, id), route: /^fnd-route: (.*)/im.exec(exchange.text)?.[1] }
   } finally {
     clearTimeout(timer)
   }

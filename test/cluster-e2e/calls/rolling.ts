@@ -29,5 +29,10 @@ export async function rollingRestart(cluster: Cluster, rate: number): Promise<Ve
   }
   await Bun.sleep(calmMs)
   await traffic.stop()
+  const cold = traffic.calls.filter(({ startMs }) => startMs > 0)
+  for (const [what, calls] of Map.groupBy(cold, ({ fn, route }) => `${fn} on ${route}`)) {
+    const longestMs = Math.max(...calls.map(({ startMs }) => startMs))
+    console.log(`${calls.length} calls waited up to ${longestMs} ms for a start of ${what}`)
+  }
   return judge(traffic, book.beginnings, [], 0)
 }

@@ -6,7 +6,6 @@ import type { Member } from '../member.ts'
 import { call, type Reply } from './call.ts'
 import type { Target } from './functions.ts'
 
-const httpPort = 8080
 const lookEveryMs = 100
 const lookTimeoutMs = 1000
 /** A node that says nothing is left out after so many questions, one that says no at once. */
@@ -28,6 +27,7 @@ export class Traffic {
   readonly #members: readonly Member[]
   readonly #targets: readonly Target[]
   readonly #prefix: string
+  readonly #token: string
   readonly #ready = new Set<Member>()
   readonly #underWay = new Set<Promise<void>>()
   #watches: Promise<void>[] = []
@@ -42,6 +42,7 @@ export class Traffic {
     this.#members = members
     this.#targets = targets
     this.#prefix = prefix
+    this.#token = members[0]?.token ?? ''
   }
 
   /** Calls a second. Lateness of this process does not lower the rate. */
@@ -94,7 +95,7 @@ export class Traffic {
     for (let refusals = 0; ; refusals += 1) {
       const address = ready[(first + refusals) % ready.length]?.machine.address ?? ''
       const sentMs = performance.now()
-      const reply = await call(address, httpPort, target.path, id)
+      const reply = await call(address, target.path, id, this.#token)
       if (reply.outcome === 'refused' && refusals + 1 < ready.length) continue
       const endedMs = performance.now()
       this.calls.push({ id, fn: target.name, address, sentMs, endedMs, refusals, ...reply })
