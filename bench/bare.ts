@@ -1,6 +1,6 @@
 /**
- * The floor of `bench:hot`: the least front that this runtime and our client to functions can be,
- * beside nginx. What fnd takes longer than this is its own. No fnd runs.
+ * The floor of `bench:hot`: a minimal proxy of this runtime and fnd's HTTP client, beside nginx.
+ * Any time beyond this is fnd's own overhead. No fnd runs.
  *
  * npm run bench:bare -- [--rounds N] [--seconds S] [--connections N,N]
  */
@@ -21,7 +21,7 @@ const { values, positionals } = parseArgs({
   },
 })
 
-/** The function: what the worker of a TypeScript hello comes to. */
+/** The equivalent of a worker that runs a TypeScript hello. */
 function serveHello(socket: string): void {
   const headers = { 'content-type': 'text/plain' }
   Bun.serve({ unix: socket, fetch: () => new Response('hello world', { headers }) })

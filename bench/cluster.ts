@@ -39,7 +39,7 @@ const clientCounts = values.clients.split(',').map(Number)
 const valueBytes = 256
 const warmUpClients = 64
 const warmUpMs = 15_000
-/** Again with as many clients as are measured, since a few take other ways through a server. */
+/** A second warm-up with the measured number of clients, which takes other code paths. */
 const warmUpAgainMs = 8000
 
 interface Measured {
@@ -72,7 +72,7 @@ function pumpedSide(
       const [beforeUs, writtenBefore] = [cpu(), (await written?.()) ?? 0]
       const result = await runPump({ ...(await pump(clients)), durationMs: forMs })
       const answered = (result.perSecond * forMs) / 1000
-      // It has also done those of the warm-up.
+      // The server's count includes the writes of the warm-up.
       const count = written === undefined ? Number.NaN : (await written()) - writtenBefore
       if (count < answered - 1) {
         throw new Error(`${name} answered more writes than it did`)
@@ -88,7 +88,7 @@ interface Row {
   readonly p99Ms: number
 }
 
-/** As after some minutes of life: what is compiled while it runs is compiled. */
+/** Runs until the JIT has compiled the hot paths, as after some minutes in service. */
 async function warmUp(sides: readonly Side[]): Promise<void> {
   for (const side of sides) await side.run(warmUpClients, warmUpMs)
 }
@@ -142,7 +142,7 @@ function figureOf(rows: readonly Row[], name: string, base: string, clients: num
   figures.push({ name: `p99 of ${words}`, value: p99, unit: 'ratio', targetMax: 1 })
 }
 
-/** All of them, and in each run another first. */
+/** All ports, rotated by one for each run. */
 function inTurns(ports: readonly number[]): () => Promise<readonly number[]> {
   let runs = 0
   return async () => {

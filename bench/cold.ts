@@ -37,7 +37,7 @@ interface Side {
   readonly cold: Deployed
   readonly hot: Deployed
   readonly firstByteMs: number[]
-  /** fnd's own word on the wait for an instance. */
+  /** The wait for an instance as fnd reports it. */
   readonly startMs: number[]
   /** The longest hot call while an instance started, less the longest of as long a time before. */
   readonly blockedMs: number[]

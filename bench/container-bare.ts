@@ -1,4 +1,4 @@
-/** What fnd is compared with: the same containers, started without it. */
+/** The baseline: the same containers, started without fnd. */
 import { chmodSync, lstatSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type Docker from 'dockerode'

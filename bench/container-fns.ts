@@ -41,7 +41,7 @@ export class ContainerFnd implements AsyncDisposable {
     return { id, path: `/invoke/${id}` }
   }
 
-  /** Resolves when it is gone, and its containers with it. */
+  /** Resolves when the function and its containers are gone. */
   async remove(fn: ContainerFn): Promise<void> {
     const answer = await this.fnd.api(`/v2/fns/${fn.id}`, { method: 'DELETE' })
     if (!answer.ok) throw new Error(`cannot remove a function: ${await answer.text()}`)
@@ -53,7 +53,7 @@ export class ContainerFnd implements AsyncDisposable {
     return timedRequest(target, requestText('POST', fn.path), performance.now())
   }
 
-  /** Containers of a function, by the daemon's word. */
+  /** A function's containers, as the daemon lists them. */
   containers(fn: ContainerFn, status?: 'running' | 'paused'): Promise<Docker.ContainerInfo[]> {
     const filters = {
       label: [`fnd.io/fn-id=${fn.id}`],
@@ -71,7 +71,7 @@ export class ContainerFnd implements AsyncDisposable {
     )
   }
 
-  /** The function's own word: an instance that waits for calls. */
+  /** Resolves when fnd reports an idle instance of the function. */
   async untilIdle(fn: ContainerFn): Promise<void> {
     await this.#until('an idle instance', async () => {
       const { instances } = await this.fnd.describe(fn.id)

@@ -29,7 +29,7 @@ const { values } = parseArgs({
   },
 })
 const rounds = Number(values.rounds)
-/** Loads are long, and their medians need fewer. */
+/** Load runs are long, so they get fewer rounds. */
 const loadRounds = Math.min(3, rounds)
 const durationMs = Number(values.seconds) * 1000
 /** Containers are removed and networks made ahead by then. */
@@ -272,7 +272,7 @@ function printHot(
   }
 }
 
-/** A steady rate leaves containers idle again and again, for less or more than they are patient. */
+/** At a steady rate containers are often idle, for less or more than their pause delay. */
 async function pausing(): Promise<void> {
   const rate = 1000
   const sides = [

@@ -26,7 +26,7 @@ const tryEveryMs = 10
 const tryTimeoutMs = 1000
 /** A flush that takes longer is the disk's standstill: ordinary ones take half a millisecond. */
 const steadyFlushMs = 20
-/** After a change all is given the time to settle, as it would have in life. */
+/** Time for the cluster to settle between trials. */
 const restMs = 1000
 
 /** Whether this write through this member was acknowledged. */

@@ -29,7 +29,7 @@ const { values } = parseArgs({
   options: {
     seconds: { type: 'string', default: '3' },
     dir: { type: 'string', default: tmpdir() },
-    /** What a process of its own is to do, in which directory. */
+    /** Internal: the job of a child process, and its directory. */
     one: { type: 'string', default: '' },
   },
 })
@@ -52,7 +52,7 @@ function timed(append: (count: number) => void): number[] {
   return taken
 }
 
-/** A file that has its size already. */
+/** Makes a preallocated file. */
 function madeFile(dir: string): string {
   const path = join(dir, 'file')
   const file = openSync(path, 'w')

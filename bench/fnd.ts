@@ -147,7 +147,7 @@ export class BenchFnd implements AsyncDisposable {
   }
 }
 
-/** As `fnd deploy` does; `environment` names the server. */
+/** Runs `fnd deploy`; `environment` names the server. */
 export function deployFrom(
   dir: string,
   environment: Readonly<Record<string, string | undefined>>,

@@ -94,7 +94,7 @@ async function measure(side: Side, durationMs: number, connections: number, rate
   return { ...result, cpuUsPerCall: spentUs / (result.perSecond * ((durationMs + 500) / 1000)) }
 }
 
-/** Of the first side over nginx. */
+/** The first side's figures divided by nginx's. */
 export interface Ratios {
   readonly perSecond: number
   readonly p99: number

@@ -103,7 +103,7 @@ const terms = async (cluster: BenchCluster) =>
 
 interface Phase {
   readonly name: string
-  /** Of all members that were there all the time. */
+  /** The longest gap on the members that ran throughout. */
   readonly gapMs: number
   readonly stallMs: number
   readonly victimStallMs: number

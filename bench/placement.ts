@@ -25,7 +25,7 @@ if (!existsSync(path)) {
 
 /** Instances of this machine are a tenth of those in the trace, and run for a tenth of the time. */
 const scale = 10
-/** A call that nobody took has waited for as long as any may. */
+/** A refused call counts as having waited for the whole wait timeout. */
 const lostMs = 60_000
 const unlimitedMb = 1e9
 

@@ -6,7 +6,7 @@ import { table } from './fnd.ts'
 import type { Side } from './front.ts'
 import { runLoad } from './load.ts'
 
-/** As `runLoad` runs before it counts. */
+/** The warm-up that `runLoad` makes before it counts. */
 const warmUpMs = 500
 
 interface Spent {

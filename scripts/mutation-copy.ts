@@ -6,7 +6,7 @@ import type { Mutation } from './mutation-list.ts'
 
 const root = join(import.meta.dir, '..')
 
-/** What the tests of raft and of the store need. */
+/** The files that the tests of Raft and the store need. */
 const copied = ['src', 'test', 'scripts', 'package.json', 'tsconfig.json']
 
 export function copyOfSources(): string {

@@ -1,4 +1,4 @@
-/** Known bugs of Raft systems as changes of our sources. Numbers are those of the list's origin. */
+/** Known bugs of Raft systems as edits of fnd's sources. `--only` selects them by number. */
 
 /** Tests to be tried in this order, until one turns red. */
 export type Suite =

@@ -37,7 +37,7 @@ function report(): void {
   )
 }
 
-/** One process after the other, so that none grows old. */
+/** Runs seeds in one short-lived process after another. */
 async function lane(): Promise<void> {
   while (performance.now() < endMs) {
     const from = next

@@ -1,4 +1,4 @@
-/** Settings: who wins, what is refused, and that a bound is always one. */
+/** Settings: their precedence, invalid values, and bounds. */
 import { describe, expect, test } from 'bun:test'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -49,14 +49,14 @@ function warnOfMissing({ terminal }: Session, response: Response): void {
   )
 }
 
-/** The server's name for it, which must not lead out of this directory. */
+/** The file name that the server suggests, which must not lead out of this directory. */
 function nameFrom(response: Response): string {
   const text = response.headers.get('content-disposition') ?? ''
   const name = /filename="([A-Za-z0-9][A-Za-z0-9._-]*)"/.exec(text)?.[1]
   return name ?? 'fnd.backup'
 }
 
-/** Under its name only once it is whole and on the disk. Readable by its owner alone. */
+/** Saves the backup atomically and durably, readable by its owner alone. */
 async function save(session: Session, response: Response, path: string): Promise<number> {
   const draft = `${path}.part`
   const file = openSync(draft, 'w', 0o600)

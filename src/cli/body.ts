@@ -1,4 +1,4 @@
-/** What is sent with a call: text, a file, or what comes through a pipe, and its type. */
+/** The body of a call, from text, a file or a pipe, and its content type. */
 import { createReadStream, statSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { CliError } from './failure.ts'
@@ -35,7 +35,7 @@ export interface TypedBody {
 const textType = 'text/plain'
 const jsonType = 'application/json'
 
-/** A file has the type of its name. What has no name is JSON if it looks so, else text. */
+/** A file's type follows from its name. Other bodies are JSON if they look like it, else text. */
 export async function typed(
   body: Bun.BodyInit | undefined,
   data: string | undefined,

@@ -10,15 +10,15 @@ export interface Request {
   readonly body?: Bun.BodyInit
   readonly headers?: Headers | Record<string, string>
   readonly signal?: AbortSignal
-  /** Without it the token goes along. A function's caller must not show it the admin token. */
+  /** Omits the admin token, which a function must never see. */
   readonly isPublic?: boolean
 }
 
-/** What a person should know of an answer that is not all it could be. */
+/** Warnings about answers that are stale or incomplete. */
 export interface ClientEvents {
   /** A read is answered from what the server knows alone, for this reason. */
   stale(reason: string): void
-  /** Other nodes have more to say, and could not be asked: their ids. */
+  /** Ids of the nodes that could not be asked for their part. */
   missing(nodes: string): void
 }
 
@@ -87,7 +87,7 @@ export class FndClient {
     }
   }
 
-  /** Without a leader, what this one server knows is better than nothing, if that is said. */
+  /** Without a leader, repeats a read as a stale one, with a warning. */
   async #stale(path: string, failure: CliError): Promise<unknown> {
     if (!/^\/(v2\/|fnd\/v1\/(apps|fns)[/?])/.test(path)) throw failure
     const joint = path.includes('?') ? '&' : '?'
@@ -116,7 +116,7 @@ export class FndClient {
     } while (cursor !== '')
   }
 
-  /** What an answer of 400 or more means for the person who asked. */
+  /** Turns an answer of 400 or more into an error for the user. */
   async failure(response: Response): Promise<CliError> {
     const text = await response.text()
     const message = messageOf(text) || `the server answered ${response.status}`
@@ -154,7 +154,7 @@ export class FndClient {
   }
 }
 
-/** Fn's words for a name that it refuses do not say which ones it takes. */
+/** Fn's messages about invalid names do not state the rules. */
 const nameRules: ReadonlyMap<string, string> = new Map([
   ['Invalid app name', 'an app has letters, digits, - and _ in its name'],
   ['Invalid name for Trigger', 'a trigger has letters, digits, - and _ in its name'],

@@ -1,7 +1,6 @@
 /**
- * What may follow the words typed so far, read from the tree of commands itself, so that help and
- * completion cannot differ. The words of arguments say what completes them: `<app>`, `<app/fn>`,
- * `<file>`; so do those of options.
+ * Shell completion, derived from the command tree so that it cannot differ from the help. The
+ * placeholder of an argument or option says what completes it: `<app>`, `<app/fn>`, `<file>`.
  */
 import type { Argument, Command, Option } from 'commander'
 

@@ -8,7 +8,7 @@ import { findApp, listApps, listFns, listTriggers } from './objects.ts'
 import { examples } from './options.ts'
 import { type Host, runs } from './session.ts'
 
-/** A person waits with a finger on the key; longer is worse than no names. */
+/** The user is waiting after TAB: no names are better than a longer wait. */
 const namesTimeoutMs = 1500
 
 export function addCompletion(program: Command, host: Host): void {
@@ -27,7 +27,7 @@ export function addCompletion(program: Command, host: Host): void {
     ["echo 'source <(fnd completion zsh)' >> ~/.zshrc", 'zsh'],
     ['fnd completion fish > ~/.config/fish/completions/fnd.fish', 'fish'],
   ])
-  // What the scripts call, with the words typed so far. Everything after `complete` is data.
+  // The command that the scripts call. Everything after `complete` is data.
   program
     .command('complete', { hidden: true })
     .argument('[words...]')

@@ -4,12 +4,12 @@ import { examples } from './options.ts'
 import { type Host, runs } from './session.ts'
 import { printable } from './table.ts'
 
-/** One thing that was looked at, as the server reports it. */
+/** The result of one check, as the server reports it. */
 export interface Check {
   readonly name: string
   readonly status: 'ok' | 'warn' | 'fail'
   readonly note: string
-  /** What to do about it. */
+  /** The suggested remedy. */
   readonly hint?: string
 }
 

@@ -22,7 +22,7 @@ export const exitCodesHelp = `Exit codes:
   6  status: the cluster works, and something needs a look
   7  status: no majority of the voters is reached, so that nothing can be changed`
 
-/** What ends a command. `message` says what is wrong, `hint` what to do next. */
+/** The error that ends a command. `message` says what is wrong, `hint` what to do next. */
 export class CliError extends Error {
   override readonly name = 'CliError'
   readonly reason: ExitReason
@@ -41,7 +41,7 @@ export class CliError extends Error {
     this.files = options.files ?? []
   }
 
-  /** What to print: one line of JSON, or a line for each thing to say. */
+  /** The error for printing: one line of JSON, or lines of text. */
   lines(isJson: boolean): readonly string[] {
     const { message, reason, hint } = this
     if (isJson) return [JSON.stringify({ error: { message, reason, hint } })]

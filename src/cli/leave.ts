@@ -40,7 +40,7 @@ async function untilGone({ client, terminal }: Session): Promise<void> {
     } catch (error) {
       if (!(error instanceof CliError)) throw error
       if (error.reason === 'unreachable') return
-      // As it stops it may answer with an error; that is no reason to look away.
+      // A stopping node may answer with an error; keep polling.
       if (error.reason !== 'failed') throw error
     }
     await Bun.sleep(250)

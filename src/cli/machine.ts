@@ -1,4 +1,4 @@
-/** What `fnd doctor` can tell of this machine when no server runs. */
+/** The checks of `fnd doctor` that need no server. */
 import { accessSync, constants, statfsSync } from 'node:fs'
 import { availableParallelism, freemem, platform, tmpdir, totalmem } from 'node:os'
 import type { Check } from './doctor.ts'

@@ -101,7 +101,7 @@ function nodesText({ items, seen_by: seenBy, leader_id: leaderId }: WireNodes): 
   }`
 }
 
-/** By name or id. Names need not be unique; then the ids tell. */
+/** Finds a node by name or id. An ambiguous name needs the id. */
 export async function mustNode(client: FndClient, word: string): Promise<WireNode> {
   const { items } = await listNodes(client)
   const byId = items.find(node => String(node.id) === word)

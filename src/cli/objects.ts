@@ -54,7 +54,7 @@ export function listApps(client: FndClient): Promise<WireApp[]> {
   return collect(client.items('/v2/apps'))
 }
 
-/** Of one app, or of all, by name. */
+/** The functions of one app, or of all, ordered by name. */
 export async function listFns(client: FndClient, appId?: string): Promise<WireFn[]> {
   const ofApp = appId === undefined ? '' : `app_id=${query(appId)}&`
   const fns: WireFn[] = []

@@ -63,7 +63,7 @@ function millisecondsOrNever(text: string): number {
   return value
 }
 
-/** What `deploy` and `fns update` may set on a function. */
+/** The options of a function in `deploy` and `fns update`. */
 export interface FnOptions {
   readonly memory?: number
   readonly timeout?: number

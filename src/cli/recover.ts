@@ -7,7 +7,7 @@ import { examples } from './options.ts'
 import { warnOfMissing } from './restore.ts'
 import { type Host, runs, type Session } from './session.ts'
 
-/** Typed by whoever has read what may be lost. */
+/** The word that an operator types to accept the possible loss. */
 const confirmation = 'recover'
 
 export function addRecover(program: Command, host: Host): void {

@@ -4,7 +4,7 @@ import { FndClient } from './client.ts'
 import { CliError } from './failure.ts'
 import type { Terminal } from './terminal.ts'
 
-/** What `main.ts` hands to the command line: the outside world, once. */
+/** The process's environment, which `main.ts` hands to the command line. */
 export interface Host {
   readonly argv: readonly string[]
   readonly env: Readonly<Record<string, string | undefined>>
@@ -33,7 +33,7 @@ export class Session {
     this.isJson = options.json === true
   }
 
-  /** The same, with another server. */
+  /** This session, directed at another server. */
   at(url: string, token: string): Session {
     return new Session(this.host, { ...this.#options, url, token })
   }

@@ -10,7 +10,7 @@ export class Terminal {
   #progress = ''
 
   constructor() {
-    // Whoever waits for a write is told; without a listener the process would end at once.
+    // Write callbacks get the error too; without a listener the process would end at once.
     process.stdout.on('error', () => undefined)
   }
 
@@ -30,7 +30,7 @@ export class Terminal {
     process.stderr.write(`${text}\n`)
   }
 
-  /** Shows one line that the next replaces; nothing where no person looks. */
+  /** Shows one line that the next replaces; nothing unless on a terminal. */
   progress(text: string): void {
     if (!this.isErrTty) return
     this.#progress = text.slice(0, (process.stderr.columns ?? 80) - 1)

@@ -33,7 +33,7 @@ async function serverVersion(client: {
     const body = (await client.json('GET', '/version')) as { version?: unknown }
     return String(body.version ?? 'unknown')
   } catch (error) {
-    // That no server runs is an answer here, and said as such.
+    // An unreachable server is reported, and is not an error here.
     if (error instanceof CliError && error.reason === 'unreachable') return undefined
     throw error
   }

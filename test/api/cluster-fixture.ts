@@ -8,14 +8,14 @@ import { type ErrorCode, FndError } from '../../src/errors.ts'
 import type { NodeState } from '../../src/store/state/objects.ts'
 
 export class ClusterFixture implements ClusterControl {
-  /** What was asked for, in words. */
+  /** The operations that were requested, as text. */
   readonly asked: string[] = []
   readonly states = new Map<number, NodeState>()
   leaderId: number | undefined = 1
   readonly gone = new Set<number>()
   /** A node that is to be taken out stays. */
   isStuck = false
-  /** What the next wish fails with. */
+  /** The error of the next operation. */
   failure: ErrorCode | undefined
   warnings: ClusterStatus['warnings'] = []
   health: ClusterStatus['health'] = 'healthy'

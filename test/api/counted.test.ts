@@ -9,7 +9,7 @@ test('admin requests are counted by route and status, failures and refusals too'
   expect((await api.call('GET', '/v2/apps/nobody', undefined, { isAnonymous: true })).status).toBe(
     401,
   )
-  // They are counted after the answer went out.
+  // Requests are counted after the answer went out.
   await Bun.sleep(20)
   const text = await api.metrics.scrape()
   const of = (method: string, path: string, status: number) =>

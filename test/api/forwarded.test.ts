@@ -1,4 +1,4 @@
-/** Whom fnd believes when it is told who calls. */
+/** Which proxies' forwarding headers fnd trusts. */
 import { describe, expect, test } from 'bun:test'
 import { callerFrom, type ForwardedHeaders } from '../../src/api/forwarded.ts'
 

@@ -60,7 +60,7 @@ test('what a change names is not said to be missing before this node has caught 
   }
   const fn = { name: 'f', app_id: 'x', image: 'bundle:x' }
   expect((await ask('POST', '/v2/fns', fn))[1]).toBe('linear')
-  // What is here needs no leader to be found.
+  // Objects that this node has are found without a leader.
   fresh.isLed = false
   expect(await ask('DELETE', `/v2/apps/${app}`)).toEqual([204])
 })

@@ -79,7 +79,7 @@ test('a backup of a running server becomes a new cluster that serves the same', 
   // The token is the old one, so that clients need not be told of another.
   const token = (data: string) => readFileSync(join(dir, data, 'admin.token'), 'utf8')
   expect(token('second')).toBe(token('first'))
-  // It changes too.
+  // The node accepts changes too.
   expect((await run(['apps', 'create', 'more'])).exitCode).toBe(0)
 })
 

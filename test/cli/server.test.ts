@@ -208,7 +208,7 @@ test('a drained node tells load balancers, until it is taken back', async () => 
   const drained = await ready()
   expect(drained.status).toBe(503)
   expect(drained.text).toContain('the node is drained')
-  // It still serves who comes.
+  // The server still answers.
   expect((await run(['apps', 'list'])).exitCode).toBe(0)
   expect((await run(['nodes', 'undrain', '1'])).exitCode).toBe(0)
   expect((await ready()).status).toBe(200)

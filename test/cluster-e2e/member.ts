@@ -171,7 +171,7 @@ export class Member {
     }
   }
 
-  /** As `ask`, and it must succeed. */
+  /** Like `ask`, but throws unless the request succeeds. */
   // biome-ignore lint/suspicious/noExplicitAny: objects of many shapes, read by each test
   async api(method: string, path: string, body?: unknown): Promise<any> {
     const answer = await this.ask(method, path, body === undefined ? {} : { body })
@@ -290,7 +290,7 @@ export class Cluster implements AsyncDisposable {
     return member
   }
 
-  /** Of the first member; asked for once. */
+  /** A join token of the first member, cached. */
   async joinToken(): Promise<string> {
     if (this.#joinToken === '') {
       const { code, stdout, stderr } = await this.first.cli('token')
@@ -310,7 +310,7 @@ export class Cluster implements AsyncDisposable {
     await this.led(member)
   }
 
-  /** It knows a leader, so that changes through it are taken. */
+  /** Resolves when the member knows a leader, and so takes changes. */
   async led(member: Member): Promise<void> {
     const isLed = async () => typeof (await member.status())?.cluster.leader_id === 'number'
     await until(isLed, `${member.name} knows a leader`)

@@ -120,7 +120,7 @@ describe('a cluster grows', () => {
       const voters = await votersOf(leader)
       return voters.includes(id) && voters.length === 3
     }, 'the fourth votes in its place')
-    // It comes back as a learner.
+    // The node comes back as a learner.
     await victim?.start()
     await until(async () => (await nodes(leader)).length === 4, 'all four are known')
     expect(await votersOf(leader)).toHaveLength(3)
@@ -240,7 +240,7 @@ describe('a node goes', () => {
     }, 'it is forgotten')
     await put(rest[0] as Member, 'after')
     expect(await names(rest[1] as Member)).toEqual(['after'])
-    // It does not come back by itself.
+    // The removed node does not rejoin by itself.
     leader.spawn()
     await leader.exited
     expect(leader.logText()).toMatch(/was removed from the cluster|out of the cluster/)
@@ -271,7 +271,7 @@ describe('a node goes', () => {
     const next = await three.waitForLeader()
     expect(next).not.toBe(leader)
     await put(next, 'after')
-    // Whoever waits for one does so for the whole of it, but for a heartbeat.
+    // An election would have taken the whole timeout, less one heartbeat.
     expect(performance.now() - stoppedMs).toBeLessThan(electionMs / 2)
   })
 
@@ -349,7 +349,7 @@ describe('without a quorum', () => {
     await survivor.start()
     expect(await names(survivor)).toEqual(['kept'])
     await put(survivor, 'after')
-    // What was not there belongs to the old cluster, and is told so.
+    // The other nodes belong to the old cluster, and are told so.
     const [second, third] = rest as [Member, Member]
     second.spawn()
     await until(

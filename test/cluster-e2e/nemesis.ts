@@ -1,4 +1,4 @@
-/** What befalls a cluster in a round. `healed` undoes all of it. */
+/** The faults of one round. `healed` undoes them all. */
 import type { Machine } from './hosts.ts'
 import { type Cluster, type Member, until } from './member.ts'
 import { cutLink, goodLink } from './switch.ts'

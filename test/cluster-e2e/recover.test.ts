@@ -332,7 +332,7 @@ test('a large backup does not go through memory, however slowly it is read', asy
     const blob = Buffer.concat([randomBytes(mib), Buffer.alloc(149 * mib)]).toString('latin1')
     await node.deploy(name, { program: '#!/bin/sh\n', files: { blob } })
   }
-  // What the deploys took is garbage of another process.
+  // A restart, so that garbage from the deploys is not measured.
   await node.stop()
   await node.start()
   await until(async () => (await status(node)).role === 'leader', 'it leads', patienceMs)
@@ -350,7 +350,7 @@ test('a large backup does not go through memory, however slowly it is read', asy
   }
   expect(bytes).toBeGreaterThan(300 * mib)
   expect(peak - rss).toBeLessThan(100 * mib)
-  // Whoever goes away in the middle, or never begins to read, leaves no copy behind.
+  // A client that disconnects, or never reads, leaves no copy behind.
   const left = new AbortController()
   const headers = { authorization: `Bearer ${node.token}` }
   const broken = await fetch(`${node.url}/fnd/v1/backup`, { headers, signal: left.signal })

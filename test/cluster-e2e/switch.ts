@@ -8,7 +8,7 @@ import { cc } from 'bun:ffi'
 import { join } from 'node:path'
 
 export interface Link {
-  /** Of packets, 0 to 1. */
+  /** Share of packets that are lost, 0 to 1. */
   readonly loss: number
   readonly delayMs: number
   /** Uniform, on top of `delayMs`; packets overtake each other. */
@@ -39,7 +39,7 @@ export class Switch implements AsyncDisposable {
     throw new Error('no TAP devices: this needs root and /dev/net/tun')
   }
 
-  /** What leaves `from` for `to`; the other direction stays as it is. */
+  /** Sets the link from `from` to `to`; the other direction stays as it is. */
   set(from: number, to: number, { loss, delayMs, jitterMs }: Link): void {
     this.#process.stdin.write(`${from} ${to} ${loss} ${delayMs} ${jitterMs}\n`)
     void this.#process.stdin.flush()

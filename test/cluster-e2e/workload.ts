@@ -39,7 +39,7 @@ export class Workload {
   readonly counts: Counts = { ok: 0, refused: 0, unknown: 0 }
   /** Names of apps whose creation was acknowledged. */
   readonly created = new Set<string>()
-  /** Whose creation may have been carried out. */
+  /** Apps whose creation has an unknown outcome. */
   readonly uncertain = new Set<string>()
   readonly unexpected: string[] = []
   /** Reads of one's own writes through other nodes. */
@@ -49,7 +49,7 @@ export class Workload {
   readonly #random: () => number
   readonly #consistency: 'linear' | 'local'
   readonly #registers: string[] = []
-  /** Of the session. */
+  /** The apps of this session. */
   readonly #ownApps = new Set<string>()
   #clients: Promise<void>[] = []
   #isOver = false
@@ -140,7 +140,7 @@ export class Workload {
           : await this.#ask(this.#any(), 'PUT', `/v2/apps/${app}`, { config })
       await Bun.sleep(thinkMs)
       if (written === 'refused') continue
-      // What may still be carried out would change the app at any time.
+      // A write with an unknown outcome could change the app at any later time.
       app = written === 'unknown' ? undefined : written.body.id
       if (written === 'unknown') continue
       if (app !== undefined) this.#ownApps.add(app)
@@ -208,7 +208,7 @@ export class Workload {
     return isRefusal ? 'refused' : 'unknown'
   }
 
-  /** What must not be, a sentence each. To be asked after `stop`, of a cluster that works. */
+  /** The violations found, a sentence each. To be called after `stop`, on a healthy cluster. */
   async faults(): Promise<string[]> {
     const verdict = checkRegisters(this.history)
     const faults = [...this.unexpected]
@@ -225,7 +225,7 @@ export class Workload {
     return faults
   }
 
-  /** Of this workload's apps as a member lists them. */
+  /** Names of this workload's apps, as a member lists them. */
   async #names(member: Member): Promise<Set<string>> {
     const names = new Set<string>()
     for (let cursor = ''; ; ) {

@@ -23,14 +23,14 @@ export class MemoryNet {
   readonly #rtts = new Map<string, number>()
   /** `from>to method`, in order. */
   readonly log: string[] = []
-  /** What each of those asked for. */
+  /** The heads of those requests. */
   readonly heads: unknown[] = []
 
   add(id: number, handlers: PeerHandlers): void {
     this.#nodes.set(id, handlers)
   }
 
-  /** What passes from one node to the other, whoever asked. */
+  /** Sets the link from one node to another, for requests and answers alike. */
   link(from: number, to: number, link: Link): void {
     this.#links.set(`${from}>${to}`, link)
   }
@@ -105,7 +105,7 @@ function unreachable(id: number): FndError {
   return new FndError('internal', { message: `node ${id} cannot be reached` })
 }
 
-/** As it would be after its way over a wire. */
+/** A copy as it would arrive over the network. */
 function copied(head: unknown): unknown {
   return head === undefined ? undefined : JSON.parse(JSON.stringify(head))
 }

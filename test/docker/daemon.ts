@@ -132,7 +132,7 @@ export class Daemon implements AsyncDisposable {
   /** Starts it again after `end` or `kill`, with what it had. */
   async start(): Promise<void> {
     const log = openSync(join(this.dir, 'log'), 'a')
-    // It ends with the test, even when the test is killed.
+    // The daemon ends with the test, even when the test is killed.
     const child = Bun.spawn(['setpriv', '--pdeathsig', 'SIGTERM', ...this.#arguments], {
       stdin: 'ignore',
       stdout: log,
@@ -160,7 +160,7 @@ export class Daemon implements AsyncDisposable {
     await this.#signalAndWait('SIGTERM')
   }
 
-  /** It dies at once; its containers run on, with nobody to ask about them. */
+  /** Kills the daemon; its containers keep running. */
   async kill(): Promise<void> {
     await this.#signalAndWait('SIGKILL')
   }
@@ -170,7 +170,7 @@ export class Daemon implements AsyncDisposable {
     await this.start()
   }
 
-  /** It accepts connections, and answers nothing until `thaw`. */
+  /** Makes the daemon accept connections but answer nothing, until `thaw`. */
   freeze(): void {
     process.kill(this.pid, 'SIGSTOP')
     // Threads that run on another processor stop a little later.
@@ -262,7 +262,7 @@ interface Bridge {
   readonly subnet: string
 }
 
-/** The name of a link is unique on a host, so whoever adds it owns its number and its subnet. */
+/** Link names are unique on a host, so adding one reserves its number and its subnet. */
 function addBridge(): Bridge {
   for (let number = 0; number < 250; number += 1) {
     const name = `${bridgePrefix}${number}`

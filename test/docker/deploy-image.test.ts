@@ -130,7 +130,7 @@ describe('fnd deploy --image', () => {
     expect(text.stdout).toContain(`the tag means ${other.json.digest} by now`)
     const again = await cli(['deploy', '--image', next.name, '--app', 'shop'])
     expect(again.json).toMatchObject({ fn_id: deployed.json.fn_id, digest: other.json.digest })
-    // Whoever follows the tag is not pinned.
+    // A function that follows the tag is not pinned.
     const always = await cli(['deploy', '--image', name, '--app', 'shop', '--pull', 'always'])
     expect(always.json.digest).toBeNull()
     const { annotations } = (await cli(['fns', 'show', 'shop/pay'])).json

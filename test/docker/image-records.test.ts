@@ -1,4 +1,4 @@
-/** What is written down of images, on a disk that has no room for it. */
+/** Image records on a full disk. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -4,7 +4,7 @@ import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-/** Of directories in the temporary directory. Short: sockets are below it. */
+/** Prefix of temporary directories. Short, because socket paths are below it. */
 export const dirPrefix = 'fnd-dd-'
 export const bridgePrefix = 'fndbr'
 export const ownerFile = 'owner.json'
@@ -65,7 +65,7 @@ function processes(): Running[] {
       const command = readFileSync(`/proc/${name}/cmdline`, 'utf8').replaceAll('\0', ' ')
       return [{ pid: Number(name), parent, command }]
     } catch {
-      // It ended meanwhile.
+      // The process ended meanwhile.
       return []
     }
   })

@@ -1,6 +1,6 @@
 /**
  * A registry of images for tests: Debian's docker-registry behind a proxy with TLS, which counts
- * requests and can hold them back. Whoever pulls or pushes needs the name and the password.
+ * requests and can hold them back. Pulls and pushes need the name and the password.
  *
  * A daemon of the same host trusts it by `/etc/docker/certs.d/<host:port>/ca.crt`. On a loopback
  * address Docker lets every registry pass without a valid certificate, and asks again in plain HTTP

@@ -1,4 +1,4 @@
-/** What confines a container (fn-api.md §2.4): as the daemon has it, and as it is from within. */
+/** A container's confinement, as the daemon reports it and as seen from inside. */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { readlinkSync } from 'node:fs'
 import type Docker from 'dockerode'

@@ -1,4 +1,4 @@
-/** The error table of fn-api §2.6 for processes, on the real executable. */
+/** Fn's statuses for failed calls, with functions in processes, on the real executable. */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { type Deployed, Fnd, header, type RawReply, raw, until } from './fnd.ts'
 

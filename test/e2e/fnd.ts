@@ -23,7 +23,7 @@ export interface Deployed {
   readonly id: string
   readonly appId: string
   readonly appName: string
-  /** Of its trigger. */
+  /** The URL of the function's trigger. */
   readonly url: string
   readonly invokeUrl: string
 }
@@ -323,7 +323,7 @@ export function descendants(pid: number): number[] {
       const parent = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1])
       children.set(parent, [...(children.get(parent) ?? []), Number(name)])
     } catch {
-      // It ended while the list was read.
+      // The process ended while the list was read.
     }
   }
   const found: number[] = []
@@ -347,7 +347,7 @@ export function processesOf(dataDir: string): number[] {
       const environment = readFileSync(`/proc/${name}/environ`, 'utf8')
       if (mounts.includes(dataDir) || environment.includes(dataDir)) found.push(Number(name))
     } catch {
-      // It ended while the list was read.
+      // The process ended while the list was read.
     }
   }
   return found
@@ -379,7 +379,7 @@ export interface RawReply {
   /** Lower-case names, in order. */
   readonly headers: readonly (readonly [string, string])[]
   readonly body: string
-  /** As it came, latin1. */
+  /** The raw reply, as Latin-1. */
   readonly text: string
 }
 

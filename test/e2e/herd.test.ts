@@ -167,7 +167,7 @@ describe('a change under load', () => {
     const old = (await fnd.describe(fn.id)).instances.map(({ pid }) => pid)
     for (const version of ['v2', 'v3', 'v4']) {
       await update(fn.id, hello(version))
-      // Whoever calls after the answer to the change gets the new code.
+      // A call made after the change was acknowledged gets the new code.
       expect(await (await fetch(fn.url)).text()).toBe(version)
       const count = load.answers.length
       await until(() => load.answers.length > count + 200, 'calls run')

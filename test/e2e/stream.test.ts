@@ -70,7 +70,7 @@ async function seen(): Promise<{ calls: number; open: number; closedEarly: numbe
 }
 
 describe('a gigabyte', () => {
-  /** What the issue allows; the figures are printed. */
+  /** Allowed growth of fnd's memory; the figures are printed. */
   const growthBytesMax = 32 * mib
 
   async function measured<T>(name: string, work: (port: number) => Promise<T>): Promise<T> {
@@ -117,7 +117,7 @@ describe('a gigabyte', () => {
   }
 
   test('up to a function that does not read is held back at the sender', async () => {
-    // Of its own: while its sender is held back fnd cannot see it leave, and the call stays.
+    // A separate function: fnd cannot see a blocked sender leave, so the call stays.
     await fnd.deploy('stall', { fixture: 'contract.js', form: 'fdk' }, { timeout: 2 })
     using connection = new RawConnection(fnd.port)
     const { growth } = await growthBytes(fnd.pid, async () => {

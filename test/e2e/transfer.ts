@@ -4,7 +4,7 @@ import { rssBytes } from './fnd.ts'
 
 export interface TransferResult {
   readonly status: number
-  /** Of the body, less the framing of chunks. */
+  /** Size of the body, without chunk framing. */
   readonly bytes: number
   readonly tail: string
 }

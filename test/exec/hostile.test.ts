@@ -81,7 +81,7 @@ function leftovers(): string[] {
       if (/^State:\s+Z/m.test(status)) return false
       return readFileSync(`/proc/${pid}/environ`, 'utf8').includes(place.dataDir)
     } catch (cause) {
-      // It ended while it was looked at, or is of the kernel.
+      // The process ended meanwhile, or is a kernel thread.
       const { code = '' } = cause as NodeJS.ErrnoException
       expect(['ENOENT', 'ESRCH', 'EACCES']).toContain(code)
       return false

@@ -29,7 +29,7 @@ interface Outcome {
   readonly waitMsMax: number
 }
 
-/** What happens when; of things at the same time, the one added first comes first. */
+/** An event queue in simulated time; simultaneous events run in the order added. */
 class Agenda {
   /** The next one is the last. */
   readonly #events: { atMs: number; run: () => void }[] = []

@@ -1,4 +1,4 @@
-/** What the pool tells of calls that lack something another machine may have. */
+/** The pool's report of shortages that another machine could relieve. */
 import { expect, test } from 'bun:test'
 import type { Demand, Pool } from '../../src/exec/pool/pool.ts'
 import { type Call, call, hello, poolOf } from './pool-harness.ts'

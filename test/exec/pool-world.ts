@@ -370,7 +370,7 @@ export class World {
     for (const { key } of demands) this.checkProgress(key, counted)
   }
 
-  /** Whoever calls `tick` when the pool says so pauses and stops everything in time. */
+  /** Calling `tick` when the pool asks for it must pause and stop everything in time. */
   checkWake(): void {
     for (const { key, idleTimeoutMs, instancesMin } of demands) {
       const instances = this.of(key)
@@ -419,7 +419,7 @@ export class World {
     this.checkLoad(evictableMb)
   }
 
-  /** What other nodes hear. */
+  /** Checks the load that is reported to other nodes. */
   checkLoad(evictableMb: number): void {
     const load = this.pool.load(this.nowMs)
     expect(load.memoryMbIdle).toBe(evictableMb)

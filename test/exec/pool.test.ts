@@ -36,7 +36,7 @@ describe('placing', () => {
     const pool = warm({ ...hello, concurrency: 3 }, 3)
     const take = () => pool.acquire('hello', call('x'), 10)
     expect([take(), take(), take(), take(), take()]).toEqual([3, 3, 3, 2, 2])
-    // Of two busy ones, where one would do, the more loaded takes the call.
+    // With two busy instances where one would do, the more loaded takes the call.
     pool.release(3, 1, 'keep', 11)
     pool.release(3, 1, 'keep', 11)
     expect([take(), take(), take()]).toEqual([2, 3, 3])

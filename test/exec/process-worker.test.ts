@@ -1,4 +1,4 @@
-/** The forms of JavaScript function that the worker serves, by the contract of fn-api.md §2.3. */
+/** The forms of JavaScript function that the worker serves over Fn's http-stream contract. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { Instance } from '../../src/exec/driver.ts'

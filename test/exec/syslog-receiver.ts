@@ -26,7 +26,7 @@ export async function until(isSo: () => boolean, what: string): Promise<void> {
 /** TCP, TLS or a unix stream, with octet counting. */
 export class StreamReceiver implements Receiver {
   readonly messages: string[] = []
-  /** What no message came of. */
+  /** Input that could not be parsed as a message. */
   readonly faults: string[] = []
   connections = 0
   readonly #sockets = new Set<Socket>()

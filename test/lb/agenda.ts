@@ -1,10 +1,10 @@
-/** What happens when, in simulated time: a heap, because there are millions of events. */
+/** An event queue in simulated time: a heap, because there are millions of events. */
 export class Agenda {
   nowMs = 0
   readonly #at: number[] = []
   readonly #run: (() => void)[] = []
 
-  /** Of things at one moment any may come first. */
+  /** Simultaneous events run in any order. */
   add(atMs: number, run: () => void): void {
     let index = this.#at.length
     this.#at.push(atMs)

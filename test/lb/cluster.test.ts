@@ -1,4 +1,4 @@
-/** What becomes of many calls when each node decides for itself, by what was true a while ago. */
+/** Placement of many calls when each node decides alone, from stale reports. */
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { seeded } from '../seed.ts'

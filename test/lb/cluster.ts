@@ -43,7 +43,7 @@ export interface ClusterOptions {
 /** From one node to another. */
 const wayMs = 0.25
 const tellMs = 100
-/** Between looks at calls that wait, which must be as old as that. */
+/** Interval at which waiting calls of at least this age may move. */
 const lookMs = 50
 /** Weight of a new look at the cores, one with each round of telling. */
 const smoothing = 0.3
@@ -53,7 +53,7 @@ export class Cluster {
   readonly agenda = new Agenda()
   readonly nodes: readonly SimNode[]
   readonly options: ClusterOptions
-  /** Of each call: until it ran, and until it was over. */
+  /** For each call, the time until it began and until it ended. */
   readonly waits: number[] = []
   /** Times that a call was sent anywhere, and where it had been already. */
   asked = 0

@@ -4,7 +4,7 @@ import type { Agenda } from './agenda.ts'
 export class Cores {
   readonly #agenda: Agenda
   readonly #cpus: number
-  /** What one call has got since the beginning, had it been there all the time. */
+  /** The CPU time that a call would have had if it had run since the beginning. */
   #servedMs = 0
   #atMs = 0
   #busyMs = 0

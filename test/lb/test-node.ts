@@ -1,6 +1,6 @@
 /**
  * Nodes in this process, with real connections between them, a real runner each, and functions that
- * are servers on unix sockets. Of a store there are only the rows that the balancer reads.
+ * are servers on unix sockets. The store is reduced to the rows that the balancer reads.
  */
 
 import { mkdtempSync, rmSync } from 'node:fs'

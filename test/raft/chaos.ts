@@ -21,7 +21,7 @@ import { MemoryLog } from './memory-log.ts'
 interface Host {
   readonly id: NodeId
   readonly log: MemoryLog
-  /** As a restart finds it. */
+  /** The persisted hard state. */
   hard: HardState
   conf: ConfState
   applied: number
@@ -31,7 +31,7 @@ interface Host {
   applying: Ready | undefined
   /** Read → the commit index that it must reach. */
   reads: Map<number, number>
-  /** As of the last check. */
+  /** The commit index at the last check. */
   commit: number
 }
 
@@ -340,7 +340,7 @@ export class Chaos {
     return this.#config.preVote && this.#config.checkQuorum
   }
 
-  /** Of the highest term. */
+  /** The leader with the highest term. */
   get leader(): Host | undefined {
     const leaders = this.hosts.filter(({ core }) => core.role === 'leader')
     return leaders.sort((a, b) => b.core.term - a.core.term)[0]

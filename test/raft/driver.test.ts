@@ -125,7 +125,7 @@ function newDir(): string {
   return cleanups.use(temporaryDir()).path
 }
 
-/** Small, so that the log goes home, and old entries leave it, within a test. */
+/** Small, so that checkpoints and compaction happen within a test. */
 const journalBytes = 32 * 1024
 
 async function openMember(dir: string, machine: Collector, limits: Partial<MemberLimits> = {}) {

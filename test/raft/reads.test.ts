@@ -65,7 +65,7 @@ describe('a leader', () => {
     expect(leader.reads).toEqual([{ read: first, index: 1 }])
     const second = read(leader)
     leader.settle()
-    // Of the first round, or of no round at all.
+    // Answers to the first round, or to none.
     for (const from of [2, 3, 4, 5]) leader.step(answerOf(from, 1))
     for (const from of [2, 3, 4, 5]) leader.step(answerOf(from, 0))
     expect(leader.reads).toHaveLength(1)

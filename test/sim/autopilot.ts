@@ -1,7 +1,7 @@
 /**
- * Membership as the product decides it: the real `plan` on whoever believes to lead, over rows that
- * people change: nodes join, leave, drain and come back, and lost ones are given up. It must lead
- * to an odd number of living voters, and never into a configuration that cannot elect.
+ * Membership as the product decides it: the real `plan` on each node that believes it leads, over
+ * rows that people change: nodes join, leave, drain and come back, and lost ones are given up. It
+ * must lead to an odd number of living voters, and never into a configuration that cannot elect.
  */
 import { type Action, type AutopilotView, plan } from '../../src/cluster/members/autopilot.ts'
 import { HealthTracker } from '../../src/cluster/members/health.ts'
@@ -15,7 +15,7 @@ import type { Prng } from './prng.ts'
 
 const nodesMax = 8
 
-/** What one process knows for its looks. */
+/** The autopilot's state in one process. */
 interface Pilot {
   readonly book: HealthTracker
   readonly process: SimNode['process']
@@ -52,7 +52,7 @@ export class Autopilot implements Governor {
     const { voters = [], learners = [] } = this.#cluster.checker.confState ?? {}
     const most = Math.min(this.#rows.size, this.#cluster.options.churn.votersMax)
     const wanted = most % 2 === 0 ? most - 1 : most
-    // Of two voters none is taken out: a change would then be on one disk alone.
+    // Two voters are not reduced to one: a change would then be on a single disk.
     const isRight = voters.length === wanted || (this.#rows.size === 2 && voters.length === 2)
     if (!isRight) return `${voters.length} voters instead of ${wanted}`
     const isEachIn = [...this.#rows.keys()].every(id => [...voters, ...learners].includes(id))
@@ -66,13 +66,13 @@ export class Autopilot implements Governor {
     })
   }
 
-  // What people do.
+  // Operators' actions.
 
   #people(): void {
     const prng = this.#prng
     const lost = [...this.#rows.keys()].filter(id => this.#cluster.isLost(id))
     for (const id of lost) {
-      // They have to be told that it does not come back; its successor takes its vote before that.
+      // An operator must declare the node lost; its successor is promoted before that.
       if (this.isPeaceful || prng.chance(0.5)) this.#set(id, 'leaving')
     }
     const living = [...this.#rows.values()].filter(({ id }) => !this.#cluster.isLost(id))
@@ -105,7 +105,7 @@ export class Autopilot implements Governor {
     this.#cluster.world.line(`node ${id} is ${state}`)
   }
 
-  // What leaders do.
+  // Leaders' actions.
 
   #look(): void {
     for (const node of this.#cluster.up) node.process?.dispatch(() => this.#lookOf(node))
@@ -168,7 +168,7 @@ export class Autopilot implements Governor {
     }
   }
 
-  /** As people do it: who has no row any more is switched off when the others know for good. */
+  /** A node without a row is switched off once the others know that durably. */
   #retire(): void {
     const { nodes, isConfKnown, checker, world } = this.#cluster
     const { voters = [], learners = [] } = checker.confState ?? {}

@@ -1,7 +1,7 @@
 /**
- * What must hold at every moment, whatever fails, seen over the whole cluster and over time: the
- * checker remembers what was ever said, written and applied, since most broken promises show only
- * against the past. Names are those of the Raft paper (figure 3) and thesis.
+ * Raft's safety invariants, checked over the whole cluster and over time: the checker remembers
+ * what was ever said, written and applied, since most broken promises show only against the past.
+ * Names are those of the Raft paper (figure 3) and thesis.
  */
 import { isMember } from '../../src/raft/confchange.ts'
 import type { CommittedEntry, LogWrite } from '../../src/raft/ports.ts'
@@ -57,13 +57,13 @@ export class Checker {
     return this.#lastConf?.state
   }
 
-  /** It knows the newest configuration to be committed, and will after a loss of power. */
+  /** Whether the node durably knows that the newest configuration is committed. */
   knowsConfState({ disk }: CheckedNode): boolean {
     const { log, floor } = disk
     return Math.max(log.hardState.commit, floor.index) >= (this.#lastConf?.index ?? 0)
   }
 
-  // What a node says of itself.
+  // Checks of a node's reported role.
 
   role(id: NodeId, role: Role, term: number): void {
     if (role !== 'leader') {
@@ -229,7 +229,7 @@ export class Checker {
     }
   }
 
-  /** Who decides is not known while a change of that is committed and not applied (raft.md §3). */
+  /** A node must not campaign while a configuration change is committed but not applied. */
   #checkCandidate(node: CheckedNode): void {
     // A request may leave when its election is void, since it waits for the disk.
     if (node.role !== 'candidate' && node.role !== 'pre-candidate') return
@@ -269,7 +269,7 @@ export class Checker {
     }
   }
 
-  /** What a leader believes of the others. */
+  /** Checks a leader's record of its followers' progress. */
   progress(node: CheckedNode, { term, progress }: CoreStatus): void {
     const matches = this.#matches.get(term) ?? new Map<NodeId, number>()
     this.#matches.set(term, matches)
@@ -288,7 +288,7 @@ export class Checker {
     }
   }
 
-  // What is committed.
+  // Checks of committed entries.
 
   /** A leader may have counted a majority. */
   counted(node: CheckedNode): void {
@@ -367,8 +367,8 @@ export class Checker {
   }
 
   /**
-   * Whoever was taken out and comes back begins anew, for a leader that has applied that: others
-   * may do so before it, as they may have the change on the disk before it.
+   * A removed node that is added again starts with no progress, on a leader that has applied the
+   * removal. Other nodes may apply it first, as their disks may be ahead of the leader's.
    */
   #forgetRemoved(id: NodeId, state: ConfState): void {
     const matches = this.#matches.get(this.#leaderTerms.get(id) ?? 0)

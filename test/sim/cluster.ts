@@ -125,7 +125,7 @@ export class Cluster implements Disposable {
     return node === undefined || node.state === 'gone' || node.state === 'broken'
   }
 
-  /** It is lost, or will be once somebody reads its records. */
+  /** Whether the node is lost, or will be once its damaged records are read. */
   isBad(id: NodeId): boolean {
     return this.isLost(id) || this.nodes.get(id)?.disk.isDamaged === true
   }

@@ -1,6 +1,7 @@
 /**
  * The disk under one process: it takes its time, is slow, full, and fails. After an error that is
- * not want of room, later writes seem to succeed and are kept nowhere (raft.md §2.2, "fsyncgate").
+ * not want of room, later writes seem to succeed and are kept nowhere (as after a failed fsync on
+ * Linux).
  */
 import type { Process } from './clock.ts'
 import type { DiskOptions } from './options.ts'
@@ -15,7 +16,7 @@ export interface DeviceWrite {
   readonly latencyMs: number
   /** From here on until `keep` a crash keeps what it likes. */
   begin(): void
-  /** It is on the disk. */
+  /** Makes the write durable. */
   keep(): void
   done(error: Error | undefined): void
 }

@@ -53,7 +53,7 @@ export class SimDisk {
     return this.journal.isDamaged || this.records.isDamaged
   }
 
-  /** What nobody has found is as it was written after all. */
+  /** Repairs damage that has not been noticed yet. */
   mend(): void {
     this.journal.mend()
     this.records.mend()

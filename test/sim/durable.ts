@@ -30,7 +30,7 @@ export class DurableMachine implements LeadingMachine {
   readonly #scheduler: Scheduler
   readonly #events: MachineEvents
   #isInstalling = false
-  /** What only this process has. */
+  /** Batches that are only in this process's memory. */
   #unsettled: (readonly CommittedEntry[])[] = []
 
   constructor(

@@ -1,6 +1,6 @@
 /**
- * What a log holds, computed from the writes that it was given and nothing else: what it says of
- * itself, while it runs and after each start, is held against this.
+ * A model of a log's contents, computed from its writes alone. The real log is compared with it
+ * while it runs and after each start.
  */
 import type { Identity, LogStore, LogWrite } from '../../src/raft/ports.ts'
 import type { Entry, HardState } from '../../src/raft/types.ts'
@@ -82,7 +82,7 @@ export function differenceAtOnce(log: ReadLog, image: LogImage): string | undefi
   return undefined
 }
 
-/** Of all that it holds. Throws `StartError` where a record cannot be read. */
+/** Compares the whole log with the image. Throws `StartError` at an unreadable record. */
 export function difference(log: ReadLog, image: LogImage): string | undefined {
   const found = differenceAtOnce(log, image)
   if (found !== undefined) return found

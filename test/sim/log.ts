@@ -81,7 +81,7 @@ export class SimLog implements LogStore {
     return this.#log.installing
   }
 
-  /** It told of a failure because there was one. */
+  /** Whether the log reported a failure that was really injected. */
   get isBroken(): boolean {
     return this.#device.isBroken
   }

@@ -17,7 +17,7 @@ export interface MachineImage {
   readonly state: unknown
 }
 
-/** What becomes of it on a disk is not its business. */
+/** A state machine without persistence, which the simulation adds. */
 export interface SimMachine extends Omit<StateMachine, 'flush' | 'install'> {
   readonly hash: string
   image(): MachineImage

@@ -113,7 +113,7 @@ export class SimNet {
     return false
   }
 
-  /** As it comes out at the other end; one that was changed on its way must not come out. */
+  /** Encodes and decodes a message; one that was corrupted in transit must be rejected. */
   #coded(message: Message): Message {
     const bytes = encodeMessages([message])
     const decoded = decodeMessages(bytes)

@@ -27,7 +27,7 @@ class Crash extends Error {
 export interface NodeContext {
   readonly world: World
   readonly checker: Checker
-  /** As they are now: healing changes them. */
+  /** The current options, which healing changes. */
   options(): SimOptions
   makeMachine(image: MachineImage): SimMachine
   readonly network: (node: SimNode) => Network
@@ -218,7 +218,7 @@ export class SimNode implements CheckedNode {
     })
   }
 
-  /** It will not be back; its disk is lost. */
+  /** Removes the node for good, with its disk. */
   vanish(): void {
     this.#end(true)
     this.state = 'gone'

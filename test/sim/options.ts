@@ -33,7 +33,7 @@ export interface NetOptions {
   readonly loss: number
   readonly duplicate: number
   readonly corrupt: number
-  /** Of a frame that outlives terms and processes. */
+  /** Probability of a frame that is delayed across terms and restarts. */
   readonly late: number
   readonly lateMaxMs: number
   /** All second copies are late. */
@@ -50,7 +50,7 @@ export interface NetOptions {
 }
 
 export interface DiskOptions {
-  /** Of each of the journal's two files. */
+  /** Size of each of the journal's two files. */
   readonly journalBytes: number
   readonly latencyMs: number
   /** Chance that one write takes up to `slowMaxMs`. */
@@ -114,7 +114,7 @@ export function optionsFrom(prng: Prng): SimOptions {
   return isStormy ? stormy(options, prng) : options
 }
 
-/** It does not see damage before it is found, so that none is made. */
+/** The autopilot cannot see latent disk damage, so none is injected. */
 function onAutopilot(options: SimOptions): SimOptions {
   const { churn, disk } = options
   return {
@@ -125,7 +125,7 @@ function onAutopilot(options: SimOptions): SimOptions {
   }
 }
 
-/** It is slow, so it gets less to do. Its commands do not count once by themselves. */
+/** The real state machine is slow and does not deduplicate commands, so it gets less to do. */
 function onStateDb(options: SimOptions): SimOptions {
   const { faultsMs, limits, load } = options
   const electionMs = (limits.tickMs ?? 1) * (limits.electionTick ?? 1)

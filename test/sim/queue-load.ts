@@ -1,5 +1,5 @@
 /**
- * Callers that hand over calls, and whoever leads, who gives them out and records how they end. The
+ * Callers that hand over calls, and the leader, which dispatches them and records how they end. The
  * checks are those of the queue's promise: no call that was accepted is missing, none that ended
  * runs again, and no attempt ends twice.
  */
@@ -49,7 +49,7 @@ export class QueueLoad {
     this.#every(thinkMs, done => this.#giveOut(done))
   }
 
-  /** One after the other; who gets no answer goes on after a while. */
+  /** Runs requests one after the other; an unanswered one is given up after a while. */
   #every(meanMs: number, run: (done: () => void) => void): void {
     const { world, options } = this.#cluster
     world.after(this.#prng.exponential(meanMs), () => {
@@ -147,7 +147,7 @@ export class QueueLoad {
     })
   }
 
-  /** As of the clock of whoever leads. */
+  /** The time on the leader's clock. */
   #nowMs(): number {
     return Math.floor(this.#cluster.leader?.clock.monotonicMs() ?? 0)
   }

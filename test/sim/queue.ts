@@ -26,7 +26,7 @@ export class QueueMedium {
   rows = new Map<string, Uint8Array>()
   sorted = new SortedKeys()
   #pending: RecordWrite | undefined
-  /** Of the entries up to this one nothing is lost. */
+  /** Entries up to this index survive a crash. */
   durableIndex = 0
 
   get isWriting(): boolean {

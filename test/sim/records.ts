@@ -108,7 +108,7 @@ const names = ['hard', 'base', 'identity'] as const
 const faults = ['flip', 'unreadable'] as const
 const replacements = [...faults, 'missing', 'misdirected'] as const
 
-/** As one process has it open. */
+/** One process's handle on the records. */
 export class SimRecords implements LogRecords {
   readonly #medium: RecordMedium
   readonly #device: Device

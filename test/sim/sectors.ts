@@ -153,7 +153,7 @@ function sectorOf(bytes: Uint8Array, at: number): Uint8Array {
 const faults = ['flip', 'flip in a header', 'unreadable'] as const
 const replacements = [...faults, 'lost', 'misdirected'] as const
 
-/** As one process has them open. */
+/** One process's handle on the journal's files. */
 export class SimJournalFiles implements JournalFiles {
   readonly fileBytes: number
   readonly #medium: JournalMedium

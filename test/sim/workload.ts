@@ -13,7 +13,7 @@ import type { RegisterInput, RegisterOperation, RegisterOutput } from './registe
 
 type Answer =
   | { readonly kind: 'ok'; readonly output: RegisterOutput }
-  /** It has no effect, now or later. */
+  /** The request has no effect, now or later. */
   | { readonly kind: 'refused' }
   | { readonly kind: 'unknown' }
 

@@ -25,7 +25,7 @@ export class World {
   /** How often each fault was injected and each branch taken. */
   readonly counts = new Map<string, number>()
   readonly lines: string[] = []
-  /** The first; also when whoever was called through caught what was thrown. */
+  /** The first violation, kept even if a caller caught the exception. */
   violation: Error | undefined
   readonly #queue: Event[] = []
   readonly #kinds = new Map<string, number>()

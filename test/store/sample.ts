@@ -84,7 +84,7 @@ export function openLog(
   return JournaledLog.open({ dir, identity, freeBytesMin, journalBytes: fileBytes })
 }
 
-/** With this a file of the journal is full after 31 small writes, and 4 KiB go home at once. */
+/** A journal file of this size takes 31 small writes; one of 4 KiB goes straight to LMDB. */
 export const smallJournal = 16 * 1024
 
 export function openSmallLog(dir: string, freeBytesMin = 0): Promise<JournaledLog> {
@@ -129,7 +129,7 @@ export function writeLog(log: JournaledLog, changes: Partial<LogWrite>): Promise
   })
 }
 
-/** Five entries, each a segment of its own: all that is in the journal goes home at the end. */
+/** Five entries, each in its own segment, all checkpointed into LMDB. */
 export async function withFive(dir: string): Promise<void> {
   for (const index of [1, 2, 3, 4, 5]) {
     const log = await openLog(dir)
@@ -138,7 +138,7 @@ export async function withFive(dir: string): Promise<void> {
   }
 }
 
-/** Of everything that was applied to `db`. */
+/** A snapshot of everything that was applied to `db`. */
 export function snapshotOf(db: StateDb, database: string, dir: string): Promise<TakenSnapshot> {
   return new Snapshots({ database, settle: () => db.settle(), dir }).take()
 }

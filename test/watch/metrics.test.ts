@@ -77,7 +77,7 @@ test('every histogram is cumulative and agrees with its count', async () => {
     route.response(call % 2 === 0 ? 200 : 502, call * 10)
   }
   const parsed = parseMetrics(await metrics.scrape())
-  // Of each function, of each status of the route, and of the Raft group.
+  // Histograms for each function, each status of the route, and the Raft group.
   expect(parsed.histograms().length).toBe(3 * 3 + 2 + 3)
   for (const { bounds, counts, count } of parsed.histograms()) {
     expect(bounds.at(-1)).toBe(Number.POSITIVE_INFINITY)

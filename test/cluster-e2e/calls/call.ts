@@ -2,11 +2,11 @@
 import type { Socket } from 'bun'
 
 const port = 8080
-/** For an instance, in seconds: `FND_WAIT_TIMEOUT` of the nodes. */
+/** The nodes' `FND_WAIT_TIMEOUT`. */
 export const waitS = 30
-/** Of a call that runs, in seconds. */
+/** The functions' timeout. */
 export const timeoutS = 20
-/** Of an instance, in seconds: `FND_HOT_START_TIMEOUT_MSECS` of the nodes. */
+/** The nodes' `FND_HOT_START_TIMEOUT_MSECS`, in seconds. */
 export const startS = 20
 /** A call may wait, start an instance, and run: what takes longer than all of that hangs. */
 const patienceMs = (waitS + startS + timeoutS + 5) * 1000

@@ -1,4 +1,4 @@
-/** What befalls one node of a cluster while calls go on, from the first sign to its return. */
+/** Faults of one node under traffic, each from its injection to the node's return. */
 
 import type { Cluster } from '../member.ts'
 import { type Member, until } from '../member.ts'

@@ -1,4 +1,4 @@
-/** What became of calls while nodes were lost: which failures were to be, and which were not. */
+/** Classifies the outcomes of calls during faults into expected and unexpected failures. */
 import type { Beginning } from './book.ts'
 import type { Call, Traffic } from './traffic.ts'
 

@@ -10,7 +10,7 @@ function ip(...words: readonly string[]): void {
 
 export interface OtherMachine {
   readonly name: string
-  /** Of this side and of the other. */
+  /** Addresses of this machine and of the other. */
   readonly ourAddress: string
   readonly theirAddress: string
   /** Pulls the cable, or puts it back. */

@@ -100,7 +100,7 @@ describe('a peer that is gone', () => {
     expect(first.peers.states()[0]?.dropped).toBeGreaterThan(0)
     const again = await startPeer({ authority, nodeId: 2 })
     running = [first, again]
-    // It knows where the first is, which learns from its hello where it is itself.
+    // The restarted node dials the first, which learns the new address from its hello.
     again.peers.setMembers([{ id: 1, address: first.peers.address }])
     await until(() => first.peers.states()[0]?.isConnected === true)
     expect(first.peers.states()[0]?.address).toBe(again.peers.address)

@@ -1,4 +1,4 @@
-/** Who is turned away by real sockets, and with which sentence. */
+/** Refusals of peers over real sockets, and their messages. */
 import { afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import type { AuthorityPair } from '../../../src/cluster/join/certificates.ts'

@@ -66,7 +66,7 @@ const event: fc.Arbitrary<Event> = fc.oneof(
   { weight: 6, arbitrary: fc.constant({ type: 'run' } as const) },
 )
 
-/** The view of whoever leads; `leaderId` 0 while nobody can. */
+/** The leader's view; `leaderId` is 0 while none can be elected. */
 function elected(view: AutopilotView): AutopilotView {
   const { voters } = view.confState
   const alive = voters.filter(id => healthOf(view, id).healthyForMs !== undefined)
@@ -198,7 +198,7 @@ function check(before: AutopilotView, action: Action, after: AutopilotView): voi
   const isAnyDeparting = old.some(id => stateOf(id) === 'leaving')
   const isOverfull = old.length > before.settings.votersMax
   const isAnyDraining = old.some(id => stateOf(id) === 'draining')
-  // Of its own accord it never makes the cluster weaker.
+  // Unless asked to, the autopilot never weakens the cluster.
   if (!isAnyDeparting && !isOverfull && !isAnyDraining) {
     expect(tolerance(after)).toBeGreaterThanOrEqual(tolerance(before))
   }

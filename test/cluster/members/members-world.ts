@@ -39,7 +39,7 @@ export class World implements AsyncDisposable {
   /** Nodes that are heard, and that nobody can connect to. */
   readonly deaf = new Set<number>()
   readonly lags = new Map<number, number>()
-  /** So many wishes to hand leadership over come to nothing. */
+  /** This many leadership transfers fail. */
   lostTransfers = 0
   /** Nodes that do not take leadership over, and that were asked to. */
   readonly unwilling = new Set<number>()

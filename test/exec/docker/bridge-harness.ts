@@ -174,7 +174,7 @@ export const bytesOf = (length: number) => Buffer.alloc(length, 'abcdefghij')
 export interface Cold {
   readonly client: Exchanger
   readonly bridge: Bridge
-  /** Of the processes so far. */
+  /** The processes started so far. */
   readonly runs: { readonly child: Child; readonly signal: AbortSignal }[]
 }
 

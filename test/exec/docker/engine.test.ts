@@ -24,7 +24,7 @@ afterEach(() => {
   rmSync(dir, { recursive: true })
 })
 
-/** Something that listens where a daemon should, and does this to whoever sends a request. */
+/** A fake daemon that handles each request with `answer`. */
 async function listener(answer: (socket: Socket, request: string) => void): Promise<string> {
   const path = join(dir, 'docker.sock')
   const server = createServer(socket => {

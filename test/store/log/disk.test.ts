@@ -51,7 +51,7 @@ describe('no room', () => {
       using dir = temporaryDir()
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'none', dir.path])
       try {
-        // Of which the reserve for votes is four sectors.
+        // With this size the reserve for votes is four sectors.
         const fileBytes = 64 * 1024
         const open = () => openLog(dir.path, 0, 1, fileBytes)
         let log = await open()
@@ -260,7 +260,7 @@ describe('what reaches the disk (needs strace)', () => {
 
   test.skipIf(!canTrace)('a failed fsync is final, whatever a later one says', async () => {
     using dir = temporaryDir()
-    // What is there already is opened without a transaction: the first is that of a settling.
+    // An existing log opens without a transaction, so the first one is a checkpoint's.
     await (await openSmallLog(dir.path)).close()
     const inject = 'inject=fdatasync:error=EIO:when=1'
     const args = ['-e', 'trace=fdatasync', '-e', inject, '-o', '/dev/null']

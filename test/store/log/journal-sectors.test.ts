@@ -51,7 +51,7 @@ class Disk {
     return write
   }
 
-  /** All up to write `number` is home. */
+  /** Marks all writes up to `number` as checkpointed. */
   settle(number: number): void {
     this.settled = number
     this.live = this.live.filter(write => write.number > number)
@@ -63,14 +63,14 @@ class Disk {
     this.settle(this.#number)
   }
 
-  /** What log.ts does at a start: all goes home, and numbers go on behind the last in use. */
+  /** Like a start of log.ts: checkpoints everything, and continues after the last number. */
   recover(lastNumber: number): void {
     this.#number = lastNumber
     this.#active = 0
     this.settle(lastNumber)
   }
 
-  /** The other file is written, while this one goes home. */
+  /** Switches to the other file while this one is checkpointed. */
   #turn(): void {
     const other = this.#active === 0 ? 1 : 0
     if (this.places.some(({ file }) => file === other)) {
@@ -83,7 +83,7 @@ class Disk {
     else this.settleAllBut(other)
   }
 
-  /** The next file that is full does not go home at once. */
+  /** Delays the checkpoint of the next full file. */
   lagging = false
 
   settleAllBut(file: number): void {
@@ -112,9 +112,9 @@ const step = fc.oneof(
     arbitrary: fc.record({
       kind: fc.constant('crash' as const),
       length: lengths,
-      /** Of the write under way: bit n is whether its sector n reached the disk. */
+      /** Bit n says whether sector n of the current write reached the disk. */
       reached: fc.nat(31),
-      /** Whether the process dies once more before what it found is home. */
+      /** Whether the process dies again before its first checkpoint. */
       isTwice: fc.boolean(),
     }),
   },

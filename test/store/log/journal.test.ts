@@ -60,7 +60,7 @@ async function mustHoldMixed(dir: string, acknowledged: number): Promise<number>
   const log = await openSmallLog(dir)
   const { firstIndex, lastIndex, hardState } = log
   expect(lastIndex).toBeGreaterThanOrEqual(acknowledged)
-  // Of one write more than it told of, at the most.
+  // At most one write more than was acknowledged.
   expect(lastIndex).toBeLessThanOrEqual(acknowledged + 3)
   if (lastIndex > 0) expect(hardState).toMatchObject({ term: 1, vote: 1 })
   expect(hardState.commit).toBeGreaterThanOrEqual(acknowledged - 3)
@@ -145,8 +145,8 @@ describe('what a kill left', () => {
 })
 
 /**
- * As a kill leaves it: 40 writes of an entry each. The first 31 fill a file and are home, or about
- * to be; the others are in the second file.
+ * A log after a kill: 40 writes of an entry each. The first 31 fill a file and are checkpointed, or
+ * about to be; the others are in the second file.
  */
 async function crashedLog(dir: string): Promise<void> {
   using own = temporaryDir()

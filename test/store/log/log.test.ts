@@ -130,7 +130,7 @@ describe('the log', () => {
     const log = await openSmallLog(dir.path)
     for (let last = 5; last <= 150; last += 5) {
       const hardState = { term: 1, vote: 1, commit: last }
-      // So much goes home at once, and is read from LMDB's file then.
+      // A write of this size goes straight to LMDB, and is then read from its file.
       const entries = entriesFrom(last - 4, 5, 60_000)
       const written = writeLog(log, { entries, hardState, dropThrough: last - 40 })
       // Meanwhile the transaction is over, and nobody was told.
@@ -212,7 +212,7 @@ describe('the log', () => {
 
   test('drops old entries by whole segments', async () => {
     using dir = temporaryDir()
-    /** Old entries leave with what goes home, as at a close. */
+    /** Old entries are removed by a checkpoint, such as the one at close. */
     const writeHome = async (write: Partial<LogWrite>) => {
       const log = await openLog(dir.path)
       await writeLog(log, write)

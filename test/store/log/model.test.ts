@@ -1,7 +1,7 @@
 /**
- * Random writes against a plain list, with a journal so small that it goes home all the time: what
- * a write replaces or drops is at home, in the journal, or on the way. A crash leaves the files as
- * they are at any moment at which all that was written is acknowledged.
+ * Random writes against a plain list, with a journal so small that it is checkpointed all the time:
+ * what a write replaces or drops is in LMDB, in the journal, or on the way. A crash leaves the
+ * files as they are at any moment at which all that was written is acknowledged.
  */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
@@ -18,7 +18,7 @@ const step = fc.oneof(
       /** How far back from the end the new entries begin. */
       back: fc.integer({ min: 0, max: 6 }),
       count: fc.integer({ min: 0, max: 8 }),
-      /** From 1 KiB on a write goes home at once; seven sectors fill a file. */
+      /** From 1 KiB on a write goes straight to LMDB; seven sectors fill a file. */
       length: fc.oneof(
         { weight: 20, arbitrary: fc.constantFrom(0, 10, 50) },
         { weight: 4, arbitrary: fc.constantFrom(100, 300) },

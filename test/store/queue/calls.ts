@@ -1,4 +1,4 @@
-/** What tests of the queue keep. */
+/** Sample calls for the tests of the queue. */
 
 import type { AttemptEnd, Limits, NewCall } from '../../../src/store/queue/commands.ts'
 import type { Store, StoreOptions } from '../../../src/store/replica.ts'

@@ -143,7 +143,7 @@ export class NaiveQueue {
     this.#offerFirst(call.given)
   }
 
-  /** Of those with its order key. */
+  /** Offers the first of the calls with this order key. */
   #offerFirst({ fnId, orderKey }: NewCall): void {
     const same = this.calls
       .filter(call => isOpen(call) && call.given.fnId === fnId && call.given.orderKey === orderKey)

@@ -44,7 +44,7 @@ test('a snapshot brings both to another node', async () => {
   await using store = await openQueueing(from.path)
   await fill(store)
   await using snapshot = await store.snapshots.take()
-  // Whoever is not started yet applies nothing, as a member that waits for a snapshot.
+  // A store that is not started applies nothing, like a member that waits for a snapshot.
   await using other = await openStore({ dataDir: to.path, onFatal: fail })
   copyFileSync(snapshot.path, join(to.path, 'store/staged', snapshot.name))
   const { machine } = other

@@ -80,7 +80,7 @@ async function mustBeAlone(storeDir: string) {
   expect(log.identity).toEqual({ clusterId: 'new', nodeId: 2, uuid: 'u' })
   expect(log.hardState).toEqual({ term: 3, vote: 0, commit: 9 })
   expect([log.firstIndex, log.lastIndex, log.term(9)]).toEqual([10, 9, 3])
-  // It can go on.
+  // The log accepts further writes.
   await writeLog(log, { entries: entriesFrom(10, 1, 0, 4) })
   await log.close()
 }

@@ -8,7 +8,7 @@ import { StateDb } from '../../../src/store/state/db.ts'
 import { seeded } from '../../seed.ts'
 import { allCommands, entryOf } from '../sample.ts'
 
-/** Of the version that clusters begin with. */
+/** The commands of the version that clusters begin with. */
 const good = allCommands.filter(command => versionNeeded(command) <= commandVersion)
 
 test('what fnd proposes is let through, and kinds of a later version too', () => {
