@@ -391,7 +391,7 @@ export class StartError extends Error {
   override readonly name = 'StartError'
 }
 
-/** What a broken assertion throws. It means a bug in fnd: nothing may catch it and go on. */
+/** Thrown by a failed assertion. It means a bug in fnd: nothing may catch it and go on. */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError'
 }

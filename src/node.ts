@@ -53,7 +53,7 @@ import { queueApi } from './wiring/queue-api.ts'
 import { openScale, type Scale } from './wiring/scale.ts'
 
 export interface FndNode extends AsyncDisposable {
-  /** Where it answers, for people on this machine. */
+  /** The node's URL for clients on this machine. */
   readonly url: string
   /** Finishes running calls, stops everything. Idempotent. */
   stop(): Promise<void>
@@ -62,7 +62,7 @@ export interface FndNode extends AsyncDisposable {
 }
 
 const bundleGraceMs = 3_600_000
-/** What a spare worker holds, with slack; its memory is not a function's to use. */
+/** Memory of a spare worker, with slack; it is not available to functions. */
 const spareMb = 24
 const collectEveryMs = 3_600_000
 const bundlePrefix = 'bundle:'
@@ -278,7 +278,7 @@ function makeExec(config: Config, { store, replicator }: ClusterNode, parts: Exe
   return { runner, invocations, watch, cores, counts, tryStart: tryStartOf }
 }
 
-/** With the functions that there are at the start. */
+/** Registers the functions that exist at the start. */
 function beginWith({ store, replicator }: ClusterNode, invocations: Invocations): void {
   for (const route of store.routes.all()) {
     const hash = bundleOf(route)
@@ -421,7 +421,7 @@ function readyChecks(
 
 /** Removes bundles that no function refers to any more. */
 async function collectBundles(store: Store, log: Logger): Promise<void> {
-  // Functions that came while no leader was heard of are not known here; others count on this copy.
+  // Without a leader this node may not know the newest functions, whose bundles must stay.
   if (store.member.lead === 0) return
   const removed = await store.bundles.collect(referencedBundles(store), bundleGraceMs)
   if (removed.length > 0) log.info({ bundles: removed }, 'removed bundles that nothing refers to')

@@ -1,4 +1,4 @@
-/** What a node says of itself: to `/fnd/v1/*`, to `fnd doctor`, and to the metrics. */
+/** A node's status reports: for `/fnd/v1/*`, `fnd doctor` and the metrics. */
 import type { NodeReports } from './api/fnd/node.ts'
 import type { ReadyCheck } from './api/health.ts'
 import type { AllInstances, FnInstances } from './cluster/instances.ts'
@@ -30,11 +30,11 @@ export interface ReportParts {
   readonly invocations: Invocations
   readonly replicator: { readonly stats: Omit<BundleStats, 'callsHeld'> }
   readonly peers: { states(): readonly PeerStatus[] }
-  /** Of all nodes, this one's included. */
+  /** A function's instances on all nodes, including this one. */
   readonly allInstances: (fnId: string) => Promise<AllInstances>
 }
 
-/** `fnd doctor`'s word on one thing that was looked at. */
+/** The result of one check of `fnd doctor`. */
 interface Check {
   readonly name: string
   readonly status: 'ok' | 'warn' | 'fail'
@@ -112,7 +112,7 @@ async function describeFn(parts: ReportParts, fnId: string): ReturnType<NodeRepo
   return { report, nodes, missing }
 }
 
-/** Those of this node alone. */
+/** A function's instances on this node. */
 export function instancesHere(
   { store, runner, invocations }: Pick<ReportParts, 'store' | 'runner' | 'invocations'>,
   fnId: string,

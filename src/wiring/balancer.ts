@@ -1,4 +1,4 @@
-/** Composition of the balancer: this node's functions, what is known of the others, and the way. */
+/** Wires the balancer to this node's runner, the load exchange and the peer connections. */
 
 import type { RouteReport } from '../api/fnd/route.ts'
 import { WebSockets } from '../api/websockets.ts'
@@ -20,7 +20,7 @@ import type { Store } from '../store/replica.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ClusterNode } from './cluster.ts'
 
-/** What other nodes may do before the balancer is there. */
+/** Peer handlers and connection states, which exist before the balancer does. */
 export class PeerCalls {
   readonly handlers: PeerHandlers = { calls: {}, uploads: {}, downloads: {} }
   readonly ready = new Set<number>()
@@ -38,15 +38,15 @@ export interface BalancerNode extends Disposable {
   /** The balancer for the listener's calls, some of which are WebSockets. */
   readonly webSockets: WebSockets<FnRoute>
   /**
-   * Resolves when the other nodes have told of themselves, or had their time: before, calls would
-   * start here what is warm elsewhere.
+   * Resolves when the other nodes have reported their load, or after a timeout. Until then, calls
+   * would start instances here that are warm elsewhere.
    */
   met(): Promise<void>
   /** Where the next call would run; undefined: there is no such function. */
   route(fnId: string): RouteReport | undefined
   /** Where a call ran and why, in a header. */
   routeText(call: AnsweredCall): string
-  /** No new calls here once other nodes have warm what this one has. Resolves then. */
+  /** Hands warm functions off to other nodes, then stops taking calls for good. */
   drain(): Promise<void>
 }
 
@@ -60,7 +60,7 @@ export interface BalancerNodeParts {
 /** A start of a container, with some slack; what takes longer starts when it is called. */
 const handOffMsMax = 5000
 const warmLookMs = 20
-/** A node that is down tells nothing. */
+/** A node that is down never reports. */
 const meetMsMax = 3000
 
 export function openBalancer(
@@ -112,7 +112,7 @@ export function openBalancer(
   })
   const meet = () => {
     const rows = store.state.nodes()
-    // A node that is drained says itself when it takes no more.
+    // A draining node reports itself when it has stopped taking calls.
     loads.setNodes(rows.map(({ id, state }) => ({ id, takesCalls: state !== 'replaced' })))
     draining.wish(rows.find(({ id }) => id === selfId)?.state === 'draining')
   }
@@ -210,7 +210,7 @@ export function hereOf({ invocations, runner }: BalancerNodeParts): Here {
   }
 }
 
-/** Another node is about to stop: what it had warm is to be warm here. */
+/** Starts instances for the functions that a draining node hands off. */
 async function warmed(
   { invocations }: BalancerNodeParts,
   store: Store,
@@ -242,7 +242,7 @@ class Draining {
     this.#parts = parts
   }
 
-  /** What the operators wish, as the cluster has it. */
+  /** Follows the `draining` state of this node's row. */
   wish(isWished: boolean): void {
     if (isWished) void this.#begin()
     else if (!this.#isStopping) {

@@ -1,6 +1,6 @@
 /**
- * Composition of a node's place in its cluster: the store as a member of the group, the peers, who
- * belongs to them, and what travels between them. `node.ts` puts the rest around it.
+ * Wires a node into its cluster: the replicated store, the peers, membership, and the transfers
+ * between nodes. `node.ts` builds the rest around it.
  */
 
 import { join } from 'node:path'
@@ -57,7 +57,7 @@ export interface ClusterParts {
   readonly drainCalls: () => Promise<void>
   /** This node is out of the cluster: it may end. */
   readonly onOut: () => void
-  /** It was removed, and was not asked to leave: it is to end, and to say why. */
+  /** This node was removed without leaving: it must stop, and say why. */
   readonly onExpelled: (reason: StartError) => void
   readonly handlers: PeerHandlers
   /** Whether functions can be called on another node, when that changes. */
@@ -77,7 +77,7 @@ export interface ClusterNode extends AsyncDisposable {
   readonly bodies: BodyReplicator
   /** Where peers reach this node. */
   readonly address: string
-  /** It did not join just now. */
+  /** The node was a member before this start. */
   readonly wasMember: boolean
   /** Tells the cluster where the HTTP API is, once that listens. */
   announce(apiUrl: string): void
@@ -109,7 +109,7 @@ export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   const directory = new PeerDirectory(store, (entered.entry?.joined?.nodes ?? []) as Node[])
   const port = entered.entry?.port ?? config.cluster.peerListen.port
   const place = await advertised(config.cluster, port, config.cluster.join[0])
-  // It may have learnt of its removal before it ended.
+  // The node may have applied its own removal before it last stopped.
   if (directory.isRemoved(nodeId)) throw new StartError(removedText(nodeId))
   const turnedAway = makeTurnedAway(parts, store, () => made.members)
   const events = eventsOf(parts, store, directory, { joins: () => joins, turnedAway })
@@ -221,7 +221,7 @@ async function openMember(
   return store
 }
 
-/** What all nodes of a cluster share, and a joiner was given. */
+/** Stores the cluster's shared secrets that a joining node received. */
 async function adopt(
   dataDir: string,
   joined: { readonly adminToken: string; readonly secretsKey: string },
@@ -246,13 +246,13 @@ function removedText(nodeId: number): string {
   )
 }
 
-/** What to do when another node says that this one was removed. */
+/** The handler for a peer's answer that this node was removed. */
 function makeTurnedAway(
   { onExpelled }: ClusterParts,
   { identity, state }: Store,
   members: () => Members,
 ): (message: string) => void {
-  // Whoever left before is to be told why it cannot start, though it still means to leave.
+  // A node that left before this start must say why it cannot run, not leave silently again.
   const hadLeft = state.node(identity.nodeId)?.state === 'leaving'
   return message => {
     members().turnedAway()
@@ -461,7 +461,7 @@ async function handOver(store: Store, members: Members): Promise<void> {
   try {
     await members.transfer(undefined)
   } catch (error) {
-    // Nobody can take it: then the others elect somebody when this node is gone.
+    // No successor: the others elect a leader when this node is gone.
     if (!(error instanceof FndError)) throw error
   }
 }

@@ -1,4 +1,4 @@
-/** How a node ends: calls first, then all that they need. */
+/** Shutdown of a node: calls end first, then everything that they need. */
 import type { Config } from '../config.ts'
 import type { StartError } from '../errors.ts'
 import type { Runner } from '../exec/runner.ts'
@@ -6,12 +6,12 @@ import type { FndNode } from '../node.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { ClusterNode } from './cluster.ts'
 
-/** What the cluster may ask for before there is something to end. */
+/** Lets the cluster ask for a shutdown before the node is fully built. */
 export class Ending {
   drainCalls = () => Promise.resolve()
   readonly #asked = Promise.withResolvers<StartError | undefined>()
 
-  /** Of the first that asked: undefined when all is well. */
+  /** The reason of the first request; undefined for a normal shutdown. */
   get reason(): Promise<StartError | undefined> {
     return this.#asked.promise
   }
@@ -24,7 +24,7 @@ export class Ending {
 /** After the last call ended its answer may still be on its way out. */
 const lastAnswersMs = 1000
 
-/** How it ends: when it is told to, or when the cluster has it end. */
+/** Stops the node on `stop`, or when the cluster asks for it. */
 export function untilStopped(
   config: Config,
   resources: AsyncDisposableStack,
