@@ -1,0 +1,152 @@
+/** The durable queue beside RabbitMQ and bunqueue, and what a backlog costs. */
+import { readFileSync } from 'node:fs'
+import { parseArgs } from 'node:util'
+import { type Figure, printFigures } from './figures.ts'
+import { median, table } from './fnd.ts'
+import { runLoad } from './load.ts'
+import { startBunqueue } from './queue/bunqueue.ts'
+import { type FndSide, startFnd } from './queue/fnd.ts'
+import { startRabbitMq } from './queue/rabbitmq.ts'
+import { drive, type Side } from './queue/side.ts'
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '3' },
+    parts: { type: 'string', default: 'cluster,single,callers,backlog' },
+  },
+})
+const rounds = Number(values.rounds)
+const durationMs = Number(values.seconds) * 1000
+
+/** Both in turns, after a round that warms them up. Returns fnd's medians over the other's. */
+async function compare(fnd: Side, other: Side, mode: 'kept' | 'run', clients: number) {
+  const runs = [fnd, other].map(side => ({ side, rates: [] as number[], p99s: [] as number[] }))
+  for (let round = 0; round <= rounds; round++) {
+    for (const { side, rates, p99s } of runs) {
+      const { perSecond, p99Ms } = await drive(side, mode, clients, durationMs)
+      if (round === 0) continue
+      rates.push(perSecond)
+      p99s.push(p99Ms)
+    }
+  }
+  table([
+    [`${mode}, ${clients} clients`, 'calls/s', 'p99 ms'],
+    ...runs.map(({ side, rates, p99s }) => [side.name, median(rates), median(p99s)]),
+  ])
+  const ratio = (of: 'rates' | 'p99s') => median(runs[0]?.[of] ?? []) / median(runs[1]?.[of] ?? [])
+  return { rate: ratio('rates'), p99: ratio('p99s') }
+}
+
+async function cluster(): Promise<Figure[]> {
+  await using rabbit = await startRabbitMq()
+  await using fnd = await startFnd(3)
+  const unit = '× RabbitMQ'
+  const { rate: value } = await compare(fnd, rabbit, 'run', 64)
+  const figures: Figure[] = [{ name: 'accepted, run and recorded', value, unit, targetMin: 0.3 }]
+  for (const clients of [1, 64, 256]) {
+    const { rate, p99 } = await compare(fnd, rabbit, 'kept', clients)
+    figures.push({ name: `accepted, ${clients} clients`, value: rate, unit, targetMin: 0.7 })
+    figures.push({ name: `p99 until 202, ${clients} clients`, value: p99, unit, targetMax: 1.5 })
+  }
+  return figures
+}
+
+async function single(): Promise<Figure[]> {
+  await using bunqueue = await startBunqueue()
+  await using fnd = await startFnd(1)
+  const { rate: value } = await compare(fnd, bunqueue, 'run', 64)
+  return [{ name: 'the same on one node', value, unit: '× bunqueue', targetMin: 0.8 }]
+}
+
+async function callerP99({ leader, fnIds }: FndSide, pace: { rate?: number }): Promise<number> {
+  const target = { hostname: '127.0.0.1', port: leader.port }
+  const request = `POST /invoke/${fnIds.sync} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`
+  const p99s: number[] = []
+  for (let round = 0; round <= rounds; round++) {
+    const { p99Ms, errors } = await runLoad({
+      target,
+      request,
+      connections: 32,
+      durationMs,
+      ...pace,
+    })
+    if (errors > 0) throw new Error(`${errors} synchronous calls failed`)
+    p99s.push(p99Ms)
+  }
+  return median(p99s.slice(1))
+}
+
+async function callers(): Promise<Figure[]> {
+  await using fnd = await startFnd(3)
+  const figures: Figure[] = []
+  for (const [name, pace] of [
+    ['32 callers', {}],
+    ['1,000 calls/s', { rate: 1000 }],
+  ] as const) {
+    const withoutMs = await callerP99(fnd, pace)
+    const dueMs = Date.now() + 15_000
+    await fnd.fill(100_000, dueMs)
+    await Bun.sleep(Math.max(0, dueMs - Date.now()))
+    const before = await fnd.waiting()
+    const withMs = await callerP99(fnd, pace)
+    const left = await fnd.waiting()
+    if (left === 0 || left === before) throw new Error('the queue was not being worked off')
+    const perSecond = ((before - left) * 1000) / ((rounds + 1) * durationMs)
+    table([
+      ['', 'p99 ms', 'with a queue', 'queued calls/s'],
+      [name, withoutMs, withMs, perSecond],
+    ])
+    figures.push({
+      name: `p99 at ${name} beside a queue`,
+      value: withMs / withoutMs,
+      unit: '× without',
+      targetMax: 2,
+    })
+    await fnd.drained()
+  }
+  return figures
+}
+
+async function backlog(): Promise<Figure[]> {
+  await using fnd = await startFnd(1)
+  const { leader } = fnd
+  const restingMb = async (restMs: number) => {
+    await Bun.sleep(restMs)
+    return (
+      Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${leader.pid}/status`, 'utf8'))?.[1]) /
+      1024
+    )
+  }
+  const restartS = async () => {
+    await leader.kill()
+    const fromMs = performance.now()
+    leader.spawn()
+    await leader.answers()
+    return (performance.now() - fromMs) / 1000
+  }
+  const [emptyS, emptyMb] = [await restartS(), await restingMb(5000)]
+  await fnd.fill(1_000_000, Date.now() + 86_400_000)
+  const [filledMb, fullS, fullMb] = [
+    await restingMb(20_000),
+    await restartS(),
+    await restingMb(5000),
+  ]
+  if ((await fnd.waiting()) !== 1_000_000) throw new Error('calls were lost')
+  return [
+    {
+      name: 'memory with 1,000,000 waiting',
+      value: filledMb - emptyMb,
+      unit: 'MB more',
+      targetMax: 64,
+    },
+    { name: 'the same after a restart', value: fullMb - emptyMb, unit: 'MB more', targetMax: 64 },
+    { name: 'start with them, after SIGKILL', value: fullS - emptyS, unit: 's more', targetMax: 2 },
+  ]
+}
+
+const figures: Figure[] = []
+for (const part of [cluster, single, callers, backlog]) {
+  if (values.parts.split(',').includes(part.name)) figures.push(...(await part()))
+}
+printFigures(figures)
