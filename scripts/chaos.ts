@@ -7,9 +7,13 @@
  * of each call. Ends with 1 when a call failed that should not have.
  * `--rolling [--rate N]` restarts one node after the other while functions are called. Ends with 1
  * when a call failed, or waited for a cold start.
+ * `--queue [--count N] [--rate N]` queues 100,000 calls while nodes are killed, cut off and paused.
+ * Ends with 1 when one did not run, ran under another id, or is left over.
  */
+
 import { parseArgs } from 'node:util'
 import { faultNames as callFaultNames } from '../test/cluster-e2e/calls/faults.ts'
+import { runQueueRounds } from '../test/cluster-e2e/calls/queued.ts'
 import { rollingRestart } from '../test/cluster-e2e/calls/rolling.ts'
 import { runCallRounds, startCluster } from '../test/cluster-e2e/calls/rounds.ts'
 import { describe } from '../test/cluster-e2e/calls/verdict.ts'
@@ -20,6 +24,8 @@ import { describeRounds, runRounds } from '../test/cluster-e2e/rounds.ts'
 const { values } = parseArgs({
   options: {
     calls: { type: 'boolean', default: false },
+    queue: { type: 'boolean', default: false },
+    count: { type: 'string', default: '100000' },
     rolling: { type: 'boolean', default: false },
     rounds: { type: 'string', default: '100' },
     nodes: { type: 'string', default: '3,5' },
@@ -54,7 +60,14 @@ async function rolling(cluster: Cluster, nodes: number): Promise<string> {
   return `restart of ${nodes} nodes: ${describe(verdict)}`
 }
 
-const play = values.rolling ? rolling : values.calls ? calls : writes
+async function queued(cluster: Cluster, nodes: number): Promise<string> {
+  const options = { calls: Number(values.count), rounds: 6, rate: Number(values.rate), seed, say }
+  const { accepted, repeated, faults } = await runQueueRounds(cluster, options)
+  if (Object.values(faults).some(count => count !== 0)) process.exitCode = 1
+  return `${nodes} nodes: ${accepted} accepted, ${repeated} repeated, ${JSON.stringify(faults)}`
+}
+
+const play = values.queue ? queued : values.rolling ? rolling : values.calls ? calls : writes
 const summaries: string[] = []
 for (const nodes of values.nodes.split(',').map(Number)) {
   say(`${nodes} nodes, seed ${seed}`)

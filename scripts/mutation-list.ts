@@ -472,6 +472,14 @@ export const mutations: readonly Mutation[] = [
     "row.state === 'held'",
   ),
   one(
+    '29b',
+    'a token stays valid when its call is given out again',
+    ['queue'],
+    'src/queue/dispatch.ts',
+    'lease.token === grant.token && ',
+    '',
+  ),
+  one(
     '44',
     'the log is cut before the queue is flushed',
     ['queue'],

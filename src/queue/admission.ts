@@ -23,9 +23,12 @@ interface Lane {
   /** The admitted attempt that has no place yet. */
   pending: Attempt | undefined
   movedMs: number
+  admittedMs: number
 }
 
 const stalledMs = 500
+/** A pool that has started no instance for a waiting call by then is not going to. */
+const stuckMs = 2000
 
 export class Admission {
   readonly #parts: AdmissionParts
@@ -44,6 +47,7 @@ export class Admission {
       admitted: new Set(),
       pending: undefined,
       movedMs: 0,
+      admittedMs: 0,
     }
     this.#lanes.set(fnId, lane)
     lane.route = route
@@ -75,6 +79,8 @@ export class Admission {
       if (performance.now() - lane.movedMs > stalledMs) {
         for (const attempt of lane.backlog.splice(0)) attempt.fail(new FndError('busy'))
       }
+      if (call && performance.now() - lane.admittedMs > stuckMs && load?.starting === 0)
+        here.withdraw(call)
       if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(fnId)
     }
   }
@@ -96,6 +102,7 @@ export class Admission {
       lane.admitted.add(attempt)
       lane.pending = attempt
       lane.movedMs = performance.now()
+      lane.admittedMs = lane.movedMs
       attempt.open(() => here.call(lane.route, attempt))
     }
   }

@@ -35,10 +35,13 @@ interface Lane {
   cursor: string
   /** Nodes that had no room for its calls. */
   avoid: number[]
+  /** No node was left for its last call. */
+  isBlocked: boolean
 }
 
 /** A token is the term and a counter in one number. */
 const tokensPerTerm = 2 ** 32
+const rewindsAvoided = 30
 const never = Number.POSITIVE_INFINITY
 
 export class Dispatch {
@@ -52,6 +55,7 @@ export class Dispatch {
   /** Lanes whose next call is delayed, and until when. */
   readonly #sleeping = new Map<string, number>()
   #count = 0
+  #rewinds = 0
 
   constructor(term: number, queue: QueueReads, placement: Placement) {
     this.#term = term
@@ -78,9 +82,11 @@ export class Dispatch {
 
   /** Tries busy nodes again, and finds retries and ordered calls that came in behind a cursor. */
   rewind(): void {
+    this.#rewinds += 1
     for (const [fnId, lane] of this.#lanes) {
       lane.cursor = ''
-      lane.avoid = []
+      // Sooner, and a call would go back and forth between full nodes and never reach a free one.
+      if (lane.isBlocked || this.#rewinds % rewindsAvoided === 0) lane.avoid = []
       this.wake(fnId)
     }
   }
@@ -115,6 +121,7 @@ export class Dispatch {
         if (lane.leases >= wanted || granted.length >= until) break
         if (!this.#leases.has(id)) {
           const node = this.#placement.place(fnId, lane.avoid)
+          lane.isBlocked = node === undefined
           if (node === undefined) return
           const grant = { id, attempt: queue.call(id)?.attempt ?? 0, token: this.#nextToken() }
           granted.push(this.#lease(grant, fnId, node, nowMs))
@@ -180,7 +187,7 @@ export class Dispatch {
   #laneOf(fnId: string): Lane {
     let lane = this.#lanes.get(fnId)
     if (lane === undefined) {
-      lane = { leases: 0, cursor: '', avoid: [] }
+      lane = { leases: 0, cursor: '', avoid: [], isBlocked: false }
       this.#lanes.set(fnId, lane)
     }
     return lane

@@ -1,9 +1,10 @@
 /**
  * Callers that hand over calls, and the leader, which dispatches them and records how they end. The
  * checks are those of the queue's promise: no call that was accepted is missing, none that ended
- * runs again, and no attempt ends twice.
+ * runs again, a call has one valid token at most, and no attempt ends twice.
  */
 
+import { Dispatch, type Grant, type Lease } from '../../src/queue/dispatch.ts'
 import type {
   AttemptEnd,
   ChangeResults,
@@ -23,6 +24,7 @@ const fnIds = ['f', 'g']
 const noBytes = new Uint8Array()
 const keepMs = 1e12
 const callersMax = 2
+const placement = { runningMax: () => 5, place: () => 1, leased() {}, released() {} }
 
 export class QueueLoad {
   isOver = false
@@ -38,6 +40,9 @@ export class QueueLoad {
   readonly #byKey = new Map<string, string>()
   /** Ends that are told again much later, as by a node that was cut off. */
   readonly #late: AttemptEnd[] = []
+  /** The product's own leases, by term. */
+  readonly #dispatches = new Map<number, Dispatch>()
+  #held: Grant[] = []
   #count = 0
 
   constructor(cluster: Cluster) {
@@ -111,16 +116,51 @@ export class QueueLoad {
       const ended = new Set(this.#ended)
       leader?.member?.read(isConfirmed => {
         if (process.isOver || !isConfirmed) return
-        const { queue } = leader.queue ?? {}
-        const due = fnIds.flatMap(fnId => queue?.due(fnId, this.#nowMs(), 5) ?? [])
-        const ends = due.map(({ id }): AttemptEnd => {
-          if (ended.has(id)) world.fail(`call ${id} ended and is given out again`)
-          return this.#endOf(id, queue?.call(id)?.attempt ?? 0)
-        })
-        this.#late.push(...ends)
-        if (this.#prng.chance(0.3)) ends.push(...this.#late.splice(0, 3))
-        if (ends.length > 0) this.#end(ends, done)
+        const dispatch = this.#dispatchOf(leader)
+        if (dispatch === undefined) return
+        for (const fnId of fnIds) dispatch.wake(fnId)
+        dispatch.rewind()
+        for (const lease of dispatch.grant(this.#nowMs(), 10)) {
+          if (ended.has(lease.id)) world.fail(`call ${lease.id} ended and is given out again`)
+          this.#held.push(lease)
+        }
+        this.#report(dispatch, done)
       })
+    })
+  }
+
+  /** A new leader hears of some grants of earlier ones; the nodes with the others are silent. */
+  #dispatchOf({ member, queue }: SimNode): Dispatch | undefined {
+    if (member?.role !== 'leader' || queue === undefined) return undefined
+    const { term } = member.status()
+    let dispatch = this.#dispatches.get(term)
+    if (dispatch === undefined) {
+      dispatch = new Dispatch(term, queue.queue, placement)
+      this.#dispatches.set(term, dispatch)
+      for (const grant of this.#held) if (this.#prng.chance(0.5)) dispatch.claim(1, grant, 0)
+    }
+    return dispatch
+  }
+
+  /** Workers present all grants that they hold, void ones too. Some are taken from them. */
+  #report(dispatch: Dispatch, done: () => void): void {
+    const { world } = this.#cluster
+    const valid = this.#held.flatMap(grant => dispatch.claim(1, grant, 0) ?? [])
+    if (valid.length < this.#held.length) world.count('queue: token refused')
+    if (new Set(valid.map(({ id }) => id)).size < valid.length)
+      world.fail('a call has two valid tokens')
+    this.#held = this.#held.filter(
+      ({ token }) => valid.some(lease => lease.token === token) || this.#prng.chance(0.5),
+    )
+    if (valid.length > 1 && this.#prng.chance(0.2))
+      dispatch.release(valid.pop() as Lease, 'returned')
+    const ends = valid.map(({ id, attempt }) => this.#endOf(id, attempt))
+    this.#late.push(...ends)
+    if (this.#prng.chance(0.3)) ends.push(...this.#late.splice(0, 3))
+    if (ends.length === 0) return
+    this.#end(ends, () => {
+      for (const lease of valid) dispatch.release(lease, 'recorded')
+      done()
     })
   }
 

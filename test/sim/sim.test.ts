@@ -112,6 +112,7 @@ const mustHappen: Readonly<Record<string, number>> = {
   'heal: a majority': 5,
   'heal: all': 50,
   'queue: end ok': 100,
+  'queue: token refused': 20,
   'queue: end stale': 20,
 }
 

@@ -76,7 +76,7 @@ export interface Target {
   readonly path: string
 }
 
-async function uploaded(member: Member, source: string): Promise<string> {
+export async function uploaded(member: Member, source: string): Promise<string> {
   await using packed = await packBundle(content({ source: prelude + source }))
   const response = await fetch(`${member.url}/fnd/v1/bundles/${packed.id}`, {
     method: 'PUT',

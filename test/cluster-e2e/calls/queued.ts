@@ -1,0 +1,112 @@
+/** Queued calls from many clients while leaders and others are killed, cut off and paused. */
+import { randomFrom } from '../../e2e/fnd.ts'
+import { type Cluster, type Member, until } from '../member.ts'
+import { Book } from './book.ts'
+import { faults } from './faults.ts'
+import { uploaded } from './functions.ts'
+
+/** Writes the client's name for the call, and the id that fnd gave it. */
+const source = `export default {
+  async fetch(request) {
+    book.write((await request.text()).trim() + ' ' + request.headers.get('fn-call-id') + '\\n')
+    await Bun.sleep(Math.random() * 20)
+    return new Response('done')
+  }
+}`
+const clients = 32
+const faultNames = ['killed', 'cut off', 'paused']
+/** One call in so many has a body that is a file. */
+const longEvery = 200
+
+export interface QueueRounds {
+  /** Clients go on until so many calls are accepted and so many faults are over. */
+  readonly calls: number
+  readonly rounds: number
+  /** Calls a second, at most. */
+  readonly rate: number
+  readonly seed: number
+  readonly say: (line: string) => void
+}
+
+export async function runQueueRounds(cluster: Cluster, options: QueueRounds) {
+  const { first, members } = cluster
+  const random = randomFrom(options.seed)
+  const anyMember = () => members[Math.floor(random() * members.length)] as Member
+  using book = new Book(cluster.machines.clientAddress)
+  const app = await first.api('POST', '/v2/apps', { name: 'q', config: { BOOK: book.address } })
+  const image = await uploaded(first, source)
+  const fn = await first.api('POST', '/v2/fns', { app_id: app.id, name: 'job', image })
+  await cluster.agree()
+  const accepted = new Set<string>()
+  let count = 0
+  let isOver = false
+  const client = async () => {
+    while (!isOver) {
+      const pause = Bun.sleep((clients * 1000) / options.rate)
+      const name = ++count
+      const id = await until(
+        () => offer(anyMember(), fn.id, name),
+        `call ${name} is accepted`,
+        90_000,
+      )
+      accepted.add(`${name} ${id}`)
+      await pause
+    }
+  }
+  const nemesis = async () => {
+    for (let round = 0; round < options.rounds || accepted.size < options.calls; round++) {
+      await Bun.sleep(1500)
+      const name = faultNames[round % faultNames.length] ?? ''
+      const victim = round % 2 === 0 ? await cluster.waitForLeader() : anyMember()
+      // Every fourth fault lasts so long that the leader gives the node's calls to others.
+      await faults[name]?.({
+        cluster,
+        victim,
+        losses: [],
+        random: round % 4 === 1 ? () => 4 : random,
+      })
+      await cluster.whole()
+      options.say(`${victim.name} ${name}: ${accepted.size} accepted, ${book.beginnings.size} ran`)
+    }
+  }
+  await Promise.all([
+    nemesis().finally(() => {
+      isOver = true
+    }),
+    ...Array.from({ length: clients }, client),
+  ])
+  await until(
+    async () => (await gauge(first, 'fnd_async_waiting')) === 0,
+    'no call is left',
+    180_000,
+  )
+  await cluster.agree()
+  return {
+    accepted: accepted.size,
+    repeated: [...book.beginnings.values()].filter(runs => runs.length > 1).length,
+    faults: {
+      neverRan: [...accepted].filter(call => !book.beginnings.has(call)).length,
+      ranUnderAnotherId: [...book.beginnings.keys()].filter(call => !accepted.has(call)).length,
+      failed: await gauge(first, 'fnd_async_failed'),
+    },
+  }
+}
+
+/** The call's id; undefined when it is to be offered again. */
+async function offer({ url }: Member, fnId: string, name: number): Promise<string | undefined> {
+  const response = await fetch(`${url}/invoke/${fnId}`, {
+    method: 'POST',
+    headers: { 'fn-invoke-type': 'detached', 'idempotency-key': String(name) },
+    body: String(name).padEnd(name % longEvery === 0 ? 100_000 : 0),
+    signal: AbortSignal.timeout(1000),
+  }).catch(() => undefined)
+  const text = await response?.text().catch(() => '')
+  if (response === undefined || response.status === 503) return undefined
+  if (response.status !== 202) throw new Error(`call ${name}: ${response.status} ${text}`)
+  return response.headers.get('fn-call-id') ?? ''
+}
+
+async function gauge({ url }: Member, name: string): Promise<number> {
+  const text = await (await fetch(`${url}/metrics`)).text()
+  return Number(new RegExp(`^${name} (\\d+)$`, 'm').exec(text)?.[1])
+}

@@ -1,0 +1,78 @@
+import { expect, test } from 'bun:test'
+import fc from 'fast-check'
+import { Dispatch, type Lease, type Placement } from '../../src/queue/dispatch.ts'
+import { seeded } from '../seed.ts'
+import { anEnd, limits } from '../store/queue/calls.ts'
+import { memoryQueue } from './memory-queue.ts'
+
+const placement: Placement = {
+  runningMax: () => 3,
+  place: (_fnId, avoid) => [1, 2].find(node => !avoid.includes(node)),
+  leased() {},
+  released() {},
+}
+
+test('functions take turns, each up to its limit', () => {
+  const queue = memoryQueue()
+  queue.keep(50, { fnId: 'a' })
+  queue.keep(2, { fnId: 'b' })
+  const dispatch = new Dispatch(1, queue, placement)
+  const turns = Array.from({ length: 8 }, () => dispatch.grant(0, 1)).flat()
+  expect(turns.map(({ id }) => id)).toEqual(['c1', 'c51', 'c2', 'c52', 'c3'])
+  expect(dispatch.isReady).toBe(false)
+})
+
+test('a returned call keeps its turn, and goes elsewhere under a new token', () => {
+  const queue = memoryQueue()
+  queue.keep(5)
+  const dispatch = new Dispatch(1, queue, placement)
+  const first = dispatch.grant(0, 9)[0] as Lease
+  dispatch.release(first, 'returned')
+  expect(dispatch.claim(1, first, 0)).toBeUndefined()
+  expect(dispatch.grant(0, 9)).toMatchObject([{ id: first.id, node: 2, attempt: 1 }])
+  expect(dispatch.claim(1, first, 0)).toBeUndefined()
+})
+
+test('a new leader adopts a grant unless it has given the call out again', () => {
+  const queue = memoryQueue()
+  queue.keep(2)
+  const [told, late] = new Dispatch(1, queue, placement).grant(0, 9) as [Lease, Lease]
+  const dispatch = new Dispatch(2, queue, placement)
+  expect(dispatch.claim(1, told, 0)?.token).toBe(told.token)
+  expect(dispatch.grant(0, 9).map(({ id }) => id)).toEqual([late.id])
+  expect(dispatch.claim(1, late, 0)).toBeUndefined()
+})
+
+test('no call is leased early or twice, and none that is due waits beside a free place', () => {
+  const step = fc.record({
+    kind: fc.constantFrom('keep', 'keep', 'done', 'retry'),
+    delayMs: fc.constantFrom(0, 0, 3),
+    orderKey: fc.constantFrom('', 'k'),
+    passedMs: fc.nat(2),
+    pick: fc.nat(2),
+  })
+  const property = fc.property(fc.array(step, { maxLength: 60, size: 'max' }), steps => {
+    const queue = memoryQueue()
+    const dispatch = new Dispatch(1, queue, placement)
+    const held: Lease[] = []
+    let nowMs = 0
+    for (const { kind, delayMs, orderKey, passedMs, pick } of steps) {
+      nowMs += passedMs
+      const dueMs = delayMs && nowMs + delayMs
+      if (kind === 'keep')
+        for (const fnId of queue.keep(1, { dueMs, orderKey }).changes.fnIds) dispatch.wake(fnId)
+      else
+        for (const lease of held.splice(pick, 1)) {
+          const ends = [anEnd(lease.id, { attempt: lease.attempt, outcome: kind, dueMs })]
+          expect(queue.apply({ type: 'end', atMs: nowMs, limits, ends }).result).toEqual(['ok'])
+          dispatch.release(lease, 'recorded')
+        }
+      dispatch.wakeDue(nowMs)
+      while (dispatch.isReady) held.push(...dispatch.grant(nowMs, pick + 1))
+      const due = queue.due('f', nowMs, 100)
+      expect(due.filter(call => held.some(({ id }) => id === call.id))).toHaveLength(held.length)
+      expect(held).toHaveLength(Math.min(3, due.length))
+    }
+  })
+  fc.assert(property, seeded(500))
+})

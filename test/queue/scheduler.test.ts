@@ -1,0 +1,63 @@
+import { expect, test } from 'bun:test'
+import pino from 'pino'
+import { FndError } from '../../src/errors.ts'
+import { scheduleFault } from '../../src/queue/schedule.ts'
+import { Scheduler } from '../../src/queue/scheduler.ts'
+import type { Fn } from '../../src/store/state/objects.ts'
+
+const at = (time: string) => Date.parse(`2026-${time}Z`)
+
+/** Starts, in UTC, of a schedule in Berlin that was added at `since` and is looked at on `ticks`. */
+async function starts(cron: string, since: string, ticks: readonly number[], refusals = 0) {
+  const made: string[] = []
+  let asked = 0
+  const scheduler = new Scheduler(
+    async (_fn, _schedule, atMs) => {
+      if (asked++ < refusals) throw new FndError('queue-full')
+      made.push(new Date(atMs).toISOString().slice(5, 16))
+    },
+    pino({ level: 'silent' }),
+  )
+  const annotations: Fn['annotations'] = {
+    'fnd.io/schedule.a': JSON.stringify({ cron, zone: 'Europe/Berlin' }),
+  }
+  scheduler.set('f', { annotations, updatedMs: at(since) } as Fn)
+  for (const nowMs of ticks) {
+    scheduler.tick(nowMs)
+    await Bun.sleep(0)
+  }
+  return made
+}
+
+test.each([
+  ['30 2 * * *', '03-28T23:01', ['03-29T01:00']],
+  ['30 2 * * *', '10-24T23:01', ['10-25T00:30']],
+  ['0 * * * *', '10-24T23:01', ['10-25T00:00', '10-25T01:00', '10-25T02:00']],
+])(
+  '%s after %s, when clocks change, under one leader or ever new ones',
+  async (cron, since, times) => {
+    const ticks = Array.from({ length: 22 }, (_, step) => at(since) + step * 600_000)
+    expect(await starts(cron, since, ticks)).toEqual(times)
+    const anew = await Promise.all(ticks.map(tick => starts(cron, since, [tick])))
+    expect([...new Set(anew.flat())]).toEqual(times)
+  },
+)
+
+test('a missed start is made up for once, within an hour, and not from before the schedule', async () => {
+  const ticks = [at('01-05T06:57'), at('01-05T06:58')]
+  expect(await starts('*/5 * * * *', '01-01T00:00', ticks)).toEqual(['01-05T06:55'])
+  expect(await starts('0 7 * * *', '01-01T00:00', ticks)).toEqual(['01-05T06:00'])
+  expect(await starts('0 7 * * *', '01-01T00:00', ticks, 1)).toEqual(['01-05T06:00'])
+  expect(await starts('0 7 * * *', '01-01T00:00', [at('01-05T07:01')])).toEqual([])
+  expect(await starts('0 7 * * *', '01-05T06:10', ticks)).toEqual([])
+})
+
+test.each([
+  [{ cron: '0 0 30 2 *' }],
+  [{ cron: '' }],
+  [{ cron: '@reboot' }],
+  ['@daily'],
+  [{ cron: '@daily', tz: 'UTC' }],
+])('%j is refused', value => {
+  expect(scheduleFault('fnd.io/schedule.a', value)).toBeString()
+})
