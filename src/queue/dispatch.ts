@@ -72,8 +72,10 @@ export class Dispatch {
     return [...this.#leases.values()]
   }
 
-  wake(fnId: string): void {
-    this.#ready.add(fnId)
+  /** Now, or at `dueMs`. */
+  wake(fnId: string, dueMs = 0): void {
+    if (dueMs === 0) this.#ready.add(fnId)
+    else this.#sleeping.set(fnId, Math.min(dueMs, this.#sleeping.get(fnId) ?? never))
   }
 
   wakeDue(nowMs: number): void {
@@ -109,14 +111,11 @@ export class Dispatch {
     const queue = this.#queue
     const lane = this.#laneOf(fnId)
     const wanted = Math.min(this.#placement.runningMax(fnId), queue.function(fnId).waiting)
-    // An earlier leader's clock may have been ahead, and calls were stamped by it.
-    const dueByMs = Math.max(nowMs, queue.totals.nowMs)
     let isRewound = lane.cursor === ''
     while (lane.leases < wanted) {
       if (granted.length >= until) return this.wake(fnId)
       const count = Math.min(wanted - lane.leases, until - granted.length)
-      const page = queue.due(fnId, never, count + (isRewound ? lane.leases : 0), lane.cursor)
-      const due = page.filter(call => call.dueMs <= dueByMs)
+      const due = queue.due(fnId, nowMs, count + (isRewound ? lane.leases : 0), lane.cursor)
       for (const { id, place } of due) {
         if (lane.leases >= wanted || granted.length >= until) break
         if (!this.#leases.has(id)) {
@@ -129,8 +128,10 @@ export class Dispatch {
         lane.cursor = place
       }
       if (due.length > 0) continue
-      if (page[0] !== undefined) this.#sleeping.set(fnId, page[0].dueMs)
-      if (isRewound) break
+      if (isRewound) {
+        for (const { dueMs } of queue.due(fnId, never, 1, lane.cursor)) this.wake(fnId, dueMs)
+        break
+      }
       lane.cursor = ''
       isRewound = true
     }

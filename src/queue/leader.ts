@@ -52,9 +52,9 @@ export class Leader implements Disposable {
     const { term, queue, placement, nodes } = parts
     this.#parts = parts
     this.#dispatch = new Dispatch(term, queue, placement)
-    this.#stopListening = queue.onChange(({ fnIds, endedIds }) => {
+    this.#stopListening = queue.onChange(({ offered, endedIds }) => {
       for (const id of endedIds) this.#dispatch.ended(id)
-      for (const fnId of fnIds) this.#dispatch.wake(fnId)
+      for (const [fnId, dueMs] of offered) this.#dispatch.wake(fnId, dueMs)
       this.#grantSoon()
     })
     if (queue.totals.waiting > 0) for (const node of nodes()) this.#peerOf(node).state = 'unasked'

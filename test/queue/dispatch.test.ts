@@ -60,7 +60,8 @@ test('no call is leased early or twice, and none that is due waits beside a free
       nowMs += passedMs
       const dueMs = delayMs && nowMs + delayMs
       if (kind === 'keep')
-        for (const fnId of queue.keep(1, { dueMs, orderKey }).changes.fnIds) dispatch.wake(fnId)
+        for (const offer of queue.keep(1, { dueMs, orderKey }).changes.offered)
+          dispatch.wake(...offer)
       else
         for (const lease of held.splice(pick, 1)) {
           const ends = [anEnd(lease.id, { attempt: lease.attempt, outcome: kind, dueMs })]

@@ -144,8 +144,8 @@ export type QueueResult = KeepResult | ChangeResults
 
 /** What a command did, for who follows the queue in memory. */
 export interface QueueChanges {
-  /** Functions of which a call may be given out that could not before. */
-  readonly fnIds: ReadonlySet<string>
+  /** Functions that got a call to give out, and when the first is due; 0 for now. */
+  readonly offered: ReadonlyMap<string, number>
   /** Calls that ended. */
   readonly endedIds: readonly string[]
   /** A snapshot took the place of all, so that everything may have changed. */

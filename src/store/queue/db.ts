@@ -181,7 +181,7 @@ export class QueueDb {
     this.#rows = new Layers(records)
     if (this.#state === 'full') this.#state = 'idle'
     this.#load()
-    this.#onChanges?.({ fnIds: new Set(), endedIds: [], isReset: true })
+    this.#onChanges?.({ offered: new Map(), endedIds: [], isReset: true })
   }
 
   #applyOne({ index, kind, bytes }: CommittedEntry): QueueResult | undefined {

@@ -44,7 +44,7 @@ type Ended = 'done' | 'failed' | 'cancelled'
 export class Work {
   readonly rows: QueueRows
   readonly changes = {
-    fnIds: new Set<string>(),
+    offered: new Map<string, number>(),
     endedIds: [] as string[],
     isReset: false,
   } satisfies QueueChanges
@@ -85,7 +85,8 @@ export class Work {
     const { nowMs } = this.#totals
     const dueMs = Math.max(row.dueMs, nowMs)
     this.rows.put(due, dueKey(row.fnId, dueMs, row.seq), id)
-    this.changes.fnIds.add(row.fnId)
+    const { offered } = this.changes
+    offered.set(row.fnId, dueMs > nowMs ? Math.min(dueMs, offered.get(row.fnId) ?? dueMs) : 0)
     return { ...row, state: 'waiting', dueMs }
   }
 
