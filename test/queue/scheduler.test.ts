@@ -7,7 +7,7 @@ import type { Fn } from '../../src/store/state/objects.ts'
 
 const at = (time: string) => Date.parse(`2026-${time}Z`)
 
-/** Starts, in UTC, of a schedule in Berlin that was added at `since` and is looked at on `ticks`. */
+/** Starts, in UTC, of a schedule in Berlin added at `since` and looked at on `ticks`. */
 async function starts(cron: string, since: string, ticks: readonly number[], refusals = 0) {
   const made: string[] = []
   let asked = 0
@@ -43,7 +43,7 @@ test.each([
   },
 )
 
-test('a missed start is made up for once, within an hour, and not from before the schedule', async () => {
+test('a missed start is made up for once, within an hour, if the schedule existed', async () => {
   const ticks = [at('01-05T06:57'), at('01-05T06:58')]
   expect(await starts('*/5 * * * *', '01-01T00:00', ticks)).toEqual(['01-05T06:55'])
   expect(await starts('0 7 * * *', '01-01T00:00', ticks)).toEqual(['01-05T06:00'])
