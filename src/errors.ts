@@ -87,6 +87,13 @@ const table = {
   'registry-not-found': { status: 404, message: 'The app has no credentials for this registry' },
 
   // Functions.
+  'fn-version-not-found': { status: 404, message: 'The function has no such version' },
+  'secret-not-found': { status: 404, message: 'There is no such secret' },
+  'secrets-too-many': {
+    status: 400,
+    message: 'An app or function has at most 100 secrets, of 380 KiB in all',
+  },
+  'secret-unreadable': { status: 500, message: 'A secret of the function cannot be read' },
   'fn-id-given': { status: 400, message: 'ID cannot be provided for Fn creation' },
   'fn-app-id-missing': { status: 400, message: 'Missing AppID on Fn' },
   'fn-name-missing': { status: 400, message: 'Missing Fn name' },

@@ -16,9 +16,8 @@ import { metricsApi } from './api/metrics.ts'
 import { makeApi } from './api/server.ts'
 import { systemClock } from './clock.ts'
 import { type Config, requestHeaderBytesDefault } from './config.ts'
-import { type AssertionError, FndError, StartError } from './errors.ts'
+import type { AssertionError } from './errors.ts'
 import { type DockerParts, openDocker } from './exec/docker/open.ts'
-import type { AppCredentials } from './exec/docker/registry-auth.ts'
 import type { Driver, FnSpec } from './exec/driver.ts'
 import { Cores, coresFor, memoryMbFor } from './exec/host.ts'
 import { InstanceWatch } from './exec/instance-watch.ts'
@@ -36,7 +35,7 @@ import { makeReports } from './reports.ts'
 import { announceServer } from './servers.ts'
 import type { Store } from './store/replica.ts'
 import type { SecretBox } from './store/secrets.ts'
-import { type App, type Fn, ownerOfLogin } from './store/state/objects.ts'
+import type { App, Fn } from './store/state/objects.ts'
 import { fnSettings } from './store/state/settings.ts'
 import type { FnRoute } from './store/state/state.ts'
 import { commit, version } from './version.ts'
@@ -44,13 +43,15 @@ import { DiskSpace } from './watch/disk.ts'
 import { Metrics } from './watch/metrics.ts'
 import { type AnswersForAll, answerForAll } from './wiring/answers.ts'
 import { type BalancerNode, openBalancer, PeerCalls } from './wiring/balancer.ts'
-import { type ClusterNode, openCluster, referencedBundles } from './wiring/cluster.ts'
+import { type ClusterNode, openCluster } from './wiring/cluster.ts'
 import { Ending, untilStopped } from './wiring/ending.ts'
 import { legacyApis, legacyCounts } from './wiring/legacy.ts'
 import { openListener } from './wiring/listener.ts'
 import { openQueue, type QueueNode } from './wiring/queue.ts'
 import { queueApi } from './wiring/queue-api.ts'
 import { openScale, type Scale } from './wiring/scale.ts'
+import { credentialsOf, withSecrets } from './wiring/secrets.ts'
+import { callWaysOf, fetchVersions } from './wiring/versions.ts'
 
 export interface FndNode extends AsyncDisposable {
   /** The node's URL for clients on this machine. */
@@ -100,7 +101,7 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
     }),
   )
   const docker = opening.use(dockerFor(config, store, { ids, output, syslog, secrets, log }))
-  const drivers = [driver, docker.driver]
+  const drivers = [driver, docker.driver].map(one => withSecrets(one, secrets))
   const parts = makeExec(config, cluster, { ids, output, syslog, drivers, metrics, log })
   const balancing = opening.use(openBalancer(cluster, peerCalls, { ...parts, ids }))
   const scale = opening.use(openScale(cluster, peerCalls.handlers, parts.runner))
@@ -121,6 +122,7 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
   cluster.announce(publicUrlOf(config, cluster.address, server.port))
   const { stateDir, dataDir } = config
   opening.defer(announceServer(stateDir, { url, dataDir, pid: process.pid }))
+  opening.use(fetchVersions(cluster))
   beginWith(cluster, parts.invocations)
   const collecting = setInterval(() => void collectBundles(store, log), collectEveryMs)
   tellStart(log, config, cluster, { url, isolation: driver.isolation().level })
@@ -194,31 +196,6 @@ function newIdSource(): IdSource {
   })
 }
 
-/** Throws `FndError` when the key that sealed them is not there any more. */
-function credentialsOf(appId: string, store: Store, secrets: SecretBox): AppCredentials {
-  return store.state.registries(appId).map(login => {
-    const { host, username, sealed } = login
-    const secret = openedWith(secrets, sealed, ownerOfLogin(login))
-    if (secret === undefined) {
-      const detail = `those for ${host} were sealed with another secrets.key; set them again`
-      throw new FndError('credentials-unreadable', { detail })
-    }
-    const { password, identityToken } = JSON.parse(secret)
-    const fingerprint = secrets.fingerprint(JSON.stringify([host, username, secret]))
-    return { host, username, password, identityToken, fingerprint }
-  })
-}
-
-/** A key that was damaged while fnd runs fails the starts that need it. */
-function openedWith(secrets: SecretBox, sealed: string, owner: string): string | undefined {
-  try {
-    return secrets.open(sealed, owner)
-  } catch (cause) {
-    if (!(cause instanceof StartError)) throw cause
-    throw new FndError('credentials-unreadable', { detail: cause.message, cause })
-  }
-}
-
 interface ExecParts {
   readonly ids: IdSource
   readonly output: CallOutput
@@ -273,6 +250,7 @@ function makeExec(config: Config, { store, replicator }: ClusterNode, parts: Exe
       output.forgetFn(fnId)
     }
   })
+  store.versions.onChange((id, after) => invocations.routeChanged(id, after))
   const tryStartOf = (app: App, fn: Fn) =>
     tryStart(specOf({ app, fn }), { drivers, newId: () => ids.next() })
   return { runner, invocations, watch, cores, counts, tryStart: tryStartOf }
@@ -297,11 +275,13 @@ function isBundleHere(route: FnRoute, store: Store): boolean {
   return hash === undefined || store.bundles.get(hash) !== undefined
 }
 
-function specOfRoute({ app, fn }: FnRoute, store: Store, pauseAfterMs: number): FnSpec {
+function specOfRoute({ app, fn, id }: FnRoute, store: Store, pauseAfterMs: number): FnSpec {
   const bundle = fn.image.startsWith(bundlePrefix)
     ? store.bundles.get(fn.image.slice(bundlePrefix.length))
     : undefined
-  return specOf(app, fn, fnSettings(fn.annotations), {
+  const secrets = store.state.secretsFor(app.id, fn.id)
+  const settings = { ...fnSettings(fn.annotations), routeId: id, secrets }
+  return specOf(app, fn, settings, {
     concurrency: bundle?.manifest.concurrency ?? 1,
     pauseAfterMs,
   })
@@ -342,8 +322,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   const queued = queueApi(config, parts, callers)
   const invoke = {
     unexpected: makeUnexpected({ log, ids, onBug }),
-    routes: store.routes,
-    invoker: balancing.webSockets,
+    ...callWaysOf(cluster, balancing.webSockets),
     enqueue: queued.enqueue,
     explain: { isAllowed: makeIsAdmin(config, token), routeOf: balancing.routeText },
     limits: config.limits,
@@ -419,11 +398,11 @@ function readyChecks(
   return [draining, current, reports.membershipCheck(), reports.diskCheck(), reports.dockerCheck()]
 }
 
-/** Removes bundles that no function refers to any more. */
+/** Removes bundles that no function or kept version refers to any more. */
 async function collectBundles(store: Store, log: Logger): Promise<void> {
   // Without a leader this node may not know the newest functions, whose bundles must stay.
   if (store.member.lead === 0) return
-  const removed = await store.bundles.collect(referencedBundles(store), bundleGraceMs)
+  const removed = await store.bundles.collect(store.referencedBundles(), bundleGraceMs)
   if (removed.length > 0) log.info({ bundles: removed }, 'removed bundles that nothing refers to')
 }
 

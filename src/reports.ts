@@ -118,19 +118,24 @@ export function instancesHere(
   fnId: string,
 ): FnInstances {
   const route = store.routes.fnById(fnId)
-  const key = route === undefined ? '' : invocations.specOf(route).key
-  const counts = runner.stats().fns.find(one => one.key === key)
+  const versions = runner.knownSpecs().filter(spec => spec.fnId === fnId && spec.routeId)
+  const keys = [...(route ? [invocations.specOf(route)] : []), ...versions].map(spec => spec.key)
+  const counts = runner.stats().fns.filter(one => keys.includes(one.key))
+  const sum = (state: Exclude<keyof FnInstances, 'instances'>) =>
+    counts.reduce((total, one) => total + one[state], 0)
   return {
-    waiting: counts?.waiting ?? 0,
-    starting: counts?.starting ?? 0,
-    idle: counts?.idle ?? 0,
-    busy: counts?.busy ?? 0,
-    paused: counts?.paused ?? 0,
-    instances: runner.instancesOf(key).map(({ id, pid, memoryBytes }) => ({
-      id,
-      pid,
-      memory_bytes: memoryBytes ?? null,
-    })),
+    waiting: sum('waiting'),
+    starting: sum('starting'),
+    idle: sum('idle'),
+    busy: sum('busy'),
+    paused: sum('paused'),
+    instances: keys
+      .flatMap(key => runner.instancesOf(key))
+      .map(({ id, pid, memoryBytes }) => ({
+        id,
+        pid,
+        memory_bytes: memoryBytes ?? null,
+      })),
   }
 }
 

@@ -84,6 +84,10 @@ const pairs: readonly (readonly [string, string])[] = [
   ['src/store/replica.ts', 'src/raft/observer.ts'],
   ['src/store/replica.ts', 'src/raft/scheduler.ts'],
   ['src/store/queue/file.ts', 'src/raft/scheduler.ts'],
+  // Projects are checked, and exported bundles unpacked, as the store does it.
+  ['src/api/projects/plan.ts', 'src/store/state/addresses.ts'],
+  ['src/cli/project/unpacked.ts', 'src/store/manifest.ts'],
+  ['src/cli/project/unpacked.ts', 'src/store/unpack.ts'],
 ]
 
 /** Pure cores: no effects, no time, no chance; they use each other and errors.ts. */
@@ -185,6 +189,8 @@ function mayUse(path: string, used: string): boolean {
   if (used === 'src/wiring/standalone-lb.ts') return path === 'src/cli/lb.ts'
   if (compositionFiles.includes(used)) return path === 'src/cli/serve.ts'
   if (leafFiles.includes(used) || used in openFiles || !used.startsWith('src/')) return true
+  // The API works out what a command will do with the same pure rules that apply it.
+  if (path.startsWith('src/api/') && used.startsWith('src/store/state/kinds/')) return true
   if (pairs.some(([user, usedByIt]) => user === path && usedByIt === used)) return true
   const [own, other] = [folderOf(path), folderOf(used)]
   return own === other || (folderMayUse[own]?.includes(other) ?? false)

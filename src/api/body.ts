@@ -126,11 +126,17 @@ function configOf(map: JsonObject): JsonObject {
   return Object.fromEntries(entries)
 }
 
-function fieldOf(name: string, value: unknown): unknown {
+/** The fields that hold lists of objects, by depth: a project's functions, and their triggers. */
+const objectLists = ['functions', 'triggers']
+
+function fieldOf(name: string, value: unknown, depth: number): unknown {
+  if (name === objectLists[depth] && Array.isArray(value)) {
+    return value.map(each => (isPlainObject(each) ? fieldsOf(each, depth + 1) : true))
+  }
   if (Array.isArray(value) && value.every(each => typeof each === 'string')) return value
   if (!isPlainObject(value)) return scalarOf(value)
   if (name === 'annotations') return value
-  return name === 'config' ? configOf(value) : true
+  return name === 'config' || name === 'set' || name === 'shares' ? configOf(value) : true
 }
 
 /** The first JSON object of the body. */
@@ -142,7 +148,10 @@ export async function readJson(request: Request, bytesMax: number): Promise<Json
 
 /** An object of API v2. A null field is an absent one, as in Go. */
 export async function readObject(request: Request, bytesMax: number): Promise<JsonObject> {
-  const object = await readJson(request, bytesMax)
+  return fieldsOf(await readJson(request, bytesMax), 0)
+}
+
+function fieldsOf(object: JsonObject, depth: number): JsonObject {
   const fields: [string, unknown][] = []
   for (const [name, value] of Object.entries(object)) {
     if (value === null) continue
@@ -150,7 +159,7 @@ export async function readObject(request: Request, bytesMax: number): Promise<Js
     if (isTime && typeof value === 'string' && parseTime(value) === undefined) {
       throw new FndError('invalid-json', { field: name })
     }
-    fields.push([name, fieldOf(name, value)])
+    fields.push([name, fieldOf(name, value, depth)])
   }
   return Object.fromEntries(fields)
 }

@@ -29,6 +29,11 @@ export type SchemaName =
   | 'Status'
   | 'Trial'
   | 'Deploy'
+  | 'Project'
+  | 'Version'
+  | 'VersionList'
+  | 'Secret'
+  | 'SecretList'
   | 'Route'
   | 'Scale'
 

@@ -15,6 +15,7 @@ import { forwardedLines } from './forwarded.ts'
 import type { InvokeParts } from './invoke.ts'
 import { checkInvokeKey } from './invoke-key.ts'
 import { parseableUrl } from './url.ts'
+import { withoutVersion } from './version-address.ts'
 
 const detail = {
   tags: ['Invocation'],
@@ -67,16 +68,17 @@ export function directGateway(parts: InvokeParts): Direct {
 
 function plan(parts: InvokeParts, request: Request, appParam: string): CallPlan<FnRoute> {
   const url = parseableUrl(request.url)
-  const app = parts.routes.appByName(decoded(appParam))
+  const name = decoded(appParam)
+  const app = parts.routes.appByName(withoutVersion(name))
   if (app === undefined) throw new FndError('app-not-found')
   const source = sourceOf(url)
   const route = parts.routes.fnBySource(app, decoded(source))
-  if (route !== undefined) return planOf(parts, request, url, route)
+  if (route !== undefined) return planOf(parts, request, url, parts.versionAt(route, name))
   const found = parts.routes.fnByPath(app, request.method, source)
   if (found === undefined) throw new FndError('trigger-not-found')
   const start = url.indexOf('/', url.indexOf('://') + 3)
   const above = url.slice(start, url.indexOf('/', start + prefix.length))
-  return withAddress(planOf(parts, request, url, found.route), found, above)
+  return withAddress(planOf(parts, request, url, parts.versionAt(found.route, name)), found, above)
 }
 
 export function planOf(

@@ -1,4 +1,5 @@
 /** POST /invoke/:fn_id: calls by id, with the headers of http-stream passed as they are. */
+
 import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
@@ -19,9 +20,11 @@ import { AnswerHeaders, type HeaderPairs } from './answer-headers.ts'
 import { type Direct, pathStart } from './direct.ts'
 import { forwardedLines } from './forwarded.ts'
 import { checkInvokeKey } from './invoke-key.ts'
+import { type VersionAt, withoutVersion } from './version-address.ts'
 
 export interface InvokeParts extends CallRouteParts<FnRoute> {
   readonly routes: Routes
+  readonly versionAt: VersionAt
   readonly counterOf: (method: string, path: string) => RouteCounter
 }
 
@@ -58,8 +61,9 @@ export function directInvoke(parts: InvokeParts): Direct {
 }
 
 function plan(parts: InvokeParts, request: Request, fnId: string): CallPlan<FnRoute> {
-  const route = parts.routes.fnById(fnId)
-  if (route === undefined) throw new FndError('fn-not-found')
+  const current = parts.routes.fnById(withoutVersion(fnId))
+  if (current === undefined) throw new FndError('fn-not-found')
+  const route = parts.versionAt(current, fnId)
   checkInvokeKey(route, request.headers)
   const head = incomingHead(request.headers, '')
   return { route, prelude: callerLines(parts, request, head), head }

@@ -1,9 +1,10 @@
 /** The OpenAPI document of a composed server, from the schemas and details of its routes. */
+
 import { toOpenAPISchema } from '@elysiajs/openapi/openapi'
 import { type AnyElysia, t } from 'elysia'
 import { json, type SchemaName } from './detail.ts'
 import { bundleSchema } from './fnd/bundles.ts'
-import { deploySchema } from './fnd/deploys.ts'
+import { deployBody, deploySchema } from './fnd/deploys.ts'
 import { imagesSchema, prepareBody } from './fnd/images.ts'
 import { statusSchema } from './fnd/node.ts'
 import {
@@ -18,9 +19,12 @@ import {
 import { registryBody, registrySchema } from './fnd/registries.ts'
 import { routeSchema } from './fnd/route.ts'
 import { scaleSchema } from './fnd/scale.ts'
+import { secretSchema, secretsBody } from './fnd/secrets.ts'
 import { leavingSchema, tokenBody, tokenSchema } from './fnd/token.ts'
 import { trialSchema } from './fnd/trials.ts'
+import { trafficBody, versionSchema } from './fnd/versions.ts'
 import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
+import { projectBody, projectSchema } from './projects/schema.ts'
 
 const errorSchema = t.Object(
   {
@@ -69,6 +73,11 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   Status: statusSchema,
   Trial: trialSchema,
   Deploy: deploySchema,
+  Project: projectSchema,
+  Version: versionSchema,
+  VersionList: listOf('Version'),
+  Secret: secretSchema,
+  SecretList: listOf('Secret'),
   Route: routeSchema,
   Scale: scaleSchema,
 }
@@ -85,6 +94,10 @@ const bodyNames = new Map<unknown, SchemaName | object>([
   [prepareBody, prepareBody],
   [transferBody, transferBody],
   [approveBody, approveBody],
+  [deployBody, deployBody],
+  [projectBody, projectBody],
+  [trafficBody, trafficBody],
+  [secretsBody, secretsBody],
   [tokenBody, tokenBody],
 ])
 
@@ -113,7 +126,8 @@ function withId(operation: Operation, method: string, path: string): Operation {
 }
 
 /** The paths whose operations document the consistency options. */
-const replicated = /^\/(v2\/|fnd\/v1\/apps\/|fnd\/v1\/fns\/\{fn_id\}$)/
+const replicated =
+  /^\/(v2\/|fnd\/v1\/apps\/|fnd\/v1\/fns\/\{fn_id\}(\/(versions|traffic|secrets))?$)/
 
 const freshParameters = [
   {

@@ -4,6 +4,7 @@
  * little, because Elysia prepares for every call whatever part of the context a hook mentions; the
  * route is a constant.
  */
+
 import { type AnyElysia, Elysia } from 'elysia'
 import type { Clock } from '../clock.ts'
 import type { ClusterControl } from '../cluster/members/control.ts'
@@ -28,17 +29,21 @@ import { fnReportApi, type NodeReports, nodeApi } from './fnd/node.ts'
 import { nodesApi, nodeWishesApi } from './fnd/nodes.ts'
 import { noteApi } from './fnd/note.ts'
 import { registriesApi, type Sealer } from './fnd/registries.ts'
+import { secretsApi } from './fnd/secrets.ts'
 import { tokenApi } from './fnd/token.ts'
 import { type TryStart, trialsApi } from './fnd/trials.ts'
+import { versionsApi } from './fnd/versions.ts'
 import { type Fresh, freshly } from './freshness.ts'
 import { makeNoRoute } from './no-route.ts'
 import { openApiDocument } from './openapi.ts'
+import { projectsApi } from './projects/routes.ts'
 import { v1AppsApi } from './v1/apps.ts'
 import { v1NotFound } from './v1/no-route.ts'
 import { v1RoutesApi } from './v1/routes.ts'
 import { appsApi } from './v2/apps.ts'
 import { fnsApi } from './v2/fns.ts'
 import { triggersApi } from './v2/triggers.ts'
+import type { Signer } from './version-address.ts'
 
 export interface ApiParts {
   readonly config: Config
@@ -48,7 +53,7 @@ export interface ApiParts {
   readonly log: Logger
   readonly bundles: Bundles
   readonly images: Images
-  readonly secrets: Sealer
+  readonly secrets: Sealer & Signer
   readonly reports: NodeReports
   readonly cluster: ClusterControl
   readonly fresh: Fresh
@@ -94,7 +99,7 @@ export function makeApi(parts: ApiParts): AnyElysia {
   app.onError(({ error, request, route }) => count.failed(request, route, mapError(error, request)))
   const { fresh, state } = parts
   const objects = [v1AppsApi, v1RoutesApi, appsApi, fnsApi, triggersApi, deploysApi]
-  const replicated = [...objects, registriesApi, fnReportApi]
+  const replicated = [...objects, projectsApi, versionsApi, secretsApi, registriesApi, fnReportApi]
   for (const resource of replicated) app.use(count.over(freshly(fresh, state, resource(admin))))
   // The note resource exists only in builds that simulate the next version of fnd.
   const next = commandVersionGiven === undefined ? [] : [noteApi]

@@ -28,16 +28,16 @@ export async function deployImage(
   options: ReleaseOptions,
 ): Promise<DeployedImage> {
   const { client } = session
-  // One that is not there yet has no credentials, and is made with the function.
+  // An app that is not there yet has no credentials, and is made with the function.
   const app = await findApp(client, options.app)
-  const pin = await prepare(session, app?.id ?? '', image, options.pull)
-  // Whoever wants the newest at every start does not want just this one.
+  const pin = await prepareImage(session, app?.id ?? '', image, options.pull)
+  // `--pull always` follows the tag, so nothing is pinned.
   const digest = options.pull === 'always' ? null : pin
   return { ...(await releaseCode(client, { image, digest }, options)), image, digest }
 }
 
 /** Resolves with the digest, or the id of an image that no registry has. */
-async function prepare(
+export async function prepareImage(
   session: Pick<Session, 'client' | 'terminal'>,
   appId: string,
   image: string,

@@ -2,14 +2,16 @@ import { statSync } from 'node:fs'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import type { BundleContent } from './bundle.ts'
+import { contentOf } from './content.ts'
 import { deployImage } from './deploy-image.ts'
 import { CliError } from './failure.ts'
 import { addFnOptions, collected, examples, type FnOptions } from './options.ts'
 import { type Deployed, release } from './release.ts'
 import { sourceOf } from './release-place.ts'
 import { type Host, runs, type Session } from './session.ts'
+import { percentage } from './versions.ts'
 
-interface DeployOptions extends FnOptions {
+export interface DeployOptions extends FnOptions {
   readonly app?: string
   readonly name?: string
   readonly path?: string
@@ -21,13 +23,18 @@ interface DeployOptions extends FnOptions {
   readonly image?: string
   readonly include?: readonly string[]
   readonly check: boolean
+  readonly traffic?: number | false
+  readonly stage?: string
+  readonly prune?: boolean
+  readonly registry?: string
+  readonly push?: boolean
 }
 
 export function addDeploy(program: Command, host: Host): void {
   const command = program
     .command('deploy')
-    .description('upload code as a function and give it an address')
-    .argument('[file-or-dir]', 'TypeScript or JavaScript, or with --exec an executable')
+    .description('upload code as a function and give it an address, or deploy a project')
+    .argument('[file-or-dir]', 'TypeScript, JavaScript, with --exec an executable, or a project')
     .option('--image <reference>', 'a Docker image instead, pinned to what it is now')
     .option('--app <app>', 'the app; default: the name of the directory given, else "default"')
     .option('--name <name>', 'the function; default: the name of the file, directory or image')
@@ -39,24 +46,10 @@ export function addDeploy(program: Command, host: Host): void {
     .option('--include <path>', 'a file or directory that the code needs besides', collected)
     .option('--no-check', 'do not start it once before the function is changed')
     .option('--watch', 'deploy again whenever a source changes')
-  addFnOptions(command).action(
-    runs(host, async (session, path: string | undefined, options: DeployOptions) => {
-      if (options.image !== undefined) {
-        checkImageUse(path, options)
-        return deployOfImage(session, options.image, options)
-      }
-      if (path === undefined) {
-        throw new CliError('usage', 'name a file or directory, or give --image', {
-          hint: 'see: fnd deploy --help',
-        })
-      }
-      if (options.watch === true) {
-        const { deployOnChange } = await import('./watch.ts')
-        return deployOnChange(session, () => deploy(session, path, options), path)
-      }
-      await deploy(session, path, options)
-    }),
-  )
+    .option('--traffic <percent>', 'the share of calls that the new version gets', percentage)
+    .option('--no-traffic', 'the new version answers only at its own address')
+    .option('--push', 'push the images that a project builds')
+  addFnOptions(addProjectOptions(command)).action(runs(host, deployAny))
   examples(command, [
     ['fnd deploy hello.ts', 'function default/hello at /t/default/hello'],
     ['fnd deploy ./shop --memory 256', 'a directory, npm dependencies bundled'],
@@ -65,7 +58,84 @@ export function addDeploy(program: Command, host: Host): void {
     ['fnd deploy --exec ./program --concurrency 4', 'any executable that speaks http-stream'],
     ['fnd deploy --watch hello.ts', 'again on every save'],
     ['fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay'],
+    ['fnd deploy --stage production --prune', 'the project of app.yaml in this directory'],
   ])
+  addDiff(program, host)
+}
+
+function addDiff(program: Command, host: Host): void {
+  const command = program
+    .command('diff')
+    .description('show what fnd deploy of a project would change')
+    .argument('[dir]', 'a directory with app.yaml or func.yaml; default: this one')
+    .option('--app <app>', 'the app; default: as app.yaml says')
+    .option('--exit-code', 'end with 1 if there are changes')
+  addFnOptions(addProjectOptions(command)).action(
+    runs(
+      host,
+      async (
+        session,
+        path: string | undefined,
+        options: DeployOptions & { exitCode?: boolean },
+      ) => {
+        const dirs = await projectsAt(path)
+        if (dirs.length === 0)
+          throw new CliError('usage', `${path ?? 'this directory'} has no app.yaml or func.yaml`)
+        const { deployProjects } = await import('./project/deploy.ts')
+        const { hasChanges } = await deployProjects(session, dirs, { ...options, isDry: true })
+        if (hasChanges && options.exitCode)
+          throw new CliError('failed', 'the server differs from the files')
+      },
+    ),
+  )
+  examples(command, [['fnd diff --stage production --prune', 'with what would be removed']])
+}
+
+function addProjectOptions(command: Command): Command {
+  return command
+    .option('--stage <name>', 'a stage of the project')
+    .option('--prune', 'remove what the files of the project do not name')
+    .option('--registry <prefix>', 'in front of the names of built images (FN_REGISTRY)')
+}
+
+async function projectsAt(path: string | undefined): Promise<readonly string[]> {
+  const { appFileIn, funcFileIn, projectDirs } = await import('./project/find.ts')
+  if (path !== undefined) return projectDirs(path)
+  return (appFileIn('.') ?? funcFileIn('.')) === undefined ? [] : ['.']
+}
+
+async function deployAny(
+  session: Session,
+  path: string | undefined,
+  options: DeployOptions,
+): Promise<void> {
+  const dirs =
+    (options.image ?? options.exec ?? options.entry) === undefined ? await projectsAt(path) : []
+  if (dirs.length === 0) checkSingleUse(path, options)
+  if (options.image !== undefined) return deployOfImage(session, options.image, options)
+  const once = async () => {
+    if (dirs.length === 0) return deploy(session, path ?? '.', options)
+    const { deployProjects } = await import('./project/deploy.ts')
+    return { ...(await deployProjects(session, dirs, options)), files: [] }
+  }
+  if (options.watch !== true) return void (await once())
+  const { deployOnChange } = await import('./watch.ts')
+  await deployOnChange(session, once, path ?? '.')
+}
+
+function checkSingleUse(path: string | undefined, options: DeployOptions): void {
+  const flag = (['stage', 'prune', 'registry', 'push'] as const).find(one => one in options)
+  if (flag !== undefined) {
+    throw new CliError('usage', `--${flag} is for a project`, {
+      hint: 'name a directory with app.yaml or func.yaml',
+    })
+  }
+  if (options.image !== undefined) checkImageUse(path, options)
+  else if (path === undefined) {
+    throw new CliError('usage', 'name a file or directory, or give --image', {
+      hint: 'see: fnd deploy --help',
+    })
+  }
 }
 
 function checkImageUse(path: string | undefined, options: DeployOptions): void {
@@ -117,30 +187,6 @@ async function deploy(
   return content
 }
 
-export interface CodeOptions {
-  readonly exec?: boolean
-  readonly entry?: string
-  readonly include?: readonly string[]
-}
-
-/** The bundle of a file or a directory. */
-export async function contentOf(path: string, options: CodeOptions): Promise<BundleContent> {
-  const { bundleModule, bundleProgram } = await import('./bundle.ts')
-  if (options.exec === true) return bundleProgram(path, options.entry)
-  if (options.entry !== undefined) {
-    throw new CliError('usage', '--entry goes with --exec', { hint: 'name the file itself' })
-  }
-  const { entryOf } = await import('./entry.ts')
-  const entry = entryOf(path)
-  if (!/\.[cm]?[jt]sx?$/i.test(entry)) {
-    throw new CliError('usage', `${path} is neither TypeScript nor JavaScript`, {
-      hint: 'a program is deployed with --exec',
-    })
-  }
-  const isDir = statSync(path).isDirectory()
-  return bundleModule(entry, { include: options.include ?? [], ...(isDir ? { dir: path } : {}) })
-}
-
 /** App and function: as given, else after the file or directory. */
 export function namesOf(
   path: string,
@@ -166,6 +212,11 @@ function nameFrom(text: string): string {
 
 function describe(deployed: Deployed, tookS: string): string {
   const lines = [`deployed ${deployed.app}/${deployed.fn} in ${tookS} s`]
+  const { app, fn, version, staged } = deployed
+  if (staged !== undefined) {
+    lines.push(`v${version} gets ${staged.percent}% of the calls; try it at:`, `  ${staged.url}`)
+    return [...lines, 'give it all with:', `  fnd traffic ${app}/${fn} v${version}=100%`].join('\n')
+  }
   if (deployed.url !== null)
     lines.push(`  ${deployed.url}`, 'call it with:', `  curl ${deployed.url}`)
   else lines.push('call it with:', `  curl -X POST ${deployed.invoke_url}`)

@@ -1,4 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type EnvFiles, envFile } from './env-file.ts'
 
 /** Adds examples to a command's help; each is a line to type and what it does. */
 export function examples(command: Command, lines: readonly (readonly [string, string])[]): void {
@@ -77,6 +78,7 @@ export interface FnOptions {
   readonly pull?: string
   readonly pauseAfterMs?: number
   readonly config?: Readonly<Record<string, string>>
+  readonly envFile?: EnvFiles
   readonly annotation?: Readonly<Record<string, unknown>>
 }
 
@@ -137,6 +139,7 @@ export function addFnOptions(command: Command): Command {
       millisecondsOrNever,
     )
     .option('--config <KEY=VALUE>', 'an environment variable; repeatable', keyValue)
+    .option('--env-file <file>', 'environment variables from a .env file; repeatable', envFile)
     .option('--annotation <KEY=JSON>', 'an annotation; repeatable', keyJson)
 }
 
@@ -159,11 +162,16 @@ export function fnFieldsFrom(options: FnOptions): Record<string, unknown> {
     'fnd.io/pause-after-ms': options.pauseAfterMs,
   }
   for (const [key, value] of Object.entries(own)) if (value !== undefined) annotations[key] = value
+  const fromFiles = options.envFile?.values ?? {}
+  const empty = Object.keys(fromFiles).filter(
+    name => fromFiles[name] === '' && options.config?.[name] === undefined,
+  )
   const fields = {
     memory: options.memory,
     timeout: options.timeout,
     idle_timeout: options.idleTimeout,
-    config: options.config,
+    config: options.envFile ? { ...fromFiles, ...options.config } : options.config,
+    empty_config: empty.length === 0 ? undefined : empty,
     annotations: Object.keys(annotations).length === 0 ? undefined : annotations,
   }
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))

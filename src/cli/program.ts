@@ -9,6 +9,7 @@ import { addCompletion } from './completion.ts'
 import { addConfig } from './config.ts'
 import { addDeploy } from './deploy.ts'
 import { addDoctor } from './doctor.ts'
+import { addExport } from './export.ts'
 import { CliError, exitCodes, exitCodesHelp } from './failure.ts'
 import { addFns } from './fns.ts'
 import { addImport } from './import/command.ts'
@@ -23,6 +24,7 @@ import { addRestore } from './restore.ts'
 import { addRoute } from './route.ts'
 import { addRun } from './run.ts'
 import { addSchedules } from './schedules.ts'
+import { addSecrets } from './secrets.ts'
 import { addServe } from './serve.ts'
 import type { Host } from './session.ts'
 import { addStatus } from './status.ts'
@@ -30,6 +32,7 @@ import { isReaderGone } from './terminal.ts'
 import { addToken } from './token.ts'
 import { addTriggers } from './triggers.ts'
 import { addVersion } from './version.ts'
+import { addVersions } from './versions.ts'
 
 export function makeProgram(host: Host): Command {
   const program = new Command('fnd')
@@ -56,6 +59,8 @@ export function makeProgram(host: Host): Command {
     .exitOverride()
   addServe(program, host)
   addDeploy(program, host)
+  addVersions(program, host)
+  addExport(program, host)
   addRun(program, host)
   addCall(program, host)
   addCalls(program, host)
@@ -64,6 +69,7 @@ export function makeProgram(host: Host): Command {
   addFns(program, host)
   addTriggers(program, host)
   addConfig(program, host)
+  addSecrets(program, host)
   addRegistries(program, host)
   addLogs(program, host)
   addRoute(program, host)

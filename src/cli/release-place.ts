@@ -13,7 +13,7 @@ export function annotationsOf(fields: Readonly<Record<string, unknown>>): Record
   return { ...(fields.annotations as Record<string, unknown> | undefined) }
 }
 
-/** How a file is named to tell it from others: as it lies in the project, as far as that shows. */
+/** A file's path below the working directory, or its name where it lies outside. */
 export function sourceOf(path: string): string {
   const near = relative(process.cwd(), resolve(path))
   return near === '' || near.startsWith('..') ? basename(resolve(path)) : near
@@ -56,7 +56,7 @@ export async function checkPlace(
   return file
 }
 
-/** Whether an address goes on below is no difference to who types it. */
+/** `/api` and `/api/*` count as the same address. */
 function addressOf(source: string): string {
   return source.replace(/\/\*$/, '')
 }
@@ -68,7 +68,7 @@ export function taken(app: string, cause?: unknown): CliError {
   })
 }
 
-/** A path is as long as who typed it was far away. */
+/** The same file has a longer relative path when it is deployed from a parent directory. */
 function isSameFile(one: string, other: string): boolean {
   return one === other || one.endsWith(`/${other}`) || other.endsWith(`/${one}`)
 }

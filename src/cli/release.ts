@@ -17,6 +17,7 @@ import { type FnOptions, fnFieldsFrom } from './options.ts'
 import { type PackedBundle, packBundle } from './pack.ts'
 import { annotationsOf, checkPlace, digestKey, sourceKey, taken } from './release-place.ts'
 import type { Session } from './session.ts'
+import type { WireVersion } from './versions.ts'
 
 export interface ReleaseOptions extends FnOptions {
   readonly app: string
@@ -27,10 +28,12 @@ export interface ReleaseOptions extends FnOptions {
   readonly host?: string
   /** Whether the code is started once before anything is changed. */
   readonly check?: boolean
-  /** From which file it comes. */
+  /** The file that the code comes from. */
   readonly source?: string
   /** Whether its name was given, and not made from that of the file. */
   readonly isNamed?: boolean
+  /** The share of calls for the new version; false: none. */
+  readonly traffic?: number | false
 }
 
 /** What `fnd deploy --json` prints. */
@@ -39,11 +42,15 @@ export interface Deployed {
   readonly fn: string
   readonly app_id: string
   readonly fn_id: string
-  /** The trigger's; null where the function has none. */
+  /** The trigger's URL; null where the function has none. */
   readonly url: string | null
   readonly invoke_url: string
   /** Where it answers besides, with `--host`. */
   readonly host_url?: string
+  /** Absent where the server is too old to keep versions. */
+  readonly version?: number
+  /** Set where the version did not become the current one: its own address, and its share. */
+  readonly staged?: { readonly url: string; readonly percent: number }
 }
 
 /** What a function is made from. */
@@ -51,7 +58,7 @@ export interface Code {
   readonly image: string
   /** What `fnd.io/digest` is to say; null: nothing. */
   readonly digest: string | null
-  /** It has routes of its own. */
+  /** The code has routes of its own. */
   readonly isApp?: boolean
 }
 
@@ -62,7 +69,7 @@ export async function release(
 ): Promise<Deployed> {
   await checkBundleSize(session.client, content.files)
   const { source: typed, isNamed, ...place } = given
-  // Whoever gives the name knows which function is meant.
+  // With `--name`, a function from another file may be replaced.
   const source = await checkPlace(session.client, isNamed === true ? place : given)
   const options = { ...place, ...(typed === undefined ? {} : { source: source ?? typed }) }
   await using packed = await packBundle(content)
@@ -90,14 +97,20 @@ async function tryStart(
   if (response.ok) return ((await response.json()) as { is_app?: boolean }).is_app === true
   if (response.status === 404) return false
   const failure = await client.failure(response)
-  if (response.status < 500) throw failure
-  const { message } = failure
+  throw response.status < 500 ? failure : startFailure('the code', failure)
+}
+
+export function startFailure(subject: string, { message }: CliError): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
-  // Where the bundle lies on the server is nobody's concern here.
+  // Stack traces are shown without the bundle's directory on the server.
   const told = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
-  throw new CliError('failed', `the code does not start, and nothing was changed\n${told.trim()}`, {
-    hint: 'settings that it needs are given with --config; --no-check deploys it all the same',
-  })
+  return new CliError(
+    'failed',
+    `${subject} does not start, and nothing was changed\n${told.trim()}`,
+    {
+      hint: 'settings that it needs are given with --config; --no-check deploys it all the same',
+    },
+  )
 }
 
 /** Function, app and address in one change: all of it, or nothing. */
@@ -112,6 +125,8 @@ export async function releaseCode(
     body: JSON.stringify(deployOf(code, options)),
   })
   if (response.status === 404) {
+    if (options.traffic !== undefined)
+      throw new CliError('failed', `the server at ${client.url} is too old to keep versions`)
     const { releaseInSteps } = await import('./release-steps.ts')
     return releaseInSteps(client, code, options)
   }
@@ -120,8 +135,17 @@ export async function releaseCode(
     if (!failure.message.includes('same type and source')) throw failure
     throw taken(options.app, failure)
   }
-  const { app, fn, trigger } = (await response.json()) as Released
+  const deployed = deployedFrom(client, (await response.json()) as Released)
   const { host } = options
+  return host === undefined ? deployed : { ...deployed, host_url: hostUrl(client.url, host) }
+}
+
+export function percentOf({ traffic }: Pick<ReleaseOptions, 'traffic'>): number | undefined {
+  return traffic === false ? 0 : traffic
+}
+
+export function deployedFrom(client: FndClient, { app, fn, trigger, version }: Released): Deployed {
+  const staged = { url: version.url ?? version.invoke_url, percent: version.percent }
   return {
     app: app.name,
     fn: fn.name,
@@ -129,11 +153,13 @@ export async function releaseCode(
     fn_id: fn.id,
     url: trigger === null ? null : (endpointOf(trigger, httpEndpoint) ?? null),
     invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
-    ...(host === undefined ? {} : { host_url: hostUrl(client.url, host) }),
+    version: version.version,
+    ...(version.current ? {} : { staged }),
   }
 }
 
-interface Released {
+export interface Released {
+  readonly version: WireVersion
   readonly app: WireApp
   readonly fn: WireFn
   readonly trigger: WireTrigger | null
@@ -150,13 +176,14 @@ function deployOf({ image, digest, isApp = false }: Code, options: ReleaseOption
   }
   return {
     ...fields,
+    percent: percentOf(options),
     ...{ app, name, image, annotations, is_app: isApp, has_trigger: options.trigger },
     ...(path === undefined ? {} : { source: `/${path.replace(/^\/+/, '')}` }),
     ...(host === undefined ? {} : { host: host.toLowerCase() }),
   }
 }
 
-/** At the same port as the server, for whoever has no proxy before it. */
+/** The host's URL at the server's port, which is right where no proxy is in front. */
 function hostUrl(server: string, host: string): string {
   const { protocol, port } = new URL(server)
   const [name = '', ...path] = host.toLowerCase().split('/')
@@ -164,7 +191,7 @@ function hostUrl(server: string, host: string): string {
   return `${protocol}//${name}${port === '' ? '' : `:${port}`}/${place}`
 }
 
-async function upload(
+export async function upload(
   session: Pick<Session, 'client' | 'terminal'>,
   packed: PackedBundle,
 ): Promise<void> {

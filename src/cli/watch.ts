@@ -6,6 +6,8 @@ import { isDataDir } from './files.ts'
 import type { Session } from './session.ts'
 import type { Terminal } from './terminal.ts'
 
+type Sources = Pick<BundleContent, 'inputs' | 'inputDir' | 'files'>
+
 /** Editors save in several steps; what comes within this belongs to one save. */
 const settleMs = 60
 
@@ -19,7 +21,7 @@ const clockTickMs = 10
  */
 export async function deployOnChange(
   session: Session,
-  deploy: () => Promise<BundleContent>,
+  deploy: () => Promise<Sources>,
   path: string,
 ): Promise<void> {
   const full = resolve(path)
@@ -52,7 +54,7 @@ export async function deployOnChange(
   }
 }
 
-function filesOf(content: BundleContent): string[] {
+function filesOf(content: Sources): string[] {
   const packed = content.files.flatMap(file => ('file' in file.content ? [file.content.file] : []))
   return [...content.inputs, ...packed]
 }

@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../errors.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client.ts'
+import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { RouteSettings } from '../store/state/settings.ts'
 import type { ThreadReading } from './pool/blocking.ts'
 
@@ -8,6 +9,8 @@ export interface FnSpec {
   /** SHA-256 over all that an instance depends on: image, config, limits, annotations. */
   readonly key: string
   readonly fnId: string
+  /** Set for instances of one version, whose load is counted apart from the function's. */
+  readonly routeId?: string
   readonly fnName: string
   readonly appId: string
   readonly appName: string
@@ -17,6 +20,8 @@ export interface FnSpec {
   readonly idleTimeoutMs: number
   /** App config, then fn config, then the reserved FN_* names, which win. */
   readonly env: Readonly<Record<string, string>>
+  /** Sealed; they are added to `env` when an instance starts. */
+  readonly secrets?: readonly Secret[]
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
   readonly instancesMin: number

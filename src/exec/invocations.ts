@@ -4,7 +4,9 @@
  * Calls of a function whose code is still on its way here are held back: how many of them one
  * instance takes is written in the code.
  */
+
 import { type ErrorCode, FndError } from '../errors.ts'
+import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { FnMetrics, WaitEnd } from '../watch/fn-metrics.ts'
 import type { ActiveCall, CallAsker } from './active-call.ts'
@@ -54,7 +56,7 @@ export class Invocations {
   }
 
   call(route: FnRoute, asker: CallAsker): void {
-    const target = this.#targets.get(route.fn.id)
+    const target = this.#targets.get(routeId(route))
     if (target !== undefined && target.route === route) {
       this.#parts.runner.call(target.spec, asker)
     } else if (this.#isHere(route)) this.#parts.runner.call(this.#aim(route), asker)
@@ -72,13 +74,13 @@ export class Invocations {
 
   /** What one more call would find here; undefined: the function has nothing here. */
   loadOf(route: FnRoute): FnLoad | undefined {
-    const target = this.#targets.get(route.fn.id)
+    const target = this.#targets.get(routeId(route))
     return target?.route === route ? this.#parts.runner.loadOf(target.spec.key) : undefined
   }
 
   /** What one instance takes, as far as the code says it here. */
   sizeOf(route: FnRoute): { readonly memoryMb: number; readonly concurrency: number } {
-    const target = this.#targets.get(route.fn.id)
+    const target = this.#targets.get(routeId(route))
     const { memoryMb, concurrency } =
       target?.route === route ? target.spec : this.#parts.specOf(route)
     return { memoryMb, concurrency }
@@ -86,7 +88,7 @@ export class Invocations {
 
   /** The spec of a route, defined in the pool if its code is here. */
   specOf(route: FnRoute): FnSpec {
-    const target = this.#targets.get(route.fn.id)
+    const target = this.#targets.get(routeId(route))
     if (target !== undefined && target.route === route) return target.spec
     return this.#isHere(route) ? this.#aim(route) : this.#parts.specOf(route)
   }
@@ -119,20 +121,20 @@ export class Invocations {
   }
 
   #aim(route: FnRoute): FnSpec {
-    const target = this.#targets.get(route.fn.id)
+    const target = this.#targets.get(routeId(route))
     const spec = this.#parts.specOf(route)
     if (target !== undefined && target.spec.key !== spec.key) {
       this.#parts.runner.retire(target.spec.key)
     }
-    this.#awaited.delete(route.fn.id)
-    this.#targets.set(route.fn.id, { route, spec })
+    this.#awaited.delete(routeId(route))
+    this.#targets.set(routeId(route), { route, spec })
     this.#parts.runner.define(spec)
     return spec
   }
 
   #await(route: FnRoute): void {
-    this.#awaited.set(route.fn.id, route)
-    this.#forget(route.fn.id)
+    this.#awaited.set(routeId(route), route)
+    this.#forget(routeId(route))
   }
 
   #forget(fnId: string): void {
@@ -156,7 +158,7 @@ export class Invocations {
     const refusal = await brought(code, route)
     this.#held -= 1
     const { runner, specOf } = this.#parts
-    const target = this.#targets.get(route.fn.id)
+    const target = this.#targets.get(routeId(route))
     // The function may have changed meanwhile; the call still gets what it was made for.
     const spec = target?.route === route ? target.spec : specOf(route)
     if (refusal !== undefined) runner.refuse(spec, asker, refusal)

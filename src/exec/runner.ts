@@ -93,7 +93,7 @@ export class Runner {
   /** By id of the function. */
   load(): PoolLoad {
     const { fns, ...load } = this.#pool.load(this.#now())
-    const idOf = (key: string) => this.#specs.get(key)?.fnId ?? key
+    const idOf = (key: string) => this.#specs.get(key)?.routeId ?? this.#specs.get(key)?.fnId ?? key
     return { ...load, fns: new Map(Array.from(fns, ([key, each]) => [idOf(key), each])) }
   }
 

@@ -15,6 +15,8 @@ export interface SpecSettings {
   readonly pull?: 'missing' | 'always' | 'never'
   readonly pauseAfterMs?: number
   readonly digest?: string
+  readonly routeId?: string | undefined
+  readonly secrets?: FnSpec['secrets']
 }
 
 /** Fn has no limit; this is one that no node reaches. */
@@ -54,6 +56,8 @@ export function specOf(app: App, fn: Fn, settings: SpecSettings, defaults: SpecD
     pauseAfterMs: settings.pauseAfterMs ?? defaults.pauseAfterMs,
     syslogUrl: app.syslogUrl,
     ...(settings.digest === undefined ? {} : { digest: settings.digest }),
+    ...(settings.routeId === undefined ? {} : { routeId: settings.routeId }),
+    ...(settings.secrets?.length ? { secrets: settings.secrets } : {}),
   } as const
   // Fn also hashes annotations and the syslog url: any change of them starts new instances.
   const identity = JSON.stringify([

@@ -2,9 +2,11 @@
  * The invoker between the API and this node's runner. A call that finds a free slot on a warm
  * instance here runs at once; any other is placed by the known load of all nodes.
  */
+
 import { FndError } from '../errors.ts'
 import type { ActiveCall, CallAsker } from '../exec/active-call.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
+import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { parseCall, ReplyReader, stampOf } from './call-wire.ts'
 import type { HandOffParts } from './hand-off.ts'
@@ -212,7 +214,7 @@ export class Balancer implements Placer {
   #sizeOf(route: FnRoute): Placeable {
     let size = this.#sizes.get(route)
     if (size === undefined) {
-      size = { id: route.fn.id, ...this.#parts.here.sizeOf(route) }
+      size = { id: routeId(route), ...this.#parts.here.sizeOf(route) }
       this.#sizes.set(route, size)
     }
     return size
@@ -261,7 +263,7 @@ export class Balancer implements Placer {
 
   send(call: PlacedCall, to: number): Sent | undefined {
     const { loads, invoke } = this.#parts
-    loads.sent(to, call.route.fn.id)
+    loads.sent(to, routeId(call.route))
     this.#away += 1
     return invoke(to, call)
   }
@@ -278,7 +280,7 @@ export class Balancer implements Placer {
 
   refused(call: PlacedCall, by: number, why: Parameters<Loads['refused']>[2]): void {
     this.stats.refused += 1
-    if (by !== this.selfId) this.#parts.loads.refused(by, call.route.fn.id, why, this.nowMs())
+    if (by !== this.selfId) this.#parts.loads.refused(by, routeId(call.route), why, this.nowMs())
   }
 
   settled(call: PlacedCall, at: number, free: number | undefined): void {
@@ -286,8 +288,8 @@ export class Balancer implements Placer {
     const { loads } = this.#parts
     this.#away -= 1
     this.#onQuiet?.()
-    loads.settled(at, call.route.fn.id)
-    if (free !== undefined) loads.answered(at, call.route.fn.id, free, this.nowMs())
+    loads.settled(at, routeId(call.route))
+    if (free !== undefined) loads.answered(at, routeId(call.route), free, this.nowMs())
   }
 
   over(call: PlacedCall): void {

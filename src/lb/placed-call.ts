@@ -2,11 +2,13 @@
  * A call that found no free warm slot on the node that received it. It is offered to one node after
  * another until it starts, and is never moved after that.
  */
+
 import { type ErrorCode, FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
 import type { Phases } from '../exec/call.ts'
 import type { Reply } from '../http/client.ts'
 import { ReadAhead } from '../http/relay.ts'
+import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { callText, stampOf } from './call-wire.ts'
 import type { Decision } from './loads.ts'
@@ -249,7 +251,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
 
   get requestHead(): string {
     const { callId, route, length, headers } = this
-    return callText({ callId, fnId: route.fn.id, stamp: stampOf(route), length, headers })
+    return callText({ callId, fnId: routeId(route), stamp: stampOf(route), length, headers })
   }
 
   get requestBody(): Uint8Array | Pieces | null {

@@ -4,8 +4,10 @@
  * back when a caller waits behind it. The others wait here, and go back to the leader when the
  * function makes no progress.
  */
+
 import { FndError } from '../errors.ts'
 import type { Here } from '../lb/balancer.ts'
+import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Attempt } from './attempt.ts'
 
@@ -33,6 +35,7 @@ const stuckMs = 2000
 export class Admission {
   readonly #parts: AdmissionParts
   readonly #lanes = new Map<string, Lane>()
+  readonly #laneOf = new Map<Attempt, Lane>()
   #isDue = false
 
   constructor(parts: AdmissionParts) {
@@ -40,8 +43,8 @@ export class Admission {
   }
 
   add(attempt: Attempt, route: FnRoute): void {
-    const { fnId } = attempt.row
-    const lane: Lane = this.#lanes.get(fnId) ?? {
+    const id = routeId(route)
+    const lane: Lane = this.#lanes.get(id) ?? {
       route,
       backlog: [],
       admitted: new Set(),
@@ -49,27 +52,29 @@ export class Admission {
       movedMs: 0,
       admittedMs: 0,
     }
-    this.#lanes.set(fnId, lane)
+    this.#lanes.set(id, lane)
+    this.#laneOf.set(attempt, lane)
     lane.route = route
     if (lane.backlog.push(attempt) === 1) lane.movedMs = performance.now()
     this.#admit(lane)
   }
 
   began(attempt: Attempt): void {
-    const lane = this.#lanes.get(attempt.row.fnId)
+    const lane = this.#laneOf.get(attempt)
     if (lane === undefined) return
     if (lane.pending === attempt) lane.pending = undefined
     if (lane.backlog.length > 0) this.#admitSoon()
   }
 
   finished(attempt: Attempt): void {
-    this.#lanes.get(attempt.row.fnId)?.admitted.delete(attempt)
+    this.#laneOf.get(attempt)?.admitted.delete(attempt)
     this.began(attempt)
+    this.#laneOf.delete(attempt)
   }
 
   tick(): void {
     const { here } = this.#parts
-    for (const [fnId, lane] of this.#lanes) {
+    for (const [id, lane] of this.#lanes) {
       const call = lane.pending?.waiting
       const load = here.loadOf(lane.route)
       if (call && load && load.waiting > 1 && load.starting === 0) here.withdraw(call)
@@ -81,7 +86,7 @@ export class Admission {
       }
       if (call && performance.now() - lane.admittedMs > stuckMs && load?.starting === 0)
         here.withdraw(call)
-      if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(fnId)
+      if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(id)
     }
   }
 

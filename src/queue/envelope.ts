@@ -11,6 +11,8 @@ export interface Instructions {
   readonly url?: string
   /** How many follow-ups led to this call. */
   readonly hops?: number
+  /** Set for a call to a version's own address. */
+  readonly routeId?: string | undefined
 }
 
 export interface Envelope extends Instructions {

@@ -21,6 +21,7 @@ export interface CallOptions {
 
 export interface Submission {
   readonly fn: Fn
+  readonly routeId?: string | undefined
   /** Header lines for the function, each ended by `\r\n`. */
   readonly lines: string
   readonly body: Uint8Array | AsyncIterable<Uint8Array>
@@ -120,11 +121,11 @@ export class Intake {
     return bytes
   }
 
-  async #callOf({ fn, lines, body, options }: Submission): Promise<NewCall> {
+  async #callOf({ fn, routeId, lines, body, options }: Submission): Promise<NewCall> {
     const { contents, newId } = this.#parts
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
     contents.mustFit(0)
-    const request = await contents.store(encodeHead(lines, { callback }), body)
+    const request = await contents.store(encodeHead(lines, { callback, routeId }), body)
     return {
       id: newId(),
       fnId: fn.id,

@@ -130,11 +130,15 @@ export class Worker implements WorkerPort, AsyncDisposable {
     }
     const attempt = new Attempt(this.#attemptParts, grant, row, request, policyOf(row.fnId))
     this.#held.set(grant.id, { grant, attempt })
-    const { url } = attempt.envelope
-    const route = routeOf(row.fnId)
+    const { url, routeId } = attempt.envelope
+    const route = routeOf(routeId ?? row.fnId)
     if (url !== undefined) attempt.open(() => void attempt.deliver(url))
     else if (route !== undefined) this.#admission.add(attempt, route)
-    else this.#finished(attempt, { status: 0, error: 'The function was deleted' })
+    else
+      this.#finished(attempt, {
+        status: 0,
+        error: `The ${routeId ? 'version' : 'function'} was deleted`,
+      })
   }
 
   #finished(attempt: Attempt, result: AttemptResult | undefined): void {

@@ -33,8 +33,10 @@ import { encodeCommand } from './state/codec.ts'
 import type { Change, Outcome } from './state/commands.ts'
 import { StateDb } from './state/db.ts'
 import { queriesOf } from './state/kinds.ts'
+import { imagesSql, referencedBundles } from './state/references.ts'
 import { RouteTable } from './state/routes.ts'
 import type { LocalState } from './state/state.ts'
+import { VersionRoutes } from './state/version-routes.ts'
 
 export interface StoreOptions {
   readonly dataDir: string
@@ -42,15 +44,15 @@ export interface StoreOptions {
   readonly onFatal: (error: Error) => void
   /** Changes get `disk-full` while the filesystem has less room than this. */
   readonly freeBytesMin?: number
-  /** Of each file of the log's journal, always the same for one directory; see JournaledLog. */
+  /** The size of each journal file, always the same for one directory; see JournaledLog. */
   readonly journalBytes?: number
   readonly limits?: Partial<MemberLimits>
   /**
-   * Who this node is to be, asked only when the directory holds no log: the first of a new cluster
+   * This node's identity, asked only when the directory holds no log: the first of a new cluster
    * unless given. The directory is locked meanwhile.
    */
   readonly identity?: (dataDir: string) => Promise<Identity>
-  /** To the other members; absent in a group of one. */
+  /** The way to the other members; absent in a group of one. */
   readonly network?: Network
   readonly observer?: DriverObserver
 }
@@ -74,8 +76,11 @@ export interface Store extends AsyncDisposable {
   readonly state: LocalState
   readonly queue: Queue
   readonly routes: RouteTable
+  readonly versions: VersionRoutes
   readonly bundles: Bundles
-  /** What the log is applied to, by the member alone. */
+  /** Hashes of the bundles that functions and their kept versions run. */
+  referencedBundles(): ReadonlySet<string>
+  /** The state machines; only the member applies entries to them. */
   readonly machine: Machines
   readonly member: Member
   readonly group: Group
@@ -140,20 +145,17 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   })
   const group = new Group(member)
   opening.defer(() => group.close())
-  const routes = new RouteTable(db.rows)
   const clusterVersion = () => db.clusterVersion
   const fileBytes = () => queue.bytes
   const bodies = new Bodies(join(dataDir, 'bodies'), hash => queue.hasFile(hash))
   const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies })
   const bundles = opening.use(new Bundles(join(dataDir, 'bundles')))
-  const state = localState(db, routes, group)
-  const onTable = keepInMemory(db, routes)
+  const views = viewsOf(db, group)
   const parts = opening.move()
   return {
     identity: log.identity,
-    state,
+    ...views,
     queue: calls,
-    routes,
     bundles,
     machine,
     member,
@@ -161,11 +163,26 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     snapshots,
     staging,
     start: () => started(member, log, db),
-    onNodes: listener => onTable('nodes', listener),
-    onTable,
     status: () => statusOf(member, log, machine),
     // In reverse order of opening: the lock goes last.
     [Symbol.asyncDispose]: () => parts.disposeAsync(),
+  }
+}
+
+/** The ways in which the rest of fnd reads the rows and hears of their changes. */
+function viewsOf(db: StateDb, group: Group) {
+  const routes = new RouteTable(db.rows)
+  const state = localState(db, routes, group)
+  const onTable = keepInMemory(db, routes)
+  const versions = new VersionRoutes(routes, state)
+  onTable('versions', () => versions.readShares())
+  return {
+    routes,
+    state,
+    versions,
+    onTable,
+    onNodes: (listener: () => void) => onTable('nodes', listener),
+    referencedBundles: () => new Set(referencedBundles(db.rows.all(imagesSql))),
   }
 }
 
@@ -193,7 +210,7 @@ function started(member: Member, log: JournaledLog, { confState }: StateDb): Pro
   })
 }
 
-/** What is kept in memory of the rows follows them, also when a snapshot takes their place. */
+/** Keeps the route table and watchers of tables up to date, also after a snapshot. */
 function keepInMemory(db: StateDb, routes: RouteTable): Store['onTable'] {
   const watchers: { readonly table: string; readonly listener: () => void }[] = []
   db.onChanges(changes => {
@@ -233,7 +250,7 @@ function localState(db: StateDb, routes: RouteTable, group: Group): LocalState {
     app: id => routes.appById(id),
     fn: id => routes.fnById(id)?.fn,
     trigger: id => routes.triggerById(id),
-    addressClash: trigger => routes.addressClash(trigger),
+    addressClash: (trigger, ignoredIds) => routes.addressClash(trigger, ignoredIds),
     clusterVersion: () => db.clusterVersion,
     nextNodeId: () => db.nextNodeId,
     async proposeHere(command) {

@@ -198,7 +198,9 @@ const containerSampleBytes = 70
 
 /** The functions with their labels, as far as they fit; the rest together, called `other`. */
 function containerRows(all: Iterable<FnInstances>): readonly FnInstances[] {
-  const fns = [...all]
+  // Versions of a function may share an image, and so their labels.
+  const alike = Map.groupBy(all, ({ fnId, image }) => `${fnId} ${image}`)
+  const fns = Array.from(alike.values(), same => same.reduce(added))
   let bytes = 0
   const fitting = fns.findIndex(({ appId, fnId, image }) => {
     const labels = appId.length + fnId.length + Buffer.byteLength(image)
@@ -207,11 +209,13 @@ function containerRows(all: Iterable<FnInstances>): readonly FnInstances[] {
   })
   if (fitting === -1) return fns
   const rest = { appId: 'other', fnId: 'other', image: 'other' }
-  const sums = { wait: 0, start: 0, idle: 0, paused: 0, busy: 0 }
-  for (const fn of fns.slice(fitting)) {
-    for (const state of instanceStates) sums[state] += fn[state]
-  }
-  return [...fns.slice(0, fitting), { ...rest, ...sums }]
+  return [...fns.slice(0, fitting), { ...fns.slice(fitting).reduce(added), ...rest }]
+}
+
+function added(one: FnInstances, other: FnInstances): FnInstances {
+  const sum = { ...one }
+  for (const state of instanceStates) sum[state] += other[state]
+  return sum
 }
 
 function registerContainers(

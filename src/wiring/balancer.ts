@@ -76,7 +76,7 @@ export function openBalancer(
   const warm = warmer({ store, peers }, parts)
   const balancer = new Balancer({
     ...{ selfId, loads, nowMs, waitMs, warm, random: Math.random, newCallId: () => ids.next() },
-    routeOf: fnId => store.routes.fnById(fnId),
+    routeOf: id => store.versions.byId(id),
     invoke: (to, call) => peers.invoke(to, call),
     reject: (id, what) => peers.reject(id, what),
     here: hereOf(parts),
@@ -219,7 +219,7 @@ async function warmed(
   if (hot === undefined) throw new FndError('invalid-field', { field: 'warm' })
   const endMs = performance.now() + handOffMsMax
   const isMissing = ({ id, places }: Hot) => {
-    const route = store.routes.fnById(id)
+    const route = store.versions.byId(id)
     return route !== undefined && !invocations.warm(route, places)
   }
   for (let left = hot.filter(isMissing); left.length > 0; left = left.filter(isMissing)) {

@@ -89,7 +89,6 @@ export interface ClusterNode extends AsyncDisposable {
 const electionTick = 20
 const heartbeatTick = 2
 const peerWatchMs = 1000
-const bundlePrefix = 'bundle:'
 
 export async function openCluster(parts: ClusterParts): Promise<ClusterNode> {
   const { config, log, handlers } = parts
@@ -431,18 +430,9 @@ function makeReplicator(store: Store, peers: ClusterPeers, log: Logger): BundleR
     bundles: store.bundles,
     peers,
     view: () => ({ self: store.identity.nodeId, conf: store.member.status().confState }),
-    referenced: () => referencedBundles(store),
+    referenced: store.referencedBundles,
     log,
   })
-}
-
-/** Hashes of the bundles that functions refer to. */
-export function referencedBundles(store: Store): ReadonlySet<string> {
-  const hashes = new Set<string>()
-  for (const { fn } of store.routes.all()) {
-    if (fn.image.startsWith(bundlePrefix)) hashes.add(fn.image.slice(bundlePrefix.length))
-  }
-  return hashes
 }
 
 function watchPeers({ log, recorder }: ClusterParts, peers: ClusterPeers) {

@@ -58,7 +58,7 @@ export function openQueue(parts: QueueNodeParts): QueueNode {
     newId: () => parts.ids.next(),
     linear: () => fresh.linear(),
     hasCallers: () => callers.areWaiting,
-    routeOf: (fnId: string) => routes.fnById(fnId),
+    routeOf: (id: string) => store.versions.chooseById(id),
     policyOf: (lane: string) => policyOfLane(store, lane),
     worker: (node: number): WorkerPort => (node === nodeId ? worker : remoteWorker(peers, node)),
   }

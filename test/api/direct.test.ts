@@ -20,6 +20,7 @@ const parts = {
     isHost: () => false,
     fnByHost: () => undefined,
   },
+  versionAt: (route: FnRoute) => route,
   invoker: {
     call(_: FnRoute, asker: CallAsker): void {
       if (asker.headers.includes('x-bug')) throw new Error('a fault of our own')

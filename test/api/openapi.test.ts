@@ -11,6 +11,7 @@ import { systemClock } from '../../src/clock.ts'
 import { FndError } from '../../src/errors.ts'
 import { CallOutput } from '../../src/exec/output/output.ts'
 import { RouteTable } from '../../src/store/state/routes.ts'
+import type { FnRoute } from '../../src/store/state/state.ts'
 import { Metrics } from '../../src/watch/metrics.ts'
 import { openApi } from './harness.ts'
 import { loneLogs } from './lone.ts'
@@ -36,6 +37,7 @@ function allInstances() {
   const stamp = { version: '0.0.0-test', commit: 'none' }
   const parts = {
     routes: new RouteTable(),
+    versionAt: (route: FnRoute) => route,
     invoker: { call: () => Promise.reject(new FndError('busy')) },
     limits: { requestBytesMax: 0 },
     callers: new Callers({ isProxy: undefined, publicUrl: '' }, () => '192.0.2.1'),

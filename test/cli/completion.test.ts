@@ -127,7 +127,7 @@ describe('in the shells', () => {
       return out.trimEnd().split('\n')
     }
     expect(await complete('fnd dep')).toEqual([
-      'deploy\tupload code as a function and give it an address',
+      'deploy\tupload code as a function and give it an address, or deploy a project',
     ])
     expect((await complete('fnd call shop/'))[0]).toStartWith('shop/pay')
     expect(await complete('fnd deploy sou')).toEqual(['source.ts'])

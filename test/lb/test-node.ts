@@ -132,6 +132,7 @@ export class TestNode implements AsyncDisposable {
     const store = {
       identity: { nodeId: id },
       routes: { fnById: (fnId: string) => this.routes.get(fnId) },
+      versions: { byId: (fnId: string) => this.routes.get(fnId) },
       state: { nodes: () => this.states },
       onNodes: (listener: () => void) => this.#onNodes.add(listener),
       bundles: { onStored: () => undefined },

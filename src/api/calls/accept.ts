@@ -49,6 +49,7 @@ export class Acceptor {
     const body = incoming instanceof Uint8Array ? incoming : bodyChunks({ body: incoming })
     const accepted = await intake.submit({
       fn: route.fn,
+      routeId: route.id,
       lines: prelude + head.lines,
       body,
       options,

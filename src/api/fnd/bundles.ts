@@ -1,6 +1,8 @@
 /** Code deployed without an image: content-addressed bundles, streamed to and from their store. */
+
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
+import type { BundleTar } from '../../store/bundles.ts'
 import { bundleFilesMax } from '../../store/state/objects.ts'
 import { type AdminParts, adminOnly } from '../admin.ts'
 import { bodyChunks, discardBody } from '../body.ts'
@@ -22,6 +24,8 @@ export interface Bundles {
    * `FndError` when it is here, and cannot be brought to a majority.
    */
   confirm(hash: string): Promise<boolean>
+  /** The archive as it was uploaded; in a cluster it is fetched first if it is not here. */
+  tar(hash: string): Promise<BundleTar | undefined> | BundleTar | undefined
 }
 
 interface StoredBundle {
@@ -76,6 +80,17 @@ const getRoute = {
   },
 }
 
+const archiveRoute = {
+  params,
+  detail: {
+    tags,
+    security,
+    summary: 'Download a bundle',
+    description: 'The archive as it was uploaded.',
+    responses: responses({ 200: { description: 'A tar file' } }, 400, 404, 503),
+  },
+}
+
 const headRoute = {
   params,
   detail: {
@@ -117,6 +132,15 @@ export function bundlesApi(parts: AdminParts & { readonly bundles: Bundles }) {
       '/fnd/v1/bundles/:hash',
       ({ params }) => jsonResponse(mustFind(hashFrom(params.hash))),
       getRoute,
+    )
+    .get(
+      '/fnd/v1/bundles/:hash/archive',
+      async ({ params }) => {
+        const tar = await bundles.tar(hashFrom(params.hash))
+        if (tar === undefined) throw new FndError('bundle-not-found')
+        return new Response(tar.chunks, { headers: { 'content-type': 'application/x-tar' } })
+      },
+      archiveRoute,
     )
     .head(
       '/fnd/v1/bundles/:hash',

@@ -2,8 +2,11 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
 import type { ObjectCommand, Outcome } from '../../store/state/commands.ts'
+import { patchedFn } from '../../store/state/kinds/fns.ts'
+import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
+import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
 import type { App, Fn, Trigger } from '../../store/state/objects.ts'
-import { hostSetting } from '../../store/state/settings.ts'
+import { digestSetting, hostSetting } from '../../store/state/settings.ts'
 import type { State } from '../../store/state/state.ts'
 import { type AdminParts, adminGuard, publicBase, stampFrom } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
@@ -14,14 +17,21 @@ import {
   checkAddress,
   type FnInput,
   fnPatch,
-  mergedTexts,
   newApp,
   newFn,
   newTrigger,
   triggerPatch,
 } from '../objects/validate.ts'
+import { type VersionParts, versionSchema, versionToWire } from './versions.ts'
 
-const bodySchema = wireObject(
+export const percentSchema = t.Number({
+  multipleOf: 1,
+  minimum: 0,
+  maximum: 100,
+  description: 'The share of calls that a new version gets. Default 100: it becomes current.',
+})
+
+export const deployBody = wireObject(
   {
     ...fnSchema.properties,
     app: t.String({ description: 'Name of the app, which is made if there is none.' }),
@@ -32,6 +42,7 @@ const bodySchema = wireObject(
       t.String({ description: "The trigger's; default: what it has, else the function's name." }),
     ),
     host: t.Optional(t.String({ description: 'Its `fnd.io/host`; default: what it has.' })),
+    percent: t.Optional(percentSchema),
     is_app: t.Optional(
       t.Boolean({ description: 'The source is to end with `/*`: the code has its own routes.' }),
     ),
@@ -40,12 +51,12 @@ const bodySchema = wireObject(
 )
 
 export const deploySchema = t.Object(
-  { app: t.Any(), fn: fnSchema, trigger: t.Nullable(triggerSchema) },
+  { app: t.Any(), fn: fnSchema, trigger: t.Nullable(triggerSchema), version: versionSchema },
   { description: 'What there is now.' },
 )
 
 const deployRoute = {
-  body: bodySchema,
+  body: deployBody,
   detail: {
     tags: ['Functions'],
     security,
@@ -61,50 +72,73 @@ interface DeployInput extends FnInput {
   readonly source?: string
   readonly host?: string
   readonly is_app?: boolean
+  readonly percent?: number
 }
 
-type Parts = AdminParts & EnvironmentParts
+export type DeployParts = VersionParts & EnvironmentParts
 
 interface Plan {
   readonly commands: readonly ObjectCommand[]
-  readonly appId: string
-  readonly fnId: string
+  readonly wanted: Fn
   readonly triggerId: string | undefined
 }
 
 const one = { after: '', limit: 1 }
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-export function deploysApi(parts: Parts) {
-  const { state, config } = parts
+export function deploysApi(parts: DeployParts) {
+  const { state } = parts
   return new Elysia().use(adminGuard(parts)).post(
     '/fnd/v1/deploys',
     async ({ body, request }) => {
-      const { appId, fnId, triggerId } = await carryOut(parts, body)
-      const app = state.app(appId)
-      const fn = state.fn(fnId)
-      // Somebody may have deleted them just now.
-      if (app === undefined || fn === undefined) throw new FndError('fn-not-found')
-      const trigger = triggerId === undefined ? undefined : state.trigger(triggerId)
-      const base = publicBase(config, request)
-      return jsonResponse({
-        app: appToWire(app),
-        fn: fnToWire(fn, base),
-        trigger: trigger ? triggerToWire(trigger, { base, appName: app.name }) : null,
-      })
+      const { wanted, triggerId } = await proposePlan(state, () => planOf(parts, body))
+      const now = { fn: state.fn(wanted.id), trigger: state.trigger(triggerId ?? ''), wanted }
+      return jsonResponse(deployedToWire(parts, request, now))
     },
     deployRoute,
   )
 }
 
+interface Deployed {
+  readonly fn: Fn | undefined
+  readonly trigger: Trigger | undefined
+  /** The function as it was deployed, which may have become a version beside the current one. */
+  readonly wanted: Fn | undefined
+}
+
+export function deployedToWire(
+  parts: DeployParts,
+  request: Request,
+  { fn, trigger, wanted }: Deployed,
+) {
+  const app = fn && parts.state.app(fn.appId)
+  // Somebody may have deleted them just now.
+  if (app === undefined || fn === undefined) throw new FndError('fn-not-found')
+  const base = publicBase(parts.config, request)
+  const versions = parts.state.versions(fn)
+  const current = currentOf(versions)
+  const content = contentOf(wanted ?? fn)
+  const version = [current, ...versions].find(one => Bun.deepEquals(one.content, content))
+  return {
+    app: appToWire(app),
+    fn: fnToWire(fn, base),
+    trigger: trigger ? triggerToWire(trigger, { base, appName: app.name }) : null,
+    version: versionToWire(parts, fn, version ?? current, base),
+  }
+}
+
 const triesMax = 5
 
-/** Others deploy at the same time: what came to be meanwhile is changed, and not made again. */
-async function carryOut(parts: Parts, input: DeployInput): Promise<Plan> {
+/** Plans again after a conflict: another deploy may have made the same objects meanwhile. */
+export async function proposePlan<P extends Pick<Plan, 'commands'>>(
+  state: State,
+  makePlan: () => P,
+): Promise<P> {
   let before = ''
   for (let tries = 1; ; tries++) {
-    const plan = planOf(parts, input)
-    const outcome = await propose(parts.state, plan.commands)
+    const plan = makePlan()
+    if (plan.commands.length === 0) return plan
+    const outcome = await propose(state, plan.commands)
     if (outcome.ok) return plan
     const kinds = plan.commands.map(command => command.type).join()
     if (kinds === before || tries === triesMax) throw new FndError(outcome.code)
@@ -117,50 +151,53 @@ async function propose(state: State, commands: readonly ObjectCommand[]): Promis
     return await state.propose({ type: 'batch', commands })
   } catch (error) {
     if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
+    if (commands.some(one => one.type === 'fn.deploy' && one.percent !== 100)) throw error
   }
-  // While a node of an older version is there, which could not read a batch.
+  // A node of an older fnd is a member, which knows neither batches nor versions.
   let outcome: Outcome = { ok: true, object: null }
-  for (const command of commands) if (outcome.ok) outcome = await state.propose(command)
+  for (const command of commands) {
+    if (!outcome.ok) break
+    outcome = await state.propose(
+      command.type === 'fn.deploy' ? { ...command, type: 'fn.update' } : command,
+    )
+  }
   return outcome
 }
 
-function planOf(parts: Parts, input: DeployInput): Plan {
+function planOf(parts: DeployParts, input: DeployInput): Plan {
   const { state } = parts
   const [known] = state.apps({ name: input.app }, one)
   const app = known ?? newApp({ name: input.app }, stampFrom(parts))
   const [old] = known ? state.fns({ appId: app.id, name: input.name ?? '' }, one) : []
-  const fn = fnCommand(parts, app, old, input)
-  const fnId = fn.type === 'fn.create' ? fn.fn.id : fn.id
-  const commands: ObjectCommand[] = [...(known ? [] : [{ type: 'app.create', app } as const]), fn]
-  if (input.has_trigger !== true) return { commands, appId: app.id, fnId, triggerId: undefined }
-  const name = old?.name ?? input.name ?? ''
-  const trigger = triggerCommand(parts, { id: fnId, name, appId: app.id }, input)
-  if (typeof trigger === 'string') return { commands, appId: app.id, fnId, triggerId: trigger }
+  const update = old && deployCommand(parts, old, input, input.percent)
+  const wanted = old && update ? patchedFn(old, update.patch) : newDeployedFn(parts, app, input)
+  checkFnStarts(parts, app, wanted)
+  const commands: ObjectCommand[] = known ? [] : [{ type: 'app.create', app }]
+  commands.push(update ?? { type: 'fn.create', fn: wanted })
+  const trigger = input.has_trigger === true ? triggerCommand(parts, wanted, input) : undefined
+  if (typeof trigger !== 'object') return { commands, wanted, triggerId: trigger }
   const triggerId = trigger.type === 'trigger.create' ? trigger.trigger.id : trigger.id
-  return { commands: [...commands, trigger], appId: app.id, fnId, triggerId }
+  return { commands: [...commands, trigger], wanted, triggerId }
 }
 
-type FnCommand = Extract<ObjectCommand, { type: 'fn.create' | 'fn.update' }>
+export function newDeployedFn(parts: AdminParts, app: App, input: FnInput): Fn {
+  const annotations = Object.entries(input.annotations ?? {}).filter(([, value]) => value !== '')
+  const whole = { ...input, app_id: app.id, annotations: Object.fromEntries(annotations) }
+  return { ...newFn(whole, stampFrom(parts)), shape: app.shape }
+}
 
-function fnCommand(parts: Parts, app: App, old: Fn | undefined, input: FnInput): FnCommand {
-  if (old === undefined) {
-    const annotations = Object.entries(input.annotations ?? {}).filter(([, value]) => value !== '')
-    const whole = { ...input, app_id: app.id, annotations: Object.fromEntries(annotations) }
-    const fn = newFn(whole, stampFrom(parts))
-    checkFnStarts(parts, app, fn)
-    return { type: 'fn.create', fn: { ...fn, shape: app.shape } }
-  }
-  const patch = fnPatch(input, old)
-  const config = { ...old.config, ...patch.config }
-  checkFnStarts(parts, app, { image: patch.image ?? old.image, config })
-  return { type: 'fn.update', id: old.id, atMs: parts.clock.nowMs(), patch }
+export function deployCommand({ clock }: AdminParts, old: Fn, input: FnInput, percent = 100) {
+  // `fnPatch` drops an unchanged digest when the image's name changes; a deploy means to keep it.
+  const isPinned = Boolean(input.annotations?.[digestSetting])
+  const patch = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
+  return { type: 'fn.deploy', id: old.id, atMs: clock.nowMs(), patch, percent } as const
 }
 
 type TriggerCommand = Extract<ObjectCommand, { type: 'trigger.create' | 'trigger.update' }>
 
 /** The id of the trigger that is there, where nothing is to be changed. */
 function triggerCommand(
-  parts: Parts,
+  parts: DeployParts,
   fn: Pick<Fn, 'id' | 'name' | 'appId'>,
   { source: wanted, host, is_app: isApp = false }: DeployInput,
 ): TriggerCommand | string {
@@ -181,19 +218,15 @@ function triggerCommand(
   }
   if (source === old.source && !host) return old.id
   const patch = triggerPatch({ ...annotations, source }, old)
-  checkAddress(state, changed(old, patch))
+  checkAddress(state, patchedTrigger(old, patch))
   return { type: 'trigger.update', id: old.id, atMs: parts.clock.nowMs(), patch }
 }
 
-function changed(old: Trigger, patch: Partial<Trigger>): Trigger {
-  return { ...old, ...patch, annotations: mergedTexts(old.annotations, patch.annotations) }
-}
-
-function covering(source: string, isApp: boolean): string {
+export function covering(source: string, isApp: boolean): string {
   return isApp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
 }
 
-/** Whether an address goes on below is no difference to who types it. */
+/** `/api` and `/api/*` count as the same address. */
 function addressOf(source: string): string {
   return source.replace(/\/\*?$/, '')
 }

@@ -1,12 +1,13 @@
 /** Code is started once, as the function that it is to be, before there is such a function. */
 import { Elysia, t } from 'elysia'
 import type { Trial } from '../../exec/trial.ts'
+import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { App, Fn } from '../../store/state/objects.ts'
 import { type AdminParts, adminGuard, stampFrom } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { fnSchema } from '../objects/schemas.ts'
-import { type FnInput, fnPatch, mergedTexts, newApp, newFn } from '../objects/validate.ts'
+import { type FnInput, fnPatch, newApp, newFn } from '../objects/validate.ts'
 
 /** Rejects with `FndError` when the code does not start. */
 export type TryStart = (app: App, fn: Fn) => Promise<Trial>
@@ -49,7 +50,7 @@ export function trialsApi(parts: AdminParts & { readonly tryStart: TryStart }) {
       const [app = newApp({ name }, stamp)] = state.apps({ name }, one)
       const input: FnInput = { ...body, app_id: app.id }
       const [old] = state.fns({ appId: app.id, name: input.name ?? '' }, one)
-      const fn = old === undefined ? newFn(input, stamp) : patched(old, input)
+      const fn = old === undefined ? newFn(input, stamp) : patchedFn(old, fnPatch(input, old))
       const startedMs = parts.clock.monotonicMs()
       const { isApp } = await tryStart(app, fn)
       const tookMs = Math.round(parts.clock.monotonicMs() - startedMs)
@@ -57,16 +58,4 @@ export function trialsApi(parts: AdminParts & { readonly tryStart: TryStart }) {
     },
     trialRoute,
   )
-}
-
-/** The function as the change would leave it; an empty value deletes its key. */
-function patched(old: Fn, input: FnInput): Fn {
-  const { config, emptyConfig = [], annotations, ...fields } = fnPatch(input, old)
-  const empty = Object.fromEntries(emptyConfig.map(name => [name, '']))
-  return {
-    ...old,
-    ...fields,
-    config: { ...mergedTexts(old.config, config), ...empty },
-    annotations: mergedTexts(old.annotations, annotations),
-  }
 }

@@ -101,7 +101,7 @@ export function triggerToWire(
 }
 
 /** A prefix is an address itself, which people can call as it stands. */
-function shownPath({ source }: Trigger): string {
+export function shownPath({ source }: Trigger): string {
   return source.endsWith('/*') ? source.slice(0, -2) : source
 }
 

@@ -61,6 +61,8 @@ export interface TriggerInput extends CommonInput {
   readonly updated_at?: string
 }
 
+export const fnDefaults = { memory: 128, timeout: 30, idle_timeout: 30 }
+
 const nameBytesMax = 255
 const annotationKeyBytesMax = 128
 const annotationValueBytesMax = 512
@@ -249,9 +251,9 @@ export function newFn(input: FnInput, stamp: Stamp): Fn {
   checkName(name, 'fn')
   refuseIf(image === '', 'fn-image-missing', 'image')
   // An explicit zero means the default, as on Fn.
-  const memory = input.memory || 128
-  const timeout = input.timeout || 30
-  const idleTimeout = input.idle_timeout || 30
+  const memory = input.memory || fnDefaults.memory
+  const timeout = input.timeout || fnDefaults.timeout
+  const idleTimeout = input.idle_timeout || fnDefaults.idle_timeout
   checkFnNumbers({ memory, timeout, idleTimeout, isRoute: !!input.annotations?.[routeSetting] })
   return {
     id: stamp.id,

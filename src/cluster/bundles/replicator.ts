@@ -5,7 +5,7 @@
 import { AssertionError, FndError } from '../../errors.ts'
 import type { Logger } from '../../log.ts'
 import type { ConfState, NodeId } from '../../raft/types.ts'
-import type { Bundle, BundleLimits, Bundles } from '../../store/bundles.ts'
+import type { Bundle, BundleLimits, Bundles, BundleTar } from '../../store/bundles.ts'
 import type { Peers } from '../link/types.ts'
 import { BundleFetcher } from './fetch.ts'
 import { ReplicationRound } from './round.ts'
@@ -127,6 +127,11 @@ export class BundleReplicator implements AsyncDisposable {
   /** See `BundleFetcher.ensure`. */
   ensure(hash: string): Promise<Bundle> {
     return this.#fetcher.ensure(hash)
+  }
+
+  async tar(hash: string): Promise<BundleTar | undefined> {
+    await this.ensure(hash)
+    return this.#parts.bundles.tar(hash)
   }
 
   /** Prefetches a bundle that a function refers to. */

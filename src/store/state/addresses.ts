@@ -77,10 +77,11 @@ export class Addresses {
   }
 
   /** Where another trigger answers that would hide this one, or be hidden by it. */
-  clashOf(trigger: Trigger): 'source' | 'host' | undefined {
+  clashOf(trigger: Trigger, ignoredIds?: ReadonlySet<string>): 'source' | 'host' | undefined {
     const { host, methods } = triggerSettings(trigger.annotations)
     const isRival = (place: Place) =>
       place.id !== trigger.id &&
+      !ignoredIds?.has(place.id) &&
       (methods === undefined || methods.some(method => takes(place, method)))
     const atHost = host && this.#hosts.get(host.name)?.alike(host.pattern)
     if (atHost?.some(isRival) === true) return 'host'

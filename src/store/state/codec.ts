@@ -12,7 +12,7 @@ const ownVersion = 4
 /** The newest version that this fnd understands; a build may stand for a later fnd. */
 export const commandVersion = commandVersionGiven ?? ownVersion
 
-/** Where every cluster begins. Never changed: a node may replay the log from its first entry. */
+/** The version of a new cluster. Never changed: a node may replay the log from its first entry. */
 export const firstClusterVersion = 3
 
 const encoder = new TextEncoder()
@@ -31,7 +31,7 @@ export function versionNeeded(command: Command): number {
 }
 
 /**
- * For members that understand commands up to `clusterVersion`. Throws `FndError`
+ * Encodes for members that understand commands up to `clusterVersion`. Throws `FndError`
  * `upgrade-pending` when one of them would not understand this.
  */
 export function encodeCommand(command: Command, clusterVersion: number): Uint8Array {

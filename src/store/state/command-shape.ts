@@ -7,7 +7,7 @@ import { fits, isObject } from './checks.ts'
 import type { Command } from './commands.ts'
 import { ruleOf } from './kinds.ts'
 
-const batchMax = 1000
+export const batchMax = 5000
 
 /** An unknown type passes: it may be of a later fnd, and the codec refuses it in those words. */
 export function mayBeCommand(value: unknown): value is Command {

@@ -2,6 +2,7 @@ import type { ErrorCode } from '../../errors.ts'
 import type { AppCommand } from './kinds/apps.ts'
 import type { FnCommand } from './kinds/fns.ts'
 import type { TriggerCommand } from './kinds/triggers.ts'
+import type { VersionCommand } from './kinds/versions.ts'
 import type { RowCommand } from './kinds.ts'
 import type { App, Fn, Node, Trigger } from './objects.ts'
 
@@ -19,7 +20,7 @@ export type Command =
   | { readonly type: 'batch'; readonly commands: readonly ObjectCommand[] }
 
 /** Changes of Fn's objects. */
-export type ObjectCommand = AppCommand | FnCommand | TriggerCommand
+export type ObjectCommand = AppCommand | FnCommand | TriggerCommand | VersionCommand
 
 /** What applying a command came to: the object as it is now, or the conflict, as a value. */
 export type Outcome =

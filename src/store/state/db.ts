@@ -44,9 +44,9 @@ const spillPages = 16_384
 export type ChangesListener = (changes: readonly Change[]) => void
 
 export interface StateDbOptions {
-  /** One that others use too; otherwise the database has its own. */
+  /** A shared disk thread; without one the database starts its own. */
   readonly thread?: DiskWork
-  /** Where snapshots lie that `install` is told the names of. */
+  /** The directory of the snapshots that `install` takes. */
   readonly stagedDir?: string
 }
 
@@ -54,7 +54,7 @@ export interface StateDbOptions {
 interface Point {
   readonly index: number
   readonly term: number
-  /** Over every entry and its result. */
+  /** The hash over every entry and its result. */
   readonly hash: Uint8Array
   readonly confState: ConfState
 }
@@ -68,14 +68,14 @@ export class StateDb implements StateMachine, Disposable {
   readonly #thread: DiskWork
   readonly #ownThread: DiskThread | undefined
   #db: Database
-  /** None in memory. */
+  /** An in-memory database has no WAL. */
   #wal: Wal | undefined
   #at: Point = { index: 0, term: 0, hash: new Uint8Array(32), confState: firstConfState }
-  /** As of the last settling. */
+  /** The point of the last commit. */
   #settled = this.#at
-  /** What was applied since, which is what the open transaction holds. */
+  /** The entries in the open transaction. */
   #unsettled: CommittedEntry[] = []
-  /** What was applied is lost to those who read, so that the process must end. */
+  /** Set when applied entries can no longer be read; the process must then end. */
   #fault: Error | undefined
   #clusterVersion = 0
   #nextNodeId = 0
@@ -166,7 +166,7 @@ export class StateDb implements StateMachine, Disposable {
     for (const entry of fresh) this.#unsettled.push(entry)
     if (applied.isOfCluster) this.#readCluster()
     this.#onChanges?.(applied.changes)
-    // Who makes a checkpoint waits for a moment in which nobody writes.
+    // A checkpoint needs a moment without an open write transaction.
     if (this.#wal?.isCheckpointing === true) this.#commit()
     const { outcomes } = applied
     return old.length === 0 ? outcomes : [...old.map(() => undefined), ...outcomes]
@@ -181,7 +181,7 @@ export class StateDb implements StateMachine, Disposable {
   flush(done: (error: Error | undefined, durableIndex: number) => void): void {
     const error = this.#commit()
     const { index } = this.#settled
-    // What found no room is not settled, and what is settled can be flushed.
+    // On a full disk the commit fails, but earlier commits can still be flushed.
     const fatal = error instanceof FndError ? undefined : error
     if (fatal !== undefined || this.#wal === undefined) setImmediate(() => done(fatal, index))
     else this.#wal.sync(cause => done(cause, index))
@@ -263,8 +263,8 @@ export class StateDb implements StateMachine, Disposable {
   }
 
   /**
-   * Outside of a command. A query that fails for want of room, of memory, or by the disk makes
-   * SQLite undo the whole transaction (sqlite.org/lang_transaction.html), which is of others.
+   * Runs a query outside a command. A failure for lack of space or memory, or of the disk, makes
+   * SQLite undo the whole transaction (sqlite.org/lang_transaction.html).
    */
   #read<T>(query: () => T): T {
     if (this.#fault !== undefined) throw this.#fault
@@ -283,7 +283,7 @@ export class StateDb implements StateMachine, Disposable {
     if (this.#wal?.isBeginning === true) throw new FndError('write-overload')
   }
 
-  /** In the transaction; nothing but the rows changes. */
+  /** Runs in the open transaction, and changes only rows. */
   #applyAll(entries: readonly CommittedEntry[]): Applied {
     let { index, term, hash, confState } = this.#at
     const outcomes: (Outcome | undefined)[] = []
@@ -294,7 +294,7 @@ export class StateDb implements StateMachine, Disposable {
       assert(entry.index === index, 'entries are applied without gaps')
       if (isConf(entry)) confState = entry.confState
       term = entry.term
-      // They lead to no rows here, and the queue has a hash of its own.
+      // Entries of the queue change no rows here, and the queue has a hash of its own.
       if (entry.kind === 'normal' && isOfQueue(entry.bytes)) {
         outcomes.push(undefined)
         continue
@@ -362,7 +362,7 @@ export class StateDb implements StateMachine, Disposable {
     assert(Buffer.compare(hash, this.#at.hash) === 0, 'applying is deterministic')
   }
 
-  /** What cannot be settled any more is applied from the log by the next start. */
+  /** If the last commit fails, the next start applies its entries from the log. */
   #close(): void {
     this.#commit()
     this.#wal?.close()
@@ -433,7 +433,7 @@ interface Applied {
 
 const nothing = { outcome: undefined, changes: [] }
 
-/** What a statement came to, as `apply` and `settle` tell it. */
+/** Maps an error of SQLite to the one that `apply` and `settle` throw. */
 function refusalOf(cause: unknown): Error {
   const { code } = cause as { code?: string }
   if (code === 'SQLITE_FULL') return new FndError('disk-full', { cause })

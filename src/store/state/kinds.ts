@@ -4,10 +4,20 @@ import { apps } from './kinds/apps.ts'
 import { fns } from './kinds/fns.ts'
 import { nodes } from './kinds/nodes.ts'
 import { registries } from './kinds/registries.ts'
+import { secrets } from './kinds/secrets.ts'
 import { triggers } from './kinds/triggers.ts'
+import { versions } from './kinds/versions.ts'
 import type { Rows } from './rows.ts'
 
-const kinds = [apps, fns, triggers, registries, nodes] as const satisfies readonly Kind[]
+const kinds = [
+  apps,
+  fns,
+  triggers,
+  versions,
+  secrets,
+  registries,
+  nodes,
+] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]
 type Values<T> = T extends unknown ? T[keyof T] : never

@@ -43,7 +43,7 @@ export interface Fn {
 /** How an app pulls images from one registry. */
 export interface RegistryLogin {
   readonly appId: string
-  /** As references name it: `docker.io`, `registry.example:5000`. */
+  /** The registry as image references name it: `docker.io`, `registry.example:5000`. */
   readonly host: string
   /** `''` with an identity token. */
   readonly username: string
@@ -76,7 +76,7 @@ export interface Node {
   readonly id: number
   /** Made with the data directory: tells a restarted node from one that was wiped. */
   readonly uuid: string
-  /** For people; the host's name unless it was given. Need not be unique. */
+  /** A name for people; the host's name unless it was given. Need not be unique. */
   readonly name: string
   /** Where peers reach it, `host:port`. */
   readonly peerAddress: string
@@ -98,3 +98,8 @@ export type NodeState = 'active' | 'draining' | 'leaving' | 'replaced'
 
 /** Files of one bundle. */
 export const bundleFilesMax = 20_000
+
+/** The id under which instances and load are counted: the function's, or one version's. */
+export function routeId(route: { readonly fn: Fn; readonly id?: string }): string {
+  return route.id ?? route.fn.id
+}

@@ -10,7 +10,7 @@ const segmentsMax = 32
 export interface Pattern {
   /** Names as they are after decoding, and parameters as `:name`. Without the `*`. */
   readonly segments: readonly string[]
-  /** It ends with `*`. */
+  /** The source ends with `*`. */
   readonly isPrefix: boolean
 }
 
@@ -39,7 +39,7 @@ export function patternOf(source: string): Pattern | undefined {
   return wholePattern(source)
 }
 
-/** Of a source without faults. */
+/** The pattern of a source that `patternFault` accepts. */
 export function wholePattern(source: string): Pattern {
   const segments = source.split('/').slice(1)
   const isPrefix = segments.at(-1) === '*'

@@ -1,10 +1,11 @@
-/** Which bundles functions refer to: by images of the form `bundle:sha256-<hex>`. */
+/** The bundles that functions and kept versions refer to, as `bundle:sha256-<hex>`. */
 const prefix = 'bundle:'
 
-/** Over any database that holds the state. */
-export const imagesSql = `SELECT DISTINCT image FROM fns WHERE image GLOB '${prefix}*'`
+/** This query also runs on snapshots. */
+export const imagesSql = `SELECT DISTINCT image FROM fns WHERE image GLOB '${prefix}*'
+  UNION SELECT image FROM versions WHERE image GLOB '${prefix}*'`
 
-/** Their hashes, sorted. */
+/** The hashes in the rows of `imagesSql`, sorted. */
 export function referencedBundles(rows: readonly { readonly image?: unknown }[]): string[] {
   return rows.map(({ image }) => String(image).slice(prefix.length)).sort()
 }

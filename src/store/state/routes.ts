@@ -73,8 +73,8 @@ export class RouteTable implements Routes {
     return this.#found(this.#addresses.matchHost(name, method, path))
   }
 
-  addressClash(trigger: Trigger): 'source' | 'host' | undefined {
-    return this.#addresses.clashOf(trigger)
+  addressClash(trigger: Trigger, ignoredIds?: ReadonlySet<string>): 'source' | 'host' | undefined {
+    return this.#addresses.clashOf(trigger, ignoredIds)
   }
 
   #found(found: FoundTrigger | undefined): FoundRoute | undefined {
@@ -83,12 +83,12 @@ export class RouteTable implements Routes {
     return { route, prefix: found.prefix, parameters: found.parameters }
   }
 
-  /** Every route, for whoever starts after the table was built. */
+  /** Every route, for parts that start after the table was built. */
   all(): Iterable<FnRoute> {
     return this.#fns.values()
   }
 
-  /** Told of each function after the table changed. Returns the way to stop. */
+  /** The listener hears of each function after the table changed. Returns the way to stop. */
   onChange(listener: RouteListener): () => void {
     this.#listeners.add(listener)
     return () => {

@@ -12,7 +12,7 @@ export interface Page {
 /** Reads of the replicated state: synchronous and local. */
 export interface Reads extends Queries {
   /** Where another trigger answers at the same addresses, though its source reads otherwise. */
-  addressClash(trigger: Trigger): 'source' | 'host' | undefined
+  addressClash(trigger: Trigger, ignoredIds?: ReadonlySet<string>): 'source' | 'host' | undefined
 }
 
 /** The state as the store offers it, which knows no way to other nodes. */
@@ -56,4 +56,6 @@ export interface FoundRoute {
 export interface FnRoute {
   readonly app: App
   readonly fn: Fn
+  /** Set on a route to one version, whose instances are kept apart under this id. */
+  readonly id?: string
 }

@@ -27,7 +27,7 @@ export class Wal {
   constructor(database: string, thread: DiskWork) {
     this.#database = database
     this.#thread = thread
-    // Kept open: an error of the disk is told to those who had the file open by then.
+    // The file stays open: a write error is reported to descriptors that were open at the time.
     this.#fd = openSync(`${database}-wal`, 'r')
   }
 
@@ -42,7 +42,7 @@ export class Wal {
   }
 
   /**
-   * It is empty, and the thread is about to write its header: whoever does that waits for the disk.
+   * The WAL is empty and the thread is about to write its header, which waits for the disk.
    * Asked with SQLite's lock for writing held, so that it stays so.
    */
   get isBeginning(): boolean {
@@ -69,7 +69,7 @@ export class Wal {
     this.#thread.ask({ kind: 'checkpoint', database: this.#database }, answer => {
       this.#isCheckpointing = false
       if (this.#isClosed) return
-      // What somebody who reads kept from leaving is tried again with what comes.
+      // Pages that a reader kept in the WAL are tried again at the next checkpoint.
       this.#dueBytes = fstatSync(this.#fd).size + checkpointBytes
       if (answer.ok || isPassing(answer.code)) return
       this.#fault = new Error(`The checkpoint of ${this.#database} failed: ${answer.message}`)

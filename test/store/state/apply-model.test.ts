@@ -149,6 +149,10 @@ class Model {
 
   run(given: Command): string {
     switch (given.type) {
+      case 'fn.deploy':
+      case 'fn.traffic':
+      case 'secrets.update':
+        throw new Error(`${given.type} is tested in versions.test.ts`)
       case 'batch': {
         const { apps, fns, triggers, registries } = this
         const before = structuredClone({ apps, fns, triggers, registries })

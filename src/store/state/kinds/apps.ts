@@ -92,12 +92,7 @@ function updateApp(tx: Tx, { id, atMs, patch }: Update<AppPatch>): Applied {
   const old = findApp(tx, id)
   if (old === undefined) return conflict('app-not-found')
   if (patch.name !== undefined && patch.name !== old.name) return conflict('app-name-immutable')
-  const merged: App = {
-    ...old,
-    config: mergeConfig(old.config, patch),
-    annotations: mergeAnnotations(old.annotations, patch.annotations),
-    syslogUrl: patch.syslogUrl?.toWellFormed() ?? old.syslogUrl,
-  }
+  const merged = patchedApp(old, patch)
   if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
   if (isSame(old, merged)) return unchanged(old)
   const app = { ...merged, updatedMs: atMs }
@@ -110,6 +105,15 @@ function updateApp(tx: Tx, { id, atMs, patch }: Update<AppPatch>): Applied {
     id,
   )
   return appChanged(app)
+}
+
+export function patchedApp(old: App, patch: AppPatch): App {
+  return {
+    ...old,
+    config: mergeConfig(old.config, patch),
+    annotations: mergeAnnotations(old.annotations, patch.annotations),
+    syslogUrl: patch.syslogUrl?.toWellFormed() ?? old.syslogUrl,
+  }
 }
 
 function deleteApp(tx: Tx, id: string): Applied {

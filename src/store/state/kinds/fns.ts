@@ -32,6 +32,8 @@ export interface FnPatch extends MapsPatch {
 
 const runShape = { image: is.text, memoryMb: is.count, timeoutS: is.count, idleTimeoutS: is.count }
 
+export const fnUpdateShape = updateShape({ ...mapsShape, ...runShape })
+
 const tables = `
 CREATE TABLE IF NOT EXISTS fns (
   id TEXT PRIMARY KEY NOT NULL, name TEXT NOT NULL, app_id TEXT NOT NULL REFERENCES apps (id),
@@ -55,7 +57,7 @@ const rules: Rules<FnCommand> = {
     },
     apply: (tx, { fn }) => createFn(tx, fn),
   },
-  'fn.update': { since: 1, shape: updateShape({ ...mapsShape, ...runShape }), apply: updateFn },
+  'fn.update': { since: 1, shape: fnUpdateShape, apply: updateFn },
   'fn.delete': { since: 1, shape: { id: is.text }, apply: (tx, { id }) => deleteFn(tx, id) },
 }
 
@@ -107,21 +109,16 @@ function createFn(tx: Tx, given: Fn): Applied {
   return fnChanged(fn)
 }
 
-function updateFn(tx: Tx, { id, atMs, patch }: Update<FnPatch>): Applied {
+export function updateFn(tx: Tx, { id, atMs, patch }: Update<FnPatch>): Applied {
   const old = findFn(tx, id)
   if (old === undefined) return conflict('fn-not-found')
-  const merged: Fn = {
-    ...old,
-    image: patch.image?.toWellFormed() ?? old.image,
-    memoryMb: patch.memoryMb ?? old.memoryMb,
-    timeoutS: patch.timeoutS ?? old.timeoutS,
-    idleTimeoutS: patch.idleTimeoutS ?? old.idleTimeoutS,
-    config: mergeConfig(old.config, patch),
-    annotations: mergeAnnotations(old.annotations, patch.annotations),
-  }
+  const merged = patchedFn(old, patch)
   if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
   if (isSame(old, merged)) return unchanged(old)
-  const fn = { ...merged, updatedMs: atMs }
+  return putFn(tx, { ...merged, updatedMs: atMs })
+}
+
+export function putFn(tx: Tx, fn: Fn): Applied {
   tx.run(
     `UPDATE fns SET image = ?, memory_mb = ?, timeout_s = ?, idle_timeout_s = ?, config = ?,
        annotations = ?, updated_ms = ? WHERE id = ?`,
@@ -132,9 +129,21 @@ function updateFn(tx: Tx, { id, atMs, patch }: Update<FnPatch>): Applied {
     JSON.stringify(fn.config),
     JSON.stringify(fn.annotations),
     fn.updatedMs,
-    id,
+    fn.id,
   )
   return fnChanged(fn)
+}
+
+export function patchedFn(old: Fn, patch: FnPatch): Fn {
+  return {
+    ...old,
+    image: patch.image?.toWellFormed() ?? old.image,
+    memoryMb: patch.memoryMb ?? old.memoryMb,
+    timeoutS: patch.timeoutS ?? old.timeoutS,
+    idleTimeoutS: patch.idleTimeoutS ?? old.idleTimeoutS,
+    config: mergeConfig(old.config, patch),
+    annotations: mergeAnnotations(old.annotations, patch.annotations),
+  }
 }
 
 function deleteFn(tx: Tx, id: string): Applied {

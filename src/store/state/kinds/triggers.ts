@@ -112,13 +112,7 @@ function createTrigger(tx: Tx, given: Trigger): Applied {
 function updateTrigger(tx: Tx, { id, atMs, patch }: Update<TriggerPatch>): Applied {
   const old = findTrigger(tx, id)
   if (old === undefined) return conflict('trigger-not-found')
-  const merged: Trigger = {
-    ...old,
-    name: patch.name?.toWellFormed() ?? old.name,
-    fnId: patch.fnId ?? old.fnId,
-    source: patch.source?.toWellFormed() ?? old.source,
-    annotations: mergeAnnotations(old.annotations, patch.annotations),
-  }
+  const merged = patchedTrigger(old, patch)
   // Fn's server does not check this on PUT and answers 500; here as on create.
   const clash = triggerClash(tx, merged)
   if (clash !== undefined) return conflict(clash)
@@ -136,6 +130,16 @@ function updateTrigger(tx: Tx, { id, atMs, patch }: Update<TriggerPatch>): Appli
     id,
   )
   return triggerChanged(trigger)
+}
+
+export function patchedTrigger(old: Trigger, patch: TriggerPatch): Trigger {
+  return {
+    ...old,
+    name: patch.name?.toWellFormed() ?? old.name,
+    fnId: patch.fnId ?? old.fnId,
+    source: patch.source?.toWellFormed() ?? old.source,
+    annotations: mergeAnnotations(old.annotations, patch.annotations),
+  }
 }
 
 function deleteTrigger(tx: Tx, id: string): Applied {

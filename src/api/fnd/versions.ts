@@ -1,0 +1,142 @@
+/** The kept versions of a function, and how its calls are shared between them. */
+import { Elysia, t } from 'elysia'
+import { FndError } from '../../errors.ts'
+import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
+import type { Fn } from '../../store/state/objects.ts'
+import { type AdminParts, adminGuard, fnOf, publicBase } from '../admin.ts'
+import { json, responses, adminSecurity as security } from '../detail.ts'
+import type { Fresh } from '../freshness.ts'
+import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
+import * as wire from '../objects/schemas.ts'
+import { idFrom } from '../url.ts'
+import { type Signer, versionSuffix } from '../version-address.ts'
+
+export type VersionParts = AdminParts & { readonly secrets: Signer; readonly fresh: Fresh }
+
+export const versionSchema = t.Object(
+  {
+    version: t.Number(),
+    current: t.Boolean({ description: 'The function shows this version, and changes edit it.' }),
+    percent: t.Number({ description: 'Its share of the calls.' }),
+    previous: t.Nullable(t.Number({ description: 'The version that it replaced.' })),
+    image: t.String(),
+    memory: t.Number(),
+    timeout: t.Number(),
+    idle_timeout: t.Number(),
+    config: wire.configSchema,
+    url: t.Nullable(t.String({ description: "The function's first trigger, in this version." })),
+    invoke_url: t.String(),
+    created_at: wire.updatedAtSchema,
+  },
+  { description: 'The code, config and limits of one deploy.' },
+)
+
+export const trafficBody = wire.wireObject(
+  {
+    shares: t.Record(t.String(), t.Number(), {
+      description: 'Whole percent by version: `{"7": 10}`.',
+    }),
+  },
+  'Replaces all shares. The current version gets the rest; a version with 100 becomes current.',
+)
+
+const params = t.Object({ fn_id: wire.idParameter('Id of the function') })
+const common = { tags: ['Functions'], security }
+const listed = { 200: json('VersionList', 'Newest first') }
+
+const listRoute = {
+  params,
+  detail: {
+    ...common,
+    summary: 'List the versions of a function',
+    description: 'Each with its share of the calls and its own address.',
+    responses: responses(listed, 404),
+  },
+}
+
+const trafficRoute = {
+  params,
+  body: trafficBody,
+  detail: {
+    ...common,
+    summary: 'Share the calls of a function between its versions',
+    description: 'A rollback gives 100 to an earlier version.',
+    responses: responses(listed, 400, 404, 409, 503),
+  },
+}
+
+export function versionsApi(parts: VersionParts) {
+  const { state, clock, config, fresh } = parts
+  const mustFind = (parameter: unknown): Fn => {
+    const fn = state.fn(idFrom(parameter))
+    if (fn === undefined) throw new FndError('fn-not-found')
+    return fn
+  }
+  const list = (fn: Fn, request: Request) => {
+    const base = publicBase(config, request)
+    return jsonResponse({
+      items: state.versions(fn).map(one => versionToWire(parts, fn, one, base)),
+    })
+  }
+  return new Elysia()
+    .use(adminGuard(parts))
+    .get(
+      '/fnd/v1/fns/:fn_id/versions',
+      ({ params, request }) => list(mustFind(params.fn_id), request),
+      listRoute,
+    )
+    .put(
+      '/fnd/v1/fns/:fn_id/traffic',
+      async ({ params, body, request }) => {
+        await fresh.linear()
+        const fn = mustFind(params.fn_id)
+        const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
+        fnOf(await state.propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }))
+        return list(mustFind(fn.id), request)
+      },
+      trafficRoute,
+    )
+}
+
+function sharesFrom(given: Readonly<Record<string, number>>, current: number): Traffic['shares'] {
+  const fault = (message: string) => new FndError('invalid-field', { field: 'shares', message })
+  const shares = Object.entries(given).map(([key, percent]) => {
+    if (!/^[1-9]\d{0,8}$/.test(key)) throw fault('the keys of shares are numbers of versions')
+    if (!Number.isInteger(percent) || percent < 0)
+      throw fault('shares are whole percent from 0 to 100')
+    return { version: Number(key), percent }
+  })
+  const sum = shares.reduce((total, { percent }) => total + percent, 0)
+  if (sum > 100) throw fault(`the shares add up to ${sum}%`)
+  if (sum < 100 && Object.hasOwn(given, current)) {
+    throw fault(
+      `v${current} is the current version: say which version gets the other ${100 - sum}%`,
+    )
+  }
+  return shares
+}
+
+export function versionToWire(
+  { state, secrets }: VersionParts,
+  fn: Fn,
+  version: Version,
+  base: string,
+): typeof versionSchema.static {
+  const { image, memoryMb, timeoutS, idleTimeoutS, config } = version.content
+  const suffix = versionSuffix(secrets, fn.id, version.number)
+  const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
+  return {
+    version: version.number,
+    current: version.isCurrent,
+    percent: version.percent,
+    previous: version.previous || null,
+    image,
+    memory: memoryMb,
+    timeout: timeoutS,
+    idle_timeout: idleTimeoutS,
+    config,
+    url: trigger ? `${base}/t/${state.app(fn.appId)?.name}${suffix}${shownPath(trigger)}` : null,
+    invoke_url: `${base}/invoke/${fn.id}${suffix}`,
+    created_at: timeText(version.createdMs),
+  }
+}

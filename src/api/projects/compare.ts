@@ -1,0 +1,64 @@
+/** How a stored object differs from a wanted one. Pure. */
+import type { Annotations, App, Config, Fn, Trigger } from '../../store/state/objects.ts'
+import { digestSetting, invokeKeySetting } from '../../store/state/settings.ts'
+
+type Stored = Partial<App & Fn & Trigger>
+
+interface Maps {
+  readonly config?: Config
+  readonly annotations?: Readonly<Record<string, unknown>>
+}
+
+const labels = {
+  name: 'name',
+  image: 'image',
+  memoryMb: 'memory',
+  timeoutS: 'timeout',
+  idleTimeoutS: 'idle_timeout',
+  source: 'source',
+  syslogUrl: 'syslog_url',
+} as const
+
+/** One line for each difference. Values of config and annotations may be private, and stay out. */
+export function differences(old: Stored, wanted: Stored): string[] {
+  const fields = (Object.keys(labels) as (keyof typeof labels)[])
+    .filter(key => old[key] !== wanted[key])
+    .map(key =>
+      key === 'image' && wanted.image?.startsWith('bundle:')
+        ? 'code changed'
+        : `${labels[key]} ${old[key] || 'none'} -> ${wanted[key] || 'none'}`,
+    )
+  return [
+    ...fields,
+    ...keyDifferences(old.config, wanted.config).map(line => `config ${line}`),
+    ...keyDifferences(old.annotations, wanted.annotations).map(line =>
+      line.replace(/^fnd(\.io|-deploy)\//, ''),
+    ),
+  ]
+}
+
+function keyDifferences(old: Annotations = {}, wanted: Annotations = {}): string[] {
+  return Object.keys({ ...old, ...wanted }).flatMap(key => {
+    if (!Object.hasOwn(old, key)) return `${key} added`
+    if (!Object.hasOwn(wanted, key)) return `${key} removed`
+    return old[key] === wanted[key] ? [] : `${key} changed`
+  })
+}
+
+/** The input, extended to remove the keys that it does not name. */
+export function pruned<T extends Maps>(input: T, old: Stored): T {
+  const blanks = (keys: string[]) => Object.fromEntries(keys.map(key => [key, '']))
+  return {
+    ...input,
+    config: { ...blanks(Object.keys(old.config ?? {})), ...input.config },
+    annotations: {
+      ...blanks(Object.keys(old.annotations ?? {}).filter(isPrunable)),
+      ...input.annotations,
+    },
+  }
+}
+
+/** Deploys write some annotations themselves, and removing an invoke key would open the app. */
+function isPrunable(key: string): boolean {
+  return key !== digestSetting && key !== invokeKeySetting && !key.startsWith('fnd-deploy/')
+}

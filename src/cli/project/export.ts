@@ -1,0 +1,168 @@
+/** Writes apps as projects: `<app>/app.yaml`, `<app>/<function>/func.yaml`, code in `code/`. */
+
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { stringify } from 'yaml'
+import { schedulePrefix } from '../../queue/schedule.ts'
+import { invokeKeySetting } from '../../store/state/settings.ts'
+import { CliError } from '../failure.ts'
+import {
+  httpEndpoint,
+  invokeEndpoint,
+  listApps,
+  listFns,
+  listTriggers,
+  mustApp,
+  type WireApp,
+  type WireFn,
+  type WireTrigger,
+} from '../objects.ts'
+import { digestKey } from '../release-place.ts'
+import type { Session } from '../session.ts'
+import { settingFields, settingKey, variable } from './format.ts'
+import { mapTexts } from './request.ts'
+import { unpackBundle } from './unpacked.ts'
+
+export async function exportApps(
+  session: Session,
+  dir: string,
+  only: string | undefined,
+): Promise<void> {
+  const { client } = session
+  if (existsSync(dir) && readdirSync(dir).some(name => !name.startsWith('.'))) {
+    throw new CliError('usage', `${dir} is not empty`, { hint: 'name a new directory' })
+  }
+  const apps = only === undefined ? await listApps(client) : [await mustApp(client, only)]
+  const dirOf = dirNames(dir)
+  const written: { app: string; dir: string; functions: number }[] = []
+  for (const app of apps) {
+    const own = dirOf(app.name)
+    try {
+      written.push({ app: app.name, dir: own, functions: await exportApp(session, app, own) })
+    } catch (error) {
+      rmSync(own, { recursive: true, force: true })
+      throw error
+    }
+  }
+  const lines = written.map(
+    one => `${one.dir}: ${one.functions} function${one.functions === 1 ? '' : 's'}`,
+  )
+  await session.print(written, () => lines.join('\n') || 'no apps')
+}
+
+/** Gives each name a directory that `fnd deploy` looks into, also where case does not count. */
+function dirNames(parent: string): (name: string) => string {
+  const taken = new Set(['node_modules'])
+  return name => {
+    let own = name.replace(/[^\p{L}\p{N}_-]/gu, '_')
+    while (taken.has(own.toLowerCase())) own += '_'
+    taken.add(own.toLowerCase())
+    return join(parent, own)
+  }
+}
+
+async function exportApp(
+  session: Session,
+  app: WireApp & { readonly shape?: string },
+  dir: string,
+): Promise<number> {
+  const { client, terminal } = session
+  const fns = await listFns(client, app.id)
+  const dirOf = dirNames(dir)
+  for (const fn of fns) {
+    const own = dirOf(fn.name)
+    const code = await exportCode(session, fn, own)
+    writeYaml(own, 'func.yaml', funcFileOf(fn, code, await listTriggers(client, app.id, fn.id)))
+    await warnOfSealed(session, `fns/${fn.id}/secrets`, `secrets of ${app.name}/${fn.name}`)
+  }
+  // Written last: without it, `--prune` of an interrupted export removes no function.
+  const { name, syslog_url, shape } = app
+  const maps = { config: escaped(app.config), annotations: escaped(app.annotations) }
+  writeYaml(dir, 'app.yaml', {
+    name,
+    syslog_url,
+    shape,
+    ...maps,
+    ...(fns.length === 0 && { functions: {} }),
+  })
+  await warnOfSealed(session, `apps/${app.id}/secrets`, `secrets of ${name}`)
+  await warnOfSealed(session, `apps/${app.id}/registries`, `registry logins of ${name}`)
+  if (app.annotations?.[invokeKeySetting]) terminal.note(`not exported: the invoke key of ${name}`)
+  return fns.length
+}
+
+async function warnOfSealed(
+  { client, terminal }: Session,
+  path: string,
+  what: string,
+): Promise<void> {
+  const { items } = (await client.json('GET', `/fnd/v1/${path}`)) as {
+    items: { name?: string; host?: string }[]
+  }
+  if (items.length > 0)
+    terminal.note(`not exported: ${what}: ${items.map(one => one.name ?? one.host).join(', ')}`)
+}
+
+/** Returns the fields of func.yaml that name the code. */
+async function exportCode({ client, terminal }: Session, fn: WireFn, dir: string): Promise<object> {
+  const hash = /^bundle:(sha256-[0-9a-f]{64})$/.exec(fn.image)?.[1]
+  const byName = {
+    image: fn.image,
+    ...(fn.annotations?.[digestKey] === undefined && { pin: false }),
+  }
+  if (hash === undefined) return byName
+  const response = await client.send(`/fnd/v1/bundles/${hash}/archive`)
+  if (response.status === 404) {
+    terminal.note(`not exported: the code of ${fn.name}, of which the server has no archive`)
+    return byName
+  }
+  if (!response.ok || response.body === null) throw await client.failure(response)
+  await unpackBundle(response.body, join(dir, 'code'))
+  return { code: 'code' }
+}
+
+function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]): object {
+  const settings: Record<string, unknown> = {}
+  const schedules: Record<string, unknown> = {}
+  const annotations: Record<string, unknown> = {}
+  for (const [key, value] of Object.entries(fn.annotations ?? {})) {
+    const field = settingFields.find(one => settingKey(one) === key)
+    if (field !== undefined) settings[field] = value
+    else if (key.startsWith(schedulePrefix)) schedules[key.slice(schedulePrefix.length)] = value
+    else if (key !== invokeEndpoint && !key.startsWith('fnd-deploy/')) annotations[key] = value
+  }
+  return {
+    schema_version: 20180708,
+    name: fn.name,
+    ...code,
+    memory: fn.memory,
+    timeout: fn.timeout,
+    idle_timeout: fn.idle_timeout,
+    ...settings,
+    config: escaped(fn.config),
+    annotations: escaped(annotations),
+    schedules: unlessEmpty(schedules),
+    triggers: triggers.map(({ name, type, source, annotations = {} }) => {
+      const { [httpEndpoint]: _, ...own } = annotations
+      return { name, type, source, annotations: unlessEmpty(own) }
+    }),
+  }
+}
+
+function escaped(map: Readonly<Record<string, unknown>> | null | undefined): object | undefined {
+  return unlessEmpty(mapTexts(map, text => text.replace(variable, found => `$${found}`)))
+}
+
+function unlessEmpty(map: object): object | undefined {
+  return Object.keys(map).length === 0 ? undefined : map
+}
+
+/** Only the owner may read the file, since config often holds passwords. */
+function writeYaml(dir: string, name: string, value: object): void {
+  mkdirSync(dir, { recursive: true })
+  writeFileSync(
+    join(dir, name),
+    stringify(value, { lineWidth: 0, blockQuote: false, doubleQuotedAsJSON: true }),
+    { mode: 0o600 },
+  )
+}

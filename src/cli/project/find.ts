@@ -1,0 +1,77 @@
+/** Finds the files of projects, without parsing them. */
+import { existsSync, readdirSync, statSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import { entryOf } from '../entry.ts'
+import { readTextFile } from '../env-file.ts'
+import { CliError } from '../failure.ts'
+import { isDataDir, isPrivate } from '../files.ts'
+
+export function isProjectFile(path: string): boolean {
+  return /^(func\.(ya?ml|json)|app\.ya?ml)$/.test(basename(path))
+}
+
+export function funcFileIn(dir: string): string | undefined {
+  return ['func.yaml', 'func.yml', 'func.json'].map(name => join(dir, name)).find(existsSync)
+}
+
+/** App Engine's app.yaml has a `runtime`, and is not Fn's. */
+export function appFileIn(dir: string): string | undefined {
+  const path = ['app.yaml', 'app.yml'].map(name => join(dir, name)).find(existsSync)
+  return path === undefined || /^runtime:/m.test(readTextFile(path)) ? undefined : path
+}
+
+/** The app.yaml of this directory or the nearest above it in the repository, if that has a name. */
+export function appFileAbove(dir: string): string | undefined {
+  const isTop = existsSync(join(dir, '.git')) || resolve(dir) === dirname(resolve(dir))
+  const own = appFileIn(dir)
+  if (own !== undefined || isTop) return own
+  const above = appFileAbove(join(dir, '..'))
+  return above !== undefined && /^name:/m.test(readTextFile(above)) ? above : undefined
+}
+
+/** A bundle as `fnd export` unpacks it. */
+export function isBundleDir(dir: string): boolean {
+  return existsSync(join(dir, 'fnd.json'))
+}
+
+export function subdirsOf(dir: string): string[] {
+  return readdirSync(dir, { withFileTypes: true })
+    .filter(one => one.isDirectory() && !isPrivate(one.name) && one.name !== 'node_modules')
+    .map(one => join(dir, one.name))
+    .filter(one => !isDataDir(one) && !isBundleDir(one))
+    .sort()
+}
+
+/** The func.yaml files in and below a directory, except those of other apps. */
+export function funcFilesIn(dir: string): string[] {
+  const own = funcFileIn(dir)
+  const isVendored = (one: string) => own !== undefined && basename(one) === 'vendor'
+  const below = subdirsOf(dir).filter(one => !isVendored(one) && appFileIn(one) === undefined)
+  return [...(own === undefined ? [] : [own]), ...below.flatMap(funcFilesIn)]
+}
+
+/** One directory for each app that `path` describes; none where it is plain code. */
+export function projectDirs(path: string): string[] {
+  const stat = statSync(path, { throwIfNoEntry: false })
+  if (stat === undefined) return []
+  if (stat.isFile()) return isProjectFile(path) ? [dirname(path)] : []
+  if (funcFileIn(path) !== undefined) return [path]
+  const appFile = appFileIn(path)
+  if (appFile === undefined) {
+    if (hasEntry(path)) return []
+    const apps = subdirsOf(path).filter(appFileIn)
+    return funcFilesIn(path).length > 0 ? [path, ...apps] : apps
+  }
+  // Beside plain code, an app.yaml that names no function is that code's own file.
+  const hasFunctions = /^\s*functions:/m.test(readTextFile(appFile)) || funcFilesIn(path).length > 0
+  return hasFunctions || !hasEntry(path) ? [path] : []
+}
+
+function hasEntry(dir: string): boolean {
+  try {
+    return entryOf(dir) !== ''
+  } catch (error) {
+    if (error instanceof CliError) return false
+    throw error
+  }
+}

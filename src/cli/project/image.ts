@@ -1,0 +1,49 @@
+/** Builds images with the `docker` command, which knows the user's builder and logins. */
+import { existsSync, readFileSync } from 'node:fs'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, relative } from 'node:path'
+import { CliError } from '../failure.ts'
+import { filesIn } from '../files.ts'
+import { dockerfileOf } from './dockerfile.ts'
+import { isProjectFile } from './find.ts'
+import type { ProjectFn } from './load.ts'
+import { runTool } from './run-tool.ts'
+
+export function imageNameOf({ name, fields }: ProjectFn, registry: string | undefined): string {
+  const own = (fields.name || name).toLowerCase()
+  const prefix = registry && !own.includes('/') ? registry.replace(/\/*$/, '/') : ''
+  return `${prefix}${own}:${fields.version || 'latest'}`
+}
+
+function recipeOf(fn: ProjectFn): string | undefined {
+  const has = (name: string) => existsSync(join(fn.dir, name))
+  return has('Dockerfile') ? undefined : dockerfileOf(fn, has)
+}
+
+export function sourceHashOf(fn: ProjectFn): string {
+  const hasher = new Bun.CryptoHasher('sha256').update(recipeOf(fn) ?? '')
+  for (const file of filesIn(fn.dir).filter(one => !isProjectFile(one))) {
+    hasher.update(`\0${relative(fn.dir, file)}\0`).update(readFileSync(file))
+  }
+  return hasher.digest('hex')
+}
+
+export async function buildImage(fn: ProjectFn, image: string, isPushed: boolean): Promise<void> {
+  const tool = ['docker', 'podman'].find(name => Bun.which(name) !== null)
+  if (tool === undefined) {
+    throw new CliError('failed', 'it needs an image, and neither docker nor podman is installed', {
+      hint: 'name an image that exists with image:, or JavaScript and TypeScript with code:',
+    })
+  }
+  const recipe = recipeOf(fn)
+  const scratch = await mkdtemp(join(tmpdir(), 'fnd-build-'))
+  try {
+    const file = recipe === undefined ? 'Dockerfile' : join(scratch, 'Dockerfile')
+    if (recipe !== undefined) await writeFile(file, recipe)
+    await runTool([tool, 'build', '--tag', image, '--file', file, '.'], fn.dir)
+  } finally {
+    await rm(scratch, { recursive: true })
+  }
+  if (isPushed) await runTool([tool, 'push', image], fn.dir)
+}

@@ -1,0 +1,55 @@
+/**
+ * JavaScript in the format `default` reads its request from stdin, prints its answer and ends. To
+ * run it without a container, the bundle gets an entry that starts it once for each call.
+ */
+import type { BundleContent } from '../bundle.ts'
+
+const adapterPath = 'fnd-stdio.mjs'
+
+const adapter = String.raw`
+import { rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+
+const shout = name => name.toUpperCase().replaceAll('-', '_')
+
+export default async request => {
+  const prefix = isIron ? '' : 'FN_'
+  const env = { ...process.env, BUN_BE_BUN: '1', FN_FORMAT: 'default' }
+  if (isIron) for (const [name, value] of Object.entries(env)) env[shout(name)] = value
+  env[prefix + 'METHOD'] = request.method
+  env[prefix + 'REQUEST_URL'] = request.url
+  env[prefix + 'APP_NAME'] = env.FN_APP_NAME
+  env[isIron ? 'ROUTE' : 'FN_PATH'] = new URL(request.url).pathname.replace(/^\/[rt]\/[^/]+/, '')
+  for (const [name, value] of request.headers) env[prefix + 'HEADER_' + shout(name)] = value
+  for (const [name, value] of new URLSearchParams(request.headers.get('fnd-params') ?? '')) {
+    env[prefix + 'PARAM_' + shout(name)] = value
+  }
+  // Scripts open /dev/stdin, which fails on the socket that a child's "pipe" is.
+  const stdin = Bun.file(join(tmpdir(), crypto.randomUUID()))
+  try {
+    await stdin.write(await request.bytes())
+    const command = [process.execPath, join(import.meta.dir, entry)]
+    const child = Bun.spawn(command, { env, stdin, stdout: 'pipe', stderr: 'inherit' })
+    const [output, code] = await Promise.all([child.stdout.bytes(), child.exited])
+    if (code !== 0) throw new Error(entry + ' ended with exit code ' + code)
+    return new Response(output, { headers: { 'content-type': 'text/plain; charset=utf-8' } })
+  } finally {
+    await rm(stdin.name, { force: true })
+  }
+}
+`
+
+export function withStdioAdapter(bundle: BundleContent, isIron: boolean): BundleContent {
+  const { kind, entry, cwd } = bundle.manifest
+  if (kind !== 'module') return bundle
+  const source = `const { entry, isIron } = ${JSON.stringify({ entry, isIron })}${adapter}`
+  return {
+    ...bundle,
+    manifest: { version: 1, kind, entry: adapterPath, concurrency: 1, ...(cwd && { cwd }) },
+    files: [
+      ...bundle.files,
+      { path: adapterPath, content: Buffer.from(source), isExecutable: false },
+    ],
+  }
+}

@@ -1,0 +1,138 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import { CliError } from './failure.ts'
+import { mustFn } from './objects.ts'
+import { examples } from './options.ts'
+import { type Host, runs, type Session } from './session.ts'
+import { formatTable } from './table.ts'
+
+export interface WireVersion {
+  readonly version: number
+  readonly current: boolean
+  readonly percent: number
+  readonly previous: number | null
+  readonly image: string
+  readonly url: string | null
+  readonly invoke_url: string
+  readonly created_at: string
+}
+
+type Shares = Readonly<Record<number, number>>
+
+interface History {
+  readonly path: string
+  readonly fnId: string
+  readonly versions: readonly WireVersion[]
+}
+
+export function addVersions(program: Command, host: Host): void {
+  const versions = program
+    .command('versions')
+    .description('list the kept versions of a function, each with an address of its own')
+    .argument('<app/fn>', 'app and function')
+    .action(
+      runs(host, async (session, path: string) => {
+        const { versions } = await historyOf(session, path)
+        await session.print(versions, () => tableOf(versions))
+      }),
+    )
+  examples(versions, [['fnd versions shop/pay', 'newest first']])
+  const rollback = program
+    .command('rollback')
+    .description('send all calls to an earlier version, with its config and limits')
+    .argument('<app/fn>', 'app and function')
+    .argument('[version]', 'default: the one that had all calls before', versionNumber)
+    .action(
+      runs(host, async (session, path: string, version: number | undefined) => {
+        const history = await historyOf(session, path)
+        await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
+      }),
+    )
+  examples(rollback, [
+    ['fnd rollback shop/pay', 'undo the last deploy'],
+    ['fnd rollback shop/pay v3', 'to this version'],
+  ])
+  const traffic = program
+    .command('traffic')
+    .description('show or set the share of calls that each version gets')
+    .argument('<app/fn>', 'app and function')
+    .argument('[version=percent...]', 'the current version gets the rest', share)
+    .action(
+      runs(host, async (session, path: string, shares: Shares) => {
+        const history = await historyOf(session, path)
+        if (Object.keys(shares).length > 0) await setShares(session, history, shares)
+        else await printShares(session, history)
+      }),
+    )
+  examples(traffic, [
+    ['fnd traffic shop/pay v7=10%', 'one call in ten'],
+    ['fnd traffic shop/pay v7=100%', 'make it the current version'],
+  ])
+}
+
+function versionNumber(text: string): number {
+  if (/^v?[1-9]\d{0,8}$/i.test(text)) return Number(text.replace(/^v/i, ''))
+  throw new InvalidArgumentError('write a version such as v7.')
+}
+
+export function percentage(text: string): number {
+  if (/^(\d\d?|100)%?$/.test(text)) return Number.parseInt(text, 10)
+  throw new InvalidArgumentError('write a whole percentage from 0% to 100%.')
+}
+
+function share(text: string, before: Shares = {}): Shares {
+  const at = text.indexOf('=')
+  if (at < 0) throw new InvalidArgumentError('write a share such as v7=10%.')
+  const version = versionNumber(text.slice(0, at))
+  if (version in before) throw new InvalidArgumentError(`v${version} is named twice.`)
+  return { ...before, [version]: percentage(text.slice(at + 1)) }
+}
+
+async function historyOf({ client }: Session, given: string): Promise<History> {
+  const path = given.includes('/') ? given : `default/${given}`
+  const { fn } = await mustFn(client, path)
+  const answer = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
+  return { path, fnId: fn.id, versions: (answer as { items: WireVersion[] }).items }
+}
+
+function rollbackTarget({ path, versions }: History): number {
+  const current = versions.find(one => one.current) as WireVersion
+  const isTrying = versions.some(one => one.version > current.version && one.percent > 0)
+  const target = isTrying ? current.version : current.previous
+  if (target !== null) return target
+  throw new CliError('failed', `${path} had no version before v${current.version}`, {
+    hint: `see: fnd versions ${path}`,
+  })
+}
+
+async function setShares(session: Session, history: History, shares: Shares): Promise<void> {
+  const kept = history.versions.map(one => `v${one.version}`)
+  const unknown = Object.keys(shares).find(version => !kept.includes(`v${version}`))
+  if (unknown !== undefined) {
+    throw new CliError('not-found', `${history.path} has no version v${unknown}`, {
+      hint: `there are: ${kept.join(', ')}`,
+    })
+  }
+  const answer = await session.client.json('PUT', `/fnd/v1/fns/${history.fnId}/traffic`, { shares })
+  await printShares(session, { ...history, versions: (answer as { items: WireVersion[] }).items })
+}
+
+function printShares(session: Session, { path, versions }: History): Promise<void> {
+  const called = versions.filter(one => one.percent > 0)
+  const shares = called.map(one => `${one.percent}% to v${one.version}`)
+  return session.print(called, () => `calls of ${path}: ${shares.join(', ')}`)
+}
+
+export function shortImage(image: string): string {
+  return image.replace(/^bundle:sha256-(.{12}).*/, '$1')
+}
+
+function tableOf(versions: readonly WireVersion[]): string {
+  const rows = versions.map(one => [
+    `v${one.version}${one.current ? ' (current)' : ''}`,
+    `${one.percent}%`,
+    one.created_at.replace(/\.\d+/, ''),
+    shortImage(one.image),
+    one.url ?? one.invoke_url,
+  ])
+  return formatTable(['VERSION', 'TRAFFIC', 'DEPLOYED', 'CODE', 'ADDRESS'], rows)
+}

@@ -1,0 +1,215 @@
+/**
+ * The versions of functions. The current version is the function's own row, so Fn's API reads and
+ * changes it; its row here has no content. A function without rows here is at version 1.
+ */
+
+import { assert } from '../../../errors.ts'
+import * as is from '../checks.ts'
+import type { Applied } from '../commands.ts'
+import { conflict, type Rules } from '../kind.ts'
+import type { Fn } from '../objects.ts'
+import { hasTooManyAnnotations, type Update } from '../patch.ts'
+import { number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
+import { type FnPatch, findFn, fnUpdateShape, patchedFn, putFn, updateFn } from './fns.ts'
+
+/** The part of a function that a rollback brings back. */
+export type VersionContent = Pick<
+  Fn,
+  'image' | 'memoryMb' | 'timeoutS' | 'idleTimeoutS' | 'config' | 'annotations'
+>
+
+export interface Version {
+  readonly number: number
+  readonly createdMs: number
+  readonly isCurrent: boolean
+  /** The version that this one replaced, where a rollback leads; 0 for none. */
+  readonly previous: number
+  /** Its share of the calls. The current version has what the others leave. */
+  readonly percent: number
+  readonly content: VersionContent
+}
+
+export interface Deploy extends Update<FnPatch> {
+  /** The new version's share of the calls. Absent or 100: it becomes the current one. */
+  readonly percent?: number
+}
+
+export interface Traffic {
+  readonly id: string
+  readonly atMs: number
+  /** These replace all shares. A version with 100 becomes the current one. */
+  readonly shares: readonly { readonly version: number; readonly percent: number }[]
+}
+
+export type VersionCommand =
+  | ({ readonly type: 'fn.deploy' } & Deploy)
+  | ({ readonly type: 'fn.traffic' } & Traffic)
+
+// Both constants decide what applying a command does: changing them needs a new command version.
+export const versionsKept = 10
+const versionedAnnotations: ReadonlySet<string> = new Set([
+  'fnd.io/concurrency',
+  'fnd.io/dialect',
+  'fnd.io/digest',
+  'fnd.io/format',
+  'fnd-deploy/build',
+])
+
+const since = 4
+
+const tables = `
+CREATE TABLE IF NOT EXISTS versions (
+  fn_id TEXT NOT NULL REFERENCES fns (id) ON DELETE CASCADE, number INTEGER NOT NULL,
+  created_ms INTEGER NOT NULL, previous INTEGER NOT NULL DEFAULT 0,
+  percent INTEGER NOT NULL DEFAULT 0, image TEXT, content TEXT, PRIMARY KEY (fn_id, number)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS versions_by_image ON versions (image);
+CREATE INDEX IF NOT EXISTS versions_with_share ON versions (fn_id) WHERE percent > 0;`
+
+const percent: is.Check = value => is.count(value) && (value as number) <= 100
+
+const rules: Rules<VersionCommand> = {
+  'fn.deploy': {
+    since,
+    shape: { ...fnUpdateShape, percent: is.optional(percent) },
+    apply: deployFn,
+  },
+  'fn.traffic': {
+    since,
+    shape: {
+      id: is.text,
+      atMs: is.count,
+      shares: is.list(is.object({ version: is.count, percent })),
+    },
+    apply: setTraffic,
+  },
+}
+
+const queries = (rows: Rows) => ({
+  /** Newest first. */
+  versions: (fn: Fn) => versionsOf(rows, fn),
+  /** The ids of the functions whose calls are split between versions. */
+  splitFns: () =>
+    rows.all('SELECT fn_id FROM versions WHERE percent > 0').map(row => text(row, 'fn_id')),
+})
+
+export const versions = { tables, rules, queries }
+
+/** Fn's tools deploy by an update of the image, which therefore makes a version too. */
+export function isDeploy(tx: Tx, { id, patch }: Update<FnPatch>): boolean {
+  if (patch.image === undefined || patch.image === findFn(tx, id)?.image) return false
+  // Older nodes keep no versions, and all nodes must count alike.
+  return Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version) >= since
+}
+
+export function deployFn(tx: Tx, command: Deploy): Applied {
+  const { id, atMs, patch, percent = 100 } = command
+  const old = findFn(tx, id)
+  if (old === undefined) return conflict('fn-not-found')
+  const wanted = patchedFn(old, patch)
+  if (hasTooManyAnnotations(wanted.annotations)) return conflict('annotation-too-many')
+  const content = JSON.stringify(contentOf(wanted))
+  if (content === JSON.stringify(contentOf(old))) return updateFn(tx, command)
+  const [newest] = versionsOf(tx, old) as [Version]
+  // The same deploy again, perhaps with a larger share, adds no version.
+  const isRepeated = content === JSON.stringify(newest.content)
+  const version = isRepeated ? newest.number : newest.number + 1
+  const insert =
+    'INSERT INTO versions (fn_id, number, created_ms, image, content) VALUES (?, ?, ?, ?, ?)'
+  if (newest.number === 1) tx.run(insert, id, 1, old.createdMs, null, null)
+  if (!isRepeated) tx.run(insert, id, version, atMs, wanted.image, content)
+  const before = withContent(wanted, contentOf(old))
+  const fn = percent === 0 ? before : share(tx, before, [{ version, percent }])
+  dropOldest(tx, fn)
+  return changed(tx, fn, atMs)
+}
+
+function setTraffic(tx: Tx, { id, atMs, shares }: Traffic): Applied {
+  const fn = findFn(tx, id)
+  if (fn === undefined) return conflict('fn-not-found')
+  const kept = new Set(versionsOf(tx, fn).map(one => one.number))
+  if (shares.some(({ version }) => !kept.has(version))) return conflict('fn-version-not-found')
+  if (shares.reduce((sum, one) => sum + one.percent, 0) > 100) return conflict('invalid-field')
+  return changed(tx, share(tx, fn, shares), atMs)
+}
+
+/** Returns the function with the content of the version that is current afterwards. */
+function share(tx: Tx, fn: Fn, shares: Traffic['shares']): Fn {
+  tx.run('UPDATE versions SET percent = 0 WHERE fn_id = ? AND percent > 0', fn.id)
+  const whole = shares.find(one => one.percent === 100)
+  if (whole !== undefined) return makeCurrent(tx, fn, whole.version)
+  const sql = 'UPDATE versions SET percent = ? WHERE fn_id = ? AND number = ? AND image NOT NULL'
+  for (const { version, percent } of shares) tx.run(sql, percent, fn.id, version)
+  return fn
+}
+
+function makeCurrent(tx: Tx, fn: Fn, version: number): Fn {
+  const all = versionsOf(tx, fn)
+  const from = currentOf(all)
+  const to = all.find(one => one.number === version) ?? from
+  if (to === from) return fn
+  const sql =
+    'UPDATE versions SET image = ?, content = ?, previous = ? WHERE fn_id = ? AND number = ?'
+  tx.run(sql, fn.image, JSON.stringify(from.content), from.previous, fn.id, from.number)
+  // Going back keeps the older link, so that a second rollback goes further back.
+  tx.run(sql, null, null, to.number > from.number ? from.number : to.previous, fn.id, to.number)
+  return withContent(fn, to.content)
+}
+
+function dropOldest(tx: Tx, fn: Fn): void {
+  const all = versionsOf(tx, fn)
+  const { previous } = currentOf(all)
+  for (const one of all.slice(versionsKept)) {
+    if (one.isCurrent || one.percent > 0 || one.number === previous) continue
+    tx.run('DELETE FROM versions WHERE fn_id = ? AND number = ?', fn.id, one.number)
+  }
+}
+
+/** `updatedMs` always grows: by it a node sees that a forwarded call is ahead of its own state. */
+function changed(tx: Tx, fn: Fn, atMs: number): Applied {
+  const { outcome, changes } = putFn(tx, { ...fn, updatedMs: Math.max(atMs, fn.updatedMs + 1) })
+  return { outcome, changes: [...changes, { kind: 'table', id: 'versions' }] }
+}
+
+function versionsOf(rows: Rows, fn: Fn): Version[] {
+  const found = rows.all('SELECT * FROM versions WHERE fn_id = ? ORDER BY number DESC', fn.id)
+  if (found.length === 0)
+    found.push({ number: 1, created_ms: fn.createdMs, previous: 0, percent: 0, content: null })
+  const rest = found.reduce((left, row) => left - number(row, 'percent'), 100)
+  return found.map(row => {
+    const isCurrent = row.content === null
+    return {
+      number: number(row, 'number'),
+      createdMs: number(row, 'created_ms'),
+      isCurrent,
+      previous: number(row, 'previous'),
+      percent: isCurrent ? rest : number(row, 'percent'),
+      content: isCurrent ? contentOf(fn) : JSON.parse(text(row, 'content')),
+    }
+  })
+}
+
+export function currentOf(all: readonly Version[]): Version {
+  const current = all.find(one => one.isCurrent)
+  assert(current !== undefined, 'a function has a current version')
+  return current
+}
+
+export function contentOf({
+  image,
+  memoryMb,
+  timeoutS,
+  idleTimeoutS,
+  config,
+  annotations,
+}: Fn): VersionContent {
+  const own = Object.entries(annotations).filter(([key]) => versionedAnnotations.has(key))
+  return { image, memoryMb, timeoutS, idleTimeoutS, config, annotations: sortedMap(own) }
+}
+
+/** The function as it runs in one of its versions. */
+export function withContent(fn: Fn, content: VersionContent): Fn {
+  const shared = Object.entries(fn.annotations).filter(([key]) => !versionedAnnotations.has(key))
+  const annotations = sortedMap([...shared, ...Object.entries(content.annotations)])
+  return { ...fn, ...content, annotations }
+}

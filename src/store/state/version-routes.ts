@@ -1,0 +1,94 @@
+/**
+ * Routes to single versions of functions, with the id `<function id>@v<number>`. The versions of a
+ * function are read at the first call that needs one, and follow its changes from then on.
+ */
+import { type Version, withContent } from './kinds/versions.ts'
+import type { RouteTable } from './routes.ts'
+import type { FnRoute, Reads } from './state.ts'
+
+interface Loaded {
+  readonly routes: ReadonlyMap<string, FnRoute>
+  /** One entry for each percent of the calls that does not go to the current version. */
+  readonly slots: readonly FnRoute[]
+}
+
+/** `after` is undefined when the version is gone. */
+type Listener = (id: string, after: FnRoute | undefined) => void
+
+export function versionRouteId(fnId: string, version: number): string {
+  return `${fnId}@v${version}`
+}
+
+export class VersionRoutes {
+  readonly #routes: RouteTable
+  readonly #reads: Pick<Reads, 'versions' | 'splitFns'>
+  readonly #loaded = new Map<string, Loaded>()
+  readonly #listeners: Listener[] = []
+  #split: ReadonlySet<string> = new Set()
+
+  constructor(routes: RouteTable, reads: Pick<Reads, 'versions' | 'splitFns'>) {
+    this.#routes = routes
+    this.#reads = reads
+    this.readShares()
+    routes.onChange(({ fnId }) => this.#reload(fnId))
+  }
+
+  /** To be called when the table of versions changed. */
+  readShares(): void {
+    this.#split = new Set(this.#reads.splitFns())
+  }
+
+  onChange(listener: Listener): void {
+    this.#listeners.push(listener)
+  }
+
+  /** The route of a function, or of one version. */
+  byId(id: string): FnRoute | undefined {
+    const at = id.indexOf('@')
+    return at < 0 ? this.#routes.fnById(id) : this.#load(id.slice(0, at))?.routes.get(id)
+  }
+
+  /** The version that the next call runs in, by the function's shares. */
+  choose(route: FnRoute): FnRoute {
+    if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
+    return this.#load(route.fn.id)?.slots[Math.floor(Math.random() * 100)] ?? route
+  }
+
+  chooseById(id: string): FnRoute | undefined {
+    const route = this.byId(id)
+    return route && this.choose(route)
+  }
+
+  #load(fnId: string): Loaded | undefined {
+    const known = this.#loaded.get(fnId)
+    if (known !== undefined) return known
+    const current = this.#routes.fnById(fnId)
+    if (current === undefined) return undefined
+    const loaded = loadedFrom(current, this.#reads.versions(current.fn))
+    this.#loaded.set(fnId, loaded)
+    return loaded
+  }
+
+  #reload(fnId: string): void {
+    const before = this.#loaded.get(fnId)
+    if (before === undefined) return
+    this.#loaded.delete(fnId)
+    for (const id of before.routes.keys()) {
+      for (const listener of this.#listeners) listener(id, this.byId(id))
+    }
+  }
+}
+
+function loadedFrom({ app, fn }: FnRoute, versions: readonly Version[]): Loaded {
+  // Only the current version is kept warm.
+  const { 'fnd.io/min-instances': _, ...annotations } = fn.annotations
+  const routes = new Map<string, FnRoute>()
+  const slots: FnRoute[] = []
+  for (const { number, content, isCurrent, percent } of versions) {
+    const id = versionRouteId(fn.id, number)
+    const route = { app, fn: withContent({ ...fn, annotations }, content), id }
+    routes.set(id, route)
+    if (!isCurrent) slots.push(...Array<FnRoute>(percent).fill(route))
+  }
+  return { routes, slots }
+}

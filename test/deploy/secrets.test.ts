@@ -1,0 +1,103 @@
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { parseEnv } from '../../src/cli/env-file.ts'
+import { Fnd } from '../e2e/fnd.ts'
+import { says, utf16, Workspace } from './workspace.ts'
+
+const fnd = new Fnd({ FND_LOG_LEVEL: 'debug' })
+beforeAll(() => fnd.start())
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+test('a secret reaches the function, and no answer, file or log', async () => {
+  using work = new Workspace(fnd, {
+    'f.ts': says('f', 'A', 'B'),
+    '.env': utf16('A=hush-ä\nB=hush-b\n'),
+  })
+  const { url } = await work.json('deploy f.ts --app vault --config A=open')
+  expect(await work.get(url)).toBe('f open undefined')
+  await work.ok('secrets set vault --env-file .env')
+  await work.ok('secrets set vault/f B', { stdin: 'hush-own\r\n' })
+  expect(await work.get(url)).toBe('f hush-ä hush-own')
+  const lines = [
+    'secrets list vault',
+    'fns inspect vault/f',
+    'apps inspect vault',
+    'versions vault/f',
+    'export out',
+  ]
+  for (const line of lines) expect(await work.ok(`${line} --json`)).not.toContain('hush-')
+  expect(await work.fails('secrets set vault hush-name=1')).not.toContain('hush-')
+  const found = Bun.spawnSync([
+    'grep',
+    '-rl',
+    '-D',
+    'skip',
+    'hush-',
+    fnd.dataDir,
+    join(work.dir, 'out'),
+  ])
+  expect([found.exitCode, found.stdout.toString()]).toEqual([1, ''])
+  expect(fnd.logText()).not.toContain('hush-')
+
+  await fnd.stop('SIGKILL')
+  await fnd.start()
+  await work.ok('secrets unset vault/f B')
+  expect(await work.get('/t/vault/f')).toBe('f hush-ä hush-b')
+  expect(await work.fails('secrets unset vault/f B')).toStartWith('5 ')
+  expect(await work.fails('secrets set vault B')).toContain('no value for B')
+
+  await fnd.stop()
+  rmSync(join(fnd.dataDir, 'secrets.key'))
+  await fnd.start()
+  expect(await (await fetch(`${fnd.url}/t/vault/f`)).json()).toMatchObject({
+    code: 'secret-unreadable',
+  })
+})
+
+test('secrets are bounded', async () => {
+  const path = `/fnd/v1/apps/${await fnd.appId('bounds')}/secrets`
+  const many = (count: number, value: string) =>
+    Object.fromEntries(Array.from({ length: count }, (_, at) => [`K${at}`, value]))
+  const bad = [
+    {},
+    { FN_ID: '1' },
+    { K: '\0' },
+    { K: 1 },
+    { K: {} },
+    many(1, 'x'.repeat(65_537)),
+    many(101, ''),
+    many(7, 'x'.repeat(65_536)),
+  ]
+  for (const set of bad) expect((await fnd.request('PUT', path, { set })).status).toBe(400)
+  expect(await fnd.api('GET', path)).toEqual({ items: [] })
+})
+
+test('--env-file sets config, and stays out of the bundle', async () => {
+  using work = new Workspace(fnd, {
+    'site/index.ts': says('f'),
+    'site/live.env': '\ufeffA=1\r\nB=2\r\nC=\r\n',
+  })
+  await work.ok('deploy site --config C=old')
+  await work.ok('deploy site --env-file site/live.env --config B=flag')
+  expect(await work.json('config list site/site')).toEqual({ A: '1', B: 'flag', C: '' })
+  await work.ok('export out --app site')
+  expect(readdirSync(join(work.dir, 'out/site/site/code')).sort()).toEqual(['fnd.json', 'index.ts'])
+  work.write({ latin: Buffer.from('A=ä', 'latin1') })
+  expect(await work.fails('deploy site --env-file latin')).toMatch(/^2 .*latin: .*UTF-8/)
+  expect(await work.fails('deploy site --env-file none')).toContain('there is no file none')
+})
+
+test.each([
+  ['export A = b c # note', 'b c'],
+  ['# note\n\nA=a#b=$C', 'a#b=$C'],
+  ['A= # note', ''],
+  ['A="x\\ny \\"z\\" # \\d" # note', 'x\ny "z" # \\d'],
+  ["A='x\r\n\\n'\r\n", 'x\n\\n'],
+])('an env file with %j', (text, value) => {
+  expect(parseEnv('f', text)).toEqual([['A', value]])
+})
+
+test.each(['word', 'B="open', 'B="a"b', '=1'])('an env file is refused at the line %j', line => {
+  expect(() => parseEnv('f', `A=1\n${line}\nC=1`)).toThrow(/^f:2: /)
+})

@@ -1,0 +1,80 @@
+/** A user's directory, and the compiled command line run in it against a server. */
+import { expect } from 'bun:test'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { bareEnv, type CliOptions } from '../cli/run-cli.ts'
+import { binary, type Fnd } from '../e2e/fnd.ts'
+
+type Files = Readonly<Record<string, string | Uint8Array>>
+
+export class Workspace implements Disposable {
+  readonly dir = mkdtempSync(join(tmpdir(), 'fnd-workspace-'))
+  readonly #server: Fnd
+
+  constructor(server: Fnd, files: Files = {}) {
+    this.#server = server
+    this.write(files)
+  }
+
+  write(files: Files): void {
+    for (const [name, content] of Object.entries(files)) {
+      mkdirSync(dirname(join(this.dir, name)), { recursive: true })
+      writeFileSync(join(this.dir, name), content)
+    }
+  }
+
+  async run(line: string, options: CliOptions = {}) {
+    const child = Bun.spawn([binary, ...line.split(' ')], {
+      cwd: this.dir,
+      env: { ...bareEnv({ server: this.#server, ...options }), HOME: join(this.dir, '.home') },
+      stdin: new Blob([options.stdin ?? '']),
+      stderr: 'pipe',
+    })
+    const [stdout, stderr, code] = await Promise.all([
+      child.stdout.text(),
+      child.stderr.text(),
+      child.exited,
+    ])
+    return { stdout, stderr, code }
+  }
+
+  async ok(line: string, options?: CliOptions): Promise<string> {
+    const { stdout, stderr, code } = await this.run(line, options)
+    expect(code, `${line}: ${stdout}${stderr}`).toBe(0)
+    return stdout
+  }
+
+  async json(line: string, options?: CliOptions) {
+    return JSON.parse(await this.ok(`${line} --json`, options))
+  }
+
+  /** Returns the exit code and the message. */
+  async fails(line: string, options?: CliOptions): Promise<string> {
+    const { stderr, code } = await this.run(line, options)
+    expect(code, line).not.toBe(0)
+    return `${code} ${stderr}`
+  }
+
+  /** The body of a successful answer, or the status of another. */
+  async get(url: string, init?: RequestInit): Promise<string> {
+    const answer = await fetch(new URL(url, this.#server.url), init)
+    const text = await answer.text()
+    return answer.ok ? text : String(answer.status)
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.dir, { recursive: true, force: true })
+  }
+}
+
+/** A function that answers a word and the values of some variables. */
+export function says(word: string, ...names: string[]): string {
+  const values = names.map(name => `String(process.env.${name})`)
+  return `export default () => ['${word}', ${values}].join(' ')`
+}
+
+/** Text as Notepad and PowerShell save it. */
+export function utf16(text: string): Uint8Array {
+  return Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')
+}

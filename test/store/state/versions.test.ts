@@ -1,0 +1,88 @@
+import { expect, test } from 'bun:test'
+import fc from 'fast-check'
+import type { Command } from '../../../src/store/state/commands.ts'
+import { StateDb } from '../../../src/store/state/db.ts'
+import { currentOf, versionsKept } from '../../../src/store/state/kinds/versions.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
+import type { Fn } from '../../../src/store/state/objects.ts'
+import { seeded } from '../../seed.ts'
+import { aFn, anApp, entryOf } from '../sample.ts'
+
+function withFn(db: StateDb) {
+  const queries = queriesOf(db.rows)
+  const run = (command: Command) => db.apply([entryOf(db.appliedIndex + 1, command)])[0]
+  run({ type: 'app.create', app: anApp('a') })
+  run({ type: 'fn.create', fn: aFn('f', 'a', { image: 'v1' }) })
+  const fn = () => queries.fn('f') as Fn
+  return { run, fn, versions: () => queries.versions(fn()) }
+}
+
+const at = { id: 'f', atMs: 1 }
+
+test('versions keep their code, stay bounded, and share all calls', () => {
+  const step = fc.record({
+    version: fc.option(fc.integer({ min: 1, max: 20 }), { freq: 2 }),
+    percent: fc.constantFrom(0, 0, 30, 100),
+  })
+  const holds = fc.property(fc.array(step, { minLength: 40 }), steps => {
+    using db = new StateDb(':memory:')
+    const { run, fn, versions } = withFn(db)
+    let [newest, current] = [1, 1]
+    for (const { version, percent } of steps) {
+      const isKnown = version === null || versions().some(one => one.number === version)
+      const before = fn().updatedMs
+      const outcome =
+        version === null
+          ? run({ type: 'fn.deploy', ...at, percent, patch: { image: `v${++newest}` } })
+          : run({ type: 'fn.traffic', ...at, shares: [{ version, percent }] })
+      if (isKnown && percent === 100) current = version ?? newest
+      const all = versions()
+      expect([outcome?.ok, fn().updatedMs > before]).toEqual([isKnown, isKnown])
+      expect(currentOf(all).number).toBe(current)
+      expect(all.map(one => one.content.image)).toEqual(all.map(one => `v${one.number}`))
+      expect(currentOf(all).percent).toBeGreaterThanOrEqual(70)
+      expect(all.length).toBeLessThanOrEqual(versionsKept + 3)
+    }
+  })
+  fc.assert(holds, seeded())
+})
+
+test('a rollback leaves schedules and keys as they are now', () => {
+  using db = new StateDb(':memory:')
+  const { run, fn } = withFn(db)
+  const shared = { 'fnd.io/jwt-key': '"k"', 'fnd.io/schedule.x': '{}' }
+  run({
+    type: 'fn.deploy',
+    ...at,
+    patch: { annotations: { ...shared, 'fnd.io/concurrency': '2' } },
+  })
+  run({ type: 'fn.traffic', ...at, shares: [{ version: 1, percent: 100 }] })
+  expect(fn().annotations).toEqual(shared)
+})
+
+test('an update makes no version while older nodes may be members', () => {
+  using db = new StateDb(':memory:')
+  const { run, versions } = withFn(db)
+  expect(run({ type: 'fn.update', ...at, patch: { image: 'x' } })).toMatchObject({
+    object: { updatedMs: 1 },
+  })
+  expect(versions()).toHaveLength(1)
+  run({ type: 'cluster.version', version: 4 })
+  run({ type: 'fn.update', ...at, patch: { image: 'y' } })
+  expect(versions()).toHaveLength(2)
+})
+
+test.each([
+  ['fn.delete', 'f', 1],
+  ['app.delete', 'a', 0],
+] as const)('%s takes versions and secrets along', (type, id, left) => {
+  using db = new StateDb(':memory:')
+  const { run } = withFn(db)
+  run({ type: 'fn.deploy', ...at, patch: { image: 'v2' } })
+  for (const fnId of ['', 'f'])
+    run({ type: 'secrets.update', appId: 'a', fnId, atMs: 1, set: { K: 's' }, unset: [] })
+  const rows = () => db.rows.all('SELECT fn_id FROM versions UNION ALL SELECT fn_id FROM secrets')
+  expect(rows()).toHaveLength(4)
+  run({ type, id })
+  expect(rows()).toHaveLength(left)
+})
