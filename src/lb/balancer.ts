@@ -236,7 +236,15 @@ export class Balancer implements Placer {
     const fn = this.#sizeOf(route)
     const decision = this.#parts.loads.place(fn, this.#ask(route, tried))
     if (decision?.prewarm !== undefined) void this.#prewarm(decision.prewarm, fn.id)
-    return decision ?? this.#alone(tried)
+    return decision ?? this.#alone(tried) ?? this.#lastResort(fn, call)
+  }
+
+  /** A stopping node cannot wait out a backoff, so it also tries the nodes that are in one. */
+  #lastResort(fn: Placeable, { route, tried }: PlacedCall): Decision | undefined {
+    if (!this.isDraining) return undefined
+    const { seen } = this.#parts.loads.explain(fn, this.#ask(route, tried))
+    const to = seen.find(({ out }) => out === 'refused' || out === 'lost')
+    return to && { to: to.node, why: 'soonest' }
   }
 
   async #prewarm(node: number, id: string): Promise<void> {

@@ -142,7 +142,8 @@ export class NodeView {
   refused(id: string, why: Refusal, nowMs: number): void {
     if (why === 'draining') this.#drainingUntilMs = nowMs + backoffMsMax
     const view = this.#fn(id)
-    if (view === undefined) return
+    // Calls that were in flight together are refused together, which counts once.
+    if (view === undefined || nowMs < view.refusedUntilMs) return
     view.refusals = Math.min(view.refusals + 1, 16)
     view.refusedUntilMs = nowMs + Math.min(backoffMsMax, backoffMsMin * 2 ** (view.refusals - 1))
   }

@@ -67,9 +67,9 @@ const refusals: { readonly [Code in ErrorCode]?: Refusal } = {
   'version-unknown': 'unknown-version',
 }
 
-/** Retry delay after all nodes refused, and how long such retries go on. */
+/** Retry delay after all nodes refused, and the number of such retries. */
 const againAfterMs = 100
-const againMsMax = 5000
+const roundsMax = 50
 
 export class PlacedCall implements CallAsker, AnsweredCall {
   readonly #placer: Placer
@@ -87,6 +87,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   isWaiting = false
   isWatched = false
   hasMoved = false
+  #rounds = 0
   #hasLeft = false
   #hasBegunHere = false
   #isOver = false
@@ -161,7 +162,8 @@ export class PlacedCall implements CallAsker, AnsweredCall {
 
   /** All nodes refused. Overload is final; a restart or a missing version may pass in a moment. */
   #again(last: FndError): void {
-    const isLate = this.#placer.nowMs() - this.arrivedMs > againMsMax
+    this.#rounds += 1
+    const isLate = this.#rounds > roundsMax || this.isOverdue
     if (last.code === 'busy' || last.code === 'node-too-small' || isLate) return this.#fail(last)
     this.at = 0
     setTimeout(() => {

@@ -59,6 +59,8 @@ export interface BalancerNodeParts {
 
 /** A start of a container, with some slack; what takes longer starts when it is called. */
 const handOffMsMax = 5000
+/** Long, because a timeout closes the connection, and with it the calls that run on that node. */
+const reportMsMax = 3000
 const warmLookMs = 20
 /** A node that is down never reports. */
 const meetMsMax = 3000
@@ -86,7 +88,7 @@ export function openBalancer(
     own: () => ({ ...runner.load(), busy: cores.busy, isDraining: balancer.isDraining }),
     others: () => [...peerCalls.ready],
     tell: async (to, report) =>
-      (await peers.call(to, 'load', report, { timeoutMs: 1000 })).head === true,
+      (await peers.call(to, 'load', report, { timeoutMs: reportMsMax })).head === true,
   })
   const { handlers } = peerCalls
   handlers.invoke = request => balancer.serve(request, request.head.toString('latin1'))

@@ -249,6 +249,15 @@ test('a node that is stopping stays drained when the membership changes', async 
   expect((await ranOn(cluster)).has(`${home.id}`)).toBe(false)
 })
 
+test('a stopping node sends its last calls to a flapping node rather than fail them', async () => {
+  await using cluster = await TestCluster.start(2, { handler: where })
+  const stopping = cluster.node(1)
+  for (let flaps = 0; flaps < 20; flaps += 1) stopping.calls.takesCalls(2, flaps % 2 === 1)
+  await stopping.balancing.drain()
+  await stopping.runner.drain(0)
+  expect((await stopping.call('f')).text).toBe('2')
+})
+
 test('a node that learns of its peers late still learns what is warm on them', async () => {
   await using cluster = await TestCluster.start(2, { handler: where, concurrency: 10 })
   const { other } = await warmOne(cluster)

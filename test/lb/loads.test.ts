@@ -150,6 +150,13 @@ describe('nodes that fail', () => {
     expect(nodes.order()).toEqual(order)
   })
 
+  test('calls that are refused together count as one refusal', () => {
+    const { nodes, home } = away()
+    for (let call = 0; call < 20; call += 1) nodes.loads.refused(home, 'f', 'busy', nodes.nowMs)
+    nodes.nowMs += 100
+    expect(nodes.place()?.to).toBe(home)
+  })
+
   test('one that refuses a function is asked again after a time that grows', () => {
     const { nodes, home, next } = away()
     for (const waitMs of [100, 200, 400]) {

@@ -103,7 +103,7 @@ export class TestNode implements AsyncDisposable {
   readonly driver: SocketDriver
   readonly balancing: BalancerNode
   readonly routes = new Map<string, FnRoute>()
-  readonly #runner: Runner
+  readonly runner: Runner
   readonly #onNodes = new Set<() => void>()
   states: { id: number; state: string }[] = []
 
@@ -114,7 +114,7 @@ export class TestNode implements AsyncDisposable {
     this.driver = new SocketDriver(id, settings.handler)
     const { concurrency = 1, memoryMbMax = 1024, waitMs = 10_000 } = settings
     const ids = new IdSource(systemClock, { machine: BigInt(id), counter: 0 })
-    this.#runner = new Runner({
+    this.runner = new Runner({
       ...{ clock: systemClock, ids, drivers: [this.driver], headBytesMax: 65_536, bodyBytesMax: 0 },
       pool: {
         ...{ memoryMbMax, startsMax: 4, cpus: 2 },
@@ -125,7 +125,7 @@ export class TestNode implements AsyncDisposable {
       instances: { begin() {}, end() {}, event() {} },
     })
     const invocations = new Invocations({
-      runner: this.#runner,
+      runner: this.runner,
       specOf: ({ fn }) =>
         specOf(fn.image, { key: `${fn.id} ${fn.updatedMs}`, fnId: fn.id, concurrency }),
     })
@@ -138,7 +138,7 @@ export class TestNode implements AsyncDisposable {
       bundles: { onStored: () => undefined },
     }
     this.balancing = openBalancer({ store, peers: peer.peers } as unknown as ClusterNode, calls, {
-      ...{ invocations, runner: this.#runner, ids },
+      ...{ invocations, runner: this.runner, ids },
       cores: { busy: 0 } as Cores,
     })
   }
@@ -168,7 +168,7 @@ export class TestNode implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.balancing[Symbol.dispose]()
     this.peer.peers.stop()
-    await this.#runner.drain(0)
+    await this.runner.drain(0)
     await this.driver[Symbol.asyncDispose]()
   }
 }

@@ -16,6 +16,7 @@ import type { Link } from './transport.ts'
 import { callBytesMax, type PeerHandlers } from './types.ts'
 
 export const callTimeoutMsDefault = 10_000
+const readGraceMs = 100
 
 /** Head and body, plus framing. */
 export const callFrameBytesMax = callBytesMax + 64 * 1024
@@ -121,7 +122,10 @@ export class CallLink {
         this.#waiting.delete(id)
         reject(outcomeUnknown(this.#what, 'no answer in time'))
         // Without a sign of life since then the connection may lead nowhere: do not use it again.
-        if (link.lastHeardMs < sentMs) link.destroy('it has gone silent')
+        // Checked a little later, since after a pause of this process there may be unread input.
+        setTimeout(() => {
+          if (link.lastHeardMs < sentMs) link.destroy('it has gone silent')
+        }, readGraceMs)
       }, deadlineMs - sentMs)
       this.#waiting.set(id, { resolve, reject, timer })
       link.writeSoon(frame)

@@ -100,9 +100,9 @@ export class Served {
   begins(): boolean {
     if (this.isOver) return false
     if (!this.hasBegun) {
+      this.#serving.tell(frameKinds.taken, this.id)
       if (!this.#serving.isHeard) return false
       this.hasBegun = true
-      this.#serving.tell(frameKinds.taken, this.id)
     }
     this.inflow?.want()
     return true
@@ -127,7 +127,8 @@ export class IncomingRequests {
   readonly #served = new Map<number, Served>()
   readonly #lateness = new Lateness()
   /** Requests in the chunk that is being read. */
-  #came: { readonly served: Served; readonly handler: ServedHandler }[] = []
+  #came: { readonly served: Served; readonly handler: ServedHandler; readonly ackByMs: number }[] =
+    []
   #heardMs = 0
 
   constructor(link: Link, from: NodeId, handlers: ReadonlyMap<number, ServedHandler>) {
@@ -151,7 +152,7 @@ export class IncomingRequests {
     if (payload.length < 4) return false
     const number = payload.readUInt32LE(0)
     if (kind === frameKinds.clock) {
-      this.#isLate(number)
+      this.#ackDeadline(number)
       this.#link.writeSoon(makeFrame(frameKinds.alive))
       return true
     }
@@ -176,11 +177,16 @@ export class IncomingRequests {
     }
   }
 
-  #isLate(sentMs: number): boolean {
+  /** The time by which a frame that was sent at `sentMs` must be acknowledged. */
+  #ackDeadline(sentMs: number): number {
     const nowMs = performance.now()
-    const isLate = this.#lateness.of(sentMs, nowMs) > lateMs
-    if (!isLate) this.#heardMs = nowMs
-    return isLate
+    const leftMs = lateMs - this.#lateness.of(sentMs, nowMs)
+    if (leftMs >= 0) this.#heardMs = nowMs
+    return nowMs + leftMs
+  }
+
+  #tooLate(): FndError {
+    return new FndError('peer-unreachable', { detail: `node ${this.from} was heard too late` })
   }
 
   #open(payload: Buffer): boolean {
@@ -188,15 +194,11 @@ export class IncomingRequests {
     const handler = this.#handlers.get(opened?.service ?? 0)
     if (opened === undefined) return false
     const { id, sentMs, form, head, body } = opened
-    const refusal =
-      handler === undefined
-        ? new FndError('peer-method-unknown')
-        : (this.#isLate(sentMs) && opened.service === services.invoke) ||
-            this.#served.size >= servedMax
-          ? new FndError('peer-unreachable', { detail: `node ${this.from} was heard too late` })
-          : undefined
-    if (refusal !== undefined || handler === undefined) {
-      this.#link.writeSoon(failedFrame(id, false, refusal ?? new FndError('internal')))
+    const deadlineMs = this.#ackDeadline(sentMs)
+    const ackByMs = opened.service === services.invoke ? deadlineMs : Number.POSITIVE_INFINITY
+    if (handler === undefined || this.#served.size >= servedMax) {
+      const refusal = handler === undefined ? new FndError('peer-method-unknown') : this.#tooLate()
+      this.#link.writeSoon(failedFrame(id, false, refusal))
       return true
     }
     const inflow =
@@ -204,7 +206,7 @@ export class IncomingRequests {
     const whole = form === bodyForms.whole ? Uint8Array.prototype.slice.call(body) : null
     const served = new Served(this, id, head, whole, inflow)
     this.#served.set(id, served)
-    this.#came.push({ served, handler })
+    this.#came.push({ served, handler, ackByMs })
     return true
   }
 
@@ -214,7 +216,12 @@ export class IncomingRequests {
     if (came.length === 0) return
     this.#came = []
     this.#link.write(numbersFrame(frameKinds.taken, ...came.map(({ served }) => served.id)))
-    for (const { served, handler } of came) if (!served.isOver) handler(served)
+    // The clock is read after the write, because this process may stall at any point before it.
+    const ackedMs = performance.now()
+    for (const { served, handler, ackByMs } of came) {
+      if (ackedMs > ackByMs) served.fail(this.#tooLate(), false)
+      else if (!served.isOver) handler(served)
+    }
   }
 
   reply(served: Served, head: string, body: Uint8Array | Pieces): void {

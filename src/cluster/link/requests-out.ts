@@ -251,7 +251,8 @@ export class OutgoingRequests {
     this.#sweep += 1
     const isDue = this.#sweep % (this.#waiting > 0 ? clockEveryWaiting : clockEvery) === 0
     if (isDue && this.#link.pendingBytes === 0) this.#tellClock()
-    if (this.isSilent) return
+    // While frames arrive, an acknowledgement may only be queued behind them.
+    if (this.isSilent || this.#sweep - this.#heardSweep < sweepsMax) return
     const isUnheard = this.#sweep - this.#heardSweep >= silentSweepsMax
     if (this.#waiting > 0 && isUnheard) return this.#fallSilent()
     for (const { state, untilSweep } of this.#asked.values()) {
