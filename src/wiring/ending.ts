@@ -2,7 +2,6 @@
 import type { Config } from '../config.ts'
 import type { StartError } from '../errors.ts'
 import type { Runner } from '../exec/runner.ts'
-import type { FndNode } from '../node.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { ClusterNode } from './cluster.ts'
 
@@ -37,7 +36,7 @@ export function untilStopped(
     readonly ending: Ending
     readonly collecting: Timer
   },
-): Pick<FndNode, 'stop' | 'closed'> {
+): { stop(): Promise<void>; readonly closed: Promise<void> } {
   const { state, server, runner, cluster, balancing, ending, collecting } = running
   const closed = Promise.withResolvers<void>()
   /** Calls that run here, and those that came here and run elsewhere. */

@@ -4,7 +4,7 @@ import { openApi } from './harness.ts'
 const page = 'https://page.example'
 const anonymous = { isAnonymous: true } as const
 
-describe('CORS (fn-api §1.7)', () => {
+describe('CORS', () => {
   test('an allowed origin is named on every answer, of errors and functions too', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: `${page}, https://b.example` } })
     for (const path of ['/v2/apps', '/v2/nope', '/t/app/x', '/fnd/openapi.json', '/v2/apps/']) {

@@ -28,7 +28,7 @@ beforeAll(async () => {
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
-describe('what no route takes (fn-api §1.1)', () => {
+describe('what no route takes', () => {
   const cases: readonly [string, string, number, string][] = [
     ['GET', '/v2/nope', 404, 'Path not found: GET /v2/nope'],
     ['GET', '/v2/nope/?a=b', 404, 'Path not found: GET /v2/nope/'],

@@ -17,7 +17,7 @@ async function create(fields: object = {}) {
   return body
 }
 
-describe('POST /v2/apps refuses (fn-api §1.3)', () => {
+describe('POST /v2/apps refuses', () => {
   const cases: readonly [string, unknown, number, string][] = [
     ['an id', { id: 'x', name: 'n' }, 400, 'App ID cannot be supplied on create'],
     ['an id before a missing name', { id: 'x' }, 400, 'App ID cannot be supplied on create'],
@@ -113,7 +113,7 @@ describe('POST /v2/apps accepts', () => {
   }
 })
 
-describe('annotations (fn-api §1.6)', () => {
+describe('annotations', () => {
   const keyFault =
     'Invalid annotation key, annotation keys must be non-empty ascii strings excluding whitespace'
   const valueFault =

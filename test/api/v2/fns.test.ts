@@ -29,7 +29,7 @@ const timeoutFault = 'timeout value is out of range, must be between 0 and 300'
 const idleFault = 'idle_timeout value is out of range, must be between 0 and 3600'
 const memoryFault = 'memory value is out of range. It should be between 0 and 8192'
 
-describe('POST /v2/fns refuses (fn-api §1.4, in this order)', () => {
+describe('POST /v2/fns refuses (in this order)', () => {
   const cases: readonly [string, object, number, string][] = [
     ['an id', { id: 'x', app_id: '' }, 400, 'ID cannot be provided for Fn creation'],
     ['no app', { app_id: undefined, name: '' }, 400, 'Missing AppID on Fn'],

@@ -43,7 +43,7 @@ async function create(fields: object = {}) {
 const sourceTaken = 'Trigger with the same type and source exists on this app'
 const notOwned = 'Invalid Fn ID - not owned by specified app'
 
-describe('POST /v2/triggers refuses (fn-api §1.5, in this order)', () => {
+describe('POST /v2/triggers refuses (in this order)', () => {
   const time = '2026-11-20T10:14:50.102Z'
   const cases: readonly [string, () => object, number, string][] = [
     ['an id', () => ({ id: 'x', app_id: '' }), 400, 'ID cannot be provided for Trigger creation'],
