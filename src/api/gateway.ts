@@ -1,4 +1,4 @@
-/** ANY /t/:app/*source: http triggers, fn-api §1.9. */
+/** ANY /t/:app/*source: calls through HTTP triggers. */
 
 import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
@@ -128,7 +128,7 @@ function sourceOf(url: string): string {
   return url.slice(sourceStart, end)
 }
 
-/** What cannot be decoded is compared as it is: it may still be below the address of an app. */
+/** Text that cannot be decoded stays as it is: it may still match a prefix. */
 function decoded(text: string): string {
   if (!text.includes('%')) return text
   try {
@@ -138,7 +138,7 @@ function decoded(text: string): string {
   }
 }
 
-/** Set by fnd or by its server for each answer; a second value would contradict the first. */
+/** Headers that fnd sets on each answer; a second value would contradict the first. */
 const notFromFunction: ReadonlySet<string> = new Set([
   'content-length',
   'content-type',
@@ -146,11 +146,11 @@ const notFromFunction: ReadonlySet<string> = new Set([
   'fn-call-id',
 ])
 
-/** What a reply comes to for the caller of a trigger. */
+/** The status and headers of a reply, as the caller of a trigger gets them. */
 interface Passed {
   readonly status: number
   readonly headers: AnswerHeaders
-  /** Of the body that an answer to HEAD leaves out. */
+  /** The declared length of the body that an answer to HEAD omits. */
   readonly lengthSaid: number | undefined
 }
 
