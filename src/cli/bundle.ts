@@ -76,6 +76,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     version: 1,
     kind: 'module',
     entry: entryPath,
+    traced: true,
     ...(project === root ? {} : { cwd: place(project) }),
     ...(start === undefined ? {} : { start: { entry: place(start.file), args: start.args } }),
     ...(traced.tsconfig === undefined ? {} : { tsconfig: place(traced.tsconfig) }),

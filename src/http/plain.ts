@@ -12,14 +12,15 @@ import {
   type Reply,
 } from './client.ts'
 import type { ExchangeFault } from './exchange-error.ts'
-import { isHopByHop } from './headers.ts'
+import { hopByHopNames, isHopByHop } from './headers.ts'
 
 const callerPrefix = 'fn-http-h-'
 
-/** Of the caller's headers those that another connection or fnd itself decides on. */
+/** Headers of the caller that the connection to the function, or fnd itself, decides on. */
 const notPassed = new Set([
+  ...hopByHopNames,
   ...['content-length', 'content-type', 'expect', 'fn-call-id', 'fn-deadline'],
-  ...['fnd-params', 'x-forwarded-prefix'],
+  ...['fnd-params', 'fnd-url', 'x-forwarded-prefix'],
 ])
 
 interface PlainRequest {
@@ -48,9 +49,13 @@ export function plainRequest(head: string): PlainRequest {
     } else if (colon > 0 && name !== 'host' && name !== 'fn-intent') lines += `${line}\r\n`
   }
   const { target, prefix } = belowAddress(url, address)
-  const cut = prefix === '' ? '' : `x-forwarded-prefix: ${prefix}\r\n`
+  if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
+  // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
+  if (url !== '' && !url.startsWith(`http://${host}/`)) {
+    lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
+  }
   return {
-    head: `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}${cut}`,
+    head: `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}`,
     isHead: method === 'HEAD',
   }
 }
@@ -61,7 +66,7 @@ export function contractHeaders(status: number, headers: readonly string[]): rea
   for (let i = 0; i < headers.length; i += 2) {
     const name = headers[i] ?? ''
     const lower = name.toLowerCase()
-    if (isHopByHop(lower) || lower === 'content-length') continue
+    if (isHopByHop(lower)) continue
     all.push(lower === 'content-type' ? name : `Fn-Http-H-${name}`, headers[i + 1] ?? '')
   }
   return all
@@ -109,17 +114,20 @@ export class WorkerClient extends Client {
 
 class PlainSink implements ExchangeSink {
   readonly #sink: ExchangeSink
+  #status = 200
 
   constructor(sink: ExchangeSink) {
     this.#sink = sink
   }
 
   replied(reply: Reply): void {
-    this.#sink.replied(inContract(reply))
+    // fnd's worker reports an app that threw as an FDK does.
+    if (reply.status === 502 && reply.headers.includes('fn-fdk-version')) this.#status = 502
+    this.#sink.replied(this.#status === 200 ? inContract(reply) : reply)
   }
 
   /** A server that answered is healthy, whatever its status was. */
   exchangeEnded(status: number, fault: ExchangeFault | null): void {
-    this.#sink.exchangeEnded(status === 0 ? 0 : 200, fault)
+    this.#sink.exchangeEnded(status === 0 ? 0 : this.#status, fault)
   }
 }

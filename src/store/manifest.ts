@@ -15,6 +15,8 @@ export interface Manifest {
   readonly cwd?: string
   /** The code may start a server of its own. */
   readonly listens?: true
+  /** The files are the project's own. fnd 0.1 compiled them to one `index.js` instead. */
+  readonly traced?: true
   /** The code uses the `Deno` global. */
   readonly deno?: true
   /** The entry runs as the main module, as under `node entry`, not as an imported one. */
@@ -66,6 +68,7 @@ export function parseManifest(text: string): Manifest {
     ...(cwd === undefined ? {} : { cwd }),
     ...(tsconfig === undefined ? {} : { tsconfig }),
     ...(fields.listens === true ? { listens: true } : {}),
+    ...(fields.traced === true ? { traced: true } : {}),
     ...(fields.deno === true ? { deno: true } : {}),
     ...(fields.main === true ? { main: true } : {}),
     ...(start === undefined ? {} : { start }),

@@ -8,7 +8,10 @@ setDefaultTimeout(60_000)
 let fnd: Fnd
 let count = 0
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+  fnd = await Fnd.start({
+    FND_HOT_START_TIMEOUT_MSECS: '60000',
+    FND_PUBLIC_URL: 'https://shop.test',
+  })
 })
 afterAll(() => fnd[Symbol.asyncDispose]())
 
@@ -121,4 +124,31 @@ test.each([
 test('an import of another runtime is refused by name', async () => {
   const reason = /main.ts:1:8: .*cloudflare:workers.* needs another runtime/
   await expect(deploy(`import 'cloudflare:workers'`)).rejects.toThrow(reason)
+})
+
+test('an app has the URL that was typed, lengths for HEAD, and failures of its own', async () => {
+  const url = await deploy(`export default { port: 3000, fetch({ url, headers }) {
+    if (url.endsWith('/throw')) throw new Error('secret')
+    const status = url.endsWith('/502') ? 502 : 200
+    return new Response(headers.get('transfer-encoding') ?? url, { status })
+  } }`)
+  const headers = { host: 'shop.test', 'fnd-url': 'http://forged.test/' }
+  expect(await textAt(`${url}/a?b`, { headers })).toBe('https://shop.test/a?b')
+  const head = await fetch(`${url}/a?b`, { method: 'HEAD', headers })
+  expect(head.headers.get('content-length')).toBe('21')
+  expect(await textAt(`${url}/502`)).toBe(`${fnd.url}/502`)
+  expect(JSON.parse(await textAt(`${url}/throw`)).code).toBe('function-failed')
+  // A caller of /invoke has no say in the framing of a connection that others share.
+  const { items } = await fnd.api(
+    'GET',
+    `/v2/fns?app_id=${await fnd.appId('default')}&name=f${count}`,
+  )
+  const framing = { method: 'POST', headers: { 'fn-http-h-transfer-encoding': 'chunked' } }
+  expect(await textAt(`${fnd.url}/invoke/${items[0].id}`, framing)).toBe('http://localhost/')
+})
+
+test('an app that fnd 0.1 has bundled sees the whole URL until it is deployed again', async () => {
+  const source = `export default new class { fetch = r => new Response(new URL(r.url).pathname) }`
+  expect(await textAt((await fnd.deploy('old', { source })).url)).toBe('/t/e2e/old')
+  expect(await textAt(await deploy({ 'index.js': source }))).toBe('/')
 })

@@ -28,5 +28,5 @@ export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Pr
   const child = Bun.spawn(command, { cwd, env, stderr: 'pipe' })
   const [out, said] = await Promise.all([child.stdout.text(), child.stderr.text()])
   if ((await child.exited) !== 0) throw new Error(out + said)
-  return JSON.parse(out).url
+  return fnd.url + new URL(JSON.parse(out).url).pathname
 }

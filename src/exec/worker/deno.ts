@@ -2,7 +2,7 @@
  * The part of the `Deno` global that HTTP functions use. Only code that names it gets it, since
  * packages take its presence for the whole runtime.
  */
-import { peerOf } from './peer.ts'
+import { peerOf } from './caller.ts'
 import { upgradeWebSocket } from './websocket.ts'
 
 type Handler = (request: Request, info: object) => unknown

@@ -4,8 +4,10 @@
  */
 
 import type { RequestListener, Server } from 'node:http'
+import type { Manifest } from '../../store/manifest.ts'
 import { answerResponse, answerValue, callerRequest, inputFrom, type Stamp } from './answer.ts'
 import { hasRoutes, isApp, isAppFetch } from './app.ts'
+import { withTypedUrl } from './caller.ts'
 import { Context } from './context.ts'
 import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
 import type { ServerForm } from './listen.ts'
@@ -17,16 +19,18 @@ export type Answer = Response | Promise<Response>
 export type Handle = (request: Request) => Answer
 
 /**
- * Called by fnd's own server in the worker, or a server of Node that is called itself. An app has
- * routes of its own, which begin at its address.
+ * A handler for the worker's own server, or a server of the code's. `plain` handlers get the
+ * caller's request as it is, which saves two translations; the others get calls of http-stream.
+ * All but `function` have routes of their own.
  */
-export type Form = { readonly handle: Handle; readonly isApp?: boolean } | ServerForm
+export type Form =
+  | { readonly handle: Handle; readonly kind: 'function' | 'app' | 'plain' }
+  | ServerForm
 
 export interface FormParts {
   readonly env: Readonly<Record<string, string>>
   readonly stamp: Stamp
-  /** The module opens Fn's socket itself, so its named exports are no handlers. */
-  readonly isFdk: boolean
+  readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced'>
   /** Loads a package that the module's own code can load. */
   readonly load: (name: string) => Promise<Record<string, unknown>>
 }
@@ -35,12 +39,26 @@ type Exports = Readonly<Record<string, unknown>>
 
 /** Undefined for a module that exports nothing to call. */
 export async function formOf(module: Exports, parts: FormParts): Promise<Form | undefined> {
+  const old = oldFormOf(module.default, parts)
+  if (old !== undefined) return old
   for (const exported of candidatesOf(module)) {
     const form = await formOfExport(exported, parts)
     if (form !== undefined) return form
   }
-  if (parts.isFdk) return undefined
+  // An FDK program opens its socket itself, whatever it exports for its tests.
+  if (parts.manifest.form === 'fdk') return undefined
   return formOfNamed({ ...(module.default as Exports | undefined), ...module }, parts)
+}
+
+/** Bundles of fnd 0.1 keep its two forms: an app among them has routes for the whole URL. */
+function oldFormOf(exported: unknown, parts: FormParts): Form | undefined {
+  const { traced, entry } = parts.manifest
+  if (traced === true || entry !== 'index.js') return undefined
+  if (typeof exported === 'function') {
+    return { handle: inputCaller(exported as Method, parts), kind: 'function' }
+  }
+  const fetch = (exported as Exports | undefined)?.fetch
+  return typeof fetch === 'function' ? webForm(fetch.bind(exported), parts, false) : undefined
 }
 
 async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | undefined> {
@@ -50,8 +68,8 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
   const handler = named.handler ?? named.lambdaHandler
   if (isLambdaHandler(handler)) return lambdaForm(handler, parts)
   if (isMethods(named)) {
-    const hasApp = [...functions].some(isAppFetch)
-    return { handle: webCaller(methodsCaller(named as Methods), parts, hasApp), isApp: hasApp }
+    const call = methodsCaller(named as Methods)
+    return [...functions].some(isAppFetch) ? appForm(call, parts) : webForm(call, parts, false)
   }
   const listener = [handler, only].find(isRequestListener)
   const form = await formOfExport(listener ?? named.app ?? serviceWorker(), parts)
@@ -59,7 +77,7 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
 }
 
 function lambdaForm(handler: LambdaHandler, { env, stamp }: FormParts): Form {
-  return { handle: lambdaCaller(handler, env, stamp), isApp: true }
+  return { handle: lambdaCaller(handler, env, stamp), kind: 'app' }
 }
 
 /** Compilers to CommonJS put the default export into an object of its own. */
@@ -81,11 +99,9 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
   if (typeof exported !== 'function') return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
-  if (isAppFetch(call)) return { handle: webCaller(call, parts, true), isApp: true }
-  if (isWebHandler(call)) {
-    return { handle: webCaller(call, parts, false), isApp: hasRoutes(call) }
-  }
-  return { handle: inputCaller(call, parts) }
+  if (isAppFetch(call)) return appForm(call, parts)
+  if (isWebHandler(call)) return webForm(call, parts, hasRoutes(call))
+  return { handle: inputCaller(call, parts), kind: 'function' }
 }
 
 type Method = (...args: unknown[]) => unknown
@@ -93,7 +109,7 @@ type Method = (...args: unknown[]) => unknown
 async function trpcForm(router: Exports, parts: FormParts): Promise<Form> {
   const { fetchRequestHandler } = await parts.load('@trpc/server/adapters/fetch')
   const fetch: Method = req => (fetchRequestHandler as Method)({ endpoint: '', req, router })
-  return { handle: webCaller(fetch, parts, true), isApp: true }
+  return appForm(fetch, parts)
 }
 
 /** Exports whose WebSockets or routes work only in the server that they were written for. */
@@ -164,30 +180,44 @@ function inputCaller(call: Method, { env, stamp }: FormParts): Handle {
 
 function fetchForm(app: Exports, parts: FormParts): Form {
   const fetch = app.fetch as Method
-  const isAtHome = isApp(app)
-  const handle = webCaller((...args) => fetch.apply(app, args), parts, isAtHome)
-  return { handle, isApp: isAtHome || hasRoutes(fetch) }
+  const call: Method = (request, env, ctx) => fetch.call(app, request, env, ctx)
+  return isApp(app) ? appForm(call, parts) : webForm(call, parts, hasRoutes(fetch))
 }
 
-/** What Workers get besides the request: their settings, and a way to go on after the answer. */
-function webCaller(call: Method, { env, stamp }: FormParts, isAtHome: boolean): Handle {
+/** The third argument of a Worker's `fetch`. */
+const executionContext = {
+  waitUntil(work: unknown): void {
+    Promise.resolve(work).catch(error => console.error('Error in waitUntil:', error))
+  },
+  passThroughOnException(): void {
+    // There is no origin behind a function to pass a request on to.
+  },
+  props: {},
+}
+
+function mustResponse(value: unknown): Response {
+  if (value instanceof Response) return value
+  throw new TypeError('fetch must return a Response')
+}
+
+/** A framework's app, whose URLs begin at its address. */
+function appForm(call: Method, { env }: FormParts): Form {
+  const settings = { ...env }
+  const handle: Handle = request => {
+    const value = call(withTypedUrl(request), settings, executionContext)
+    return value instanceof Response ? value : Promise.resolve(value).then(mustResponse)
+  }
+  return { handle, kind: 'plain' }
+}
+
+/** A plain `fetch`, which sees the whole URL unless its address is a prefix. */
+function webForm(call: Method, { env, stamp }: FormParts, hasOwnRoutes: boolean): Form {
   const invokeUrl = `http://localhost/invoke/${env.FN_FN_ID ?? ''}`
   const settings = { ...env }
-  const ctx = {
-    waitUntil(work: unknown): void {
-      Promise.resolve(work).catch(error => console.error('Error in waitUntil:', error))
-    },
-    passThroughOnException(): void {
-      // There is nothing behind a function to pass a request on to.
-    },
-    props: {},
-  }
-  const answerOf = (value: unknown): Response => {
-    if (value instanceof Response) return answerResponse(value, stamp)
-    throw new TypeError('fetch must return a Response')
-  }
-  return request => {
-    const value = call(callerRequest(request, invokeUrl, isAtHome), settings, ctx)
+  const answerOf = (value: unknown) => answerResponse(mustResponse(value), stamp)
+  const handle: Handle = request => {
+    const value = call(callerRequest(request, invokeUrl), settings, executionContext)
     return value instanceof Promise ? value.then(answerOf) : answerOf(value)
   }
+  return { handle, kind: hasOwnRoutes ? 'app' : 'function' }
 }

@@ -6,8 +6,8 @@
 import type { PassThrough } from 'node:stream'
 import type { Stamp } from './answer.ts'
 import { answerResponse, answerValue, callerRequest, inputFrom, isTrigger } from './answer.ts'
+import { peerOf } from './caller.ts'
 import { isRequestListener } from './node.ts'
-import { peerOf } from './peer.ts'
 
 type Env = Readonly<Record<string, string>>
 type Callback = (error: unknown, value?: unknown) => void

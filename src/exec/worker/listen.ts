@@ -7,7 +7,7 @@ import type { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { basename, dirname, join } from 'node:path'
-import { peerOf } from './peer.ts'
+import { peerOf, withTypedUrl } from './caller.ts'
 
 const socketName = 'http.sock'
 
@@ -50,6 +50,11 @@ export class Listening {
   #begin(): void {
     this.#hasBegun = true
     this.#begun.resolve()
+  }
+
+  /** The worker's own server takes the calls; one that listens later must not replace it. */
+  yieldSocket(): void {
+    this.#count += 1
   }
 
   /** Shows the server to fnd. */
@@ -160,7 +165,12 @@ export class Listening {
     if (typeof route === 'function') {
       const { calls } = this.#options
       return (request: Request, server: unknown) =>
-        calls.run(request.headers.get('fn-call-id') ?? '', route as never, request, server)
+        calls.run(
+          request.headers.get('fn-call-id') ?? '',
+          route as never,
+          withTypedUrl(request),
+          server,
+        )
     }
     const isMethods = typeof route === 'object' && route !== null
     if (!isMethods || Object.getPrototypeOf(route) !== Object.prototype) return route

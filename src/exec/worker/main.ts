@@ -33,6 +33,7 @@ const output = new CallOutput(calls)
 const stamp = { version: 'fnd', runtime: `bun/${Bun.version}` }
 
 let handle: Handle = () => refuse('This instance is not ready')
+let isPlain = false
 
 function refuse(detail: string): Response {
   return answerError(400, 'Invalid method', detail, stamp)
@@ -45,11 +46,15 @@ function failure(error: unknown): Response {
 }
 
 function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
-  const { url, method, headers } = request
-  if (url.slice(url.indexOf('/', 8)) !== '/call') return refuse('Bad request')
+  const { headers } = request
   const callId = headers.get('fn-call-id') ?? ''
-  if (method === 'POST') return calls.run(callId, runCall, request, callId)
-  if (!headers.has('upgrade')) return refuse('Bad request')
+  const isHandshake = request.method === 'GET' && headers.has('upgrade')
+  if (!isPlain) {
+    const { url } = request
+    const isCall = url.slice(url.indexOf('/', 8)) === '/call'
+    if (!isCall || (request.method !== 'POST' && !isHandshake)) return refuse('Bad request')
+  }
+  if (!isHandshake) return calls.run(callId, runCall, request, callId)
   return serveHandshake(request, server, () => calls.run(callId, runCall, request, callId))
 }
 
@@ -94,7 +99,9 @@ function listenerOf(env: Readonly<Record<string, string | undefined>>): string {
   return (env.FN_LISTENER ?? '').replace(/^unix:/, '')
 }
 
-const ownSocketName = 'fnd.sock'
+/** The name of the socket tells fnd how to call (`rendezvous.ts`). */
+const socketNames = { function: 'fnd.sock', app: 'app.sock', plain: 'http.sock' } as const
+const ownSocketName = socketNames.function
 
 /** Bound at once, shown (by the symlink) when the function is there. */
 function listen(listener: string) {
@@ -161,13 +168,14 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
     listening.begun.then(() => Bun.sleep(settleMs)),
   ])
   const load = (name: string) => loadPackage(name, entry)
-  const parts = { env, stamp, load, isFdk: manifest.form === 'fdk' }
+  const parts = { env, stamp, load, manifest }
   const form = listening.hasBegun ? undefined : await formOf(module ?? {}, parts)
   if (form !== undefined && 'handle' in form) {
     handle = form.handle
+    isPlain = form.kind === 'plain'
+    listening.yieldSocket()
     const dir = dirname(listener)
-    const name = form.isApp === true ? 'app.sock' : ownSocketName
-    // By its name fnd knows that there is an app behind it.
+    const name = socketNames[form.kind]
     if (name !== ownSocketName) renameSync(join(dir, ownSocketName), join(dir, name))
     symlinkSync(name, join(dir, basename(listener)))
     return

@@ -100,8 +100,18 @@ export async function serveHandshake(
   const handshake: { socket?: FunctionSocket } = {}
   const response = await handshakes.run(handshake, call)
   const { socket } = handshake
-  if (socket === undefined || response.headers.get('fn-http-status') !== '101') return response
-  const headers = callerHeaders(response.headers)
-  for (const cookie of response.headers.getSetCookie()) headers.append('set-cookie', cookie)
+  const headers = acceptingHeaders(response)
+  if (socket === undefined || headers === undefined) return response
+  // Bun would pick the first subprotocol on offer where the handler has picked none.
+  request.headers.delete('sec-websocket-protocol')
   return server.upgrade(request, { data: socket, headers }) ? undefined : response
+}
+
+/** The headers of a 101, given plainly or in the terms of http-stream; undefined for others. */
+function acceptingHeaders({ status, headers }: Response): Headers | undefined {
+  if (status === 101) return headers
+  if (headers.get('fn-http-status') !== '101') return undefined
+  const own = callerHeaders(headers)
+  for (const cookie of headers.getSetCookie()) own.append('set-cookie', cookie)
+  return own
 }

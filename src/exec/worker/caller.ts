@@ -1,0 +1,12 @@
+/** What a server would know of its caller if it did not listen on a unix socket. */
+
+/** The address from which fnd was called. */
+export function peerOf(forwardedFor: string | null | undefined): string | undefined {
+  return forwardedFor?.slice(forwardedFor.lastIndexOf(',') + 1).trim()
+}
+
+/** Gives `url` the caller's scheme and host. In place: a copy could not be upgraded. */
+export function withTypedUrl(request: Request): Request {
+  const value = request.headers.get('fnd-url')
+  return value === null ? request : Object.defineProperty(request, 'url', { value })
+}
