@@ -33,7 +33,7 @@ export interface BundleContent {
 
 export interface BundleLink {
   readonly path: string
-  /** As a link has it: from where it lies, inside of the bundle. */
+  /** The link's target, relative to the link and inside the bundle. */
   readonly target: string
 }
 

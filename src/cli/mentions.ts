@@ -34,13 +34,13 @@ export function textsIn(code: string): readonly (readonly string[])[] {
   return groups
 }
 
-/** Of `locales/{{lng}}.json` or `routes/*.js` only the directory is known. */
+/** The fixed directory of a pattern such as `locales/{{lng}}.json` or `routes/*.js`. */
 function fixed(text = ''): string {
   const open = text.search(/[{*%<]/)
   return open < 0 ? text : text.slice(0, text.lastIndexOf('/', open) + 1)
 }
 
-/** Of `./config/${name}.ts` only the directory is known. */
+/** The fixed directories of a template such as `./config/${name}.ts`. */
 function fixedParts(template: string): string[] {
   const parts = template.split(/\$\{[^}]*\}/)
   return parts

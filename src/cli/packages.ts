@@ -23,7 +23,7 @@ const placeBound = new RegExp(
   ].join('|'),
 )
 
-/** Loads what somebody names elsewhere: a driver, a view engine. */
+/** Whether the code loads a package that is named elsewhere: a driver, a view engine. */
 export function loadsByName(code: string): boolean {
   return /\b(?:require|import)\(\s*(?!['"\s)])/.test(code)
 }
@@ -32,7 +32,7 @@ export function isPlaceBound(code: string): boolean {
   return placeBound.test(code)
 }
 
-/** For people and compilers, not for running code. */
+/** Files that only people and compilers read. */
 const idleFiles = /\.(?:d\.[cm]?ts|map|md|markdown|flow|tsbuildinfo|c|cc|cpp|h|hpp|o|a|gypi?)$/i
 const idleDirs = /^(?:node_modules|tests?|__tests__|docs?|examples?|benchmarks?|obj\.target|\..*)$/i
 

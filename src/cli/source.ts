@@ -4,7 +4,7 @@ import { CliError } from './failure.ts'
 
 export interface SourceImport {
   readonly specifier: string
-  /** By `require`, which finds other files of a package than `import` does. */
+  /** Loaded with `require`, which may resolve to other files of a package than `import`. */
   readonly isRequire: boolean
   /** Nothing runs without it: an `import` at the top. */
   readonly isNeeded: boolean
@@ -62,7 +62,7 @@ export function readSource(path: string, text: string, tsconfig?: string): Sourc
   return { imports: importsOf('x.js', code), code }
 }
 
-/** Of code that is taken as it is. */
+/** The imports of code that is not compiled first. */
 export function importsOf(path: string, text: string): readonly SourceImport[] {
   const found = transpilerFor(path)?.scanImports(withoutHashbang(text)) ?? []
   return found.map(({ kind, path: specifier }) => ({
@@ -72,7 +72,7 @@ export function importsOf(path: string, text: string): readonly SourceImport[] {
   }))
 }
 
-/** The transpiler takes it for a fault. */
+/** The transpiler rejects a `#!` line. */
 function withoutHashbang(text: string): string {
   return text.startsWith('#!') ? `//${text.slice(2)}` : text
 }

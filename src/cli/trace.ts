@@ -24,7 +24,7 @@ export interface Traced {
   readonly tsconfig: string | undefined
   /** Some of the code can start an HTTP server of Node. */
   readonly isServer: boolean
-  /** What the code names and is not deployed, because nobody should find it there. */
+  /** Private files, such as `.env`, that the code names and that are left out. */
   readonly left: ReadonlySet<string>
 }
 
@@ -286,7 +286,7 @@ class Tracer implements Traced {
   }
 }
 
-/** Where a package lies for who asks for it from `dir`, as the runtime looks for it. */
+/** The directory of a package as the runtime resolves it from `dir`. */
 function installedAt(specifier: string, dir: string): string | undefined {
   const [name] = /^(@[^/]+\/)?[^/]+/.exec(specifier) ?? []
   if (name === undefined) return undefined

@@ -7,11 +7,11 @@ import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
 
 /**
- * What is asked of a function, and who asks it. It hears once what came of it; a streamed body may
+ * A request to a function, with callbacks for its outcome, which comes once; a streamed body may
  * go on after that. Its fields are read when the call gets its slot.
  */
 export interface CallAsker {
-  /** Of a call that has an id already, because it was elsewhere before. */
+  /** The id of a call that got one earlier, on another node or in the queue. */
   readonly callId?: string
   /** Replaces the function's own time limit. */
   readonly timeoutMs?: number | undefined
@@ -23,9 +23,9 @@ export interface CallAsker {
   readonly caller: Caller
   answered(call: AnsweredCall, reply: Reply): void
   failed(call: AnsweredCall, error: FndError): void
-  /** It gets no place now, and can be withdrawn until it does. */
+  /** The call is queued, and can be withdrawn until it gets a slot. */
   waits?(call: ActiveCall): void
-  /** It has a place. False when it is not to run any more: then it fails as `call-moved`. */
+  /** The call got a slot. Returning false fails it as `call-moved`. */
   begins?(call: ActiveCall): boolean
 }
 
@@ -38,7 +38,7 @@ export interface AnsweredCall {
 }
 
 /**
- * Who waits for the answer; a `Request` is one. The signal fires when the caller goes away, and is
+ * The client of a call, such as a `Request`. The signal fires when the caller goes away, and is
  * made when it is first asked for, which costs more than the rest of a short call.
  */
 export interface Caller {
@@ -48,16 +48,16 @@ export interface Caller {
 /** An instance from its start to its end. */
 export interface Running {
   readonly id: InstanceId
-  /** Its id for people and drivers. */
+  /** The instance's id in logs, the API and drivers. */
   readonly name: string
   readonly spec: FnSpec
   readonly starting: AbortController
-  /** Both are set when it is ready. */
+  /** `instance` and `client` are set when the instance is ready. */
   instance: Instance | null
   client: Exchanger | null
   readonly startedMs: number
   readyMs: number
-  /** It takes no more calls, and is stopped after its last one. */
+  /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
 }
 
@@ -85,7 +85,7 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
   webSocket: 'none' | 'asked' | 'open' = 'none'
   /** The caller left. */
   isAbandoned = false
-  /** Whether somebody listens to the caller's signal. */
+  /** Whether the runner listens to the caller's signal. */
   isWatched = false
   /** Infinite until it has a slot. */
   deadlineMs = Number.POSITIVE_INFINITY

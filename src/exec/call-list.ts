@@ -24,7 +24,7 @@ export class CallList {
     call.position = -1
   }
 
-  /** For going through while the list changes. */
+  /** A copy to iterate over while the list changes. */
   copy(): ActiveCall[] {
     return this.#calls.slice()
   }

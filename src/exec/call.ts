@@ -32,13 +32,13 @@ export interface Phases {
   /** Start of the instance as far as this call waited for it. */
   readonly startMs: number
   readonly runMs: number
-  /** Between two nodes, of a call that ran on another. */
+  /** Time in transit, for a call that ran on another node. */
   readonly wayMs?: number
 }
 
 export class CallLife {
   readonly arrivedMs: number
-  /** Of the time spent queued, the part in which the call's instance was starting. */
+  /** The part of the queueing time in which the call's instance was starting. */
   #coldMs = 0
   /** Negative while it has not come to that. */
   #placedMs = -1
@@ -78,7 +78,7 @@ export class CallLife {
 }
 
 /**
- * Fn's statuses (fn's `api/models/error.go`) by what happened. Undefined when the function's own
+ * Fn's statuses by what happened. Undefined when the function's own
  * answer goes to the caller.
  */
 export function codeOf(end: CallEnd): ErrorCode | undefined {

@@ -1,4 +1,3 @@
-import type { ErrorCode } from '../errors.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { RouteSettings } from '../store/state/settings.ts'
@@ -28,9 +27,9 @@ export interface FnSpec {
   readonly instancesMax: number
   /** `none` cuts the instance off from every network, loopback included. */
   readonly network: 'host' | 'none'
-  /** How the program is spoken to; all but http-stream are for containers (fn-api.md §2.8). */
+  /** How the program is spoken to; all but http-stream are for containers. */
   readonly format: Format
-  /** Whose rules hold where the older formats of Fn and IronFunctions differ (fn-api.md §3.4). */
+  /** Whose rules hold where the older formats of Fn and IronFunctions differ. */
   readonly dialect: 'fn' | 'iron'
   readonly route?: Pick<RouteSettings, 'path' | 'milliCpus' | 'tmpMb'>
   /** When the image is fetched from its registry. */
@@ -118,10 +117,4 @@ export interface IsolationMeasure {
   readonly enforced: boolean
   /** Why not, or how, in one sentence. */
   readonly note: string
-}
-
-/** Why an instance could not be started, in a form that a pool can hand to waiting calls. */
-export interface StartFailure {
-  readonly code: ErrorCode
-  readonly detail?: string
 }

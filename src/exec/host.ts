@@ -24,7 +24,7 @@ export function openFilesHardMax(): number {
   return hardLimit('Max open files')
 }
 
-/** The same of processes of one user. */
+/** The corresponding limit on the processes of one user. */
 export function processesHardMax(): number {
   return hardLimit('Max processes')
 }
@@ -50,21 +50,21 @@ const ownShareMax = 0.85
 const busyWeight = 0.3
 
 export interface CpuShares {
-  /** Of the cores that fnd and its functions may use, 0 to 1, with whatever they were busy. */
+  /** Busy share, 0 to 1, of the cores that fnd and its functions may use. */
   readonly cores: number
-  /** Of one core, by fnd itself. */
+  /** The share of one core that fnd itself used. */
   readonly own: number
 }
 
-/** Of a control group whose CPU time is limited. */
+/** CPU usage of a cgroup that has a quota. */
 interface GroupShares {
-  /** Of what it may have; undefined where the kernel does not tell. */
+  /** The used share of the quota; undefined where the kernel does not tell. */
   readonly used: number | undefined
-  /** It used that up in most periods. */
+  /** The cgroup was throttled in most periods. */
   readonly isHeldBack: boolean
 }
 
-/** Who was busy, from one look to the next (proc(5), `/proc/stat`; cgroups(7), `cpu.stat`). */
+/** CPU usage between two readings (proc(5), `/proc/stat`; cgroups(7), `cpu.stat`). */
 export class Cores {
   readonly #limit: CpuLimit = cpuLimit(readIfThere)
   #busyTicks = 0

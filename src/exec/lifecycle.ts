@@ -9,7 +9,7 @@ import type { RunnerOptions } from './runner.ts'
 
 /** An instance that is told to go gets this long before it is killed. */
 const stopGraceMs = 500
-/** A start waits this long at most: a container whose daemon hangs ends nobody knows when. */
+/** The longest that a start waits for stops, which never end while a Docker daemon hangs. */
 const stopsWaitMs = 2000
 /** What a start needs is fetched if it is not there after this time. */
 const fetchingFromMs = 250
@@ -140,7 +140,7 @@ export class Lifecycle {
 
   async pause(id: InstanceId): Promise<void> {
     const running = this.running.get(id)
-    // It may have ended since the pool decided; the pool has heard of that.
+    // The instance may have ended since the pool decided; the pool has heard of that.
     if (running === undefined || running.instance === null) return
     const end = await this.#pauses.pause(id, running.instance)
     if (!this.running.has(id)) return

@@ -1,10 +1,10 @@
-/** Who hears of calls and instances from the runner. */
+/** The runner's observers of calls and instances. */
 import type { ErrorCode, FndError } from '../errors.ts'
 import type { ActiveCall } from './active-call.ts'
 import type { CallEnd } from './call.ts'
 import type { FnSpec } from './driver.ts'
 
-/** What the runner tells of each call to whoever counts; on the invoke path, so nearly free. */
+/** Observes each call. It runs on the invoke path, so it has to be cheap. */
 export interface CallObserver {
   queued(spec: FnSpec): void
   placed(call: ActiveCall): void
@@ -14,7 +14,7 @@ export interface CallObserver {
   released(call: ActiveCall, end: CallEnd): void
 }
 
-/** Who listens to instances: their output belongs to the call that is between begin and end. */
+/** Observes instances. Their output belongs to the call that is between `begin` and `end`. */
 export interface InstanceObserver {
   begin(instanceId: string, fnId: string, callId: string): void
   end(instanceId: string, callId: string): void

@@ -1,6 +1,6 @@
 /**
  * The meeting place of fnd and a function: the function binds a socket in its directory and then
- * shows it as `lsnr.sock` (fn-api.md §2.2). The function owns the directory and is not trusted:
+ * shows it as `lsnr.sock`. The function owns the directory and is not trusted:
  * every name is opened without following links, and the socket is used by its inode, which the
  * descriptor pins. Nothing the function does later can point fnd elsewhere.
  */
@@ -10,14 +10,14 @@ import { closeSync, constants, fstatSync, openSync, readlinkSync } from 'node:fs
 const pathOnly = 0o10000000
 const socketName = 'lsnr.sock'
 
-/** Who listens: a plain HTTP server, fnd's worker, or other code that speaks http-stream. */
+/** The kind of listener: a plain HTTP server, fnd's worker, or other http-stream code. */
 interface Listener {
   readonly speaker: 'server' | 'worker' | 'fdk'
   /** The code has routes of its own. */
   readonly isApp: boolean
 }
 
-/** The name that the link leads to says who listens. */
+/** Listeners by the name of the socket that the link leads to. */
 const listeners: ReadonlyMap<string, Listener> = new Map([
   ['http.sock', { speaker: 'server', isApp: true }],
   ['app.sock', { speaker: 'worker', isApp: true }],

@@ -6,7 +6,7 @@ import { refusalFrom } from './docker/refusal.ts'
 import type { FnSpec } from './driver.ts'
 
 /**
- * Fn's contract for replies that are not 200 (fn-api §2.3); their bodies are for nobody. Behind the
+ * Fn's contract for replies that are not 200; their bodies are dropped. Behind the
  * older formats is a bridge of fnd's own, which knows more than the contract can say.
  */
 export function refusalOf({ format }: FnSpec, reply: Reply): FndError {

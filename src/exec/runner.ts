@@ -75,7 +75,7 @@ export class Runner {
     return this.#pool.strain(this.#now())
   }
 
-  /** To be asked again until it is true: starts what calls that are about to come need. */
+  /** Starts instances for calls that are about to come. Poll it until it returns true. */
   warm(key: string, places: number): boolean {
     const isWarm = this.#pool.warm(key, places, this.#now())
     this.#carryOut()
@@ -90,7 +90,7 @@ export class Runner {
     return this.#options.pool
   }
 
-  /** By id of the function. */
+  /** The pool's load, keyed by function id. */
   load(): PoolLoad {
     const { fns, ...load } = this.#pool.load(this.#now())
     const idOf = (key: string) => this.#specs.get(key)?.routeId ?? this.#specs.get(key)?.fnId ?? key
@@ -114,7 +114,7 @@ export class Runner {
   /** Makes a spec known, and starts its `instancesMin`. */
   define(spec: FnSpec): void {
     const isKnown = this.#pool.has(spec.key) && this.#specs.has(spec.key)
-    // One that is on its way out, and meant again because a change was taken back, is kept.
+    // A retiring spec that is wanted again, because a change was undone, is kept.
     if (isKnown && !this.#retired.has(spec.key)) return
     this.#retired.delete(spec.key)
     this.#specs.set(spec.key, spec)
@@ -202,7 +202,7 @@ export class Runner {
     const running = this.#lifecycle.running.get(id)
     const client = running?.client
     if (running === undefined || client === null || client === undefined || client.isClosed) {
-      // It ended since the pool decided. Nothing was sent, so the call may go elsewhere.
+      // The instance ended since the pool decided. Nothing was sent, so the call may go elsewhere.
       this.#calls.delete(call)
       this.#place(call, nowMs)
       return this.#carryOutSoon()
@@ -225,7 +225,7 @@ export class Runner {
     if (call.isAbandoned) call.exchange.abort('aborted')
   }
 
-  /** The head of the reply is here; what is not 200 is a failure, whose body is for nobody. */
+  /** The head of the reply is here. Any status but 200 is a failure, and its body is dropped. */
   replied(call: ActiveCall, reply: Reply): void {
     if (reply.status !== 200) return this.#fail(call, refusalOf(call.spec, reply))
     call.answeredMs = this.#now()

@@ -68,7 +68,7 @@ export function specOf(app: App, fn: Fn, settings: SpecSettings, defaults: SpecD
   return { ...spec, key: createHash('sha256').update(identity).digest('hex') }
 }
 
-/** fn-api §2.1: app config, then the function's, then the reserved names, which win. */
+/** As in Fn: app config, then the function's, then the reserved names, which win. */
 function environmentOf(app: App, fn: Fn, format: Format): Record<string, string> {
   return {
     ...app.config,

@@ -1,4 +1,4 @@
-/** Starts code once before anything depends on it, so that who deploys it learns of its faults. */
+/** Starts code once before anything depends on it, so that a deploy can report its faults. */
 import { FndError } from '../errors.ts'
 import type { Driver, FnSpec } from './driver.ts'
 
@@ -9,7 +9,7 @@ export interface TrialParts {
 
 /** What a start shows of the code. */
 export interface Trial {
-  /** It has routes of its own, and is to get what comes below its address. */
+  /** The code has routes of its own, and is to get the requests below its address. */
   readonly isApp: boolean
 }
 

@@ -31,7 +31,7 @@ export interface ExchangeLimits {
 export interface OutgoingBody {
   /** A whole short body, a stream, or null for no body (sent as length 0). */
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
-  /** Of a stream: its declared length, or undefined for chunked. */
+  /** The declared length of a streamed body; undefined for chunked. */
   readonly length?: number | undefined
   /** The reply has no body, whatever its head says: the request was HEAD. */
   readonly isBodiless?: boolean

@@ -95,7 +95,7 @@ export class PlainClient extends Client {
   }
 }
 
-/** For fnd's own worker, which speaks the contract, and takes handshakes as `GET /call`. */
+/** The client for fnd's worker, which speaks the contract and takes handshakes as `GET /call`. */
 export class WorkerClient extends Client {
   readonly takesWebSockets = true
 

@@ -63,7 +63,7 @@ export async function skim(body: ReadableStream<Uint8Array>): Promise<void> {
       if (bytes > skimmedBytesMax) return await reader.cancel()
     }
   } catch (error) {
-    // It broke, which who runs the call has heard.
+    // The runner has already been told that the exchange broke.
     if (!isExpected(error)) throw error
   }
 }
@@ -91,7 +91,7 @@ export class ReadAhead {
   async read(): Promise<ReadResult> {
     while (this.#asked.length < readsAhead) {
       const piece = this.#reader.read()
-      // Whoever comes to await this one hears of its failure; until then nobody has to.
+      // A failure is reported when this read is awaited, not as an unhandled rejection.
       piece.catch(() => undefined)
       this.#asked.push(piece)
     }

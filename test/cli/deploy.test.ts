@@ -101,6 +101,7 @@ describe('deploy of a file', () => {
     expect(await manifest()).toEqual({
       version: 1,
       kind: 'module',
+      traced: true,
       entry: 'hello.ts',
       concurrency: 100,
     })
@@ -212,7 +213,13 @@ describe('bundles', () => {
       'func.js': `const fdk = require('@fnproject/fdk')\nfdk.handle(input => input)\n`,
     })
     await run(['func.js'], root)
-    expect(await manifest()).toEqual({ version: 1, kind: 'module', entry: 'func.js', form: 'fdk' })
+    expect(await manifest()).toEqual({
+      version: 1,
+      kind: 'module',
+      traced: true,
+      entry: 'func.js',
+      form: 'fdk',
+    })
     const sdk = (await onlyBundle()).get('node_modules/@fnproject/fdk/i.js')
     expect(sdk?.text).toContain('globalThis.handled')
   })

@@ -4,11 +4,11 @@
  * one instance from one list to its neighbour and allocate nothing.
  */
 import { assert, type ErrorCode } from '../../errors.ts'
-import { InstanceList, type PoolInstance } from './instance.ts'
+import { InstanceList, type InstanceState } from './instance.ts'
 import { Estimate, expectedWaitMs, type Pressure, runSamplesMin, startMsDefault } from './scale.ts'
 import { Spread } from './spread.ts'
 
-export type InstanceId = number
+export type PoolInstance<C extends object> = InstanceState<Fleet<C>>
 
 export interface Demand {
   /** Names what an instance is made from; the same key always comes with the same demand. */
@@ -30,7 +30,7 @@ export interface FnStats {
   readonly starting: number
   readonly idle: number
   readonly busy: number
-  /** Those that are being resumed included. */
+  /** Paused instances, including those that are being resumed. */
   readonly paused: number
   /** Instances that only finish their last calls. */
   readonly doomed: number
@@ -85,12 +85,12 @@ export class Fleet<C extends object> {
   starting = 0
   ready = 0
   resuming = 0
-  /** Of those that start: how many wait for what has to be fetched first. */
+  /** Starting instances that wait for their image or bundle. */
   fetching = 0
   freeSlots = 0
   /** Memory of idle instances that may be evicted, as the pool last added it to its sum. */
   evictableMb = 0
-  /** Not later than when the first idle instance is to be paused; may be earlier. */
+  /** A lower bound on when the next idle instance is to be paused. */
   pauseDueMs = Number.POSITIVE_INFINITY
   /** When an arrival last made the pool look at scaling. */
   scaledAtMs = Number.NEGATIVE_INFINITY
@@ -108,10 +108,10 @@ export class Fleet<C extends object> {
   waiting = 0
   firstWaiter: Waiter<C> | undefined
   #lastWaiter: Waiter<C> | undefined
-  readonly #idle = new InstanceList<C>()
-  readonly #paused = new InstanceList<C>()
-  /** By number of running calls, 1 to concurrency - 1; made when first needed. */
-  readonly #partly: (InstanceList<C> | undefined)[] = []
+  readonly #idle = new InstanceList<Fleet<C>>()
+  readonly #paused = new InstanceList<Fleet<C>>()
+  /** Instances by their number of running calls, 1 to concurrency - 1; made on demand. */
+  readonly #partly: (InstanceList<Fleet<C>> | undefined)[] = []
   /** No list below the first index holds an instance, nor one above the second. */
   #partlyFrom = 1
   #partlyTo = 0
@@ -144,7 +144,7 @@ export class Fleet<C extends object> {
     return this.#idle.size
   }
 
-  /** Of the idle and the paused instances, the one that has been without calls for longest. */
+  /** The idle or paused instance that has been without calls for longest. */
   get oldestUnused(): PoolInstance<C> | undefined {
     return older(this.#idle.oldest, this.#paused.oldest)
   }
@@ -351,7 +351,7 @@ export class Fleet<C extends object> {
       this.#idle.insert(instance)
       this.pauseDueMs = Math.min(this.pauseDueMs, this.#pauseDueMsOf(instance))
     } else if (instance.running < concurrency) {
-      const list = this.#partly[instance.running] ?? new InstanceList<C>()
+      const list = this.#partly[instance.running] ?? new InstanceList<Fleet<C>>()
       this.#partly[instance.running] = list
       list.push(instance)
       if (instance.running < this.#partlyFrom) this.#partlyFrom = instance.running

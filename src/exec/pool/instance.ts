@@ -1,18 +1,20 @@
 /** One instance as the pool sees it, and the lists that instances hang in. */
 import { BlockWatch } from './blocking.ts'
-import type { Fleet, InstanceId } from './fleet.ts'
 import type { CpuReading } from './spread.ts'
+
+export type InstanceId = number
 
 export type InstancePhase = 'starting' | 'ready' | 'paused' | 'resuming' | 'doomed'
 
-export class PoolInstance<C extends object> {
+/** `F` is the type of its fleet. */
+export class InstanceState<F> {
   readonly id: InstanceId
-  readonly fleet: Fleet<C>
+  readonly fleet: F
   readonly memoryMb: number
   readonly startedMs: number
   /** `doomed` takes no further call and is stopped when its last one ends. */
   phase: InstancePhase = 'starting'
-  /** Its start waits for what has to be fetched first. */
+  /** The start waits for an image or a bundle. */
   isFetching = false
   running = 0
   readyMs = 0
@@ -25,18 +27,18 @@ export class PoolInstance<C extends object> {
    * old as this, which is what scaling wants to know, without a record per call.
    */
   progressMs = 0
-  /** Its CPU time when last looked at. */
+  /** The last reading of the instance's CPU time. */
   cpu: CpuReading | undefined
   /** A call computes on it, so it offers no slot. */
   isBlocked = false
   readonly blockWatch = new BlockWatch()
-  newer: PoolInstance<C> | undefined
-  older: PoolInstance<C> | undefined
+  newer: InstanceState<F> | undefined
+  older: InstanceState<F> | undefined
 
-  constructor(id: InstanceId, fleet: Fleet<C>, nowMs: number) {
+  constructor(id: InstanceId, fleet: F, memoryMb: number, nowMs: number) {
     this.id = id
     this.fleet = fleet
-    this.memoryMb = fleet.demand.memoryMb
+    this.memoryMb = memoryMb
     this.startedMs = nowMs
   }
 }
@@ -45,23 +47,23 @@ export class PoolInstance<C extends object> {
  * A list through the instances themselves, in the order in which they fell idle where that is what
  * they are: `newest` is taken first, `oldest` times out first.
  */
-export class InstanceList<C extends object> {
-  newest: PoolInstance<C> | undefined
-  oldest: PoolInstance<C> | undefined
+export class InstanceList<F> {
+  newest: InstanceState<F> | undefined
+  oldest: InstanceState<F> | undefined
   size = 0
 
-  push(instance: PoolInstance<C>): void {
+  push(instance: InstanceState<F>): void {
     this.#putAfter(this.newest, instance)
   }
 
   /** Where it belongs by when it fell idle; nearly always that is the end. */
-  insert(instance: PoolInstance<C>): void {
+  insert(instance: InstanceState<F>): void {
     let older = this.newest
     while (older !== undefined && older.idleSinceMs > instance.idleSinceMs) older = older.older
     this.#putAfter(older, instance)
   }
 
-  #putAfter(older: PoolInstance<C> | undefined, instance: PoolInstance<C>): void {
+  #putAfter(older: InstanceState<F> | undefined, instance: InstanceState<F>): void {
     const newer = older === undefined ? this.oldest : older.newer
     instance.newer = newer
     instance.older = older
@@ -72,7 +74,7 @@ export class InstanceList<C extends object> {
     this.size += 1
   }
 
-  remove(instance: PoolInstance<C>): void {
+  remove(instance: InstanceState<F>): void {
     if (instance.newer === undefined) this.newest = instance.older
     else instance.newer.older = instance.older
     if (instance.older === undefined) this.oldest = instance.newer

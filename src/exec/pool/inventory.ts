@@ -6,8 +6,8 @@
 import { assert, type ErrorCode } from '../../errors.ts'
 import { instancesPerCoreMax, suspectMs } from './blocking.ts'
 import { chooseVictims } from './eviction.ts'
-import type { Fleet, FnLoad, FnStats, InstanceId } from './fleet.ts'
-import { PoolInstance } from './instance.ts'
+import type { Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
+import { type InstanceId, InstanceState } from './instance.ts'
 import { shareBetween } from './spread.ts'
 
 export type StopReason = 'idle' | 'evicted' | 'retired' | 'unfit' | 'draining'
@@ -67,7 +67,7 @@ export interface Strain {
   readonly memoryMb: number
   /** How long the first call has waited whose function may have more instances, but gets none. */
   readonly waitMs: number
-  /** The same where there is no memory for one. */
+  /** Like `waitMs`, for functions that lack the memory for another instance. */
   readonly memoryWaitMs: number
   /** Calls that had no instance and no memory for one, since the start. */
   readonly refusedTotal: number
@@ -84,7 +84,7 @@ export class Inventory<C extends object> {
   /** Starts that count against their limit: those that fetch do not. */
   starting = 0
   isDraining = false
-  /** Not later than the next idle timeout or pause; may be earlier. */
+  /** A lower bound on the time of the next idle timeout or pause. */
   idleWakeMs = Number.POSITIVE_INFINITY
   readonly #instances = new Map<InstanceId, PoolInstance<C>>()
   #lastId = 0
@@ -167,7 +167,7 @@ export class Inventory<C extends object> {
 
   start(fleet: Fleet<C>, nowMs: number): void {
     this.#lastId += 1
-    const instance = new PoolInstance(this.#lastId, fleet, nowMs)
+    const instance = new InstanceState(this.#lastId, fleet, fleet.demand.memoryMb, nowMs)
     fleet.add(instance)
     this.#instances.set(instance.id, instance)
     this.memoryMb += instance.memoryMb

@@ -11,8 +11,8 @@
  */
 import { assert, type ErrorCode } from '../../errors.ts'
 import type { ThreadReading } from './blocking.ts'
-import { type Demand, Fleet, type FnLoad, type InstanceId, Waiter } from './fleet.ts'
-import type { PoolInstance } from './instance.ts'
+import { type Demand, Fleet, type FnLoad, type PoolInstance, Waiter } from './fleet.ts'
+import type { InstanceId } from './instance.ts'
 import {
   type Effect,
   Inventory,
@@ -22,7 +22,8 @@ import {
 } from './inventory.ts'
 import { backoffMs, backoffMsMax, wantsStart } from './scale.ts'
 
-export type { Demand, FnStats, InstanceId } from './fleet.ts'
+export type { Demand, FnStats } from './fleet.ts'
+export type { InstanceId } from './instance.ts'
 export type { Effect, StopReason } from './inventory.ts'
 
 export interface PoolLimits {
@@ -42,7 +43,7 @@ export type Placement = InstanceId | 'waiting' | 'busy' | 'too-large'
  * process, so that a growing backlog is met as fast as instances can come. */
 export const rescaleMs = 50
 
-/** Between two looks at scaling for arrivals of one function. */
+/** The least time between two scaling decisions that a function's arrivals cause. */
 const rescaleMsMin = 5
 
 const noEffects: readonly never[] = Object.freeze([])
@@ -53,16 +54,16 @@ export class Pool<C extends object> {
   readonly #waiters = new Map<C, Waiter<C>>()
   /** Functions with waiting calls. */
   readonly #hungry = new Set<Fleet<C>>()
-  /** Those of them that want an instance and found no memory, or too many starts under way. */
+  /** Functions that want an instance and found no memory, or too many starts under way. */
   readonly #blocked = new Set<Fleet<C>>()
   /** The least memory that a blocked function asks for, or less: a cheap reason not to look. */
   #blockedMbMin = Number.POSITIVE_INFINITY
   /** Functions with fewer instances than `instancesMin`. */
   readonly #short = new Set<Fleet<C>>()
-  /** Not later than the next moment when something is due; may be earlier. */
+  /** Lower bounds on when `tick` has work to do. */
   #shortWakeMs = Number.POSITIVE_INFINITY
   #waitWakeMs = Number.POSITIVE_INFINITY
-  /** Told from outside: whether the host's cores are busy. Slows growth beyond one per core. */
+  /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
   isSaturated = false
 
   constructor(limits: PoolLimits) {

@@ -43,10 +43,10 @@ export const stretchMax = 1.5
  * where nobody waits longer there is nothing to mend, and by then it shows if cores are full. */
 export const settleMs = 100
 
-/** The same where the host's cores have nothing left to give: one more instance takes its time
+/** The patience while the host's cores are saturated: one more instance takes its time
  * from the others, and helps only if its calls mostly wait. */
 export const saturatedPatienceMs = 10_000
-/** And then a call must have waited this long. Many callers of a quick function always wait a
+/** The least wait that counts while saturated. Many callers of a quick function always wait a
  * little for fnd itself, which more instances do not change. */
 export const saturatedWaitMs = 1000
 
@@ -65,7 +65,7 @@ export interface Pressure {
   readonly isSaturated: boolean
   /** Smoothed run time; undefined until `runSamplesMin` calls have ended. */
   readonly runMs: number | undefined
-  /** The same, sampled only while no more instances than cores were busy. */
+  /** Run time, sampled only while no more instances than cores were busy. */
   readonly runMsUncrowded: number | undefined
   /** Age of the oldest running call, or less; 0 where it was not looked up. */
   readonly oldestMs: number
@@ -109,7 +109,7 @@ export function wantsStart(p: Pressure): boolean {
   return true
 }
 
-/** Between failed starts; doubles from the least to the most, so that a broken function costs the
+/** The delay between failed starts doubles up to a limit, so that a broken function costs the
  * node no more than one start in five seconds. */
 export const backoffMsMin = 100
 export const backoffMsMax = 5000

@@ -143,7 +143,7 @@ function memoryOf(thread: number, address: bigint, bytes: number): Buffer | unde
       closeSync(fd)
     }
   } catch {
-    // It ended meanwhile, or fnd may not read it.
+    // The process ended meanwhile, or fnd may not read it.
     return undefined
   }
 }
@@ -181,7 +181,7 @@ function bindAnywhere(fd: number, family: number): number | undefined {
   return Buffer.from(address).readUInt16BE(2)
 }
 
-/** Whether somebody listens on this port of the network that the process is in. */
+/** Whether a socket listens on this port of the network that the process is in. */
 export function isListening(pid: number, port: number): boolean {
   const end = `:${port.toString(16).toUpperCase().padStart(4, '0')}`
   return ['tcp', 'tcp6'].some(table => {

@@ -250,7 +250,7 @@ export class Cell {
     return this.#binds?.ports.find(one => isListening(this.child.pid, one))
   }
 
-  /** It is up, and needs less to be looked after. */
+  /** The instance is ready, so it can be watched less closely. */
   calm(): void {
     this.#binds?.calm()
   }

@@ -50,13 +50,13 @@ export interface ProcessDriverOptions {
   readonly version: string
   readonly bundles: RunnableBundles
   readonly output: OutputSink
-  /** Told when spare workers cannot be had. */
+  /** Called when spare workers cannot be had. */
   readonly onSparesGivenUp: (detail: string) => void
   /** Confines less than the host allows; for tests and for `fnd run`. */
   readonly levelMax?: 'namespaces' | 'process'
 }
 
-/** For Bun, while it starts; the function's environment replaces it. */
+/** Bun's environment while it starts; the function's own replaces it. */
 const runtimeEnv = {
   BUN_BE_BUN: '1',
   BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0',
@@ -349,11 +349,11 @@ const workerEnv = {
   LANG: 'C.UTF-8',
 } as const
 
-/** Besides, for programs: where to listen, and that lines are to be written as they are printed. */
+/** The defaults for programs add a port, and unbuffered output for Python. */
 const programEnv = { ...workerEnv, PORT: '8080', PYTHONUNBUFFERED: '1' } as const
 
 /**
- * Besides, for modules: what the code of a deployment expects, and what makes `process.execPath` a
+ * The defaults for modules add what production code expects, and what makes `process.execPath` a
  * JavaScript runtime for the processes that it starts.
  */
 const moduleEnv = {

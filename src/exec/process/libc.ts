@@ -266,7 +266,7 @@ export const syscall: Syscall = (name, ...args) => {
 export class SyscallError extends Error {
   override readonly name = 'SyscallError'
   readonly errno: number
-  /** Of the calls of a script up to the one that failed. */
+  /** The results of a script's system calls, up to the one that failed. */
   readonly results: readonly number[]
 
   constructor(what: string, result: number, results: readonly number[] = []) {

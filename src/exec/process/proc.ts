@@ -7,7 +7,7 @@ import type { ThreadReading } from '../pool/blocking.ts'
 const pageSizeType = 6n
 let pageBytes = 0
 
-/** Of the kernel that runs: 4, 16 or 64 KiB. */
+/** The page size of the running kernel: 4, 16 or 64 KiB. */
 export function pageSize(): number {
   if (pageBytes > 0) return pageBytes
   const words = new BigUint64Array(new Uint8Array(auxiliaryVector()).buffer)
@@ -75,7 +75,7 @@ export function mainThread(pid: number): ThreadReading {
   return { isRunnable: fields[0] === 'R', cpuMs: msOf(fields.slice(11, 13)) }
 }
 
-/** As `namespaceBytes`, of the CPU time. */
+/** CPU time of all processes in the pid namespace whose first process is `pid`. */
 export function namespaceCpuMs(pid: number): number {
   const proc = `/proc/${pid}/root/proc`
   return pidsIn(proc).reduce((sum, each) => sum + usedCpuMs(proc, each), 0)
@@ -86,7 +86,7 @@ export function processCpuMs(pid: number): number {
   return usedCpuMs('/proc', pid)
 }
 
-/** Of all processes in the pid namespace whose first process is `pid`, through its own /proc. */
+/** Resident bytes of all processes in the pid namespace whose first process is `pid`. */
 export function namespaceBytes(pid: number): number {
   const proc = `/proc/${pid}/root/proc`
   return pidsIn(proc).reduce((sum, each) => sum + residentBytes(proc, each), 0)

@@ -96,7 +96,7 @@ export interface ChildSpec {
   /** Open `cgroup.procs` files that the child joins first. */
   readonly cgroupFds: readonly number[]
   readonly limits: ChildLimits
-  /** By which the child sends the descriptor of its `BindWatch`; -1 for none. */
+  /** The socket over which the child sends the descriptor of its `BindWatch`; -1 for none. */
   readonly bindsFd: number
   /** Used by level `namespaces` only. */
   readonly uid: number

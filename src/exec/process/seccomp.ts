@@ -50,7 +50,7 @@ const permissionDenied = 0x0005_0001
 const notImplemented = 0x0005_0026
 const allow = 0x7fff_0000
 const kill = 0x8000_0000
-/** The call waits until somebody else has decided on it. */
+/** The system call waits until the supervising process has decided on it. */
 const ask = 0x7fc0_0000
 
 const load = 0x20

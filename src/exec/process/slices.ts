@@ -18,7 +18,7 @@ const shortNs = 100_000n
 const lingerMs = 20
 /** The pool starts threads when it needs them. */
 const poolLookMs = 10_000
-/** As the runtime names them. */
+/** Thread names, as the runtime sets them. */
 const poolThread = /^Bun Pool/
 
 // uapi/linux/sched/types.h: struct sched_attr, as long as kernels with slices have it.
@@ -98,7 +98,7 @@ function isOfPool(id: string): boolean {
   try {
     return poolThread.test(readFileSync(`/proc/self/task/${id}/comm`, 'latin1'))
   } catch (cause) {
-    // It ended.
+    // The thread ended.
     if (isSystemError(cause)) return false
     throw cause
   }

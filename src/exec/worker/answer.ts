@@ -1,4 +1,4 @@
-/** Fn's http-stream contract seen from the function: requests in, answers out (fn-api.md §2.3). */
+/** Fn's http-stream contract seen from the function: requests in, answers out. */
 
 import { belowAddress } from '../../http/address.ts'
 
@@ -13,7 +13,7 @@ const textType = 'text/plain;charset=utf-8'
 
 type Body = string | ArrayBuffer | Blob | ReadableStream | null
 
-/** Of the connection between fnd and the worker, not of the answer. */
+/** Hop-by-hop headers, which belong to the connection between fnd and the worker. */
 const connectionHeaders = new Set([
   'connection',
   'keep-alive',
@@ -207,7 +207,7 @@ export async function inputFrom(request: Request): Promise<unknown> {
   return isText ? textOf(request, type) : new Uint8Array(await request.arrayBuffer())
 }
 
-/** In the charset that the request declares; UTF-8 where there is none, or none that exists. */
+/** The body in the declared charset; UTF-8 where that is absent or unknown. */
 export async function textOf(request: Request | Blob, type: string): Promise<string> {
   const [, charset = 'utf-8'] = /;\s*charset="?([^\s;"]+)/.exec(type) ?? []
   if (/^utf-?8$/.test(charset)) return request.text()

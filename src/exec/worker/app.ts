@@ -23,7 +23,7 @@ export function isAppFetch(call: unknown): boolean {
   return isAdapter || (isOfApp(text) && /\breq(?:uest)?\.method\b/.test(text))
 }
 
-/** With paths as they are at home: one that begins with `/t/` knows fnd's own addresses. */
+/** Whether the code routes by paths of its own; one that begins with `/t/` is fnd's. */
 function comparesPaths(text: string): boolean {
   if (/\bnew URLPattern\(|\bpathname\]/.test(text)) return true
   const whole = /(?:[!=]==?|\bcase|\bstartsWith\()\s*["'`]\/(?!t\/)/

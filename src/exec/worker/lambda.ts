@@ -44,12 +44,12 @@ export const awslambda = {
   },
 }
 
-/** For an export named `handler`, which others than Lambda give to `(req, res)`. */
+/** Whether an export named `handler` is for Lambda, and not `(req, res)`. */
 export function isLambdaHandler(call: unknown): call is LambdaHandler {
   return typeof call === 'function' && (streams in call || !isRequestListener(call))
 }
 
-/** For an export of any other name. */
+/** Whether an export of any other name looks like a Lambda handler. */
 export function takesEvent(call: unknown): call is LambdaHandler {
   return typeof call === 'function' && (streams in call || /^[^(]*\(_?event\b/.test(String(call)))
 }
@@ -75,7 +75,7 @@ export function lambdaCaller(
   }
 }
 
-/** By a promise, or by the callback of older handlers. */
+/** The handler's result, from its promise or from the callback of older handlers. */
 function returned(handler: LambdaHandler, event: unknown, context: object): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const callback: Callback = (error, value) => {

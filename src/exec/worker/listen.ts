@@ -31,7 +31,7 @@ export class Listening {
   readonly #begun = Promise.withResolvers<void>()
   #hasBegun = false
   #count = 0
-  /** That of the first server; undefined when all ports are taken for it. */
+  /** The port of the first server; while undefined, any port is intercepted. */
   #port: number | undefined
 
   constructor(options: ListeningOptions) {

@@ -182,7 +182,7 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   }
   await own.stop(true)
   if (form !== undefined) {
-    // It may listen by itself in a moment, when its database is there.
+    // The app may listen by itself in a moment, when its database is there.
     await Promise.race([listening.begun, idle(), Bun.sleep(settleMs)])
     if (!listening.hasBegun) await listening.serve(form)
   } else await untilListening(listening, cwd, manifest)

@@ -29,7 +29,7 @@ function installFetch(): void {
   globalThis.fetch = Object.assign(decoding, { preconnect: fetch.preconnect })
 }
 
-/** By then the runtime has asked for the ends of its own children. */
+/** A delay that lets the runtime reap its own children first. */
 const reapAfterMs = 200
 let isReaping = false
 
@@ -51,7 +51,7 @@ function endedChildren(): readonly number[] {
       const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
       return stat.slice(stat.lastIndexOf(')') + 2).startsWith('Z 1 ')
     } catch {
-      // It is gone.
+      // The process is gone.
       return false
     }
   })
