@@ -89,7 +89,10 @@ export function planOf(
 ): CallPlan<FnRoute> {
   checkInvokeKey(route, request.headers)
   const given = incomingHead(request.headers, headerPrefix)
-  const isAsync = route.fn.annotations[asyncSetting] === 'true'
+  // A browser needs the function's own answer to its preflight.
+  const isAsync =
+    route.fn.annotations[asyncSetting] === 'true' &&
+    !(request.method === 'OPTIONS' && request.headers.has('access-control-request-method'))
   const head = isAsync ? { ...given, isDetached: true } : given
   const method = `fn-intent: httprequest\r\nfn-http-method: ${request.method}\r\n`
   if (head.forwarded === undefined && parts.callers.isPlain) {

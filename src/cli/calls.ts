@@ -9,7 +9,15 @@ import { formatFields, formatTable } from './table.ts'
 
 const previewBytesMax = 400
 const exampleId = '01KD9T4M2E7QW3ZB8R5N00A1X4'
-const pathOf = (id: string) => `/fnd/v1/calls/${encodeURIComponent(id)}`
+const idPattern = /^[\dA-Z]{26}$/
+
+/** The path of a call that is given by its id or its `Location`. */
+function pathOf(call: string): string {
+  const id = call.replace(/^.*\/calls\/(\w+)\..*$/, '$1')
+  if (idPattern.test(id)) return `/fnd/v1/calls/${id}`
+  const hint = 'fnd calls lists them; redrive and drop take a function with --failed'
+  throw new CliError('usage', `${call} is not the id of a call`, { hint })
+}
 
 export function addCalls(program: Command, host: Host): void {
   const calls = program.command('calls').description('queued calls, and what became of them')
@@ -63,6 +71,8 @@ export async function fnQuery(
   { client }: Session,
   path: string | undefined,
 ): Promise<URLSearchParams> {
+  // Lists show a deleted function by its id.
+  if (path !== undefined && idPattern.test(path)) return new URLSearchParams({ fn_id: path })
   return new URLSearchParams(
     path === undefined ? {} : { fn_id: (await mustFn(client, path)).fn.id },
   )
@@ -73,6 +83,7 @@ async function list(
   path: string | undefined,
   options: { readonly failed?: true; readonly limit: number },
 ): Promise<void> {
+  if (path !== undefined && idPattern.test(path) && !options.failed) return show(session, path)
   const query = await fnQuery(session, path)
   query.set('state', options.failed ? 'failed' : 'all')
   const found: WireCall[] = []

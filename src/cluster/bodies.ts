@@ -47,9 +47,9 @@ export class BodyReplicator implements Disposable {
   }
 
   /** The caller bounds `chunks`. Rejects with `FndError`, such as `no-quorum`. */
-  async put(chunks: AsyncIterable<Uint8Array>): Promise<FileRef> {
+  async put(chunks: AsyncIterable<Uint8Array>, check?: (file: FileRef) => void): Promise<FileRef> {
     const { nodeId, bodies, conf } = this.#parts
-    const file = await bodies.put(chunks, Number.POSITIVE_INFINITY)
+    const file = await bodies.put(chunks, Number.POSITIVE_INFINITY, check)
     const round = new ReplicationRound(nodeId, conf(), timing)
     for (const node of round.others) void this.#send(round, node, file)
     await round.settled
@@ -112,7 +112,9 @@ export class BodyReplicator implements Disposable {
 
   #receive(hash: string, bytes: number, chunks: AsyncIterable<Uint8Array>): Promise<FileRef> {
     return this.#parts.bodies
-      .put(watched(chunks, timing.quorumMs, this.#closing.signal), bytes, hash)
+      .put(watched(chunks, timing.quorumMs, this.#closing.signal), bytes, file => {
+        if (file.hash !== hash) throw new FndError('bundle-hash-mismatch', { detail: hash })
+      })
       .catch(cause => Promise.reject(operational(cause)))
   }
 }

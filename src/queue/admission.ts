@@ -26,8 +26,13 @@ interface Lane {
   pending: Attempt | undefined
   movedMs: number
   admittedMs: number
+  /** Since when it has had attempts in the pool without a break. */
+  turnFromMs: number
 }
 
+/** The rest of the memory stays free for synchronous calls. */
+const queueShare = 0.75
+const turnMs = 2000
 const stalledMs = 500
 /** A pool that has started no instance for a waiting call by then is not going to. */
 const stuckMs = 2000
@@ -36,6 +41,8 @@ export class Admission {
   readonly #parts: AdmissionParts
   readonly #lanes = new Map<string, Lane>()
   readonly #laneOf = new Map<Attempt, Lane>()
+  /** The lane that found no memory for one instance. Others end their turns to let it in. */
+  #next: { readonly id: string; readonly neededMb: number; readonly untilMs: number } | undefined
   #isDue = false
 
   constructor(parts: AdmissionParts) {
@@ -51,6 +58,7 @@ export class Admission {
       pending: undefined,
       movedMs: 0,
       admittedMs: 0,
+      turnFromMs: 0,
     }
     this.#lanes.set(id, lane)
     this.#laneOf.set(attempt, lane)
@@ -77,15 +85,14 @@ export class Admission {
     for (const [id, lane] of this.#lanes) {
       const call = lane.pending?.waiting
       const load = here.loadOf(lane.route)
-      if (call && load && load.waiting > 1 && load.starting === 0) here.withdraw(call)
+      const isStuck = performance.now() - lane.admittedMs > stuckMs
+      if (call && load?.starting === 0 && (load.waiting > 1 || isStuck)) here.withdraw(call)
       this.#admit(lane)
       // A start is progress: calls that left now would start the function on other nodes too.
       if (load !== undefined && load.starting > 0) lane.movedMs = performance.now()
       if (performance.now() - lane.movedMs > stalledMs) {
         for (const attempt of lane.backlog.splice(0)) attempt.fail(new FndError('busy'))
       }
-      if (call && performance.now() - lane.admittedMs > stuckMs && load?.starting === 0)
-        here.withdraw(call)
       if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(id)
     }
   }
@@ -112,19 +119,27 @@ export class Admission {
     }
   }
 
-  /** Past its first instance a function takes at most half of the memory that other lanes leave. */
   #hasRoom(lane: Lane): boolean {
     const { here, memoryMb } = this.#parts
     if ((here.loadOf(lane.route)?.waiting ?? 0) > 0) return false
     const { size } = lane.admitted
-    if (size === 0) return true
+    const nowMs = performance.now()
+    const next = this.#next !== undefined && this.#next.untilMs > nowMs ? this.#next : undefined
+    if (size > 0 && next !== undefined && nowMs - lane.turnFromMs > turnMs) return false
     const neededMb = this.#memoryMbOf(lane, size + 1)
     if (neededMb === this.#memoryMbOf(lane, size)) return true
-    let leftMb = memoryMb
+    let othersMb = 0
     for (const other of this.#lanes.values()) {
-      if (other !== lane) leftMb -= this.#memoryMbOf(other, other.admitted.size)
+      if (other !== lane) othersMb += this.#memoryMbOf(other, other.admitted.size)
     }
-    return neededMb <= leftMb / 2
+    const fits = (mb: number) => othersMb === 0 || othersMb + mb <= memoryMb * queueShare
+    // Past its first instance a function takes at most half of what other lanes leave.
+    if (size > 0) return fits(neededMb) && neededMb <= (memoryMb - othersMb) / 2
+    lane.turnFromMs = nowMs
+    const id = routeId(lane.route)
+    if (next !== undefined && next.id !== id) return fits(neededMb) && !fits(next.neededMb)
+    this.#next = fits(neededMb) ? undefined : { id, neededMb, untilMs: nowMs + turnMs }
+    return fits(neededMb)
   }
 
   #memoryMbOf({ route }: Lane, calls: number): number {

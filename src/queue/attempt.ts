@@ -21,14 +21,16 @@ export interface AttemptParts {
   readonly contents: Contents
   /** Called once. Without a result the attempt did not begin, which is no failure. */
   readonly finished: (attempt: Attempt, result: AttemptResult | undefined) => void
+  /** Whether this node would know it, had the call ended elsewhere. */
+  readonly isCurrent: () => boolean
+  readonly hindered: (attempt: Attempt, reason: FndError) => void
   readonly began: (attempt: Attempt) => void
 }
 
+const ordinary: readonly ErrorCode[] = ['busy', 'call-moved', 'shutting-down']
 /** Refusals that say nothing about the call: it may run later, or elsewhere. */
 const passing: ReadonlySet<ErrorCode> = new Set([
-  'busy',
-  'call-moved',
-  'shutting-down',
+  ...ordinary,
   'bundle-unreachable',
   'peer-unreachable',
   'docker-unavailable',
@@ -104,7 +106,7 @@ export class Attempt implements CallAsker {
 
   begins(): boolean {
     this.waiting = undefined
-    if (this.#stop?.signal.aborted === true) return false
+    if (this.#stop?.signal.aborted === true || !this.#parts.isCurrent()) return false
     this.startedMs = Date.now()
     this.#parts.began(this)
     return true
@@ -116,9 +118,10 @@ export class Attempt implements CallAsker {
     this.#parts.contents.store(head, reply.body).then(
       answer => this.#parts.finished(this, { status, error, retryAfter, answer }),
       cause => {
-        if (!(cause instanceof FndError)) return this.fail(cause)
+        if (cause.fault === 'timed-out') return this.fail(new FndError('call-timeout'))
+        if (cause.code !== 'request-body-too-large') return this.fail(cause)
         // The work is done, and running it again would not make the response fit.
-        const reason = `The response was not kept: ${cause.message}`
+        const reason = `The response was not kept: ${cause.detail}`
         this.#parts.finished(this, { status, error: reason, retryAfter })
       },
     )
@@ -131,6 +134,7 @@ export class Attempt implements CallAsker {
   fail(error: Error): void {
     if (error instanceof AssertionError) throw error
     const isPassing = this.startedMs === 0 && error instanceof FndError && passing.has(error.code)
+    if (isPassing && !ordinary.includes(error.code)) this.#parts.hindered(this, error)
     this.#parts.finished(this, isPassing ? undefined : { status: 0, error: error.message })
   }
 

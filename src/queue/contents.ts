@@ -1,7 +1,7 @@
 /** Bodies of requests and responses: inline when they are short, else replicated files. */
 import type { BodyReplicator } from '../cluster/bodies.ts'
 import { FndError } from '../errors.ts'
-import type { Content } from '../store/queue/commands.ts'
+import type { Content, FileRef } from '../store/queue/commands.ts'
 import { inlineBytesMax } from '../store/queue/entry.ts'
 
 export const noBytes = new Uint8Array()
@@ -20,17 +20,21 @@ export class Contents {
     this.#freeBytes = freeBytes
   }
 
-  /** Throws `FndError` `request-too-large` or `disk-full`. */
+  /** Throws `FndError` `request-body-too-large` or `disk-full`. */
   mustFit(bytes: number): void {
     if (bytes > this.#bytesMax) {
       const detail = `a queued body has at most ${this.#bytesMax} bytes (FND_QUEUE_MAX_BODY)`
-      throw new FndError('request-too-large', { detail })
+      throw new FndError('request-body-too-large', { detail })
     }
     if (this.#freeBytes() < freeBytesMin + bytes) throw new FndError('disk-full')
   }
 
   /** A file is on a majority of the disks when this resolves. Rejects with `FndError`. */
-  async store(head: Uint8Array, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<Content> {
+  async store(
+    head: Uint8Array,
+    body: Uint8Array | AsyncIterable<Uint8Array>,
+    check?: (file: FileRef) => void,
+  ): Promise<Content> {
     const isWhole = body instanceof Uint8Array
     if (isWhole && body.length <= Math.min(inlineBytesMax, this.#bytesMax)) return { head, body }
     const rest = this.#bounded(isWhole ? [body] : body)
@@ -42,7 +46,7 @@ export class Contents {
       bytes += value.length
     }
     try {
-      return { head, body: noBytes, file: await this.#files.put(joined(first, rest)) }
+      return { head, body: noBytes, file: await this.#files.put(joined(first, rest), check) }
     } finally {
       await rest.return()
     }

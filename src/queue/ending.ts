@@ -3,7 +3,7 @@ import type { AttemptEnd, Content, NewCall } from '../store/queue/commands.ts'
 import type { Attempt, AttemptResult } from './attempt.ts'
 import { noBytes } from './contents.ts'
 import { deliveryLane, encodeHead, headerPairs } from './envelope.ts'
-import { isWebAddress, judge } from './policy.ts'
+import { isWebAddress, judge, type Policy } from './policy.ts'
 
 export interface EndingParts {
   readonly nodeId: number
@@ -37,11 +37,22 @@ export function endOf(parts: EndingParts, attempt: Attempt, result: AttemptResul
     followUps: [],
   }
   if (outcome === 'retry') return end
-  const owned =
-    outcome === 'done'
-      ? withFollowUp(parts, attempt, end, policy.onSuccess, answer)
-      : withFollowUp(parts, attempt, end, policy.onFailure, attempt.request)
-  return withFollowUp(parts, attempt, owned, attempt.envelope.callback, answer)
+  const passed = toDestination(parts, attempt, end)
+  return withFollowUp(parts, attempt, passed, attempt.envelope.callback, answer)
+}
+
+function toDestination(parts: EndingParts, attempt: Attempt, end: AttemptEnd): AttemptEnd {
+  const { policy, request } = attempt
+  if (end.outcome === 'failed') return withFollowUp(parts, attempt, end, policy.onFailure, request)
+  if (policy.onSuccess === undefined) return end
+  if (end.answer === undefined) return notPassedOn(end, policy, policy.onSuccess, 'no response')
+  return withFollowUp(parts, attempt, end, policy.onSuccess, end.answer)
+}
+
+/** The call counts as failed, so that its owner finds it and can run it again. */
+function notPassedOn(end: AttemptEnd, policy: Policy, to: string, why: string): AttemptEnd {
+  const error = `Not passed on to ${to}: ${why}. ${end.error}`.trim()
+  return { ...end, outcome: 'failed', keepMs: policy.keepFailedMs, error }
 }
 
 function retryAfterMsOf(text: string | undefined, nowMs: number): number | undefined {
@@ -61,12 +72,9 @@ function withFollowUp(
   const isUrl = isWebAddress(destination)
   const fnId = isUrl ? deliveryLane(row.fnId) : resolve(row.fnId, destination)
   const hops = (envelope.hops ?? 0) + 1
-  if (fnId === undefined || (hops > hopsMax && !isUrl)) {
-    // It counts as failed, so that the owner finds it and can run it again.
-    const why =
-      fnId === undefined ? 'there is no such function' : `a chain has ${hopsMax} steps at most`
-    const error = `Not passed on to ${destination}: ${why}. ${end.error}`.trim()
-    return { ...end, outcome: 'failed', keepMs: policy.keepFailedMs, error }
+  if (fnId === undefined) return notPassedOn(end, policy, destination, 'there is no such function')
+  if (hops > hopsMax && !isUrl) {
+    return notPassedOn(end, policy, destination, `a chain has ${hopsMax} steps at most`)
   }
   const headers = [
     ...headerPairs(content.head).filter(([name]) => /^content-(type|encoding)$/.test(name)),

@@ -31,6 +31,13 @@ export function decodeHead(head: Uint8Array): Envelope {
   return end <= 0 ? { lines } : { ...JSON.parse(text.slice(0, end)), lines }
 }
 
+const queueHeaders = /^(fn-http-h-)?fnd-(attempt|schedule|scheduled-at|source-[\w-]+): .*\r\n/gm
+
+/** A caller's header lines, without those by which the queue speaks to the function. */
+export function withoutQueueHeaders(lines: string): string {
+  return lines.replace(queueHeaders, '')
+}
+
 export function headerPairs(head: Uint8Array): [string, string][] {
   const { lines } = decodeHead(head)
   return Array.from(lines.matchAll(/([^:]+): ([^\r]*)\r\n/gy), ([, name = '', value = '']) => [

@@ -1,11 +1,11 @@
 /** Takes calls into the queue, on any node. Single calls that come together share an entry. */
 
 import { type ErrorCode, FndError } from '../errors.ts'
-import type { Content, KeepResult, NewCall, QueueLimit } from '../store/queue/commands.ts'
+import type { Content, FileRef, KeepResult, NewCall, QueueLimit } from '../store/queue/commands.ts'
 import type { Fn } from '../store/state/objects.ts'
 import type { QueueMetrics } from '../watch/queue-metrics.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
-import type { Contents } from './contents.ts'
+import { type Contents, noBytes } from './contents.ts'
 import { encodeHead, payloadOf } from './envelope.ts'
 import { policyOf } from './policy.ts'
 import type { LeaderPort, Receipt } from './ports.ts'
@@ -37,6 +37,7 @@ export interface IntakeParts {
   readonly leader: Pick<LeaderPort, 'commit'>
   readonly contents: Contents
   readonly newId: () => string
+  readonly preview: (call: NewCall) => KeepResult
   readonly metrics: QueueMetrics
 }
 
@@ -122,11 +123,11 @@ export class Intake {
   }
 
   async #callOf({ fn, routeId, lines, body, options }: Submission): Promise<NewCall> {
-    const { contents, newId } = this.#parts
+    const { contents, newId, preview } = this.#parts
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
     contents.mustFit(0)
-    const request = await contents.store(encodeHead(lines, { callback, routeId }), body)
-    return {
+    const head = encodeHead(lines, { callback, routeId })
+    const callOf = (request: Content): NewCall => ({
       id: newId(),
       fnId: fn.id,
       dueMs,
@@ -134,7 +135,13 @@ export class Intake {
       idempotency: key === undefined ? undefined : idempotencyOf(fn, key, lines, request),
       request,
       waitingMax: policyOf(fn.annotations).waitingMax,
+    })
+    // A file that the leader refuses would stay on all disks until it is collected.
+    const check = (file: FileRef) => {
+      const result = preview(callOf({ head, body: noBytes, file }))
+      if (!result.ok) throw this.#refusal(result.reason, '')
     }
+    return callOf(await contents.store(head, body, check))
   }
 
   async #keepSingles(batch: readonly Pending[]): Promise<void> {

@@ -30,7 +30,12 @@ export function scheduleFault(key: string, value: unknown): string | undefined {
     return 'must end in a name of letters, digits, - and _'
   }
   const { cron, zone = 'UTC', body: _, ...rest } = Object(value)
-  if (typeof cron !== 'string' || typeof zone !== 'string' || Object.keys(rest).length > 0) {
+  if (
+    typeof cron !== 'string' ||
+    cron.includes(':') ||
+    typeof zone !== 'string' ||
+    Object.keys(rest).length > 0
+  ) {
     return 'must be like {"cron": "0 7 * * 1-5", "zone": "Europe/Berlin", "body": "text"}'
   }
   try {

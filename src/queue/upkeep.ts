@@ -64,6 +64,17 @@ export class Upkeep implements Disposable {
   }
 
   warnings(): readonly Warning[] {
+    const { queue } = this.#parts
+    const queueMs = queue.isReadable ? queue.totals.nowMs : 0
+    const ahead = {
+      code: 'queue-clock-ahead',
+      message: `A leader's clock was ahead, at ${new Date(queueMs).toISOString()}`,
+      hint: 'set all clocks by NTP; until that time, delays of queued calls are cut short',
+    }
+    return [...this.#growing(), ...(queueMs > Date.now() + sampleEveryMs ? [ahead] : [])]
+  }
+
+  #growing(): readonly Warning[] {
     return this.#growth.growing().map(({ fnId, from, to }) => {
       const route = this.#parts.routeOf(fnId)
       const name = route === undefined ? fnId : `${route.app.name}/${route.fn.name}`

@@ -2,8 +2,10 @@
  * Runs the queued calls that a leader grants this node. A grant is held until some leader has
  * taken its report, so an attempt outlives the leader that gave it out.
  */
+
 import type { Freshness } from '../cluster/fresh.ts'
 import { FndError } from '../errors.ts'
+import type { Logger } from '../log.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -24,6 +26,7 @@ export interface WorkerParts extends AdmissionParts, EndingParts {
   readonly routeOf: (fnId: string) => FnRoute | undefined
   readonly policyOf: (fnId: string) => Policy
   readonly hasCallers: () => boolean
+  readonly log: Logger
   readonly isStopping: () => boolean
 }
 
@@ -34,6 +37,7 @@ interface Held {
 
 /** Well below the time after which a leader gives this node's calls to another. */
 const confirmedMsMax = lostAfterMs / 2
+const warnEveryMs = 60_000
 const reportRetryMs = 100
 const lastReportsMs = 2000
 
@@ -45,6 +49,8 @@ export class Worker implements WorkerPort, AsyncDisposable {
   readonly #reports = new Batcher<Report>(reports => this.#report(reports), reportBytes)
   #term = 0
   #confirmedMs = Number.NEGATIVE_INFINITY
+  #confirming: Promise<void> | undefined
+  #quietUntilMs = 0
   #isClosed = false
 
   constructor(parts: WorkerParts) {
@@ -53,10 +59,18 @@ export class Worker implements WorkerPort, AsyncDisposable {
     this.#attemptParts = {
       contents: parts.contents,
       finished: (attempt, result) => this.#finished(attempt, result),
+      isCurrent: () => this.#confirmedAgoMs <= confirmedMsMax,
+      hindered: ({ row }, { message: reason }) => {
+        if (performance.now() < this.#quietUntilMs) return
+        this.#quietUntilMs = performance.now() + warnEveryMs
+        parts.log.warn({ fn: row.fnId, reason }, 'queued calls cannot start on this node, and wait')
+      },
       began: attempt => this.#admission.began(attempt),
     }
-    parts.queue.onChange(({ endedIds }) => {
-      for (const id of endedIds) this.#stop(id)
+    parts.queue.onChange(({ endedIds, isReset }) => {
+      // A snapshot does not say which calls have ended in it.
+      const hasEnded = (id: string) => parts.queue.call(id)?.state !== 'waiting'
+      for (const id of isReset ? [...this.#held.keys()].filter(hasEnded) : endedIds) this.#stop(id)
     })
   }
 
@@ -83,6 +97,27 @@ export class Worker implements WorkerPort, AsyncDisposable {
 
   tick(): void {
     this.#admission.tick()
+    const isDue = this.#held.size > 0 && this.#confirmedAgoMs > confirmedMsMax / 2
+    // Without a leader it fails, and attempts go back instead of beginning.
+    if (isDue && this.#confirming === undefined) void Promise.allSettled([this.#confirm()])
+  }
+
+  get #confirmedAgoMs(): number {
+    return performance.now() - this.#confirmedMs
+  }
+
+  /** A node that was paused or cut off must not begin calls that have ended meanwhile. */
+  #confirm(): Promise<void> {
+    const askedMs = performance.now()
+    this.#confirming ??= this.#parts.fresh
+      .linear()
+      .then(() => {
+        this.#confirmedMs = askedMs
+      })
+      .finally(() => {
+        this.#confirming = undefined
+      })
+    return this.#confirming
   }
 
   /** Gives the last reports time to reach a leader, so that those calls do not run again. */
@@ -104,12 +139,7 @@ export class Worker implements WorkerPort, AsyncDisposable {
     let started = 0
     try {
       if (fresh.appliedIndex < index) await fresh.atLeast(index)
-      // A node that was paused or cut off must not run calls that have ended meanwhile.
-      while (performance.now() - this.#confirmedMs > confirmedMsMax) {
-        const askedMs = performance.now()
-        await fresh.linear()
-        this.#confirmedMs = askedMs
-      }
+      while (this.#confirmedAgoMs > confirmedMsMax) await this.#confirm()
       for (const grant of grants) {
         if (this.#holds(grant)) this.#startOne(grant)
         started += 1

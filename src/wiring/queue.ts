@@ -76,7 +76,11 @@ export function openQueue(parts: QueueNodeParts): QueueNode {
     }),
   )
   Object.assign(parts.handlers.calls, queueHandlers(worker, leadership))
-  const intake = new Intake({ ...shared, leader })
+  const intake = new Intake({
+    ...shared,
+    leader,
+    preview: call => queue.preview(call, config.queue),
+  })
   const scheduler = new Scheduler((fn, schedule, atMs) => intake.start(fn, schedule, atMs), log)
   for (const { fn } of routes.all()) scheduler.set(fn.id, fn)
   routes.onChange(({ fnId, after }) => {
@@ -112,7 +116,11 @@ function contentsOf({ config, cluster }: QueueNodeParts): Contents {
 
 /** In memory, because each 202 names nodes. */
 function nodesOf(store: Store) {
-  const read = () => new Map(store.state.nodes().map(({ id, name }) => [id, name]))
+  const read = () => {
+    const rows = store.state.nodes()
+    const isShared = (name: string) => rows.filter(row => row.name === name).length > 1
+    return new Map(rows.map(({ id, name }) => [id, isShared(name) ? `${name}#${id}` : name]))
+  }
   let names = read()
   store.onNodes(() => {
     names = read()

@@ -1,6 +1,6 @@
 /** The queue at the limits of the node: settings, memory and disk. */
 import { expect, test } from 'bun:test'
-import { rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Fnd, until } from './fnd.ts'
 import { detach, endOf, enqueue, Observer, stateOf } from './queued.ts'
@@ -34,6 +34,32 @@ test('a slow function leaves memory for others', async () => {
   const other = await fnd.deploy('other', hello)
   expect((await endOf(fnd, await enqueue(other.url))).state).toBe('done')
   expect(observer.heard).toHaveLength(2)
+  for (const name of ['second', 'third'])
+    await stateOf(fnd, await enqueue((await observer.deploy(fnd, name)).url, { hold: true }), 1)
+  expect((await fetch(other.url)).status).toBe(200)
+})
+
+test('functions that do not fit the memory together take turns', async () => {
+  using observer = new Observer()
+  await using fnd = await Fnd.start({ FND_MAX_TOTAL_MEMORY_BYTES: String(512 * 2 ** 20) })
+  const small = await observer.deploy(fnd, 'small', { concurrency: 1 })
+  const large = await fnd.deploy('large', hello, { memory: 400 })
+  await detach(`${small.invokeUrl}/batch`, '{"body":{"sleep":200}}\n'.repeat(1000))
+  await until(() => observer.heard.length > 0)
+  expect((await endOf(fnd, await enqueue(large.url))).state).toBe('done')
+  const { length } = observer.heard
+  await until(() => observer.heard.length > length)
+})
+
+test('a refused call leaves no file, and costs nobody a result', async () => {
+  await using fnd = await Fnd.start({ FND_QUEUE_MAX_BYTES: '10000' })
+  const { url } = await fnd.deploy('f', hello)
+  const call = await enqueue(url)
+  await endOf(fnd, call)
+  for (const bytes of [20_000, 200_000])
+    expect((await detach(url, 'x'.repeat(bytes))).status).toBe(429)
+  expect(readdirSync(join(fnd.dataDir, 'bodies'), { recursive: true })).toEqual(['drafts'])
+  expect((await stateOf(fnd, call)).state).toBe('done')
 })
 
 test('a disk that is nearly full takes no calls, and still records ends', async () => {

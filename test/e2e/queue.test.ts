@@ -35,7 +35,10 @@ describe('a caller', () => {
       ['x-own', 'yes'],
     ]
     const order = { statuses: [201], headers }
-    const { id, body, location } = await enqueue(fn[way], order, { 'x-given': 'ä' })
+    const { id, body, location } = await enqueue(fn[way], order, {
+      'x-given': 'ä',
+      'fnd-attempt': '9',
+    })
     expect(body).toMatchObject({
       index: expect.any(Number),
       term: expect.any(Number),
@@ -55,6 +58,9 @@ describe('a caller', () => {
   test('need not ask when the function is async', async () => {
     const { url, invokeUrl } = await observer.deploy(fnd, 'always', { async: true })
     expect([await statusOf(url), await statusOf(invokeUrl, 'POST')]).toEqual([202, 200])
+    const headers = { 'access-control-request-method': 'POST' }
+    expect((await fetch(url, { method: 'OPTIONS', headers })).status).toBe(200)
+    expect((await detach(url, '', { 'sec-websocket-key': 'a' })).status).toBe(400)
   })
 
   test('has access to its own call only', async () => {
@@ -150,6 +156,7 @@ describe('a caller', () => {
     ['Fnd-Delay', 'soon', 400],
     ['Fnd-Delay', '400d', 400],
     ['Fnd-Not-Before', '2027-01-01 07:00', 400],
+    ['Fnd-Not-Before', '2026-02-31T07:00:00Z', 400],
     ['Fnd-Key', 'k'.repeat(257), 400],
     ['Fnd-Callback', 'file:///etc', 400],
     ['Fnd-Callback', 'http://127.0.0.1:1/', 403],
@@ -171,6 +178,20 @@ describe('a caller', () => {
       '429 5',
     ])
     expect(await listOf(small)).toHaveLength(2)
+  })
+
+  test('has JSON of a batch passed on as it was written', async () => {
+    for (const body of [
+      '[12345678901234567890, {"body": "\\"},"}]',
+      '['.repeat(50_000) + ']'.repeat(50_000),
+    ]) {
+      const accepted = await detach(
+        `${fn.invokeUrl}/batch`,
+        ` {"key":"a:,", "body": ${body} ,"delay":0}`,
+      )
+      const { calls } = (await accepted.json()) as { calls: [{ location: string }] }
+      expect(await (await fetch(`${calls[0].location}/response?wait=30`)).text()).toBe(body)
+    }
   })
 
   test('hands over a batch, all or none', async () => {
@@ -285,6 +306,7 @@ describe('the end of a call', () => {
       'on-success': 'job',
       'on-failure': 'e2e/job',
     })
+    expect((await run(url, { repeat: 100_000 })).state).toBe('failed')
     const good = await enqueue(url, 'well')
     const bad = await enqueue(url, { statuses: [400], repeat: 0 })
     expect(await observer.hears(1, good.id, source)).toMatchObject([
@@ -372,6 +394,7 @@ describe('the command line', () => {
     expect((await cli(fnd, 'calls', 'result', id)).exitCode).toBe(1)
     expect(await out('calls', '--failed')).toMatch(new RegExp(`${id} +e2e/mail +failed .* 1 .*500`))
     expect(await out('calls', 'show', id)).toContain(input)
+    expect(await out('calls', id)).toContain(input)
     expect(await out('calls', 'input', id)).toBe(input)
     expect(await out('calls', 'redrive', '--failed', 'e2e/mail')).toBe('1 call enqueued again')
     expect(await out('calls', 'result', id)).toBe(input)

@@ -16,4 +16,6 @@ test('a queue that grows for ten minutes is named; a burst and delayed calls are
   expect(upkeep.warnings().map(one => one.message)).toEqual([
     'The queue of shop/slow has grown for ten minutes, from 2 to 22 calls',
   ])
+  queue.apply({ type: 'sweep', atMs: Date.now() + 3_600_000 })
+  expect(upkeep.warnings()[1]?.code).toBe('queue-clock-ahead')
 })

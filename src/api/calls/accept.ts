@@ -1,7 +1,9 @@
 /** From a request to a queued call and its 202. */
+
 import { timingSafeEqual } from 'node:crypto'
 import { FndError } from '../../errors.ts'
 import type { Contents } from '../../queue/contents.ts'
+import { withoutQueueHeaders } from '../../queue/envelope.ts'
 import type { Accepted, Intake } from '../../queue/intake.ts'
 import type { Fn } from '../../store/state/objects.ts'
 import type { FnRoute } from '../../store/state/state.ts'
@@ -10,7 +12,7 @@ import { bodyChunks, readText } from '../body.ts'
 import type { Callers } from '../forwarded.ts'
 import { baseOf } from '../url.ts'
 import { batchBytesMax, parseBatch } from './batch.ts'
-import { type OptionName, optionHeaders, readOptions } from './options.ts'
+import { invalidField, type OptionName, optionHeaders, readOptions } from './options.ts'
 
 export interface AcceptorParts {
   readonly intake: Intake
@@ -39,6 +41,7 @@ export class Acceptor {
   /** Rejects with `FndError`. */
   async one(request: Request, { route, prelude, head }: CallPlan<FnRoute>): Promise<Response> {
     const { intake, contents, callbackHosts } = this.#parts
+    if (request.headers.has('sec-websocket-key')) throw invalidField('Upgrade', 'cannot be queued')
     const source = {
       value: (name: OptionName) => request.headers.get(headerOf(name)),
       field: headerOf,
@@ -50,7 +53,7 @@ export class Acceptor {
     const accepted = await intake.submit({
       fn: route.fn,
       routeId: route.id,
-      lines: prelude + head.lines,
+      lines: prelude + withoutQueueHeaders(head.lines),
       body,
       options,
     })

@@ -1,6 +1,6 @@
 /** A batch of calls as NDJSON. Pure. */
 import { FndError } from '../../errors.ts'
-import { payloadOf } from '../../queue/envelope.ts'
+import { payloadOf, withoutQueueHeaders } from '../../queue/envelope.ts'
 import type { Submission } from '../../queue/intake.ts'
 import { callsMax } from '../../store/queue/entry.ts'
 import type { Fn } from '../../store/state/objects.ts'
@@ -40,7 +40,7 @@ function submissionFrom(line: string, where: string, context: BatchContext): Sub
   if (unknown !== undefined) {
     throw invalidField(`${where}: ${unknown.slice(0, 64)}`, `is none of ${fields.join(', ')}`)
   }
-  const { type, body } = bodyFrom(given, where)
+  const { type, body } = bodyFrom(given, line, where)
   const options = readOptions(
     {
       value(name) {
@@ -64,20 +64,46 @@ function objectFrom(line: string, where: string): Record<string, unknown> {
   }
 }
 
-function bodyFrom({ body, body_base64: encoded }: Record<string, unknown>, where: string) {
-  if (encoded === undefined) return payloadOf(body)
+function bodyFrom(
+  { body, body_base64: encoded }: Record<string, unknown>,
+  line: string,
+  where: string,
+) {
+  if (encoded === undefined) {
+    if (body === undefined || typeof body === 'string') return payloadOf(body)
+    return { type: 'application/json', body: Buffer.from(bodySource(line)) }
+  }
   if (body !== undefined || typeof encoded !== 'string' || !/^[\w+/-]*={0,2}$/.test(encoded)) {
     throw invalidField(`${where}: body_base64`, 'must be Base64, and stand in place of body')
   }
   return { type: 'application/octet-stream', body: Buffer.from(encoded, 'base64') }
 }
 
+/** The text of `body` in a valid line. Written anew, it would lose digits of long numbers. */
+function bodySource(line: string): string {
+  let source = ''
+  for (let at = 0, depth = 0, key = 0, value = 0; at < line.length; at++) {
+    const char = line[at]
+    if (char === '"') {
+      for (at++; line[at] !== '"'; at++) if (line[at] === '\\') at++
+    } else if (depth === 1 && char === ':') value = at + 1
+    else if (depth === 1 && (char === ',' || char === '}')) {
+      if (JSON.parse(line.slice(key, value - 1)) === 'body') source = line.slice(value, at)
+      key = at + 1
+    } else if (char === '{' || char === '[') {
+      if (depth++ === 0) key = at + 1
+    } else if (char === '}' || char === ']') depth--
+  }
+  return source.trim()
+}
+
 function linesFrom(given: unknown, type: string, field: string): string {
   if (given === undefined) return `content-type: ${type}\r\n`
   try {
+    if (Object.values(Object(given)).some(value => typeof value === 'object')) throw new TypeError()
     const headers = new Headers(given as Record<string, string>)
     if (!headers.has('content-type')) headers.set('content-type', type)
-    const { lines } = incomingHead(headers, '')
+    const lines = withoutQueueHeaders(incomingHead(headers, '').lines)
     if (lines.length <= headBytesMax && !/[^\t\r\n -~\x80-\xff]/.test(lines)) return lines
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause

@@ -56,10 +56,16 @@ function dueMsFrom(source: OptionSource, nowMs: number): number {
   const dueMs = delayMs === 0 ? 0 : nowMs + delayMs
   const time = source.value('not_before') ?? undefined
   if (time === undefined) return dueMs
-  const timeMs = typeof time === 'string' && timePattern.test(time) ? Date.parse(time) : Number.NaN
+  const timeMs = typeof time === 'string' && isTime(time) ? Date.parse(time) : Number.NaN
   if (timeMs <= nowMs + delayMsMax) return Math.max(dueMs, timeMs)
   const rule = 'must be a date with a zone, such as 2027-01-31T07:00:00Z, up to a year ahead'
   throw invalidField(source.field('not_before'), rule)
+}
+
+/** `Date.parse` alone takes 31 February for a day in March. */
+function isTime(text: string): boolean {
+  const [day] = /^\d{4}-\d\d-\d\d/.exec(text) ?? []
+  return timePattern.test(text) && (day === undefined || new Date(day).toJSON()?.startsWith(day))
 }
 
 function keyFrom(source: OptionSource, name: OptionName): string | undefined {

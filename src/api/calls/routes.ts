@@ -109,8 +109,6 @@ export function batchApi(parts: CallsApiParts) {
 
 export function callsAdminApi(parts: CallsApiParts) {
   const { calls } = parts
-  const fnIdsFrom = (fnId?: string) =>
-    fnId === undefined ? undefined : [mustRoute(parts, fnId).fn.id]
   const changeFailed = async (type: 'redrive' | 'drop', fnId?: string) =>
     jsonResponse({ count: await calls.changeFailed(type, fnIdsFrom(fnId)) })
   const listQuery = t.Object({
@@ -161,6 +159,13 @@ export function callsAdminApi(parts: CallsApiParts) {
       query: t.Object(ofFunction),
       ...described('Forget all failed calls', 200),
     })
+}
+
+/** The function may have been deleted, and still have failed calls. */
+function fnIdsFrom(fnId: string | undefined): string[] | undefined {
+  if (fnId === undefined) return undefined
+  if (/^\w{26}$/.test(fnId)) return [fnId]
+  throw invalidField('fn_id', 'must be the id of a function')
 }
 
 function waitMsFrom(text = '0'): number {

@@ -45,7 +45,7 @@ function resultOf(work: Work, command: QueueCommand): QueueResult {
       return keep(work, command.calls, command.limits)
     case 'end':
       work.makeRoom(0, command.limits)
-      return command.ends.map(end => endAttempt(work, end))
+      return command.ends.map(end => endAttempt(work, end, command.limits))
     case 'cancel':
       return command.ids.map(id => cancel(work, id, command.keepMs))
     case 'redrive':
@@ -60,16 +60,27 @@ function resultOf(work: Work, command: QueueCommand): QueueResult {
 // Keeping calls.
 
 function keep(work: Work, given: readonly NewCall[], limits: Limits): KeepResult {
-  let bytes = 0
-  for (const { request } of given) bytes += bytesOf(request)
-  work.makeRoom(bytes, limits)
   const plan = planFor(work, given, limits)
   if (!plan.ok) return plan
+  let bytes = 0
+  for (const [at, { request }] of given.entries())
+    if (plan.calls[at]?.isNew) bytes += bytesOf(request)
+  work.makeRoom(bytes, limits)
   for (const [at, kept] of plan.calls.entries()) {
     const call = given[at]
     if (kept.isNew && call !== undefined) keepOne(work, call)
   }
   return plan
+}
+
+/** What keeping a call would come to. Changes nothing. */
+export function preview(
+  rows: Pick<QueueRows, 'get'>,
+  call: NewCall,
+  limits: Limits,
+  atMs: number,
+): KeepResult {
+  return planFor(new Work(rows as QueueRows, atMs), [call], limits)
 }
 
 /** What would come of them, one after the other, without doing any of it. */
@@ -114,7 +125,7 @@ class Planned {
     if (waiting > call.waitingMax) return 'function-full'
     if (totals.waiting + this.#ids.size >= this.#limits.waitingMax) return 'queue-full'
     this.#bytes += bytesOf(request)
-    if (totals.bytes + this.#bytes > this.#limits.bytesMax) return 'bytes-full'
+    if (totals.bytes - totals.doneBytes + this.#bytes > this.#limits.bytesMax) return 'bytes-full'
     if (idempotency !== undefined) {
       const isFull = totals.idempotencyKeys + this.#keys.size >= this.#limits.idempotencyMax
       if (isFull) return 'idempotency-full'
@@ -155,7 +166,7 @@ function bytesOf({ head, body, file }: NewCall['request']): number {
 
 // Ends.
 
-function endAttempt(work: Work, end: AttemptEnd): ChangeResult {
+function endAttempt(work: Work, end: AttemptEnd, limits: Limits): ChangeResult {
   const row = work.rows.get(calls, end.id)
   if (row === undefined) return 'unknown'
   if (isEnded(row)) return 'ended'
@@ -171,7 +182,10 @@ function endAttempt(work: Work, end: AttemptEnd): ChangeResult {
     work.rows.put(calls, end.id, work.offer(end.id, next))
     return 'ok'
   }
-  work.end(end.id, { ...row, attempts }, end.outcome, end.keepMs, end.answer)
+  // Nothing evicts failed calls, so their responses are kept only while half of the room is free.
+  const isTight = work.totals.bytes - work.totals.doneBytes > limits.bytesMax / 2
+  const answer = end.outcome === 'failed' && isTight ? undefined : end.answer
+  work.end(end.id, { ...row, attempts }, end.outcome, end.keepMs, answer)
   for (const call of end.followUps) {
     if (work.rows.get(calls, call.id) === undefined) keepOne(work, call)
   }

@@ -29,20 +29,18 @@ export class Bodies {
   }
 
   /**
-   * Keeps what `stream` yields. Rejects with `FndError` `request-too-large`, `disk-full`, or, when
-   * another hash was expected, `snapshot-invalid`.
+   * Keeps what `stream` yields. Rejects with `FndError` `request-too-large`, `disk-full`, or
+   * what `check` throws; then no file stays.
    */
   async put(
     stream: AsyncIterable<Uint8Array>,
     bytesMax: number,
-    expected?: string,
+    check?: (file: FileRef) => void,
   ): Promise<FileRef> {
     const draft = join(this.#drafts, randomBytes(12).toString('hex'))
     try {
       const ref = await written(stream, draft, bytesMax)
-      if (expected !== undefined && ref.hash !== expected) {
-        throw new FndError('snapshot-invalid', { detail: `${expected} came as ${ref.hash}` })
-      }
+      check?.(ref)
       renameSync(draft, join(this.#dir, ref.hash))
       await fsyncDir(this.#dir)
       return ref

@@ -1,8 +1,17 @@
 /** The durable queue as the rest of fnd uses it: what it holds (reads.ts), and how to change it. */
+
 import { FndError } from '../../errors.ts'
 import type { Group } from '../../raft/group.ts'
+import { preview } from './apply.ts'
 import type { Bodies } from './bodies.ts'
-import type { NewCall, QueueChanges, QueueCommand, QueueResult } from './commands.ts'
+import type {
+  KeepResult,
+  Limits,
+  NewCall,
+  QueueChanges,
+  QueueCommand,
+  QueueResult,
+} from './commands.ts'
 import type { QueueDb } from './db.ts'
 import { callsMax, encodeEntry, queueVersion } from './entry.ts'
 import { QueueReads } from './reads.ts'
@@ -39,6 +48,11 @@ export class Queue extends QueueReads {
   /** Of the file that all is in. */
   get fileBytes(): number {
     return this.#parts.fileBytes()
+  }
+
+  /** What keeping a call would come to, by this replica. */
+  preview(call: NewCall, limits: Limits): KeepResult {
+    return preview(this.#parts.db.rows, call, limits, Date.now())
   }
 
   get isReadable(): boolean {

@@ -91,6 +91,8 @@ export interface Totals {
   /** Calls that ended well, or were cancelled. */
   readonly done: number
   readonly bytes: number
+  /** The part of `bytes` that such calls take, and give up for new ones. */
+  readonly doneBytes: number
   readonly idempotencyKeys: number
   /** Nothing is too old before this time. */
   readonly sweepMs: number
@@ -103,6 +105,7 @@ export const noTotals: Totals = {
   failed: 0,
   done: 0,
   bytes: 0,
+  doneBytes: 0,
   idempotencyKeys: 0,
   sweepMs: Number.MAX_SAFE_INTEGER,
 }
@@ -186,6 +189,7 @@ export const files: Table<FileRow> = numbersTable('x', ['count', 'bytes'])
 export const totals: Table<Totals> = numbersTable('t', [
   ...(['nowMs', 'lastSeq', 'waiting', 'failed', 'done', 'bytes', 'idempotencyKeys'] as const),
   'sweepMs',
+  'doneBytes',
 ])
 
 export const idempotencyKeys: Table<IdempotencyRow> = {

@@ -112,6 +112,7 @@ export class Work {
       this.rows.put(expiring, untilKey(untilMs, id), calls.letter + id)
     } else {
       this.#totals.done += 1
+      this.#totals.doneBytes += bytes
       this.rows.put(finished, untilKey(untilMs, id), id)
     }
     this.#totals.sweepMs = Math.min(this.#totals.sweepMs, untilMs)
@@ -128,6 +129,7 @@ export class Work {
       this.rows.remove(expiring, untilKey(row.untilMs, id))
     } else {
       this.#totals.done -= 1
+      this.#totals.doneBytes -= row.bytes
       this.rows.remove(finished, untilKey(row.untilMs, id))
     }
     this.#count(row.fnId, 0, row.state === 'failed' ? -1 : 0, -answerBytes)

@@ -22,7 +22,7 @@ test('a body is kept under its hash, once', async () => {
   const bodies = new Bodies(dir.path, () => false)
   expect(bodies.keep(hash)).toBe(false)
   expect(await bodies.put(inPieces(), 100)).toEqual({ hash, bytes: content.length })
-  expect(await bodies.put(inPieces(), 100, hash)).toEqual({ hash, bytes: content.length })
+  expect(await bodies.put(inPieces(), 100)).toEqual({ hash, bytes: content.length })
   expect(await textOf(bodies)).toBe('a long body')
   expect([bodies.keep(hash), bodies.sizeOf(hash)]).toEqual([true, content.length])
   expect(bodies.sizeOf('../lock.db')).toBeUndefined()
@@ -32,10 +32,10 @@ test('one that is too long, or another than expected, leaves nothing', async () 
   using dir = temporaryDir()
   const bodies = new Bodies(dir.path, () => false)
   await expect(bodies.put(inPieces(), 5)).rejects.toMatchObject({ code: 'request-too-large' })
-  const other = '0'.repeat(64)
-  await expect(bodies.put(inPieces(), 100, other)).rejects.toMatchObject({
-    code: 'snapshot-invalid',
-  })
+  const refuse = () => {
+    throw new Error('refused')
+  }
+  await expect(bodies.put(inPieces(), 100, refuse)).rejects.toThrow('refused')
   expect(readdirSync(dir.path, { recursive: true })).toEqual(['drafts'])
 })
 

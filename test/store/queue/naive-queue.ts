@@ -38,6 +38,13 @@ export class NaiveQueue {
     )
   }
 
+  /** Bytes that cannot be evicted. */
+  get #firmBytes(): number {
+    const firm = new NaiveQueue()
+    firm.calls = this.calls.filter(call => isOpen(call) || call.state === 'failed')
+    return firm.bytes
+  }
+
   /** Hashes of those that calls need. */
   get files(): string[] {
     const all = this.calls.flatMap(({ given, answer }) => [given.request.file, answer?.file])
@@ -61,7 +68,7 @@ export class NaiveQueue {
         return this.#keep(command.calls, command.limits)
       case 'end':
         this.#makeRoom(0, command.limits)
-        return command.ends.map(end => this.#end(end))
+        return command.ends.map(end => this.#end(end, command.limits))
       case 'cancel':
         return command.ids.map(id =>
           this.#change(id, isOpen, 'ended', call =>
@@ -85,10 +92,9 @@ export class NaiveQueue {
   }
 
   #keep(given: readonly NewCall[], limits: Limits): KeepResult {
-    const bytes = given.reduce((sum, call) => sum + bytesOf(call), 0)
-    this.#makeRoom(bytes, limits)
     const before = { calls: this.calls, keys: this.keys, seq: this.#lastSeq }
-    const room = limits.bytesMax - this.bytes
+    const room = limits.bytesMax - this.#firmBytes
+    const bytesBefore = this.bytes
     this.calls = [...this.calls]
     this.keys = [...this.keys]
     const kept: Kept[] = []
@@ -104,6 +110,7 @@ export class NaiveQueue {
       if (found.isNew) added += bytesOf(call)
       kept.push(found)
     }
+    this.#makeRoom(bytesBefore + added - this.bytes, limits)
     return { ok: true, calls: kept }
   }
 
@@ -154,7 +161,7 @@ export class NaiveQueue {
     }
   }
 
-  #end(end: AttemptEnd): ChangeResult {
+  #end(end: AttemptEnd, limits: Limits): ChangeResult {
     return this.#change(end.id, isOpen, 'ended', call => {
       if (call.state === 'held' || call.attempt !== end.attempt) return 'stale'
       if (end.outcome === 'retry' || end.outcome === 'lost') {
@@ -162,7 +169,7 @@ export class NaiveQueue {
         call.dueMs = Math.max(end.dueMs, this.nowMs)
         return 'ok'
       }
-      call.answer = end.answer
+      if (end.outcome === 'done' || this.#firmBytes <= limits.bytesMax / 2) call.answer = end.answer
       this.#finish(call, end.outcome, end.keepMs)
       for (const next of end.followUps) this.#keepOne({ ...next, waitingMax: 1e9 }, noLimits, 1e9)
       return 'ok'
