@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fnd } from '../e2e/fnd.ts'
+import { spawnCli } from '../cli/run-cli.ts'
+import { Fnd, until } from '../e2e/fnd.ts'
 import { says, utf16, Workspace } from './workspace.ts'
 
 const fnd = new Fnd()
@@ -98,6 +99,16 @@ test('addresses are swapped in one step, and only --prune removes', async () => 
   expect(await work.get('/', { headers: { host: 'p.example' } })).toBe('a undefined')
   work.write({ 'app.yaml': 'name: p' })
   expect(await work.fails('deploy --prune')).toContain('would remove all')
+})
+
+test('--watch follows func.yaml, and an address that the file does not name stays', async () => {
+  using work = new Workspace(fnd, { 'w/func.yaml': '', 'w/func.ts': says('w', 'K') })
+  const { url } = await work.json('deploy w --path /there')
+  await using _watcher = spawnCli(['deploy', 'w', '--watch'], { server: fnd, cwd: work.dir })
+  for (const value of ['1', '2']) {
+    work.write({ 'w/func.yaml': `config: { K: ${value} }` })
+    await until(async () => (await work.get(url)) === `w ${value}`, 'it is deployed', 30_000)
+  }
 })
 
 test('values stay as they are written, and anchors merge', async () => {

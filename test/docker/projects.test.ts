@@ -52,6 +52,19 @@ entrypoint: /bin/sh func.sh\nbuild: [cp source.sh func.sh]`,
   expect(await work.fails('deploy own', { env: { PATH: '/none' } })).toContain('neither docker')
 })
 
+test('what the build image installs arrives in the run image', async () => {
+  using work = new Workspace(fnd, {
+    // A stand-in for pip, so that no package index is needed.
+    'tools/Dockerfile': 'FROM busybox:1\nCOPY pip3 /bin/',
+    'tools/pip3': '#!/bin/sh\nmkdir $3 && cat $5 > $3/installed',
+    'py/func.yaml': `runtime: python\nformat: default\nentrypoint: /bin/cat /python/installed
+build: ["chmod +x ../tools/pip3", "docker build --tag tools:1 ../tools"]
+build_image: tools:1\nrun_image: busybox:1`,
+    'py/requirements.txt': 'fdk',
+  })
+  expect(await work.get((await work.json('deploy py', { env })).url)).toBe('fdk')
+})
+
 test('--push brings the image into the registry', async () => {
   const registry = await Registry.start({ address: daemon.gateway ?? '' })
   try {

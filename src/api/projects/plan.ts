@@ -139,7 +139,7 @@ export class Plan {
 
   #planTriggers(fn: Fn, input: ProjectFn, isApp: boolean | undefined): void {
     const stored = this.#triggersOf(fn)
-    const wanted = input.triggers ?? [defaultTrigger(input, stored, isApp)]
+    const wanted = input.triggers ?? defaultTriggers(input, stored, isApp, this.#input.prune)
     mustDiffer(wanted, 'triggers')
     const unnamed = new Set(stored.filter(old => !wanted.some(({ name }) => name === old.name)))
     for (const trigger of wanted) {
@@ -209,18 +209,20 @@ export class Plan {
   }
 }
 
-function defaultTrigger(
+/** A function that names no address keeps those that it has, unless it is pruned. */
+function defaultTriggers(
   input: ProjectFn,
   stored: readonly Trigger[],
   isApp: boolean | undefined,
-): ProjectTrigger {
+  isPruned = false,
+): ProjectTrigger[] {
   const name = input.name.replace(/[^\w-]/g, '-')
   const old = stored.find(one => one.name === name)
-  const source = covering(
-    input.source ?? `/${input.name}`,
-    isApp ?? old?.source.endsWith('/*') ?? false,
-  )
-  return { name, source, annotations: input.host ? { [hostSetting]: input.host } : {} }
+  const kept = isPruned || input.source !== undefined ? undefined : (old ?? stored[0])
+  const isPrefix = isApp ?? old?.source.endsWith('/*') ?? false
+  const source = covering(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)
+  const annotations = input.host ? { [hostSetting]: input.host } : {}
+  return [{ name: kept?.name ?? name, source, annotations }]
 }
 
 function mustDiffer(items: readonly { readonly name: string }[], field: string): void {

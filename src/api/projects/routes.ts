@@ -58,6 +58,7 @@ function keptBy(parts: Parts, input: ProjectInput, plan: Plan): ProjectChange[] 
   if (input.prune) return []
   const made = new Map(plan.changes.map(change => [change.name, change.details]))
   return prunedChanges(parts, input).flatMap(change => {
+    if (change.action === 'create') return []
     const details = change.details.filter(detail => !made.get(change.name)?.includes(detail))
     return details.length > 0 || change.action === 'delete'
       ? { ...change, action: 'keep', details }
