@@ -75,7 +75,12 @@ export class Observer implements Disposable {
     return fnd.deploy(
       name,
       { source },
-      { config, settings: { 'retry-delay': '20ms', ...settings }, timeout: 120, ...fields },
+      {
+        config,
+        settings: { concurrency: 100, 'retry-delay': '20ms', ...settings },
+        timeout: 120,
+        ...fields,
+      },
     )
   }
 
