@@ -35,18 +35,20 @@ export function plainRequest(head: string): PlainRequest {
   let host = 'localhost'
   let lines = ''
   let address: string | undefined
-  for (const line of head.split('\r\n').slice(1)) {
-    const colon = line.indexOf(': ')
-    const name = line.slice(0, colon)
-    const value = line.slice(colon + 2)
-    if (name === 'fn-http-method') method = value
-    else if (name === 'fn-http-request-url') url = value
-    else if (name === 'fn-http-h-host') host = value
-    else if (name === 'fnd-prefix') address = value
-    else if (name.startsWith(callerPrefix)) {
-      const own = name.slice(callerPrefix.length)
-      if (!notPassed.has(own)) lines += `${own}: ${value}\r\n`
-    } else if (colon > 0 && name !== 'host' && name !== 'fn-intent') lines += `${line}\r\n`
+  // By positions: splitting the head into lines and values took a twentieth of a hot call.
+  for (let at = head.indexOf('\n') + 1, next = 0; at < head.length; at = next) {
+    next = head.indexOf('\n', at) + 1 || head.length
+    const colon = head.indexOf(':', at)
+    if (head.startsWith(callerPrefix, at)) {
+      const name = head.slice(at + callerPrefix.length, colon)
+      if (name === 'host') host = head.slice(colon + 2, next - 2)
+      else if (!notPassed.has(name)) lines += head.slice(at + callerPrefix.length, next)
+    } else if (head.startsWith('fn-http-method:', at)) method = head.slice(colon + 2, next - 2)
+    else if (head.startsWith('fn-http-request-url:', at)) url = head.slice(colon + 2, next - 2)
+    else if (head.startsWith('fnd-prefix:', at)) address = head.slice(colon + 2, next - 2)
+    else if (!head.startsWith('host:', at) && !head.startsWith('fn-intent:', at)) {
+      lines += head.slice(at, next)
+    }
   }
   const { target, prefix } = belowAddress(url, address)
   if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`

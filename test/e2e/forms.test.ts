@@ -1,7 +1,7 @@
 /** Variants of the forms in docs/functions.md, through the compiled command line and a node. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Fnd } from './fnd.ts'
-import { deployFiles, type Files } from './project.ts'
+import { deployFiles, examplesOf, type Files } from './project.ts'
 
 setDefaultTimeout(60_000)
 
@@ -151,4 +151,12 @@ test('an app that fnd 0.1 has bundled sees the whole URL until it is deployed ag
   const source = `export default new class { fetch = r => new Response(new URL(r.url).pathname) }`
   expect(await textAt((await fnd.deploy('old', { source })).url)).toBe('/t/e2e/old')
   expect(await textAt(await deploy({ 'index.js': source }))).toBe('/')
+})
+
+test.each([
+  ['trpc.ts', '/ping', { result: { data: 'pong' } }],
+  ['yoga.ts', '/graphql?query={ping}', { data: { ping: 'pong' } }],
+])('%s of docs/functions.md answers', async (name, path, answer) => {
+  const url = await deploy(examplesOf('docs/functions.md').get(name) ?? '')
+  expect(JSON.parse(await textAt(url + path))).toEqual(answer)
 })
