@@ -2,7 +2,7 @@ import { FndError } from '../errors.ts'
 import type { Reply } from '../http/client.ts'
 import { ExchangeError } from '../http/exchange-error.ts'
 import { codeOf } from './call.ts'
-import { refusalFrom } from './docker/refusal.ts'
+import { Refusal } from './docker/refusal.ts'
 import type { FnSpec } from './driver.ts'
 
 /**
@@ -11,7 +11,7 @@ import type { FnSpec } from './driver.ts'
  */
 export function refusalOf({ format }: FnSpec, reply: Reply): FndError {
   if (reply.body instanceof ReadableStream) void discard(reply.body)
-  const told = format === 'http-stream' ? undefined : refusalFrom(reply.headers)
+  const told = format !== 'http-stream' && reply instanceof Refusal ? reply.error : undefined
   return told ?? new FndError(codeOf(reply.status) ?? 'internal')
 }
 

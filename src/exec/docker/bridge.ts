@@ -1,76 +1,66 @@
 /**
- * Makes a container that speaks an older format look like one that speaks http-stream: a socket of
- * fnd's own, whose calls go over the container's stdin and stdout (`hot`), or into a container of
- * their own each (`cold`). One call at a time, as the formats say; the pool sees to it.
+ * Carries calls of the http-stream contract to containers of the older formats: over stdin and
+ * stdout of one container (`hot`), or into a new container each (`cold`). The pool sends one call
+ * at a time.
  */
 import { assert } from '../../errors.ts'
-import type { Exit, FnSpec } from '../driver.ts'
-import { BridgeListener } from './bridge-socket.ts'
+import type {
+  Exchange,
+  ExchangeLimits,
+  Exchanger,
+  ExchangeSink,
+  OutgoingBody,
+} from '../../http/client.ts'
+import type { FnSpec } from '../driver.ts'
+import { ServedCall } from './served-call.ts'
+import type { OneShot, Stdio } from './talk.ts'
 import { ColdTalk } from './talk-cold.ts'
 import { HotTalk } from './talk-hot.ts'
 
-/** Both streams of a container that are not its log; stdout is without Docker's frames. */
-export interface Stdio {
-  readonly stdin: {
-    /** Resolves when there is room for more; rejects when the container does not read any more. */
-    write(bytes: Uint8Array): Promise<void>
-    end(): void
-  }
-  readonly stdout: ReadableStream<Uint8Array>
-}
+export type BridgeTarget =
+  | { readonly kind: 'hot'; readonly stdio: Stdio }
+  | { readonly kind: 'cold'; readonly oneShot: OneShot }
 
-/** For the format `default`. */
-export interface OneShot {
-  /**
-   * Creates, attaches to and starts a container for one call. Kills it when the signal fires.
-   * Rejects with `FndError`, after removing what was made. `exited` never rejects.
-   */
-  run(
-    env: Readonly<Record<string, string>>,
-    signal: AbortSignal,
-  ): Promise<Stdio & { readonly exited: Promise<Exit> }>
-}
-
-export interface TalkLimits {
-  readonly headBytesMax: number
-  /** 0 = no limit. */
-  readonly bodyBytesMax: number
-}
-
-export interface BridgeOptions {
-  /** In a directory that exists and is the caller's alone. */
-  readonly socketPath: string
-  readonly spec: FnSpec
-  readonly limits: TalkLimits
-  readonly talk:
-    | { readonly kind: 'hot'; readonly stdio: Stdio }
-    | { readonly kind: 'cold'; readonly oneShot: OneShot }
-}
-
-export interface Bridge {
-  readonly socketPath: string
-  /**
-   * Resolves, with the reason, when the container can take no further call, for example because it
-   * wrote something while there was no call: it must be stopped. Never does for `cold`.
-   */
+export class Bridge implements Exchanger {
+  /** Resolves, with the reason, when a hot container can take no more calls and must be stopped. */
   readonly broken: Promise<string>
-  /** Breaks a call in progress off, and removes the socket. Containers are the caller's to stop. */
-  close(): Promise<void>
-}
+  readonly #talk: HotTalk | ColdTalk
+  readonly #limits: ExchangeLimits
+  readonly #calls = new Set<ServedCall>()
+  #isGone = false
+  isClosed = false
 
-export function openBridge({ socketPath, spec, limits, talk }: BridgeOptions): Bridge {
-  assert((talk.kind === 'cold') === (spec.format === 'default'), 'only `default` is cold')
-  if (talk.kind === 'cold') {
-    const cold = new ColdTalk(spec, talk.oneShot)
-    const listener = new BridgeListener(socketPath, call => void cold.serve(call))
-    const close = async () => listener.close()
-    return { socketPath, broken: Promise.withResolvers<string>().promise, close }
+  constructor(spec: FnSpec, limits: ExchangeLimits, target: BridgeTarget) {
+    assert((target.kind === 'cold') === (spec.format === 'default'), 'only `default` is cold')
+    this.#limits = limits
+    this.#talk =
+      target.kind === 'cold'
+        ? new ColdTalk(spec, target.oneShot)
+        : new HotTalk(spec, limits, target.stdio)
+    this.broken = this.#talk instanceof HotTalk ? this.#talk.broken : new Promise(() => undefined)
   }
-  const hot = new HotTalk(spec, limits, talk.stdio)
-  const listener = new BridgeListener(socketPath, call => void hot.serve(call))
-  const close = async () => {
-    listener.close()
-    await hot.close()
+
+  exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
+    const call = new ServedCall(head, request, sink, this.#limits)
+    this.#calls.add(call)
+    queueMicrotask(async () => {
+      if (this.#isGone) call.abort('refused')
+      if (!call.gone.aborted) await this.#talk.serve(call)
+      this.#calls.delete(call)
+    })
+    return call
   }
-  return { socketPath, broken: hot.broken, close }
+
+  /** Breaks calls in progress off. Containers are the caller's to stop. */
+  close(): void {
+    this.isClosed = true
+    for (const call of this.#calls) call.abort('closed')
+  }
+
+  /** The container is gone: its output is not read any more. */
+  async dispose(): Promise<void> {
+    this.#isGone = true
+    for (const call of this.#calls) call.abort('closed')
+    if (this.#talk instanceof HotTalk) await this.#talk.close()
+  }
 }

@@ -3,7 +3,7 @@
  * both ways: what the function writes waits in its pipe while nobody reads it.
  */
 import type { Socket } from 'node:net'
-import type { Stdio } from './bridge.ts'
+import type { Stdio } from './talk.ts'
 
 /** Bytes of output that wait in memory for a slow reader. */
 const windowBytes = 256 * 1024

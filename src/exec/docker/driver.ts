@@ -10,11 +10,11 @@ import { closeSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import type { DockerConfig } from '../../config-docker.ts'
 import { assert, FndError } from '../../errors.ts'
+import type { ExchangeLimits } from '../../http/client.ts'
 import { Client } from '../../http/client.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { isSystemError } from '../process/libc.ts'
 import { openRendezvous } from '../rendezvous.ts'
-import type { TalkLimits } from './bridge.ts'
 import type { Container } from './container.ts'
 import { type ContainerLimits, isConfined } from './container-spec.ts'
 import type { Engine, EngineState } from './engine.ts'
@@ -27,7 +27,6 @@ import {
   type RendezvousDirs,
   rendezvousName,
   sharesMountsWithListener,
-  type Writer,
 } from './rendezvous-dir.ts'
 import { refusedStart, untilSocket } from './start.ts'
 import { startColdStdio, startHotStdio } from './stdio-instance.ts'
@@ -53,7 +52,7 @@ export interface DockerDriverOptions {
   readonly images: ImageSource
   readonly output: OutputSink
   /** Of answers over stdout. */
-  readonly answerLimits: TalkLimits
+  readonly answerLimits: ExchangeLimits
   /** Whether the receiver of a syslog URL is there. Rejects with `FndError`. */
   readonly checkSyslog: (url: string) => Promise<void>
   readonly newId: () => string
@@ -141,12 +140,15 @@ export class DockerDriver implements Driver {
       if (this.#isClosed) throw new FndError('shutting-down')
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       const dirs = await this.#rendezvousDirs()
-      dir = dirs.make(rendezvousName(instanceId), this.#writerFor(spec, areUidsMapped))
+      if (spec.format === 'http-stream') {
+        const isUidKnown = isConfined(spec, this.#options.config) && !areUidsMapped
+        dir = dirs.make(rendezvousName(instanceId), isUidKnown ? 'fn' : 'any')
+      }
       const order = { spec, instanceId, image }
       this.#images.set(instanceId, image)
-      const place = { ...order, workshop: this.#workshop, limits: answerLimits, engine, dir }
+      const place = { ...order, workshop: this.#workshop, limits: answerLimits, engine }
       const instance =
-        spec.format === 'http-stream'
+        dir !== undefined
           ? await this.#startStream(order, dir, signal)
           : spec.format === 'default'
             ? startColdStdio(place)
@@ -221,11 +223,6 @@ export class DockerDriver implements Driver {
     } finally {
       closeSync(dirFd)
     }
-  }
-
-  #writerFor(spec: FnSpec, areUidsMapped: boolean): Writer {
-    if (spec.format !== 'http-stream') return 'fnd'
-    return isConfined(spec, this.#options.config) && !areUidsMapped ? 'fn' : 'any'
   }
 
   #areMountsShared(): boolean {

@@ -17,31 +17,25 @@ export function headerOf(headers: readonly string[], lowerName: string): string 
 }
 
 /**
- * The head of a reply. Callers of triggers get the function's status and headers, so these are
+ * The headers of a reply. Callers of triggers get the function's status and headers, so these are
  * named for them; callers of `/invoke` get them as they are, with the status beside. `answer` is
  * null where the function cannot say either. `type` is used when the function gave none.
  */
-export function replyHead(
-  call: FormatCall,
-  answer: FnAnswer | null,
-  type: string,
-  length: number | 'chunked',
-): Buffer {
-  let head = 'HTTP/1.1 200 OK\r\n'
+export function replyHeaders(call: FormatCall, answer: FnAnswer | null, type: string): string[] {
+  const headers: string[] = []
   const ownType = answer === null ? '' : headerOf(answer.headers, 'content-type')
   const anyType = ownType === '' ? type : ownType
-  if (anyType !== '') head += `content-type: ${anyType}\r\n`
+  if (anyType !== '') headers.push('content-type', anyType)
   if (answer !== null) {
-    head += `fn-http-status: ${answer.status}\r\n`
+    headers.push('fn-http-status', String(answer.status))
     const prefix = call.isTrigger ? 'Fn-Http-H-' : ''
     for (let i = 0; i < answer.headers.length; i += 2) {
       const name = answer.headers[i] ?? ''
       const lower = name.toLowerCase()
       if (isHopByHop(lower) || lower === 'content-type' || lower === 'content-length') continue
       if (lower === 'fn-http-status') continue
-      head += `${prefix}${name}: ${answer.headers[i + 1]}\r\n`
+      headers.push(prefix + name, answer.headers[i + 1] ?? '')
     }
   }
-  const framing = length === 'chunked' ? 'transfer-encoding: chunked' : `content-length: ${length}`
-  return Buffer.from(`${head}${framing}\r\n\r\n`, 'latin1')
+  return headers
 }

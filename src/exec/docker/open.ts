@@ -1,9 +1,9 @@
 /** Puts the parts of the Docker driver together. */
 import type { Clock } from '../../clock.ts'
 import type { DockerConfig } from '../../config-docker.ts'
+import type { ExchangeLimits } from '../../http/client.ts'
 import type { Logger } from '../../log.ts'
 import type { OutputSink } from '../driver.ts'
-import type { TalkLimits } from './bridge.ts'
 import type { ContainerLimits } from './container-spec.ts'
 import { DockerDriver } from './driver.ts'
 import { Engine } from './engine.ts'
@@ -16,7 +16,7 @@ export interface DockerOptions {
   readonly config: DockerConfig
   readonly limits: ContainerLimits & { readonly startTimeoutMs: number }
   readonly output: OutputSink
-  readonly answerLimits: TalkLimits
+  readonly answerLimits: ExchangeLimits
   readonly checkSyslog: (url: string) => Promise<void>
   readonly newId: () => string
   readonly clock: Clock

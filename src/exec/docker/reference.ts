@@ -58,10 +58,6 @@ export function isDomain(text: string): boolean {
   return domainForm.test(text)
 }
 
-export function isDigest(text: string): boolean {
-  return digestForm.test(text)
-}
-
 /** `docker.io/library/busybox`: no daemon takes it for an id. */
 export function repositoryOf(reference: Reference): string {
   return `${reference.domain}/${reference.path}`

@@ -33,8 +33,8 @@ const mountFlags = 2 | 4 | 8
 /** Lets a start that failed find out whether the daemon saw this directory at all. */
 export const markerName = '.fnd'
 
-/** Who binds a socket there: fnd, a container's uid 1000, or whatever user an image names. */
-export type Writer = 'fnd' | 'fn' | 'any'
+/** The user who binds the socket: uid 1000 of the host, or one that fnd does not know. */
+type Writer = 'fn' | 'any'
 
 export interface RendezvousDirs {
   /** Makes one. Throws a system error when the host refuses. */
@@ -81,19 +81,16 @@ export async function openRendezvousDirs(options: RendezvousOptions): Promise<Re
       const path = join(base, name)
       mkdirSync(path, { mode: 0o700 })
       try {
-        if (writer !== 'fnd') {
-          if (areSmall) mountTmpfs(path)
-          giveAway(path, isRoot && writer === 'fn')
-        }
+        if (areSmall) mountTmpfs(path)
+        giveAway(path, isRoot && writer === 'fn')
       } catch (cause) {
         remove(path, onLeft)
         throw cause
       }
-      const isBounded = areSmall || writer === 'fnd'
       return {
         path,
         source: join(dockerBase, name),
-        remove: () => (isBounded ? remove(path, onLeft) : removeLater(path)),
+        remove: () => (areSmall ? remove(path, onLeft) : removeLater(path)),
       }
     },
     removeAll: async () => {

@@ -3,10 +3,9 @@
  * call, or, for `default`, no container at all until a call comes, and then one for it alone.
  */
 
-import { join } from 'node:path'
-import { Client } from '../../http/client.ts'
+import type { ExchangeLimits } from '../../http/client.ts'
 import type { Exit, FnSpec, Instance } from '../driver.ts'
-import { type Bridge, openBridge, type TalkLimits } from './bridge.ts'
+import { Bridge } from './bridge.ts'
 import type { Container } from './container.ts'
 import { ContainerStdio, stdinOf } from './container-stdio.ts'
 import type { Engine } from './engine.ts'
@@ -20,13 +19,10 @@ export interface StdioPlace {
   readonly spec: FnSpec
   readonly instanceId: string
   readonly image: string
-  readonly limits: TalkLimits
+  readonly limits: ExchangeLimits
   readonly engine: Engine
-  /** Where the bridge's socket is; fnd's own, and gone with the instance. */
-  readonly dir: { readonly path: string; remove(): void }
 }
 
-const socketName = 'b.sock'
 const bridgeGraceMs = 500
 
 export async function startHotStdio(place: StdioPlace): Promise<Instance> {
@@ -45,18 +41,18 @@ export async function startHotStdio(place: StdioPlace): Promise<Instance> {
   try {
     await container.learnPid()
     const streams = { stdin: stdinOf(container.stdin), stdout: stdio.stdout }
-    bridge = bridgeIn(place, { kind: 'hot', stdio: streams })
+    bridge = new Bridge(spec, place.limits, { kind: 'hot', stdio: streams })
   } catch (cause) {
     await container.remove()
     throw cause
   }
   container.markServing()
   void bridge.broken.then(() => container.stop(bridgeGraceMs))
-  const exited = closing(container.gone, bridge, place)
+  const exited = container.gone.finally(() => bridge.dispose())
   return {
     id: instanceId,
     pid: container.pid ?? 0,
-    connect: limits => new Client(bridge.socketPath, limits),
+    connect: () => bridge,
     exited,
     stop: async graceMs => {
       await container.stop(graceMs)
@@ -86,13 +82,13 @@ export function startColdStdio(place: StdioPlace): Instance {
     else signal.addEventListener('abort', () => void container.remove(), { once: true })
     return { stdin: stdinOf(container.stdin), stdout: stdio.stdout, exited: container.ended }
   }
-  const bridge = bridgeIn(place, { kind: 'cold', oneShot: { run } })
+  const bridge = new Bridge(spec, place.limits, { kind: 'cold', oneShot: { run } })
   const stopped = Promise.withResolvers<Exit>()
-  const exited = closing(stopped.promise, bridge, place)
+  const exited = stopped.promise.finally(() => bridge.dispose())
   return {
     id: instanceId,
     pid: 0,
-    connect: limits => new Client(bridge.socketPath, limits),
+    connect: () => bridge,
     exited,
     stop: async graceMs => {
       await Promise.all([...running].map(container => container.stop(graceMs)))
@@ -104,18 +100,4 @@ export function startColdStdio(place: StdioPlace): Instance {
       return sizes.reduce((sum, size) => sum + size, 0)
     },
   }
-}
-
-function bridgeIn(
-  { spec, limits, dir }: StdioPlace,
-  talk: Parameters<typeof openBridge>[0]['talk'],
-) {
-  return openBridge({ socketPath: join(dir.path, socketName), spec, limits, talk })
-}
-
-async function closing(gone: Promise<Exit>, bridge: Bridge, place: StdioPlace): Promise<Exit> {
-  const exit = await gone
-  await bridge.close()
-  place.dir.remove()
-  return exit
 }

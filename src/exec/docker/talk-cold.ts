@@ -4,13 +4,12 @@
  */
 import { FndError } from '../../errors.ts'
 import type { Exit, FnSpec } from '../driver.ts'
-import type { OneShot, Stdio } from './bridge.ts'
-import { CallerGone, type ServedCall } from './bridge-socket.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'
 import { callEnv } from './format-env.ts'
-import { replyHead } from './format-reply.ts'
+import { replyHeaders } from './format-reply.ts'
+import type { ServedCall } from './served-call.ts'
 import { sniffedType } from './sniff.ts'
-import { ContainerGone, fail, ReplyWriter } from './talk.ts'
+import { CallerGone, ContainerGone, type OneShot, type Stdio } from './talk.ts'
 
 /**
  * Output up to this size waits for the exit code, so that a failure is told as one; of longer
@@ -37,7 +36,7 @@ export class ColdTalk {
       served.finish()
     } catch (cause) {
       // Every call has a container of its own, so there is none to be unfit.
-      await fail(served, cause, true)
+      served.fail(cause, true)
     }
   }
 }
@@ -83,29 +82,27 @@ async function download(
   const reader = stdout.getReader() as ReadableStreamDefaultReader<Uint8Array>
   const held: Uint8Array[] = []
   let heldBytes = 0
-  const writer = new ReplyWriter(served, 'chunked')
   for (;;) {
     const piece = await readFrom(reader, exited)
     if (piece === undefined) break
     if (served.isReplied) {
-      await writer.write(null, piece, false)
+      await served.write(piece, false)
       continue
     }
     held.push(piece)
     heldBytes += piece.length
     if (heldBytes <= heldBytesMax) continue
     const first = Buffer.concat(held)
-    await writer.write(replyHead(call, null, sniffedType(first), 'chunked'), first, false)
+    served.begin(replyHeaders(call, null, sniffedType(first)), undefined)
+    await served.write(first, false)
   }
   const failure = failureOf(await exited)
   if (failure !== undefined) throw failure
-  if (served.isReplied) return writer.write(null, nothing, true)
+  if (served.isReplied) return
   const body = Buffer.concat(held)
-  const head = replyHead(call, null, sniffedType(body), body.length)
-  await new ReplyWriter(served, body.length).write(head, body, true)
+  served.begin(replyHeaders(call, null, sniffedType(body)), body.length)
+  await served.write(body, true)
 }
-
-const nothing = new Uint8Array(0)
 
 /** A piece of output; undefined at its end. */
 async function readFrom(

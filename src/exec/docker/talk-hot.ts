@@ -4,10 +4,9 @@
  */
 
 import { FndError } from '../../errors.ts'
+import type { ExchangeLimits } from '../../http/client.ts'
 import { chunkFrom } from '../../http/wire.ts'
 import type { FnSpec } from '../driver.ts'
-import type { Stdio, TalkLimits } from './bridge.ts'
-import type { ServedCall } from './bridge-socket.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'
 import { answerFromEvent, eventText } from './format-cloudevent.ts'
 import { AnswerBodyReader, AnswerHeadReader, isBlank, requestHead } from './format-http.ts'
@@ -18,10 +17,11 @@ import {
   ObjectScanner,
   requestText,
 } from './format-json.ts'
-import { headerOf, replyHead } from './format-reply.ts'
+import { headerOf, replyHeaders } from './format-reply.ts'
 import { invalidAnswer } from './refusal.ts'
+import type { ServedCall } from './served-call.ts'
 import { sniffedType } from './sniff.ts'
-import { ContainerGone, fail, ReplyWriter } from './talk.ts'
+import { ContainerGone, type Stdio } from './talk.ts'
 
 /** A body of unknown length is read up to this size, to tell its length: old kits want it. */
 const measuredBytesMax = 1024 * 1024
@@ -29,7 +29,7 @@ const measuredBytesMax = 1024 * 1024
 export class HotTalk {
   readonly broken: Promise<string>
   readonly #spec: FnSpec
-  readonly #limits: TalkLimits
+  readonly #limits: ExchangeLimits
   readonly #stdin: Stdio['stdin']
   readonly #stdout: ReadableStreamDefaultReader<Uint8Array>
   readonly #reportBroken: (reason: string) => void
@@ -39,7 +39,7 @@ export class HotTalk {
   /** The read that looks for output while there is no call; a call takes it over. */
   #pending: Promise<Uint8Array | undefined> | null = null
 
-  constructor(spec: FnSpec, limits: TalkLimits, stdio: Stdio) {
+  constructor(spec: FnSpec, limits: ExchangeLimits, stdio: Stdio) {
     this.#spec = spec
     this.#limits = limits
     this.#stdin = stdio.stdin
@@ -51,7 +51,7 @@ export class HotTalk {
   }
 
   async serve(served: ServedCall): Promise<void> {
-    if (this.#state !== 'idle') return served.terminate()
+    if (this.#state !== 'idle') return served.abort('closed')
     this.#state = 'busy'
     const onGone = () => this.#break('the caller left in the middle of a call')
     served.gone.addEventListener('abort', onGone, { once: true })
@@ -69,7 +69,7 @@ export class HotTalk {
       const isFit = cause instanceof FndError && !this.#isTouched && this.#state === 'busy'
       if (!isFit) this.#break(cause instanceof Error ? cause.message : String(cause))
       this.#settle()
-      await fail(served, cause, isFit)
+      served.fail(cause, isFit)
     }
   }
 
@@ -139,8 +139,8 @@ export class HotTalk {
     const [{ text, rest }] = await Promise.all([this.#object(), sending])
     const answer = isEvent ? answerFromEvent(call, text) : answerFrom(text)
     if ('fault' in answer) throw invalidAnswer('json', answer.fault)
-    const head = replyHead(call, answer, sniffedType(answer.body), answer.body.length)
-    await new ReplyWriter(served, answer.body.length).write(head, answer.body, true)
+    served.begin(replyHeaders(call, answer, sniffedType(answer.body)), answer.body.length)
+    await served.write(answer.body, true)
     return rest
   }
 
@@ -198,25 +198,21 @@ export class HotTalk {
   ): Promise<Uint8Array> {
     const { head: answer, rest: afterHead } = await this.#answerHead()
     const body = new AnswerBodyReader(answer.framing)
-    const length = typeof answer.framing === 'number' ? answer.framing : 'chunked'
-    const writer = new ReplyWriter(served, length)
+    const length = typeof answer.framing === 'number' ? answer.framing : undefined
     const isIron = this.#spec.dialect === 'iron'
     const isTyped = !isIron && headerOf(answer.headers, 'content-type') !== ''
-    const headFor = (type: string) => replyHead(call, isIron ? null : answer, type, length)
-    let head: Buffer | null = null
-    let isHeadOut = false
     let piece: Uint8Array | undefined = afterHead
     for (;;) {
       const step = body.feed(piece ?? nothing)
       if (step === 'bad') throw invalidAnswer('http', 'malformed chunked encoding')
       const isEnd = step.isEnd || piece === undefined
       if (isEnd) await upload
-      if (!isHeadOut && (isTyped || step.body.length > 0 || isEnd)) {
-        head = headFor(isTyped ? '' : sniffedType(step.body))
-        isHeadOut = true
+      if (isTyped || step.body.length > 0 || isEnd) {
+        if (!served.isReplied) {
+          served.begin(replyHeaders(call, isIron ? null : answer, sniffedType(step.body)), length)
+        }
+        await served.write(step.body, isEnd)
       }
-      await writer.write(head, step.body, isEnd)
-      head = null
       if (isEnd) return step.rest
       piece = await this.#next()
       if (piece === undefined && !body.isEndedByClose) {

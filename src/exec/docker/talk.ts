@@ -1,48 +1,34 @@
-/** What all the older formats need: to refuse a call, and to stream a reply. */
-import { FndError } from '../../errors.ts'
-import { chunkFrom } from '../../http/wire.ts'
-import { CallerGone, type ServedCall } from './bridge-socket.ts'
-import { refusalReply } from './refusal.ts'
+/** What the formats over stdin and stdout share. */
+import type { Exit } from '../driver.ts'
+
+/** Both streams of a container that are not its log; stdout is without Docker's frames. */
+export interface Stdio {
+  readonly stdin: {
+    /** Resolves when there is room for more; rejects when the container does not read any more. */
+    write(bytes: Uint8Array): Promise<void>
+    end(): void
+  }
+  readonly stdout: ReadableStream<Uint8Array>
+}
+
+/** For the format `default`. */
+export interface OneShot {
+  /**
+   * Creates, attaches to and starts a container for one call. Kills it when the signal fires.
+   * Rejects with `FndError`, after removing what was made. `exited` never rejects.
+   */
+  run(
+    env: Readonly<Record<string, string>>,
+    signal: AbortSignal,
+  ): Promise<Stdio & { readonly exited: Promise<Exit> }>
+}
 
 /** The container ended, or closed one of its streams, in the middle of a call. */
 export class ContainerGone extends Error {
   override readonly name = 'ContainerGone'
 }
 
-/**
- * Ends a call that failed: with the error, or by breaking off where the reply has begun or there
- * is nothing to say. What is no failure of a call is thrown on.
- */
-export async function fail(call: ServedCall, cause: unknown, isFit: boolean): Promise<void> {
-  if (cause instanceof CallerGone || cause instanceof ContainerGone) return call.terminate()
-  if (!(cause instanceof FndError)) throw cause
-  if (call.isReplied || call.gone.aborted) return call.terminate()
-  try {
-    await call.write(refusalReply(cause, isFit))
-  } catch (gone) {
-    if (!(gone instanceof CallerGone)) throw gone
-    return
-  }
-  call.finish()
-}
-
-/** A reply that is written piece by piece under the framing that its head declares. */
-export class ReplyWriter {
-  readonly #call: ServedCall
-  readonly #isChunked: boolean
-
-  constructor(call: ServedCall, length: number | 'chunked') {
-    this.#call = call
-    this.#isChunked = length === 'chunked'
-  }
-
-  /** `head` is the head of the reply with its first piece, null with later ones. */
-  async write(head: Uint8Array | null, piece: Uint8Array, isEnd: boolean): Promise<void> {
-    const parts: Uint8Array[] = head === null ? [] : [head]
-    if (piece.length > 0) parts.push(this.#isChunked ? chunkFrom(piece) : piece)
-    if (isEnd && this.#isChunked) parts.push(Buffer.from('0\r\n\r\n'))
-    const [first] = parts
-    if (first === undefined) return
-    await this.#call.write(parts.length === 1 ? first : Buffer.concat(parts))
-  }
+/** The exchange is over: the caller left, or a limit was exceeded. */
+export class CallerGone extends Error {
+  override readonly name = 'CallerGone'
 }

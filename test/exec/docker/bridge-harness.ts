@@ -1,34 +1,21 @@
-/** Puts a bridge between fnd's own client and real processes that speak the older formats. */
+/** Puts a bridge in front of real processes that speak the older formats. */
 
-import { afterEach, beforeEach } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { afterEach } from 'bun:test'
 import { join } from 'node:path'
 import type { FndError } from '../../../src/errors.ts'
-import {
-  type Bridge,
-  type OneShot,
-  openBridge,
-  type Stdio,
-} from '../../../src/exec/docker/bridge.ts'
-import { refusalFrom } from '../../../src/exec/docker/refusal.ts'
+import { Bridge } from '../../../src/exec/docker/bridge.ts'
+import { Refusal } from '../../../src/exec/docker/refusal.ts'
+import type { OneShot, Stdio } from '../../../src/exec/docker/talk.ts'
 import type { Exit, FnSpec } from '../../../src/exec/driver.ts'
-import type { Exchanger } from '../../../src/http/client.ts'
-import { Client, type OutgoingBody, type Reply } from '../../../src/http/client.ts'
+import type { Exchanger, OutgoingBody, Reply } from '../../../src/http/client.ts'
 import type { ExchangeFault } from '../../../src/http/exchange-error.ts'
 import { specOf } from '../../contract/driver.ts'
 
-let dir = ''
-export const bridgeDir = () => dir
 const closers: (() => void | Promise<void>)[] = []
 /** To be called by each file of tests. */
 export function useBridges(): void {
-  beforeEach(() => {
-    dir = mkdtempSync(join(tmpdir(), 'fnd-br-'))
-  })
   afterEach(async () => {
     for (const close of closers.splice(0).reverse()) await close()
-    rmSync(dir, { recursive: true })
   })
 }
 
@@ -73,37 +60,35 @@ export function stdioOf(child: Child): Stdio {
   }
 }
 
-export function clientOf(bridge: Bridge, own: Partial<typeof limits> = {}): Client {
-  const client = new Client(bridge.socketPath, { ...limits, ...own })
-  closers.push(() => client.close())
-  return client
-}
-
 export interface Hot {
   readonly bridge: Bridge
   readonly client: Exchanger
   readonly child: Child
 }
 
-export function openHot(format: 'http' | 'json', overrides: Partial<FnSpec> = {}): Hot {
+export function openHot(
+  format: 'http' | 'json',
+  overrides: Partial<FnSpec> = {},
+  own = limits,
+): Hot {
   const child = spawn(['node', join(import.meta.dir, 'fixtures', `${format}-fn.mjs`)])
-  return { child, ...openOver(stdioOf(child), { format, ...overrides }) }
+  return { child, ...openOver(stdioOf(child), { format, ...overrides }, own) }
 }
 
-export function openOver(stdio: Stdio, overrides: Partial<FnSpec>): Pick<Hot, 'bridge' | 'client'> {
-  const bridge = openBridge({
-    socketPath: join(dir, 's.sock'),
-    spec: specOf('img', overrides),
-    limits,
-    talk: { kind: 'hot', stdio },
-  })
-  closers.push(() => bridge.close())
-  return { bridge, client: clientOf(bridge) }
+export function openOver(
+  stdio: Stdio,
+  overrides: Partial<FnSpec>,
+  own = limits,
+): Pick<Hot, 'bridge' | 'client'> {
+  const bridge = new Bridge(specOf('img', overrides), own, { kind: 'hot', stdio })
+  closers.push(() => bridge.dispose())
+  return { bridge, client: bridge }
 }
 
 interface Outcome {
   readonly status: number
   readonly headers: Record<string, string>
+  readonly length: number | undefined
   readonly body: Buffer
   readonly refusal: FndError | undefined
   readonly fault: ExchangeFault | null
@@ -134,8 +119,8 @@ export async function call(
   for (let i = 0; i < (reply?.headers.length ?? 0); i += 2) {
     headers[reply?.headers[i] ?? ''] = reply?.headers[i + 1] ?? ''
   }
-  const refusal = reply === undefined ? undefined : refusalFrom(reply.headers)
-  return { status: reply?.status ?? 0, headers, body: bytes, refusal, fault }
+  const refusal = reply instanceof Refusal ? reply.error : undefined
+  return { status: reply?.status ?? 0, headers, length: reply?.length, body: bytes, refusal, fault }
 }
 
 async function collected(body: Reply['body']): Promise<Buffer> {
@@ -198,12 +183,8 @@ export function openCold(
 }
 
 export function openWith(oneShot: OneShot, overrides: Partial<FnSpec> = {}) {
-  const bridge = openBridge({
-    socketPath: join(dir, 's.sock'),
-    spec: specOf('img', { format: 'default', ...overrides }),
-    limits,
-    talk: { kind: 'cold', oneShot },
-  })
-  closers.push(() => bridge.close())
-  return { bridge, client: clientOf(bridge) }
+  const spec = specOf('img', { format: 'default', ...overrides })
+  const bridge = new Bridge(spec, limits, { kind: 'cold', oneShot })
+  closers.push(() => bridge.dispose())
+  return { bridge, client: bridge }
 }

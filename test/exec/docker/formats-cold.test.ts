@@ -56,7 +56,7 @@ describe('default', () => {
     const body = bytesOf(5 * mib)
     for (const length of [body.length, undefined]) {
       const answer = await call(client, { body: streamOf([body]), length })
-      expect(answer.headers['transfer-encoding']).toBe('chunked')
+      expect(answer.length).toBeUndefined()
       expect(answer.body.equals(body)).toBe(true)
     }
   })
@@ -111,7 +111,7 @@ describe('default', () => {
     const { client, bridge, runs } = openCold('exec sleep 1000')
     const outcome = call(client)
     await eventually(() => runs.length === 1, 'the process runs')
-    await bridge.close()
+    bridge.close()
     expect((await outcome).fault).toBe('closed')
     expect(await runs[0]?.child.exited).toBe(137)
   })

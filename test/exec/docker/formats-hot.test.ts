@@ -1,14 +1,13 @@
 /** `http` and `json`: call after call over stdin and stdout of one process. */
 import { describe, expect, test } from 'bun:test'
-import { existsSync, statSync } from 'node:fs'
 import type { ExchangeFault } from '../../../src/http/exchange-error.ts'
 import { eventually } from '../../contract/driver.ts'
 import {
   bytesOf,
   call,
-  clientOf,
   fndLines,
   headOf,
+  limits,
   mib,
   openHot,
   openOver,
@@ -19,13 +18,6 @@ import {
 useBridges()
 
 describe('http', () => {
-  test('the socket is of this user alone, and goes with the bridge', async () => {
-    const { bridge } = openHot('http')
-    expect(statSync(bridge.socketPath).mode & 0o777).toBe(0o600)
-    await bridge.close()
-    expect(existsSync(bridge.socketPath)).toBe(false)
-  })
-
   test('calls go one after the other over one process', async () => {
     const { client } = openHot('http')
     for (let i = 0; i < 3; i++) {
@@ -44,13 +36,12 @@ describe('http', () => {
   test('status and headers are the caller’s', async () => {
     const { client } = openHot('http')
     const triggered = await call(client, { head: headOf('/t/demo/status') })
-    expect(triggered).toMatchObject({ status: 200, fault: null })
+    expect(triggered).toMatchObject({ status: 200, length: 3, fault: null })
     expect(triggered.body.toString()).toBe('tea')
     expect(triggered.headers).toEqual({
       'content-type': 'text/plain; charset=utf-8',
       'fn-http-status': '418',
       'Fn-Http-H-X-Own': 'a',
-      'content-length': '3',
     })
     const invoked = await call(client, { head: `${fndLines}act: status\r\n` })
     expect(invoked.headers).toMatchObject({ 'fn-http-status': '418', 'X-Own': 'a' })
@@ -93,7 +84,7 @@ describe('http', () => {
     for (let i = 0; i < 2; i++) {
       const head = headOf('/t/demo/echo')
       const answer = await call(client, { head, body: streamOf([body]), length: body.length })
-      expect(answer.headers['content-length']).toBe(String(body.length))
+      expect(answer.length).toBe(body.length)
       expect(answer.body.equals(body)).toBe(true)
     }
   })
@@ -102,7 +93,7 @@ describe('http', () => {
     const { client, bridge } = openHot('http')
     const { body, headers, fault } = await call(client, { head: headOf('/t/demo/close') })
     expect({ text: body.toString(), fault }).toEqual({ text: 'until the end', fault: null })
-    expect(headers).toMatchObject({ 'content-type': 'a/b', 'transfer-encoding': 'chunked' })
+    expect(headers).toMatchObject({ 'content-type': 'a/b' })
     expect(await bridge.broken).toBe('its output ended')
   })
 
@@ -187,13 +178,12 @@ describe('http', () => {
     const { client, bridge } = openHot('http')
     const outcome = call(client, { head: headOf('/t/demo/hang') })
     await Bun.sleep(50)
-    await bridge.close()
+    bridge.close()
     expect((await outcome).fault).toBe('closed')
   })
 
   test('a limit on the answer’s body holds', async () => {
-    const { bridge } = openHot('http')
-    const client = clientOf(bridge, { bodyBytesMax: 1000 })
+    const { client } = openHot('http', {}, { ...limits, bodyBytesMax: 1000 })
     const outcome = await call(client, { head: headOf('/t/demo/echo'), body: bytesOf(2000) })
     expect(outcome.fault).toBe('body-too-large')
   })
@@ -241,7 +231,6 @@ describe('the http of IronFunctions', () => {
     const seen = JSON.parse(body.toString())
     expect(headers).toEqual({
       'content-type': 'text/plain; charset=utf-8',
-      'content-length': String(body.length),
     })
     expect(seen).toMatchObject({ method: 'GET', url: '/' })
     expect(seen.headers).toContainEqual(['My_key', 'v'])

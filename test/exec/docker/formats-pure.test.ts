@@ -9,8 +9,8 @@ import {
   requestHead,
 } from '../../../src/exec/docker/format-http.ts'
 import { answerFrom, ObjectScanner, requestText } from '../../../src/exec/docker/format-json.ts'
-import { replyHead } from '../../../src/exec/docker/format-reply.ts'
-import { invalidAnswer, refusalFrom, refusalReply } from '../../../src/exec/docker/refusal.ts'
+import { replyHeaders } from '../../../src/exec/docker/format-reply.ts'
+import { invalidAnswer, Refusal } from '../../../src/exec/docker/refusal.ts'
 import { sniffedType } from '../../../src/exec/docker/sniff.ts'
 import type { FnSpec } from '../../../src/exec/driver.ts'
 import { parseHead } from '../../../src/http/wire.ts'
@@ -379,8 +379,9 @@ describe('json', () => {
         const protocol = { status_code: status, headers: told }
         const answer = answerFrom(JSON.stringify({ content_type: type, protocol }))
         if ('fault' in answer) return
-        const head = replyHead(trigger, answer, '', 3).toString('latin1')
-        expect(parseHead(head.slice(0, -4))).toMatchObject({ status: 200, framing: 3 })
+        const parts = replyHeaders(trigger, answer, '')
+        const lines = parts.map((part, at) => (at % 2 === 0 ? `\r\n${part}: ` : part)).join('')
+        expect(parseHead(`HTTP/1.1 200 OK${lines}`)).toHaveProperty('headers.length', parts.length)
       }),
       seeded(),
     )
@@ -394,40 +395,32 @@ describe('replies', () => {
   }
 
   test('callers of triggers get headers by their prefix', () => {
-    expect(replyHead(trigger, answer, 'sniffed/type', 'chunked').toString()).toBe(
-      'HTTP/1.1 200 OK\r\ncontent-type: a/b\r\nfn-http-status: 404\r\nFn-Http-H-X-Own: a\r\n' +
-        'transfer-encoding: chunked\r\n\r\n',
+    expect(replyHeaders(trigger, answer, 'sniffed/type').join()).toBe(
+      'content-type,a/b,fn-http-status,404,Fn-Http-H-X-Own,a',
     )
   })
 
   test('others get them as they are', () => {
-    expect(replyHead(invoke, answer, '', 7).toString()).toBe(
-      'HTTP/1.1 200 OK\r\ncontent-type: a/b\r\nfn-http-status: 404\r\nX-Own: a\r\n' +
-        'content-length: 7\r\n\r\n',
+    expect(replyHeaders(invoke, answer, '').join()).toBe(
+      'content-type,a/b,fn-http-status,404,X-Own,a',
     )
   })
 
   test('a function that cannot say has the type that its body looks like', () => {
-    expect(replyHead(trigger, null, 'text/plain', 0).toString()).toBe(
-      'HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 0\r\n\r\n',
-    )
+    expect(replyHeaders(trigger, null, 'text/plain')).toEqual(['content-type', 'text/plain'])
   })
 
   test('a refusal comes through with its code and words, whatever they are', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 400 }), fc.boolean(), (why, isFit) => {
         const error = invalidAnswer('json', why)
-        const text = refusalReply(error, isFit).toString('latin1')
-        const head = parseHead(text.slice(0, -4))
-        if (typeof head === 'string') throw new Error(head)
-        expect(head.status).toBe(isFit ? 502 : 500)
-        const told = refusalFrom(head.headers)
+        const { status, error: told } = new Refusal(error, isFit)
+        expect(status).toBe(isFit ? 502 : 500)
         expect(told?.code).toBe('function-response-invalid')
         expect(told?.message).toBe(error.message.toWellFormed())
       }),
       seeded(),
     )
-    expect(refusalFrom(['content-length', '0'])).toBeUndefined()
     const failed = new FndError('function-failed', { detail: 'exit code 3' })
     expect(failed.message).toBe('function failed: exit code 3')
   })

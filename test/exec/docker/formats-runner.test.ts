@@ -4,14 +4,14 @@ import { afterEach, describe, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { systemClock } from '../../../src/clock.ts'
 import type { FndError } from '../../../src/errors.ts'
-import { type OneShot, openBridge } from '../../../src/exec/docker/bridge.ts'
+import { Bridge } from '../../../src/exec/docker/bridge.ts'
+import type { OneShot } from '../../../src/exec/docker/talk.ts'
 import type { Driver, FnSpec, Instance } from '../../../src/exec/driver.ts'
 import { Runner } from '../../../src/exec/runner.ts'
 import type { Reply } from '../../../src/http/client.ts'
-import { Client } from '../../../src/http/client.ts'
 import { IdSource } from '../../../src/ids.ts'
 import { eventually, specOf } from '../../contract/driver.ts'
-import { bridgeDir, exitOf, headOf, limits, spawn, stdioOf, useBridges } from './bridge-harness.ts'
+import { exitOf, headOf, limits, spawn, stdioOf, useBridges } from './bridge-harness.ts'
 
 useBridges()
 const runners: Runner[] = []
@@ -39,27 +39,25 @@ class FormatDriver implements Driver {
 
   async start(spec: FnSpec, id: string): Promise<Instance> {
     this.started += 1
-    const bridgeOf = (talk: Parameters<typeof openBridge>[0]['talk']) =>
-      openBridge({ socketPath: join(bridgeDir(), `${this.started}.sock`), spec, limits, talk })
     if (spec.format === 'default') {
       const ended = Promise.withResolvers<{ code: 0; signal: null; outOfMemory: false }>()
-      const bridge = bridgeOf({ kind: 'cold', oneShot: this.#oneShot() })
+      const bridge = new Bridge(spec, limits, { kind: 'cold', oneShot: this.#oneShot() })
       const stop = async () => {
-        await bridge.close()
+        await bridge.dispose()
         ended.resolve({ code: 0, signal: null, outOfMemory: false })
       }
-      const connect = () => new Client(bridge.socketPath, limits)
+      const connect = () => bridge
       return { id, pid: 0, connect, exited: ended.promise, stop, memoryBytes: () => undefined }
     }
     const child = spawn(this.#command)
-    const bridge = bridgeOf({ kind: 'hot', stdio: stdioOf(child) })
+    const bridge = new Bridge(spec, limits, { kind: 'hot', stdio: stdioOf(child) })
     const stop = async () => {
-      await bridge.close()
+      await bridge.dispose()
       child.kill('SIGKILL')
       await child.exited
     }
     void bridge.broken.then(stop)
-    const connect = () => new Client(bridge.socketPath, limits)
+    const connect = () => bridge
     const exited = exitOf(child)
     return { id, pid: child.pid, connect, exited, stop, memoryBytes: () => undefined }
   }
