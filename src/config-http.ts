@@ -1,4 +1,4 @@
-/** Who the HTTP API believes, and which pages may use it. */
+/** Settings for trusted proxies and CORS. */
 import { BlockList, isIP } from 'node:net'
 import type { Reader } from './config-reader.ts'
 

@@ -1,8 +1,7 @@
 /**
- * Bun's HTTP server with Node's manners. Left to its own it closes the connection without a word on
- * a method that it does not know, and takes the trailers of a body for another request. It does
- * neither for `node:http`, which is the same server with another handler: so that one is made, and
- * its handler replaced, past the objects of Node. What those would do is left: say 100 Continue.
+ * The HTTP listener. `Bun.serve` closes the connection silently on an unknown method, and takes
+ * trailers for another request. Its `node:http` mode does neither, so the server is created in that
+ * mode and its handler replaced, which skips Node's objects. 100 Continue is then ours to send.
  */
 import { createServer } from 'node:http'
 import type { Socket } from 'node:net'
@@ -74,7 +73,7 @@ export async function listenHttp(
 }
 
 async function bindPlain(options: ServerOptions): Promise<Bound> {
-  // A timeout for connections that never said anything is known to Bun's own manners alone.
+  // Only plain `Bun.serve` times out connections that never send anything.
   const server = options.idleTimeout > 0 ? undefined : await serveAsNode(options)
   // Limits of bodies are checked where their errors are known; bodies stream.
   const bun = server ?? Bun.serve({ ...options, maxRequestBodySize: Number.MAX_SAFE_INTEGER })

@@ -1,5 +1,5 @@
 /**
- * What Docker is asked for: the options of a function's container (fn-api.md §2.4). Pure. Left out
+ * What Docker is asked for: the options of a function's container, as Fn sets them. Pure. Left out
  * on purpose are KernelMemory and swappiness, which cgroup v2 and newer runtimes refuse.
  */
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'

@@ -87,7 +87,7 @@ export class Container {
     return this.#ended.promise
   }
 
-  /** Of its first process; undefined before `learnPid`, on another host, or when it has ended. */
+  /** The pid of its init process; undefined before `learnPid`, on another host, or after exit. */
   get pid(): number | undefined {
     return this.#exit === undefined ? this.#pid : undefined
   }
@@ -148,7 +148,7 @@ export class Container {
       if (!isOperational(cause)) throw cause
     }
     this.#stream?.destroy()
-    // Of one that never ran there was no output: another may be started in its place.
+    // A container that never ran has no output: another may be started in its place.
     if (this.#hasStarted) stdout?.end()
     this.#end({ code: null, signal: 'SIGKILL', outOfMemory: false })
     this.#settle(this.#exit ?? { code: null, signal: 'SIGKILL', outOfMemory: false })

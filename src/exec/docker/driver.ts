@@ -1,6 +1,6 @@
 /**
  * The Docker driver: runs images as containers, spoken to over a unix socket in a directory that
- * is bound into each (fn-api.md §2.2), or over stdin and stdout for the older formats. What it
+ * is bound into each container, or over stdin and stdout for the older formats. What it
  * starts has its label; what has its label and is not its own any more is removed whenever the
  * daemon comes up.
  */
@@ -51,7 +51,7 @@ export interface DockerDriverOptions {
   readonly engine: Engine
   readonly images: ImageSource
   readonly output: OutputSink
-  /** Of answers over stdout. */
+  /** Limits on answers over stdout. */
   readonly answerLimits: ExchangeLimits
   /** Whether the receiver of a syslog URL is there. Rejects with `FndError`. */
   readonly checkSyslog: (url: string) => Promise<void>

@@ -45,7 +45,7 @@ export interface EngineFacts {
 
 export interface EngineOptions {
   readonly config: DockerConfig
-  /** Told when the daemon goes and comes; on `up` the driver looks after what was left. */
+  /** Called when the daemon goes down or comes up; on `up` the driver removes stray containers. */
   readonly onState: (state: EngineState) => void
 }
 
@@ -254,7 +254,7 @@ export class Engine {
       this.#probeIn(probeDownMs)
       // Its certificates may have been renewed by the time it is back.
       this.#client = undefined
-      // Who waits for a daemon that hangs need not wait for the whole of its own time.
+      // Requests to a daemon that hangs fail now instead of at their own timeouts.
       for (const giveUp of [...this.#pending]) giveUp(state.reason)
     }
     this.#options.onState(state)
@@ -283,7 +283,7 @@ function withoutRedirects(docker: Docker): Docker {
   return docker
 }
 
-/** Of this program; what the world does wrong has a code of the system or of a library. */
+/** Whether the error is a bug in fnd; operational errors carry a system or library code. */
 function isBug(cause: unknown): boolean {
   if (cause instanceof AssertionError) return true
   const isProgrammer = cause instanceof TypeError || cause instanceof ReferenceError

@@ -1,4 +1,4 @@
-/** The environment of containers that speak the older formats (fn-api.md §2.8, §3.3). */
+/** The environment of containers that speak the older formats of Fn 0.3 and IronFunctions. */
 import type { FnSpec } from '../driver.ts'
 import { type FormatCall, utf8From } from './format-call.ts'
 

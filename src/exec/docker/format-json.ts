@@ -5,9 +5,9 @@
 import { type FormatCall, latin1From, utf8From } from './format-call.ts'
 import type { FnAnswer } from './format-reply.ts'
 
-/** Of a request's body. */
+/** The limit on a request's body. */
 export const jsonBodyBytesMax = 16 * 1024 * 1024
-/** Of the text of an answer, in which a byte of the body may take six. */
+/** The limit on the text of an answer, in which a byte of the body may take six. */
 export const jsonAnswerBytesMax = 64 * 1024 * 1024
 
 /** What goes to stdin, its line feed included. */

@@ -25,7 +25,7 @@ import { type AppCredentials, type PullAuth, RegistryAuth } from './registry-aut
 
 export interface ImageInfo {
   readonly id: string
-  /** Of the manifest, as registries know it; undefined for an image that none has. */
+  /** The manifest's digest, as registries know it; undefined for an image that none has. */
   readonly digest: string | undefined
   readonly env: readonly string[]
   readonly entrypoint: readonly string[]
@@ -33,7 +33,7 @@ export interface ImageInfo {
   readonly user: string
 }
 
-/** What of a spec says which image is meant. */
+/** The fields of a spec that select the image. */
 export type ImageSpec = Pick<FnSpec, 'appId' | 'fnId' | 'image' | 'pull' | 'digest'>
 
 export interface ImagesOptions {
@@ -390,7 +390,7 @@ async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefine
     return await Promise.race([work, aborted.promise])
   } finally {
     signal.removeEventListener('abort', onAbort)
-    // Whoever left does not hear how it ended.
+    // After an abort nothing awaits the result.
     work.catch(() => undefined)
   }
 }

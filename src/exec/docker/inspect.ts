@@ -5,7 +5,7 @@ import { parseReference, repositoryOf } from './reference.ts'
 
 export interface FoundImage {
   readonly id: string
-  /** Of the manifest in the repository by whose name it was looked for. */
+  /** The manifest's digest in the repository that the lookup named. */
   readonly digest: string | undefined
   readonly env: readonly string[]
   readonly entrypoint: readonly string[]

@@ -21,7 +21,7 @@ export interface Network {
 }
 
 interface Holder {
-  /** Docker's. */
+  /** Docker's container id. */
   readonly id: string
   readonly label: string
   readonly network: string
@@ -32,7 +32,7 @@ export interface NetworksOptions {
   readonly config: DockerConfig
   readonly nodeId: string
   readonly newId: () => string
-  /** Told once that no network can be made ahead. */
+  /** Called once when no network can be made ahead. */
   readonly onGivenUp: (reason: string) => void
 }
 

@@ -11,7 +11,7 @@ export interface PullMessage {
 export interface Progress {
   readonly layers: number
   readonly layersDone: number
-  /** Of the layers whose size is known yet. */
+  /** Counts only layers whose size is known so far. */
   readonly bytes: number
   readonly bytesDone: number
 }

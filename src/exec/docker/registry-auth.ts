@@ -1,4 +1,4 @@
-/** Whose credentials a pull uses: the app's, else FN_DOCKER_AUTH's, else those of Docker's file. */
+/** The credentials for a pull: the app's, else FN_DOCKER_AUTH's, else those of Docker's file. */
 import { readFile } from 'node:fs/promises'
 import type { DockerConfig } from '../../config-docker.ts'
 import { assert, FndError } from '../../errors.ts'
@@ -26,7 +26,7 @@ export type AppCredentials = readonly AppCredential[]
 
 export interface PullAuth {
   readonly config: AuthConfig | undefined
-  /** Of the app's credential; undefined when the pull is the operator's, or anonymous. */
+  /** Fingerprint of the app's credential; undefined when the pull is the operator's, or anonymous. */
   readonly grant: string | undefined
 }
 

@@ -22,7 +22,7 @@ import { FndError } from '../../errors.ts'
 import { isSystemError, mustSyscall, syscall } from '../process/libc.ts'
 import { removeTree } from '../remove-tree.ts'
 
-/** Who uses http-stream in a container (fn-api.md §2.4). */
+/** The uid under which Fn runs functions in containers. */
 const fnUid = 1000
 const tmpfsBytes = 1024 * 1024
 const tmpfsInodes = 64
@@ -60,7 +60,7 @@ export interface RendezvousOptions {
   readonly dockerBase: string
   /** Whether the daemon sees what fnd mounts. */
   readonly areMountsShared: boolean
-  /** Told that a directory cannot be removed; a function of another user can bring that about. */
+  /** Called when a directory cannot be removed, as when its files belong to another user. */
   readonly onLeft: (reason: string) => void
 }
 
@@ -146,7 +146,7 @@ function remove(path: string, onLeft: (reason: string) => void): void {
   }
 }
 
-/** The same beside the event loop: where nothing bounds them, there can be millions of files. */
+/** Removes a directory off the event loop: without a tmpfs it may hold millions of files. */
 async function removeInTime(path: string, onLeft: (reason: string) => void): Promise<void> {
   syscall('umount2', path, detachUnfollowed)
   try {

@@ -160,7 +160,7 @@ export class HotTalk {
   async #http(served: ServedCall, call: FormatCall): Promise<Uint8Array> {
     const input = await this.#inputOf(served, call)
     const upload = this.#upload(served, call, input)
-    // Whoever reads the answer to its end hears of its failure; until then nobody has to.
+    // `#download` awaits the upload at the end of the answer, and reports its failure then.
     upload.catch(() => undefined)
     return this.#download(served, call, upload)
   }

@@ -22,7 +22,7 @@ export interface WorkshopOptions {
 
 export interface Order {
   readonly spec: FnSpec
-  /** Whose output it is. */
+  /** The instance under which its output is logged. */
   readonly instanceId: string
   /** Unlike the instance's id, each container's own. */
   readonly containerId: string
@@ -143,7 +143,7 @@ export class Workshop {
     try {
       await engine.ask(docker => docker.getContainer(id).remove({ force: true, v: true }))
     } catch (cause) {
-      // Of one that is gone, or going, nothing is to be said. The next sweep looks at the others.
+      // 404 and 409: the container is gone or being removed. The next sweep retries the others.
       if (!(cause instanceof DockerRefusal)) throw cause
       if ([404, 409].includes(cause.statusCode)) return
       onNotice(`a container of an earlier run cannot be removed: ${cause.message}`)

@@ -91,9 +91,9 @@ describe('http', () => {
 
   test('an answer may last until the container ends', async () => {
     const { client, bridge } = openHot('http')
-    const { body, headers, fault } = await call(client, { head: headOf('/t/demo/close') })
+    const { body, headers, length, fault } = await call(client, { head: headOf('/t/demo/close') })
     expect({ text: body.toString(), fault }).toEqual({ text: 'until the end', fault: null })
-    expect(headers).toMatchObject({ 'content-type': 'a/b' })
+    expect([headers['content-type'], length]).toEqual(['a/b', undefined])
     expect(await bridge.broken).toBe('its output ended')
   })
 
