@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { parseSyslogUrl } from '../../src/exec/output/syslog-url.ts'
+import { parseSyslogUrl, syslogFormat } from '../../src/exec/output/syslog-url.ts'
 
 describe('a syslog URL', () => {
   const taken: readonly [string, object][] = [
@@ -9,6 +9,7 @@ describe('a syslog URL', () => {
     ['tcp://log', { transport: 'tcp', host: 'log', port: 514 }],
     ['tcp+tls://log.example.com', { transport: 'tls', host: 'log.example.com', port: 6514 }],
     ['unix:///run/log%20s', { transport: 'unix', path: '/run/log s' }],
+    ['unix:///dev/log', { transport: 'unixgram', path: '/dev/log' }],
     ['unixgram:/dev/log', { transport: 'unixgram', path: '/dev/log' }],
   ]
   for (const [url, target] of taken) {
@@ -27,8 +28,8 @@ describe('a syslog URL', () => {
     ['udp://h:0', 'port 0 is no port'],
     ['udp://h%0a', 'invalid host'],
     ['tcp://h/path', 'it may hold no path'],
-    ['tcp://u:p@h', 'it may hold no user, query or fragment'],
-    ['tcp://h?x', 'it may hold no user, query or fragment'],
+    ['tcp://u:p@h', 'it may hold no user or fragment'],
+    ['tcp://h?x', 'its only query is format=rfc5424 or format=rfc3164'],
     ['unix://run/log', 'no absolute path, as in unix:///dev/log'],
     ['unix:///', 'no absolute path, as in unix:///dev/log'],
     ['unix:///%ff', 'no absolute path, as in unix:///dev/log'],
@@ -40,4 +41,14 @@ describe('a syslog URL', () => {
       expect(parseSyslogUrl(url)).toEqual({ ok: false, reason })
     })
   }
+})
+
+test.each([
+  ['unixgram:///dev/log', 'rfc3164'],
+  ['unixgram:///dev/log?format=rfc5424', 'rfc5424'],
+  ['unixgram:///run/log', 'rfc5424'],
+  ['udp://h?format=rfc3164', 'rfc3164'],
+] as const)('%s gets %s', (url, format) => {
+  const parsed = parseSyslogUrl(url)
+  expect(parsed.ok && syslogFormat(parsed.target)).toBe(format)
 })

@@ -365,3 +365,14 @@ test('an app without a receiver, or with an address that fnd does not know, has 
   expect(sender.copyFor({ ...spec, syslogUrl: 'tcp://' }, 'i')).toBeUndefined()
   expect(entries[0]).toMatchObject({ level: 40, reason: 'no host, as in tcp://host' })
 })
+
+test('RFC 3164 to a local socket has a tag and no host name', async () => {
+  const path = freshPath()
+  await using receiver = new UnixgramReceiver(path)
+  const { sender, print } = senderTo(`unixgram://${path}?format=rfc3164`)
+  print('hello')
+  await until(() => receiver.messages.length === 1, 'the message')
+  const form = /^<14>[A-Z][a-z]{2} [ 1-3]\d \d\d:\d\d:\d\d pay: app="shop" call_id="\w+" hello$/
+  expect(String(receiver.messages[0])).toMatch(form)
+  await sender[Symbol.asyncDispose]()
+})

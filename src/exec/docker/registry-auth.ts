@@ -26,7 +26,7 @@ export type AppCredentials = readonly AppCredential[]
 
 export interface PullAuth {
   readonly config: AuthConfig | undefined
-  /** Fingerprint of the app's credential; undefined when the pull is the operator's, or anonymous. */
+  /** The fingerprint of the app's credential; undefined when the pull uses none of the app. */
   readonly grant: string | undefined
 }
 

@@ -1,5 +1,5 @@
 /**
- * A line that a function wrote, as a syslog message of RFC 5424. Pure.
+ * A line that a function wrote, as a syslog message of RFC 5424 or RFC 3164. Pure.
  *
  * `<14>1 2026-01-31T10:00:00.000Z host fn instance call [fnd@32473 app_id="…" … call_id="…"] text`
  *
@@ -27,13 +27,8 @@ export interface SyslogLine {
   readonly bytes: Uint8Array
 }
 
-/** The parts of a message that do not change from line to line. */
-export interface SyslogHead {
-  /** The header fields from the host name to the instance. */
-  readonly before: string
-  /** The structured data, still open for the call. */
-  readonly data: string
-}
+/** Writes what stands between a message's priority and its text. */
+export type SyslogHead = (line: SyslogLine) => string
 
 /**
  * `octets`: its length precedes each message (RFC 6587 §3.4.1, RFC 5425). `datagram`: each message
@@ -55,6 +50,7 @@ const hostnameMax = 255
 const appNameMax = 48
 const procIdMax = 128
 const msgIdMax = 32
+const tagMax = 32
 /** Heads are shorter than this; a piece of a line is never smaller than what is left. */
 const pieceBytesMin = 1024
 
@@ -69,7 +65,23 @@ export function syslogHead(source: SyslogSource): SyslogHead {
   ].join(' ')
   const params = { app_id: appId, fn_id: fnId, app: appName, fn: fnName }
   const texts = Object.entries(params).map(([name, value]) => param(name, value))
-  return { before, data: `[${dataId}${texts.join('')}` }
+  const data = `${dataId}${texts.join('')}`
+  return ({ callId, timeMs }) => {
+    const call = callId === '' ? '' : param('call_id', callId)
+    const time = new Date(timeMs).toISOString()
+    return `1 ${time} ${before} ${field(callId, msgIdMax)} [${data}${call}]`
+  }
+}
+
+/** RFC 3164, in local time: `Jan 31 10:00:00 host fn: app="shop" call_id="…"`. */
+export function bsdSyslogHead({ hostname, appName, fnName }: SyslogSource): SyslogHead {
+  const host = hostname === '' ? '' : `${field(hostname, hostnameMax)} `
+  const sender = `${host}${field(fnName, tagMax).replaceAll(':', '_')}:${param('app', appName)}`
+  return ({ callId, timeMs }) => {
+    const [, month, day = '', , time] = new Date(timeMs).toString().split(' ')
+    const call = callId === '' ? '' : param('call_id', callId)
+    return `${month} ${day.replace(/^0/, ' ')} ${time} ${sender}${call}`
+  }
 }
 
 /** One message, or several where the line is longer than a datagram may be. */
@@ -78,12 +90,8 @@ export function syslogMessages(
   line: SyslogLine,
   framing: SyslogFraming,
 ): Uint8Array[] {
-  const { callId, stream, timeMs, bytes } = line
-  const priority = userFacility * 8 + severities[stream]
-  const call = callId === '' ? '' : param('call_id', callId)
-  const time = new Date(timeMs).toISOString()
-  const msgId = field(callId, msgIdMax)
-  const text = `<${priority}>1 ${time} ${head.before} ${msgId} ${head.data}${call}]`
+  const { stream, bytes } = line
+  const text = `<${userFacility * 8 + severities[stream]}>${head(line)}`
   const prefix = encoder.encode(bytes.length === 0 ? text : `${text} `)
   if (framing === 'octets') {
     const length = encoder.encode(`${prefix.length + bytes.length} `)

@@ -8,6 +8,8 @@ export type SyslogTarget = {
   | { readonly transport: 'unix' | 'unixgram'; readonly path: string }
 )
 
+export type SyslogFormat = 'rfc5424' | 'rfc3164'
+
 export type SyslogUrlResult =
   | { readonly ok: true; readonly target: SyslogTarget }
   /** `reason` goes on after the URL and a colon. */
@@ -21,6 +23,13 @@ const plainPort = 514
 const tlsPort = 6514
 /** `sun_path` holds 108 bytes with the NUL at its end. */
 const pathBytesMax = 107
+/** The machine's own logger: a datagram socket, at which journald parses only RFC 3164. */
+const systemLog = '/dev/log'
+
+export function syslogFormat(target: SyslogTarget): SyslogFormat {
+  const named = new URL(target.url).searchParams.get('format') as SyslogFormat | null
+  return named ?? ('path' in target && target.path === systemLog ? 'rfc3164' : 'rfc5424')
+}
 
 export function parseSyslogUrl(url: string): SyslogUrlResult {
   const scheme = /^([A-Za-z][A-Za-z0-9+.-]*):/.exec(url)?.[1]?.toLowerCase()
@@ -30,8 +39,11 @@ export function parseSyslogUrl(url: string): SyslogUrlResult {
   }
   const parsed = URL.canParse(url) ? new URL(url) : undefined
   if (parsed === undefined) return refused('not a URL')
-  if (`${parsed.username}${parsed.password}${parsed.search}${parsed.hash}` !== '') {
-    return refused('it may hold no user, query or fragment')
+  if (`${parsed.username}${parsed.password}${parsed.hash}` !== '') {
+    return refused('it may hold no user or fragment')
+  }
+  if (!/^(\?format=rfc(3164|5424))?$/.test(parsed.search)) {
+    return refused('its only query is format=rfc5424 or format=rfc3164')
   }
   return known === 'unix' || known === 'unixgram'
     ? socketTarget(url, known, parsed)
@@ -62,7 +74,7 @@ function socketTarget(url: string, transport: 'unix' | 'unixgram', parsed: URL):
   if (new TextEncoder().encode(path).length > pathBytesMax) {
     return refused(`the path is longer than ${pathBytesMax} bytes`)
   }
-  return { ok: true, target: { url, transport, path } }
+  return { ok: true, target: { url, transport: path === systemLog ? 'unixgram' : transport, path } }
 }
 
 function refused(reason: string): SyslogUrlResult {

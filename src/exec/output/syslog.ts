@@ -9,9 +9,9 @@ import type { Logger } from '../../log.ts'
 import type { FnSpec } from '../driver.ts'
 import type { LineCopy } from './output.ts'
 import { SyslogEndpoint, type SyslogLimits, type SyslogShared } from './syslog-endpoint.ts'
-import { syslogHead, syslogMessages } from './syslog-message.ts'
+import { bsdSyslogHead, syslogHead, syslogMessages } from './syslog-message.ts'
 import { isDatagram } from './syslog-socket.ts'
-import { parseSyslogUrl, type SyslogTarget } from './syslog-url.ts'
+import { parseSyslogUrl, type SyslogTarget, syslogFormat } from './syslog-url.ts'
 
 export interface SyslogOptions {
   readonly logger: Logger
@@ -109,7 +109,10 @@ export class SyslogSender implements AsyncDisposable {
     }
     const { target } = parsed
     const framing = isDatagram(target) ? 'datagram' : 'octets'
-    const head = syslogHead({ ...spec, hostname: this.#hostname, instanceId })
+    const isBsd = syslogFormat(target) === 'rfc3164'
+    // Local receivers expect no host name in RFC 3164, and would take it for the tag.
+    const hostname = isBsd && 'path' in target ? '' : this.#hostname
+    const head = (isBsd ? bsdSyslogHead : syslogHead)({ ...spec, hostname, instanceId })
     return line => this.#endpoint(target).add(syslogMessages(head, line, framing))
   }
 
