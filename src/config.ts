@@ -11,7 +11,7 @@ import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './conf
 import { type LegacyConfig, readLegacy, withIronVariables } from './config-legacy.ts'
 import { type QueueConfig, readQueue } from './config-queue.ts'
 import { type Env, Reader, timerMsMax } from './config-reader.ts'
-import { readTls, type TlsConfig, type TlsFlags } from './config-tls.ts'
+import { readAcme, readAuthorities, readTls, type TlsConfig, type TlsFlags } from './config-tls.ts'
 
 export interface Config {
   readonly host: string
@@ -110,7 +110,8 @@ export function isLoopback(host: string): boolean {
 export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   const read = new Reader(withIronVariables(env))
   const port = read.text(['FN_PORT'], '')
-  const fallbackListen = port === '' ? '0.0.0.0:8080' : `0.0.0.0:${port}`
+  const acme = readAcme(read, flags)
+  const fallbackListen = `0.0.0.0:${port || (acme === undefined ? 8080 : 443)}`
   const listenText = flags.listen ?? read.text(['FND_LISTEN'], fallbackListen)
   const listen = parseListen(listenText)
   if (listen === undefined) {
@@ -135,7 +136,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   if (!levels.includes(level)) {
     read.faults.push(`--log-level: "${level}" is not one of ${levels.join(', ')}`)
   }
-  const tls = readTls(read, flags, parseListen)
+  const tls = readTls(read, flags, { acme, host: listen?.host ?? '' }, parseListen)
   // Peers take the port after the API's; beside 443 they keep their usual one.
   const beforePeers = tls !== undefined && listen?.port === 443 ? { ...listen, port: 8080 } : listen
   const config: Config = {
@@ -145,7 +146,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
     stateDir: stateDirFrom(env),
     isAuthOff,
-    publicUrl: readPublicUrl(read),
+    publicUrl: readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined),
     log: { level, format: formats[format as keyof typeof formats] ?? 'auto' },
     cors: readCors(read),
     proxies: readProxies(read),
@@ -160,8 +161,11 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   return { ok: true, config: Object.freeze(config) }
 }
 
-function readPublicUrl(read: Reader): string {
-  const text = read.text(['FND_PUBLIC_URL', 'FN_PUBLIC_LB_URL'], '')
+function readPublicUrl(read: Reader, tlsHost: string | undefined): string {
+  const text = read.text(
+    ['FND_PUBLIC_URL', 'FN_PUBLIC_LB_URL'],
+    tlsHost ? `https://${tlsHost}` : '',
+  )
   if (text !== '' && !(/^https?:\/\//i.test(text) && URL.canParse(text))) {
     read.faults.push(`FND_PUBLIC_URL: "${text}" is not a URL such as https://fn.example.com`)
   }
@@ -218,10 +222,7 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
   }
   const token = flags.token ?? read.text(['FND_TOKEN', 'FN_TOKEN'], '')
   const dataDir = read.text(['FND_DATA'], '')
-  const ca = read.text(['FND_CA'], '')
-  if (ca !== '' && !ca.includes('-----BEGIN CERTIFICATE-----')) {
-    read.faults.push('FND_CA: holds no certificate in PEM format; FND_CA_FILE takes a path')
-  }
+  const ca = readAuthorities(read, 'FND_CA')
   if (read.faults.length > 0 || url === undefined) return { ok: false, faults: read.faults }
   // Fn's client takes a base that ends in its API version; both work here.
   const path = url.pathname.replace(/\/+$/, '').replace(/\/v[12]$/, '')

@@ -84,6 +84,7 @@ const table = {
     status: 400,
     message: 'A registry is named host or host:port, as in the names of its images',
   },
+  'certificate-not-found': { status: 404, message: 'No certificate is ordered for this name' },
   'registry-not-found': { status: 404, message: 'The app has no credentials for this registry' },
 
   // Functions.

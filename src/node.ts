@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { ensureAdminToken, makeIsAdmin } from './api/auth.ts'
 import { pastRouter } from './api/direct.ts'
 import { makeUnexpected } from './api/errors.ts'
+import { certificatesApi } from './api/fnd/certificates.ts'
 import { routeApi } from './api/fnd/route.ts'
 import { scaleApi } from './api/fnd/scale.ts'
 import { Callers } from './api/forwarded.ts'
@@ -357,6 +358,7 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     ],
     extraAdmin: [
       logsApi({ logs: forAll.logs, hasFn: id => store.routes.fnById(id) !== undefined }),
+      certificatesApi(() => server.certificates),
       scaleApi(scale.report),
       routeApi(balancing.route),
     ],
@@ -368,7 +370,11 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
       ? (request: Request) => host(request) ?? api.fetch(request)
       : pastRouter(host, directInvoke(invoke), directGateway(invoke), api.fetch)
   const options = { hostname: config.host, port: config.port, idleTimeout: idleS, fetch }
-  const server = await openListener(config, balancing.webSockets.addTo(options), log)
+  const server = await openListener(config, balancing.webSockets.addTo(options), {
+    cluster,
+    metrics,
+    log,
+  })
   // Routes that stream for long ask it to lift the timeout of their connection.
   api.server = server.bun
   return server

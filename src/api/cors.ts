@@ -13,6 +13,9 @@ export interface CorsOptions {
 
 const methods = ['GET', 'POST', 'PUT', 'PATCH', 'HEAD', 'DELETE', 'OPTIONS']
 const headersAlways = ['Origin', 'Content-Length', 'Content-Type']
+/** Request headers that steer a call. */
+const ownHeader = /^(fnd-[\w-]+|fn-invoke-type|idempotency-key)$/i
+const exposedHeaders = 'Location,Retry-After,Fn-Call-Id'
 const preflightMaxAgeS = 43_200
 
 export interface Cors {
@@ -29,11 +32,21 @@ function isSameOrigin(origin: string, request: Request): boolean {
 export function makeCors(options: CorsOptions): Cors {
   const isOpen = options.origins.includes('*')
   const allowed = new Set(options.origins)
-  const allowedHeaders = [...headersAlways, ...options.headers].join(',')
+  const allowedHeaders = (request: Request) => {
+    const asked = request.headers.get('access-control-request-headers')?.split(/[\s,]+/) ?? []
+    return [
+      ...headersAlways,
+      ...options.headers,
+      ...asked.filter(one => ownHeader.test(one)),
+    ].join()
+  }
 
   const mark = (headers: Headers, origin: string | null): void => {
     // A function that says itself who may read its answer knows better, cookies included.
     if (headers.has('access-control-allow-origin')) return
+    if (origin !== null && !headers.has('access-control-expose-headers')) {
+      headers.set('access-control-expose-headers', exposedHeaders)
+    }
     if (isOpen) {
       if (origin !== null) headers.set('access-control-allow-origin', '*')
       return
@@ -58,7 +71,7 @@ export function makeCors(options: CorsOptions): Cors {
           ? methods
           : [...methods, wanted]
         ).join(),
-        'access-control-allow-headers': allowedHeaders,
+        'access-control-allow-headers': allowedHeaders(request),
         'access-control-max-age': String(preflightMaxAgeS),
       })
       mark(headers, origin)

@@ -5,6 +5,7 @@ import { addApps } from './apps.ts'
 import { addBackup } from './backup.ts'
 import { addCall } from './call.ts'
 import { addCalls } from './calls.ts'
+import { addCerts } from './certs.ts'
 import { addCompletion } from './completion.ts'
 import { addConfig } from './config.ts'
 import { addDeploy } from './deploy.ts'
@@ -75,6 +76,7 @@ export function makeProgram(host: Host): Command {
   addRoute(program, host)
   addStatus(program, host)
   addNodes(program, host)
+  addCerts(program, host)
   addToken(program, host)
   addLeave(program, host)
   addBackup(program, host)

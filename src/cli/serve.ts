@@ -15,6 +15,7 @@ export function addServe(program: Command, host: Host): void {
     .usage('[options]')
     .option('--listen <host:port>', 'where to listen (FND_LISTEN; default 0.0.0.0:8080)')
     .option('--data <dir>', 'where everything is kept (FND_DATA; default ./fnd-data)')
+    .option('--acme <hosts>', "serve HTTPS on 443 with certificates of Let's Encrypt (FND_ACME)")
     .option('--tls-cert <file>', 'serve HTTPS with this certificate chain (FND_TLS_CERT_FILE)')
     .option('--tls-key <file>', 'its private key (FND_TLS_KEY_FILE; default: the same file)')
     .option('--redirect-listen <host:port>', 'redirect HTTP there to HTTPS (FND_REDIRECT_LISTEN)')

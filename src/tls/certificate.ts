@@ -8,7 +8,6 @@ export interface Certificate {
   readonly key: string
   /** DNS names, wildcards included. */
   readonly names: readonly string[]
-  readonly notBeforeMs: number
   readonly notAfterMs: number
 }
 
@@ -26,8 +25,7 @@ export function parseCertificate(cert: string, key: string): Certificate {
     .split(', ')
     .filter(entry => entry.startsWith('DNS:'))
     .map(entry => entry.slice('DNS:'.length).toLowerCase())
-  const [notBeforeMs, notAfterMs] = [Date.parse(leaf.validFrom), Date.parse(leaf.validTo)]
-  return { cert, key, names, notBeforeMs, notAfterMs }
+  return { cert, key, names, notAfterMs: Date.parse(leaf.validTo) }
 }
 
 function explained<T>(fault: string, parse: () => T): T {

@@ -1,14 +1,24 @@
 /** Opens the ports for clients: the API's, and with TLS the one that redirects to it. */
+import type { Certificates } from '../api/fnd/certificates.ts'
+import type { ClusterNode } from './cluster.ts'
 import type { Config } from '../config.ts'
 import { placeText } from '../config-cluster.ts'
 import { StartError } from '../errors.ts'
 import { type Bind, type HttpServer, listenHttp, type ServerOptions } from '../http/server.ts'
+import type { Metrics } from '../watch/metrics.ts'
 import type { Logger } from '../log.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
 
 export interface Listener extends HttpServer {
   /** The node's URL for clients on this machine. */
   readonly url: string
+  readonly certificates?: Certificates
+}
+
+export interface ListenerParts {
+  readonly cluster: ClusterNode
+  readonly metrics: Metrics
+  readonly log: Logger
 }
 
 export type OpenPort = (options: ServerOptions, bind?: Bind) => Promise<Listener>
@@ -16,13 +26,13 @@ export type OpenPort = (options: ServerOptions, bind?: Bind) => Promise<Listener
 export async function openListener(
   config: Config,
   options: ServerOptions,
-  log: Logger,
+  parts: ListenerParts,
 ): Promise<Listener> {
   removeLocalTrust(config.dataDir)
   const open: OpenPort = (each, bind) => openPort(config, each, bind)
   if (config.tls === undefined) return open(options)
   const { openTls } = await import('./tls.ts')
-  return openTls(config, config.tls, options, { open, log })
+  return openTls(config, config.tls, options, { ...parts, open })
 }
 
 async function openPort({ proxies }: Config, options: ServerOptions, bind?: Bind) {

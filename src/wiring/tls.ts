@@ -6,23 +6,25 @@ import type { TlsConfig } from '../config-tls.ts'
 import { StartError } from '../errors.ts'
 import type { ServerOptions } from '../http/server.ts'
 import { TlsServer } from '../http/tls-server.ts'
-import type { Logger } from '../log.ts'
+import { NodeCertificates } from './certificates.ts'
 import { CertificateFile } from '../tls/files.ts'
 import { removeLocalTrust, writeLocalTrust } from '../tls/local-trust.ts'
 import { redirectToHttps } from '../tls/redirect.ts'
-import type { Listener, OpenPort } from './listener.ts'
+import type { Listener, ListenerParts, OpenPort } from './listener.ts'
 
 const refreshMs = 1000
+const challengeUrl = /^http:\/\/[^/]+\/\.well-known\/acme-challenge\/([\w-]+)$/
 
 export async function openTls(
   config: Config,
   tls: TlsConfig,
   options: ServerOptions,
-  { open, log }: { readonly open: OpenPort; readonly log: Logger },
+  { open, cluster, metrics, log }: ListenerParts & { readonly open: OpenPort },
 ): Promise<Listener> {
   const files = await Promise.all(tls.files.map(paths => CertificateFile.open(paths, log)))
   const local = await makeLocalCertificate()
-  const current = () => [...files.map(file => file.certificate), local]
+  const certificates = new NodeCertificates(tls, files, cluster)
+  const current = () => [...certificates.served(), local]
   let served = current()
   let server: TlsServer
   const listener = await open(options, async inner => {
@@ -30,14 +32,25 @@ export async function openTls(
     return server
   })
   const port = URL.parse(config.publicUrl)?.port ?? String(listener.port)
-  const plain = await openRedirect(tls, open, request => redirectToHttps(request, port)).catch(
+  const answerPlain = (request: Request) => {
+    const token = tls.acme && challengeUrl.exec(request.url)?.[1]
+    return token ? certificates.answerChallenge(token) : redirectToHttps(request, port)
+  }
+  const plain = await openRedirect(tls, open, answerPlain).catch(
     cause => listener.stop(true).then(() => Promise.reject(cause)),
   )
   writeLocalTrust(config.dataDir, { url: listener.url, serverName: tlsName, ca: local.ca })
+  const issuer = certificates.startIssuer(log)
+  metrics.add({
+    name: 'fnd_tls_expiry_timestamp_seconds',
+    type: 'gauge',
+    help: 'When the first certificate expires; 0 while one is not issued',
+    samples: () => [{ value: Math.min(...certificates.list().map(one => one.notAfterMs ?? 0)) / 1000 }],
+  })
   const timer = setTimeout(async () => {
     await Promise.all(files.map(file => file.refresh()))
-    const next = current()
     try {
+      const next = current()
       if (next.some((one, at) => one !== served[at])) server.use(next)
       served = next
     } catch (err) {
@@ -47,8 +60,10 @@ export async function openTls(
   }, refreshMs)
   return {
     ...listener,
+    certificates,
     stop: async isForced => {
       clearTimeout(timer)
+      issuer?.stop()
       removeLocalTrust(config.dataDir)
       await Promise.all([listener.stop(isForced), plain?.stop(true)])
     },

@@ -67,6 +67,20 @@ describe('CORS', () => {
     ])
   })
 
+  test('a page may queue a call, and read where it is', async () => {
+    await using api = await openApi({ env: { FN_API_CORS_ORIGINS: page } })
+    const own = 'fn-invoke-type,fnd-delay,idempotency-key'
+    const headers = {
+      origin: page,
+      'access-control-request-method': 'POST',
+      'access-control-request-headers': `${own}, x-other`,
+    }
+    const preflight = await api.call('OPTIONS', '/t/app/x', undefined, { headers })
+    expect(preflight.headers.get('access-control-allow-headers')).toEndWith(own)
+    const answer = await api.call('POST', '/t/app/x', undefined, { headers: { origin: page } })
+    expect(answer.headers.get('access-control-expose-headers')).toContain('Location')
+  })
+
   test('off unless configured', async () => {
     await using api = await openApi()
     const answer = await api.call('GET', '/v2/apps', undefined, { headers: { origin: page } })

@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import { Validator } from '@seriousme/openapi-schema-validator'
+import { certificatesApi } from '../../src/api/fnd/certificates.ts'
 import { scaleApi } from '../../src/api/fnd/scale.ts'
 import { Callers } from '../../src/api/forwarded.ts'
 import { gatewayApi } from '../../src/api/gateway.ts'
@@ -59,6 +60,7 @@ function allInstances() {
     ],
     extraAdmin: [
       logsApi({ logs: loneLogs(output), hasFn: () => false }),
+      certificatesApi(() => undefined),
       scaleApi(() => Promise.reject(new FndError('busy'))),
     ],
   }

@@ -199,6 +199,9 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   },
   'registry.set': { type: 'registry.set', login },
   'registry.delete': { type: 'registry.delete', appId: 'a', host: 'h' },
+  'certificate.set': { type: 'certificate.set', name: 'n', patch: { chain: 'c', dueMs: 5 } },
+  'certificate.delete': { type: 'certificate.delete', name: 'n' },
+  'acme.account': { type: 'acme.account', directory: 'd', sealedKey: 'k' },
   'node.join': { type: 'node.join', ...aJoin('u') },
   'node.update': {
     ...{ type: 'node.update', id: 1, atMs: 5 },

@@ -1,5 +1,6 @@
 /** The compiled binary with certificate files. */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { once } from 'node:events'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -104,6 +105,29 @@ test('new files are used once they match, and running calls finish', async () =>
   expect(await Promise.all(held)).toEqual(['127.0.0.1', '127.0.0.1'])
   await until(async () => (await ask(old.ca)) === '')
   expect(await ask(main.ca, '-X', 'DELETE')).toBe('127.0.0.1')
+  expect(await node.stop()).toBe(0)
+})
+
+test('a WebSocket outlives a change of certificates, and ends with the node', async () => {
+  const old = pair('socket', '127.0.0.1')
+  await using node = await Fnd.start(files(old))
+  const source = `export default { fetch: (request, server) => void server.upgrade(request),
+    websocket: { message: (socket, data) => socket.send(data) } }`
+  await deploy(node, 'ws', source)
+  const open = async (ca: string) => {
+    const url = `wss://127.0.0.1:${node.port}/t/default/ws`
+    const socket = new WebSocket(url, { tls: { ca: readFileSync(ca) } })
+    await once(socket, 'open')
+    return socket
+  }
+  const before = await open(old.ca)
+  copyFileSync(main.cert, old.cert)
+  copyFileSync(main.key, old.key)
+  await until(async () => (await curl(['--cacert', main.ca, node.url])).code === 0)
+  for (const socket of [before, await open(main.ca)]) {
+    socket.send('hello')
+    expect((await once(socket, 'message'))[0].data).toBe('hello')
+  }
   expect(await node.stop()).toBe(0)
 })
 

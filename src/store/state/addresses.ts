@@ -72,6 +72,10 @@ export class Addresses {
     return found(this.#hosts.get(host), method, path)
   }
 
+  hostNames(): string[] {
+    return [...this.#hosts.keys()]
+  }
+
   hasHost(host: string): boolean {
     return this.#hosts.has(host)
   }

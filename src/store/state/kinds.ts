@@ -1,6 +1,7 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 import type { Kind, Rule } from './kind.ts'
 import { apps } from './kinds/apps.ts'
+import { certificates } from './kinds/certificates.ts'
 import { fns } from './kinds/fns.ts'
 import { nodes } from './kinds/nodes.ts'
 import { registries } from './kinds/registries.ts'
@@ -16,6 +17,7 @@ const kinds = [
   versions,
   secrets,
   registries,
+  certificates,
   nodes,
 ] as const satisfies readonly Kind[]
 

@@ -65,6 +65,10 @@ export class RouteTable implements Routes {
     return this.#addresses.hasHosts
   }
 
+  hostNames(): string[] {
+    return this.#addresses.hostNames()
+  }
+
   isHost(name: string): boolean {
     return this.#addresses.hasHost(name)
   }

@@ -1,0 +1,37 @@
+/** Pebble, an ACME server for tests, with a DNS server for which every name is 127.0.0.1. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { makeCerts } from '../docker/certs.ts'
+import { until } from '../e2e/fnd.ts'
+import { curl, freePort } from './clients.ts'
+
+/** It fetches challenges from `httpPort`. `settings` are those of its configuration file. */
+export async function startPebble(httpPort: number, settings: object = {}) {
+  if (Bun.which('pebble') === null) throw new Error('missing: pebble. Install it (see .ci/run).')
+  await using stack = new AsyncDisposableStack()
+  const dir = mkdtempSync(join(tmpdir(), 'fnd-pebble-'))
+  stack.defer(() => rmSync(dir, { recursive: true }))
+  makeCerts(dir, ['127.0.0.1'])
+  const address = () => `127.0.0.1:${freePort()}`
+  const [listenAddress, managementListenAddress, dns] = [address(), address(), address()]
+  const keys = { certificate: 'server-cert.pem', privateKey: 'server-key.pem' }
+  const pebble = { listenAddress, managementListenAddress, httpPort, ...keys, ...settings }
+  writeFileSync(join(dir, 'config.json'), JSON.stringify({ pebble }))
+  const env = { PATH: process.env.PATH, PEBBLE_VA_NOSLEEP: '1', PEBBLE_AUTHZREUSE: '0' }
+  const spawn = (...command: string[]) => {
+    const options = { cwd: dir, env, stdout: 'ignore', stderr: 'ignore' } as const
+    stack.use(Bun.spawn(['setpriv', '--pdeathsig', 'SIGKILL', ...command], options))
+  }
+  const unused = ['-http01=', '-https01=', '-tlsalpn01=', '-defaultIPv6=']
+  spawn('pebble-challtestsrv', '-dns01', dns, '-management', '127.0.0.1:0', ...unused)
+  spawn('pebble', '-config', 'config.json', '-dnsserver', dns)
+  const [ca, root] = [join(dir, 'ca.pem'), join(dir, 'root.pem')]
+  const download = ['--cacert', ca, '-fo', root, `https://${managementListenAddress}/roots/0`]
+  await until(async () => (await curl(download)).code === 0, 'pebble answers', 60_000)
+  return Object.assign(stack.move(), {
+    /** The file of the authority that signs what it issues. */
+    root,
+    env: { FND_ACME_DIRECTORY: `https://${listenAddress}/dir`, FND_ACME_CA_FILE: ca },
+  })
+}
