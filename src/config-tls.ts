@@ -84,7 +84,8 @@ export function readAcme(read: Reader, flags: TlsFlags): AcmeConfig | undefined 
   if (!/^(\S+@\S+)?$/.test(email)) read.faults.push(`FND_ACME_EMAIL: "${email}" is not an address`)
   const account = read.text(['FND_ACME_EAB'], '')
   const [, kid, hmacKey = ''] = /^(.+):([\w+/=-]+)$/.exec(account) ?? []
-  if (account !== '' && kid === undefined) read.faults.push('FND_ACME_EAB: give <key id>:<HMAC key>')
+  if (account !== '' && kid === undefined)
+    read.faults.push('FND_ACME_EAB: give <key id>:<HMAC key>')
   const binding = kid === undefined ? undefined : { kid, hmacKey }
   return { names, directory, email, binding, ca: readAuthorities(read, 'FND_ACME_CA') }
 }

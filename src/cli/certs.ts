@@ -48,6 +48,8 @@ function textOf(items: readonly WireCertificate[]): string {
     one.expires_at ?? 'not issued',
     one.next_order_at ?? '-',
   ])
-  const errors = items.flatMap(({ names, error }) => (error ? `\n${names.join(', ')}: ${error}` : []))
+  const errors = items.flatMap(({ names, error }) =>
+    error ? `\n${names.join(', ')}: ${error}` : [],
+  )
   return [formatTable(['NAMES', 'SOURCE', 'EXPIRES', 'NEXT ORDER'], rows), ...errors].join('\n')
 }

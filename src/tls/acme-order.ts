@@ -23,12 +23,13 @@ export async function order(
     ...(config.binding === undefined ? {} : { externalAccountBinding: config.binding }),
     ...{ backoffMin: 500, backoffMax: 10_000, backoffAttempts: 16 },
   })
+  // For a known key the library sends this again as an update, which must name the contacts.
+  const contact = config.email === '' ? [] : [`mailto:${config.email}`]
+  await client.createAccount({ termsOfServiceAgreed: true, contact })
   const key = await makeKey()
   const [, csr] = await acme.crypto.createCsr({ altNames: [name] }, key)
   const chain = await client.auto({
     csr,
-    email: config.email,
-    termsOfServiceAgreed: true,
     challengePriority: ['http-01'],
     // Behind NAT a node often cannot reach its own public address.
     skipChallengeVerification: true,

@@ -35,7 +35,9 @@ export class NodeCertificates implements Certificates {
   }
 
   served(): Certificate[] {
-    const issued = this.#acmeNames().flatMap(name => this.#stored.byName.get(name)?.certificate ?? [])
+    const issued = this.#acmeNames().flatMap(
+      name => this.#stored.byName.get(name)?.certificate ?? [],
+    )
     return [...this.#files.map(file => file.certificate), ...issued]
   }
 
@@ -46,7 +48,13 @@ export class NodeCertificates implements Certificates {
     const ordered = this.#acmeNames().map(name => {
       const { certificate, dueMs, error = '' } = this.#stored.byName.get(name) ?? {}
       const notAfterMs = certificate?.notAfterMs
-      return { source: 'acme' as const, names: [name], notAfterMs, dueMs: dueMs || Date.now(), error }
+      return {
+        source: 'acme' as const,
+        names: [name],
+        notAfterMs,
+        dueMs: dueMs || Date.now(),
+        error,
+      }
     })
     return [...inFiles, ...ordered]
   }

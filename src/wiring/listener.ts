@@ -1,13 +1,13 @@
 /** Opens the ports for clients: the API's, and with TLS the one that redirects to it. */
 import type { Certificates } from '../api/fnd/certificates.ts'
-import type { ClusterNode } from './cluster.ts'
 import type { Config } from '../config.ts'
 import { placeText } from '../config-cluster.ts'
 import { StartError } from '../errors.ts'
 import { type Bind, type HttpServer, listenHttp, type ServerOptions } from '../http/server.ts'
-import type { Metrics } from '../watch/metrics.ts'
 import type { Logger } from '../log.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
+import type { Metrics } from '../watch/metrics.ts'
+import type { ClusterNode } from './cluster.ts'
 
 export interface Listener extends HttpServer {
   /** The node's URL for clients on this machine. */

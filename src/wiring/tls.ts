@@ -6,10 +6,10 @@ import type { TlsConfig } from '../config-tls.ts'
 import { StartError } from '../errors.ts'
 import type { ServerOptions } from '../http/server.ts'
 import { TlsServer } from '../http/tls-server.ts'
-import { NodeCertificates } from './certificates.ts'
 import { CertificateFile } from '../tls/files.ts'
 import { removeLocalTrust, writeLocalTrust } from '../tls/local-trust.ts'
 import { redirectToHttps } from '../tls/redirect.ts'
+import { NodeCertificates } from './certificates.ts'
 import type { Listener, ListenerParts, OpenPort } from './listener.ts'
 
 const refreshMs = 1000
@@ -36,8 +36,8 @@ export async function openTls(
     const token = tls.acme && challengeUrl.exec(request.url)?.[1]
     return token ? certificates.answerChallenge(token) : redirectToHttps(request, port)
   }
-  const plain = await openRedirect(tls, open, answerPlain).catch(
-    cause => listener.stop(true).then(() => Promise.reject(cause)),
+  const plain = await openRedirect(tls, open, answerPlain).catch(cause =>
+    listener.stop(true).then(() => Promise.reject(cause)),
   )
   writeLocalTrust(config.dataDir, { url: listener.url, serverName: tlsName, ca: local.ca })
   const issuer = certificates.startIssuer(log)
@@ -45,7 +45,9 @@ export async function openTls(
     name: 'fnd_tls_expiry_timestamp_seconds',
     type: 'gauge',
     help: 'When the first certificate expires; 0 while one is not issued',
-    samples: () => [{ value: Math.min(...certificates.list().map(one => one.notAfterMs ?? 0)) / 1000 }],
+    samples: () => [
+      { value: Math.min(...certificates.list().map(one => one.notAfterMs ?? 0)) / 1000 },
+    ],
   })
   const timer = setTimeout(async () => {
     await Promise.all(files.map(file => file.refresh()))

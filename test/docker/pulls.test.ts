@@ -137,7 +137,7 @@ describe('a pull', () => {
       code: 'image-not-found',
       status: 404,
       message: expect.stringMatching(
-        new RegExp(`^Failed to pull image '${missing}': .*manifest unknown`),
+        new RegExp(`^Failed to pull image '${missing}': .*(manifest unknown|not found)`),
       ),
     })
     const nowhere = `${daemon.gateway}:9/x:1`
@@ -217,8 +217,8 @@ test('a pull says how far it is', async () => {
   const spec = specOf(`${host}/p/big:1`)
   const pull = outcomeOf(node.images.ensure(spec))
   while ((node.images.pulls[0]?.bytesDone ?? 0) === 0) await Bun.sleep(20)
-  // The size is not known here: the registry's proxy does not pass it on.
-  expect(node.images.progressOf(spec)).toMatch(/^\d+ [kM]B so far$/)
+  // The size is not known from the registry's proxy; containerd reads it from the manifest.
+  expect(node.images.progressOf(spec)).toMatch(/^\d+ ([kM]B so far|of 17 MB)$/)
   release()
   expect(await pull).toBe('ok')
   expect(node.images.progressOf(spec)).toBeUndefined()
@@ -252,7 +252,7 @@ describe('credentials', () => {
     const failure = await outcomeOf(node.images.ensure(specOf(name)))
     expect(failure).toMatchObject({
       code: 'pull-failed',
-      message: expect.stringMatching(/^Failed to pull image .*(no basic auth|unauthorized)/),
+      message: expect.stringMatching(/^Failed to pull image .*(no basic auth|[uU]nauthorized)/),
     })
     expect(JSON.stringify(failure) + node.logLines.join('')).not.toContain('wrong-secret')
   })

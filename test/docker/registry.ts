@@ -149,7 +149,9 @@ export class Registry implements AsyncDisposable {
 
   async #pass(request: Request, upstream: string): Promise<Response> {
     const { pathname, search } = new URL(request.url)
-    this.requests.push(`${request.method} ${pathname}`)
+    // containerd tries without credentials first; that is no pull of its own.
+    const mark = request.headers.has('authorization') ? '' : 'anonymous '
+    this.requests.push(`${mark}${request.method} ${pathname}`)
     if (this.delayMs > 0) await Bun.sleep(this.delayMs)
     await this.#gate?.promise
     const passed = fetch(upstream + pathname + search, {

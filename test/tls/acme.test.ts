@@ -46,7 +46,7 @@ test('a cluster shares challenges and certificates, and orders on without its le
 
   await first.stop('SIGKILL')
   await soon('a leader', async () => (await on(third, 'apps', 'create', 'probe')).code === 0)
-  await deploy(third, 'shop', 'export default r => r.url', '--host', 'shop.test')
+  await deploy(third, 'shop', 'export default r => new Response(r.url)', '--host', 'shop.test')
   const url = `https://shop.test:${third.port}/cart`
   await soon('its host', async () => (await curl(['--cacert', pebble.root, url])).out === url)
   await first.start()

@@ -45,9 +45,17 @@ export function certificatesApi(certificates: () => Certificates | undefined) {
   const detail = { tags: ['Cluster'], security }
   const listed = { description: 'The certificates', content: { 'application/json': { schema } } }
   return new Elysia()
-    .get('/fnd/v1/certificates', () => jsonResponse({ items: certificates()?.list().map(toWire) ?? [] }), {
-      detail: { ...detail, summary: 'List TLS certificates', responses: responses({ 200: listed }) },
-    })
+    .get(
+      '/fnd/v1/certificates',
+      () => jsonResponse({ items: certificates()?.list().map(toWire) ?? [] }),
+      {
+        detail: {
+          ...detail,
+          summary: 'List TLS certificates',
+          responses: responses({ 200: listed }),
+        },
+      },
+    )
     .post(
       '/fnd/v1/certificates/:name/renew',
       async ({ params }) => {

@@ -153,6 +153,10 @@ class Model {
       case 'fn.traffic':
       case 'secrets.update':
         throw new Error(`${given.type} is tested in versions.test.ts`)
+      case 'certificate.set':
+      case 'certificate.delete':
+      case 'acme.account':
+        throw new Error(`${given.type} is tested in tls/acme.test.ts`)
       case 'batch': {
         const { apps, fns, triggers, registries } = this
         const before = structuredClone({ apps, fns, triggers, registries })
