@@ -50,6 +50,7 @@ import { legacyApis, legacyCounts } from './wiring/legacy.ts'
 import { openListener } from './wiring/listener.ts'
 import { openQueue, type QueueNode } from './wiring/queue.ts'
 import { queueApi } from './wiring/queue-api.ts'
+import { readiness } from './wiring/readiness.ts'
 import { openScale, type Scale } from './wiring/scale.ts'
 import { credentialsOf, withSecrets } from './wiring/secrets.ts'
 import { callWaysOf, fetchVersions } from './wiring/versions.ts'
@@ -106,13 +107,7 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
   const parts = makeExec(config, cluster, { ids, output, syslog, drivers, metrics, log })
   const balancing = opening.use(openBalancer(cluster, peerCalls, { ...parts, ids }))
   const scale = opening.use(openScale(cluster, peerCalls.handlers, parts.runner))
-  const state = { isDraining: false, isCurrent: false }
-  void cluster.fresh
-    .current(cluster.wasMember)
-    .then(() => balancing.met())
-    .then(() => {
-      state.isCurrent = true
-    })
+  const state = readiness(cluster, balancing)
   await limitRequestHeads(config.limits.requestHeaderBytesMax)
   const common = { ...parts, ids, metrics, state, cluster, balancing }
   const queue = opening.use(openQueue({ ...common, config, log, handlers: peerCalls.handlers }))

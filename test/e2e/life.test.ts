@@ -181,6 +181,8 @@ describe('kill -9', () => {
     for (let round = 0; round < 12; round++) {
       const end = new AbortController()
       const writing = deployUntil(end.signal, fnd, round, acknowledged)
+      // On a busy machine the kill could come before the first deploy in every round.
+      await until(() => acknowledged.length > round + 1, 'deploys are acknowledged')
       await Bun.sleep(20 + random() * 150)
       end.abort()
       fnd.process.kill('SIGKILL')
