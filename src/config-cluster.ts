@@ -15,9 +15,9 @@ export interface ClusterConfig {
   readonly joinToken: string
   /** Where peers are listened for. Port 0: any free one. */
   readonly peerListen: Place
-  /** What others call this node by; undefined: found out when joining. Port 0: the bound one. */
+  /** The address that other nodes use; undefined: detected when joining. Port 0: the bound one. */
   readonly advertise: Place | undefined
-  /** For people. */
+  /** The node's display name. */
   readonly name: string
   /** Voters at most: 1, 3, 5 or 7. */
   readonly votersMax: number

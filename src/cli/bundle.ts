@@ -27,7 +27,7 @@ export interface BundleContent {
   readonly inputs: readonly string[]
   /** What else to watch: a directory whose every file counts. */
   readonly inputDir?: string
-  /** What people should know of it. */
+  /** Notes for the user. */
   readonly notes?: readonly string[]
 }
 

@@ -8,7 +8,7 @@ import type { Session } from './session.ts'
 /** What `fnd deploy --image --json` prints. */
 export interface DeployedImage extends Deployed {
   readonly image: string
-  /** What all starts use; null with `--pull always`, which follows the tag. */
+  /** The pinned digest; null with `--pull always`, which follows the tag. */
   readonly digest: string | null
 }
 

@@ -48,7 +48,7 @@ export function startScriptOf(dir: string): StartScript | undefined {
   const scripts = manifestOf(dir).scripts as Readonly<Record<string, unknown>> | undefined
   const script = scripts?.start
   if (typeof script !== 'string') return undefined
-  // What comes before builds or prepares; what is set for it alone belongs into the config.
+  // Only the last command serves; its environment variables belong in the config.
   const words = (script.split('&&').at(-1) ?? '').trim().split(/\s+/)
   while (words[0] === 'cross-env' || /^\w+=/.test(words[0] ?? '')) words.shift()
   const [program = '', ...rest] = words

@@ -33,7 +33,7 @@ interface RunningFn extends WireFn {
   readonly busy: number
   readonly paused: number
   readonly instances: readonly { readonly node?: number }[]
-  /** Of functions from Docker images. */
+  /** Only for functions from Docker images. */
   readonly image_status?: {
     readonly pinned: string | null
     readonly tag: string | null

@@ -1,8 +1,8 @@
 /**
  * Which files and packages a program names in its texts. What is read at run time is mostly found
- * by words such as `join(import.meta.dirname, 'templates', 'letter.html')`: whoever evaluates code
- * to know them for certain takes seconds, and misses those that another module puts together. So
- * every text that fits something beside the code counts.
+ * by words such as `join(import.meta.dirname, 'templates', 'letter.html')`: evaluating the code to
+ * know them for certain takes seconds, and misses those that another module puts together. So every
+ * text that fits something beside the code counts.
  */
 import { lstatSync, type Stats, statSync } from 'node:fs'
 import { dirname, join, sep } from 'node:path'

@@ -29,7 +29,7 @@ export interface CallAsker {
   begins?(call: ActiveCall): boolean
 }
 
-/** What there is to say of a call when it is over, wherever it ran. */
+/** A finished call's id and timings, wherever it ran. */
 export interface AnsweredCall {
   readonly id: string
   /** When its answer or its failure was there; 0 before. */

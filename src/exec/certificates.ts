@@ -1,4 +1,4 @@
-/** Whom TLS trusts: Bun alone would trust only the list it was built with. */
+/** The authorities that TLS trusts: Bun alone would trust only the list it was built with. */
 
 let loaded: Promise<readonly string[]> | undefined
 

@@ -29,7 +29,7 @@ export interface FnSpec {
   readonly network: 'host' | 'none'
   /** How the program is spoken to; all but http-stream are for containers. */
   readonly format: Format
-  /** Whose rules hold where the older formats of Fn and IronFunctions differ. */
+  /** Decides where the older formats of Fn and IronFunctions differ. */
   readonly dialect: 'fn' | 'iron'
   readonly route?: Pick<RouteSettings, 'path' | 'milliCpus' | 'tmpMb'>
   /** When the image is fetched from its registry. */

@@ -1,4 +1,4 @@
-/** What this host has for functions. */
+/** The host's resources for functions. */
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { type CpuLimit, cpuLimit, memoryLimitBytes, readIfThere } from './process/own-groups.ts'

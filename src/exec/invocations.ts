@@ -78,7 +78,7 @@ export class Invocations {
     return target?.route === route ? this.#parts.runner.loadOf(target.spec.key) : undefined
   }
 
-  /** What one instance takes, as far as the code says it here. */
+  /** Memory and concurrency of one instance, as far as the code is here to say. */
   sizeOf(route: FnRoute): { readonly memoryMb: number; readonly concurrency: number } {
     const target = this.#targets.get(routeId(route))
     const { memoryMb, concurrency } =

@@ -11,7 +11,7 @@ import type { RunnerOptions } from './runner.ts'
 const stopGraceMs = 500
 /** The longest that a start waits for stops, which never end while a Docker daemon hangs. */
 const stopsWaitMs = 2000
-/** What a start needs is fetched if it is not there after this time. */
+/** A start that is not prepared after this time counts as fetching. */
 const fetchingFromMs = 250
 
 export class Lifecycle {

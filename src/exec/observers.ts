@@ -36,6 +36,6 @@ export type InstanceEvent = {
   | { readonly kind: 'gone'; readonly reason: string }
 )
 
-/** What an event says besides of whom it is. */
+/** An event without the fields that identify its instance. */
 export type InstanceNews = DistributiveOmit<InstanceEvent, 'instanceId' | 'spec'>
 type DistributiveOmit<T, K extends PropertyKey> = T extends unknown ? Omit<T, K> : never

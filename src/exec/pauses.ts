@@ -11,7 +11,7 @@ export function canPause(instance: Instance): boolean {
 }
 
 export class Pauses {
-  /** What came, or will come, of the last that was asked. */
+  /** The outcome of each instance's last pause or resume. */
   readonly #last = new Map<InstanceId, Promise<PauseEnd>>()
 
   pause(id: InstanceId, instance: Instance): Promise<PauseEnd> {

@@ -197,7 +197,7 @@ function statusOf(member: Member, log: JournaledLog, machine: Machines): StoreSt
 }
 
 function started(member: Member, log: JournaledLog, { confState }: StateDb): Promise<void> {
-  // What the log of the only voter holds is committed, or is about to be.
+  // Every entry in a sole voter's log is committed, or is about to be.
   const isAlone = isOnlyVoter(confState, log.identity.nodeId)
   const index = isAlone ? log.lastIndex : member.commit
   member.start()

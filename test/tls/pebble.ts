@@ -6,7 +6,7 @@ import { makeCerts } from '../docker/certs.ts'
 import { until } from '../e2e/fnd.ts'
 import { curl, freePort } from './clients.ts'
 
-/** It fetches challenges from `httpPort`. `settings` are those of its configuration file. */
+/** Starts Pebble, which fetches challenges from `httpPort`. `settings` go into its config file. */
 export async function startPebble(httpPort: number, settings: object = {}) {
   if (Bun.which('pebble') === null) throw new Error('missing: pebble. Install it (see .ci/run).')
   await using stack = new AsyncDisposableStack()

@@ -42,7 +42,7 @@ export function mustRoute({ routes }: Pick<Names, 'routes'>, fnId: string): FnRo
   return route
 }
 
-/** For the administrator, and for whoever holds the call's address. */
+/** Routes for the administrator, and for any holder of a call's address. */
 export function callApi(parts: CallsApiParts) {
   const { calls, acceptor, authorize } = parts
   const find = (request: Request, name: string, wait?: string) => {

@@ -1,4 +1,4 @@
-/** The nodes of the cluster: who they are, and what an operator can do with them. */
+/** Routes that list and manage the nodes of the cluster. */
 import { Elysia, t } from 'elysia'
 import type {
   ClusterControl,

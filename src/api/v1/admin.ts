@@ -59,7 +59,7 @@ export function queryIn(request: Request): Record<string, string> {
   return Object.fromEntries(new URLSearchParams(queryOf(request.url)))
 }
 
-/** IronFunctions' clients follow no cursor, so whoever may be one gets the whole list. */
+/** IronFunctions' clients follow no cursor, so a request that may be theirs gets the whole list. */
 export function pageOf(request: Request, dialect: Dialect): Page {
   const query = queryIn(request)
   const isAsked = 'cursor' in query || 'per_page' in query

@@ -120,7 +120,7 @@ export class Container {
         await this.#ask(handle => handle.kill({ signal: 'SIGTERM' }), killTimeoutMs)
         await Promise.race([this.ended, Bun.sleep(graceMs)])
       } catch (cause) {
-        // It ended meanwhile, or the daemon is away: either way what is left is to remove it.
+        // The container ended meanwhile, or the daemon is down: either way it is removed next.
         if (!isOperational(cause)) throw cause
         // How it ended is known in a moment, and only until it is removed.
         if (cause instanceof DockerRefusal) await Promise.race([this.ended, Bun.sleep(graceMs)])

@@ -125,7 +125,7 @@ export class Engine {
   ): Promise<T> {
     const deadline = new AbortController()
     const expired = Promise.withResolvers<never>()
-    // It may come to pass while nobody waits for it; an unhandled rejection would end the process.
+    // The timeout may fire while nothing awaits it; an unhandled rejection would end the process.
     expired.promise.catch(() => undefined)
     const giveUp = (reason: string): void => {
       expired.reject(this.#unavailable(reason))
@@ -149,7 +149,7 @@ export class Engine {
     }
   }
 
-  /** What the daemon is; asked once for as long as it is up. */
+  /** The daemon's version and features, cached while it is up. */
   facts(): Promise<EngineFacts> {
     this.#facts ??= this.#learn()
     return this.#facts
@@ -204,8 +204,8 @@ export class Engine {
       return new DockerRefusal(statusCode, dockerText(cause))
     }
     if (isBug(cause)) return cause
-    // It cannot be reached, has a certificate that is not trusted, or what listens there is none.
-    // One request that broke off proves nothing, and a ping does.
+    // The daemon is unreachable, untrusted, or not a daemon. One failed request proves nothing, so
+    // a ping decides.
     this.#probeIn(0)
     return this.#unavailable(`${code ?? 'error'}: ${message ?? ''}`)
   }

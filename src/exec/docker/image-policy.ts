@@ -10,7 +10,7 @@ export interface Situation {
   readonly isAllowed: boolean
   /** A digest is asked for, which always means the same image. */
   readonly isImmutable: boolean
-  /** It was pulled a moment ago. */
+  /** The image was pulled a moment ago. */
   readonly isFresh: boolean
 }
 

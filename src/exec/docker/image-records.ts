@@ -136,12 +136,12 @@ export class ImageRecords {
     }
   }
 
-  /** It is gone from the daemon. */
+  /** The image is gone from the daemon. */
   forget(id: string): void {
     if (this.#images.delete(id)) this.#save()
   }
 
-  /** Names by which others hold it are left; who may use it stays known. */
+  /** Gives up an image that others have tagged too; its access rights are kept. */
   disown(id: string): void {
     const record = this.#images.get(id)
     if (record === undefined) return
@@ -153,7 +153,7 @@ export class ImageRecords {
     if (this.#timer !== undefined) this.#saveUses()
   }
 
-  /** Durable when it returns: who may use an image must outlive a power failure. */
+  /** Durable when it returns: access rights to images must survive a power failure. */
   #save(): void {
     clearTimeout(this.#timer)
     this.#timer = undefined

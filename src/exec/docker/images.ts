@@ -127,7 +127,7 @@ export class Images {
 
   /**
    * The image, in the daemon and fit to run. Rejects with `FndError`; with the reason of `signal`
-   * when that comes first, and then the pull goes on for whoever comes next.
+   * when that comes first, and then the pull goes on for the next caller.
    */
   async ensure(spec: ImageSpec, signal?: AbortSignal): Promise<ImageInfo> {
     const found = unlessAborted(this.#ensure(spec), signal).catch(cause => {

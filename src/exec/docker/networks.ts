@@ -255,7 +255,7 @@ function holderOptions(about: {
     Hostname: `fnd-${about.name}`,
     Image: holderImage,
     User: '65534:65534',
-    // As the first process of its namespace it hears no other, and an end of the daemon would wait.
+    // As PID 1 the holder ignores other signals, and the daemon's shutdown would wait for it.
     StopSignal: 'SIGKILL',
     Labels: about.labels,
     HostConfig: {

@@ -20,7 +20,7 @@ import {
 export interface PullRequest {
   /** Full name. */
   readonly name: string
-  /** As the function names it, for messages. */
+  /** The image as the function names it, for messages. */
   readonly shown: string
   readonly auth: AuthConfig | undefined
 }
@@ -86,7 +86,7 @@ export class Pulls {
     return running.promise
   }
 
-  /** Ends all pulls; who waits for one gets `shutting-down`. */
+  /** Ends all pulls; their waiters get `shutting-down`. */
   async close(): Promise<void> {
     this.#closing.abort()
     await Promise.allSettled([...this.#running.values()].map(one => one.promise))

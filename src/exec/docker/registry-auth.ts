@@ -16,7 +16,7 @@ import { askHelper } from './credential-helper.ts'
 
 /** One registry's credential of an app. */
 export interface AppCredential extends Credential {
-  /** As references name it: `docker.io`, `registry.example:5000`. */
+  /** The host as in image references: `docker.io`, `registry.example:5000`. */
   readonly host: string
   /** Tells this credential from any other, and nothing else of it. */
   readonly fingerprint: string

@@ -47,11 +47,11 @@ export interface InventoryStats {
   readonly fns: readonly FnStats[]
 }
 
-/** What other nodes want to know, to send calls here or not. */
+/** The pool's load, by which other nodes place their calls. */
 export interface PoolLoad {
   readonly memoryMbMax: number
   readonly memoryMbFree: number
-  /** What idle instances take that may be evicted. */
+  /** Memory of the idle instances that may be evicted. */
   readonly memoryMbIdle: number
   /** How long the first of those to go has been idle; 0 without one. */
   readonly idleMs: number
@@ -60,7 +60,7 @@ export interface PoolLoad {
   readonly fns: ReadonlyMap<string, FnLoad>
 }
 
-/** What calls ask of this node, and lack here. */
+/** Demand and shortages on this node, for the scale hint. */
 export interface Strain {
   /** Under way, and able to use further cores: of a function at its limit one for each instance. */
   readonly calls: number

@@ -308,7 +308,7 @@ export class Pool<C extends object> {
     return this.#inventory.toMeasure(this.#limits.cpus)
   }
 
-  /** What came of `toMeasure`; undefined where the host cannot tell. */
+  /** Takes the CPU times that `toMeasure` asked for; undefined where the host cannot tell. */
   observe(cpuMsOf: ReadonlyMap<InstanceId, number | undefined>, nowMs: number): void {
     const { cpus } = this.#limits
     for (const [fleet, share] of this.#inventory.sharesOf(cpuMsOf, nowMs)) {

@@ -1,6 +1,6 @@
 /**
  * A confined process and everything the host keeps for it: uid, cgroup, socket directory,
- * descriptors. All of it is released, once, when the process has ended, whoever ended it.
+ * descriptors. All of it is released, once, when the process has ended, for whatever reason.
  */
 import { closeSync, fchownSync, mkdirSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -53,7 +53,7 @@ export interface CellSpec {
   readonly mayListen?: boolean
 }
 
-/** What a full output pipe of a dead process may hold up its release. */
+/** How long draining a dead process's output may delay its release. */
 const drainMsMax = 5000
 const pipeBytes = 60_000
 
@@ -172,7 +172,7 @@ export class Cell {
       await cgroup?.join(this.child.pid)
     } catch (cause) {
       if (!isSystemError(cause)) throw cause
-      // Nothing runs without its limits. Who waits for this process sees it end.
+      // Nothing runs without its limits. Waiters see the process exit.
       this.kill()
     }
   }

@@ -16,7 +16,7 @@ export interface SpareOptions {
 /** A new spare waits until the start that took the last one has had the processor. */
 const refillMs = 150
 const failuresMax = 3
-/** What the host lacks it may have again later. */
+/** Retry delay after the host lacked resources for a spare. */
 const retryMs = 30_000
 
 export class Spares {

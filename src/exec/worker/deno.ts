@@ -36,7 +36,7 @@ export function installDeno(): Promise<{ readonly default: object }> {
     }
     served.resolve({ default: { port: addr.port, fetch } })
     options.onListen?.(addr)
-    // It serves until its instance is stopped.
+    // The server runs until its instance is stopped.
     return { addr, finished: new Promise(() => undefined) }
   }
   const files = {

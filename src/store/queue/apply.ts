@@ -23,7 +23,7 @@ const idempotencyMs = 24 * 3_600_000
 /** Attempts that a call remembers; older ones are only counted. */
 const attemptsMax = 25
 const errorLengthMax = 500
-/** How much of what is too old one `sweep` forgets. */
+/** Expired rows that one `sweep` removes. */
 const sweptMax = 1000
 
 export interface Applied {
@@ -57,7 +57,7 @@ function resultOf(work: Work, command: QueueCommand): QueueResult {
   }
 }
 
-// Keeping calls.
+// Enqueueing.
 
 function keep(work: Work, given: readonly NewCall[], limits: Limits): KeepResult {
   const plan = planFor(work, given, limits)
@@ -73,7 +73,7 @@ function keep(work: Work, given: readonly NewCall[], limits: Limits): KeepResult
   return plan
 }
 
-/** What keeping a call would come to. Changes nothing. */
+/** The result that enqueueing these calls would have. Changes nothing. */
 export function preview(
   rows: Pick<QueueRows, 'get'>,
   call: NewCall,
@@ -83,7 +83,7 @@ export function preview(
   return planFor(new Work(rows as QueueRows, atMs), [call], limits)
 }
 
-/** What would come of them, one after the other, without doing any of it. */
+/** Checks the calls of a command in order, without storing any. */
 function planFor(work: Work, given: readonly NewCall[], limits: Limits): KeepResult {
   const planned = new Planned(work, limits)
   const kept: Kept[] = []
@@ -95,7 +95,7 @@ function planFor(work: Work, given: readonly NewCall[], limits: Limits): KeepRes
   return { ok: true, calls: kept }
 }
 
-/** Calls that are to be kept together count against each other. */
+/** Calls of one command count against the limits together. */
 class Planned {
   readonly #work: Work
   readonly #limits: Limits
@@ -119,7 +119,7 @@ class Planned {
       if (isReused) return 'key-reused'
       if (earlier !== undefined) return { id: earlier.id, isNew: false }
     }
-    // Asked for again by somebody who was not told what came of it.
+    // A repeated proposal, whose first outcome was unknown to its sender.
     if (this.#ids.has(id) || rows.get(calls, id) !== undefined) return { id, isNew: false }
     const waiting = (this.#waiting.get(fnId) ?? rows.get(fns, fnId)?.waiting ?? 0) + 1
     if (waiting > call.waitingMax) return 'function-full'
@@ -164,7 +164,7 @@ function bytesOf({ head, body, file }: NewCall['request']): number {
   return head.length + body.length + (file?.bytes ?? 0)
 }
 
-// Ends.
+// Ends of attempts.
 
 function endAttempt(work: Work, end: AttemptEnd, limits: Limits): ChangeResult {
   const row = work.rows.get(calls, end.id)
@@ -200,7 +200,7 @@ function cancel(work: Work, id: string, keepMs: number): ChangeResult {
   return 'ok'
 }
 
-// After the end.
+// Operations on calls that have ended.
 
 function redrive(work: Work, id: string, limits: Limits): ChangeResult {
   const row = work.rows.get(calls, id)

@@ -1,7 +1,7 @@
 /**
- * Bodies that are too long for the log, as files by their content: `<dir>/<SHA-256>`. A file
- * appears by a rename when all of it is on the disk, and never changes. It is there before the call
- * that names it, and goes some time after the last one: whoever counts is the queue.
+ * Bodies that are too long for the log, as content-addressed files: `<dir>/<SHA-256>`. A file is
+ * renamed into place once it is durable, and never changes. It is written before the call that
+ * names it, and collected some time after the last one. The queue counts the references.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
@@ -51,7 +51,7 @@ export class Bodies {
     }
   }
 
-  /** Whether it is here, and stays for a while although no call may name it yet. */
+  /** Whether the file is here. Also renews its grace period, since no call may name it yet. */
   keep(hash: string): boolean {
     if (this.sizeOf(hash) === undefined) return false
     utimesSync(join(this.#dir, hash), new Date(), new Date())
@@ -69,8 +69,8 @@ export class Bodies {
   }
 
   /**
-   * Removes files that no call needs and nobody put or asked for in the last `graceMs`. Not sooner:
-   * what a start applies again may forget a call whose file a later one has.
+   * Removes files that no call needs and that were not touched in the last `graceMs`. The delay
+   * matters: a replay of the log may drop a call whose file a later entry needs.
    */
   async collect(graceMs: number): Promise<void> {
     for (const name of await readdir(this.#dir)) {
@@ -82,7 +82,7 @@ export class Bodies {
   }
 }
 
-/** On the disk, but for its name. */
+/** Writes and fsyncs a file; its directory is not fsynced. */
 async function written(
   stream: AsyncIterable<Uint8Array>,
   path: string,

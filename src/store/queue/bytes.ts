@@ -1,13 +1,13 @@
 /**
- * Fields one after the other, without names: whole numbers little endian, texts and pieces behind
- * their length. What reads them knows their order. Numbers are read and written byte by byte, which
- * is less than the methods of `Buffer` take.
+ * Binary encoding of records: unnamed fields in a fixed order, integers little-endian, strings and
+ * bytes after their length. Integers are handled byte by byte, which is faster than the methods of
+ * `Buffer`.
  */
 import { assert } from '../../errors.ts'
 
 const uint32Values = 2 ** 32
 const uint48Max = 2 ** 48 - 1
-/** Many records are written into one piece of memory, which would cost more than each holds. */
+/** Records share one buffer, since an allocation for each would cost more than its contents. */
 const slabBytes = 64 * 1024
 
 export class ByteWriter {
@@ -28,7 +28,7 @@ export class ByteWriter {
     return this
   }
 
-  /** Times, and what is counted up for ever. */
+  /** For timestamps and counters that only grow. */
   u48(value: number): this {
     assert(value >= 0 && value <= uint48Max, 'a number fits its field')
     this.#need(6)
@@ -40,7 +40,7 @@ export class ByteWriter {
   }
 
   text(text: string): this {
-    // Three bytes of UTF-8 are the most that one unit of a text takes.
+    // One UTF-16 unit takes at most three bytes of UTF-8.
     this.#need(4 + 3 * text.length)
     const length = text === '' ? 0 : this.#bytes.write(text, this.#at + 4, 'utf8')
     this.#put32(length)
@@ -56,7 +56,7 @@ export class ByteWriter {
     return this
   }
 
-  /** The record. What is written from here on is another. */
+  /** Returns the current record, and begins the next. */
   take(): Uint8Array {
     const record = this.#bytes.subarray(this.#start, this.#at)
     this.#start = this.#at
@@ -83,7 +83,7 @@ export class ByteWriter {
   }
 }
 
-/** What `Buffer` has for its own, and any array of bytes can be given to. */
+/** An internal method of `Buffer` that works on any `Uint8Array`. */
 const { utf8Slice } = Buffer.prototype as unknown as {
   utf8Slice(this: Uint8Array, start: number, end: number): string
 }
@@ -121,7 +121,7 @@ export class ByteReader {
     return length === 0 ? '' : utf8Slice.call(this.#bytes, at, at + length)
   }
 
-  /** A view: it holds all that it was read from. */
+  /** Returns a view, which keeps the whole source alive. */
   piece(): Uint8Array {
     const length = this.u32()
     const at = this.#take(length)

@@ -1,6 +1,6 @@
-/** What the queue is asked to keep, to change and to tell. No effects. */
+/** The queue's commands and their results. No effects. */
 
-/** A request, or an answer: what its head holds is the business of whoever calls functions. */
+/** A request or an answer. Its head is opaque to the store. */
 export interface Content {
   readonly head: Uint8Array
   /** Empty when the body is in a file. */
@@ -18,51 +18,51 @@ export interface FileRef {
 export interface NewCall {
   readonly id: string
   readonly fnId: string
-  /** Not before this time; at once when it is over. */
+  /** The earliest time to run; a past time means at once. */
   readonly dueMs: number
   /** Calls of a function with the same key run one after the other, as they came; `''` for none. */
   readonly orderKey: string
   readonly idempotency?: Idempotency | undefined
   readonly request: Content
-  /** So many calls of the function may wait, this one included. */
+  /** Limit of the function's waiting calls, including this one. */
   readonly waitingMax: number
 }
 
 /** Digests, so that neither key nor request can be long. */
 export interface Idempotency {
-  /** Of the function and the key that the caller gave. */
+  /** Digest of the function and the caller's key. */
   readonly key: string
-  /** Of all that makes two requests the same. */
+  /** Digest of everything that makes two requests equal. */
   readonly request: string
 }
 
 export interface Limits {
   /** Calls that wait, of all functions. */
   readonly waitingMax: number
-  /** Of all that is kept: calls that wait, and those that ended. */
+  /** Limit of all stored bytes, for waiting and ended calls. */
   readonly bytesMax: number
   readonly idempotencyMax: number
-  /** Calls that ended well: the oldest make room for new ones, also when bytes are short. */
+  /** Limit of stored successful calls. The oldest are evicted, also when bytes run short. */
   readonly doneMax: number
 }
 
 /** How an attempt ended, and with it the call, unless it is to run again. */
 export interface AttemptEnd {
   readonly id: string
-  /** Which it was: the call's `attempt` when it was given out. */
+  /** The call's `attempt` when it was dispatched. */
   readonly attempt: number
   /** `lost` is a retry that does not count against the call's attempts: it may never have begun. */
   readonly outcome: 'done' | 'failed' | 'retry' | 'lost'
   /** When it is to run again. */
   readonly dueMs: number
-  /** How long what became of it is kept, from the end on. */
+  /** How long the result is retained after the end. */
   readonly keepMs: number
   readonly startedMs: number
   readonly endedMs: number
   readonly nodeId: number
-  /** Of the answer; 0 when there was none. */
+  /** HTTP status of the answer; 0 when there was none. */
   readonly status: number
-  /** Why it did not come to a good answer; `''` when it did. */
+  /** Why the attempt failed; `''` on success. */
   readonly error: string
   readonly answer?: Content | undefined
   /** Calls that are enqueued with a final end, whatever the limits: nobody could be refused. */
@@ -70,11 +70,11 @@ export interface AttemptEnd {
 }
 
 /**
- * The leader stamps its time into each command. What is too old by the newest of these times is
- * gone, on every node alike.
+ * The leader stamps its time into each command. Rows expire by the newest of these times, so that
+ * all nodes agree.
  */
 export type QueueCommand =
-  /** All or none. */
+  /** Enqueues all of the calls or none. */
   | {
       readonly type: 'keep'
       readonly atMs: number
@@ -87,7 +87,7 @@ export type QueueCommand =
       readonly limits: Limits
       readonly ends: readonly AttemptEnd[]
     }
-  /** Also of calls that run: their attempts come to nothing. */
+  /** Cancels calls, even running ones, whose results are then ignored. */
   | {
       readonly type: 'cancel'
       readonly atMs: number
@@ -103,7 +103,7 @@ export type QueueCommand =
     }
   /** Forgets calls that ended. */
   | { readonly type: 'drop'; readonly atMs: number; readonly ids: readonly string[] }
-  /** Forgets what is too old. Other commands do so too, a little at a time. */
+  /** Removes expired rows. Other commands do so too, a few at a time. */
   | { readonly type: 'sweep'; readonly atMs: number }
 
 /**
@@ -114,26 +114,26 @@ export type QueueLimit = 'function-full' | 'queue-full' | 'bytes-full' | 'idempo
 
 export type KeepResult =
   | { readonly ok: true; readonly calls: readonly Kept[] }
-  /** `call` is the place in the command of the one that was refused. Nothing was kept. */
+  /** `call` is the index of the refused call in the command. Nothing was stored. */
   | { readonly ok: false; readonly call: number; readonly reason: QueueLimit | 'key-reused' }
 
 export interface Kept {
-  /** Another than asked for when the idempotency key names an earlier call. */
+  /** The earlier call's id, if the idempotency key was used before. */
   readonly id: string
-  /** False for a call that was there. */
+  /** False for a duplicate. */
   readonly isNew: boolean
 }
 
-/** What one id of a command came to. */
+/** The result for one id of a command. */
 export type ChangeResult =
   | 'ok'
   /** There is no such call, or not any more. */
   | 'unknown'
-  /** It ended before. */
+  /** The call has ended already. */
   | 'ended'
-  /** It waits: only what ended can be dropped or run again. */
+  /** The call has not ended, so it cannot be dropped or redriven. */
   | 'waiting'
-  /** It was another attempt that ended before, or one that was never given out. */
+  /** The attempt is not the call's current one. */
   | 'stale'
   | QueueLimit
 
@@ -142,12 +142,12 @@ export type ChangeResults = readonly ChangeResult[]
 
 export type QueueResult = KeepResult | ChangeResults
 
-/** What a command did, for who follows the queue in memory. */
+/** The effects of a command, for listeners that track the queue in memory. */
 export interface QueueChanges {
-  /** Functions that got a call to give out, and when the first is due; 0 for now. */
+  /** Functions with a new call to dispatch, and when the first is due; 0 for now. */
   readonly offered: ReadonlyMap<string, number>
   /** Calls that ended. */
   readonly endedIds: readonly string[]
-  /** A snapshot took the place of all, so that everything may have changed. */
+  /** A snapshot was installed, so everything may have changed. */
   readonly isReset: boolean
 }

@@ -21,9 +21,9 @@ export interface QueueDbLimits {
   readonly rowsMax: number
   readonly bytesMax: number
   readonly entriesMax: number
-  /** Nothing more is taken at that many times as much. */
+  /** Applying stalls when memory holds this multiple of those limits. */
   readonly heldFactor: number
-  /** What found no room on the disk is tried again after this time. */
+  /** Retry delay after the disk was full. */
   readonly retryMs: number
 }
 
@@ -44,15 +44,15 @@ export interface QueueDbOptions {
 type Flushed = (error: Error | undefined, durableIndex: number) => void
 
 interface Waiting {
-  /** What was applied when it came. */
+  /** The applied index when the request was made. */
   readonly index: number
   readonly done: Flushed
 }
 
-/** How far the queue has come. */
+/** The queue's position in the log. */
 interface Point {
   readonly index: number
-  /** Over every entry of the queue and its result. */
+  /** Running hash over every entry of the queue and its result. */
   readonly hash: bigint
 }
 
@@ -72,7 +72,7 @@ export class QueueDb {
   #records: QueueRecords
   #rows: Layers
   #at: Point = firstPoint
-  /** As on the disk. */
+  /** The position that is durable. */
   #durable: Point = firstPoint
   #state: 'idle' | 'writing' | 'full' | 'failed' = 'idle'
   #fault: Error | undefined
@@ -114,8 +114,8 @@ export class QueueDb {
   }
 
   /**
-   * Throws `FndError` `write-overload` or `disk-full` while too much waits for the disk, anything
-   * else when the process must end. What is given to `apply` after it is taken.
+   * Throws `FndError` `write-overload` or `disk-full` while too much waits for the disk; any other
+   * error is fatal. If it returns, the next `apply` is accepted.
    */
   mustHaveRoom(): void {
     if (this.#fault !== undefined) throw this.#fault
@@ -160,22 +160,22 @@ export class QueueDb {
   }
 
   /**
-   * It belongs to a state that is at `index`: because nothing was ever in the queue, or because the
-   * log goes on with other entries than those that led here. Counts when it is flushed.
+   * Sets the applied index to the state's: for a queue that was never used, or when the log is
+   * replaced. Durable after the next flush.
    */
   rebase(index: number): void {
     this.#at = { ...this.#at, index }
     this.#durable = { ...this.#durable, index: -1 }
   }
 
-  /** The records are to be closed: until `become` who reads gets `write-overload`. */
+  /** Releases the records; reads get `write-overload` until `become`. */
   detach(): void {
     assert(this.#state !== 'writing', 'nothing is under way')
     this.#records = noRecords
     this.#rows = new Layers(noRecords)
   }
 
-  /** These take the place of those there were. */
+  /** Switches to the records of an installed snapshot. */
   become(records: QueueRecords): void {
     this.#records = records
     this.#rows = new Layers(records)
@@ -216,7 +216,7 @@ export class QueueDb {
     this.#durable = this.#at
   }
 
-  // To the disk.
+  // Writing to the disk.
 
   #writeIfDue(): void {
     const { rowsMax, bytesMax, entriesMax, retryMs } = this.#limits
@@ -244,7 +244,7 @@ export class QueueDb {
     this.#records.write({ removed: change.removed, put }, error => this.#ended(at, error))
   }
 
-  /** Of the transaction under way, or of the one that found no room. */
+  /** The position of the current transaction, or of the one that found the disk full. */
   #written: Point = firstPoint
 
   #ended(at: Point, error: FndError | undefined): void {
@@ -262,7 +262,7 @@ export class QueueDb {
     this.#tell(Number.POSITIVE_INFINITY)
   }
 
-  /** Those who came when no more than that was applied. */
+  /** Notifies the waiters whose index is now durable. */
   #tell(index: number): void {
     const told = this.#waiting.filter(waiting => waiting.index <= index)
     this.#waiting = this.#waiting.filter(waiting => waiting.index > index)

@@ -24,12 +24,12 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
 }
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 
-/** Whether an entry is the queue's; one without bytes is nobody's. */
+/** Whether an entry is a command of the queue; an empty one is not. */
 export function isOfQueue(bytes: Uint8Array): boolean {
   return (bytes[0] ?? 0) >= 128
 }
 
-/** Entries are for the log, which lets go of them soon. */
+/** Shared, since the log releases its entries soon. */
 const writer = new ByteWriter()
 
 export function encodeEntry(command: QueueCommand): Uint8Array {

@@ -15,7 +15,7 @@ import { files } from './rows.ts'
 export interface QueueFileOptions {
   /** Holds `queue.mdb`. */
   readonly dir: string
-  /** Where snapshots lie that `install` is told the names of. */
+  /** The directory of the staged snapshots that `install` names. */
   readonly stagedDir: string
   readonly thread: DiskWork
 }
@@ -26,7 +26,7 @@ export class QueueFile implements AsyncDisposable {
   readonly #path: string
   #records: LmdbQueue
 
-  /** Opens it, or makes one. Throws `StartError`. */
+  /** Opens or creates the file. Throws `StartError`. */
   constructor(options: QueueFileOptions) {
     this.#options = options
     this.#path = join(options.dir, 'queue.mdb')
@@ -34,17 +34,17 @@ export class QueueFile implements AsyncDisposable {
     this.db = new QueueDb({ records: this.#records, scheduler: systemScheduler })
   }
 
-  /** Whether a call needs this one. */
+  /** Whether any call refers to this body file. */
   hasFile(hash: string): boolean {
     return this.db.rows.get(files, hash) !== undefined
   }
 
-  /** Of the file. */
+  /** Size of the file. */
   get bytes(): number {
     return statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0
   }
 
-  /** Nothing can be in it yet: it belongs to a state that is at `index`. */
+  /** Starts an empty queue at the state's `index`. */
   async beginAt(index: number): Promise<void> {
     if (this.db.appliedIndex >= index) return
     this.db.rebase(index)
@@ -69,10 +69,10 @@ export class QueueFile implements AsyncDisposable {
     return true
   }
 
-  /** As `StateMachine.install`, of what of the snapshot is the queue. */
+  /** Like `StateMachine.install`, for the queue's part of a snapshot. */
   readonly install = (data: string, done: (error: Error | undefined) => void): void => {
     const { index } = snapshotNameFrom(data)
-    // The log is gone that would bring back what is only in memory.
+    // The log was replaced, so rows that are only in memory could not be replayed.
     if (this.db.appliedIndex >= index) return this.db.whenDurable(done)
     const snapshot = join(this.#options.stagedDir, data)
     const queue = `${this.#path}.new`
@@ -97,7 +97,7 @@ export class QueueFile implements AsyncDisposable {
     await this.durable()
   }
 
-  /** What there was room for. */
+  /** Flushes as much as the disk has space for. */
   #flushed(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.db.flush(error => (error === undefined ? resolve() : reject(error)))

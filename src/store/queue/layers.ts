@@ -1,7 +1,7 @@
 /**
- * Rows in memory before those on the disk. What changes stays in the upper layer until it is
- * written; then that layer is the middle one, and a new one begins above it. So a row that comes
- * and goes soon is never written, and whatever is read is as if all were in one place.
+ * A write-back cache over the rows on disk. Changes collect in the upper layer; while that is being
+ * written it becomes the middle one, under a new upper layer. A short-lived row is never written,
+ * and reads see all layers merged.
  */
 import { assert } from '../../errors.ts'
 import { ByteWriter } from './bytes.ts'
@@ -17,11 +17,11 @@ interface Cell {
   readonly isNew: boolean
 }
 
-/** What the letters of their keys stand for. */
+/** Tables by the first letter of their keys. */
 const byLetter = new Map(tables.map(table => [table.letter, table]))
 const storedKeysMin = 16
 const absentMax = 1000
-/** What a row takes in memory besides its contents, about. */
+/** Approximate memory of a row besides its contents. */
 const cellBytes = 300
 
 class Layer {
@@ -57,7 +57,7 @@ export class Layers implements QueueRows {
   readonly #records: QueueRecords
   #upper = new Layer()
   #middle: Layer | undefined
-  /** Keys of rows that were looked for in vain, and are nowhere yet. */
+  /** Keys that are known not to exist. */
   readonly #absent = new Set<string>()
 
   constructor(records: QueueRecords) {
@@ -69,7 +69,7 @@ export class Layers implements QueueRows {
     return this.#upper.cells.size
   }
 
-  /** What they may take in memory. */
+  /** Estimated memory of those rows. */
   get bytes(): number {
     return this.#upper.bytes
   }
@@ -109,13 +109,13 @@ export class Layers implements QueueRows {
       if (next?.startsWith(letter + start) !== true) return found
       const cell = this.#upper.cells.get(next) ?? this.#middle?.cells.get(next)
       if (cell === undefined || cell.row !== undefined) found.push(next.slice(1))
-      // No key has anything before a blank in it.
+      // The next possible key: no key has a character below the space.
       at = `${next} `
     }
     return found
   }
 
-  /** All that changed, to be written, while it is still read from here. */
+  /** Returns the changes to be written; they stay readable meanwhile. */
   freeze(): RecordWrite {
     assert(this.#middle === undefined, 'one layer at a time is written')
     this.#middle = this.#upper
@@ -123,7 +123,7 @@ export class Layers implements QueueRows {
     return this.frozen()
   }
 
-  /** The same again, when it could not be written. */
+  /** Returns the frozen changes again, for a retry. */
   frozen(): RecordWrite {
     const removed: string[] = []
     const put: [string, Uint8Array][] = []
@@ -135,7 +135,7 @@ export class Layers implements QueueRows {
     return { removed, put }
   }
 
-  /** It is on the disk. */
+  /** Drops the frozen layer, which is now durable. */
   melt(): void {
     this.#middle = undefined
   }
@@ -157,7 +157,7 @@ class Stored {
     this.#count = Math.max(count, storedKeysMin)
   }
 
-  /** The first one at `key` or behind it; `key` only rises. */
+  /** The first key at or after `key`, which must not decrease between calls. */
   next(key: string): string | undefined {
     while (true) {
       for (; this.#at < this.#keys.length; this.#at++) {

@@ -7,13 +7,13 @@ import { LmdbRecords } from '../lmdb-records.ts'
 import { freeBytesOf } from '../log/free-space.ts'
 import type { QueueRecords } from './ports.ts'
 
-/** Each may be in a page that no other changes. */
+/** In the worst case each record dirties its own page. */
 const pageBytes = 4096
 
 export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
   readonly #root: RootDatabase<Uint8Array, string>
 
-  /** Opens it, or makes one in a directory that is there. Throws `StartError`. */
+  /** Opens or creates the file in an existing directory. Throws `StartError`. */
   static open(path: string): LmdbQueue {
     return new LmdbQueue(openEnvironment<string>(path, freeBytesOf(dirname(path))), path)
   }
@@ -29,7 +29,7 @@ export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
     return end < 0 ? keys : keys.slice(0, end)
   }
 
-  /** All of it as of one moment, in a file that is not there yet; written by a thread. */
+  /** Writes a consistent copy to a new file, off the event loop. */
   copyTo(path: string): Promise<void> {
     return this.#root.backup(path, true)
   }

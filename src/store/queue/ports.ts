@@ -1,7 +1,7 @@
-/** What the queue needs of the disk, so that a simulation can decide what happens and when. */
+/** The queue's storage interface, which the simulation replaces. */
 import type { FndError } from '../../errors.ts'
 
-/** Records under texts in ASCII, which change together: LMDB (lmdb.ts). */
+/** A transactional key-value store with ASCII keys: LMDB (lmdb.ts). */
 export interface QueueRecords {
   /** Throws `StartError` when it cannot be read. */
   get(key: string): Uint8Array | undefined
@@ -13,7 +13,7 @@ export interface QueueRecords {
    * any other nothing may be written any more. One at a time.
    */
   write(change: RecordWrite, done: (error: FndError | undefined) => void): void
-  /** Not during a write. */
+  /** Must not be called during a write. */
   close(): Promise<void>
 }
 

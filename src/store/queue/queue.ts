@@ -19,7 +19,7 @@ import { QueueReads } from './reads.ts'
 export interface QueueParts {
   readonly db: QueueDb
   readonly group: Pick<Group, 'propose'>
-  /** The cluster's, of commands. */
+  /** The command version that the cluster uses. */
   readonly clusterVersion: () => number
   readonly fileBytes: () => number
   readonly bodies: Bodies
@@ -45,12 +45,12 @@ export class Queue extends QueueReads {
     return this.#parts.bodies
   }
 
-  /** Of the file that all is in. */
+  /** Size of the queue's file. */
   get fileBytes(): number {
     return this.#parts.fileBytes()
   }
 
-  /** What keeping a call would come to, by this replica. */
+  /** The result that enqueueing a call would have, by this replica. */
   preview(call: NewCall, limits: Limits): KeepResult {
     return preview(this.#parts.db.rows, call, limits, Date.now())
   }
@@ -60,9 +60,9 @@ export class Queue extends QueueReads {
   }
 
   /**
-   * Resolves when a majority has it on the disk and it is applied here. Rejects with `FndError`:
-   * `no-leader` when this member does not lead, `upgrade-pending`, `request-too-large`, and what
-   * else may befall a change. What cannot be kept is a result that says which limit was reached.
+   * Resolves when the command is durable on a majority and applied here. Rejects with `FndError`:
+   * `no-leader` when this member does not lead, `upgrade-pending`, `request-too-large`, or any
+   * other error of a proposal. A full queue is a result, which names the limit.
    */
   async propose(command: QueueCommand): Promise<{ index: number; result: QueueResult }> {
     const { group, clusterVersion } = this.#parts
@@ -76,7 +76,7 @@ export class Queue extends QueueReads {
     return { index, result: result as QueueResult }
   }
 
-  /** Told in the turn in which a command was applied here. Returns its end. */
+  /** Calls `listener` in the turn in which a command is applied. Returns an unsubscriber. */
   onChange(listener: (changes: QueueChanges) => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)

@@ -1,5 +1,5 @@
 /**
- * What the queue holds, as of the last entry that was applied here. Calls that wait take no memory:
+ * Reads of the queue, as of the last entry that was applied here. Calls that wait take no memory:
  * everything is read when it is asked for, a few rows at a time.
  */
 
@@ -23,7 +23,7 @@ import {
   totals,
 } from './rows.ts'
 
-/** A call that may be given out, and its place among those of its function. */
+/** A call that may be dispatched, and its position in its function's queue. */
 export interface DueCall {
   readonly id: string
   readonly dueMs: number
@@ -58,22 +58,21 @@ export class QueueReads {
     return this.#rows().get(requests, id)
   }
 
-  /** Of a call that ended, if its function answered. */
+  /** The stored answer of a call that has ended, if there was one. */
   answer(id: string): Content | undefined {
     return this.#rows().get(answers, id)
   }
 
-  // What is to run.
+  // Calls to dispatch.
 
   /**
-   * Calls of the function that are due, in order. What was given out is among them until its end is
-   * known, so that who goes on asks for those behind the last `place`; a change tells of functions
-   * that have others, which may stand before it.
+   * A function's due calls, in order. Dispatched calls are listed until they end, so the caller
+   * continues `after` the last `place`. New calls may sort before it; a change announces them.
    */
   due(fnId: string, nowMs: number, max: number, after = ''): readonly DueCall[] {
     const rows = this.#rows()
     const start = `${fnId} `
-    // The clock of an earlier leader may have been ahead; by it these calls came.
+    // An earlier leader's clock may have been ahead, and its calls are due by that clock.
     const untilMs = Math.max(nowMs, this.totals.nowMs)
     const found: DueCall[] = []
     for (const key of rows.keys(due, start, after === '' ? start : `${after} `, max)) {

@@ -8,13 +8,13 @@ import { readContent, writeContent } from './entry.ts'
 
 export interface Table<Row> {
   readonly letter: string
-  /** A row is only put where there is none. */
+  /** Rows of this table are inserted, never overwritten. */
   readonly isFresh: boolean
   encode(row: Row, writer: ByteWriter): void
   decode(bytes: Uint8Array): Row
 }
 
-/** What the core needs of what holds the rows. Rows are replaced, never changed. */
+/** The row store of the pure core. Rows are replaced, never mutated. */
 export interface QueueRows {
   get<Row>(table: Table<Row>, key: string): Row | undefined
   put<Row>(table: Table<Row>, key: string, row: Row): void
@@ -32,7 +32,7 @@ export type CallState = 'waiting' | 'held' | 'done' | 'failed' | 'cancelled'
 export interface CallRow {
   readonly fnId: string
   readonly state: CallState
-  /** Its place among all calls, newly given when it runs again after its end. */
+  /** Sequence number among all calls; a redrive assigns a new one. */
   readonly seq: number
   readonly keptMs: number
   readonly dueMs: number
@@ -43,11 +43,11 @@ export interface CallRow {
   readonly attemptsBefore: number
   /** 0 while it has not ended. */
   readonly endedMs: number
-  /** It is forgotten then; 0 while it has not ended. */
+  /** When the record expires; 0 while the call has not ended. */
   readonly untilMs: number
-  /** What it counts for, its contents included. */
+  /** The call's size against the limits, including its contents. */
   readonly bytes: number
-  /** The newest ones. */
+  /** The most recent attempts. */
   readonly attempts: readonly Attempt[]
 }
 
@@ -63,7 +63,7 @@ export interface Attempt {
   readonly error: string
 }
 
-/** There is one while the function has a call in the queue. */
+/** Counters of a function, which exist while it has calls in the queue. */
 export interface FnRow {
   /** Calls that are to run, those that run included. */
   readonly waiting: number
@@ -94,7 +94,7 @@ export interface Totals {
   /** The part of `bytes` that such calls take, and give up for new ones. */
   readonly doneBytes: number
   readonly idempotencyKeys: number
-  /** Nothing is too old before this time. */
+  /** No row expires before this time. */
   readonly sweepMs: number
 }
 
@@ -204,7 +204,7 @@ export const idempotencyKeys: Table<IdempotencyRow> = {
   },
 }
 
-/** What they lead to is a text. */
+/** An index: a table whose values are strings. */
 function indexTable(letter: string): Table<string> {
   return {
     letter,
@@ -226,7 +226,7 @@ export const ordered = indexTable('o')
 export const failed = indexTable('g')
 /** Calls that ended well, by the time at which they are forgotten: their ids. */
 export const finished = indexTable('h')
-/** What else is forgotten, by time: the letter of its table and its key. */
+/** Other rows by their time of expiry: the letter of their table, and their key. */
 export const expiring = indexTable('e')
 
 export const tables: readonly Table<unknown>[] = [
@@ -236,7 +236,7 @@ export const tables: readonly Table<unknown>[] = [
 
 const digits = 10
 
-/** So that texts are in the order of the numbers. */
+/** A fixed-width number, so that keys sort numerically. */
 export function numberKey(value: number): string {
   return value.toString(36).padStart(digits, '0')
 }

@@ -1,6 +1,5 @@
 /**
- * Records with their checksum before them, since LMDB has none: what a disk gives back must not
- * become what a function is called with.
+ * Checksums for records, since LMDB has none: a function must never be called with corrupt data.
  */
 import { StartError } from '../../errors.ts'
 import { cure } from '../log/records.ts'
@@ -8,7 +7,7 @@ import type { ByteWriter } from './bytes.ts'
 
 const sumBytes = 4
 
-/** What `write` writes, behind its checksum. */
+/** A record of what `write` writes, preceded by its checksum. */
 export function sealed(writer: ByteWriter, write: (writer: ByteWriter) => void): Uint8Array {
   write(writer.u32(0))
   const record = writer.take()

@@ -1,23 +1,23 @@
-/** Different texts in order, in short pieces, so that one more moves few others. */
+/** A sorted set of strings, in short chunks so that an insertion moves few others. */
 const pieceMax = 256
 
 export class SortedKeys {
   readonly #pieces: string[][] = [[]]
 
-  /** It is not there yet. */
+  /** `key` must not be in the set. */
   add(key: string): void {
     const at = this.#pieceFor(key)
     const piece = this.#pieces[at] as string[]
-    // Most come in their order.
+    // Most keys arrive in order.
     if (piece.length === 0 || (piece.at(-1) as string) < key) piece.push(key)
     else piece.splice(placeOf(piece, key), 0, key)
     if (piece.length <= pieceMax) return
-    // At the end of all, what comes next is behind it as a rule.
+    // The last chunk stays full, since the next keys usually follow it.
     const keep = at === this.#pieces.length - 1 ? pieceMax : pieceMax / 2
     this.#pieces.splice(at + 1, 0, piece.splice(keep))
   }
 
-  /** It is there. */
+  /** `key` must be in the set. */
   remove(key: string): void {
     const at = this.#pieceFor(key)
     const piece = this.#pieces[at] as string[]
@@ -25,14 +25,14 @@ export class SortedKeys {
     if (piece.length === 0 && this.#pieces.length > 1) this.#pieces.splice(at, 1)
   }
 
-  /** The first one at `key` or behind it. */
+  /** The first key at or after `key`. */
   next(key: string): string | undefined {
     const at = this.#pieceFor(key)
     const piece = this.#pieces[at] as string[]
     return piece[placeOf(piece, key)] ?? this.#pieces[at + 1]?.[0]
   }
 
-  /** The last piece that does not begin behind `key`. */
+  /** The last chunk that does not begin after `key`. */
   #pieceFor(key: string): number {
     let low = 0
     let high = this.#pieces.length - 1
@@ -45,7 +45,7 @@ export class SortedKeys {
   }
 }
 
-/** Where it is, or would be. */
+/** The position at which `key` is, or would be inserted. */
 function placeOf(piece: readonly string[], key: string): number {
   let low = 0
   let high = piece.length

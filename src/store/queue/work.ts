@@ -1,6 +1,6 @@
 /**
- * What one command does to the rows: calls enter the queue, leave it, end and are forgotten, and
- * all that counts them follows. Pure, for apply.ts.
+ * Row operations for apply.ts: calls are enqueued, end and expire, and indexes and counters are
+ * kept in step. Pure.
  */
 import { assert } from '../../errors.ts'
 import type { Content, Limits, QueueChanges } from './commands.ts'
@@ -32,9 +32,9 @@ import {
   untilKey,
 } from './rows.ts'
 
-/** What is known of a call takes about that much besides its contents. */
+/** Approximate size of a call's metadata. */
 const callBytes = 512
-/** How many rows of what is too old are forgotten by one command, at the least. */
+/** Each command may remove at least this many expired rows. */
 const sweptMin = 32
 /** Twice the calls of the largest command, so that eviction keeps ahead of them. */
 const evictedMin = 2000
@@ -53,7 +53,7 @@ export class Work {
   constructor(rows: QueueRows, atMs: number) {
     this.rows = rows
     this.#totals = { ...(rows.get(totals, '') ?? noTotals) }
-    // The clocks of two leaders may differ, and what was forgotten stays so.
+    // Time never goes back, though the clocks of two leaders may differ.
     this.#totals.nowMs = Math.max(this.#totals.nowMs, atMs)
   }
 
@@ -67,7 +67,7 @@ export class Work {
 
   // Into the queue and out of it.
 
-  /** Behind all that are there. Returns its row. */
+  /** Appends a call to the queue. Returns its row. */
   enter(id: string, call: CallRow): CallRow {
     const { fnId, orderKey } = call
     this.#totals.lastSeq += 1
@@ -80,7 +80,7 @@ export class Work {
     return isHeld ? row : this.offer(id, row)
   }
 
-  /** It is to be given out when it is due. Returns its row as it is then. */
+  /** Makes a call dispatchable at its due time. Returns the updated row. */
   offer(id: string, row: CallRow): CallRow {
     const { nowMs } = this.#totals
     const dueMs = Math.max(row.dueMs, nowMs)
@@ -90,13 +90,13 @@ export class Work {
     return { ...row, state: 'waiting', dueMs }
   }
 
-  /** It is not to be given out any more. */
+  /** Removes a call from the index of due calls. */
   withdraw({ fnId, dueMs, seq, state }: CallRow): void {
     if (state !== 'waiting') return
     this.rows.remove(due, dueKey(fnId, dueMs, seq))
   }
 
-  /** For good, whatever comes of it: the next with its order key may run. */
+  /** Ends a call for good, which releases the next one with its order key. */
   end(id: string, row: CallRow, state: Ended, keepMs: number, answer?: Content): void {
     const { nowMs } = this.#totals
     this.withdraw(row)
@@ -119,7 +119,7 @@ export class Work {
     this.changes.endedIds.push(id)
   }
 
-  /** Takes a call that ended out of all that tells of it, but for itself and its request. */
+  /** Undoes the end of a call, keeping only its row and its request. */
   revive(id: string, row: CallRow): CallRow {
     this.rows.remove(listed, listedKey(row.fnId, row.seq))
     const answer = this.rows.get(answers, id)
@@ -136,7 +136,7 @@ export class Work {
     return { ...row, bytes: row.bytes - answerBytes, endedMs: 0, untilMs: 0 }
   }
 
-  /** Of a call that ended nothing is left. */
+  /** Removes every trace of a call that has ended. */
   forget(id: string, ended: CallRow): void {
     const { fnId, bytes } = this.revive(id, ended)
     const request = this.rows.get(requests, id)
@@ -145,14 +145,14 @@ export class Work {
     this.#count(fnId, 0, 0, -bytes)
   }
 
-  /** Returns what it counts for. */
+  /** Returns the request's size against the limits. */
   keepRequest(id: string, fnId: string, request: Content): number {
     const bytes = callBytes + this.#keepContent(requests, id, request)
     this.#count(fnId, 0, 0, bytes)
     return bytes
   }
 
-  /** Undefined when it is too old, though it may be there yet. */
+  /** Undefined once the key has expired, even if its row is still there. */
   idempotencyOf(key: string): IdempotencyRow | undefined {
     const row = this.rows.get(idempotencyKeys, key)
     return row !== undefined && row.untilMs > this.#totals.nowMs ? row : undefined
@@ -168,7 +168,7 @@ export class Work {
     this.#totals.sweepMs = Math.min(this.#totals.sweepMs, untilMs)
   }
 
-  // What is too old, or too much.
+  // Expiry and eviction.
 
   sweep(max = sweptMin): void {
     if (this.#totals.sweepMs > this.#totals.nowMs) return
@@ -176,7 +176,7 @@ export class Work {
     this.#totals.sweepMs = Math.min(...nextMs)
   }
 
-  /** Returns when something in that table is too old, if it is not now. */
+  /** Returns the time of the table's next expiry. */
   #sweep(table: Table<string>, max: number): number {
     const keys = this.rows.keys(table, '', '', max + 1)
     for (const [at, key] of keys.entries()) {
@@ -213,7 +213,7 @@ export class Work {
     }
   }
 
-  // What follows from the rest.
+  // Derived data.
 
   #firstOf(fnId: string, orderKey: string): string | undefined {
     return this.rows.keys(ordered, `${fnId} ${orderKey} `, '', 1)[0]

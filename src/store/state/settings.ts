@@ -23,7 +23,7 @@ export const hiddenValue = '***'
 
 const invokeKeyLengthMin = 16
 
-/** What a function's annotations say; an absent setting leaves the default to whoever runs it. */
+/** What a function's annotations say; an absent setting leaves the default to the runner. */
 export interface FnSettings {
   /** Calls that one instance takes at a time. */
   readonly concurrency?: number
@@ -33,7 +33,7 @@ export interface FnSettings {
   readonly network?: 'host' | 'none'
   /** How a container is spoken to. */
   readonly format?: (typeof formats)[number]
-  /** Whose rules hold where the older formats of Fn and IronFunctions differ. */
+  /** Decides where the older formats of Fn and IronFunctions differ. */
   readonly dialect?: (typeof dialects)[number]
   /** When an image is fetched from its registry. */
   readonly pull?: (typeof pulls)[number]

@@ -44,7 +44,7 @@ export interface Routes {
   fnByHost(name: string, method: string, path: string): FoundRoute | undefined
 }
 
-/** What a pattern led to. */
+/** The route that a pattern matched. */
 export interface FoundRoute {
   readonly route: FnRoute
   /** The part of the path that is the address; undefined where all of it is. */
