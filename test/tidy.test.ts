@@ -415,3 +415,32 @@ describe('what is published', () => {
     expect(faults).toEqual([])
   })
 })
+
+describe('prose', () => {
+  const files = publishedFiles()
+  const pages = filesOf('*.md', 'docs/**/*.md')
+  const proseOf = (path: string) => textOf(path).replace(/^ *```[\s\S]*?^ *```/gm, '')
+  const matchesOf = (paths: string[], pattern: RegExp, read = textOf) =>
+    paths.flatMap(path => (read(path).match(pattern) ?? []).map(text => ({ path, text })))
+  const isMissing = ({ text }: { text: string }) =>
+    !files.some(file => `/${file}`.endsWith(`/${text}`))
+
+  test('wraps at 100 columns, except in tables', () => {
+    expect(matchesOf(pages, /^(?! *\|).{101,}/gmu, proseOf)).toEqual([])
+  })
+
+  test('documents about the source name only files that exist', () => {
+    const about = pages.filter(path => /ARCHITECTURE|decisions|simulation|building/.test(path))
+    expect(matchesOf(about, /(?<=`)[\w/.-]+\.ts(?=`)/g).filter(isMissing)).toEqual([])
+  })
+
+  const commentsOf = (path: string) => textOf(path).replace(/^(?! *(\/\/|\/?\*)).*/gm, '')
+
+  test('comments cite no page outside the repository', () => {
+    expect(matchesOf(programs, /\w[\w/-]*\.md\b/g, commentsOf).filter(isMissing)).toEqual([])
+  })
+
+  test('comments do not begin with "Of" or "Who", which leave out the subject', () => {
+    expect(matchesOf(programs, /(\/\*\*[\s*]+|\/\/ )(Of|Who|Whoever) .*/g, commentsOf)).toEqual([])
+  })
+})

@@ -78,6 +78,6 @@ export function learnCommit(state: RaftState, index: number): void {
   if (state.role === 'leader' || index <= state.log.commit) return
   state.log.commitTo(index)
   const isElecting = state.role !== 'follower'
-  // Who decides this election may just have changed.
+  // The voters of this election may just have changed.
   if (isElecting && state.log.hasUnappliedConfChange()) state.becomeFollower(state.term, 0)
 }

@@ -49,7 +49,7 @@ export class SimNode implements CheckedNode {
   readonly #context: NodeContext
   readonly #prng: Prng
   #process: Process | undefined
-  /** Of that process the end has begun. */
+  /** The process that has begun to shut down. */
   #stopping: Process | undefined
   #log: SimLog | undefined
   #machine: DurableMachine | undefined
