@@ -1,5 +1,5 @@
 /** Turns a reply's body into a response, framed as the method and the status require. */
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { relay, skim } from '../http/relay.ts'
 
 export interface AnswerStart {

@@ -1,7 +1,7 @@
 /** Turns a request into a call, and the function's reply into a response. */
 import { FndError } from '../errors.ts'
 import type { AnsweredCall, CallAsker } from '../exec/active-call.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { connectionOptions, hopByHopNames } from '../http/headers.ts'
 import { callHeaders, type HeaderPairs, uncalledHeaders } from './answer-headers.ts'
 import { discardBody } from './body.ts'

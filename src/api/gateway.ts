@@ -3,7 +3,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { isHopByHop } from '../http/headers.ts'
 import { asyncSetting } from '../queue/policy.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'

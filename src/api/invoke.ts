@@ -3,7 +3,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { connectionOptions, isHopByHop } from '../http/headers.ts'
 import type { FnRoute, Routes } from '../store/state/state.ts'
 import {

@@ -4,7 +4,7 @@
  * and there is room; all others go out as they come.
  */
 
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { ExchangeError } from '../http/exchange-error.ts'
 
 const wholeBytesMax = 16 * 1024 * 1024

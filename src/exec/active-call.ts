@@ -1,5 +1,5 @@
 import type { FndError } from '../errors.ts'
-import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/client.ts'
+import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/exchange.ts'
 import type { ExchangeFault } from '../http/exchange-error.ts'
 import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import { type CallEnd, CallLife, type Phases } from './call.ts'

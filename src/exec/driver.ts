@@ -1,4 +1,4 @@
-import type { ExchangeLimits, Exchanger } from '../http/client.ts'
+import type { ExchangeLimits, Exchanger } from '../http/exchange.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { RouteSettings } from '../store/state/settings.ts'
 import type { ThreadReading } from './pool/blocking.ts'

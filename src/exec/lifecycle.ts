@@ -1,11 +1,21 @@
 /** Starts, pauses, resumes and stops instances for the runner, and tells the pool the outcome. */
+
+import type { Clock } from '../clock.ts'
 import { assert, FndError } from '../errors.ts'
+import type { ExchangeLimits } from '../http/exchange.ts'
+import type { IdSource } from '../ids.ts'
 import type { ActiveCall, Running } from './active-call.ts'
 import type { Driver, FnSpec, Instance } from './driver.ts'
-import type { InstanceNews } from './observers.ts'
+import type { InstanceNews, InstanceObserver } from './observers.ts'
 import { canPause, Pauses } from './pauses.ts'
 import type { InstanceId, Pool } from './pool/pool.ts'
-import type { RunnerOptions } from './runner.ts'
+
+export interface LifecycleOptions extends ExchangeLimits {
+  readonly clock: Clock
+  readonly ids: IdSource
+  readonly drivers: readonly Driver[]
+  readonly instances: InstanceObserver
+}
 
 /** An instance that is told to go gets this long before it is killed. */
 const stopGraceMs = 500
@@ -16,7 +26,7 @@ const fetchingFromMs = 250
 
 export class Lifecycle {
   readonly running = new Map<InstanceId, Running>()
-  readonly #options: RunnerOptions
+  readonly #options: LifecycleOptions
   readonly #pool: Pool<ActiveCall>
   readonly #carryOut: () => void
   readonly #pauses = new Pauses()
@@ -24,7 +34,7 @@ export class Lifecycle {
   readonly #stopping = new Set<Promise<void>>()
 
   /** `carryOut` is called whenever the pool may have new effects. */
-  constructor(options: RunnerOptions, pool: Pool<ActiveCall>, carryOut: () => void) {
+  constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, carryOut: () => void) {
     this.#options = options
     this.#pool = pool
     this.#carryOut = carryOut

@@ -1,5 +1,5 @@
 import { FndError } from '../errors.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { ExchangeError } from '../http/exchange-error.ts'
 import { codeOf } from './call.ts'
 import { Refusal } from './docker/refusal.ts'

@@ -3,34 +3,25 @@
  * queued → placed → running → done. The invoke path allocates one `ActiveCall` and one exchange,
  * sets no timer and touches no disk; deadlines are looked after by one sweep.
  */
-import type { Clock } from '../clock.ts'
 import { assert, type ErrorCode, FndError } from '../errors.ts'
-import type { Reply } from '../http/client.ts'
-import type { IdSource } from '../ids.ts'
+import type { Reply } from '../http/exchange.ts'
 import { ActiveCall, type CallAsker } from './active-call.ts'
 import { type CallEnd, codeOf, verdictOf } from './call.ts'
 import { CallList } from './call-list.ts'
 import { Deadlines } from './deadlines.ts'
-import type { Driver, FnSpec } from './driver.ts'
-import { Lifecycle } from './lifecycle.ts'
-import type { CallObserver, InstanceObserver } from './observers.ts'
+import type { FnSpec } from './driver.ts'
+import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
+import type { CallObserver } from './observers.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits } from './pool/pool.ts'
 import { refusalOf } from './reply-refusal.ts'
 
-export interface RunnerOptions {
-  readonly clock: Clock
-  readonly ids: IdSource
-  readonly drivers: readonly Driver[]
+export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
-  readonly headBytesMax: number
-  /** 0 = no limit. */
-  readonly bodyBytesMax: number
   /** Whether the cores were full since it was last asked. */
   readonly isSaturated: () => boolean
   readonly calls: CallObserver
-  readonly instances: InstanceObserver
 }
 
 /** How often deadlines, idle timeouts and waiting calls are looked at. */

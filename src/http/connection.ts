@@ -1,10 +1,10 @@
 /** One connection of a `Client`: writes a request, and reads its reply. */
 import type { Socket } from 'bun'
 import { assert } from '../errors.ts'
-import type { Client, ExchangeSink, OutgoingBody, Reply } from './client.ts'
+import type { ExchangeLimits, ExchangeSink, OutgoingBody, Reply } from './exchange.ts'
 import { ExchangeError, type ExchangeFault } from './exchange-error.ts'
 import { free, ReadAhead } from './relay.ts'
-import { piece } from './reply-bytes.ts'
+import { type LastHead, piece } from './reply-bytes.ts'
 import { ChunkedDecoder, chunkFrom, headEnd, lineEnd, parseHead, type ReplyHead } from './wire.ts'
 
 /** Bytes of a streamed reply that wait in memory for a slow reader before the socket is paused. */
@@ -15,8 +15,15 @@ const noBytes = new Uint8Array(0)
 /** Short requests are put together here: each would otherwise leave a buffer to the collector. */
 const scratch = Buffer.alloc(16 * 1024)
 
+interface ConnectionPool {
+  readonly limits: ExchangeLimits
+  readonly lastHead: LastHead
+  keep(connection: Connection): void
+  drop(connection: Connection): void
+}
+
 export class Connection {
-  readonly #client: Client
+  readonly #client: ConnectionPool
   socket: Socket<Connection> | null = null
   /** Set while an exchange is under way. */
   #sink: ExchangeSink | null = null
@@ -42,7 +49,7 @@ export class Connection {
   /** When the last exchange ended, on the monotonic clock. */
   idleSinceMs = 0
 
-  constructor(client: Client) {
+  constructor(client: ConnectionPool) {
     this.#client = client
   }
 

@@ -4,13 +4,8 @@
  * put into the contract's words, so that all others know one kind of function.
  */
 import { belowAddress } from './address.ts'
-import {
-  Client,
-  type Exchange,
-  type ExchangeSink,
-  type OutgoingBody,
-  type Reply,
-} from './client.ts'
+import { Client } from './client.ts'
+import type { Exchange, ExchangeSink, OutgoingBody, Reply } from './exchange.ts'
 import type { ExchangeFault } from './exchange-error.ts'
 import { hopByHopNames, isHopByHop } from './headers.ts'
 

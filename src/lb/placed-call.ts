@@ -6,7 +6,7 @@
 import { type ErrorCode, FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
 import type { Phases } from '../exec/call.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { ReadAhead } from '../http/relay.ts'
 import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'

@@ -1,7 +1,7 @@
 /** A call that another node sent here. It runs here or is refused, and goes no further. */
 import type { FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import { ReadAhead } from '../http/relay.ts'
 import { type CallHead, replyText } from './call-wire.ts'
 

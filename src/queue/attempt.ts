@@ -1,7 +1,7 @@
 /** One attempt on this node: it calls the function, or posts a delivery, and takes the answer. */
 import { AssertionError, type ErrorCode, FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker } from '../exec/active-call.ts'
-import type { Reply } from '../http/client.ts'
+import type { Reply } from '../http/exchange.ts'
 import type { Content } from '../store/queue/commands.ts'
 import type { CallRow } from '../store/queue/rows.ts'
 import { type Contents, noBytes } from './contents.ts'

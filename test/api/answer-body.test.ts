@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'bun:test'
 import { responseFrom } from '../../src/api/answer-body.ts'
 import { gatherable, respondWhole } from '../../src/api/whole-reply.ts'
-import type { Reply } from '../../src/http/client.ts'
+import type { Reply } from '../../src/http/exchange.ts'
 
 const replyOf = (body: Reply['body'], length?: number): Reply => ({
   status: 200,

@@ -5,7 +5,7 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { existsSync } from 'node:fs'
 import type { Driver, FnSpec, Instance, OutputSink } from '../../src/exec/driver.ts'
-import type { Exchanger, Reply } from '../../src/http/client.ts'
+import type { Exchanger, Reply } from '../../src/http/exchange.ts'
 
 export interface DriverUnderTest {
   readonly name: string

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync } from 'node:fs'
 import type { Instance } from '../../src/exec/driver.ts'
 import type { ProcessDriver } from '../../src/exec/process/driver.ts'
-import type { Reply } from '../../src/http/client.ts'
+import type { Reply } from '../../src/http/exchange.ts'
 import { Collector, eventually, noSignal, refusal, specOf } from '../contract/driver.ts'
 import { Place } from './process-driver.ts'
 

@@ -4,6 +4,7 @@ import { dirname, join, resolve, sep } from 'node:path'
 import type { BundleContent } from '../bundle.ts'
 import { checkBundleSize } from '../bundle-size.ts'
 import { contentOf, withoutFiles } from '../content.ts'
+import type { DeployOptions } from '../deploy.ts'
 import { prepareImage } from '../deploy-image.ts'
 import { packBundle } from '../pack.ts'
 import { upload } from '../release.ts'
@@ -11,13 +12,17 @@ import { digestKey } from '../release-place.ts'
 import type { Session } from '../session.ts'
 import { isCode } from '../source.ts'
 import { manifestOf } from '../trace.ts'
-import type { ProjectOptions } from './deploy.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
 import { buildImage, imageNameOf, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
 import { runTool } from './run-tool.ts'
 import { withStdioAdapter } from './stdio-adapter.ts'
 import { unpackedBundle } from './unpacked.ts'
+
+export interface ProjectOptions extends DeployOptions {
+  /** Report the changes, and make none. */
+  readonly isDry?: boolean
+}
 
 /** The hash of the sources that an image was built from, by which `fnd diff` sees a change. */
 const buildKey = 'fnd-deploy/build'

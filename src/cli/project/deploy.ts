@@ -1,21 +1,15 @@
 /** `fnd deploy` and `fnd diff` of projects. */
 import { resolve } from 'node:path'
 import type { ProjectChange } from '../../api/projects/schema.ts'
-import type { DeployOptions } from '../deploy.ts'
 import { CliError } from '../failure.ts'
 import { findApp } from '../objects.ts'
 import { fnFieldsFrom } from '../options.ts'
 import { type Deployed, deployedFrom, percentOf, type Released, startFailure } from '../release.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../table.ts'
-import { codeOf } from './code.ts'
+import { codeOf, type ProjectOptions } from './code.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
-
-export interface ProjectOptions extends DeployOptions {
-  /** Report the changes, and make none. */
-  readonly isDry?: boolean
-}
 
 interface Result {
   readonly changes: ProjectChange[]

@@ -10,7 +10,7 @@ import type {
   Exchanger,
   ExchangeSink,
   OutgoingBody,
-} from '../../http/client.ts'
+} from '../../http/exchange.ts'
 import type { FnSpec } from '../driver.ts'
 import { ServedCall } from './served-call.ts'
 import type { OneShot, Stdio } from './talk.ts'

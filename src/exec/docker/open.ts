@@ -1,7 +1,7 @@
 /** Puts the parts of the Docker driver together. */
 import type { Clock } from '../../clock.ts'
 import type { DockerConfig } from '../../config-docker.ts'
-import type { ExchangeLimits } from '../../http/client.ts'
+import type { ExchangeLimits } from '../../http/exchange.ts'
 import type { Logger } from '../../log.ts'
 import type { OutputSink } from '../driver.ts'
 import type { ContainerLimits } from './container-spec.ts'

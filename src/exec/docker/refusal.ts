@@ -1,5 +1,5 @@
 import { FndError } from '../../errors.ts'
-import type { Reply } from '../../http/client.ts'
+import type { Reply } from '../../http/exchange.ts'
 
 /** A function's words may be long. */
 const messageLengthMax = 500

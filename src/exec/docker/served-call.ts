@@ -1,6 +1,6 @@
 /** One call of a container that speaks over stdin and stdout, as the runner's `Exchange`. */
 import { FndError } from '../../errors.ts'
-import type { Exchange, ExchangeLimits, ExchangeSink, OutgoingBody } from '../../http/client.ts'
+import type { Exchange, ExchangeLimits, ExchangeSink, OutgoingBody } from '../../http/exchange.ts'
 import { ExchangeError, type ExchangeFault } from '../../http/exchange-error.ts'
 import { Refusal } from './refusal.ts'
 import { CallerGone, ContainerGone } from './talk.ts'

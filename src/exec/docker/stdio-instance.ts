@@ -3,7 +3,7 @@
  * call, or, for `default`, no container at all until a call comes, and then one for it alone.
  */
 
-import type { ExchangeLimits } from '../../http/client.ts'
+import type { ExchangeLimits } from '../../http/exchange.ts'
 import type { Exit, FnSpec, Instance } from '../driver.ts'
 import { Bridge } from './bridge.ts'
 import type { Container } from './container.ts'

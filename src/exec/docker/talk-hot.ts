@@ -4,7 +4,7 @@
  */
 
 import { FndError } from '../../errors.ts'
-import type { ExchangeLimits } from '../../http/client.ts'
+import type { ExchangeLimits } from '../../http/exchange.ts'
 import { chunkFrom } from '../../http/wire.ts'
 import type { FnSpec } from '../driver.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'

@@ -2,7 +2,7 @@
  * A WebSocket is a call whose two bodies are frames, so it is placed, forwarded between nodes and
  * counted like any other. This is how such a call, and the reply that accepts it, are recognised.
  */
-import type { OutgoingBody, Reply } from '../client.ts'
+import type { OutgoingBody, Reply } from '../exchange.ts'
 
 /** Begins the header lines of a handshake. No caller can forge it: both are hop-by-hop. */
 export const upgradeLines = 'upgrade: websocket\r\nconnection: Upgrade\r\n'

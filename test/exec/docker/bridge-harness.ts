@@ -7,7 +7,7 @@ import { Bridge } from '../../../src/exec/docker/bridge.ts'
 import { Refusal } from '../../../src/exec/docker/refusal.ts'
 import type { OneShot, Stdio } from '../../../src/exec/docker/talk.ts'
 import type { Exit, FnSpec } from '../../../src/exec/driver.ts'
-import type { Exchanger, OutgoingBody, Reply } from '../../../src/http/client.ts'
+import type { Exchanger, OutgoingBody, Reply } from '../../../src/http/exchange.ts'
 import type { ExchangeFault } from '../../../src/http/exchange-error.ts'
 import { specOf } from '../../contract/driver.ts'
 
