@@ -1,10 +1,8 @@
 /**
- * Lets attempts into this node's pool so that synchronous calls go first. A function has at most
- * one attempt waiting there, which is enough for the pool to start instances, and that one steps
- * back when a caller waits behind it. The others wait here, and go back to the leader when the
- * function makes no progress.
+ * Lets attempts into this node's pool, as far as their share of the memory goes. They wait there,
+ * so that the pool starts instances for them, and step back when a caller waits behind them. Those
+ * of a function that makes no progress go back to the leader, which tries other nodes.
  */
-
 import { FndError } from '../errors.ts'
 import type { Here } from '../lb/balancer.ts'
 import { routeId } from '../store/state/objects.ts'
@@ -22,10 +20,12 @@ interface Lane {
   route: FnRoute
   readonly backlog: Attempt[]
   readonly admitted: Set<Attempt>
-  /** The admitted attempt that has no place yet. */
-  pending: Attempt | undefined
+  /** Admitted attempts that have no place yet. */
+  readonly pending: Set<Attempt>
+  /** When one of its attempts last began, or its instance was starting. */
   movedMs: number
-  admittedMs: number
+  /** When it last had no attempts waiting, or gave half of them back for other nodes to share. */
+  sharedMs: number
   /** Since when it has had attempts in the pool without a break. */
   turnFromMs: number
 }
@@ -33,9 +33,8 @@ interface Lane {
 /** The rest of the memory stays free for synchronous calls. */
 const queueShare = 0.75
 const turnMs = 2000
-const stalledMs = 500
 /** A pool that has started no instance for a waiting call by then is not going to. */
-const stuckMs = 2000
+const stuckMs = 1500
 
 export class Admission {
   readonly #parts: AdmissionParts
@@ -55,23 +54,24 @@ export class Admission {
       route,
       backlog: [],
       admitted: new Set(),
-      pending: undefined,
+      pending: new Set(),
       movedMs: 0,
-      admittedMs: 0,
+      sharedMs: performance.now(),
       turnFromMs: 0,
     }
     this.#lanes.set(id, lane)
     this.#laneOf.set(attempt, lane)
     lane.route = route
-    if (lane.backlog.push(attempt) === 1) lane.movedMs = performance.now()
+    if (lane.backlog.push(attempt) === 1 && lane.pending.size === 0)
+      lane.movedMs = performance.now()
     this.#admit(lane)
   }
 
   began(attempt: Attempt): void {
     const lane = this.#laneOf.get(attempt)
     if (lane === undefined) return
-    if (lane.pending === attempt) lane.pending = undefined
-    if (lane.backlog.length > 0) this.#admitSoon()
+    if (lane.pending.delete(attempt) && attempt.startedMs > 0) lane.movedMs = performance.now()
+    if (lane.backlog.length + lane.pending.size > 0) this.#admitSoon()
   }
 
   finished(attempt: Attempt): void {
@@ -83,15 +83,16 @@ export class Admission {
   tick(): void {
     const { here } = this.#parts
     for (const [id, lane] of this.#lanes) {
-      const call = lane.pending?.waiting
-      const load = here.loadOf(lane.route)
-      const isStuck = performance.now() - lane.admittedMs > stuckMs
-      if (call && load?.starting === 0 && (load.waiting > 1 || isStuck)) here.withdraw(call)
       this.#admit(lane)
+      const load = here.loadOf(lane.route)
       // A start is progress: calls that left now would start the function on other nodes too.
-      if (load !== undefined && load.starting > 0) lane.movedMs = performance.now()
-      if (performance.now() - lane.movedMs > stalledMs) {
-        for (const attempt of lane.backlog.splice(0)) attempt.fail(new FndError('busy'))
+      const nowMs = performance.now()
+      const count = lane.pending.size + lane.backlog.length
+      if (count === 0 || (load?.starting ?? 0) > 0) lane.movedMs = lane.sharedMs = nowMs
+      if (nowMs - lane.movedMs > stuckMs) this.#giveBack(lane, 0)
+      else if (nowMs - lane.sharedMs > stuckMs) {
+        lane.sharedMs = nowMs
+        this.#giveBack(lane, Math.ceil(count / 2))
       }
       if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(id)
     }
@@ -109,19 +110,26 @@ export class Admission {
 
   #admit(lane: Lane): void {
     const { here } = this.#parts
-    while (lane.backlog.length > 0 && lane.pending === undefined && this.#hasRoom(lane)) {
+    const load = here.loadOf(lane.route)
+    if (load !== undefined && load.waiting > lane.pending.size) return this.#giveBack(lane, 0)
+    while (lane.backlog.length > 0 && this.#hasRoom(lane)) {
       const attempt = lane.backlog.shift() as Attempt
       lane.admitted.add(attempt)
-      lane.pending = attempt
-      lane.movedMs = performance.now()
-      lane.admittedMs = lane.movedMs
+      lane.pending.add(attempt)
       attempt.open(() => here.call(lane.route, attempt))
     }
   }
 
+  /** Returns the attempts that have not begun, but for the `kept` oldest. */
+  #giveBack({ pending, backlog }: Lane, kept: number): void {
+    const unadmitted = backlog.splice(Math.max(0, kept - pending.size))
+    for (const { waiting } of [...pending].slice(kept))
+      if (waiting) this.#parts.here.withdraw(waiting)
+    for (const attempt of unadmitted) attempt.fail(new FndError('busy'))
+  }
+
   #hasRoom(lane: Lane): boolean {
-    const { here, memoryMb } = this.#parts
-    if ((here.loadOf(lane.route)?.waiting ?? 0) > 0) return false
+    const shareMb = this.#parts.memoryMb * queueShare
     const { size } = lane.admitted
     const nowMs = performance.now()
     const next = this.#next !== undefined && this.#next.untilMs > nowMs ? this.#next : undefined
@@ -132,9 +140,9 @@ export class Admission {
     for (const other of this.#lanes.values()) {
       if (other !== lane) othersMb += this.#memoryMbOf(other, other.admitted.size)
     }
-    const fits = (mb: number) => othersMb === 0 || othersMb + mb <= memoryMb * queueShare
-    // Past its first instance a function takes at most half of what other lanes leave.
-    if (size > 0) return fits(neededMb) && neededMb <= (memoryMb - othersMb) / 2
+    const fits = (mb: number) => othersMb === 0 || othersMb + mb <= shareMb
+    // Past its first instance a function takes at most two thirds of what other lanes leave.
+    if (size > 0) return neededMb <= ((shareMb - othersMb) * 2) / 3
     lane.turnFromMs = nowMs
     const id = routeId(lane.route)
     if (next !== undefined && next.id !== id) return fits(neededMb) && !fits(next.neededMb)

@@ -89,6 +89,19 @@ describe('on loopback', () => {
     for (const call of calls) expect((await endOf(cluster.node(0), call)).attempts).toHaveLength(1)
   })
 
+  test('a backlog that one node works off slowly is shared', async () => {
+    const slow = await observer.deploy(cluster.node(0), 'slow', {
+      concurrency: 1,
+      'max-instances': 1,
+    })
+    await detach(`${slow.invokeUrl}/batch`, '{"body":{"sleep":200}}\n'.repeat(40))
+    const { items } = await cluster.node(0).api('GET', `/fnd/v1/calls?fn_id=${slow.id}&per_page=40`)
+    const nodes = new Set()
+    for (const { call_id: id } of items)
+      nodes.add((await endOf(cluster.node(0), { id })).attempts[0]?.node)
+    expect(nodes.size).toBeGreaterThan(1)
+  })
+
   test('the call of a paused node runs elsewhere, and its late end does not count', async () => {
     const call = await enqueue(urlAt(0), { hold: true, statuses: [400] })
     await observer.hears(1, call.id)

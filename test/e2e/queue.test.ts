@@ -285,6 +285,13 @@ describe('attempts', () => {
     expect(observer.of(name, 'x-tag')[0]?.body).toBe('caller')
   })
 
+  test('that are short and many get more instances', async () => {
+    const single = await observer.deploy(fnd, 'single', { concurrency: 1 })
+    await detach(`${single.invokeUrl}/batch`, '{"body":{"sleep":20}}\n'.repeat(500))
+    await until(async () => (await fnd.describe(single.id)).instances.length >= 3)
+    await fnd.api('DELETE', `/v2/fns/${single.id}`)
+  })
+
   test('of a deleted function fail', async () => {
     const gone = await observer.deploy(fnd, 'gone', { 'max-running': 1 })
     const [first, second] = [await enqueue(gone.url, { hold: true }), await enqueue(gone.url)]

@@ -35,7 +35,12 @@ export async function runQueueRounds(cluster: Cluster, options: QueueRounds) {
   using book = new Book(cluster.machines.clientAddress)
   const app = await first.api('POST', '/v2/apps', { name: 'q', config: { BOOK: book.address } })
   const image = await uploaded(first, source)
-  const fn = await first.api('POST', '/v2/fns', { app_id: app.id, name: 'job', image })
+  const fn = await first.api('POST', '/v2/fns', {
+    app_id: app.id,
+    name: 'job',
+    image,
+    annotations: { 'fnd.io/concurrency': 20 },
+  })
   await cluster.agree()
   const accepted = new Set<string>()
   let count = 0
@@ -75,11 +80,16 @@ export async function runQueueRounds(cluster: Cluster, options: QueueRounds) {
     }),
     ...Array.from({ length: clients }, client),
   ])
-  await until(
-    async () => (await gauge(first, 'fnd_async_waiting')) === 0,
-    'no call is left',
-    180_000,
-  )
+  await cluster.whole()
+  for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
+    const before = left
+    await until(async () => {
+      await Bun.sleep(2000)
+      left = await gauge(first, 'fnd_async_waiting')
+      return left < before
+    }, `fewer than ${before} calls are left`)
+    options.say(`${left} left`)
+  }
   await cluster.agree()
   return {
     accepted: accepted.size,
