@@ -10,6 +10,9 @@ export interface ServedCertificate {
   readonly names: readonly string[]
 }
 
+/** The old server goes on for so long, asking its clients to reconnect, before it closes. */
+const handOverMs = 1000
+
 export class TlsServer implements Bound {
   readonly #options: ServerOptions & { readonly http2: boolean }
   readonly #retiring = new Set<Server>()
@@ -27,8 +30,9 @@ export class TlsServer implements Bound {
     const old = this.bun
     this.bun = this.#serve(certificates)
     this.#retiring.add(old)
-    // Closing a listener resets the connections in its backlog: let it accept them first.
-    setImmediate(() => void old.stop().then(() => this.#retiring.delete(old)))
+    // Stopping at once would close busy keep-alive connections under their next request.
+    old.reload({ ...this.#options, fetch: closing(this.#options.fetch) })
+    setTimeout(() => void old.stop().then(() => this.#retiring.delete(old)), handOverMs).unref()
   }
 
   async stop(isForced?: boolean): Promise<void> {
@@ -55,6 +59,14 @@ export class TlsServer implements Bound {
 function unusedPort({ hostname, port }: ServerOptions): number {
   using probe = Bun.listen({ hostname, port, exclusive: true, socket: { data: () => undefined } })
   return probe.port
+}
+
+function closing(fetch: ServerOptions['fetch']): ServerOptions['fetch'] {
+  return async (request, server) => {
+    const response = await fetch(request, server)
+    if (!request.headers.has('upgrade')) response.headers.set('connection', 'close')
+    return response
+  }
 }
 
 function adapted(fetch: ServerOptions['fetch']): ServerOptions['fetch'] {

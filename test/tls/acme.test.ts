@@ -3,7 +3,7 @@ import { expect, setDefaultTimeout, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:tls'
 import { Fnd, until } from '../e2e/fnd.ts'
-import { cli, curl, deploy, freePort, run } from './clients.ts'
+import { cli, curl, deploy, freePort, listenersAt, run } from './clients.ts'
 import { startPebble } from './pebble.ts'
 
 setDefaultTimeout(180_000)
@@ -41,6 +41,7 @@ test('a cluster shares challenges and certificates, and orders on without its le
   expect((await on(third, 'certs', 'renew', 'fn.test')).code).toBe(0)
   const serials = () => Promise.all([first, second, third].map(one => serialAt(one, pebble.root)))
   await soon('a certificate on all', async () => !(await serials()).includes(''))
+  await soon('the handover', () => [first, second, third].every(one => listenersAt(one.port) === 1))
   const [serial = '', ...others] = await serials()
   expect(others).toEqual([serial, serial])
 
@@ -51,6 +52,7 @@ test('a cluster shares challenges and certificates, and orders on without its le
   await soon('its host', async () => (await curl(['--cacert', pebble.root, url])).out === url)
   await first.start()
   await soon('catching up', async () => (await serialAt(first, pebble.root, 'shop.test')) !== '')
+  await soon('the handover', () => listenersAt(first.port) === 1)
   expect(await serialAt(first, pebble.root)).toBe(serial)
 
   const holding = async (text: string): Promise<string[]> =>

@@ -1,4 +1,5 @@
 /** Clients that are not the runtime's own, and the compiled command line. */
+import { readFileSync } from 'node:fs'
 import { binary, type Fnd } from '../e2e/fnd.ts'
 
 export async function run(command: readonly string[], env: Record<string, string>, stdin = '') {
@@ -33,4 +34,10 @@ export async function deploy(fnd: Fnd, name: string, source: string, ...flags: r
 export function freePort(): number {
   using probe = Bun.listen({ hostname: '127.0.0.1', port: 0, socket: { data() {} } })
   return probe.port
+}
+
+/** Two while a node hands its port over to new certificates. */
+export function listenersAt(port: number): number {
+  const entry = `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')} 00000000:0000 0A`
+  return readFileSync('/proc/net/tcp', 'utf8').split(entry).length - 1
 }

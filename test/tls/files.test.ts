@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { makeCerts } from '../docker/certs.ts'
 import { Fnd, until } from '../e2e/fnd.ts'
-import { cli, curl, deploy, freePort } from './clients.ts'
+import { cli, curl, deploy, freePort, listenersAt } from './clients.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fnd-tls-'))
 function pair(name: string, ...hosts: string[]) {
@@ -34,6 +34,12 @@ afterAll(async () => {
   rmSync(dir, { recursive: true })
 })
 const urlOf = (node: Fnd, name = 'echo') => `https://fn.test:${node.port}/t/default/${name}`
+
+/** Waits until the new certificate is served, and the listener of the old one is closed. */
+async function untilOnly(ca: string, node: Fnd): Promise<void> {
+  await until(async () => (await curl(['--cacert', ca, node.url])).code === 0)
+  await until(() => listenersAt(node.port) === 1)
+}
 
 describe.each(['1.1', '2'])('HTTP/%s', version => {
   test.each([
@@ -100,11 +106,10 @@ test('new files are used once they match, and running calls finish', async () =>
   await until(() => node.logText().includes('stays in use: the key does not match'))
   expect(await ask(old.ca)).toBe('2')
   copyFileSync(main.key, old.key)
-  await until(async () => (await ask(main.ca)) === '2')
-  await ask(main.ca, '-X', 'DELETE')
-  expect(await Promise.all(held)).toEqual(['127.0.0.1', '127.0.0.1'])
-  await until(async () => (await ask(old.ca)) === '')
+  await untilOnly(main.ca, node)
   expect(await ask(main.ca, '-X', 'DELETE')).toBe('127.0.0.1')
+  expect(await Promise.all(held)).toEqual(['127.0.0.1', '127.0.0.1'])
+  expect(await ask(old.ca)).toBe('')
   expect(await node.stop()).toBe(0)
 })
 
@@ -123,7 +128,7 @@ test('a WebSocket outlives a change of certificates, and ends with the node', as
   const before = await open(old.ca)
   copyFileSync(main.cert, old.cert)
   copyFileSync(main.key, old.key)
-  await until(async () => (await curl(['--cacert', main.ca, node.url])).code === 0)
+  await untilOnly(main.ca, node)
   for (const socket of [before, await open(main.ca)]) {
     socket.send('hello')
     expect((await once(socket, 'message'))[0].data).toBe('hello')
