@@ -16,6 +16,8 @@ interface HttpOptions {
   readonly port: number
   /** Seconds, at most 255; 0 = none. */
   readonly idleTimeout: number
+  /** A client that closes its sending side still gets its answer. */
+  readonly allowsHalfClose?: boolean
   readonly fetch: (request: Request, server: Server) => Response | Promise<Response>
 }
 
@@ -83,6 +85,7 @@ async function bindPlain(options: ServerOptions): Promise<Bound> {
 async function serveAsNode(options: ServerOptions): Promise<Server | undefined> {
   const { hostname, port, fetch } = options
   const nodeServer = createServer({ keepAliveTimeout: 0, headersTimeout: 0, requestTimeout: 0 })
+  Object.assign(nodeServer, { httpAllowHalfOpen: options.allowsHalfClose === true })
   nodeServer.on('clientError', refuse)
   const sockets = new Map<string, Socket>()
   nodeServer.on('connection', socket => {

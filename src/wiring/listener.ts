@@ -30,7 +30,7 @@ export async function openListener(
 ): Promise<Listener> {
   removeLocalTrust(config.dataDir)
   const open: OpenPort = (each, bind) => openPort(config, each, bind)
-  if (config.tls === undefined) return open(options)
+  if (config.tls === undefined) return open({ ...options, allowsHalfClose: config.allowsHalfClose })
   const { openTls } = await import('./tls.ts')
   return openTls(config, config.tls, options, { ...parts, open })
 }

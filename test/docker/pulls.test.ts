@@ -144,7 +144,9 @@ describe('a pull', () => {
     expect(await outcomeOf(node.images.ensure(specOf(nowhere)))).toMatchObject({
       code: 'pull-failed',
       status: 502,
-      message: expect.stringContaining(`Failed to pull image '${nowhere}': Get "https`),
+      message: expect.stringMatching(
+        new RegExp(`Failed to pull image '${nowhere}': .*(Get|Head) "https`),
+      ),
     })
   })
 

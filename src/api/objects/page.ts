@@ -1,6 +1,7 @@
 /** Fn's paging: a cursor is the last name of the page before, as unpadded base64url. */
 import { FndError } from '../../errors.ts'
 import type { Page } from '../../store/state/state.ts'
+import { queryOf } from '../url.ts'
 
 const limitDefault = 30
 const limitMax = 100
@@ -20,6 +21,11 @@ function nameFrom(cursor: string): string {
   } catch (cause) {
     throw new FndError('invalid-cursor', { field: 'cursor', cause })
   }
+}
+
+/** Fn takes the first value of a repeated query parameter, Elysia the last. */
+export function listQuery(request: Request): Readonly<Record<string, string>> {
+  return Object.fromEntries([...new URLSearchParams(queryOf(request.url))].reverse())
 }
 
 export function pageFrom(query: { readonly cursor?: string; readonly per_page?: string }): Page {

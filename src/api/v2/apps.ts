@@ -5,7 +5,7 @@ import { type AdminParts, adminGuard, appOf, deletedResponse, stampFrom } from '
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
 import { checkAppStarts, type EnvironmentParts } from '../objects/environment.ts'
 import { appToWire, jsonResponse } from '../objects/json.ts'
-import { listBody, pageFrom } from '../objects/page.ts'
+import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
 import { appPatch, checkSameId, newApp } from '../objects/validate.ts'
 import { idFrom } from '../url.ts'
@@ -82,7 +82,8 @@ export function appsApi(parts: AdminParts & EnvironmentParts) {
     .use(adminGuard(parts))
     .get(
       '/v2/apps',
-      ({ query }) => {
+      ({ request }) => {
+        const query = listQuery(request)
         const page = pageFrom(query)
         const apps = state.apps(query.name ? { name: query.name } : {}, page)
         return jsonResponse(listBody(apps, page, appToWire))

@@ -13,7 +13,7 @@ import {
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
 import { checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
-import { listBody, pageFrom } from '../objects/page.ts'
+import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
 import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
 import { idFrom } from '../url.ts'
@@ -106,7 +106,8 @@ export function fnsApi(parts: AdminParts & EnvironmentParts) {
     .use(adminGuard(parts))
     .get(
       '/v2/fns',
-      ({ query, request }) => {
+      ({ request }) => {
+        const query = listQuery(request)
         if (!query.app_id) throw new FndError('fn-app-id-missing', { field: 'app_id' })
         const page = pageFrom(query)
         const name = query.name ? { name: query.name } : {}

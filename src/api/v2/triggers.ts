@@ -13,7 +13,7 @@ import {
 } from '../admin.ts'
 import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
 import { jsonResponse, triggerToWire } from '../objects/json.ts'
-import { listBody, pageFrom } from '../objects/page.ts'
+import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
 import {
   checkAddress,
@@ -132,6 +132,10 @@ function checkedPatch(state: State, old: Trigger, input: TriggerInput): TriggerP
   return patch
 }
 
+function filterOf({ fn_id: fnId, name }: Readonly<Record<string, string>>) {
+  return { ...(fnId ? { fnId } : {}), ...(name ? { name } : {}) }
+}
+
 export function triggersApi(parts: AdminParts) {
   const { state } = parts
 
@@ -153,12 +157,11 @@ export function triggersApi(parts: AdminParts) {
     .use(adminGuard(parts))
     .get(
       '/v2/triggers',
-      ({ query, request }) => {
+      ({ request }) => {
+        const query = listQuery(request)
         if (!query.app_id) throw new FndError('trigger-app-id-missing', { field: 'app_id' })
         const page = pageFrom(query)
-        const fnId = query.fn_id ? { fnId: query.fn_id } : {}
-        const name = query.name ? { name: query.name } : {}
-        const triggers = wholePage(state, { appId: query.app_id, ...fnId, ...name }, page)
+        const triggers = wholePage(state, { appId: query.app_id, ...filterOf(query) }, page)
         return jsonResponse(listBody(triggers, page, trigger => annotated(trigger, request)))
       },
       listRoute,
