@@ -40,20 +40,28 @@ export async function typed(
   body: Bun.BodyInit | undefined,
   data: string | undefined,
 ): Promise<TypedBody> {
-  if (data?.startsWith('@') && /\.\w+$/.test(data)) {
-    const type = Bun.file(data.slice(1)).type.replace(/;.*/, '')
-    return { body, type: type === 'application/octet-stream' ? textType : type }
-  }
   if (typeof body === 'string') return { body, type: isJson(body) ? jsonType : textType }
   if (!(body instanceof ReadableStream)) return { body, type: textType }
   const reader = (body as ReadableStream<Uint8Array>).getReader()
   const first = await reader.read()
-  const start = new TextDecoder().decode(first.value?.subarray(0, 1000))
   const whole = async function* () {
     for (let next = first; !next.done; next = await reader.read()) yield next.value
   }
   const stream = Readable.toWeb(Readable.from(whole())) as unknown as ReadableStream
-  return { body: stream, type: /^\s*[{[]/.test(start) ? jsonType : textType }
+  return { body: stream, type: typeOf(Buffer.from(first.value?.subarray(0, 1000) ?? []), data) }
+}
+
+/** Charsets by their byte order mark: PowerShell's `>` writes UTF-16. */
+const charsets: Readonly<Record<string, Bun.Encoding>> = { fffe: 'utf-16le', feff: 'utf-16be' }
+
+function typeOf(start: Buffer, data: string | undefined): string {
+  const charset = charsets[start.toString('hex', 0, 2)]
+  const parameter = charset === undefined ? '' : `; charset=${charset}`
+  if (data?.startsWith('@') && /\.\w+$/.test(data)) {
+    const type = Bun.file(data.slice(1)).type.replace(/;.*/, '')
+    return (type === 'application/octet-stream' ? textType : type) + parameter
+  }
+  return (/^\s*[{[]/.test(new TextDecoder(charset).decode(start)) ? jsonType : textType) + parameter
 }
 
 function isJson(text: string): boolean {

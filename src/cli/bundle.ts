@@ -142,19 +142,20 @@ function isBelow(path: string, dir: string): boolean {
 }
 
 /** An executable alone, or a directory with one in it, as it is. */
-export function bundleProgram(path: string, entryName: string | undefined): BundleContent {
+export function bundleProgram(
+  path: string,
+  entryName: string | undefined,
+  include: readonly string[] = [],
+): BundleContent {
   const stat = statSync(path, { throwIfNoEntry: false })
   if (stat === undefined) throw new CliError('usage', `there is no file or directory ${path}`)
-  if (stat.isFile()) {
-    checkExecutable(path)
-    const entry = basename(path)
-    const content = { file: resolve(path), bytes: stat.size }
-    return {
-      manifest: { version: 1, kind: 'program', entry },
-      files: [{ path: entry, content, isExecutable: true }],
-      inputs: [resolve(path)],
-    }
+  const root = resolve(stat.isFile() ? dirname(path) : path)
+  const included = include.map(mustExist)
+  const outside = included.find(one => one !== root && !isBelow(one, root))
+  if (outside !== undefined) {
+    throw new CliError('usage', `--include: ${outside} is outside of the program's directory`)
   }
+  if (stat.isFile()) return bundleScript(path, included)
   const files: BundleFile[] = []
   addFilesBelow(realpathSync(path), '', files)
   const entry = programEntry(path, files, entryName)
@@ -165,6 +166,20 @@ export function bundleProgram(path: string, entryName: string | undefined): Bund
     inputs: [],
     inputDir: resolve(path),
   }
+}
+
+/** One executable, and the included files at their places beside it. */
+function bundleScript(path: string, included: readonly string[]): BundleContent {
+  checkExecutable(path)
+  const entry = resolve(path)
+  const others = included.flatMap(one => (statSync(one).isDirectory() ? [...filesIn(one)] : [one]))
+  const inputs = [...new Set([entry, ...others])]
+  const files = inputs.map(file => {
+    const { size, mode } = statSync(file)
+    const isExecutable = file === entry || (mode & 0o111) !== 0
+    return { path: relative(dirname(entry), file), content: { file, bytes: size }, isExecutable }
+  })
+  return { manifest: { version: 1, kind: 'program', entry: basename(path) }, files, inputs }
 }
 
 function programEntry(

@@ -32,7 +32,7 @@ export function withoutFiles(
 
 async function wholeContent(path: string, options: CodeOptions): Promise<BundleContent> {
   const { bundleModule, bundleProgram } = await import('./bundle.ts')
-  if (options.exec === true) return bundleProgram(path, options.entry)
+  if (options.exec === true) return bundleProgram(path, options.entry, options.include)
   if (options.entry !== undefined) {
     throw new CliError('usage', '--entry goes with --exec', { hint: 'name the file itself' })
   }

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { entries } from './apps.ts'
+import type { FndClient } from './client.ts'
 import {
   endpointOf,
   invokeEndpoint,
@@ -109,7 +110,9 @@ function addUpdate(fns: Command, host: Host): void {
       runs(host, async (session, path: string, options: FnOptions & { image?: string }) => {
         const { fn } = await mustFn(session.client, path)
         const fields = fnFieldsFrom(options)
-        if (options.image !== undefined) fields.image = options.image
+        if (options.image !== undefined) {
+          fields.image = await wholeImage(session.client, options.image)
+        }
         const changed = await session.client.json('PUT', `/v2/fns/${fn.id}`, fields)
         await session.print(changed, () => `updated function ${path}`)
       }),
@@ -118,6 +121,12 @@ function addUpdate(fns: Command, host: Host): void {
     ['fnd fns update shop/pay --memory 256 --timeout 60', 'other limits'],
     ['fnd fns update shop/pay --config KEY=', 'remove a variable'],
   ])
+}
+
+/** Expands a bundle's id as `fnd fns list` shortens it. */
+async function wholeImage(client: FndClient, image: string): Promise<string> {
+  if (!/^bundle:sha256-[0-9a-f]{12}$/.test(image)) return image
+  return (await listFns(client)).find(fn => fn.image.startsWith(image))?.image ?? image
 }
 
 function addRemove(fns: Command, host: Host): void {

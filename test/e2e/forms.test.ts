@@ -1,7 +1,7 @@
 /** Variants of the forms in docs/functions.md, through the compiled command line and a node. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from './fnd.ts'
-import { deployFiles, examplesOf, type Files } from './project.ts'
+import { Fnd, until } from './fnd.ts'
+import { command, deployFiles, examplesOf, type Files } from './project.ts'
 
 setDefaultTimeout(60_000)
 
@@ -159,4 +159,50 @@ test.each([
 ])('%s of docs/functions.md answers', async (name, path, answer) => {
   const url = await deploy(examplesOf('docs/functions.md').get(name) ?? '')
   expect(JSON.parse(await textAt(url + path))).toEqual(answer)
+})
+
+test('a script brings what is included, and its shell reaps orphans', async () => {
+  const files = {
+    'tool/run': '#!/bin/sh\npython3 lib/serve.py\nexit\n',
+    'tool/lib/serve.py': `import os, http.server as h
+os.system('(true &)')
+os.chdir('/proc')
+h.HTTPServer(('127.0.0.1', 8000), h.SimpleHTTPRequestHandler).serve_forever()`,
+  }
+  const url = await deployFiles(fnd, files, '--exec', 'tool/run', '--include', 'tool/lib')
+  await until(async () => (await textAt(url)).match(/href="\d+\/"/g)?.length === 2, 'two processes')
+  const outside = deployFiles(fnd, {}, '--exec', 'tool/run', '--include', '.')
+  await expect(outside).rejects.toThrow("outside of the program's directory")
+})
+
+test('the command line takes JSON in UTF-16, and the short image that it printed', async () => {
+  // `fnd call` goes to the public URL, so this node has none.
+  await using fnd = await Fnd.start()
+  const files = {
+    'name.ts': 'export default input => input.name',
+    'other.ts': 'export default () => 1',
+    'in.json': Buffer.from('\ufeff{"name":"Zoë"}', 'utf16le'),
+  }
+  for (const file of ['name.ts', 'other.ts']) await deployFiles(fnd, files, file, '--app', 'cli')
+  const [image = ''] = /bundle:\S+/.exec(await command(fnd, 'fns', 'list', 'cli')) ?? []
+  await command(fnd, 'fns', 'update', 'cli/other', '--image', image)
+  expect(await command(fnd, 'call', 'cli/other', '-d', '@in.json')).toBe('Zoë')
+})
+
+test.each(['', 'port: 1,'])('{ %s fetch } hears its caller leave after a collection', async app => {
+  const code = `let state = 'new'
+    export default { ${app} async fetch(request) {
+      if (request.method === 'GET') return Bun.gc(true), new Response(state)
+      await request.text()
+      request.signal.onabort = () => { state = 'left' }
+      state = 'waits'
+      await Bun.sleep(60_000)
+    } }`
+  const url = await deploy(code, '--max-instances', '1')
+  const caller = new AbortController()
+  const asked = fetch(url, { method: 'POST', body: 'a', signal: caller.signal }).catch(String)
+  for (const _ of [1, 2, 3]) await until(async () => (await textAt(url)) === 'waits')
+  caller.abort()
+  await asked
+  await until(async () => (await textAt(url)) === 'left')
 })

@@ -23,10 +23,15 @@ export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Pr
   }
   const modules = join(cwd, 'node_modules')
   if (!existsSync(modules)) symlinkSync(join(root, 'node_modules'), modules)
-  const env = fnd.environment
-  const command = [binary, 'deploy', '--json', '--url', fnd.url, ...args]
-  const child = Bun.spawn(command, { cwd, env, stderr: 'pipe' })
+  const { url } = JSON.parse(await command(fnd, 'deploy', '--json', ...args))
+  return fnd.url + new URL(url).pathname
+}
+
+/** Runs a command in the project. Resolves to its output, or rejects with what it said. */
+export async function command(fnd: Fnd, ...args: string[]): Promise<string> {
+  const options = { cwd: join(fnd.dir, 'project'), env: fnd.environment, stderr: 'pipe' } as const
+  const child = Bun.spawn([binary, ...args, '--url', fnd.url], options)
   const [out, said] = await Promise.all([child.stdout.text(), child.stderr.text()])
   if ((await child.exited) !== 0) throw new Error(out + said)
-  return fnd.url + new URL(JSON.parse(out).url).pathname
+  return out
 }

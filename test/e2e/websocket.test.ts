@@ -123,6 +123,23 @@ describe.each([
   })
 })
 
+test('a function that does not read holds its caller back, and loses nothing', async () => {
+  await using fnd = await Fnd.start()
+  const fn = await fnd.deploy('live', { source }, fields)
+  const { socket } = await connect(fn.url)
+  const pid = (await fnd.describe(fn.id)).instances[0]?.pid ?? Number.NaN
+  let echoes = 0
+  socket.onmessage = () => {
+    echoes += 1
+  }
+  process.kill(pid, 'SIGSTOP')
+  for (let i = 0; i < 100; i++) socket.send(new Uint8Array(2 ** 20))
+  await Bun.sleep(1000)
+  expect(socket.bufferedAmount).toBeGreaterThan(50 * 2 ** 20)
+  process.kill(pid, 'SIGCONT')
+  await until(() => echoes === 100, 'all echoes', 60_000)
+})
+
 test('any node relays, and callers reconnect when the node of the function goes', async () => {
   await using cluster = await LocalCluster.start(3)
   const fn = await cluster.node(0).deploy('live', { source }, fields)
