@@ -285,10 +285,10 @@ describe('attempts', () => {
     expect(observer.of(name, 'x-tag')[0]?.body).toBe('caller')
   })
 
-  test('that are short and many get more instances', async () => {
+  test('wait in the pool, which starts instances by the length of its queue', async () => {
     const single = await observer.deploy(fnd, 'single', { concurrency: 1 })
     await detach(`${single.invokeUrl}/batch`, '{"body":{"sleep":20}}\n'.repeat(500))
-    await until(async () => (await fnd.describe(single.id)).instances.length >= 3)
+    await until(async () => (await fnd.describe(single.id)).waiting >= 3)
     await fnd.api('DELETE', `/v2/fns/${single.id}`)
   })
 
