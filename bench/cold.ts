@@ -6,9 +6,11 @@
  *
  * npm run bench:cold -- [--rounds N] [--pause MS]
  */
+
 import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import type { WorkerJob } from '../src/exec/worker/main.ts'
 import { workerSource } from '../src/exec/worker/source.ts'
 import {
   printFigures,
@@ -113,10 +115,14 @@ async function bareTrial(dir: string, version: number, bundleDir: string): Promi
     stdout: 'ignore',
     stderr: 'inherit',
   })
-  const job = { env: environment, cwd: bundleDir, entry: 'hello.js', version: 'bench' }
+  const manifest = { kind: 'module', entry: 'hello.js' } as const
+  const job: WorkerJob = { env: environment, cwd: bundleDir, manifest, version: 'bench' }
   child.stdin.write(`${JSON.stringify(job)}\n`)
   await child.stdin.end()
-  while (lstatSync(socket, { throwIfNoEntry: false }) === undefined) await Bun.sleep(1)
+  while (lstatSync(socket, { throwIfNoEntry: false }) === undefined) {
+    if (child.exitCode !== null) throw new Error('the bare worker ended instead of listening')
+    await Bun.sleep(1)
+  }
   const { firstByteMs } = await timedRequest(
     { unix: socket },
     requestText('POST', '/call'),
