@@ -206,3 +206,7 @@ test.each(['', 'port: 1,'])('{ %s fetch } hears its caller leave after a collect
   await asked
   await until(async () => (await textAt(url)) === 'left')
 })
+
+test('the printed address answers where the path has characters of URL syntax', async () => {
+  expect(await textAt(await deploy(`export default () => 'me'`, '--path', '/c# 50%?'))).toBe('me')
+})

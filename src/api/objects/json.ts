@@ -102,7 +102,9 @@ export function triggerToWire(
 
 /** A prefix is an address itself, which people can call as it stands. */
 export function shownPath({ source }: Trigger): string {
-  return source.endsWith('/*') ? source.slice(0, -2) : source
+  const path = source.endsWith('/*') ? source.slice(0, -2) : source
+  // Sources are compared after decoding, and a URL cannot hold these as they are.
+  return path.replace(/[%?#\\\s]/g, encodeURIComponent)
 }
 
 /** Shared headers: a `Response` copies them faster than it reads a plain object. */
