@@ -194,6 +194,9 @@ function doctor({ config, disk, driver, docker, runner }: ReportParts): Check[] 
         }
       : { name: 'admin token', status: 'ok', note: 'asked for' },
     dockerFinding(docker),
+    isolation.level === 'process'
+      ? { name: 'isolation', status: 'warn', note: 'level process', hint: driver.isolationHint() }
+      : { name: 'isolation', status: 'ok', note: `level ${isolation.level}` },
   ]
   for (const { name, enforced, note } of isolation.measures) {
     checks.push({ name: `isolation: ${name}`, status: enforced ? 'ok' : 'warn', note })

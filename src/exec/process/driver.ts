@@ -23,6 +23,7 @@ import { Cell, type CellHost, type CellSpec } from './cell.ts'
 import { type Cgroup, openCgroups } from './cgroup.ts'
 import { Reaper } from './child.ts'
 import { isolationOf } from './isolation.ts'
+import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
 import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
 import { openSandbox, plainSandbox } from './sandbox.ts'
@@ -198,6 +199,10 @@ export class ProcessDriver implements Driver {
       refusals: this.#refusals,
       network: spec?.network ?? 'host',
     })
+  }
+
+  isolationHint(): string {
+    return isolationHint()
   }
 
   /** Running workers that wait for a function, and the memory they hold. */
