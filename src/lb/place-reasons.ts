@@ -10,7 +10,7 @@ export const reasons: Readonly<Record<Why, string>> = {
   'next-home': 'it is warm nowhere, and nodes before that one in its order have no room',
   often: 'so many calls are sent on that an instance starts on the asked node',
   spread: 'it is warm there; cores are full, so an instance starts on another node too',
-  soonest: 'no node has room; a place is free there soonest',
+  soonest: 'no place is free now; one is free there soonest',
   'make-room': 'no node has room; there an instance has been idle for longest',
 }
 

@@ -61,7 +61,7 @@ export type Why =
   | 'next-home'
   /** Cores are full where it is warm, so an instance starts on another node. */
   | 'spread'
-  /** No node has room: where a place is free soonest, or where an instance has long been idle. */
+  /** Where a slot is free soonest or, if no node has room, where an instance has long been idle. */
   | 'soonest'
   | 'make-room'
 
@@ -199,6 +199,9 @@ function placeCrowded(places: readonly Place[], random: number, here?: Place): C
 function placeCold(places: readonly Place[]): Choice | undefined {
   const paused = nth(places, 'paused', 0)
   if (paused !== undefined) return { to: paused, why: 'paused' }
+  // A short wait behind a running call is better than the rest of a start.
+  const serving = soonestOf(places.filter(each => each.running > 0))
+  if (serving !== undefined && serving.waitMs < coldMs) return { to: serving, why: 'soonest' }
   const starting = nth(places, 'starting', 0)
   if (starting !== undefined) return { to: starting, why: 'starting' }
   const soonest = soonestOf(places)

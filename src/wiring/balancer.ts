@@ -71,17 +71,16 @@ export function openBalancer(
   parts: BalancerNodeParts,
 ): BalancerNode {
   const { runner, cores, ids } = parts
-  const { waitMs } = runner.limits
   const { nodeId: selfId } = store.identity
   const nowMs = () => performance.now()
   const loads = new Loads(selfId)
   const warm = warmer({ store, peers }, parts)
   const balancer = new Balancer({
-    ...{ selfId, loads, nowMs, waitMs, warm, random: Math.random, newCallId: () => ids.next() },
+    ...{ selfId, loads, nowMs, warm, random: Math.random, newCallId: () => ids.next() },
     routeOf: id => store.versions.byId(id),
     invoke: (to, call) => peers.invoke(to, call),
     reject: (id, what) => peers.reject(id, what),
-    here: hereOf(parts),
+    ...{ here: hereOf(parts), waitMs: runner.limits.waitMs },
   })
   const exchange = new LoadExchange({
     ...{ selfId, loads, nowMs },
@@ -100,6 +99,8 @@ export function openBalancer(
     },
     warm: async ({ head }) => {
       await warmed(parts, store, hotFrom(head))
+      // The other nodes must learn of the new instances before the sender stops taking calls.
+      exchange.look()
       return { head: null }
     },
   } satisfies PeerHandlers['calls'])

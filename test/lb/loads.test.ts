@@ -30,6 +30,15 @@ describe('where a call runs', () => {
     expect(nodes.place()).toEqual({ to: next, why: 'paused' })
   })
 
+  test('behind a short call rather than on an instance that is still starting', () => {
+    const { nodes, home, next } = away()
+    nodes.tell(next, {}, { f: { starting: 1, waitMs: 100 } })
+    nodes.tell(home, {}, { f: { running: 100, waitMs: 3 } })
+    expect(nodes.place()).toEqual({ to: home, why: 'soonest' })
+    nodes.tell(home, {}, { f: { running: 100, waitMs: 300 } })
+    expect(nodes.place()).toEqual({ to: next, why: 'starting' })
+  })
+
   test('another home when the first has no memory left, while others have', () => {
     const { nodes, home, next } = away()
     nodes.tell(home, { memoryMbFree: 100, memoryMbIdle: 7900, idleMs: 20_000 })

@@ -7,6 +7,7 @@ import { Traffic } from './traffic.ts'
 import { judge, type Verdict } from './verdict.ts'
 
 const calmMs = 1000
+const rampMs = 3000
 
 /** SIGTERM, start, and the next one when `fnd status` ends with 0. */
 async function restart(member: Member): Promise<void> {
@@ -21,6 +22,11 @@ export async function rollingRestart(cluster: Cluster, rate: number): Promise<Ve
   using book = new Book(cluster.machines.clientAddress)
   const targets = await deployAll(cluster, book.address)
   await warm(cluster, targets)
+  // The step up to the full rate starts instances too, and those are not caused by a restart.
+  const ramp = new Traffic(cluster.members, targets, 'ramp')
+  await ramp.start(rate)
+  await Bun.sleep(rampMs)
+  await ramp.stop()
   const traffic = new Traffic(cluster.members, targets, 'rolling')
   await traffic.start(rate)
   for (const member of cluster.members) {
