@@ -156,6 +156,7 @@ export class Inflow {
 
 /** A relay frees each chunk after writing it, so a chunk must not share its memory. */
 function ownedPiece(payload: Buffer): Uint8Array {
-  const isAlone = payload.buffer.byteLength - payload.length < 64
+  // True for a frame that the reader assembled: the exchange's id, and then the chunk.
+  const isAlone = payload.buffer.byteLength === payload.length + 4
   return isAlone ? payload : Uint8Array.prototype.slice.call(payload)
 }

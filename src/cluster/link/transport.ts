@@ -5,8 +5,9 @@
  */
 import { X509Certificate } from 'node:crypto'
 import type { Socket, TCPSocketListener, TLSOptions } from 'bun'
+import { free } from '../../http/relay.ts'
 import type { NodeId } from '../../raft/types.ts'
-import { FrameReader, type OnFrame } from './frames.ts'
+import { FrameReader, frameKinds, type OnFrame } from './frames.ts'
 import { tlsName } from './identity.ts'
 
 /** PEM texts. A node without a `certificate` may only ask to join. */
@@ -46,6 +47,7 @@ export class Link {
   readonly #socket: Raw
   #isClosed = false
   #isEnding = false
+  #mayFreeChunk = false
   #pending: Uint8Array[] = []
   #pendingBytes = 0
   #soon: Uint8Array[] = []
@@ -182,12 +184,19 @@ export class Link {
 
   onData(chunk: Buffer): void {
     this.lastHeardMs = performance.now()
+    this.#mayFreeChunk = true
     const fault = this.reader.push(chunk, this.#onFrame, this.#isLive)
     if (fault !== undefined) return this.reject(fault)
     this.end.chunkRead?.()
+    // A large body arrives faster than the collector runs.
+    if (this.#mayFreeChunk) free(chunk)
   }
 
-  readonly #onFrame: OnFrame = (kind, payload) => this.end.frame(kind, payload)
+  readonly #onFrame: OnFrame = (kind, payload) => {
+    // Receivers of other kinds may keep a view of the chunk.
+    if (kind !== frameKinds.piece && kind !== frameKinds.credit) this.#mayFreeChunk = false
+    this.end.frame(kind, payload)
+  }
 
   readonly #isLive = (): boolean => !this.#isClosed
 
