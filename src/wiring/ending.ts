@@ -22,6 +22,8 @@ export class Ending {
 
 /** After the last call ended its answer may still be on its way out. */
 const lastAnswersMs = 1000
+/** Least time between `/readyz` failing and the port closing, which resets new connections. */
+const notReadyMs = 500
 
 /** Stops the node on `stop`, or when the cluster asks for it. */
 export function untilStopped(
@@ -52,7 +54,8 @@ export function untilStopped(
     stopping ??= (async () => {
       state.isDraining = true
       clearInterval(collecting)
-      await Promise.all([balancing.drain(), cluster.handOver()])
+      const noticed = balancing.balancer.isAlone ? undefined : Bun.sleep(notReadyMs)
+      await Promise.all([balancing.drain(), cluster.handOver(), noticed])
       // New connections are refused at once; open ones finish what they are at.
       const drained = server.stop()
       await ended()
