@@ -3,15 +3,12 @@ import type { Content } from '../store/queue/commands.ts'
 
 const itemsMax = 256
 const bytesMax = 512 * 1024
-/** A second batch may leave while the first waits for the disks. */
-const outMax = 2
 
 export class Batcher<Item> {
   readonly #send: (items: Item[]) => Promise<void>
   readonly #bytesOf: (item: Item) => number
   readonly #items: Item[] = []
-  #out = 0
-  #isDue = false
+  #isBusy = false
 
   /** `send` rejects only at a bug. */
   constructor(send: (items: Item[]) => Promise<void>, bytesOf: (item: Item) => number) {
@@ -25,8 +22,8 @@ export class Batcher<Item> {
   }
 
   #flushSoon(): void {
-    if (this.#isDue || this.#out >= outMax || this.#items.length === 0) return
-    this.#isDue = true
+    if (this.#isBusy || this.#items.length === 0) return
+    this.#isBusy = true
     setImmediate(() => void this.#flush())
   }
 
@@ -39,11 +36,8 @@ export class Batcher<Item> {
       if (count === itemsMax || bytes >= bytesMax) break
     }
     const batch = this.#items.splice(0, count)
-    this.#isDue = false
-    this.#out += 1
-    this.#flushSoon()
     await this.#send(batch)
-    this.#out -= 1
+    this.#isBusy = false
     this.#flushSoon()
   }
 }

@@ -35,7 +35,7 @@ const surveyEveryMs = 1000
 /** Grants in one turn of the event loop. */
 const grantsMax = 256
 /** While callers wait for synchronous calls, the queue gets short turns with pauses between. */
-const yielding = { grantsMax: 4, pauseMs: 4 }
+const yielding = { grantsMax: 8, pauseMs: 20 }
 
 export class Leader implements Disposable {
   readonly #parts: LeaderParts

@@ -3,7 +3,7 @@
  * of the state without that file opens nothing. What a secret belongs to is authenticated with it,
  * so that a sealed secret that is moved to another app does not open.
  */
-import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes } from 'node:crypto'
+import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import {
   closeSync,
   fsyncSync,
@@ -68,7 +68,9 @@ export class SecretBox {
    * A keyed hash that tells secrets apart; without the key, guesses cannot be tested against it.
    */
   fingerprint(secret: string): string {
-    return createHmac('sha256', this.#mustKeys().marking).update(secret).digest('base64url')
+    return new Bun.CryptoHasher('sha256', this.#mustKeys().marking)
+      .update(secret)
+      .digest('base64url')
   }
 
   /** The bytes of the file, for a node that joins. Makes the key if there is none yet. */

@@ -8,7 +8,7 @@ import { assert } from '../../errors.ts'
 const uint32Values = 2 ** 32
 const uint48Max = 2 ** 48 - 1
 /** Records share one buffer, since an allocation for each would cost more than its contents. */
-const slabBytes = 64 * 1024
+const slabBytes = 256 * 1024
 
 export class ByteWriter {
   #bytes = Buffer.allocUnsafe(slabBytes)

@@ -56,6 +56,7 @@ interface Point {
   readonly hash: bigint
 }
 
+const pointWriter = new ByteWriter()
 const pointKey = 'm'
 const formatVersion = 1
 const firstPoint: Point = { index: 0, hash: 0n }
@@ -237,7 +238,7 @@ export class QueueDb {
     const change = this.#state === 'full' ? this.#rows.frozen() : this.#rows.freeze()
     this.#written = at
     this.#state = 'writing'
-    const point = sealed(new ByteWriter(), writer =>
+    const point = sealed(pointWriter, writer =>
       writer.u8(formatVersion).u48(at.index).text(at.hash.toString()),
     )
     const put = [...change.put, [pointKey, point] as const]

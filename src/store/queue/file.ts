@@ -31,7 +31,11 @@ export class QueueFile implements AsyncDisposable {
     this.#options = options
     this.#path = join(options.dir, 'queue.mdb')
     this.#records = LmdbQueue.open(this.#path)
-    this.db = new QueueDb({ records: this.#records, scheduler: systemScheduler })
+    this.db = new QueueDb({
+      limits: staggered(),
+      records: this.#records,
+      scheduler: systemScheduler,
+    })
   }
 
   /** Whether any call refers to this body file. */
@@ -108,4 +112,9 @@ export class QueueFile implements AsyncDisposable {
     await this.#flushed().catch(() => undefined)
     await this.#records.close()
   }
+}
+
+/** Short transactions, at other entries on each node: a majority is never held up at once. */
+function staggered() {
+  return { rowsMax: 1024 + Math.floor(Math.random() * 768), heldFactor: 12 }
 }

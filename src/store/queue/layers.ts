@@ -6,7 +6,15 @@
 import { assert } from '../../errors.ts'
 import { ByteWriter } from './bytes.ts'
 import type { QueueRecords, RecordWrite } from './ports.ts'
-import { type QueueRows, type Table, tables } from './rows.ts'
+import {
+  answers,
+  calls,
+  idempotencyKeys,
+  type QueueRows,
+  requests,
+  type Table,
+  tables,
+} from './rows.ts'
 import { sealed, unsealed } from './seal.ts'
 import { SortedKeys } from './sorted-keys.ts'
 
@@ -20,6 +28,9 @@ interface Cell {
 /** Tables by the first letter of their keys. */
 const byLetter = new Map(tables.map(table => [table.letter, table]))
 const storedKeysMin = 16
+const writer = new ByteWriter()
+/** Tables that are only read by key need no order. */
+const unsorted = new Set<Table<unknown>>([calls, requests, answers, idempotencyKeys])
 const absentMax = 1000
 /** Approximate memory of a row besides its contents. */
 const cellBytes = 300
@@ -39,6 +50,7 @@ class Layer {
       return
     }
     this.cells.set(full, { row, isNew })
+    if (unsorted.has(table)) return
     let keys = this.sorted.get(table.letter)
     if (keys === undefined) {
       keys = new SortedKeys()
@@ -95,6 +107,7 @@ export class Layers implements QueueRows {
   }
 
   keys(table: Table<unknown>, start: string, from: string, max: number): readonly string[] {
+    assert(!unsorted.has(table), 'a table that is scanned is sorted')
     const { letter } = table
     const found: string[] = []
     const stored = new Stored(this.#records, letter + start, max)
@@ -127,7 +140,6 @@ export class Layers implements QueueRows {
   frozen(): RecordWrite {
     const removed: string[] = []
     const put: [string, Uint8Array][] = []
-    const writer = new ByteWriter()
     for (const [key, { row }] of this.#middle?.cells ?? []) {
       if (row === undefined) removed.push(key)
       else put.push([key, sealed(writer, to => byLetter.get(key[0] as string)?.encode(row, to))])
