@@ -17,6 +17,8 @@ const { values } = parseArgs({
   },
 })
 const rounds = Number(values.rounds)
+/** Compilers are busy for about this long with each new kind of load. */
+const warmUpMs = 8000
 const durationMs = Number(values.seconds) * 1000
 
 /** Both in turns, after a round that warms them up. Returns fnd's medians over the other's. */
@@ -24,7 +26,12 @@ async function compare(fnd: Side, other: Side, mode: 'kept' | 'run', clients: nu
   const runs = [fnd, other].map(side => ({ side, rates: [] as number[], p99s: [] as number[] }))
   for (let round = 0; round <= rounds; round++) {
     for (const { side, rates, p99s } of runs) {
-      const { perSecond, p99Ms } = await drive(side, mode, clients, durationMs)
+      const { perSecond, p99Ms } = await drive(
+        side,
+        mode,
+        clients,
+        round === 0 ? warmUpMs : durationMs,
+      )
       if (round === 0) continue
       rates.push(perSecond)
       p99s.push(p99Ms)
@@ -88,11 +95,11 @@ async function callers(): Promise<Figure[]> {
     const dueMs = Date.now() + 15_000
     await fnd.fill(100_000, dueMs)
     await Bun.sleep(Math.max(0, dueMs - Date.now()))
-    const before = await fnd.waiting()
+    const [before, fromMs] = [await fnd.waiting(), performance.now()]
     const withMs = await callerP99(fnd, pace)
     const left = await fnd.waiting()
     if (left === 0 || left === before) throw new Error('the queue was not being worked off')
-    const perSecond = ((before - left) * 1000) / ((rounds + 1) * durationMs)
+    const perSecond = ((before - left) * 1000) / (performance.now() - fromMs)
     table([
       ['', 'p99 ms', 'with a queue', 'queued calls/s'],
       [name, withoutMs, withMs, perSecond],

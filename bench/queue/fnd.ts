@@ -1,9 +1,34 @@
-/** fnd as a side: `fetch` to the leader, and a hello in TypeScript that runs the calls. */
+/** fnd as a side: HTTP to the leader, and a hello in TypeScript that runs the calls. */
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { deployFrom, helloSource } from '../fnd.ts'
 import { BenchCluster } from '../members.ts'
 import { payload, type Side } from './side.ts'
 
 export type FndSide = Awaited<ReturnType<typeof startFnd>>
+
+type Send = (request: string) => Promise<unknown>
+
+/** `fetch` keeps too few connections for 256 clients. This uses `node:net`, as amqplib does. */
+async function keptConnection(port: number): Promise<Send> {
+  const socket = connect({ host: '127.0.0.1', port, noDelay: true })
+  await once(socket, 'connect')
+  let answer = Promise.withResolvers()
+  let text = ''
+  socket.on('error', error => answer.reject(error))
+  socket.on('data', chunk => {
+    text += chunk
+    if (!text.endsWith('}\n')) return
+    if (text.startsWith('HTTP/1.1 202')) answer.resolve(JSON.parse(text.slice(text.indexOf('{'))))
+    else answer.reject(new Error(text))
+  })
+  return request => {
+    answer = Promise.withResolvers()
+    text = ''
+    socket.write(request)
+    return answer.promise
+  }
+}
 
 export async function startFnd(members: number) {
   const cluster = await BenchCluster.start(members)
@@ -26,9 +51,19 @@ export async function startFnd(members: number) {
     if (!/^fnd_async_failed 0$/m.test(text)) throw new Error('queued calls failed')
     return Number(new RegExp(`fn_waiting{fn_id="${fnIds.run}"} (\\d+)`).exec(text)?.[1] ?? 0)
   }
+  const connections: Send[] = []
   const side: Side = {
     name: `fnd, ${members} ${members === 1 ? 'node' : 'nodes'}`,
-    client: async (_at, mode) => () => post(fnIds[mode], payload, headers[mode]),
+    async client(at, mode) {
+      const send = connections[at] ?? (await keptConnection(leader.port))
+      connections[at] = send
+      const lines = Object.entries({
+        host: 'localhost',
+        'content-length': payload.length,
+        ...headers[mode],
+      }).map(([name, value]) => `${name}: ${value}\r\n`)
+      return () => send(`POST /invoke/${fnIds[mode]} HTTP/1.1\r\n${lines.join('')}\r\n${payload}`)
+    },
     async drained() {
       while ((await waiting()) > 0) await Bun.sleep(50)
     },
