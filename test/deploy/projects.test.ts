@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { commandVersion } from '../../src/store/state/codec.ts'
 import { spawnCli } from '../cli/run-cli.ts'
 import { Fnd, until } from '../e2e/fnd.ts'
 import { says, utf16, Workspace } from './workspace.ts'
@@ -26,6 +27,10 @@ test('the project of docs/deploying.md: diff, one step, again, a stage', async (
   })
   expect(await work.ok('diff')).toContain('+ function shop/pay\n+ trigger shop/pay/orders-id-pay')
   expect(await work.fails('diff --exit-code')).toStartWith('1 ')
+  // A new cluster raises its version with an entry of its own.
+  await until(
+    async () => (await fnd.api('GET', '/fnd/v1/status')).cluster.command_version === commandVersion,
+  )
   const before = await index()
   await work.ok('deploy')
   expect(await work.ok('deploy --prune')).toStartWith('shop: no changes')
