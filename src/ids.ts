@@ -40,16 +40,9 @@ export class IdSource {
       this.#middleHigh = high
       this.#middle = middleText((this.#machine << 2n) | BigInt(high))
     }
-    return (
-      this.#time +
-      this.#middle +
-      alphabet.charAt((low >>> 25) & 31) +
-      alphabet.charAt((low >>> 20) & 31) +
-      alphabet.charAt((low >>> 15) & 31) +
-      alphabet.charAt((low >>> 10) & 31) +
-      alphabet.charAt((low >>> 5) & 31) +
-      alphabet.charAt(low & 31)
-    )
+    const at = (shift: number) => alphabet.charCodeAt((low >>> shift) & 31)
+    const last = String.fromCharCode(at(25), at(20), at(15), at(10), at(5), at(0))
+    return this.#time + this.#middle + last
   }
 }
 

@@ -116,7 +116,7 @@ class InstanceOutput {
   }
 
   end(callId: string): void {
-    const at = this.running.lastIndexOf(callId)
+    const at = this.running.indexOf(callId)
     if (at === -1) return
     // Moving by hand: splice would allocate an array for each call.
     for (let next = at + 1; next < this.running.length; next += 1) {

@@ -117,13 +117,17 @@ function found(
   const entry = tree.match(segments, place => takes(place, method))
   if (entry === undefined) return undefined
   const { pattern, value } = entry
-  const count = pattern.segments.length
-  const own = count === 0 ? '' : path.split('/', count + 1).join('/')
   return {
     trigger: value.trigger,
-    prefix: pattern.isPrefix ? own : undefined,
+    prefix: pattern.isPrefix ? firstSegments(path, pattern.segments.length) : undefined,
     parameters: parametersOf(pattern, segments),
   }
+}
+
+function firstSegments(path: string, count: number): string {
+  let end = 0
+  for (let left = count; left > 0 && end !== -1; left--) end = path.indexOf('/', end + 1)
+  return end === -1 ? path : path.slice(0, end)
 }
 
 type Trees = Map<string, PatternTree<Place>>

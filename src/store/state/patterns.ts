@@ -52,20 +52,27 @@ function isParameter(segment: string): boolean {
 
 /** The parts of a path as it was sent, decoded, as many as any pattern can tell apart. */
 export function segmentsOf(path: string): readonly string[] {
-  return path
-    .slice(1)
-    .split('/', segmentsMax + 1)
-    .map(part => {
-      try {
-        return part.includes('%') ? decodeURIComponent(part) : part
-      } catch {
-        return part
-      }
-    })
+  const segments: string[] = []
+  // By positions: `split` and `map` cost each call half a microsecond.
+  for (let at = 1; at > 0 && segments.length <= segmentsMax; ) {
+    const end = path.indexOf('/', at)
+    segments.push(path.slice(at, end === -1 ? path.length : end))
+    at = end + 1
+  }
+  return path.includes('%') ? segments.map(decoded) : segments
+}
+
+function decoded(segment: string): string {
+  try {
+    return decodeURIComponent(segment)
+  } catch {
+    return segment
+  }
 }
 
 /** The values of the parameters, `id=7&name=a%20b`. */
 export function parametersOf({ segments }: Pattern, path: readonly string[]): string {
+  if (!segments.some(isParameter)) return ''
   return segments
     .flatMap((one, i) =>
       isParameter(one) ? [`${one.slice(1)}=${encodeURIComponent(path[i] ?? '')}`] : [],
