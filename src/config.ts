@@ -25,7 +25,6 @@ export interface Config {
   /** Base of derived annotations; `''` means scheme and Host of the request. */
   readonly publicUrl: string
   readonly log: { readonly level: string; readonly format: 'json' | 'pretty' | 'auto' }
-  readonly allowsHalfClose: boolean
   readonly cors: CorsConfig
   readonly proxies: ProxyConfig
   readonly limits: Limits
@@ -149,7 +148,6 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     isAuthOff,
     publicUrl: readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined),
     log: { level, format: formats[format as keyof typeof formats] ?? 'auto' },
-    allowsHalfClose: read.flag(['FND_HTTP_HALF_CLOSE']),
     cors: readCors(read),
     proxies: readProxies(read),
     limits: readLimits(read),
@@ -159,18 +157,8 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     docker: readDocker(read, homeFrom(env)),
     cluster: readCluster(read, flags, beforePeers, parseListen),
   }
-  checkHalfClose(read, config)
   if (read.faults.length > 0) return { ok: false, faults: read.faults }
   return { ok: true, config: Object.freeze(config) }
-}
-
-/** Bun offers it only in its `node:http` mode, and only on connections that it accepts itself. */
-function checkHalfClose(read: Reader, { allowsHalfClose, tls, limits, proxies }: Config): void {
-  if (allowsHalfClose && (tls !== undefined || limits.connectionIdleS > 0 || proxies.hasProtocol)) {
-    read.faults.push(
-      'FND_HTTP_HALF_CLOSE: does not work with TLS, FND_HTTP_IDLE_TIMEOUT or FND_PROXY_PROTOCOL',
-    )
-  }
 }
 
 function readPublicUrl(read: Reader, tlsHost: string | undefined): string {

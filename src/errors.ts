@@ -300,10 +300,6 @@ const table = {
       'Container initialization timed out, please ensure you are using the latest fdk / format and check the logs',
   },
   'request-body-too-large': { status: 413, message: 'Request content too large' },
-  'request-body-unexpected': {
-    status: 400,
-    message: 'A body is not taken with this method; send it with POST or QUERY',
-  },
   'docker-unavailable': {
     status: 503,
     message: 'The Docker daemon cannot be reached',

@@ -16,7 +16,7 @@ import { logsApi } from './api/logs.ts'
 import { metricsApi } from './api/metrics.ts'
 import { makeApi } from './api/server.ts'
 import { systemClock } from './clock.ts'
-import { type Config, requestHeaderBytesDefault } from './config.ts'
+import type { Config } from './config.ts'
 import type { AssertionError } from './errors.ts'
 import { type DockerParts, openDocker } from './exec/docker/open.ts'
 import type { Driver, FnSpec } from './exec/driver.ts'
@@ -30,6 +30,8 @@ import { Slices } from './exec/process/slices.ts'
 import { Runner } from './exec/runner.ts'
 import { specOf } from './exec/spec.ts'
 import { tryStart } from './exec/trial.ts'
+import { clientAddress } from './http/server/request.ts'
+import type { Handler } from './http/server/response.ts'
 import { IdSource } from './ids.ts'
 import type { Logger } from './log.ts'
 import { makeReports } from './reports.ts'
@@ -108,7 +110,6 @@ export async function startNode(config: Config, log: Logger): Promise<FndNode> {
   const balancing = opening.use(openBalancer(cluster, peerCalls, { ...parts, ids }))
   const scale = opening.use(openScale(cluster, peerCalls.handlers, parts.runner))
   const state = readiness(cluster, balancing)
-  await limitRequestHeads(config.limits.requestHeaderBytesMax)
   const common = { ...parts, ids, metrics, state, cluster, balancing }
   const queue = opening.use(openQueue({ ...common, config, log, handlers: peerCalls.handlers }))
   const shared = { ...common, output, syslog, driver, docker, secrets, token, scale, queue }
@@ -175,13 +176,6 @@ function dockerFor(
     credentials: appId => credentialsOf(appId, store, parts.secrets),
     log: parts.log,
   })
-}
-
-/** Bun has one limit for the process, set through `node:http`, which takes time to load. */
-async function limitRequestHeads(bytesMax: number): Promise<void> {
-  if (bytesMax === requestHeaderBytesDefault) return
-  const http: { maxHeaderSize: number } = (await import('node:http')).default
-  http.maxHeaderSize = bytesMax
 }
 
 function newIdSource(): IdSource {
@@ -307,14 +301,8 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   const reports = makeReports({ ...parts, ...forAll, config, store, disk, replicator, peers })
   const balancer = () => balancing.balancer.stats
   metrics.watch({ ...reports.sources, scale: scale.stats, balancer })
-  // Bun counts in whole seconds, at most 255; 0 means no limit.
-  const idleS = Math.min(255, Math.ceil(config.limits.connectionIdleS))
-  const idleTimer = {
-    hold: (request: Request) => server.bun.timeout(request, 0),
-    release: (request: Request) => server.bun.timeout(request, idleS),
-  }
   const onBug = makeOnBug(log)
-  const callers = new Callers(callerRules(config), request => server.addressOf(request))
+  const callers = new Callers(callerRules(config), clientAddress)
   const queued = queueApi(config, parts, callers)
   const invoke = {
     unexpected: makeUnexpected({ log, ids, onBug }),
@@ -324,7 +312,6 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
     limits: config.limits,
     callers,
     newCallId: () => ids.next(),
-    ...(idleS === 0 ? {} : { idleTimer }),
     counterOf: (method: string, path: string) => metrics.route(method, path),
   }
   const api = makeApi({
@@ -360,18 +347,15 @@ async function listen(config: Config, log: Logger, store: Store, parts: ListenPa
   })
   const host = directHost(invoke)
   // Cross-origin rules wrap the router, so that all requests to fnd's own paths must go through it.
-  const fetch =
+  const handle: Handler =
     config.cors.origins.length > 0
-      ? (request: Request) => host(request) ?? api.fetch(request)
+      ? request => host(request) ?? api.fetch(request.toWeb())
       : pastRouter(host, directInvoke(invoke), directGateway(invoke), api.fetch)
-  const options = { hostname: config.host, port: config.port, idleTimeout: idleS, fetch }
-  const server = await openListener(config, balancing.webSockets.addTo(options), {
+  const server = await openListener(config, balancing.webSockets.around(handle), {
     cluster,
     metrics,
     log,
   })
-  // Routes that stream for long ask it to lift the timeout of their connection.
-  api.server = server.bun
   return server
 }
 

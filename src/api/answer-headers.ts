@@ -1,5 +1,8 @@
 /** The headers of an answer to a call. */
+import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
+import type { Reply } from '../http/exchange.ts'
+import { isField } from '../http/wire.ts'
 
 export type HeaderPairs = [string, string][]
 
@@ -18,29 +21,30 @@ export function uncalledHeaders(id: string): HeaderPairs {
   ]
 }
 
-/**
- * Headers for all answers that pass the same headers of a function on. The object is kept, because
- * filling it for each answer costs a microsecond; a `Response` copies what it is given.
- */
+/** The header lines of all answers that pass the same headers of a function on. */
 export class AnswerHeaders {
-  readonly #headers: Headers
+  readonly #lines: string = ''
   /** The function's own `Server-Timing`, which follows fnd's. */
-  readonly #timing: string | null
+  readonly #timing: string = ''
+  readonly #hasType: boolean = false
 
+  /** Throws `FndError` for a field that HTTP cannot carry. */
   constructor(passed: HeaderPairs) {
-    this.#headers = new Headers(passed)
-    this.#timing = this.#headers.get('server-timing')
+    for (const [name, value] of passed) {
+      if (!isField(name, value)) throw new FndError('function-response-invalid')
+      const lower = name.toLowerCase()
+      this.#hasType ||= lower === 'content-type'
+      if (lower === 'server-timing') this.#timing += `, ${value}`
+      else this.#lines += `${name}: ${value}\r\n`
+    }
   }
 
-  /** The returned headers are reused for the next call. */
-  of(call: AnsweredCall): Headers {
-    const timing = serverTiming(call)
-    this.#headers.set('Fn-Call-Id', call.id)
-    this.#headers.set(
-      'Server-Timing',
-      this.#timing === null ? timing : `${timing}, ${this.#timing}`,
-    )
-    return this.#headers
+  of(call: AnsweredCall, { body }: Pick<Reply, 'body'>): string {
+    // Without a type, browsers would guess one.
+    const isUntyped = !this.#hasType && body instanceof Uint8Array && body.length > 0
+    const type = isUntyped ? 'content-type: application/octet-stream\r\n' : ''
+    const timing = serverTiming(call) + this.#timing
+    return `${this.#lines}${type}Fn-Call-Id: ${call.id}\r\nServer-Timing: ${timing}\r\n`
   }
 }
 
@@ -52,6 +56,10 @@ function serverTiming(call: AnsweredCall): string {
   return `queue;dur=${queue}, start;dur=${start}, run;dur=${hundredths(phases.runMs)}${way}`
 }
 
-function hundredths(ms: number): number {
-  return Math.round(ms * 100) / 100
+/** Texts of short durations: printing a fraction costs as much as parsing a header. */
+const shortTexts = Array.from({ length: 1000 }, (_, count) => String(count / 100))
+
+function hundredths(ms: number): string {
+  const count = Math.round(ms * 100)
+  return shortTexts[count] ?? String(count / 100)
 }

@@ -1,12 +1,19 @@
 /** Turns a request into a call, and the function's reply into a response. */
+
 import { FndError } from '../errors.ts'
 import type { AnsweredCall, CallAsker } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
 import { connectionOptions, hopByHopNames } from '../http/headers.ts'
+import {
+  asReceived,
+  type HeaderReader,
+  type HttpRequest,
+  holdConnection,
+} from '../http/server/request.ts'
+import { type AnyResponse, toWebResponse } from '../http/server/response.ts'
 import { callHeaders, type HeaderPairs, uncalledHeaders } from './answer-headers.ts'
 import { discardBody } from './body.ts'
 import { type Callers, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
-import { gatherable, respondWhole } from './whole-reply.ts'
 
 /** The part of `exec` that the invoke routes see. */
 export interface Invoker<Route> {
@@ -44,7 +51,7 @@ const noBody: IncomingBody = { body: null, length: undefined, isTooLarge: () => 
  * left. Settled at once where there is nothing to wait for.
  */
 export function incomingBody(
-  request: Request,
+  request: HttpRequest,
   { length, isChunked }: IncomingHead,
   limits: BodyLimits,
 ): IncomingBody | Promise<IncomingBody> {
@@ -59,13 +66,11 @@ export function incomingBody(
     })
   }
   if (length === 0) return noBody
-  // Bun's server drops what comes with GET: better no answer than one to half a question.
-  if (request.body === null) throw new FndError('request-body-unexpected')
   if (length > shortBodyBytesMax) return { ...noBody, body: request.body, length }
   return shortBody(request)
 }
 
-async function shortBody(request: Request): Promise<IncomingBody> {
+async function shortBody(request: HttpRequest): Promise<IncomingBody> {
   try {
     return { ...noBody, body: await request.bytes() }
   } catch (cause) {
@@ -148,12 +153,12 @@ const special: ReadonlyMap<string, Special> = new Map([
  * Reads all headers in one pass. `prefix` is put before each name but Content-Type's; with it even
  * those that fnd sets itself pass, because they cannot be mistaken for its own.
  */
-export function incomingHead(headers: Headers, prefix: '' | 'fn-http-h-'): IncomingHead {
+export function incomingHead(headers: HeaderReader, prefix: '' | 'fn-http-h-'): IncomingHead {
   return readHead(headers, prefix, [])
 }
 
 function readHead(
-  headers: Headers,
+  headers: HeaderReader,
   prefix: '' | 'fn-http-h-',
   dropped: readonly string[],
 ): IncomingHead {
@@ -220,25 +225,18 @@ export interface CallPlan<Route> {
   readonly head: IncomingHead
 }
 
-/** Suspends the idle timeout of a connection while it waits for a function. */
-export interface IdleTimer {
-  hold(request: Request): void
-  release(request: Request): void
-}
-
 export interface CallRouteParts<Route> {
   readonly invoker: Invoker<Route>
   /** Puts a detached call into the durable queue, and answers 202. Rejects with `FndError`. */
-  readonly enqueue: (request: Request, plan: CallPlan<Route>) => Promise<Response>
+  readonly enqueue: (request: HttpRequest, plan: CallPlan<Route>) => Promise<AnyResponse>
   readonly limits: BodyLimits
   readonly callers: Pick<Callers, 'isPlain' | 'addressOf' | 'of'>
   /** Makes an id for a request that is refused before it becomes a call. */
   readonly newCallId: () => string
   /** Logs an unexpected error and makes its response. */
-  readonly unexpected: (error: unknown, request: Request) => Response
-  readonly idleTimer?: IdleTimer
+  readonly unexpected: (error: unknown, request: HttpRequest) => Response
   readonly explain?: {
-    readonly isAllowed: (request: Request) => boolean
+    readonly isAllowed: (request: HttpRequest) => boolean
     readonly routeOf: (call: AnsweredCall) => string
   }
 }
@@ -246,8 +244,8 @@ export interface CallRouteParts<Route> {
 /** The two ways to call differ in what becomes of a request, and of a function's answer. */
 export interface CallRoute<Route, Parts> {
   /** Throws `FndError` for what cannot become a call. `param` is the path's first parameter. */
-  plan(parts: Parts, request: Request, param: string): CallPlan<Route>
-  answer(call: AnsweredCall, reply: Reply, method: string): Response
+  plan(parts: Parts, request: HttpRequest, param: string): CallPlan<Route>
+  answer(call: AnsweredCall, reply: Reply, method: string): AnyResponse
 }
 
 /** Answers one request of a call route, and counts it. */
@@ -255,22 +253,29 @@ export function answerCall<Route, Parts extends CallRouteParts<Route>>(
   callRoute: CallRoute<Route, Parts>,
   parts: Parts,
   counter: RouteCounter,
-  request: Request,
+  request: HttpRequest,
   param: string,
-): Promise<Response> {
+): Promise<AnyResponse> {
   const answering = new Answering(callRoute, parts, counter, request)
   answering.start(param)
   return answering.response
 }
 
+/** The same behind the router, which takes only the web's `Response`. */
+export function answerRouted<Route, Parts extends CallRouteParts<Route>>(
+  ...args: Parameters<typeof answerCall<Route, Parts>>
+): Promise<Response> {
+  return answerCall(...args).then(toWebResponse)
+}
+
 /** One object instead of the closures that its steps would be: this runs for every call. */
 class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker {
-  readonly response: Promise<Response>
-  readonly #resolve: (response: Response) => void
+  readonly response: Promise<AnyResponse>
+  readonly #resolve: (response: AnyResponse) => void
   readonly #callRoute: CallRoute<Route, Parts>
   readonly #parts: Parts
   readonly #counter: RouteCounter
-  readonly caller: Request
+  readonly caller: HttpRequest
   readonly #startedMs = performance.now()
   headers = ''
   #incoming: IncomingBody = noBody
@@ -280,15 +285,15 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
     callRoute: CallRoute<Route, Parts>,
     parts: Parts,
     counter: RouteCounter,
-    request: Request,
+    request: HttpRequest,
   ) {
-    const { promise, resolve } = Promise.withResolvers<Response>()
+    const { promise, resolve } = Promise.withResolvers<AnyResponse>()
     this.response = promise
     this.#resolve = resolve
     this.#callRoute = callRoute
     this.#parts = parts
     this.#counter = counter
-    this.caller = request
+    this.caller = asReceived(request)
   }
 
   get body(): IncomingBody['body'] {
@@ -332,47 +337,37 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
     this.#incoming = incoming
     this.headers = prelude + head.lines
     if (head.isExplained) this.#isExplained = this.#parts.explain?.isAllowed(this.caller) ?? false
-    this.#parts.idleTimer?.hold(this.caller)
+    holdConnection(this.caller)
     this.#parts.invoker.call(route, this)
   }
 
   answered(call: AnsweredCall, reply: Reply): void {
-    if (this.caller.method !== 'HEAD' && gatherable(reply) > 0) {
-      const respond = (whole: Reply) => this.#respond(call, whole)
-      respondWhole(reply, respond).then(this.#finish.bind(this), this.#fail.bind(this))
-      return
-    }
     try {
-      this.#finish(this.#respond(call, reply))
+      this.#finish(this.#explained(call, this.#callRoute.answer(call, reply, this.caller.method)))
     } catch (error) {
       this.#fail(error)
     }
   }
 
-  #explain(call: AnsweredCall, { headers }: Response): void {
-    headers.set('Fnd-Route', this.#parts.explain?.routeOf(call) ?? '')
-  }
-
-  #respond(call: AnsweredCall, reply: Reply): Response {
-    const response = this.#callRoute.answer(call, reply, this.caller.method)
-    if (this.#isExplained) this.#explain(call, response)
+  #explained(call: AnsweredCall, plain: AnyResponse): AnyResponse {
+    if (!this.#isExplained) return plain
+    const response = toWebResponse(plain)
+    response.headers.set('Fnd-Route', this.#parts.explain?.routeOf(call) ?? '')
     return response
   }
 
   failed(call: AnsweredCall, error: FndError): void {
     const isTooLarge = this.#incoming.isTooLarge()
     const own = isTooLarge ? new FndError('request-body-too-large') : error
-    const response = failure(own, callHeaders(call))
-    if (this.#isExplained) this.#explain(call, response)
-    this.#finish(response)
+    this.#finish(this.#explained(call, failure(own, callHeaders(call))))
   }
 
-  #finish(response: Response): void {
+  #finish(response: AnyResponse): void {
     const { status } = response
     // Fn's metrics blame a function's failure or timeout on the user.
     const blame = status === 502 || status === 504 ? 'user' : undefined
     this.#counter.response(status, performance.now() - this.#startedMs, blame)
-    this.#parts.idleTimer?.release(this.caller)
+    holdConnection(this.caller, false)
     this.#resolve(response)
   }
 

@@ -2,6 +2,7 @@
  * Admin authorization by the token that the first start wrote to the data directory. Tokens are
  * compared by their SHA-256, in constant time.
  */
+
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import {
   closeSync,
@@ -15,6 +16,7 @@ import {
 import { join } from 'node:path'
 import { type Config, isLoopback } from '../config.ts'
 import { FndError, StartError } from '../errors.ts'
+import type { HttpRequest } from '../http/server/request.ts'
 import { writeWhole } from '../store/fsync.ts'
 
 export const tokenFile = 'admin.token'
@@ -76,7 +78,7 @@ function sha256(text: string): Uint8Array {
 }
 
 /** Throws `FndError` unless the request may administer this server. */
-export type Authorize = (request: Request) => void
+export type Authorize = (request: HttpRequest) => void
 
 interface Access extends Pick<Config, 'isAuthOff' | 'publicUrl'> {
   readonly cors: Pick<Config['cors'], 'origins'>
@@ -98,7 +100,7 @@ export function makeAuthorize(config: Access, token: string): Authorize {
 }
 
 /** Tells whether a request is an administrator's, without throwing. */
-export function makeIsAdmin(config: Config, token: string): (request: Request) => boolean {
+export function makeIsAdmin(config: Config, token: string): (request: HttpRequest) => boolean {
   const authorize = makeAuthorize(config, token)
   return request => {
     try {

@@ -1,5 +1,7 @@
 /** Reads the body of an admin request: bounded, and as Fn reads JSON. */
+
 import { FndError } from '../errors.ts'
+import type { HttpRequest } from '../http/server/request.ts'
 import { parseFirstObject } from './json-text.ts'
 import { parseTime } from './objects/json.ts'
 
@@ -15,7 +17,7 @@ type BodyReader = ReadableStreamDefaultReader<Uint8Array>
  * The body as it arrives; a disconnect throws `client-gone`. Stopping early waits until the rest is
  * drained: see `discard`.
  */
-export async function* bodyChunks(request: Pick<Request, 'body'>): AsyncGenerator<Uint8Array> {
+export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGenerator<Uint8Array> {
   if (request.body === null) return
   const reader = request.body.getReader() as BodyReader
   let isWhole = false
@@ -53,7 +55,7 @@ async function discard(reader: BodyReader): Promise<void> {
 }
 
 /** Drains the body of a request that is refused for its length. */
-export async function discardBody(request: Request): Promise<void> {
+export async function discardBody(request: HttpRequest): Promise<void> {
   if (request.body === null || request.body.locked) return
   await discard(request.body.getReader() as BodyReader)
 }
@@ -67,7 +69,7 @@ const wholeDecoder = new TextDecoder('utf-8', asSent)
  * The whole body as text. Stops reading at the limit, whatever Content-Length said. Rejects with
  * `FndError` `request-too-large` or `client-gone`.
  */
-export function readText(request: Request, bytesMax: number): Promise<string> {
+export function readText(request: HttpRequest, bytesMax: number): Promise<string> {
   const declared = request.headers.get('content-length')
   if (declared !== null && Number(declared) > bytesMax) {
     return discardBody(request).then(() => Promise.reject(tooLarge(declared, bytesMax)))
@@ -88,7 +90,7 @@ export function readText(request: Request, bytesMax: number): Promise<string> {
   )
 }
 
-async function readChunks(request: Request, bytesMax: number): Promise<string> {
+async function readChunks(request: HttpRequest, bytesMax: number): Promise<string> {
   const decoder = new TextDecoder('utf-8', asSent)
   let text = ''
   let bytes = 0
@@ -140,14 +142,14 @@ function fieldOf(name: string, value: unknown, depth: number): unknown {
 }
 
 /** The first JSON object of the body. */
-export async function readJson(request: Request, bytesMax: number): Promise<JsonObject> {
+export async function readJson(request: HttpRequest, bytesMax: number): Promise<JsonObject> {
   const object = parseFirstObject(await readText(request, bytesMax))
   if (object === undefined) throw new FndError('invalid-json')
   return object
 }
 
 /** An object of API v2. A null field is an absent one, as in Go. */
-export async function readObject(request: Request, bytesMax: number): Promise<JsonObject> {
+export async function readObject(request: HttpRequest, bytesMax: number): Promise<JsonObject> {
   return fieldsOf(await readJson(request, bytesMax), 0)
 }
 

@@ -4,17 +4,19 @@
  * It has the same routes still, for whatever is left and for the OpenAPI document.
  */
 
+import type { HttpRequest } from '../http/server/request.ts'
+import type { AnyResponse, Handler } from '../http/server/response.ts'
+
 /** A handler that returns undefined to leave a request to the router. Never rejects. */
-export type Direct = (request: Request) => Promise<Response> | undefined
+export type Direct = (request: HttpRequest) => Promise<AnyResponse> | undefined
 
 type Fetch = (request: Request) => Response | Promise<Response>
 
-export function pastRouter(host: Direct, invoke: Direct, gateway: Direct, router: Fetch): Fetch {
-  return request => host(request) ?? invoke(request) ?? gateway(request) ?? router(request)
+export function pastRouter(host: Direct, invoke: Direct, gateway: Direct, router: Fetch): Handler {
+  return request => host(request) ?? invoke(request) ?? gateway(request) ?? router(request.toWeb())
 }
 
-/** Where the path of a request's URL begins; Bun leaves all before it out for an unusable Host. */
+/** Where the path of a request's URL begins. */
 export function pathStart(url: string): number {
-  if (url.startsWith('/')) return 0
   return url.indexOf('/', 'https://'.length)
 }

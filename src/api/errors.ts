@@ -2,8 +2,10 @@
  * Every failure becomes a response here, and nowhere else: operational errors as their row says,
  * anything unexpected as a masked 500 that is logged once, and a broken assertion ends the process.
  */
+
 import { NotFoundError, ParseError, ValidationError } from 'elysia'
 import { AssertionError, FndError } from '../errors.ts'
+import type { HttpRequest } from '../http/server/request.ts'
 import type { IdSource } from '../ids.ts'
 import type { Logger } from '../log.ts'
 import { pathOf } from './url.ts'
@@ -24,7 +26,11 @@ export function errorResponse(error: FndError, requestId?: string): Response {
 }
 
 /** The error in the shape of the API that the request is for: v1 and fnlb have their own. */
-export function errorResponseTo(request: Request, error: FndError, requestId?: string): Response {
+export function errorResponseTo(
+  request: HttpRequest,
+  error: FndError,
+  requestId?: string,
+): Response {
   const usual = errorResponse(error, requestId)
   const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(pathOf(request.url))?.[1]
   if (api === undefined) return usual
@@ -43,7 +49,7 @@ export interface UnexpectedParts {
 /** Logs what nobody expected, and makes the masked answer to it. */
 export function makeUnexpected(
   parts: UnexpectedParts,
-): (error: unknown, request: Request) => Response {
+): (error: unknown, request: HttpRequest) => Response {
   return (error, request) => {
     if (error instanceof AssertionError) parts.onBug(error)
     const requestId = parts.ids.next()

@@ -2,6 +2,7 @@
  * The caller's address, scheme and host: from the connection, or from the headers of trusted
  * proxies (RFC 7239 and X-Forwarded-*). Pure.
  */
+import type { HttpRequest } from '../http/server/request.ts'
 
 export const forwardedNames = [
   'x-forwarded-for',
@@ -18,22 +19,22 @@ export class Callers {
   /** Whether the URL of a request is the one that its caller typed, unless a header says more. */
   readonly isPlain: boolean
   readonly #rules: CallerRules
-  readonly #peerOf: (request: Request) => string
+  readonly #peerOf: (request: HttpRequest) => string
 
-  constructor(rules: CallerRules, peerOf: (request: Request) => string) {
+  constructor(rules: CallerRules, peerOf: (request: HttpRequest) => string) {
     this.isPlain = rules.isTls !== true && !/^https:/i.test(rules.publicUrl)
     this.#rules = rules
     this.#peerOf = peerOf
   }
 
   /** The peer address of the connection. */
-  addressOf(request: Request): string {
+  addressOf(request: HttpRequest): string {
     const peer = this.#peerOf(request)
     return peer.includes(':') ? bareAddress(peer) : peer
   }
 
   /** `host` is that of the request's URL. */
-  of(request: Request, host: string, said: ForwardedHeaders = {}): Caller {
+  of(request: HttpRequest, host: string, said: ForwardedHeaders = {}): Caller {
     return callerFrom(said, this.addressOf(request), host, this.#rules)
   }
 }

@@ -5,16 +5,24 @@ import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
 import { isHopByHop } from '../http/headers.ts'
+import type { HttpRequest } from '../http/server/request.ts'
+import type { AnyResponse } from '../http/server/response.ts'
 import { asyncSetting } from '../queue/policy.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
-import { answerCall, type CallPlan, type CallRoute, failure, incomingHead } from './answer.ts'
+import {
+  answerCall,
+  answerRouted,
+  type CallPlan,
+  type CallRoute,
+  failure,
+  incomingHead,
+} from './answer.ts'
 import { responseFrom } from './answer-body.ts'
 import { AnswerHeaders, callHeaders, type HeaderPairs } from './answer-headers.ts'
 import { type Direct, pathStart } from './direct.ts'
 import { forwardedLines } from './forwarded.ts'
 import type { InvokeParts } from './invoke.ts'
 import { checkInvokeKey } from './invoke-key.ts'
-import { parseableUrl } from './url.ts'
 import { withoutVersion } from './version-address.ts'
 
 const detail = {
@@ -29,7 +37,7 @@ export function gatewayApi(parts: InvokeParts) {
   return new Elysia({ name: 'gateway' })
     .all(
       '/t/:app',
-      ({ request, params }) => answerCall(callRoute, parts, counter, request, params.app),
+      ({ request, params }) => answerRouted(callRoute, parts, counter, request, params.app),
       {
         parse: 'none',
         params: t.Object({ app: t.String() }),
@@ -38,7 +46,7 @@ export function gatewayApi(parts: InvokeParts) {
     )
     .all(
       '/t/:app/*',
-      ({ request, params }) => answerCall(callRoute, parts, counter, request, params.app),
+      ({ request, params }) => answerRouted(callRoute, parts, counter, request, params.app),
       {
         parse: 'none',
         params: t.Object({ app: t.String(), '*': t.String() }),
@@ -66,8 +74,8 @@ export function directGateway(parts: InvokeParts): Direct {
   }
 }
 
-function plan(parts: InvokeParts, request: Request, appParam: string): CallPlan<FnRoute> {
-  const url = parseableUrl(request.url)
+function plan(parts: InvokeParts, request: HttpRequest, appParam: string): CallPlan<FnRoute> {
+  const { url } = request
   const name = decoded(appParam)
   const app = parts.routes.appByName(withoutVersion(name))
   if (app === undefined) throw new FndError('app-not-found')
@@ -83,7 +91,7 @@ function plan(parts: InvokeParts, request: Request, appParam: string): CallPlan<
 
 export function planOf(
   parts: InvokeParts,
-  request: Request,
+  request: HttpRequest,
   url: string,
   route: FnRoute,
 ): CallPlan<FnRoute> {
@@ -188,7 +196,7 @@ function passedFrom(reply: readonly string[]): Passed {
   return { status: status > 0 ? status : 200, headers: new AnswerHeaders(headers), lengthSaid }
 }
 
-export function answer(call: AnsweredCall, reply: Reply, method: string): Response {
+export function answer(call: AnsweredCall, reply: Reply, method: string): AnyResponse {
   let passed = passedOn.get(reply.headers)
   if (passed === undefined) {
     passed = passedFrom(reply.headers)
@@ -200,8 +208,8 @@ export function answer(call: AnsweredCall, reply: Reply, method: string): Respon
     if (reply.body instanceof ReadableStream) void reply.body.cancel()
     return failure(new FndError('function-response-invalid'), callHeaders(call))
   }
-  const headers = passed.headers.of(call)
-  return responseFrom(reply, method, { status, headers, lengthSaid: passed.lengthSaid })
+  const lines = passed.headers.of(call, reply)
+  return responseFrom(reply, method, { status, lines, lengthSaid: passed.lengthSaid })
 }
 
 const callRoute: CallRoute<FnRoute, InvokeParts> = { plan, answer }

@@ -1,11 +1,13 @@
 /** ANY http://<host of its own>/: the same triggers, under a name that belongs to one of them. */
+
 import { FndError } from '../errors.ts'
+import type { HttpRequest } from '../http/server/request.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { answerCall, type CallPlan, type CallRoute } from './answer.ts'
 import type { Direct } from './direct.ts'
 import { answer, planOf, withAddress } from './gateway.ts'
 import type { InvokeParts } from './invoke.ts'
-import { parseableUrl, pathOf } from './url.ts'
+import { pathOf } from './url.ts'
 
 /** The `Location` of a queued call works under the host name that the call came to. */
 const callAddress = /^\w+:\/\/[^/]+\/fnd\/v1\/calls\/\w{26}\./
@@ -26,8 +28,8 @@ function hostOf(url: string): string {
   return name.toLowerCase().replace(/\.$/, '')
 }
 
-function plan(parts: InvokeParts, request: Request, name: string): CallPlan<FnRoute> {
-  const url = parseableUrl(request.url)
+function plan(parts: InvokeParts, request: HttpRequest, name: string): CallPlan<FnRoute> {
+  const { url } = request
   const found = parts.routes.fnByHost(name, request.method, pathOf(url))
   if (found === undefined) throw new FndError('trigger-not-found')
   return withAddress(planOf(parts, request, url, found.route), found, '')

@@ -1,4 +1,5 @@
 import { FndError } from '../errors.ts'
+import type { HeaderReader } from '../http/server/request.ts'
 import { asksForInvokeKey, isInvokeKeyRight, jwtKeySetting } from '../store/state/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { jwtFault } from './v1/jwt.ts'
@@ -8,7 +9,7 @@ import { jwtFault } from './v1/jwt.ts'
  * or as a bearer token for clients that can set nothing else. A function with a `jwt_key` needs its
  * JWT at every address, not only under `/r/`.
  */
-export function checkInvokeKey({ app, fn }: FnRoute, headers: Headers): void {
+export function checkInvokeKey({ app, fn }: FnRoute, headers: HeaderReader): void {
   const jwtKey = fn.annotations[jwtKeySetting]
   const message = jwtKey && jwtFault(headers, JSON.parse(jwtKey))
   if (message) throw new FndError('call-key-required', { message })

@@ -5,9 +5,12 @@ import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
 import { connectionOptions, isHopByHop } from '../http/headers.ts'
+import type { HttpRequest } from '../http/server/request.ts'
+import type { AnyResponse } from '../http/server/response.ts'
 import type { FnRoute, Routes } from '../store/state/state.ts'
 import {
   answerCall,
+  answerRouted,
   type CallPlan,
   type CallRoute,
   type CallRouteParts,
@@ -32,7 +35,7 @@ export function invokeApi(parts: InvokeParts) {
   const counter = parts.counterOf('POST', '/invoke/:fn_id')
   return new Elysia({ name: 'invoke' }).post(
     '/invoke/:fn_id',
-    ({ request, params }) => answerCall(callRoute, parts, counter, request, params.fn_id),
+    ({ request, params }) => answerRouted(callRoute, parts, counter, request, params.fn_id),
     {
       parse: 'none',
       params: t.Object({ fn_id: t.String() }),
@@ -60,7 +63,7 @@ export function directInvoke(parts: InvokeParts): Direct {
   }
 }
 
-function plan(parts: InvokeParts, request: Request, fnId: string): CallPlan<FnRoute> {
+function plan(parts: InvokeParts, request: HttpRequest, fnId: string): CallPlan<FnRoute> {
   const current = parts.routes.fnById(withoutVersion(fnId))
   if (current === undefined) throw new FndError('fn-not-found')
   const route = parts.versionAt(current, fnId)
@@ -69,20 +72,24 @@ function plan(parts: InvokeParts, request: Request, fnId: string): CallPlan<FnRo
   return { route, prelude: callerLines(parts, request, head), head }
 }
 
-/** Forwarding headers, only behind a proxy: an address lookup costs a call two microseconds. */
-function callerLines(parts: InvokeParts, request: Request, { forwarded }: IncomingHead): string {
+/** Forwarding headers, only behind a proxy. */
+function callerLines(
+  parts: InvokeParts,
+  request: HttpRequest,
+  { forwarded }: IncomingHead,
+): string {
   if (forwarded === undefined) return ''
   const host = request.headers.get('host') ?? ''
   return forwardedLines(parts.callers.of(request, host, forwarded).headers, '')
 }
 
-function answer(call: AnsweredCall, reply: Reply, method: string): Response {
+function answer(call: AnsweredCall, reply: Reply, method: string): AnyResponse {
   let own = passedOn.get(reply.headers)
   if (own === undefined) {
     own = new AnswerHeaders(passedHeaders(reply.headers))
     passedOn.set(reply.headers, own)
   }
-  return responseFrom(reply, method, { status: 200, headers: own.of(call) })
+  return responseFrom(reply, method, { status: 200, lines: own.of(call, reply) })
 }
 
 /** Replies of a function mostly share their head (`LastHead`), and so what becomes of it. */

@@ -2,6 +2,7 @@ import { Elysia, t } from 'elysia'
 import type { ClusterLogs, FnLines } from '../cluster/logs/logs.ts'
 import type { NodeLine } from '../cluster/logs/merge.ts'
 import { FndError } from '../errors.ts'
+import { holdConnection } from '../http/server/request.ts'
 import { askedNodesHeaders } from './asked-nodes.ts'
 import { errorResponse } from './errors.ts'
 
@@ -28,7 +29,7 @@ export function logsApi(options: LogsOptions) {
   return new Elysia({ name: 'api/logs', prefix: '/fnd/v1' })
     .get(
       '/fns/:fn_id/logs',
-      async ({ params, query, request, server }) => {
+      async ({ params, query, request }) => {
         if (!hasFn(params.fn_id)) throw new FndError('fn-not-found')
         const [lines, isFollowed] = [parseLines(query.lines), parseFollow(query.follow)]
         const past = await logs.ofFn(params.fn_id, lines)
@@ -37,7 +38,7 @@ export function logsApi(options: LogsOptions) {
         // Nobody reads what would follow, and nothing would end it.
         if (request.method === 'HEAD') return new Response(null, init)
         // A stream may be silent for as long as the function is.
-        server?.timeout(request, 0)
+        holdConnection(request)
         return new Response(followStream(logs, past, heartbeatMs), init)
       },
       {

@@ -3,7 +3,7 @@ import type { Socket } from 'bun'
 import { assert } from '../errors.ts'
 import type { ExchangeLimits, ExchangeSink, OutgoingBody, Reply } from './exchange.ts'
 import { ExchangeError, type ExchangeFault } from './exchange-error.ts'
-import { free, ReadAhead } from './relay.ts'
+import { free } from './relay.ts'
 import { type LastHead, piece } from './reply-bytes.ts'
 import { ChunkedDecoder, chunkFrom, headEnd, lineEnd, parseHead, type ReplyHead } from './wire.ts'
 
@@ -45,7 +45,7 @@ export class Connection {
   /** Unsent tail of what was written, and who waits for it to drain. */
   #unsent: Uint8Array | null = null
   #drained: (() => void) | null = null
-  #upload: ReadAhead | null = null
+  #upload: { cancel(): Promise<void> } | null = null
   /** When the last exchange ended, on the monotonic clock. */
   idleSinceMs = 0
 
@@ -80,7 +80,7 @@ export class Connection {
 
   /** Pumps a request body; a body that ends short or runs over its length breaks the exchange. */
   async #sendStream(body: ReadableStream<Uint8Array>, length: number | undefined): Promise<void> {
-    const reader = new ReadAhead(body)
+    const reader = body.getReader()
     this.#upload = reader
     let sent = 0
     try {

@@ -28,8 +28,11 @@ const headersMax = 1000
 
 const tokenPattern = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/
 // A header value may hold tabs, visible characters and obs-text, but no control characters.
-// biome-ignore lint/suspicious/noControlCharactersInRegex: control characters are what it refuses.
-const badValuePattern = /[\u0000-\u0008\u000a-\u001f\u007f]/
+const valuePattern = /^[\t -~\x80-\xff]*$/
+
+export function isField(name: string, value: string): boolean {
+  return tokenPattern.test(name) && valuePattern.test(value)
+}
 
 /**
  * Reads a head given as latin1 text without its final empty line. `isBodiless` is for replies whose
@@ -58,7 +61,7 @@ export function parseHead(text: string): ReplyHead | HeadFault {
     if (colon === -1 || colon >= lineEnd) return 'bad-header'
     const name = text.slice(start, colon)
     const value = withoutBlanks(text, colon + 1, lineEnd)
-    if (!tokenPattern.test(name) || badValuePattern.test(value)) return 'bad-header'
+    if (!isField(name, value)) return 'bad-header'
     if (headers.length === 2 * headersMax) return 'too-many-headers'
     headers.push(name, value)
     // Only three headers matter to the framing; their lengths rule the others out cheaply.
@@ -85,7 +88,7 @@ export function parseHead(text: string): ReplyHead | HeadFault {
 }
 
 /** `trim` would remove too much: the last byte of "à" in UTF-8 is a space in Latin-1. */
-function withoutBlanks(text: string, from: number, to: number): string {
+export function withoutBlanks(text: string, from: number, to: number): string {
   let start = from
   let end = to
   while (start < end && isBlank(text.charCodeAt(start))) start += 1
@@ -156,6 +159,7 @@ export class ChunkedDecoder {
       at = lineFeed + 1
       if (!this.#line.endsWith('\r')) return 'bad'
       const line = this.#line.slice(0, -1)
+      if (!valuePattern.test(line)) return 'bad'
       this.#line = ''
       const step = this.#endLine(line)
       if (step === 'bad') return 'bad'

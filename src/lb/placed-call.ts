@@ -7,7 +7,6 @@ import { type ErrorCode, FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
 import type { Phases } from '../exec/call.ts'
 import type { Reply } from '../http/exchange.ts'
-import { ReadAhead } from '../http/relay.ts'
 import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { callText, stampOf } from './call-wire.ts'
@@ -290,10 +289,10 @@ export class PlacedCall implements CallAsker, AnsweredCall {
 
 /** Reads the body lazily, so that a node that refuses leaves it intact for the next. */
 function piecesOf(body: ReadableStream<Uint8Array>): Pieces {
-  let reader: ReadAhead | undefined
+  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   return {
     next: () => {
-      reader ??= new ReadAhead(body)
+      reader ??= body.getReader() as ReadableStreamDefaultReader<Uint8Array>
       return reader.read()
     },
     leave: () => void reader?.cancel().then(undefined, () => undefined),

@@ -2,7 +2,6 @@
 import type { FndError } from '../errors.ts'
 import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
-import { ReadAhead } from '../http/relay.ts'
 import { type CallHead, replyText } from './call-wire.ts'
 
 /** The request, as the connection between nodes has it. */
@@ -92,7 +91,7 @@ export class ServedCall implements CallAsker, Caller {
 }
 
 function piecesOf(body: ReadableStream<Uint8Array>): Pieces {
-  const reader = new ReadAhead(body)
+  const reader = body.getReader()
   return {
     next: () => reader.read(),
     // The rest is cancelled, so an error no longer matters.

@@ -1,9 +1,11 @@
 /** Opens the ports for clients: the API's, and with TLS the one that redirects to it. */
+
 import type { Certificates } from '../api/fnd/certificates.ts'
 import type { Config } from '../config.ts'
 import { placeText } from '../config-cluster.ts'
 import { StartError } from '../errors.ts'
-import { type Bind, type HttpServer, listenHttp, type ServerOptions } from '../http/server.ts'
+import type { Handler } from '../http/server/response.ts'
+import { type HttpServer, listenHttp, type ServerOptions } from '../http/server/server.ts'
 import type { Logger } from '../log.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
 import type { Metrics } from '../watch/metrics.ts'
@@ -21,23 +23,30 @@ export interface ListenerParts {
   readonly log: Logger
 }
 
-export type OpenPort = (options: ServerOptions, bind?: Bind) => Promise<Listener>
+export type OpenPort = (options: ServerOptions) => Promise<Listener>
 
 export async function openListener(
   config: Config,
-  options: ServerOptions,
+  handle: Handler,
   parts: ListenerParts,
 ): Promise<Listener> {
   removeLocalTrust(config.dataDir)
-  const open: OpenPort = (each, bind) => openPort(config, each, bind)
-  if (config.tls === undefined) return open({ ...options, allowsHalfClose: config.allowsHalfClose })
+  const options: ServerOptions = {
+    hostname: config.host,
+    port: config.port,
+    handle,
+    headBytesMax: config.limits.requestHeaderBytesMax,
+    idleMs: config.limits.connectionIdleS * 1000,
+    isProxy: config.proxies.hasProtocol ? config.proxies.isNamed : undefined,
+    onError: err => parts.log.error({ err }, 'request failed'),
+  }
+  if (config.tls === undefined) return openPort(options)
   const { openTls } = await import('./tls.ts')
-  return openTls(config, config.tls, options, { ...parts, open })
+  return openTls(config, config.tls, options, { ...parts, open: openPort })
 }
 
-async function openPort({ proxies }: Config, options: ServerOptions, bind?: Bind) {
-  const isProxy = proxies.hasProtocol ? proxies.isNamed : undefined
-  const server = await listenHttp(options, isProxy, bind).catch(cause => {
+async function openPort(options: ServerOptions) {
+  const server = await listenHttp(options).catch(cause => {
     if (cause.code !== 'EACCES') throw cause
     throw new StartError(
       `port ${options.port} needs the capability CAP_NET_BIND_SERVICE: set ` +
@@ -47,5 +56,6 @@ async function openPort({ proxies }: Config, options: ServerOptions, bind?: Bind
     )
   })
   const host = { '0.0.0.0': '127.0.0.1', '::': '::1' }[options.hostname] ?? options.hostname
-  return { ...server, url: `${server.bun.protocol}://${placeText({ host, port: server.port })}` }
+  const scheme = options.tls === undefined ? 'http' : 'https'
+  return { ...server, url: `${scheme}://${placeText({ host, port: server.port })}` }
 }

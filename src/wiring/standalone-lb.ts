@@ -1,14 +1,16 @@
 /** Composition of `fnd lb`: a balancer in front of plain servers, without a data directory. */
+
 import { Elysia } from 'elysia'
 import { makeAuthorize } from '../api/auth.ts'
 import { errorResponseTo } from '../api/errors.ts'
 import { type BalancedNodes, fnlbApi } from '../api/fnlb/api.ts'
-import { bareAddress } from '../api/forwarded.ts'
 import { makeNoRoute } from '../api/no-route.ts'
 import { jsonResponse } from '../api/objects/json.ts'
-import { parseableUrl, pathOf, queryOf } from '../api/url.ts'
+import { pathOf, queryOf } from '../api/url.ts'
+import { requestHeaderBytesDefault } from '../config.ts'
 import { FndError } from '../errors.ts'
-import { listenHttp } from '../http/server.ts'
+import type { Handler } from '../http/server/response.ts'
+import { listenHttp } from '../http/server/server.ts'
 import { HealthChecks, type HealthOptions } from '../lb/standalone/health.ts'
 import { ReverseProxy } from '../lb/standalone/proxy.ts'
 import { Upstreams } from '../lb/standalone/upstreams.ts'
@@ -32,8 +34,6 @@ export interface LbOptions {
   readonly drainMs: number
 }
 
-const lastBytesMs = 200
-
 export async function startLb(
   options: LbOptions,
   log: Logger,
@@ -52,12 +52,12 @@ export async function startLb(
     samples: () => upstreams.samples(performance.now()),
   })
   const proxy = new ReverseProxy(upstreams, log)
-  const apart = options.managementListen && (await serve(options.managementListen, manage))
-  const front = await serve(options.listen, (request): Response | Promise<Response> => {
-    const url = parseableUrl(request.url)
+  const apart = options.managementListen && (await serve(options.managementListen, log, manage))
+  const front = await serve(options.listen, log, request => {
+    const { url } = request
     const path = pathOf(url)
     if (apart === undefined && path.startsWith('/1/lb/')) return manage(request)
-    const clientAddress = bareAddress(front.server.addressOf(request))
+    const clientAddress = request.address
     return proxy.pass({ request, path, query: queryOf(url), clientAddress }).catch(error => {
       if (error instanceof FndError) return errorResponseTo(request, error)
       log.error({ err: error, path }, 'request failed')
@@ -67,33 +67,36 @@ export async function startLb(
   log.info({ url: front.url, management: (apart ?? front).url }, `fnd lb listens on ${front.url}`)
   const closed = Promise.withResolvers<void>()
   const stop = async () => {
-    const endMs = performance.now() + (options.drainMs || Infinity)
     void apart?.server.stop()
     const drained = front.server.stop()
-    while (front.server.bun.pendingRequests > 0 && performance.now() < endMs) await Bun.sleep(20)
-    // Idle connections would keep `drained` waiting for ever.
-    await Promise.race([drained, Bun.sleep(lastBytesMs)])
+    await (options.drainMs > 0 ? Promise.race([drained, Bun.sleep(options.drainMs)]) : drained)
     checks[Symbol.dispose]()
     closed.resolve()
   }
   return { stop, closed: closed.promise }
 }
 
-type Fetch = (request: Request) => Response | Promise<Response>
-
-async function serve({ host, port }: Listen, fetch: Fetch) {
-  const server = await listenHttp({ hostname: host, port, idleTimeout: 0, fetch })
+async function serve({ host, port }: Listen, log: Logger, handle: Handler) {
+  const server = await listenHttp({
+    hostname: host,
+    port,
+    handle,
+    idleMs: 0,
+    headBytesMax: requestHeaderBytesDefault,
+    onError: err => log.error({ err }, 'request failed'),
+  })
   return { server, url: `http://${host.includes(':') ? `[${host}]` : host}:${server.port}` }
 }
 
-function management(token: string | undefined, nodes: BalancedNodes): Fetch {
+function management(token: string | undefined, nodes: BalancedNodes): Handler {
   const access = { isAuthOff: token === undefined, publicUrl: '', cors: { origins: [] } }
   const api = fnlbApi(nodes, makeAuthorize(access, token ?? ''))
   const noRoute = makeNoRoute(api, () => jsonResponse({ msg: 'unknown command' }, 404))
-  return new Elysia({ handler: { standardHostname: false } })
+  const app = new Elysia({ handler: { standardHostname: false } })
     .onError(({ error, code, request }) => {
       if (error instanceof FndError) return errorResponseTo(request, error)
       return code === 'NOT_FOUND' ? noRoute(request) : undefined
     })
-    .use(api).fetch
+    .use(api)
+  return request => app.fetch(request.toWeb())
 }

@@ -1,11 +1,13 @@
 /** Gives the TLS listener its certificates, and keeps them current. */
+
 import { issueNode, makeAuthority, makeKeyPair } from '../cluster/join/certificates.ts'
 import { tlsName } from '../cluster/link/identity.ts'
 import type { Config } from '../config.ts'
 import type { TlsConfig } from '../config-tls.ts'
 import { StartError } from '../errors.ts'
-import type { ServerOptions } from '../http/server.ts'
-import { TlsServer } from '../http/tls-server.ts'
+import type { HttpRequest } from '../http/server/request.ts'
+import type { ServerOptions } from '../http/server/server.ts'
+import { TlsTerminator } from '../http/server/tls.ts'
 import { CertificateFile } from '../tls/files.ts'
 import { removeLocalTrust, writeLocalTrust } from '../tls/local-trust.ts'
 import { redirectToHttps } from '../tls/redirect.ts'
@@ -26,17 +28,14 @@ export async function openTls(
   const certificates = new NodeCertificates(tls, files, cluster)
   const current = () => [...certificates.served(), local]
   let served = current()
-  let server: TlsServer
-  const listener = await open(options, async inner => {
-    server = new TlsServer(inner, served, tls.hasHttp2)
-    return server
-  })
+  const terminator = new TlsTerminator(served, tls.hasHttp2)
+  const listener = await open({ ...options, tls: terminator })
   const port = URL.parse(config.publicUrl)?.port ?? String(listener.port)
-  const answerPlain = (request: Request) => {
+  const handle = (request: HttpRequest) => {
     const token = tls.acme && challengeUrl.exec(request.url)?.[1]
     return token ? certificates.answerChallenge(token) : redirectToHttps(request, port)
   }
-  const plain = await openRedirect(tls, open, answerPlain).catch(cause =>
+  const plain = await openRedirect(tls, open, { ...options, handle }).catch(cause =>
     listener.stop(true).then(() => Promise.reject(cause)),
   )
   writeLocalTrust(config.dataDir, { url: listener.url, serverName: tlsName, ca: local.ca })
@@ -53,7 +52,7 @@ export async function openTls(
     await Promise.all(files.map(file => file.refresh()))
     try {
       const next = current()
-      if (next.some((one, at) => one !== served[at])) server.use(next)
+      if (next.some((one, at) => one !== served[at])) terminator.use(next)
       served = next
     } catch (err) {
       log.error({ err }, 'cannot put new certificates to use; trying again')
@@ -72,10 +71,10 @@ export async function openTls(
   }
 }
 
-async function openRedirect(tls: TlsConfig, open: OpenPort, fetch: ServerOptions['fetch']) {
+async function openRedirect(tls: TlsConfig, open: OpenPort, options: ServerOptions) {
   if (tls.redirectListen === undefined) return undefined
   const { host: hostname, port } = tls.redirectListen
-  return await open({ hostname, port, idleTimeout: 10, fetch }).catch(cause => {
+  return await open({ ...options, hostname, port, idleMs: 10_000 }).catch(cause => {
     if (cause.code !== 'EADDRINUSE') throw cause
     throw new StartError(`--redirect-listen: port ${port} is in use`, { cause })
   })

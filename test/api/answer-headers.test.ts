@@ -2,6 +2,7 @@ import { expect, test } from 'bun:test'
 import { AnswerHeaders } from '../../src/api/answer-headers.ts'
 import { ActiveCall } from '../../src/exec/active-call.ts'
 import type { FnSpec } from '../../src/exec/driver.ts'
+import { pairsOf } from '../../src/http/server/response.ts'
 
 const asker = {
   headers: '',
@@ -20,14 +21,17 @@ function aCall(id: string, queueMs: number): ActiveCall {
   return call
 }
 
+const sent = (headers: AnswerHeaders, call: ActiveCall) =>
+  new Headers(pairsOf(headers.of(call, { body: new Uint8Array(1) })))
+
 test('answers that share their headers keep their own ids and times', () => {
   const headers = new AnswerHeaders([
     ['X-Own', '1'],
     ['Set-Cookie', 'a=1'],
     ['set-cookie', 'b=2'],
   ])
-  const first = new Response('', { headers: headers.of(aCall('one', 2)) })
-  const second = new Response('', { headers: headers.of(aCall('two', 4)) })
+  const first = new Response('', { headers: sent(headers, aCall('one', 2)) })
+  const second = new Response('', { headers: sent(headers, aCall('two', 4)) })
   expect(first.headers.get('fn-call-id')).toBe('one')
   expect(first.headers.get('server-timing')).toBe('queue;dur=2, start;dur=0, run;dur=8')
   expect(second.headers.get('fn-call-id')).toBe('two')
@@ -41,8 +45,16 @@ test('answers that share their headers keep their own ids and times', () => {
 test("a function's own timing follows that of fnd, once", () => {
   const headers = new AnswerHeaders([['server-timing', 'db;dur=3']])
   for (const id of ['one', 'two']) {
-    expect(headers.of(aCall(id, 2)).get('server-timing')).toBe(
+    expect(sent(headers, aCall(id, 2)).get('server-timing')).toBe(
       'queue;dur=2, start;dur=0, run;dur=8, db;dur=3',
     )
   }
+})
+
+test.each([
+  ['x', 'a\r\nset-cookie: b'],
+  ['x y', 'a'],
+  ['x', '\u010d\u010a'],
+])('a field that would break the head is refused: %#', (name, value) => {
+  expect(() => new AnswerHeaders([[name, value]])).toThrow(expect.objectContaining({ status: 502 }))
 })

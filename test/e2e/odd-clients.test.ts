@@ -1,15 +1,12 @@
 import { expect, test } from 'bun:test'
-import { readConfig } from '../../src/config.ts'
 import { Fnd, RawConnection } from './fnd.ts'
 
-test('with FND_HTTP_HALF_CLOSE a client that closes its sending side is answered', async () => {
-  const env = { FND_HTTP_HALF_CLOSE: '1' }
-  await using fnd = await Fnd.start(env)
+test('a client that closes its sending side is answered', async () => {
+  await using fnd = await Fnd.start()
   await fnd.deploy('slow', { source: 'export default () => Bun.sleep(300).then(() => "all")' })
   using connection = new RawConnection(fnd.port)
   connection.socket.end('GET /t/e2e/slow HTTP/1.1\r\nhost: x\r\n\r\n')
   expect(await connection.read(undefined)).toMatch(/^HTTP\/1\.1 200 .*all$/s)
-  expect(readConfig({}, { ...env, FND_HTTP_IDLE_TIMEOUT: '5s' }).ok).toBe(false)
 })
 
 test('the first value of a repeated query parameter counts', async () => {
@@ -19,18 +16,35 @@ test('the first value of a repeated query parameter counts', async () => {
   expect(items).toMatchObject([{ name: 'shop' }])
 })
 
-test('the body of a GET is refused if it has a length, and ignored if it is chunked', async () => {
+test.each([
+  ['a handler', 'export default input => "[" + input + "]"'],
+  [
+    'a server of Node',
+    `import { createServer } from 'node:http'
+    createServer(async (req, res) => res.end('[' + (await req.toArray()) + ']')).listen(3000)`,
+  ],
+  ['a fetch', 'export default { fetch: async r => new Response("[" + (await r.text()) + "]") }'],
+])('the body of a GET reaches %s', async (_, source) => {
   await using fnd = await Fnd.start()
-  await fnd.deploy('echo', {
-    source: 'export default { fetch: async r => new Response("[" + (await r.text()) + "]") }',
-  })
-  const ask = async (method: string, rest: string) => {
+  await fnd.deploy('echo', { source })
+  for (const rest of [
+    'content-length: 2\r\n\r\nhi',
+    'transfer-encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n',
+  ]) {
     using connection = new RawConnection(fnd.port)
-    connection.send(`${method} /t/e2e/echo HTTP/1.1\r\nhost: x\r\n${rest}`)
-    return await connection.read(/[\]}]\n?$/)
+    connection.send(`GET /t/e2e/echo HTTP/1.1\r\nhost: x\r\n${rest}`)
+    expect(await connection.read(/[\]}]/)).toContain('[hi]')
   }
-  const sized = 'content-length: 2\r\n\r\nhi'
-  expect(await ask('GET', sized)).toMatch(/^HTTP\/1\.1 400 .*request-body-unexpected/s)
-  expect(await ask('GET', 'transfer-encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n')).toEndWith('[]')
-  expect(await ask('QUERY', sized)).toEndWith('[hi]')
+})
+
+test.each([{}, { FND_CORS_ORIGINS: '*' }])('a large answer says its length: %j', async env => {
+  await using fnd = await Fnd.start(env)
+  const source = `export default { fetch: request =>
+    new Response(new Uint8Array(50e6), { status: Number(request.url.slice(-3)) }) }`
+  const { url } = await fnd.deploy('large', { source }, { memory: 1024 })
+  for (const status of [200, 206]) {
+    const response = await fetch(`${url}?${status}`)
+    expect(response.headers.get('content-length')).toBe('50000000')
+    expect([response.status, (await response.bytes()).length]).toEqual([status, 50e6])
+  }
 })

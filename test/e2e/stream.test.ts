@@ -109,6 +109,7 @@ describe('a gigabyte', () => {
       const request = head(`x-do: download\r\nx-bytes: ${bytes}\r\n${lines}`)
       const result = await measured(name, port => download(port, request, options))
       expect(result.status).toBe(200)
+      if (lines === '') return expect(result.bytes).toBe(bytes)
       // Framing of chunks comes on top.
       expect(result.bytes).toBeGreaterThanOrEqual(bytes)
       expect(result.bytes).toBeLessThan(bytes * 1.01)

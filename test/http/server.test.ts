@@ -1,113 +1,226 @@
-/** What the listener does that Bun's server alone would not. */
-import { afterAll, describe, expect, test } from 'bun:test'
+/** HTTP/1.x over real sockets, on each kind of port. */
+import { afterEach, describe, expect, test } from 'bun:test'
+import { once } from 'node:events'
 import { connect } from 'node:net'
-import { type HttpServer, listenHttp } from '../../src/http/server.ts'
+import { connect as connectTls } from 'node:tls'
+import fc from 'fast-check'
+import type { ServerRequest } from '../../src/http/server/request.ts'
+import type { ServerOptions } from '../../src/http/server/server.ts'
+import { until } from '../e2e/fnd.ts'
+import {
+  ask,
+  echo,
+  endless,
+  errors,
+  makeTls,
+  received,
+  serve,
+  slowly,
+  stopServers,
+} from './serve.ts'
 
-const servers: HttpServer[] = []
-afterAll(() => Promise.all(servers.map(server => server.stop(true))))
+afterEach(stopServers)
 
-async function open(isProxy?: (address: string) => boolean): Promise<HttpServer> {
-  const options = { hostname: '127.0.0.1', port: 0, idleTimeout: 0 }
-  const fetch = async (request: Request) => {
-    const body = await request.text()
-    return Response.json([request.method, body, server.addressOf(request)])
-  }
-  const server = await listenHttp({ ...options, fetch }, isProxy)
-  servers.push(server)
-  return server
-}
-
-function exchange(port: number, bytes: string | Uint8Array): Promise<string> {
-  return new Promise((resolve, reject) => {
-    let text = ''
-    const socket = connect(port, '127.0.0.1', () => socket.write(bytes))
-    socket.on('data', piece => {
-      text += piece.toString('latin1')
-    })
-    socket.on('close', () => resolve(text)).on('error', reject)
-  })
-}
-
-const ask = (line: string, headers = '', body = '') =>
-  `${line} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n${headers}\r\n${body}`
 const chunked = 'transfer-encoding: chunked\r\n'
+const kept = (text: string) => text.replace('connection: close\r\n', '')
+const statusesOf = (text: string) => text.match(/(?<=HTTP\/1\.1 )\d+/g)?.map(Number)
+const tls = await makeTls()
+const isProxy = () => true
 
-describe('a request', () => {
-  test('with trailers is one request', async () => {
-    const { port } = await open()
-    const sent = ask('POST /', chunked, '5\r\nhello\r\n0\r\nx-sum: 5d41\r\n\r\n')
-    const answer = await exchange(port, sent)
-    expect(answer).toStartWith('HTTP/1.1 200 OK')
-    expect(answer).toEndWith('["POST","hello","127.0.0.1"]')
+describe.each<[string, Partial<ServerOptions>]>([
+  ['plain', {}],
+  ['PROXY', { isProxy }],
+  ['TLS', { tls }],
+  ['PROXY and TLS', { isProxy, tls }],
+])('%s', (_, layers) => {
+  async function open(sent: string, options: Partial<ServerOptions> = {}) {
+    const server = await serve({ ...layers, ...options })
+    let socket = connect({
+      port: server.port,
+      host: '127.0.0.1',
+      allowHalfOpen: true,
+      noDelay: true,
+    })
+    await once(socket, 'connect')
+    if (layers.isProxy) socket.write('PROXY UNKNOWN\r\n')
+    if (layers.tls) {
+      socket = connectTls({ socket, rejectUnauthorized: false })
+      await once(socket, 'secureConnect')
+    }
+    socket.on('error', () => {}).write(sent)
+    return { socket, server }
+  }
+  const exchange = async (...args: Parameters<typeof open>) =>
+    received((await open(...args)).socket)
+
+  test('pipelined requests keep their bodies and their order, however they are cut', async () => {
+    const bodies = fc.array(fc.tuple(fc.stringMatching(/^[a-z]{1,40}$/), fc.boolean()))
+    const property = fc.asyncProperty(
+      bodies,
+      fc.integer({ min: 1, max: 300 }),
+      async (all, step) => {
+        const requests = all.map(([body, isChunked]) =>
+          isChunked
+            ? ask(
+                'GET /',
+                chunked,
+                `${body.length.toString(16)};a=b\r\n${body}\r\n0\r\nsum: 1\r\n\r\n`,
+              )
+            : ask('GET /', `content-length: ${body.length}\r\n`, `${body}\r\n`),
+        )
+        const text = requests.map(kept).join('') + ask('GET /')
+        const { socket } = await open('')
+        const answers = received(socket)
+        for (let at = 0; at < text.length; at += step) {
+          socket.write(text.slice(at, at + step))
+          await new Promise(setImmediate)
+        }
+        expect((await answers).match(/(?<="GET",")\w*/g)?.slice()).toEqual([
+          ...all.map(([body]) => body),
+          '',
+        ])
+      },
+    )
+    await fc.assert(property, { numRuns: 25 })
   })
 
   test.each([
     [ask('get /'), 501],
     [ask('FROB /'), 501],
-    [ask('POST /', 'transfer-encoding: gzip\r\n', ask('GET /')), 501],
+    [ask('POST /', 'transfer-encoding: gzip\r\n'), 501],
+    [ask('POST /', chunked + chunked), 501],
     [ask('GET /').replace('1.1', '3.7'), 505],
     [ask('GET /', `x: ${'y'.repeat(100_000)}\r\n`), 431],
-    [ask('GET /', 'no header\r\n'), 400],
-  ])('that cannot be served gets one answer: %#', async (sent, status) => {
-    const { port } = await open()
-    const answer = await exchange(port, sent)
-    expect(answer.match(/^HTTP\/1\.1 \d+/gm)).toEqual([`HTTP/1.1 ${status}`])
+    [ask('GET /', 'x: y\r\n'.repeat(200)), 431],
+    ...[
+      'no header',
+      'a : b',
+      'a: b\r\n c',
+      'a: b\nc: d',
+      'a: b\rc',
+      'a: \0',
+      'host: y',
+      'content-length: +1',
+      'content-length: 1\r\ncontent-length: 2',
+      `${chunked}content-length: 5`,
+    ].map((line): [string, number] => [ask('POST /', `${line}\r\n`), 400]),
+    ...['x\r\n', '1\na\r\n', '1\r\nab\r\n', '0\r\na: b\rc\r\n\r\n'].map(
+      (body): [string, number] => [ask('POST /', chunked, body), 400],
+    ),
+    ['GET / HTTP/1.1\r\n\r\n', 400],
+  ])('what cannot be served gets one answer, and ends the connection: %#', async (sent, status) => {
+    expect(statusesOf(await exchange(kept(sent) + ask('GET /')))).toEqual([status])
   })
 
-  test('that waits for 100 Continue gets it', async () => {
-    const { port } = await open()
-    const headers = 'expect: 100-continue\r\ncontent-length: 5\r\n'
-    const answer = await exchange(port, ask('POST /', headers, 'hello'))
-    expect(answer).toMatch(/^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 200 OK\r\n/)
-  })
-})
-
-describe('the PROXY protocol', () => {
-  const signature = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1')
-  const v2 = (command: number, family: number, addresses: readonly number[]) =>
-    Buffer.concat([signature, Buffer.from([command, family, 0, addresses.length, ...addresses])])
-  const v6 = [0x20, 0x01, 0x0d, 0xb8, ...Array(11).fill(0), 1, ...Array(16).fill(0), 1, 2, 3, 4]
+  test.each(['GET / HTTP/1.1\nhost: x\n\n', '\x16\x03\x01'])(
+    '%j is refused at once',
+    async sent => {
+      expect(statusesOf(await exchange(sent))).toEqual([400])
+    },
+  )
 
   test.each([
-    ['PROXY TCP4 203.0.113.9 10.0.0.1 56324 443\r\n', '203.0.113.9'],
-    ['PROXY TCP6 2001:db8::1 ::1 56324 443\r\n', '2001:db8::1'],
-    ['PROXY UNKNOWN\r\n', '127.0.0.1'],
-    [v2(0x21, 0x11, [203, 0, 113, 9, 10, 0, 0, 1, 1, 2, 3, 4]), '203.0.113.9'],
-    [v2(0x21, 0x21, v6), '2001:db8:0:0:0:0:0:1'],
-    [v2(0x20, 0, []), '127.0.0.1'],
-  ])('tells who calls: %#', async (header, caller) => {
-    const { port } = await open(() => true)
-    const sent = Buffer.concat([Buffer.from(header), Buffer.from(ask('GET /'))])
-    expect(await exchange(port, sent)).toEndWith(`["GET","","${caller}"]`)
+    ['Example.COM:81', '/a?b=/c', 'example.com:81/a?b=/c'],
+    ['x', '/a/../b/%2e/"ü"', 'x/b/%22%C3%BC%22'],
+    ['x', 'http://other?a', 'other/?a'],
+    ['x/v2/apps?', '/a', 'localhost/a'],
+    ['', '//a/b', 'localhost//a/b'],
+  ])('Host %j and %s are the URL %s', async (host, target, url) => {
+    const sent = ask(`GET ${target}`).replace('host: x', `host: ${host}`)
+    const answer = await exchange(sent, { handle: request => new Response(request.url) })
+    expect(answer).toEndWith(`\n${layers.tls ? 'https' : 'http'}://${url}`)
   })
 
-  test('is asked of proxies, and of nobody else', async () => {
-    const [strict, plain] = [await open(() => true), await open(() => false)]
-    expect(await exchange(strict.port, ask('GET /'))).toBe('')
-    expect(await exchange(plain.port, ask('GET /'))).toEndWith('["GET","","127.0.0.1"]')
-    const claimed = `PROXY TCP4 203.0.113.9 10.0.0.1 1 2\r\n${ask('GET /')}`
-    expect(await exchange(plain.port, claimed)).toMatch(/^HTTP\/1\.1 [45]/)
+  test('a client that waits for 100 Continue gets it', async () => {
+    const { socket } = await open(ask('POST /', 'expect: 100-continue\r\ncontent-length: 2\r\n'))
+    socket.once('data', () => socket.write('hi'))
+    expect(statusesOf(await received(socket))).toEqual([100, 200])
   })
 
-  test('may come in pieces, before a large body', async () => {
-    const { port } = await open(() => true)
-    const body = 'x'.repeat(5_000_000)
-    const request = ask('POST /', `content-length: ${body.length}\r\n`, body)
-    const text = `PROXY TCP4 203.0.113.9 10.0.0.1 1 2\r\n${request}`
-    const answer = await new Promise<string>(resolve => {
-      let got = ''
-      const socket = connect(port, '127.0.0.1', async () => {
-        for (const piece of [text.slice(0, 3), text.slice(3, 30), text.slice(30)]) {
-          socket.write(piece)
-          await Bun.sleep(20)
-        }
-      })
-      socket.on('data', piece => {
-        got += piece
-      })
-      socket.on('close', () => resolve(got))
-    })
-    expect(answer).toEndWith('x","203.0.113.9"]')
-    expect(answer.length).toBeGreaterThan(body.length)
+  test.each([
+    [ask('GET /'), 4, /Content-Length: 4\r\n.*\r\nabcd$/s],
+    [ask('HEAD /'), 4, /Content-Length: 4\r\n.*\r\n\r\n$/s],
+    [ask('GET /'), undefined, /chunked.*\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n$/s],
+    ['GET / HTTP/1.0\r\nconnection: keep-alive\r\n\r\n', undefined, /close\r\n\r\nabcd$/],
+    [kept(ask('GET /')), 3, /\r\nab$/],
+    [kept(ask('GET /')), 5, /\r\nabcd$/],
+  ])('a stream is framed by its length, which it must keep: %#', async (sent, length, form) => {
+    expect(await exchange(sent, { handle: () => slowly(['ab', '', 'cd'], length) })).toMatch(form)
+  })
+
+  test('a failure is reported, and never looks like a whole answer', async () => {
+    const error = new Error('failed')
+    expect(await exchange(ask('GET /'), { handle: () => slowly(['ab', error]) })).toEndWith(
+      'ab\r\n',
+    )
+    expect(
+      statusesOf(await exchange(ask('GET /'), { handle: () => Promise.reject(error) })),
+    ).toEqual([500])
+    expect(errors.splice(0)).toEqual([error, error])
+  })
+
+  test('a body that nobody reads is skipped, whatever it looks like', async () => {
+    const body = kept(ask('GET /')).repeat(100_000)
+    const sent = ask('POST /', `content-length: ${body.length}\r\n`, body)
+    const handle = () => Bun.sleep(50).then(() => new Response(null, { status: 413 }))
+    expect(statusesOf(await exchange(kept(sent) + sent, { handle }))).toEqual([413, 413])
+  })
+
+  test('a client that half-closes gets all its answers', async () => {
+    const handle = (request: ServerRequest) => Bun.sleep(100).then(() => echo(request))
+    const { socket } = await open(kept(ask('GET /')).repeat(2), { handle })
+    expect(await received(socket.end())).toMatch(/^(HTTP\/1\.1 200 OK\r\n[^\]]*\]){2}$/)
+  })
+
+  test.each([
+    ['before the answer', '', () => new Promise<Response>(() => {})],
+    ['within its body', 'content-length: 9\r\n', echo],
+    ['between chunks', '', () => slowly(['a', null])],
+    ['within an answer of known length', '', () => slowly(['a', null], 2)],
+  ])('a client that leaves %s is noticed', async (_, header, respond) => {
+    const signals: AbortSignal[] = []
+    const handle = (request: ServerRequest) => {
+      signals.push(request.signal)
+      return respond(request)
+    }
+    const { socket } = await open(ask('POST /', header), { handle })
+    socket.resume()
+    await until(() => signals.length === 1)
+    await Bun.sleep(100)
+    expect(signals[0]?.aborted).toBe(false)
+    socket.destroy()
+    await until(() => signals[0]?.aborted === true, 'the abort', 4000)
+  })
+
+  test('each side holds the other back', async () => {
+    const { seen, handle } = endless()
+    const { socket } = await open(ask('POST /', 'content-length: 999999999\r\n'), { handle })
+    let sentMb = 0
+    const send = () => ++sentMb < 100 && socket.write(Buffer.alloc(1e6), send)
+    send()
+    await Bun.sleep(700)
+    expect(sentMb).toBeWithin(1, 50)
+    expect(seen.bytes).toBeWithin(1, 50e6)
+    socket.destroy()
+    await until(() => seen.isCancelled, 'the end of the answer', 4000)
+  })
+
+  test('a silent connection is closed after the idle time', async () => {
+    expect(await exchange('GET / HT', { idleMs: 500 })).toBe('')
+  })
+
+  test('a stop waits for running requests, and tells their clients to go', async () => {
+    const [begun, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<Response>()]
+    const handle = () => {
+      begun.resolve()
+      return answer.promise
+    }
+    const { socket, server } = await open(kept(ask('GET /')), { handle })
+    await begun.promise
+    const stopped = server.stop()
+    expect(await Promise.race([stopped, Bun.sleep(200).then(() => 'waits')])).toBe('waits')
+    answer.resolve(new Response('last'))
+    expect(await received(socket)).toEndWith('Connection: close\r\n\r\nlast')
+    await stopped
   })
 })

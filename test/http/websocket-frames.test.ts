@@ -24,7 +24,7 @@ test('fragments are joined, with pings between them, however the bytes are cut',
       serverFrame((at === 0 ? opcodes.binary : 0) | (at === parts.length - 1 ? 0x80 : 0), part),
     ])
     const bytes = Buffer.concat([...frames, ...frames])
-    const reader = new MessageReader()
+    const reader = new MessageReader('server')
     const read = []
     for (let at = 0; at < bytes.length; at += step) {
       reader.push(bytes.subarray(at, at + step))
@@ -47,9 +47,19 @@ test.each([
   ['a long ping', '897e', 'malformed'],
   ['a continuation of nothing', '8000', 'malformed'],
   ['a message inside another', '01008100', 'malformed'],
+  ['text that is not UTF-8', '8101ff', 'not-utf8'],
+  ['half a close code', '880103', 'malformed'],
+  ['a close code that is never sent', '880203ee', 'malformed'],
   ['fragments that add up to too much', '020100807f0000000001000000', 'too-large'],
 ] as const)('%s is refused', (_, hex, fault) => {
-  const reader = new MessageReader()
+  const reader = new MessageReader('server')
   reader.push(Buffer.from(hex, 'hex'))
   expect(reader.next()).toBe(fault)
+})
+
+test("a client's frames are unmasked, and must have a mask", () => {
+  const reader = new MessageReader('client')
+  reader.push(Buffer.from('8185010203046060626064' + '8100', 'hex'))
+  expect(reader.next()).toEqual({ opcode: opcodes.text, payload: Buffer.from('abade') })
+  expect(reader.next()).toBe('malformed')
 })

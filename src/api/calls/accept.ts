@@ -2,6 +2,8 @@
 
 import { timingSafeEqual } from 'node:crypto'
 import { FndError } from '../../errors.ts'
+import type { HttpRequest } from '../../http/server/request.ts'
+import { type RawResponse, toWebResponse } from '../../http/server/response.ts'
 import type { Contents } from '../../queue/contents.ts'
 import { withoutQueueHeaders } from '../../queue/envelope.ts'
 import type { Accepted, Intake } from '../../queue/intake.ts'
@@ -39,7 +41,10 @@ export class Acceptor {
   }
 
   /** Rejects with `FndError`. */
-  async one(request: Request, { route, prelude, head }: CallPlan<FnRoute>): Promise<Response> {
+  async one(
+    request: HttpRequest,
+    { route, prelude, head }: CallPlan<FnRoute>,
+  ): Promise<RawResponse> {
     const { intake, contents, callbackHosts } = this.#parts
     if (request.headers.has('sec-websocket-key')) throw invalidField('Upgrade', 'cannot be queued')
     const source = {
@@ -57,10 +62,10 @@ export class Acceptor {
       body,
       options,
     })
-    return this.answer(request, accepted, head)
+    return this.#accepted(request, accepted, head)
   }
 
-  async batch(request: Request, fn: Fn): Promise<Response> {
+  async batch(request: HttpRequest, fn: Fn): Promise<Response> {
     const { intake, callbackHosts, requestBytesMax } = this.#parts
     const { headers } = request
     const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
@@ -73,16 +78,16 @@ export class Acceptor {
     return new Response(`${body}\n`, { status: 202, headers: { 'Content-Type': jsonType } })
   }
 
-  answer(
-    request: Request,
-    { id, receipt }: Accepted,
-    head = incomingHead(request.headers, ''),
-  ): Response {
+  answer(request: HttpRequest, accepted: Accepted): Response {
+    return toWebResponse(this.#accepted(request, accepted, incomingHead(request.headers, '')))
+  }
+
+  #accepted(request: HttpRequest, { id, receipt }: Accepted, head: IncomingHead): RawResponse {
     const { index, term, ackedBy } = receipt
     const body = JSON.stringify({ call_id: id, index, term, acked_by: ackedBy })
     const location = this.#locationOf(this.#baseOf(request, head), id)
-    const headers = { 'Content-Type': jsonType, 'Fn-Call-Id': id, Location: location }
-    return new Response(`${body}\n`, { status: 202, headers })
+    const lines = `Content-Type: ${jsonType}\r\nFn-Call-Id: ${id}\r\nLocation: ${location}\r\n`
+    return { status: 202, lines, body: Buffer.from(`${body}\n`), length: undefined }
   }
 
   /** The id in `<id>.<MAC>`. Throws `FndError` when the MAC is not that call's. */
@@ -102,7 +107,7 @@ export class Acceptor {
     return `${id}.${this.#parts.sign(`call ${id}`).slice(0, macLength)}`
   }
 
-  #baseOf(request: Request, { forwarded }: IncomingHead): string {
+  #baseOf(request: HttpRequest, { forwarded }: IncomingHead): string {
     const { publicUrl, callers } = this.#parts
     if (publicUrl !== '') return publicUrl
     const base = baseOf(request)

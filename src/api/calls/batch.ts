@@ -1,5 +1,7 @@
 /** A batch of calls as NDJSON. Pure. */
+
 import { FndError } from '../../errors.ts'
+import type { HeaderReader } from '../../http/server/request.ts'
 import { payloadOf, withoutQueueHeaders } from '../../queue/envelope.ts'
 import type { Submission } from '../../queue/intake.ts'
 import { callsMax } from '../../store/queue/entry.ts'
@@ -15,7 +17,7 @@ const fields = ['body', 'body_base64', 'headers', ...Object.keys(optionHeaders)]
 export interface BatchContext {
   readonly fn: Fn
   /** The request's own: they hold for lines that say nothing else. */
-  readonly headers: Headers
+  readonly headers: HeaderReader
   readonly callbackHosts: readonly string[]
   readonly nowMs: number
 }

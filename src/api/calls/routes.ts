@@ -1,7 +1,9 @@
 /** /fnd/v1/calls: looking after queued calls. */
+
 import { Elysia, t } from 'elysia'
 import { parseDuration } from '../../duration.ts'
 import { FndError } from '../../errors.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import type { CallView, QueuedCalls } from '../../queue/calls.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { adminOnly } from '../admin.ts'
@@ -58,16 +60,16 @@ export function callApi(parts: CallsApiParts) {
   return new Elysia({ prefix: '/fnd/v1/calls' })
     .get(
       '/:call_id',
-      async ({ request, params, query, server }) => {
-        if (query.wait !== undefined) server?.timeout(request, 0)
+      async ({ request, params, query }) => {
+        if (query.wait !== undefined) holdConnection(request)
         return show(await find(request, params.call_id, query.wait))
       },
       { params, query, ...described('The state and the attempts of a queued call', 200, 400) },
     )
     .get(
       '/:call_id/response',
-      async ({ request, params, query, server }) => {
-        if (query.wait !== undefined) server?.timeout(request, 0)
+      async ({ request, params, query }) => {
+        if (query.wait !== undefined) holdConnection(request)
         return responseOf(calls, await find(request, params.call_id, query.wait))
       },
       { params, query, ...described('The response as the function gave it', 200, 400, 409) },

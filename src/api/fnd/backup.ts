@@ -1,5 +1,7 @@
 /** A backup while everything goes on. */
+
 import { Elysia } from 'elysia'
+import { holdConnection } from '../../http/server/request.ts'
 import { type AdminParts, adminOnly } from '../admin.ts'
 import { responses, adminSecurity as security } from '../detail.ts'
 import { type DownloadStream, downloadResponse } from '../stream.ts'
@@ -41,9 +43,9 @@ const backupRoute = {
 export function backupApi(parts: AdminParts & { readonly backups: Backups }) {
   return new Elysia().use(adminOnly(parts.authorize)).get(
     '/fnd/v1/backup',
-    async ({ request, server }) => {
+    async ({ request }) => {
       // A large one over a slow line takes longer than any timeout of an idle connection.
-      server?.timeout(request, 0)
+      holdConnection(request)
       const backup = await parts.backups.open()
       const response = downloadResponse(backup)
       const { length } = backup.missing

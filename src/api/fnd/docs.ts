@@ -40,6 +40,7 @@ const pagePolicy =
 function text(body: string | Blob, type: string): Response {
   const headers = {
     'content-type': `${type}; charset=utf-8`,
+    'content-length': String(new Blob([body]).size),
     'content-security-policy': pagePolicy,
     'x-content-type-options': 'nosniff',
   }

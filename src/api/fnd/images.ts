@@ -1,7 +1,9 @@
 /** Images of containers: pulls under way, and the pull that comes before a deploy. */
+
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
 import { isReference } from '../../exec/docker/reference.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import { type AdminParts, adminGuard } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
@@ -130,7 +132,7 @@ export function imagesApi(parts: AdminParts & { readonly images: Images }) {
     )
     .post(
       '/fnd/v1/images/prepare',
-      ({ body, request, server }) => {
+      ({ body, request }) => {
         const { app_id: appId, image, pull } = body
         if (appId !== '' && state.app(appId) === undefined) throw new FndError('app-not-found')
         if (!isReference(image)) {
@@ -139,7 +141,7 @@ export function imagesApi(parts: AdminParts & { readonly images: Images }) {
         }
         const spec = { appId, fnId: '', image, pull: pullFrom(pull) }
         // A registry may let us wait for long.
-        server?.timeout(request, 0)
+        holdConnection(request)
         const stream = progressStream(images, images.prepare(spec, Boolean(pull)), image)
         return new Response(stream, {
           headers: { 'content-type': contentType, 'cache-control': 'no-store' },

@@ -1,6 +1,8 @@
 /** Deploys an app with many functions in one change of the log, or tells what that would change. */
+
 import { Elysia } from 'elysia'
 import { FndError } from '../../errors.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import { adminGuard } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
@@ -29,7 +31,7 @@ export function projectsApi(parts: Parts) {
   const { state, fresh } = parts
   return new Elysia().use(adminGuard(parts)).post(
     '/fnd/v1/projects',
-    async ({ body, request, server }) => {
+    async ({ body, request }) => {
       await fresh.linear()
       const draft = new Plan(parts, body, new Map())
       const kept = keptBy(parts, body, draft)
@@ -38,7 +40,7 @@ export function projectsApi(parts: Parts) {
         throw invalid('functions', `one deploy makes at most ${batchMax} changes`)
       checkRequired(parts, body, draft)
       // Many starts take longer than a connection may be silent.
-      server?.timeout(request, 0)
+      holdConnection(request)
       const isApp = body.check ? await tryAll(parts, draft, request.signal) : new Map()
       const { app, changes } = await proposePlan(state, () => new Plan(parts, body, isApp))
       const functions = body.functions.map(({ name }) => {

@@ -1,5 +1,7 @@
 /** Fn 0.3 and IronFunctions share their paths. This file tells them apart and lists their texts. */
+
 import { FndError } from '../../errors.ts'
+import type { HttpRequest } from '../../http/server/request.ts'
 import type { Annotations } from '../../store/state/objects.ts'
 import { type Dialect, dialectSetting } from '../../store/state/settings.ts'
 
@@ -20,7 +22,7 @@ export const texts = {
 } as const
 
 export interface Evidence {
-  readonly request: Request
+  readonly request: HttpRequest
   readonly configured: Dialect | undefined
   /** The app or route in the request's body. */
   readonly body?: Readonly<Record<string, unknown>> | undefined
@@ -38,7 +40,7 @@ export function storedDialect(object?: { readonly annotations: Annotations }): D
   return text === '"iron"' ? 'iron' : 'fn'
 }
 
-function named({ headers }: Request): Dialect | undefined {
+function named({ headers }: HttpRequest): Dialect | undefined {
   const name = headers.get('fnd-dialect') ?? undefined
   if (name === undefined || name === 'fn' || name === 'iron') return name
   throw new FndError('invalid-field', { message: 'Fnd-Dialect must be fn or iron' })
@@ -46,7 +48,10 @@ function named({ headers }: Request): Dialect | undefined {
 
 const fnFields = ['created_at', 'updated_at', 'annotations', 'syslog_url', 'cpus', 'tmpfs_size']
 
-function writtenIn(request: Request, body: Readonly<Record<string, unknown>>): Dialect | undefined {
+function writtenIn(
+  request: HttpRequest,
+  body: Readonly<Record<string, unknown>>,
+): Dialect | undefined {
   if (request.method === 'PUT' || fnFields.some(name => name in body)) return 'fn'
   if (body.format === 'json' || body.format === 'cloudevent') return 'fn'
   if (body.jwt_key || body.max_concurrency || /\/[:*]/.test(String(body.path))) return 'iron'
@@ -58,7 +63,7 @@ function writtenIn(request: Request, body: Readonly<Record<string, unknown>>): D
 const goAgents = /^(Go-http-client\/|go-resty|Swagger-Codegen\/.*\/go$)/
 
 /** Both command lines use generated Go clients, whose headers are the same. */
-export function isGoClient({ headers }: Request): boolean {
+export function isGoClient({ headers }: HttpRequest): boolean {
   const isGo = goAgents.test(headers.get('user-agent') ?? '')
   return isGo && headers.get('accept') === 'application/json'
 }

@@ -1,4 +1,5 @@
 /** ANY /r/:app/*route: a call through an HTTP trigger, answered as Fn 0.3 or IronFunctions did. */
+
 import { Elysia } from 'elysia'
 import type { Clock } from '../../clock.ts'
 import { FndError } from '../../errors.ts'
@@ -6,13 +7,15 @@ import type { AnsweredCall } from '../../exec/active-call.ts'
 import type { Reply } from '../../http/exchange.ts'
 import { goDuration } from '../../http/go-duration.ts'
 import { isHopByHop } from '../../http/headers.ts'
+import type { HttpRequest } from '../../http/server/request.ts'
+import { toWebResponse } from '../../http/server/response.ts'
 import type { App } from '../../store/state/objects.ts'
 import { type Dialect, type RouteHeaders, routeSettings } from '../../store/state/settings.ts'
 import type { FnRoute, FoundRoute, Routes } from '../../store/state/state.ts'
-import { answerCall, type CallPlan, type CallRoute } from '../answer.ts'
+import { answerRouted, type CallPlan, type CallRoute } from '../answer.ts'
 import { answer, planOf, withAddress } from '../gateway.ts'
 import type { InvokeParts } from '../invoke.ts'
-import { decodePath, parseableUrl, pathOf } from '../url.ts'
+import { decodePath, pathOf } from '../url.ts'
 import type { CallHistory } from './call-history.ts'
 import { dialectOf, storedDialect, texts } from './dialect.ts'
 import { cleanPath, wildcardOf } from './route-fields.ts'
@@ -25,9 +28,9 @@ interface Options {
 
 export function v1GatewayApi(parts: InvokeParts, options: Options) {
   const counter = parts.counterOf('any', '/r/:app/*route')
-  const serve = async (request: Request) => {
+  const serve = async (request: HttpRequest) => {
     const call = new RouteCall(options)
-    return call.finish(await answerCall(call, parts, counter, request, ''))
+    return call.finish(await answerRouted(call, parts, counter, request, ''))
   }
   const about = { parse: 'none' as const, detail: { tags: ['API v1'], summary: 'Call a route' } }
   return new Elysia()
@@ -51,8 +54,8 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
     this.#createdMs = options.clock.nowMs()
   }
 
-  plan(parts: InvokeParts, request: Request): CallPlan<FnRoute> {
-    const url = parseableUrl(request.url)
+  plan(parts: InvokeParts, request: HttpRequest): CallPlan<FnRoute> {
+    const { url } = request
     const [, appName = '', path = '/'] = /^\/r\/([^/]*)(.+)?$/.exec(pathOf(url)) ?? []
     const app = parts.routes.appByName(decodePath(appName))
     if (app === undefined) throw new FndError('app-not-found')
@@ -70,7 +73,7 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
   }
 
   answer(call: AnsweredCall, reply: Reply, method: string): Response {
-    const response = answer(call, reply, method)
+    const response = toWebResponse(answer(call, reply, method))
     const { queueMs, startMs } = call.phases(call.answeredMs)
     this.#waitMs = queueMs + startMs
     response.headers.set('Xxx-Fxlb-Wait', goDuration(this.#waitMs))

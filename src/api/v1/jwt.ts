@@ -1,6 +1,8 @@
 /** The JWTs of IronFunctions: signed with a shared key, sent in `Authorization`. */
+
 import { createSecretKey } from 'node:crypto'
 import type Jwt from 'jsonwebtoken'
+import type { HeaderReader } from '../../http/server/request.ts'
 
 /** The library's messages as IronFunctions worded them. */
 const messages: Readonly<Record<string, string>> = {
@@ -10,7 +12,7 @@ const messages: Readonly<Record<string, string>> = {
 }
 
 /** Why the request's token is refused, or undefined when it is valid. */
-export function jwtFault(headers: Headers, key: string): string | undefined {
+export function jwtFault(headers: HeaderReader, key: string): string | undefined {
   const token = headers.get('authorization')?.replace(/^bearer +/i, '')
   if (!token) return 'no token present in request'
   if (token.split('.').length !== 3) return 'token contains an invalid number of segments'

@@ -76,7 +76,9 @@ function requestAt(request: Request, invokeUrl: string, ownUrl?: string): Reques
   }
   const method = headers.get('fn-http-method') ?? 'GET'
   const init: RequestInit = { method, headers: callerHeaders(headers), signal: request.signal }
-  if (method !== 'GET' && method !== 'HEAD') init.body = request.body
+  const isBodiless =
+    (method === 'GET' || method === 'HEAD') && headers.get('content-length') === '0'
+  if (!isBodiless) init.body = request.body
   return new Request(ownUrl ?? headers.get('fn-http-request-url') ?? invokeUrl, init)
 }
 

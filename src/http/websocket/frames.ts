@@ -1,51 +1,56 @@
 /**
- * WebSocket frames (RFC 6455 §5) between fnd, as the client, and a function. No extensions are
- * negotiated on this leg. Pure. The parser of the `ws` package is not available under Bun.
+ * WebSocket frames (RFC 6455 §5), without extensions. Pure. The parser of the `ws` package is not
+ * available under Bun.
  */
+import { isUtf8 } from 'node:buffer'
+
+/** Who sends the frames: those of a client are masked. */
+type Sender = 'client' | 'server'
+
 export const opcodes = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const
 
 export const closeCodes = {
   goingAway: 1001,
-  /** A close frame without a code; never sent as a number. */
-  none: 1005,
-  /** No close frame at all; never sent. */
-  abnormal: 1006,
-  tooLarge: 1009,
+  malformed: 1002,
+  'not-utf8': 1007,
+  'too-large': 1009,
   failed: 1011,
   restart: 1012,
 } as const
 
-export const messageBytesMax = 16 * 1024 * 1024
+const messageBytesMax = 16 * 1024 * 1024
 
 export interface Message {
   readonly opcode: number
   readonly payload: Buffer
 }
 
-export type FrameFault = 'malformed' | 'too-large'
+export type FrameFault = 'malformed' | 'not-utf8' | 'too-large'
 
 const finalBit = 0x80
 const maskBit = 0x80
+const keyBytes = 4
 const shortBytesMax = 125
 
 /**
- * One message as a client's frame, in memory of its own. The masking key is zero: masks protect
- * proxies that might take frames for HTTP, and there is none on this leg.
+ * As a client fnd masks with zeros: masks protect proxies that might take frames for HTTP, and
+ * there is none before a function.
  */
-export function frameOf(opcode: number, payload: Uint8Array): Uint8Array {
-  const { length } = payload
+export function frameHead(opcode: number, length: number, sender: Sender): Buffer {
   const extra = length <= shortBytesMax ? 0 : length <= 0xffff ? 2 : 8
-  const frame = Buffer.alloc(6 + extra + length)
-  frame[0] = finalBit | opcode
-  frame[1] = maskBit | (extra === 0 ? length : extra === 2 ? 126 : 127)
-  if (extra === 2) frame.writeUInt16BE(length, 2)
-  if (extra === 8) frame.writeUInt32BE(length, 6)
-  frame.set(payload, 6 + extra)
-  return frame
+  const head = Buffer.alloc(2 + extra + (sender === 'client' ? keyBytes : 0))
+  head[0] = finalBit | opcode
+  head[1] = (sender === 'client' ? maskBit : 0) | (extra === 0 ? length : extra === 2 ? 126 : 127)
+  if (extra === 2) head.writeUInt16BE(length, 2)
+  if (extra === 8) head.writeUInt32BE(length, 6)
+  return head
 }
 
-export function closePayload(code: number, reason: string): Buffer {
-  if (code === closeCodes.none) return Buffer.alloc(0)
+export function clientFrame(opcode: number, payload: Uint8Array): Uint8Array {
+  return Buffer.concat([frameHead(opcode, payload.length, 'client'), payload])
+}
+
+export function closePayload(code: number, reason = ''): Buffer {
   return Buffer.concat([Uint8Array.of(code >> 8, code & 0xff), Buffer.from(reason)])
 }
 
@@ -78,21 +83,22 @@ class ByteQueue {
 interface FrameHead {
   readonly opcode: number
   readonly isFinal: boolean
-  /** Where the payload begins. */
+  /** Where the masking key, or else the payload, begins. */
   readonly start: number
   readonly length: number
 }
 
 /** Undefined while the head is incomplete. */
-function headOf(bytes: Buffer): FrameHead | 'malformed' | undefined {
-  const [first, second] = bytes
-  if (first === undefined || second === undefined) return undefined
+function headOf(bytes: Buffer, sender: Sender): FrameHead | 'malformed' | undefined {
+  const [first, marked] = bytes
+  if (first === undefined || marked === undefined) return undefined
+  const second = marked & ~maskBit
   // With the reserved bits, so that a frame that sets one has no known opcode.
   const opcode = first & ~finalBit
   const isFinal = first >= finalBit
   const isControl = opcode >= opcodes.close && opcode <= opcodes.pong
   const isValid = isControl ? isFinal && second <= shortBytesMax : opcode <= opcodes.binary
-  if (!isValid || second >= maskBit) return 'malformed'
+  if (!isValid || marked >= maskBit !== (sender === 'client')) return 'malformed'
   if (second <= shortBytesMax) return { opcode, isFinal, start: 2, length: second }
   const start = second === 126 ? 4 : 10
   if (bytes.length < start) return undefined
@@ -100,12 +106,31 @@ function headOf(bytes: Buffer): FrameHead | 'malformed' | undefined {
   return { opcode, isFinal, start, length }
 }
 
-/** Reads a server's frames from pieces of any size, and joins fragments to messages. */
+function unmask(payload: Buffer, key: Buffer): void {
+  for (let at = 0; at < payload.length; at++) payload[at] = (payload[at] ?? 0) ^ (key[at & 3] ?? 0)
+}
+
+function checked(opcode: number, payload: Buffer): Message | FrameFault {
+  if (opcode === opcodes.close && payload.length > 0) {
+    const code = payload.length < 2 ? 0 : payload.readUInt16BE(0)
+    const isDefined = (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014)
+    if (!isDefined && (code < 3000 || code > 4999)) return 'malformed'
+    if (!isUtf8(payload.subarray(2))) return 'not-utf8'
+  }
+  return opcode === opcodes.text && !isUtf8(payload) ? 'not-utf8' : { opcode, payload }
+}
+
+/** Reads frames from pieces of any size, and joins fragments to messages. */
 export class MessageReader {
   readonly #unread = new ByteQueue()
   readonly #fragments = new ByteQueue()
   /** The opcode of the fragmented message under way. */
   #opcode: number | undefined
+  readonly #sender: Sender
+
+  constructor(sender: Sender) {
+    this.#sender = sender
+  }
 
   push(piece: Uint8Array): void {
     this.#unread.push(piece)
@@ -115,19 +140,21 @@ export class MessageReader {
   next(): Message | FrameFault | undefined {
     for (;;) {
       const { bytes } = this.#unread
-      const head = headOf(bytes)
+      const head = headOf(bytes, this.#sender)
       if (typeof head !== 'object') return head
-      const { opcode, isFinal, start, length } = head
+      const { opcode, isFinal, length } = head
+      const start = head.start + (this.#sender === 'client' ? keyBytes : 0)
       if (this.#fragments.bytes.length + length > messageBytesMax) return 'too-large'
       if (bytes.length < start + length) return undefined
       const payload = this.#unread.take(start + length).subarray(start)
-      if (opcode >= opcodes.close) return { opcode, payload }
+      if (start > head.start) unmask(payload, bytes.subarray(head.start, start))
+      if (opcode >= opcodes.close) return checked(opcode, payload)
       const begun = this.#opcode
       if ((opcode === opcodes.continuation) === (begun === undefined)) return 'malformed'
-      if (isFinal && begun === undefined) return { opcode, payload }
+      if (isFinal && begun === undefined) return checked(opcode, payload)
       this.#fragments.push(payload)
       this.#opcode = isFinal ? undefined : (begun ?? opcode)
-      if (isFinal) return { opcode: begun ?? opcode, payload: this.#fragments.take() }
+      if (isFinal) return checked(begun ?? opcode, this.#fragments.take())
     }
   }
 }

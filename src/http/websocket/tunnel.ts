@@ -1,18 +1,16 @@
 /**
- * Joins a caller's WebSocket, which Bun's server terminates, to the frames of a function. Either
- * side is held back while the other does not read.
+ * Joins a caller's WebSocket to the frames of a function, message by message, so that fnd can close
+ * it in good order at any time. Either side is held back while the other does not read.
  */
-import { isUtf8 } from 'node:buffer'
-import type { ServerWebSocket, WebSocketHandler } from 'bun'
 import { free, isExpected } from '../relay.ts'
+import { cancel } from '../server/response.ts'
+import type { Receiver, Transport } from '../server/transport.ts'
 import {
+  clientFrame,
   closeCodes,
   closePayload,
-  type FrameFault,
-  frameOf,
-  type Message,
+  frameHead,
   MessageReader,
-  messageBytesMax,
   opcodes,
 } from './frames.ts'
 
@@ -20,16 +18,22 @@ import {
 const windowBytes = 256 * 1024
 /** How long a function has to end the connection after it was sent a close frame. */
 const closeWaitMs = 1000
+/** A caller that is silent for one period is pinged, and after two it is dropped. */
+const pingEveryMs = 60_000
+const goingAway = closePayload(closeCodes.goingAway)
 
-type Socket = ServerWebSocket<Tunnel>
-
-export class Tunnel {
+export class Tunnel implements Receiver {
   /** Frames for the function. */
   readonly outgoing: ReadableStream<Uint8Array>
+  readonly #fromCaller = new MessageReader('client')
   #sink: ReadableStreamDefaultController<Uint8Array> | undefined
   #incoming: ReadableStreamDefaultReader<Uint8Array> | undefined
-  #socket: Socket | undefined
-  #drained: (() => void) | undefined
+  /** Set while the connection is open. */
+  #caller: Transport | undefined
+  #pinger: Timer | undefined
+  #silentPeriods = 0
+  /** The last ping that is unanswered; earlier ones need no pong (RFC 6455 §5.5.3). */
+  #ping: Buffer | undefined
 
   constructor() {
     this.outgoing = new ReadableStream<Uint8Array>(
@@ -37,10 +41,10 @@ export class Tunnel {
         start: sink => {
           this.#sink = sink
         },
-        pull: () => this.#resume(),
+        pull: () => this.#caller?.resume(),
         cancel: () => {
           this.#sink = undefined
-          this.#resume()
+          this.#caller?.resume()
         },
       },
       new ByteLengthQueuingStrategy({ highWaterMark: windowBytes }),
@@ -48,18 +52,21 @@ export class Tunnel {
   }
 
   /** Relays the function's frames until either side has ended. */
-  async run(frames: ReadableStream<Uint8Array>): Promise<void> {
+  async run(caller: Transport, frames: ReadableStream<Uint8Array>): Promise<void> {
     const incoming = frames.getReader() as ReadableStreamDefaultReader<Uint8Array>
     this.#incoming = incoming
-    const messages = new MessageReader()
+    this.#caller = caller
+    this.#pinger = setInterval(() => this.#checkCaller(), pingEveryMs).unref()
+    const messages = new MessageReader('server')
     try {
       for (let read = await incoming.read(); !read.done; read = await incoming.read()) {
-        if (this.#socket === undefined) continue
+        if (this.#caller === undefined) continue
         messages.push(read.value)
         free(read.value)
-        await this.#deliverAll(messages)
+        this.#deliver(messages)
+        await caller.drained()
       }
-      this.#close(closeCodes.failed, 'the function ended the connection')
+      this.#close(closePayload(closeCodes.failed, 'the function ended the connection'))
     } catch (error) {
       if (!isExpected(error)) throw error
       this.restart()
@@ -68,90 +75,81 @@ export class Tunnel {
 
   /** Tells the caller to connect again. */
   restart(): void {
-    this.#close(closeCodes.restart, 'service restart')
+    this.#close(closePayload(closeCodes.restart, 'service restart'))
   }
 
-  async #deliverAll(messages: MessageReader): Promise<void> {
-    while (this.#socket !== undefined) {
-      const message = messages.next()
+  data(bytes: Buffer): void {
+    this.#silentPeriods = 0
+    this.#fromCaller.push(bytes)
+    while (this.#caller !== undefined) {
+      const message = this.#fromCaller.next()
       if (message === undefined) return
-      if (typeof message === 'string') return this.#refuse(message)
-      this.#deliver(this.#socket, message)
-      while ((this.#socket?.getBufferedAmount() ?? 0) > windowBytes) {
-        await new Promise<void>(resolve => {
-          this.#drained = resolve
-        })
-      }
+      if (typeof message === 'string') this.#close(closePayload(closeCodes[message]), goingAway)
+      else if (message.opcode === opcodes.close) this.#close(message.payload)
+      else if (message.opcode === opcodes.ping) void this.#pong(message.payload)
+      else this.#toFunction(message.opcode, message.payload)
     }
   }
 
-  #deliver(socket: Socket, { opcode, payload }: Message): void {
-    if (opcode === opcodes.binary) socket.sendBinary(payload)
-    else if (opcode === opcodes.ping) socket.ping(payload)
-    else if (opcode === opcodes.pong) socket.pong(payload)
-    else if (opcode === opcodes.close) {
-      const code = payload.length < 2 ? undefined : payload.readUInt16BE(0)
-      this.#close(code, payload.toString('utf8', 2))
-    } else if (isUtf8(payload)) socket.sendText(payload.toString())
-    else this.#refuse('malformed')
+  ended(): void {
+    this.#close(goingAway)
   }
 
-  #refuse(fault: FrameFault): void {
-    if (fault === 'too-large')
-      this.#close(closeCodes.tooLarge, 'the function sent too much at once')
-    else this.#close(closeCodes.failed, 'the function sent a malformed frame')
+  closed(): void {
+    this.#close(goingAway)
   }
 
-  #close(code: number | undefined, reason: string): void {
-    const socket = this.#socket
-    this.#resume()
-    this.closed(code ?? closeCodes.none, reason)
-    socket?.close(code, reason)
+  #deliver(messages: MessageReader): void {
+    while (this.#caller !== undefined) {
+      const message = messages.next()
+      if (message === undefined) return
+      if (message === 'too-large') {
+        this.#close(closePayload(closeCodes[message], 'the function sent too much at once'))
+      } else if (typeof message === 'string') {
+        this.#close(closePayload(closeCodes.failed, 'the function sent a malformed frame'))
+      } else if (message.opcode === opcodes.close) this.#close(message.payload)
+      else this.#toCaller(message.opcode, message.payload)
+    }
   }
 
-  #resume(): void {
-    if (this.#socket?.isPaused === true) this.#socket.resume()
+  async #pong(payload: Buffer): Promise<void> {
+    const isWaiting = this.#ping !== undefined
+    this.#ping = payload
+    if (isWaiting) return
+    const drained = this.#caller?.drained()
+    if (drained !== undefined) await drained
+    this.#toCaller(opcodes.pong, this.#ping)
+    this.#ping = undefined
   }
 
-  // Events of the caller's socket.
-
-  opened(socket: Socket): void {
-    this.#socket = socket
+  get #isHeldBack(): boolean {
+    return (this.#sink?.desiredSize ?? 1) <= 0
   }
 
-  received(opcode: number, payload: Uint8Array): void {
-    this.#sink?.enqueue(frameOf(opcode, payload))
-    if ((this.#sink?.desiredSize ?? 1) <= 0) this.#socket?.pause()
+  #checkCaller(): void {
+    if (!this.#isHeldBack) this.#silentPeriods += 1
+    if (this.#silentPeriods === 2) this.#toCaller(opcodes.ping, new Uint8Array())
+    else if (this.#silentPeriods > 2) this.#caller?.destroy()
   }
 
-  drained(): void {
-    this.#drained?.()
+  #toCaller(opcode: number, payload: Uint8Array): void {
+    this.#caller?.write(frameHead(opcode, payload.length, 'server').toString('latin1'), payload)
   }
 
-  closed(code: number, reason: string): void {
-    if (this.#socket === undefined) return
-    this.#socket = undefined
-    this.drained()
-    const isLost = code === closeCodes.abnormal
-    const payload = isLost ? closePayload(closeCodes.goingAway, '') : closePayload(code, reason)
-    this.received(opcodes.close, payload)
-    // Cancelling a stream that failed rejects with the error that `run` has dealt with.
-    setTimeout(() => this.#incoming?.cancel().catch(() => undefined), closeWaitMs).unref()
+  #toFunction(opcode: number, payload: Uint8Array): void {
+    this.#sink?.enqueue(clientFrame(opcode, payload))
+    if (this.#isHeldBack) this.#caller?.pause()
   }
-}
 
-export const tunnelHandler: WebSocketHandler<Tunnel> = {
-  maxPayloadLength: messageBytesMax,
-  // Bun drops messages beyond this; a tunnel stops sending long before.
-  backpressureLimit: 2 * messageBytesMax,
-  // A silent caller is pinged, and dropped after this many seconds unless it answers.
-  idleTimeout: 120,
-  open: socket => socket.data.opened(socket),
-  message: ({ data }, message) =>
-    typeof message === 'string'
-      ? data.received(opcodes.text, Buffer.from(message))
-      : data.received(opcodes.binary, message),
-  pong: ({ data }, payload) => data.received(opcodes.pong, payload),
-  drain: ({ data }) => data.drained(),
-  close: ({ data }, code, reason) => data.closed(code, reason),
+  #close(forCaller: Buffer, forFunction = forCaller): void {
+    const caller = this.#caller
+    if (caller === undefined) return
+    this.#toCaller(opcodes.close, forCaller)
+    this.#caller = undefined
+    clearInterval(this.#pinger)
+    caller.end()
+    if (caller.drained() !== undefined) setTimeout(() => caller.destroy(), pingEveryMs).unref()
+    this.#toFunction(opcodes.close, forFunction)
+    setTimeout(() => this.#incoming && cancel(this.#incoming), closeWaitMs).unref()
+  }
 }

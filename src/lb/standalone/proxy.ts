@@ -2,17 +2,18 @@
  * Passes a request of `fnd lb` to a server, and its answer back. It uses `node:http`, because
  * `fetch` adds headers and silently repeats a GET whose connection broke, which runs it twice.
  */
+
 import { once } from 'node:events'
 import { Agent, type ClientRequest, request as httpRequest, type IncomingMessage } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import { FndError } from '../../errors.ts'
 import { parseGoDuration } from '../../http/go-duration.ts'
 import { connectionOptions, isHopByHop } from '../../http/headers.ts'
-import { relay } from '../../http/relay.ts'
+import type { HttpRequest } from '../../http/server/request.ts'
 import type { Logger } from '../../log.ts'
 import type { Upstream, Upstreams } from './upstreams.ts'
 
-/** A body up to this size is read whole, which is cheaper and keeps an answer's Content-Length. */
+/** A body up to this size is read whole, which is cheaper. */
 const wholeBytesMax = 1024 * 1024
 const keyCharsMax = 256
 const connectMsMax = 5000
@@ -20,7 +21,7 @@ const connectMsMax = 5000
 const idleMsMax = 4000
 
 export interface Incoming {
-  readonly request: Request
+  readonly request: HttpRequest
   readonly path: string
   readonly query: string
   readonly clientAddress: string
@@ -52,7 +53,7 @@ export class ReverseProxy {
 
   /** Undefined when there was no connection: nothing was sent, so another server may be asked. */
   async #ask(upstream: Upstream, incoming: Incoming): Promise<Response | undefined> {
-    const { method, signal, body, headers } = incoming.request
+    const { method, signal, headers } = incoming.request
     const isShort = Number(headers.get('content-length') ?? Infinity) <= wholeBytesMax
     const path = incoming.path + incoming.query
     const options = { method, path, signal, headers: headersFor(incoming), agent: this.#agent }
@@ -64,9 +65,9 @@ export class ReverseProxy {
         outgoing.on('response', resolve).on('error', reject)
         const send = async () => {
           isSent = true
-          if (body === null) outgoing.end()
-          else if (isShort) outgoing.end(await incoming.request.bytes())
-          else await pipeline(body, outgoing)
+          if (isShort) outgoing.end(await incoming.request.bytes())
+          else if (incoming.request.body === null) outgoing.end()
+          else await pipeline(incoming.request.body, outgoing)
         }
         connected(outgoing).then(send).catch(reject)
       })
@@ -92,12 +93,12 @@ async function connected(outgoing: ClientRequest): Promise<void> {
 }
 
 function headersFor({ request, clientAddress }: Incoming): Record<string, string> {
-  const headers = endToEnd([...request.headers], request.headers.get('connection'))
+  const pairs: [string, string][] = []
+  request.headers.forEach((value, name) => void pairs.push([name, value]))
+  const headers = endToEnd(pairs, request.headers.get('connection'))
   headers.delete('expect')
   headers.append('x-forwarded-for', clientAddress)
-  if (request.body === null) {
-    if (Number(headers.get('content-length')) > 0) throw new FndError('request-body-unexpected')
-  } else if (!headers.has('content-length')) headers.set('transfer-encoding', 'chunked')
+  if (request.headers.has('transfer-encoding')) headers.set('transfer-encoding', 'chunked')
   return Object.fromEntries(headers)
 }
 
@@ -114,7 +115,7 @@ async function responseOf(answer: IncomingMessage, method: string): Promise<Resp
   if (Number(answer.headers['content-length']) <= wholeBytesMax) {
     return new Response(Buffer.concat(await answer.toArray()), init)
   }
-  return new Response(relay(streamOf(answer)), init)
+  return new Response(streamOf(answer), init)
 }
 
 function streamOf(answer: IncomingMessage): ReadableStream<Uint8Array> {
@@ -125,8 +126,7 @@ function streamOf(answer: IncomingMessage): ReadableStream<Uint8Array> {
         throw new FndError('node-lost', { cause })
       })
       if (done) sink.close()
-      // A copy, because `relay` frees each chunk, and Node's may share their memory.
-      else sink.enqueue(new Uint8Array(value))
+      else sink.enqueue(value)
     },
     cancel: () => void answer.destroy(),
   })

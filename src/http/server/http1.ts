@@ -1,0 +1,253 @@
+/** One HTTP/1.x connection of a client. Pipelined requests are served one after the other. */
+import { isExpected } from '../relay.ts'
+import { headEnd } from '../wire.ts'
+import { type Connection, dispatch, type ServerContext, sweepMs } from './connections.ts'
+import { ServerRequest } from './request.ts'
+import { RequestBody } from './request-body.ts'
+import { isHopeless, parseRequestHead, type RequestFault, type Scheme } from './request-head.ts'
+import { cancel, hasNoBody, pump, type RawResponse, refusalOf } from './response.ts'
+import { statusAndDate } from './status-line.ts'
+import type { Receiver, Transport } from './transport.ts'
+
+const nothing: Buffer = Buffer.alloc(0)
+/** Every response begins so, whatever its status will be. */
+const probe = 'HTTP/1.1 '
+/** The time for a head once it has begun, and for the rest of a body that was answered early. */
+const leftoverMsMax = 60_000
+/** How long a response may pause when its client has ended its side, and cannot be probed. */
+const doubtMsMax = 1000
+
+/** How far the response to the current request is. */
+type Phase = 'idle' | 'awaited' | 'probed' | 'chunked' | 'unframed' | 'sent' | 'over'
+
+export class Http1Connection implements Connection, Receiver {
+  readonly #server: ServerContext
+  readonly #transport: Transport
+  readonly #address: string
+  readonly #scheme: Scheme
+  #phase: Phase = 'idle'
+  /** Received and not yet parsed; its first `#scanned` bytes hold no end of a head. */
+  #input = nothing
+  #scanned = 0
+  #request: ServerRequest | undefined
+  /** Set until the last byte of the request's body has arrived. */
+  #body: RequestBody | undefined
+  #upgraded: Receiver | undefined
+  #isHttp10 = false
+  #isKeepAlive = false
+  #hasClientEnded = false
+  #isInDoubt = false
+  #progress = -1
+  #silentMs = 0
+  #leftoverMs = 0
+
+  constructor(server: ServerContext, transport: Transport, address: string, scheme: Scheme) {
+    this.#server = server
+    this.#transport = transport
+    this.#address = address
+    this.#scheme = scheme
+    transport.receiver = this
+    server.connections.add(this)
+  }
+
+  get isBusy(): boolean {
+    return this.#request !== undefined
+  }
+
+  data(bytes: Buffer): void {
+    if (this.#upgraded !== undefined) return this.#upgraded.data(bytes)
+    if (this.#body !== undefined) this.#feed(this.#body, bytes)
+    else this.#input = this.#input.length === 0 ? bytes : Buffer.concat([this.#input, bytes])
+    if (this.#phase === 'idle') this.#readHead()
+    else if (this.#input.length > this.#server.headBytesMax) this.#transport.pause()
+  }
+
+  /**
+   * A client that half-closes and one that has left both send FIN, but only the second resets the
+   * connection when it gets data. So bytes are sent ahead that the response has in any case.
+   */
+  ended(): void {
+    if (this.#upgraded !== undefined) return this.#upgraded.ended()
+    this.#hasClientEnded = true
+    if (this.#phase === 'idle' || this.#body !== undefined) this.#end()
+    else if (this.#phase === 'awaited') {
+      this.#phase = 'probed'
+      this.#transport.write(probe)
+    } else if (this.#phase === 'unframed') this.#isInDoubt = true
+    // The size of the next chunk gets a leading zero.
+    else if (this.#phase === 'chunked') this.#transport.write('0')
+  }
+
+  closed(): void {
+    this.#server.connections.delete(this)
+    this.#abort()
+    this.#upgraded?.closed()
+  }
+
+  destroy(): void {
+    // A reset would take with it what the kernel has not delivered yet.
+    if (this.isBusy || this.#transport.drained() !== undefined) this.#transport.destroy()
+    else this.#end()
+  }
+
+  sweep(): void {
+    if (this.#upgraded !== undefined) return
+    const { progress } = this.#transport
+    this.#silentMs = progress === this.#progress ? this.#silentMs + sweepMs : 0
+    this.#progress = progress
+    const hasLeftover = !this.isBusy && (this.#input.length > 0 || this.#body !== undefined)
+    if (hasLeftover) this.#leftoverMs += sweepMs
+    const { idleMs } = this.#server
+    const isIdle = idleMs > 0 && this.#silentMs >= idleMs && this.#request?.isHeld !== true
+    const isGone =
+      this.#isInDoubt && this.#silentMs >= doubtMsMax && this.#transport.drained() === undefined
+    if (isIdle || isGone || this.#leftoverMs > leftoverMsMax) this.destroy()
+  }
+
+  #readHead(): void {
+    let blank = 0
+    // Old clients send a line end after a body (RFC 9112 §2.2).
+    while (this.#input[blank] === 13 && this.#input[blank + 1] === 10) blank += 2
+    if (blank > 0) this.#input = this.#input.subarray(blank)
+    const input = this.#input
+    const end = headEnd(input, this.#scanned)
+    if ((end === -1 ? input.length : end) > this.#server.headBytesMax) return this.#refuse('size')
+    if (end === -1) return this.#awaitHead()
+    this.#scanned = 0
+    this.#leftoverMs = 0
+    const head = parseRequestHead(input.toString('latin1', 0, end - 2), this.#scheme)
+    if (typeof head === 'string') return this.#refuse(head)
+    this.#isHttp10 = head.isHttp10
+    this.#isKeepAlive = head.isKeepAlive
+    const body = head.framing === 0 ? undefined : new RequestBody(head.framing, this.#transport)
+    const request = new ServerRequest(head, this.#address, body)
+    this.#request = request
+    this.#phase = 'awaited'
+    this.#input = end === input.length ? nothing : input.subarray(end)
+    if (body !== undefined) {
+      const waits = !head.isHttp10 && head.headers.get('expect')?.toLowerCase() === '100-continue'
+      if (waits) this.#transport.write('HTTP/1.1 100 Continue\r\n\r\n')
+      this.#feed(body, this.#input)
+    }
+    if (this.#hasClientEnded) this.ended()
+    if (this.#request === request) dispatch(this.#server, request, this.#send)
+  }
+
+  #awaitHead(): void {
+    const input = this.#input
+    if (input.length > 0 && isHopeless(input.toString('latin1', this.#scanned))) {
+      return this.#refuse('syntax')
+    }
+    this.#scanned = Math.max(0, input.length - 3)
+    if (this.#hasClientEnded) this.#end()
+    else this.#transport.resume()
+  }
+
+  #feed(body: RequestBody, bytes: Buffer): void {
+    const rest = body.feed(bytes)
+    this.#body = typeof rest === 'string' ? body : undefined
+    this.#input = typeof rest === 'string' ? nothing : rest
+    if (rest !== 'bad') return
+    if (this.#phase === 'awaited') this.#refuse('chunk')
+    else this.#end()
+  }
+
+  /** Where the next request would begin is unknown, so the connection ends. */
+  #refuse(fault: RequestFault): void {
+    const response = refusalOf(fault)
+    this.#isKeepAlive = false
+    const head = this.#headOf(response, `Content-Length: ${response.length}\r\n`)
+    this.#transport.write(head, response.body as Uint8Array)
+    this.#end()
+  }
+
+  readonly #send = (response: RawResponse): void => {
+    const request = this.#request
+    const { status, body, length, upgrade } = response
+    if (upgrade !== undefined) return this.#upgrade(response, upgrade)
+    if (request === undefined) return cancel(body)
+    if (hasNoBody(status) || request.method === 'HEAD') {
+      cancel(body)
+      const isTold = length !== undefined && !hasNoBody(status)
+      this.#transport.write(this.#headOf(response, isTold ? `Content-Length: ${length}\r\n` : ''))
+    } else if (body instanceof Uint8Array) {
+      this.#transport.write(this.#headOf(response, `Content-Length: ${body.length}\r\n`), body)
+    } else return void this.#stream(response, body, request.signal)
+    this.#sent()
+  }
+
+  #headOf({ status, lines }: RawResponse, framing: string): string {
+    if (this.#server.isStopping) this.#isKeepAlive = false
+    const kept = this.#isHttp10 ? 'Connection: keep-alive\r\n\r\n' : '\r\n'
+    const last = this.#isKeepAlive ? kept : 'Connection: close\r\n\r\n'
+    const head = statusAndDate(status, Date.now()) + lines + framing + last
+    return this.#phase === 'probed' ? head.slice(probe.length) : head
+  }
+
+  async #stream(response: RawResponse, body: ReadableStream<Uint8Array>, signal: AbortSignal) {
+    const transport = this.#transport
+    const { length } = response
+    const isChunked = length === undefined && !this.#isHttp10
+    const isUntilClose = length === undefined && this.#isHttp10
+    if (isUntilClose) this.#isKeepAlive = false
+    const framing = isChunked ? 'Transfer-Encoding: chunked\r\n' : `Content-Length: ${length}\r\n`
+    const head = this.#headOf(response, isUntilClose ? '' : framing)
+    this.#phase = isChunked ? 'chunked' : 'unframed'
+    transport.write(head)
+    const isWhole = await pump(body, response, signal, piece => {
+      if (isChunked) transport.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n')
+      else transport.write('', piece)
+      return transport.drained()
+    }).catch(error => {
+      if (!isExpected(error)) this.#server.onError(error)
+    })
+    // Without framing, only a reset tells the client that something is missing.
+    if (isWhole !== true) return isUntilClose ? transport.destroy() : this.#end()
+    if (isChunked) transport.write('0\r\n\r\n')
+    this.#sent()
+  }
+
+  #sent(): void {
+    if (this.#request === undefined) return
+    this.#phase = 'sent'
+    this.#isInDoubt = false
+    this.#body?.drop()
+    const drained = this.#transport.drained()
+    if (drained !== undefined) return void drained.then(() => this.#sent())
+    this.#request = undefined
+    this.#phase = 'idle'
+    if (!this.#isKeepAlive) this.#end()
+    else if (this.#input.length === 0) this.#awaitHead()
+    // A long pipeline of quick requests must not keep other connections waiting.
+    else setImmediate(() => this.#phase === 'idle' && this.#readHead())
+  }
+
+  #upgrade(response: RawResponse, upgrade: NonNullable<RawResponse['upgrade']>): void {
+    if (this.#phase !== 'awaited' || this.#body !== undefined) {
+      this.#end()
+      return upgrade(this.#transport).closed()
+    }
+    this.#request = undefined
+    this.#phase = 'over'
+    this.#transport.write(`${statusAndDate(101, Date.now())}${response.lines}\r\n`)
+    this.#transport.resume()
+    this.#upgraded = upgrade(this.#transport)
+    if (this.#input.length > 0) this.#upgraded.data(this.#input)
+    this.#input = nothing
+  }
+
+  #end(): void {
+    this.#abort()
+    this.#transport.end()
+  }
+
+  #abort(): void {
+    const request = this.#request
+    this.#phase = 'over'
+    this.#request = undefined
+    this.#input = nothing
+    this.#body?.drop()
+    this.#body = undefined
+    request?.abort()
+  }
+}

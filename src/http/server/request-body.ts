@@ -1,0 +1,115 @@
+/** The body of a request while it arrives. A stream is made only for those who ask for one. */
+import { ChunkedDecoder } from '../wire.ts'
+import type { Transport } from './transport.ts'
+
+/** Unread bytes at which the client is held back. */
+const windowBytes = 256 * 1024
+/** What a piece costs besides its bytes, so that tiny pieces fill the window too. */
+const pieceOverhead = 256
+const nothing = Buffer.alloc(0)
+
+type Flow = Pick<Transport, 'pause' | 'resume'>
+
+export class RequestBody {
+  readonly #flow: Flow
+  readonly #decoder: ChunkedDecoder | undefined
+  #left: number
+  #pieces: Uint8Array[] = []
+  #unreadBytes = 0
+  #state: 'arriving' | 'complete' | 'dropped' = 'arriving'
+  #wake: (() => void) | undefined
+  #stream: ReadableStream<Uint8Array> | undefined
+
+  /** A body of infinite length is ended by `complete`. */
+  constructor(framing: number | 'chunked', flow: Flow) {
+    this.#flow = flow
+    this.#decoder = framing === 'chunked' ? new ChunkedDecoder() : undefined
+    this.#left = framing === 'chunked' ? 0 : framing
+  }
+
+  /** Takes over `bytes`, which a reader may free. At the end, returns a copy of what follows. */
+  feed(bytes: Buffer): Buffer | 'more' | 'bad' {
+    const decoder = this.#decoder
+    let own = Math.min(this.#left, bytes.length)
+    this.#left -= own
+    const step =
+      decoder?.feed(bytes, piece => {
+        bytes.set(piece, own)
+        own += piece.length
+      }) ?? (this.#left === 0 ? 'end' : 'more')
+    if (own > 0) this.#add(own === bytes.length ? bytes : bytes.subarray(0, own))
+    if (step !== 'end') return step
+    this.complete()
+    const rest = decoder?.rest ?? bytes.length - own
+    return rest === 0 ? nothing : Buffer.from(bytes.subarray(-rest))
+  }
+
+  complete(): void {
+    this.#settle('complete')
+  }
+
+  /** Fails the reader of an incomplete body, and discards whatever is still to come. */
+  drop(): void {
+    this.#settle('dropped')
+  }
+
+  /** The body, if it has arrived in one piece that nobody has read. */
+  get whole(): Uint8Array | undefined {
+    const isWhole = this.#state === 'complete' && this.#pieces.length === 1
+    return isWhole && this.#stream === undefined ? this.#pieces[0] : undefined
+  }
+
+  async bytes(): Promise<Uint8Array> {
+    const { whole } = this
+    if (whole !== undefined) return whole
+    const sink = new Bun.ArrayBufferSink()
+    for (let piece = await this.#next(); piece; piece = await this.#next()) sink.write(piece)
+    return new Uint8Array(sink.end())
+  }
+
+  get stream(): ReadableStream<Uint8Array> {
+    this.#stream ??= new ReadableStream<Uint8Array>(
+      {
+        pull: async sink => {
+          const piece = await this.#next()
+          if (piece === undefined) sink.close()
+          else sink.enqueue(piece)
+        },
+        cancel: () => this.drop(),
+      },
+      { highWaterMark: 0 },
+    )
+    return this.#stream
+  }
+
+  #add(piece: Uint8Array): void {
+    if (this.#state !== 'arriving') return
+    // A few bytes between long chunk extensions must not keep all of them in memory.
+    const isSparse = this.#decoder !== undefined && piece.length * 2 < piece.buffer.byteLength
+    this.#pieces.push(isSparse ? new Uint8Array(piece) : piece)
+    this.#unreadBytes += piece.length + pieceOverhead
+    if (this.#unreadBytes > windowBytes) this.#flow.pause()
+    this.#wake?.()
+  }
+
+  #settle(state: 'complete' | 'dropped'): void {
+    if (this.#state !== 'arriving') return
+    this.#state = state
+    if (state === 'dropped') this.#pieces = []
+    this.#flow.resume()
+    this.#wake?.()
+  }
+
+  async #next(): Promise<Uint8Array | undefined> {
+    while (this.#pieces.length === 0 && this.#state === 'arriving') {
+      await new Promise<void>(resolve => {
+        this.#wake = resolve
+        this.#flow.resume()
+      })
+    }
+    if (this.#state === 'dropped') throw new DOMException('The request broke off', 'AbortError')
+    const piece = this.#pieces.shift()
+    if (piece !== undefined) this.#unreadBytes -= piece.length + pieceOverhead
+    return piece
+  }
+}

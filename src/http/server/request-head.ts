@@ -1,0 +1,156 @@
+/**
+ * Parses the head of a request (RFC 9112). Pure. Whatever a proxy in front could frame differently
+ * is refused: bare line feeds, folded lines, two lengths, a length beside a transfer coding.
+ */
+import { connectionOptions } from '../headers.ts'
+import { withoutBlanks } from '../wire.ts'
+
+export type Scheme = 'http' | 'https'
+
+export interface RequestHead {
+  readonly method: string
+  /** Absolute and normalised, with `localhost` for a host that no URL can have. */
+  readonly url: string
+  readonly headers: RequestHeaders
+  readonly framing: number | 'chunked'
+  readonly isHttp10: boolean
+  readonly isKeepAlive: boolean
+}
+
+export const requestFaults = {
+  syntax: [400, 'This is not HTTP/1.1'],
+  target: [400, 'The request target must be a path or a URL'],
+  header: [400, 'A header line is malformed'],
+  host: [400, 'Host must be given once'],
+  length: [400, 'Content-Length must be one number, and excludes Transfer-Encoding'],
+  chunk: [400, 'The chunked body is malformed'],
+  size: [431, ''],
+  method: [501, 'The method is unknown; methods are in capitals'],
+  coding: [501, 'Only the transfer coding chunked is known'],
+  version: [505, 'fnd speaks HTTP/1.1'],
+} as const
+
+export type RequestFault = keyof typeof requestFaults
+
+/** Fields by their lower-case names. A list, because `Headers` costs a hot call microseconds. */
+export class RequestHeaders {
+  readonly #names: string[] = []
+  readonly #values: string[] = []
+
+  get(name: string): string | null {
+    const at = this.#names.indexOf(name.toLowerCase())
+    return at === -1 ? null : (this.#values[at] ?? null)
+  }
+
+  has(name: string): boolean {
+    return this.#names.includes(name.toLowerCase())
+  }
+
+  forEach(visit: (value: string, name: string) => void): void {
+    for (let at = 0; at < this.#names.length; at++) {
+      visit(this.#values[at] ?? '', this.#names[at] ?? '')
+    }
+  }
+
+  append(name: string, value: string): void {
+    const at = this.#names.indexOf(name)
+    if (at === -1) {
+      this.#names.push(name)
+      this.#values.push(value)
+    } else this.#values[at] += (name === 'cookie' ? '; ' : ', ') + value
+  }
+
+  delete(name: string): void {
+    const at = this.#names.indexOf(name)
+    if (at === -1) return
+    this.#names.splice(at, 1)
+    this.#values.splice(at, 1)
+  }
+}
+
+/** The methods that the servers of Bun and Node take; they hang up on all others. */
+const methods = new Set(
+  `ACL BIND CHECKOUT CONNECT COPY DELETE GET HEAD LINK LOCK M-SEARCH MERGE MKACTIVITY MKCALENDAR
+  MKCOL MOVE NOTIFY OPTIONS PATCH POST PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT SEARCH
+  SOURCE SUBSCRIBE TRACE UNBIND UNLINK UNLOCK UNSUBSCRIBE`.split(/\s+/),
+)
+const headersMax = 198
+const requestLine = /[\w!#$%&'*+.^`|~-]+ [!-~\x80-\xff]+ HTTP\/\d\.\d\r\n/y
+const headerLine = /[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*\r\n/y
+const versionLength = ' HTTP/1.1\r\n'.length
+
+/** `text` is Latin-1, with the end of each line, and without the final empty one. */
+export function parseRequestHead(text: string, scheme: Scheme): RequestHead | RequestFault {
+  requestLine.lastIndex = 0
+  if (!requestLine.test(text)) return 'syntax'
+  const lineEnd = requestLine.lastIndex
+  if (text[lineEnd - 5] !== '1') return 'version'
+  const isHttp10 = text[lineEnd - 3] === '0'
+  const method = text.slice(0, text.indexOf(' '))
+  if (!methods.has(method)) return 'method'
+  const headers = parseHeaders(text, lineEnd)
+  if (typeof headers === 'string') return headers
+  const host = headers.get('host')
+  if (host === null && !isHttp10) return 'host'
+  const url = urlOf(scheme, host ?? '', text.slice(method.length + 1, lineEnd - versionLength))
+  if (url === undefined) return 'target'
+  const framing = framingOf(headers, isHttp10)
+  if (typeof framing === 'string' && framing !== 'chunked') return framing
+  const options = connectionOptions(headers.get('connection'))
+  const isKeepAlive = !options.includes('close') && (!isHttp10 || options.includes('keep-alive'))
+  return { method, url, headers, framing, isHttp10, isKeepAlive }
+}
+
+/** Whether an unfinished head can no longer become one, as a TLS handshake cannot. */
+export function isHopeless(text: string): boolean {
+  return /[^\t\r\n -~\x80-\xff]|[^\r]\n/.test(text)
+}
+
+function parseHeaders(text: string, from: number): RequestHeaders | RequestFault {
+  const headers = new RequestHeaders()
+  for (let at = from, count = 0; at < text.length; at = headerLine.lastIndex, count++) {
+    if (count === headersMax) return 'size'
+    headerLine.lastIndex = at
+    if (!headerLine.test(text)) return 'header'
+    const colon = text.indexOf(':', at)
+    const name = text.slice(at, colon).toLowerCase()
+    const value = withoutBlanks(text, colon + 1, headerLine.lastIndex - 2)
+    if (name === 'host' && headers.has(name)) return 'host'
+    if (name !== 'content-length' || headers.get(name) !== value) headers.append(name, value)
+  }
+  return headers
+}
+
+function framingOf(headers: RequestHeaders, isHttp10: boolean): number | 'chunked' | RequestFault {
+  const length = headers.get('content-length')
+  const coding = headers.get('transfer-encoding')
+  if (length !== null) return coding === null && /^\d{1,15}$/.test(length) ? +length : 'length'
+  if (coding === null) return 0
+  if (isHttp10) return 'syntax'
+  return coding.toLowerCase() === 'chunked' ? 'chunked' : 'coding'
+}
+
+/** Characters that a URL escapes or rewrites, and segments that may be `.` or `..`. */
+const unusualTarget = /[^\w!$%&()*+,./:;=?@[\]~-]|\/\.|\/%2[eE]/
+
+function urlOf(scheme: Scheme, host: string, target: string): string | undefined {
+  if (target[0] !== '/') {
+    // The host of an absolute target replaces the header's (RFC 9112 §3.2.2).
+    const [, own, rest] = /^https?:\/\/([^/?#]*)\/?(.*)$/i.exec(target) ?? []
+    return own === undefined ? undefined : urlOf(scheme, own, `/${rest}`)
+  }
+  const origin = originOf(scheme, host)
+  if (!unusualTarget.test(target)) return origin + target
+  const escaped = (byte: string) => `%${byte.charCodeAt(0).toString(16).toUpperCase()}`
+  return URL.parse(origin + target.replace(/[\x80-\xff]/g, escaped))?.href
+}
+
+let lastOrigin = { scheme: '', host: '', origin: '' }
+
+function originOf(scheme: Scheme, host: string): string {
+  if (lastOrigin.host !== host || lastOrigin.scheme !== scheme) {
+    const url = /^[\w.:[\]~-]+$/.test(host) ? URL.parse(`${scheme}://${host}`) : null
+    lastOrigin = { scheme, host, origin: url?.origin ?? `${scheme}://localhost` }
+  }
+  return lastOrigin.origin
+}

@@ -1,0 +1,88 @@
+/** A request as calls see it, and its form as the web's `Request` for the router. */
+import type { RequestBody } from './request-body.ts'
+import type { RequestHead, RequestHeaders } from './request-head.ts'
+
+export type HeaderReader = Pick<RequestHeaders, 'get' | 'has' | 'forEach'>
+
+/** What `ServerRequest` and the web's `Request` have in common. */
+export interface HttpRequest {
+  readonly method: string
+  readonly url: string
+  readonly headers: HeaderReader
+  readonly body: ReadableStream<Uint8Array> | null
+  readonly signal: AbortSignal
+  bytes(): Promise<Uint8Array>
+}
+
+const originals = new WeakMap<HttpRequest, ServerRequest>()
+
+export class ServerRequest implements HttpRequest {
+  readonly method: string
+  readonly url: string
+  readonly headers: RequestHeaders
+  /** The client's IP address. */
+  readonly address: string
+  /** Suspends the idle timeout of its connection. */
+  isHeld = false
+  readonly #body: RequestBody | undefined
+  #leaving: AbortController | undefined
+
+  constructor(head: RequestHead, address: string, body?: RequestBody) {
+    this.method = head.method
+    this.url = head.url
+    this.headers = head.headers
+    this.address = address
+    this.#body = body
+  }
+
+  get body(): ReadableStream<Uint8Array> | null {
+    return this.#body?.stream ?? null
+  }
+
+  bytes(): Promise<Uint8Array> {
+    return this.#body?.bytes() ?? Promise.resolve(new Uint8Array())
+  }
+
+  /** Fires when the client leaves before it has its whole answer. */
+  get signal(): AbortSignal {
+    this.#leaving ??= new AbortController()
+    return this.#leaving.signal
+  }
+
+  abort(): void {
+    this.#leaving ??= new AbortController()
+    this.#leaving.abort()
+  }
+
+  toWeb(): Request {
+    const { method, signal } = this
+    const headers = new Headers()
+    this.headers.forEach((value, name) => void headers.append(name, value))
+    const body = (this.#body?.whole ?? this.body) as Bun.BodyInit | null
+    const request = new Request(this.url, { method, headers, signal, body })
+    // Elysia misses the path behind `https://` and a host of one or two characters.
+    const url = this.url.replace(/^https:\/\/[^/]{1,2}(?=\/)/, '$&:443')
+    if (url !== this.url) Object.defineProperty(request, 'url', { value: url })
+    originals.set(request, this)
+    return request
+  }
+}
+
+function originalOf(request: HttpRequest): ServerRequest | undefined {
+  return request instanceof ServerRequest ? request : originals.get(request)
+}
+
+/** The same object for a request before and behind the router. */
+export function asReceived(request: HttpRequest): HttpRequest {
+  return originalOf(request) ?? request
+}
+
+export function clientAddress(request: HttpRequest): string {
+  return originalOf(request)?.address ?? ''
+}
+
+/** Suspends the idle timeout of the request's connection, at most until its answer is sent. */
+export function holdConnection(request: HttpRequest, isHeld = true): void {
+  const original = originalOf(request)
+  if (original !== undefined) original.isHeld = isHeld
+}

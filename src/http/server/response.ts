@@ -1,0 +1,124 @@
+/** A response as the server sends it, and its conversion from and to the web's `Response`. */
+import { isHopByHop } from '../headers.ts'
+import { free } from '../relay.ts'
+import type { ServerRequest } from './request.ts'
+import { type RequestFault, requestFaults } from './request-head.ts'
+import type { Receiver, Transport } from './transport.ts'
+
+export interface RawResponse {
+  readonly status: number
+  /** Valid header lines in Latin-1, each ended by `\r\n`; none for framing, and no `Date`. */
+  readonly lines: string
+  readonly body: Uint8Array | ReadableStream<Uint8Array>
+  /** The length of a stream, if known; for HEAD, of the body that is left out. */
+  readonly length: number | undefined
+  /** The pieces of the stream own their memory, which is freed when they are sent. */
+  readonly ownsPieces?: boolean
+  /** Takes over the connection after a 101. */
+  readonly upgrade?: (transport: Transport) => Receiver
+}
+
+export type AnyResponse = RawResponse | Response
+export type Handler = (request: ServerRequest) => AnyResponse | Promise<AnyResponse>
+
+export const noBytes = new Uint8Array()
+
+export function hasNoBody(status: number): boolean {
+  return status < 200 || status === 204 || status === 304
+}
+
+export function pairsOf(lines: string): [string, string][] {
+  return Array.from(lines.matchAll(/([^:]+): (.*)\r\n/g), ([, name = '', text = '']) => [
+    name,
+    text,
+  ])
+}
+
+export function refusalOf(fault: RequestFault): RawResponse {
+  const [status, message] = requestFaults[fault]
+  if (message === '') return { status, lines: '', body: noBytes, length: 0 }
+  const body = Buffer.from(JSON.stringify({ message }))
+  return { status, lines: 'content-type: application/json\r\n', body, length: body.length }
+}
+
+const originals = new WeakMap<Response, RawResponse>()
+
+export function toWebResponse(raw: AnyResponse): Response {
+  if (raw instanceof Response) return raw
+  const { status, lines, body } = raw
+  const init = { status, headers: pairsOf(lines) }
+  const response = new Response(body === noBytes ? null : (body as Bun.BodyInit), init)
+  originals.set(response, raw)
+  return response
+}
+
+export async function toRawResponse(response: AnyResponse): Promise<RawResponse> {
+  if (!(response instanceof Response)) return response
+  const { status, headers } = response
+  let lines = ''
+  headers.forEach((value, name) => {
+    if (name === 'content-length' || name === 'date' || isHopByHop(name)) return
+    lines += `${name}: ${value}\r\n`
+  })
+  const original = originals.get(response)
+  if (original !== undefined) return { ...original, lines }
+  const body = response.body === null ? noBytes : await wholeIfReady(response.body)
+  const known = headers.get('content-length') ?? ('length' in body ? body.length : undefined)
+  return { status, lines, body, length: known === undefined ? undefined : Number(known) }
+}
+
+const readyBytesMax = 16 * 1024 * 1024
+
+/** A `Response` hides whether it holds text or a stream; text is there without any IO. */
+async function wholeIfReady(body: ReadableStream<Uint8Array>): Promise<RawResponse['body']> {
+  const reader = body.getReader()
+  const late = new Promise<undefined>(resolve => setImmediate(resolve, undefined))
+  const ready: Uint8Array[] = []
+  let next = reader.read()
+  for (let bytes = 0; bytes < readyBytesMax; next = reader.read()) {
+    const part = await Promise.race([next, late])
+    if (part === undefined) break
+    if (part.done) return Buffer.concat(ready)
+    ready.push(part.value)
+    bytes += part.value.length
+  }
+  // A failure shows when this read is awaited, not as an unhandled rejection.
+  next.catch(() => undefined)
+  const asked = [next]
+  return new ReadableStream<Uint8Array>({
+    start: sink => sink.enqueue(Buffer.concat(ready.splice(0))),
+    pull: async sink => {
+      const part = await (asked.pop() ?? reader.read())
+      if (part.done) sink.close()
+      else sink.enqueue(part.value)
+    },
+    cancel: reason => reader.cancel(reason),
+  })
+}
+
+/** Ends a body that nobody will get, and so nobody needs to hear that it had failed. */
+export function cancel(body: Uint8Array | { cancel(): Promise<void> }): void {
+  if ('cancel' in body) body.cancel().catch(() => undefined)
+}
+
+/** Sends a streamed body at the pace of `send`. False when it was cut short or overran. */
+export async function pump(
+  body: ReadableStream<Uint8Array>,
+  { length, ownsPieces }: RawResponse,
+  signal: AbortSignal,
+  send: (piece: Uint8Array) => Promise<void> | undefined,
+): Promise<boolean> {
+  const reader = body.getReader()
+  signal.addEventListener('abort', () => cancel(reader))
+  let bytes = 0
+  while (!signal.aborted) {
+    const { done, value } = await reader.read()
+    if (done) return !signal.aborted && bytes === (length ?? bytes)
+    bytes += value.length
+    if (bytes > (length ?? bytes)) break
+    if (value.length > 0) await send(value)
+    if (ownsPieces === true && !signal.aborted) free(value)
+  }
+  cancel(reader)
+  return false
+}

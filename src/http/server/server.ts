@@ -1,0 +1,57 @@
+/** The HTTP server for clients. docs/decisions/0008-http-server.md says why it is not Bun's. */
+import { type ServeOptions, type ServerContext, sweepMs } from './connections.ts'
+import { Http1Connection } from './http1.ts'
+import type { PortOptions } from './layered-port.ts'
+import { TcpTransport } from './transport.ts'
+
+export type ServerOptions = ServeOptions & PortOptions
+
+export interface HttpServer {
+  readonly port: number
+  /**
+   * Closes the port, and resolves when no request is under way. Open connections are served once
+   * more, because a request may be on its way; forced, they are ended at once.
+   */
+  stop(isForced?: boolean): Promise<void>
+}
+
+const stopPollMs = 50
+
+/** Rejects when the address cannot be had. */
+export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
+  const server: ServerContext = { ...options, connections: new Set(), isStopping: false }
+  const { connections } = server
+  const listener =
+    options.tls === undefined && options.isProxy === undefined
+      ? openPlainPort(server, options)
+      : await (await import('./layered-port.ts')).openLayeredPort(server, options)
+  const sweep = setInterval(() => {
+    for (const connection of connections) connection.sweep()
+    if (server.isStopping && connections.size === 0) clearInterval(sweep)
+  }, sweepMs).unref()
+  return {
+    port: listener.port,
+    async stop(isForced = false) {
+      if (!server.isStopping) listener.stop()
+      server.isStopping = true
+      for (const connection of connections) {
+        if (isForced) connection.destroy()
+        else connection.goAway?.()
+      }
+      if (isForced || connections.size === 0) return
+      do await Bun.sleep(stopPollMs)
+      while (connections.values().some(connection => connection.isBusy))
+    },
+  }
+}
+
+function openPlainPort(server: ServerContext, { hostname, port }: PortOptions) {
+  const socket = TcpTransport.handlers((transport, address) => {
+    new Http1Connection(server, transport, address.replace(/^::ffff:/, ''), 'http')
+  })
+  socket.error = (failed, error) => {
+    server.onError(error)
+    failed.terminate()
+  }
+  return Bun.listen({ hostname, port, exclusive: true, allowHalfOpen: true, socket })
+}

@@ -1,0 +1,137 @@
+/** A client's connection as bytes, with backpressure both ways; and that for plain TCP. */
+import type { Socket, SocketHandler } from 'bun'
+
+export interface Receiver {
+  /** The receiver owns the bytes. */
+  data(bytes: Buffer): void
+  /** The client sends no more. It may still be reading. */
+  ended(): void
+  closed(): void
+}
+
+export interface Transport {
+  receiver: Receiver | undefined
+  /** Grows whenever the client sends or takes bytes. */
+  readonly progress: number
+  /** Text is Latin-1. `body` must stay as it is until `drained`. */
+  write(before: string, body?: Uint8Array, after?: string): void
+  /** Undefined when nothing is unsent; otherwise resolves then, or at the close. */
+  drained(): Promise<void> | undefined
+  pause(): void
+  resume(): void
+  /**
+   * Sends what is unsent and closes. Input is discarded for a while, because closing with unread
+   * bytes would reset the connection before the client has its answer (RFC 9112 §9.6).
+   */
+  end(): void
+  destroy(): void
+}
+
+export const lingerMs = 5000
+/** Short responses are put together here: each would otherwise leave a buffer to the collector. */
+const scratch = Buffer.alloc(32 * 1024)
+
+export class TcpTransport implements Transport {
+  receiver: Receiver | undefined
+  progress = 0
+  readonly #socket: Socket<TcpTransport>
+  readonly #unsent: Uint8Array[] = []
+  #drained: PromiseWithResolvers<void> | undefined
+  #state: 'open' | 'ending' | 'lingering' | 'closed' = 'open'
+  #hasClientEnded = false
+  #isPaused = false
+  #linger: Timer | undefined
+
+  static handlers(
+    accept: (transport: Transport, address: string) => void,
+  ): SocketHandler<TcpTransport> {
+    return {
+      open: socket => {
+        socket.data = new TcpTransport(socket)
+        accept(socket.data, socket.remoteAddress ?? '')
+      },
+      data: ({ data: own }, bytes) => {
+        own.progress += 1
+        if (own.#state === 'open') own.receiver?.data(bytes)
+      },
+      end: ({ data: own }) => {
+        own.#hasClientEnded = true
+        if (own.#state === 'open') own.receiver?.ended()
+        else if (own.#state === 'lingering') own.#socket.close()
+      },
+      drain: ({ data: own }) => own.#flush(),
+      close: ({ data: own }) => own.#closed(),
+    }
+  }
+
+  private constructor(socket: Socket<TcpTransport>) {
+    this.#socket = socket
+  }
+
+  write(before: string, body?: Uint8Array, after = ''): void {
+    if (this.#state !== 'open') return
+    const length = before.length + (body?.length ?? 0) + after.length
+    if (length > scratch.length || this.#unsent.length > 0) {
+      if (before !== '') this.#unsent.push(Buffer.from(before, 'latin1'))
+      if (body !== undefined && body.length > 0) this.#unsent.push(body)
+      if (after !== '') this.#unsent.push(Buffer.from(after, 'latin1'))
+      return this.#flush()
+    }
+    scratch.write(before, 0, 'latin1')
+    if (body !== undefined) scratch.set(body, before.length)
+    if (after !== '') scratch.write(after, length - after.length, 'latin1')
+    this.progress += 1
+    const sent = Math.max(0, this.#socket.write(scratch, 0, length))
+    if (sent < length) this.#unsent.push(Buffer.from(scratch.subarray(sent, length)))
+  }
+
+  drained(): Promise<void> | undefined {
+    if (this.#unsent.length === 0 || this.#state === 'closed') return undefined
+    this.#drained ??= Promise.withResolvers()
+    return this.#drained.promise
+  }
+
+  pause(): void {
+    if (!this.#isPaused) this.#socket.pause()
+    this.#isPaused = true
+  }
+
+  resume(): void {
+    if (this.#isPaused) this.#socket.resume()
+    this.#isPaused = false
+  }
+
+  end(): void {
+    if (this.#state !== 'open') return
+    this.#state = 'ending'
+    this.resume()
+    this.#flush()
+  }
+
+  destroy(): void {
+    this.#socket.terminate()
+  }
+
+  #flush(): void {
+    for (let bytes = this.#unsent.shift(); bytes !== undefined; bytes = this.#unsent.shift()) {
+      const sent = Math.max(0, this.#socket.write(bytes))
+      if (sent > 0) this.progress += 1
+      if (sent < bytes.length) return void this.#unsent.unshift(bytes.subarray(sent))
+    }
+    this.#drained?.resolve()
+    this.#drained = undefined
+    if (this.#state !== 'ending') return
+    if (this.#hasClientEnded) return this.#socket.close()
+    this.#state = 'lingering'
+    this.#linger = setTimeout(() => this.#socket.close(), lingerMs).unref()
+    this.#socket.shutdown()
+  }
+
+  #closed(): void {
+    this.#state = 'closed'
+    this.#unsent.length = 0
+    clearTimeout(this.#linger)
+    this.#drained?.resolve()
+    this.receiver?.closed()
+  }
+}
