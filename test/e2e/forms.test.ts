@@ -161,16 +161,19 @@ test.each([
   expect(JSON.parse(await textAt(url + path))).toEqual(answer)
 })
 
-test('a script brings what is included, and its shell reaps orphans', async () => {
+test('a script brings what is included, and its orphans are reaped', async () => {
   const files = {
-    'tool/run': '#!/bin/sh\npython3 lib/serve.py\nexit\n',
+    'tool/run': '#!/bin/sh\nexec python3 lib/serve.py\n',
     'tool/lib/serve.py': `import os, http.server as h
-os.system('(true &)')
+os.system('(true &); (true &)')
 os.chdir('/proc')
 h.HTTPServer(('127.0.0.1', 8000), h.SimpleHTTPRequestHandler).serve_forever()`,
   }
   const url = await deployFiles(fnd, files, '--exec', 'tool/run', '--include', 'tool/lib')
-  await until(async () => (await textAt(url)).match(/href="\d+\/"/g)?.length === 2, 'two processes')
+  await until(
+    async () => (await textAt(url)).match(/href="\d+\/"/g)?.length === 2,
+    'only the init and the program',
+  )
   const outside = deployFiles(fnd, {}, '--exec', 'tool/run', '--include', '.')
   await expect(outside).rejects.toThrow("outside of the program's directory")
 })

@@ -8,10 +8,10 @@ import { pack } from 'tar-stream'
 import type { DockerConfig } from '../../config-docker.ts'
 import { assert } from '../../errors.ts'
 import type { FnSpec } from '../driver.ts'
+import { pauseProgram } from '../pause-program.ts'
 import { isOperational } from './container.ts'
 import { labelsOf } from './container-spec.ts'
 import { DockerRefusal, type Engine } from './engine.ts'
-import { pauseProgram } from './pause-program.ts'
 
 export interface Network {
   /** Docker's NetworkMode. */

@@ -51,6 +51,8 @@ export interface CellSpec {
   readonly hasStdin: boolean
   /** Whether it may listen on ports, which are not to be those of others. */
   readonly mayListen?: boolean
+  /** Whether another process must reap its orphans. */
+  readonly needsInit?: boolean
 }
 
 /** How long draining a dead process's output may delay its release. */
@@ -73,6 +75,7 @@ export class Cell {
   readonly #descriptors = new Set<number>()
   #binds: BindWatch | undefined
   #stdinFd: number
+  #initPid: number | undefined
   #memoryBytesMax: number | undefined
   #isOverMemory = false
 
@@ -143,7 +146,7 @@ export class Cell {
       }
       const cgroupFds = this.#cgroup?.openJoinFds() ?? []
       opened.push(...cgroupFds)
-      const pid = sandbox.spawn({
+      const { pid, initPid } = sandbox.spawn({
         ...spec,
         env: { ...spec.env, FN_LISTENER: this.listener },
         stdinFd: stdin.readFd,
@@ -154,6 +157,7 @@ export class Cell {
         limits,
         uid: this.#uid,
       })
+      this.#initPid = initPid
       const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
       if (watchFd !== undefined) this.#binds = new BindWatch(watchFd)
       const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
@@ -290,7 +294,17 @@ export class Cell {
     }
   }
 
+  /** The init is gone only when all other processes of its namespace are. */
+  async #endInit(pid: number): Promise<void> {
+    const { reaper } = this.#host
+    const ended = reaper.wait(pid)
+    process.kill(pid, 'SIGKILL')
+    await reaper.checkSoon(pid)
+    await ended
+  }
+
   async #release(): Promise<void> {
+    if (this.#initPid !== undefined) await this.#endInit(this.#initPid)
     this.#killRest()
     await settledWithin(this.child.drained, drainMsMax)
     await this.child.abandonOutput()

@@ -324,6 +324,7 @@ export class ProcessDriver implements Driver {
       network: spec.network,
       memoryBytesMax: spec.memoryMb * mib,
       hasStdin: false,
+      needsInit: true,
       mayListen: spec.network === 'host',
     }
     return this.#startCell(program, cgroup)

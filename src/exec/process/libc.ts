@@ -2,9 +2,9 @@
  * System calls that no JavaScript API offers: namespaces, mounts, limits of a child before it runs.
  *
  * A child is described as a script: a list of system calls that runs between clone and exec, in
- * the child. The script is plain numbers in shared memory, run by forty lines of C that Bun's
- * embedded TinyCC compiles at first use, without headers or libraries. Nothing of this process is
- * changed and changed back: a thread of JavaScriptCore that stood in a half-built namespace, even
+ * the child. The script is plain numbers in shared memory, run by fifty lines of C that Bun's
+ * embedded TinyCC compiles at first use, without headers or libraries. No JavaScript runs
+ * in a changed process: a thread of JavaScriptCore that stood in a half-built namespace, even
  * for microseconds, could not create the threads its collector needs, and would abort.
  *
  * Everything here runs on the main thread: PR_SET_PDEATHSIG fires when the thread that cloned ends.
@@ -67,6 +67,8 @@ const numbers = {
     sched_setattr: 314,
     sched_getattr: 315,
     seccomp: 317,
+    memfd_create: 319,
+    execveat: 322,
   },
   arm64: {
     write: 64,
@@ -110,6 +112,8 @@ const numbers = {
     sched_setattr: 274,
     sched_getattr: 275,
     seccomp: 277,
+    memfd_create: 279,
+    execveat: 281,
   },
 } as const
 
@@ -184,6 +188,15 @@ long launch(void *script, long count, long flags, long sigprocmask_number) {
   call(sigprocmask_number, 2, (long)&old, 0, 8, 0, 0);
   return pid;
 }
+
+/* Only a parent can put a child into a pid namespace. Meanwhile this thread cannot create threads,
+   so it returns to its own before any JavaScript runs. */
+long launch_in(void *script, long count, long flags, long mask, long setns, long fd, long own_fd) {
+  long pid = call(setns, fd, 0, 0, 0, 0, 0);
+  if (pid < 0) return pid;
+  pid = launch(script, count, flags, mask);
+  return call(setns, own_fd, 0, 0, 0, 0, 0) < 0 ? 0 : pid;
+}
 `
 
 function libcName(): string {
@@ -224,6 +237,7 @@ function load() {
     symbols: {
       setup: { args: [FFIType.ptr, FFIType.ptr, FFIType.ptr], returns: FFIType.void },
       call: { args: [long, long, long, long, long, long, long], returns: long },
+      launch_in: { args: [FFIType.ptr, long, long, long, long, long, long], returns: long },
       launch: { args: [FFIType.ptr, long, long, long], returns: long },
     },
   })
@@ -339,12 +353,21 @@ export class Script {
    * Clones, runs the script in the child and returns its pid and the results of the calls. Throws
    * `SyscallError` when the clone, or a call that must not fail, failed: then no child is left.
    */
-  launch(cloneFlags: number): { readonly pid: number; readonly results: readonly number[] } {
+  launch(
+    cloneFlags: number,
+    pidNamespace?: { readonly fd: number; readonly ownFd: number },
+  ): { readonly pid: number; readonly results: readonly number[] } {
     assert(Bun.isMainThread, 'children are cloned by the main thread')
     const words = BigInt64Array.from(this.#words.map(BigInt))
     const { symbols, numbers } = native()
     const count = this.#names.length
-    const pid = Number(symbols.launch(ptr(words), count, cloneFlags, numbers.rt_sigprocmask))
+    const args = [ptr(words), count, cloneFlags, numbers.rt_sigprocmask] as const
+    const pid = Number(
+      pidNamespace === undefined
+        ? symbols.launch(...args)
+        : symbols.launch_in(...args, numbers.setns, pidNamespace.fd, pidNamespace.ownFd),
+    )
+    assert(pid !== 0, 'the main thread is back in its pid namespace')
     if (pid < 0) throw new SyscallError('clone', pid)
     const results = this.#names.map((_, i) => Number(words[i * opWords + 7] ?? 0n))
     const failed = results.findIndex((r, i) => r < 0 && this.#words[i * opWords + 7] === 1)

@@ -75,7 +75,7 @@ export function mainThread(pid: number): ThreadReading {
   return { isRunnable: fields[0] === 'R', cpuMs: msOf(fields.slice(11, 13)) }
 }
 
-/** CPU time of all processes in the pid namespace whose first process is `pid`. */
+/** CPU time of all processes in the pid namespace of `pid`. */
 export function namespaceCpuMs(pid: number): number {
   const proc = `/proc/${pid}/root/proc`
   return pidsIn(proc).reduce((sum, each) => sum + usedCpuMs(proc, each), 0)
@@ -86,7 +86,7 @@ export function processCpuMs(pid: number): number {
   return usedCpuMs('/proc', pid)
 }
 
-/** Resident bytes of all processes in the pid namespace whose first process is `pid`. */
+/** Resident bytes of all processes in the pid namespace of `pid`. */
 export function namespaceBytes(pid: number): number {
   const proc = `/proc/${pid}/root/proc`
   return pidsIn(proc).reduce((sum, each) => sum + residentBytes(proc, each), 0)

@@ -9,9 +9,11 @@
  *
  * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` tries it for real.
  */
+
 import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { addBindWatch } from './binds.ts'
+import { launchWithInit, type Spawned } from './init.ts'
 import { reap, Script, SyscallError, syscall } from './libc.ts'
 import { addSeccomp } from './seccomp.ts'
 
@@ -100,6 +102,7 @@ export interface ChildSpec {
   readonly bindsFd: number
   /** Used by level `namespaces` only. */
   readonly uid: number
+  readonly needsInit?: boolean
   readonly network: 'host' | 'none'
   /** A directory of the host that is to be /fn. */
   readonly fnDir: string | undefined
@@ -111,8 +114,8 @@ export interface Sandbox {
   /** Where fnd's executable and the worker script are, as a child sees them. */
   readonly fndPath: string
   readonly workerPath: string
-  /** The pid of a child that is past exec. Throws `SyscallError`. */
-  spawn(child: ChildSpec): number
+  /** Returns when the child is past exec. Throws `SyscallError`. */
+  spawn(child: ChildSpec): Spawned
   /** Makes a directory of the host the /fn of a child that is running without one. */
   attach(pid: number, fnDir: string): void
   close(): void
@@ -152,11 +155,11 @@ class PlainSandbox implements Sandbox {
     this.workerPath = options.workerPath
   }
 
-  spawn(child: ChildSpec): number {
+  spawn(child: ChildSpec): Spawned {
     const script = new Script().must('setsid')
     for (const fd of child.cgroupFds) script.must('write', fd, '0', 1)
     addLimits(script, child, 'process')
-    return addExec(script, child).launch(0).pid
+    return addExec(script, child).launch(0)
   }
 
   attach(): void {
@@ -184,7 +187,7 @@ class NamespaceSandbox implements Sandbox {
     }
   }
 
-  spawn(child: ChildSpec): number {
+  spawn(child: ChildSpec): Spawned {
     const script = new Script().must('setsid')
     for (const fd of child.cgroupFds) script.must('write', fd, '0', 1)
     const fnFd = child.fnDir === undefined ? -1 : openTree(child.fnDir)
@@ -200,7 +203,10 @@ class NamespaceSandbox implements Sandbox {
         .must('setresuid', child.uid, child.uid, child.uid)
         .must('mkdirat', here, '/tmp/iofs', 0o700)
       const net = child.network === 'none' ? cloneNewNet : 0
-      return addExec(script, child).launch(cloneNewPid | cloneNewIpc | cloneNewUts | net).pid
+      const flags = cloneNewIpc | cloneNewUts | net
+      addExec(script, child)
+      if (child.needsInit === true) return launchWithInit(script, flags, this.#templateFd)
+      return script.launch(flags | cloneNewPid)
     } finally {
       if (fnFd >= 0) closeSync(fnFd)
     }

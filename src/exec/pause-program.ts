@@ -1,5 +1,5 @@
 /**
- * The smallest program that does nothing: it holds a network namespace until it is killed. An ELF
+ * The smallest program that does nothing: it holds a namespace until it is killed. An ELF
  * header, one program header and a few instructions, so that no image has to be fetched for it
  * (elf(5); the bytes of the instructions are those of the processors' manuals). Pure.
  */

@@ -1,0 +1,70 @@
+/**
+ * Pid 1 for the namespace of a program, which cannot be relied on to reap orphans. The init only
+ * sleeps, with SIGCHLD ignored: the kernel then reaps for it. It stays root, out of the program's
+ * reach, and the program stays fnd's own child, so that fnd learns how it ended.
+ */
+import { closeSync, openSync, writeSync } from 'node:fs'
+import { constants } from 'node:os'
+import { pauseProgram } from '../pause-program.ts'
+import { mustSyscall, reap, Script, SyscallError } from './libc.ts'
+
+export interface Spawned {
+  readonly pid: number
+  /** A second child, to be killed and reaped after the first. Its end ends the namespace. */
+  readonly initPid?: number
+}
+
+const cloneNewPid = 0x2000_0000
+const parentDeathSignal = 1
+const closeOnExec = { memory: 1, range: 4 }
+const emptyPath = 0x1000
+const ignore = BigUint64Array.of(1n, 0n, 0n, 0n)
+
+/**
+ * Runs `program` as the second process of a new pid namespace. Where the host refuses an init, as
+ * with `vm.memfd_noexec`, the program is pid 1 itself. Throws `SyscallError`.
+ */
+export function launchWithInit(program: Script, cloneFlags: number, rootFd: number): Spawned {
+  using fds = new DisposableStack()
+  const namespaceOf = (pid: number | 'self') =>
+    fds.adopt(openSync(`/proc/${pid}/ns/pid`, 'r'), closeSync)
+  const ownFd = namespaceOf('self')
+  let initPid: number
+  try {
+    // Changes nothing, and shows that the way back is open.
+    mustSyscall('setns', ownFd, cloneNewPid)
+    initPid = startInit(cloneFlags, rootFd)
+  } catch (cause) {
+    if (!(cause instanceof SyscallError)) throw cause
+    const { EPERM, EACCES } = constants.errno
+    if (cause.errno !== EPERM && cause.errno !== EACCES) throw cause
+    return program.launch(cloneFlags | cloneNewPid)
+  }
+  try {
+    return { pid: program.launch(cloneFlags, { fd: namespaceOf(initPid), ownFd }).pid, initPid }
+  } catch (cause) {
+    process.kill(initPid, 'SIGKILL')
+    reap(initPid, true)
+    throw cause
+  }
+}
+
+/** In the instances' root and without the host's network where asked, as /proc/1 shows both. */
+function startInit(cloneFlags: number, rootFd: number): number {
+  const fd = mustSyscall('memfd_create', 'init', closeOnExec.memory)
+  try {
+    writeSync(fd, pauseProgram(process.arch === 'arm64' ? 'arm64' : 'x64'))
+    const script = new Script()
+    const argv = BigUint64Array.of(BigInt(script.addressOf('fnd-init')), 0n)
+    return script
+      .must('setsid')
+      .must('setns', rootFd, 0)
+      .must('prctl', parentDeathSignal, constants.signals.SIGKILL, 0, 0, 0)
+      .must('rt_sigaction', constants.signals.SIGCHLD, ignore, 0, 8)
+      .must('close_range', 0, 0xffff_ffff, closeOnExec.range)
+      .must('execveat', fd, '', argv, new BigUint64Array(1), emptyPath)
+      .launch(cloneFlags | cloneNewPid).pid
+  } finally {
+    closeSync(fd)
+  }
+}
