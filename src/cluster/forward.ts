@@ -7,8 +7,9 @@
  */
 import { FndError } from '../errors.ts'
 import type { NodeId } from '../raft/types.ts'
+import type { Outcome } from '../store/state/applied.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
-import type { Command, ObjectCommand, Outcome } from '../store/state/commands.ts'
+import type { Command, ObjectCommand } from '../store/state/commands.ts'
 import { decodeJson } from './link/frames.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 

@@ -9,7 +9,7 @@ import type { CommittedEntry, LogStore, StateMachine } from '../raft/ports.ts'
 import type { ConfState } from '../raft/types.ts'
 import type { QueueResult } from './queue/commands.ts'
 import type { QueueDb } from './queue/db.ts'
-import type { Outcome } from './state/commands.ts'
+import type { Outcome } from './state/applied.ts'
 
 /** The state, as `StateDb`: it leads, since it knows the configuration. */
 export interface LeadingMachine extends StateMachine {

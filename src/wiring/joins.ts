@@ -9,7 +9,7 @@ import { FndError } from '../errors.ts'
 import type { Logger } from '../log.ts'
 import type { Store } from '../store/replica.ts'
 import type { SecretBox } from '../store/secrets.ts'
-import type { Outcome } from '../store/state/commands.ts'
+import type { Outcome } from '../store/state/applied.ts'
 import type { Node } from '../store/state/objects.ts'
 
 export function makeJoins(parts: {

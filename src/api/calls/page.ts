@@ -1,6 +1,6 @@
 /** Pages of calls: the cursor is a place in an index of the queue. */
 import { FndError } from '../../errors.ts'
-import type { Page } from '../../store/state/state.ts'
+import type { Page } from '../../store/state/rows.ts'
 import { pageFrom } from '../objects/page.ts'
 
 export function placeFrom(query: Parameters<typeof pageFrom>[0]): Page {

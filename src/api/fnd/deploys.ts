@@ -1,7 +1,8 @@
 /** A function with its app and its address, made or changed as needed, in one change of the log. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
-import type { ObjectCommand, Outcome } from '../../store/state/commands.ts'
+import type { Outcome } from '../../store/state/applied.ts'
+import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'

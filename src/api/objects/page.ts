@@ -1,6 +1,6 @@
 /** Fn's paging: a cursor is the last name of the page before, as unpadded base64url. */
 import { FndError } from '../../errors.ts'
-import type { Page } from '../../store/state/state.ts'
+import type { Page } from '../../store/state/rows.ts'
 import { queryOf } from '../url.ts'
 
 const limitDefault = 30

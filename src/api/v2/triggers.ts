@@ -2,7 +2,8 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../errors.ts'
 import type { TriggerPatch } from '../../store/state/commands.ts'
 import type { Trigger } from '../../store/state/objects.ts'
-import type { Page, State } from '../../store/state/state.ts'
+import type { Page } from '../../store/state/rows.ts'
+import type { State } from '../../store/state/state.ts'
 import {
   type AdminParts,
   adminGuard,

@@ -1,6 +1,7 @@
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
-import type { Command, Outcome } from '../../store/state/commands.ts'
+import type { Outcome } from '../../store/state/applied.ts'
+import type { Command } from '../../store/state/commands.ts'
 import type { Node } from '../../store/state/objects.ts'
 
 /** The fields of its row that a node sets itself. */

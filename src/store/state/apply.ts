@@ -3,7 +3,8 @@
  * holds the same rows and gives the same outcomes.
  */
 import { assert } from '../../errors.ts'
-import type { Applied, Change, Command, ObjectCommand } from './commands.ts'
+import type { Applied, Change } from './applied.ts'
+import type { Command, ObjectCommand } from './commands.ts'
 import { done } from './kind.ts'
 import { deployFn, isDeploy } from './kinds/versions.ts'
 import { ruleOf } from './kinds.ts'

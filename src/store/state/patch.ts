@@ -2,8 +2,9 @@
  * What apps, functions and triggers share: their common fields, and how a patch is merged. An
  * absent field keeps its value, and `updatedMs` moves to `atMs` only when something changed.
  */
+
+import type { Applied } from './applied.ts'
 import * as is from './checks.ts'
-import type { Applied } from './commands.ts'
 import type { Annotations, App, Config, Fn, Trigger } from './objects.ts'
 import { sortedMap } from './rows.ts'
 

@@ -1,6 +1,6 @@
 import { assert } from '../../errors.ts'
 import { Addresses, type FoundTrigger } from './addresses.ts'
-import type { Change } from './commands.ts'
+import type { Change } from './applied.ts'
 import { appFrom } from './kinds/apps.ts'
 import { fnFrom } from './kinds/fns.ts'
 import { triggerFrom } from './kinds/triggers.ts'

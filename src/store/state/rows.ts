@@ -1,5 +1,11 @@
 /** Reading rows of SQLite. Maps are stored as JSON text, keys sorted. */
-import type { Page } from './state.ts'
+
+/** A page of a list: names ascending as UTF-8 bytes, `name > after`. */
+export interface Page {
+  /** The last name of the page before; `''` for the first page. */
+  readonly after: string
+  readonly limit: number
+}
 
 export type SqlValue = string | number | null | Uint8Array
 export type Row = Readonly<Record<string, SqlValue>>

@@ -1,13 +1,7 @@
-import type { Command, Outcome } from './commands.ts'
+import type { Outcome } from './applied.ts'
+import type { Command } from './commands.ts'
 import type { Queries } from './kinds.ts'
 import type { App, Fn, Trigger } from './objects.ts'
-
-/** A page of a list: names ascending as UTF-8 bytes, `name > after`. */
-export interface Page {
-  /** The last name of the page before; `''` for the first page. */
-  readonly after: string
-  readonly limit: number
-}
 
 /** Reads of the replicated state: synchronous and local. */
 export interface Reads extends Queries {

@@ -1,7 +1,8 @@
 /** Random commands against a second, dumber implementation, and against themselves. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import type { Change, Command, ObjectCommand, Outcome } from '../../../src/store/state/commands.ts'
+import type { Change, Outcome } from '../../../src/store/state/applied.ts'
+import type { Command, ObjectCommand } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
 import type { App, Fn, Node, RegistryLogin, Trigger } from '../../../src/store/state/objects.ts'

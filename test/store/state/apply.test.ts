@@ -1,12 +1,13 @@
 import { describe, expect, test } from 'bun:test'
 import { StartError } from '../../../src/errors.ts'
+import type { Change, Outcome } from '../../../src/store/state/applied.ts'
 import {
   commandVersion,
   decodeCommand,
   encodeCommand,
   versionNeeded,
 } from '../../../src/store/state/codec.ts'
-import type { Change, Command, Outcome } from '../../../src/store/state/commands.ts'
+import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { type Queries, queriesOf } from '../../../src/store/state/kinds.ts'
 import { aFn, anApp, aTrigger, entryOf } from '../sample.ts'

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'bun:test'
-import type { Change, Command } from '../../../src/store/state/commands.ts'
+import type { Change } from '../../../src/store/state/applied.ts'
+import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { type RouteChange, RouteTable } from '../../../src/store/state/routes.ts'
 import { aFn, anApp, aTrigger, entryOf } from '../sample.ts'

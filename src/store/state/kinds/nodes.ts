@@ -3,8 +3,8 @@
  * configuration says whether it is a member.
  */
 
+import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
-import type { Applied } from '../commands.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import type { Node, NodeState } from '../objects.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'

@@ -1,7 +1,7 @@
 /** The logins with which apps pull images. */
 
+import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
-import type { Applied } from '../commands.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import type { RegistryLogin } from '../objects.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'

@@ -1,7 +1,7 @@
 /** Environment variables that cannot be read back. Commands and rows hold them sealed. */
 
+import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
-import type { Applied } from '../commands.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Rows, type Tx, text } from '../rows.ts'
 import { findApp } from './apps.ts'

@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../../errors.ts'
+import type { Applied, Change } from '../applied.ts'
 import * as is from '../checks.ts'
-import type { Applied, Change } from '../commands.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import type { Annotations, Trigger } from '../objects.ts'
 import {
@@ -12,8 +12,17 @@ import {
   unchanged,
   updateShape,
 } from '../patch.ts'
-import { map, number, pageOf, type Row, type Rows, sortedMap, type Tx, text } from '../rows.ts'
-import type { Page } from '../state.ts'
+import {
+  map,
+  number,
+  type Page,
+  pageOf,
+  type Row,
+  type Rows,
+  sortedMap,
+  type Tx,
+  text,
+} from '../rows.ts'
 import { findApp } from './apps.ts'
 import { findFn } from './fns.ts'
 

@@ -4,8 +4,8 @@
  */
 
 import { assert } from '../../../errors.ts'
+import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
-import type { Applied } from '../commands.ts'
 import { conflict, type Rules } from '../kind.ts'
 import type { Fn } from '../objects.ts'
 import { hasTooManyAnnotations, type Update } from '../patch.ts'
