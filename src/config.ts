@@ -90,7 +90,7 @@ export type ConfigResult =
 
 const mib = 1024 * 1024
 
-/** What Bun's server enforces unless it is told otherwise. */
+/** As in the servers of Node and Bun. */
 export const requestHeaderBytesDefault = 16 * 1024
 
 /** `host:port`, `:port`, `port` or `[v6]:port`. */
