@@ -4,20 +4,12 @@
  */
 
 import { randomBytes, timingSafeEqual } from 'node:crypto'
-import {
-  closeSync,
-  fsyncSync,
-  linkSync,
-  openSync,
-  readFileSync,
-  unlinkSync,
-  writeSync,
-} from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Config, isLoopback } from '../config.ts'
 import { FndError, StartError } from '../errors.ts'
 import type { HttpRequest } from '../http/server/request.ts'
-import { writeWhole } from '../store/fsync.ts'
+import { createOnce, writeWhole } from '../store/fsync.ts'
 
 export const tokenFile = 'admin.token'
 const tokenLengthMin = 16
@@ -39,33 +31,15 @@ function readToken(path: string): string | undefined {
   return text
 }
 
-/**
- * The token of this data directory, made when there is none. It appears under its name only once
- * it is whole and on disk, so a crash leaves a token or nothing.
- */
+/** The token of this data directory, made when there is none. */
 export function ensureAdminToken(dataDir: string): string {
   const path = join(dataDir, tokenFile)
   const existing = readToken(path)
   if (existing !== undefined) return existing
   const token = randomBytes(32).toString('base64url')
-  const draft = `${path}.${randomBytes(6).toString('hex')}`
-  const file = openSync(draft, 'wx', 0o600)
-  writeSync(file, `${token}\n`)
-  fsyncSync(file)
-  closeSync(file)
-  try {
-    linkSync(draft, path)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
-    // Another process was first: its token counts.
-    return readToken(path) ?? token
-  } finally {
-    unlinkSync(draft)
-  }
-  const directory = openSync(dataDir, 'r')
-  fsyncSync(directory)
-  closeSync(directory)
-  return token
+  createOnce(path, `${token}\n`)
+  // Another process may have been first.
+  return readToken(path) ?? token
 }
 
 /** Takes over the token of a cluster that this node joined: all its nodes share one. */

@@ -1,4 +1,13 @@
-import { closeSync, constants, fsyncSync, mkdirSync, openSync } from 'node:fs'
+import {
+  closeSync,
+  constants,
+  fsyncSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { type FileHandle, open, rename } from 'node:fs/promises'
 import { dirname } from 'node:path'
 
@@ -56,4 +65,21 @@ export async function writeWhole(path: string, text: string | Uint8Array): Promi
     await handle.close()
   }
   await rename(draft, path)
+}
+
+/** Creates a private file unless it exists. A crash leaves the whole file or none. */
+export function createOnce(path: string, text: string): void {
+  const draft = `${path}.${crypto.randomUUID()}`
+  const fd = openSync(draft, 'wx', 0o600)
+  try {
+    writeFileSync(fd, text)
+    fsyncSync(fd)
+    linkSync(draft, path)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+  } finally {
+    closeSync(fd)
+    unlinkSync(draft)
+  }
+  fsyncDirSync(dirname(path))
 }

@@ -3,18 +3,12 @@
  * of the state without that file opens nothing. What a secret belongs to is authenticated with it,
  * so that a sealed secret that is moved to another app does not open.
  */
+
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
-import {
-  closeSync,
-  fsyncSync,
-  linkSync,
-  openSync,
-  readFileSync,
-  unlinkSync,
-  writeSync,
-} from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../errors.ts'
+import { createOnce } from './fsync.ts'
 
 const keyBytes = 32
 const nonceBytes = 12
@@ -75,12 +69,12 @@ export class SecretBox {
 
   /** The bytes of the file, for a node that joins. Makes the key if there is none yet. */
   shared(): Uint8Array {
-    ensureKey(join(this.#dataDir, 'secrets.key'), this.#dataDir)
+    ensureKey(join(this.#dataDir, 'secrets.key'))
     return readFileSync(join(this.#dataDir, 'secrets.key'))
   }
 
   #mustKeys(): Keys {
-    this.#keys ??= keysFrom(ensureKey(join(this.#dataDir, 'secrets.key'), this.#dataDir))
+    this.#keys ??= keysFrom(ensureKey(join(this.#dataDir, 'secrets.key')))
     return this.#keys
   }
 }
@@ -92,26 +86,11 @@ function keysFrom(key: Uint8Array): Keys {
 }
 
 /** Reads or makes the key. Durable before anything is sealed with it. */
-function ensureKey(path: string, dir: string): Uint8Array {
+function ensureKey(path: string): Uint8Array {
   const existing = readKey(path)
   if (existing !== undefined) return existing
-  const draft = `${path}.${randomBytes(6).toString('hex')}`
-  const fd = openSync(draft, 'wx', 0o600)
-  try {
-    writeSync(fd, `${randomBytes(keyBytes).toString('base64')}\n`)
-    fsyncSync(fd)
-  } finally {
-    closeSync(fd)
-  }
-  try {
-    linkSync(draft, path)
-  } finally {
-    unlinkSync(draft)
-  }
-  const directory = openSync(dir, 'r')
-  fsyncSync(directory)
-  closeSync(directory)
-  return ensureKey(path, dir)
+  createOnce(path, `${randomBytes(keyBytes).toString('base64')}\n`)
+  return readKey(path) as Uint8Array
 }
 
 function readKey(path: string): Uint8Array | undefined {
