@@ -1,4 +1,4 @@
-/** HTTP/2 through `node:http2`. Heads pass the parser of HTTP/1.1, which functions are called in. */
+/** HTTP/2 through `node:http2`. Heads pass the same parser as those of HTTP/1.1. */
 import {
   constants,
   createServer,

@@ -16,7 +16,7 @@ const handshakeMsMax = 60_000
 
 export class TlsTerminator {
   readonly #protocols: string[]
-  /** By name, `*.example.com` included; `''` is for clients that ask for none, or an unknown one. */
+  /** By name, `*.example.com` included; `''` is the default. */
   #contexts = new Map<string, SecureContext>()
 
   constructor(certificates: readonly ServedCertificate[], hasHttp2: boolean) {

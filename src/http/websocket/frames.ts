@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer'
 
-/** Who sends the frames: those of a client are masked. */
+/** The frames of a client are masked. */
 type Sender = 'client' | 'server'
 
 export const opcodes = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const
