@@ -205,6 +205,20 @@ describe.each<[string, Partial<ServerOptions>]>([
     await until(() => seen.isCancelled, 'the end of the answer', 4000)
   })
 
+  test.each([ask('GET /'), ask('POST /', 'content-length: 2\r\n', 'hi')])(
+    'a pipeline is read no faster than it is served: %#',
+    async request => {
+      const { socket } = await open('', { handle: each => Bun.sleep(1).then(() => echo(each)) })
+      const megabyte = Buffer.from(kept(request).repeat(1e6 / kept(request).length))
+      let sentMb = 0
+      const send = () => ++sentMb < 30 && socket.write(megabyte, send)
+      send()
+      await Bun.sleep(1000)
+      expect(sentMb).toBeLessThan(16)
+      socket.destroy()
+    },
+  )
+
   test('a silent connection is closed after the idle time', async () => {
     expect(await exchange('GET / HT', { idleMs: 500 })).toBe('')
   })

@@ -59,7 +59,7 @@ export class Http1Connection implements Connection, Receiver {
     if (this.#body !== undefined) this.#feed(this.#body, bytes)
     else this.#input = this.#input.length === 0 ? bytes : Buffer.concat([this.#input, bytes])
     if (this.#phase === 'idle') this.#readHead()
-    else if (this.#input.length > this.#server.headBytesMax) this.#transport.pause()
+    else this.#holdPipeline()
   }
 
   /**
@@ -129,8 +129,13 @@ export class Http1Connection implements Connection, Receiver {
       if (waits) this.#transport.write('HTTP/1.1 100 Continue\r\n\r\n')
       this.#feed(body, this.#input)
     }
+    this.#holdPipeline()
     if (this.#hasClientEnded) this.ended()
     if (this.#request === request) dispatch(this.#server, request, this.#send)
+  }
+
+  #holdPipeline(): void {
+    if (this.#input.length > this.#server.headBytesMax) this.#transport.pause()
   }
 
   #awaitHead(): void {

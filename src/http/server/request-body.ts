@@ -27,7 +27,7 @@ export class RequestBody {
     this.#left = framing === 'chunked' ? 0 : framing
   }
 
-  /** Takes over `bytes`, which a reader may free. At the end, returns a copy of what follows. */
+  /** Takes over `bytes`, which a reader may free. At the end, returns what follows. */
   feed(bytes: Buffer): Buffer | 'more' | 'bad' {
     const decoder = this.#decoder
     let own = Math.min(this.#left, bytes.length)
@@ -37,11 +37,14 @@ export class RequestBody {
         bytes.set(piece, own)
         own += piece.length
       }) ?? (this.#left === 0 ? 'end' : 'more')
-    if (own > 0) this.#add(own === bytes.length ? bytes : bytes.subarray(0, own))
-    if (step !== 'end') return step
-    this.complete()
     const rest = decoder?.rest ?? bytes.length - own
-    return rest === 0 ? nothing : Buffer.from(bytes.subarray(-rest))
+    const piece = own === bytes.length ? bytes : bytes.subarray(0, own)
+    // The body is copied, not what follows it: that may be thousands of further requests.
+    if (own > 0) this.#add(rest === 0 ? piece : new Uint8Array(piece))
+    if (step !== 'end') return step
+    // While further requests wait, it is for the connection to ask for more.
+    this.#settle('complete', rest === 0)
+    return rest === 0 ? nothing : bytes.subarray(-rest)
   }
 
   complete(): void {
@@ -92,11 +95,11 @@ export class RequestBody {
     this.#wake?.()
   }
 
-  #settle(state: 'complete' | 'dropped'): void {
+  #settle(state: 'complete' | 'dropped', resumes = true): void {
     if (this.#state !== 'arriving') return
     this.#state = state
     if (state === 'dropped') this.#pieces = []
-    this.#flow.resume()
+    if (resumes) this.#flow.resume()
     this.#wake?.()
   }
 
