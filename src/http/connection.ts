@@ -255,14 +255,18 @@ export class Connection {
     this.#left = typeof framing === 'number' ? framing : 0
     this.#decoder = framing === 'chunked' ? new ChunkedDecoder() : null
     this.#isUntilClose = framing === 'until-close'
+    let own: unknown
     const stream = new ReadableStream<Uint8Array>(
       {
         start: controller => {
+          own = controller
           this.#reply = controller
         },
         pull: () => this.#resume(),
-        // The reader went away: the function's remaining answer is of no use to anybody.
-        cancel: () => this.abort('aborted'),
+        cancel: () => {
+          // Once the reply has arrived whole, the connection may carry somebody else's call.
+          if (this.#reply === own) this.abort('aborted')
+        },
       },
       new ByteLengthQueuingStrategy({ highWaterMark: streamWindowBytes }),
     )

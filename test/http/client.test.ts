@@ -275,3 +275,15 @@ describe('an abort', () => {
     expect(await faultOf(reply)).toBe('aborted')
   })
 })
+
+test('to cancel a reply that has ended leaves the next exchange alone', async () => {
+  const { connections } = rawServer(['HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n', 'hi'])
+  const client = clientFor()
+  const first = send(client)
+  const { body } = await first.reply
+  while (first.ends.length === 0) await Bun.sleep(5)
+  const second = send(client)
+  if (body instanceof ReadableStream) await body.cancel()
+  expect(await textOf(await second.reply)).toBe('hi')
+  expect(connections()).toBe(1)
+})
