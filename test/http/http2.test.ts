@@ -68,3 +68,21 @@ test('a client that does not read holds the answer back, and ends it by leaving'
   stream.destroy()
   await until(() => seen.isCancelled)
 })
+
+test('a client that waits for 100 Continue gets it', async () => {
+  const stream = await open(echo, { ':method': 'POST', expect: '100-continue' })
+  stream.on('continue', () => stream.end('hi'))
+  expect(await received(stream)).toContain('"hi"')
+}, 5000)
+
+test.each([
+  [200, 'waits'],
+  [401, 'no'],
+])('only a success waits for the end of an upload that nobody reads: %d', async (status, early) => {
+  const stream = await open(() => new Response('no', { status }), { 'content-length': 2e6 })
+  const answer = received(stream)
+  stream.write(Buffer.alloc(1e6))
+  expect(await Promise.race([answer, Bun.sleep(1000).then(() => 'waits')])).toBe(early)
+  stream.end(Buffer.alloc(1e6))
+  expect(await answer).toBe('no')
+})

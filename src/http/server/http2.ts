@@ -6,6 +6,7 @@ import {
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from 'node:http2'
+import { finished } from 'node:stream/promises'
 import type { TLSSocket } from 'node:tls'
 import { isHopByHop } from '../headers.ts'
 import { isExpected } from '../relay.ts'
@@ -14,6 +15,7 @@ import { ServerRequest } from './request.ts'
 import { RequestBody } from './request-body.ts'
 import { parseRequestHead, type RequestFault, type RequestHead } from './request-head.ts'
 import { cancel, hasNoBody, pairsOf, pump, type RawResponse, refusalOf } from './response.ts'
+import { lingerMs } from './transport.ts'
 
 const windowBytes = 256 * 1024
 const options = {
@@ -81,6 +83,9 @@ class Http2Connection implements Connection {
     }
     const body = head.framing === 0 ? undefined : this.#receive(stream, head.framing)
     if (body === undefined) stream.resume()
+    else if (fields.expect?.toLowerCase() === '100-continue') {
+      stream.additionalHeaders({ ':status': 100 })
+    }
     const request = new ServerRequest(head, this.#address, body)
     this.#requests.add(request)
     let isAnswered = false
@@ -90,6 +95,10 @@ class Http2Connection implements Connection {
       if (!isAnswered) request.abort()
     })
     const send = async (response: RawResponse) => {
+      const isEarly = body !== undefined && head.framing !== 'chunked' && !stream.readableEnded
+      if (isEarly && response.status < 300 && response.body instanceof Uint8Array) {
+        await skipUpload(stream, body)
+      }
       try {
         isAnswered =
           !stream.destroyed && !stream.closed && (await this.#send(stream, request, response))
@@ -136,6 +145,13 @@ class Http2Connection implements Connection {
     }
     return true
   }
+}
+
+/** curl 7 hangs when a success comes before its upload has ended, and fails at a reset. */
+async function skipUpload(stream: ServerHttp2Stream, body: RequestBody): Promise<void> {
+  body.drop()
+  const signal = AbortSignal.timeout(lingerMs)
+  await finished(stream, { writable: false, signal }).catch(() => undefined)
 }
 
 function headOf(
