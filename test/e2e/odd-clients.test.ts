@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { Fnd, RawConnection } from './fnd.ts'
+import { Fnd, RawConnection, raw } from './fnd.ts'
 
 test('a client that closes its sending side is answered', async () => {
   await using fnd = await Fnd.start()
@@ -47,4 +47,15 @@ test.each([{}, { FND_CORS_ORIGINS: '*' }])('a large answer says its length: %j',
     expect(response.headers.get('content-length')).toBe('50000000')
     expect([response.status, (await response.bytes()).length]).toEqual([status, 50e6])
   }
+})
+
+test.each([{}, { FND_CORS_ORIGINS: '*' }])('header names are spelled as in Fn: %j', async env => {
+  await using fnd = await Fnd.start(env)
+  const source = 'export default { fetch: () => new Response("", { headers: { "x-own": "1" } }) }'
+  await fnd.deploy('own', { source })
+  const namesAt = async (path: string) =>
+    (await raw(fnd.port, `GET ${path} HTTP/1.0\r\n\r\n`)).text.match(/^[\w-]+(?=: )/gm)
+  expect(await namesAt('/version')).toContain('Content-Type')
+  expect(await namesAt('/t/e2e/none')).toContain('Fn-Call-Id')
+  expect(await namesAt('/t/e2e/own')).toContainValues(['Fn-Call-Id', 'x-own'])
 })

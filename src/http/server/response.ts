@@ -55,16 +55,27 @@ export function toWebResponse(raw: AnyResponse): Response {
 export async function toRawResponse(response: AnyResponse): Promise<RawResponse> {
   if (!(response instanceof Response)) return response
   const { status, headers } = response
+  const original = originals.get(response)
+  const spelled = spellingOf(original?.lines ?? '')
   let lines = ''
   headers.forEach((value, name) => {
     if (name === 'content-length' || name === 'date' || isHopByHop(name)) return
-    lines += `${name}: ${value}\r\n`
+    lines += `${spelled(name)}: ${value}\r\n`
   })
-  const original = originals.get(response)
   if (original !== undefined) return { ...original, lines }
   const body = response.body === null ? noBytes : await wholeIfReady(response.body)
   const known = headers.get('content-length') ?? ('length' in body ? body.length : undefined)
   return { status, lines, body, length: known === undefined ? undefined : Number(known) }
+}
+
+/** `Headers` hides the case of names, which scripts rely on: that in `lines`, or else Fn's. */
+function spellingOf(lines: string): (name: string) => string {
+  const lower = `\n${lines.toLowerCase()}`
+  return name => {
+    const at = lower.indexOf(`\n${name}:`)
+    if (at !== -1) return lines.slice(at, at + name.length)
+    return name.replace(/\b[a-z]/g, letter => letter.toUpperCase())
+  }
 }
 
 const readyBytesMax = 16 * 1024 * 1024
