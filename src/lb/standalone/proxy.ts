@@ -10,6 +10,7 @@ import { FndError } from '../../errors.ts'
 import { parseGoDuration } from '../../http/go-duration.ts'
 import { connectionOptions, isHopByHop } from '../../http/headers.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
+import { hasNoBody, noBytes, type RawResponse } from '../../http/server/response.ts'
 import type { Logger } from '../../log.ts'
 import type { Upstream, Upstreams } from './upstreams.ts'
 
@@ -38,21 +39,21 @@ export class ReverseProxy {
   }
 
   /** Rejects with `FndError`. */
-  async pass(incoming: Incoming): Promise<Response> {
+  async pass(incoming: Incoming): Promise<RawResponse> {
     const key = incoming.path.slice(0, keyCharsMax)
     for (let tries = this.#upstreams.all.length; tries > 0; tries--) {
       const upstream = this.#upstreams.choose(key, performance.now())
       if (upstream === undefined) break
       const response = await this.#ask(upstream, incoming)
       if (response === undefined) continue
-      upstream.answered(key, waitMsOf(response.headers), performance.now())
+      upstream.answered(key, waitMsOf(response), performance.now())
       return response
     }
     throw new FndError('no-healthy-node')
   }
 
   /** Undefined when there was no connection: nothing was sent, so another server may be asked. */
-  async #ask(upstream: Upstream, incoming: Incoming): Promise<Response | undefined> {
+  async #ask(upstream: Upstream, incoming: Incoming): Promise<RawResponse | undefined> {
     const { method, signal, headers } = incoming.request
     const isShort = Number(headers.get('content-length') ?? Infinity) <= wholeBytesMax
     const path = incoming.path + incoming.query
@@ -63,6 +64,11 @@ export class ReverseProxy {
     try {
       const answer = await new Promise<IncomingMessage>((resolve, reject) => {
         outgoing.on('response', resolve).on('error', reject)
+        // An answer to CONNECT is neither of the two.
+        outgoing.on('connect', (_, socket) => {
+          socket.destroy()
+          reject(new Error('tunnels are not passed on'))
+        })
         const send = async () => {
           isSent = true
           if (isShort) outgoing.end(await incoming.request.bytes())
@@ -95,27 +101,32 @@ async function connected(outgoing: ClientRequest): Promise<void> {
 function headersFor({ request, clientAddress }: Incoming): Record<string, string> {
   const pairs: [string, string][] = []
   request.headers.forEach((value, name) => void pairs.push([name, value]))
-  const headers = endToEnd(pairs, request.headers.get('connection'))
+  const headers = new Headers(endToEnd(pairs, request.headers.get('connection')))
   headers.delete('expect')
   headers.append('x-forwarded-for', clientAddress)
-  if (request.headers.has('transfer-encoding')) headers.set('transfer-encoding', 'chunked')
+  // Even where Connection names it: a body without framing would be read as the next request.
+  const length = request.headers.get('content-length')
+  if (length !== null) headers.set('content-length', length)
+  else if (request.headers.has('transfer-encoding')) headers.set('transfer-encoding', 'chunked')
   return Object.fromEntries(headers)
 }
 
-async function responseOf(answer: IncomingMessage, method: string): Promise<Response> {
-  const { statusCode: status = 502, rawHeaders: raw } = answer
+async function responseOf(answer: IncomingMessage, method: string): Promise<RawResponse> {
+  const { statusCode: status = 502, rawHeaders: raw, headers } = answer
   const pairs = raw.flatMap((name, at): [string, string][] =>
-    at % 2 === 0 ? [[name, raw[at + 1] ?? '']] : [],
+    at % 2 === 0 && !/^(content-length|date)$/i.test(name) ? [[name, raw[at + 1] ?? '']] : [],
   )
-  const init = { status, headers: endToEnd(pairs, answer.headers.connection) }
-  if (method === 'HEAD' || status === 204 || status === 304) {
+  const lines = endToEnd(pairs, headers.connection)
+    .map(([name, value]) => `${name}: ${value}\r\n`)
+    .join('')
+  const length = headers['content-length'] === undefined ? undefined : +headers['content-length']
+  if (method === 'HEAD' || hasNoBody(status)) {
     answer.resume()
-    return new Response(null, init)
+    return { status, lines, length, body: noBytes }
   }
-  if (Number(answer.headers['content-length']) <= wholeBytesMax) {
-    return new Response(Buffer.concat(await answer.toArray()), init)
-  }
-  return new Response(streamOf(answer), init)
+  const isShort = length !== undefined && length <= wholeBytesMax
+  const body = isShort ? Buffer.concat(await answer.toArray()) : streamOf(answer)
+  return { status, lines, length, body }
 }
 
 function streamOf(answer: IncomingMessage): ReadableStream<Uint8Array> {
@@ -132,14 +143,15 @@ function streamOf(answer: IncomingMessage): ReadableStream<Uint8Array> {
   })
 }
 
-function endToEnd(pairs: [string, string][], connection: string | null | undefined): Headers {
+function endToEnd(pairs: [string, string][], connection: string | null | undefined) {
   const named = connectionOptions(connection)
   const isKept = (name: string) => !isHopByHop(name) && !named.includes(name)
-  return new Headers(pairs.filter(([name]) => isKept(name.toLowerCase())))
+  return pairs.filter(([name]) => isKept(name.toLowerCase()))
 }
 
 /** fnd reports the wait of a call in `Server-Timing`, Fn 0.3 in a header of its own. */
-function waitMsOf(headers: Headers): number {
-  const queued = /^queue;dur=(\d{1,9}(?:\.\d+)?)/.exec(headers.get('server-timing') ?? '')?.[1]
-  return queued === undefined ? parseGoDuration(headers.get('xxx-fxlb-wait') ?? '') : Number(queued)
+function waitMsOf({ lines }: RawResponse): number {
+  const queued = /^server-timing: queue;dur=(\d{1,9}(?:\.\d+)?)/im.exec(lines)?.[1]
+  if (queued !== undefined) return Number(queued)
+  return parseGoDuration(/^xxx-fxlb-wait: (.*)/im.exec(lines)?.[1] ?? '')
 }
