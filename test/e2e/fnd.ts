@@ -307,7 +307,10 @@ export async function until(
 export function isAlive(pid: number): boolean {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    return stat.slice(stat.lastIndexOf(')') + 2)[0] !== 'Z'
+    if (stat.slice(stat.lastIndexOf(')') + 2)[0] === 'Z') return false
+    // An init that has exited turns into a zombie only when the host has reaped its program.
+    const isInit = stat.includes('(memfd:init)') || /^\d+ \(\d+\)/.test(stat)
+    return !isInit || readFileSync(`/proc/${pid}/cmdline`).length > 0
   } catch {
     return false
   }

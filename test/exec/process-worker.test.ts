@@ -56,11 +56,13 @@ test('fetch: a trigger call is the request that the caller made', async () => {
   })
 })
 
-test('fetch: GET and HEAD have no body', async () => {
+test('fetch: GET and HEAD have a body only if one was sent', async () => {
   const instance = await started(echoRequest)
   for (const method of ['GET', 'HEAD']) {
-    const answer = await call(instance, trigger(method, 'http://h/'), { body: 'dropped' })
-    expect(await answer.json()).toMatchObject({ method, body: null })
+    const answer = await call(instance, trigger(method, 'http://h/'), { body: 'sent' })
+    expect(await answer.json()).toMatchObject({ method, body: 'sent' })
+    const without = await call(instance, trigger(method, 'http://h/'))
+    expect(await without.json()).toMatchObject({ method, body: null })
   }
 })
 
