@@ -30,6 +30,8 @@ export class SimDisk {
   log: LogImage = emptyLog
   /** With the write that is under way, or whose outcome nobody knows: a start may find this. */
   pending: LogImage | undefined
+  /** The log without a write that a kill left unflushed. It may return until a start succeeds. */
+  flushedLog: LogImage | undefined
   readonly snapshots = new Map<string, MachineImage>()
   readonly queue = new QueueMedium()
   readonly queueSnapshots = new Map<string, QueueImage>()

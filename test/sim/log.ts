@@ -59,6 +59,7 @@ export class SimLog implements LogStore {
       process,
     )
     disk.found(imageOf(world, disk, this.#log), this.#log.firstIndex)
+    disk.flushedLog = undefined
   }
 
   get identity(): Identity {
@@ -198,6 +199,7 @@ export function takeStock(world: World, disk: SimDisk): 'pending' | 'acknowledge
   try {
     const log = atRest(disk.records, disk.journal)
     const found = imageOf(world, disk, log)
+    if (found === pending) disk.flushedLog = disk.log
     disk.found(found, log.firstIndex)
     return found === pending ? 'pending' : 'acknowledged'
   } catch (error) {
@@ -208,9 +210,10 @@ export function takeStock(world: World, disk: SimDisk): 'pending' | 'acknowledge
 
 /** Which of what it may hold the log holds. */
 function imageOf(world: World, disk: SimDisk, log: JournaledLog): LogImage {
-  const { log: acknowledged, pending } = disk
+  const { log: acknowledged, pending, flushedLog: flushed } = disk
   const unlike = difference(log, acknowledged)
   if (unlike === undefined) return acknowledged
+  if (flushed !== undefined && difference(log, flushed) === undefined) return flushed
   const unlikePending = pending === undefined ? 'no write' : difference(log, pending)
   if (pending !== undefined && unlikePending === undefined) return pending
   world.fail(
