@@ -1,8 +1,10 @@
 /** Placement of many calls when each node decides alone, from stale reports. */
-import { describe, expect, test } from 'bun:test'
+import { beforeEach, describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { seeded } from '../seed.ts'
-import { Cluster, callOf, chance, type SimFn } from './cluster.ts'
+import { Cluster, callOf, chance, rewindChance, type SimFn } from './cluster.ts'
+
+beforeEach(rewindChance)
 
 const js: SimFn = {
   id: 'js',
@@ -14,12 +16,14 @@ const js: SimFn = {
 
 /** Enough for an instance for each call. */
 const memoryMb = 128_000
+/** One node can still run 1,000 such calls before they have waited too long. */
+const runMsMax = 100
 
 describe('first calls that come all at once', () => {
   const herd = fc.record({
     nodes: fc.integer({ min: 2, max: 12 }),
     concurrency: fc.constantFrom(1, 10, 100),
-    runMs: fc.integer({ min: 1, max: 100 }),
+    runMs: fc.integer({ min: 1, max: runMsMax }),
     withinMs: fc.integer({ min: 1, max: 200 }),
     computes: fc.boolean(),
   })
@@ -42,7 +46,8 @@ describe('first calls that come all at once', () => {
         const fn = { ...js, ...given }
         // One pool's count jumps at its thresholds: 5 starts for calls of 10 ms, 43 for 12.5 ms.
         // Network delay can tip a cluster over one, so the baseline covers both sides.
-        const alone = Math.max(startsOf(1, fn), startsOf(1, { ...fn, runMs: 1.25 * fn.runMs }))
+        const slower = { ...fn, runMs: Math.min(runMsMax, 1.25 * fn.runMs) }
+        const alone = Math.max(startsOf(1, fn), startsOf(1, slower))
         const together = startsOf(nodes, fn)
         // What would keep all cores of one node busy for seconds is worth a start on others too.
         const isLong = given.computes && 1000 * given.runMs > 3000
@@ -66,14 +71,39 @@ function steady(cluster: Cluster, fn: SimFn, perS: number, untilMs: number): voi
   cluster.agenda.after(chance() * 1000, next)
 }
 
-test('functions with one home push nobody out while other nodes have memory', () => {
-  const cluster = new Cluster({ nodes: 3, memoryMb: 1000 })
-  const homeOf = (id: string) => cluster.nodes[0]?.place(callOf({ ...js, id }))
-  const ids = Array.from({ length: 100 }, (_, index) => `fn-${index}`)
-  const three = ids.filter(id => homeOf(id) === homeOf('fn-0')).slice(0, 3)
-  for (const id of three) steady(cluster, { ...js, id, memoryMb: 600 }, 5, 60_000)
-  cluster.agenda.run(61_000)
-  expect([cluster.starts, cluster.evicted, cluster.failed]).toEqual([3, 0, 0])
+describe('functions with one home, while other nodes have memory,', () => {
+  function begun(apartMs: number): Cluster {
+    const cluster = new Cluster({ nodes: 3, memoryMb: 1000 })
+    const homeOf = (id: string) => cluster.nodes[0]?.place(callOf({ ...js, id }))
+    const ids = Array.from({ length: 100 }, (_, index) => `fn-${index}`)
+    const three = ids.filter(id => homeOf(id) === homeOf('fn-0')).slice(0, 3)
+    for (const [at, id] of three.entries()) {
+      const fn = { ...js, id, memoryMb: 600 }
+      cluster.agenda.add(1 + at * apartMs, () => {
+        cluster.arrive(fn, 20, Math.floor(chance() * 3))
+        steady(cluster, fn, 5, 60_000)
+      })
+    }
+    return cluster
+  }
+
+  test('push nobody out', () => {
+    for (let run = 0; run < 100; run++) {
+      const cluster = begun(110)
+      cluster.agenda.run(61_000)
+      expect([cluster.starts, cluster.evicted, cluster.failed]).toEqual([3, 0, 0])
+    }
+  })
+
+  test('part for good if they all began between two reports of load', () => {
+    for (let run = 0; run < 100; run++) {
+      const cluster = begun(0)
+      cluster.agenda.run(5000)
+      const { starts, evicted, failed } = cluster
+      cluster.agenda.run(61_000)
+      expect([cluster.starts, cluster.evicted, cluster.failed]).toEqual([starts, evicted, failed])
+    }
+  })
 })
 
 test('a node that comes and goes costs the cluster few starts', () => {

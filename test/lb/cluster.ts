@@ -322,6 +322,11 @@ function demandOf(fn: SimFn): Demand {
 
 /** The same numbers in each run. */
 let seed = 1
+
+export function rewindChance(): void {
+  seed = 1
+}
+
 export function chance(): number {
   seed = (Math.imul(seed, 1664525) + 1013904223) >>> 0
   return seed / 2 ** 32
