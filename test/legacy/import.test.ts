@@ -146,3 +146,16 @@ test('a source that is something else, or away', async () => {
   await other.stop(true)
   expect((await run('fn', url)).code).toBe(3)
 })
+
+test('paths that fall together and lists of syslog URLs are reported, on each run', async () => {
+  await using old = oldServer({
+    '/v1/apps': [{ name: 'twice', syslog_url: 'tcp://127.0.0.1:1, udp://127.0.0.1:2' }],
+    '/v1/apps/twice/routes': [
+      { path: '/a/', image: 'other' },
+      { path: '/a', image: 'exact' },
+    ],
+  })
+  expect((await run('fn', old.url)).lines).toContain('2 refused, 3 created.')
+  expect((await run('fn', old.url)).lines).toContain('2 refused, 3 unchanged.')
+  expect((await fnd.api('GET', '/v1/apps/twice/routes')).routes).toMatchObject([{ image: 'exact' }])
+})

@@ -60,7 +60,10 @@ export class AppCopy {
     const { name, shape, fns, routes } = this.#source
     const { config, annotations, syslog_url } = appFieldsOf(this.#source, dialect)
     const present = await findApp(client, name)
-    const wanted = () => ({ config, annotations, syslog_url })
+    const [firstUrl, ...otherUrls] = syslog_url?.split(',').map(url => url.trim()) ?? []
+    if (otherUrls.length > 0)
+      this.#report({ kind: 'app', name }, 'refused', 'only the first of its syslog URLs is copied')
+    const wanted = () => ({ config, annotations, syslog_url: firstUrl })
     const appId = await this.#sync({ kind: 'app', name, present, fixed: { name, shape }, wanted })
     if (appId === undefined) return this.#results
     this.#appId = appId
@@ -69,7 +72,18 @@ export class AppCopy {
       this.#triggers = await listTriggers(client, appId)
     }
     for (const fn of fns) await this.#copyFn(fn)
-    for (const route of routes) await this.#copyRoute(route)
+    for (const [path, same] of Map.groupBy(routes, route => cleanPath(route.path))) {
+      const kept = same.find(route => route.path === path) ?? same[0]
+      for (const route of same) {
+        if (route === kept) await this.#copyRoute(route)
+        else
+          this.#report(
+            { kind: 'trigger', name: name + route.path },
+            'refused',
+            `in fnd it is the same path as ${kept?.path}`,
+          )
+      }
+    }
     const isExtra = ({ id }: { id: string }) => !this.#matchedIds.has(id)
     for (const fn of this.#fns.filter(isExtra)) {
       this.#report({ kind: 'fn', name: `${name}/${fn.name}` }, 'kept', 'only in fnd')
