@@ -153,6 +153,18 @@ triggers:\n- { name: t, type: http, source: /hi }`,
   expect(await work.get(url)).toBe('{"word":7}')
 })
 
+test("a script of Fn 0.3 that is named like an image has Fn's environment", async () => {
+  using work = new Workspace(fnd, {
+    'func.yaml': 'name: ada/env\nruntime: node\nentrypoint: node func.js\ncpus: 100m',
+    'func.js': `const { env } = process
+console.log(env.FN_CALL_ID, env.FN_DEADLINE, env['FN_HEADER_My-Own'])`,
+  })
+  await work.ok('deploy . --app third')
+  expect(await work.get('/r/third/env', { headers: { 'my-own': 'a' } })).toMatch(
+    /^\w{26} \S+Z a\n$/,
+  )
+})
+
 test("IronFunctions' Node script runs without Docker, as a route", async () => {
   using work = new Workspace(fnd, {
     'v1/greet/func.yaml': `name: ada/greet\nversion: 0.0.1\nruntime: node\nentrypoint: node hello.js
@@ -169,6 +181,7 @@ if (input === 'fail') process.exit(2)`,
     headers: { 'x-a': '1' },
   })
   expect([await answer.text(), answer.headers.get('x-made')]).toEqual(['hi POST x 1 ada\n', 'here'])
+  expect(await work.get('/r/iron/greet/ada?payload=hi')).toStartWith('hi GET')
   expect(await work.get('/r/iron/greet/ada', { ...post, body: 'fail' })).toMatch(/^50\d$/)
   expect((await fnd.api('GET', '/v1/apps/iron/routes')).routes).toMatchObject([
     { path: '/greet/:who', timeout: 90 },

@@ -91,11 +91,15 @@ function fnOf(
   // Older files name the image: `ada/hello`.
   const own = fields.name?.split('/').at(-1)
   const name = own || (isRoot ? `${appName}-root` : nameOf(below || basename(resolve(dir))))
-  const isRoute =
-    fields.version !== undefined && !fields.schema_version && !fields.triggers && !namesCode(fields)
+  const isImageName = fields.name?.includes('/') === true
+  const isOld = fields.version !== undefined || isImageName
+  const isRoute = isOld && !fields.schema_version && !fields.triggers && !namesCode(fields)
   if (!isRoute) return { name, file, dir, fields }
   const path = (fields.path || (isRoot ? '' : below || name)).replace(/^\/*/, '/')
-  const isIron = Boolean(fields.name?.includes('/') || fields.max_concurrency || fields.jwt_key)
+  const { cpus, tmpfs_size, annotations, format } = fields
+  const isFn =
+    appName || cpus || tmpfs_size || annotations || format === 'json' || format === 'cloudevent'
+  const isIron = Boolean((isImageName && !isFn) || fields.max_concurrency || fields.jwt_key)
   const dialect = fields.dialect ?? (isIron ? 'iron' : 'fn')
   // Named as API v1 and `fnd import` name a route, so that all three mean one function.
   return { name: nameOf(path), file, dir, fields, route: { path, dialect } }

@@ -21,14 +21,21 @@ export default async request => {
   env[prefix + 'REQUEST_URL'] = request.url
   env[prefix + 'APP_NAME'] = env.FN_APP_NAME
   env[isIron ? 'ROUTE' : 'FN_PATH'] = new URL(request.url).pathname.replace(/^\/[rt]\/[^/]+/, '')
-  for (const [name, value] of request.headers) env[prefix + 'HEADER_' + shout(name)] = value
+  env[prefix + 'CALL_ID'] = request.headers.get('fn-call-id')
+  if (!isIron) env.FN_DEADLINE = request.headers.get('fn-deadline')
+  for (const [name, value] of request.headers) {
+    env[prefix + 'HEADER_' + shout(name)] = value
+    if (!isIron) env['FN_HEADER_' + name.replace(/(?<![^-])[a-z]/g, shout)] = value
+  }
+  const isInQuery = isIron && request.method === 'GET'
+  const payload = isInQuery ? new URL(request.url).searchParams.get('payload') : null
   for (const [name, value] of new URLSearchParams(request.headers.get('fnd-params') ?? '')) {
     env[prefix + 'PARAM_' + shout(name)] = value
   }
   // Scripts open /dev/stdin, which fails on the socket that a child's "pipe" is.
   const stdin = Bun.file(join(tmpdir(), crypto.randomUUID()))
   try {
-    await stdin.write(await request.bytes())
+    await stdin.write(payload ?? (await request.bytes()))
     const command = [process.execPath, join(import.meta.dir, entry)]
     const child = Bun.spawn(command, { env, stdin, stdout: 'pipe', stderr: 'inherit' })
     const [output, code] = await Promise.all([child.stdout.bytes(), child.exited])
