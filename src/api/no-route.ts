@@ -44,13 +44,14 @@ export function makeNoRoute(
     if (path.endsWith('/routes') && methodsOf(`${path}/`).includes(request.method)) {
       return new Response(null, { status: 307, headers: { location: `${path}/` } })
     }
-    if (methods.length > 0) {
+    const shorter = path.slice(0, -1)
+    const isMeantShorter = path.endsWith('/routes/') && methodsOf(shorter).includes(request.method)
+    if (methods.length > 0 && !isMeantShorter) {
       const error = new FndError('method-not-allowed', { detail: `${request.method} ${path}` })
       const response = errorResponseTo(request, error)
       response.headers.set('allow', methods.join(', '))
       return response
     }
-    const shorter = path.slice(0, -1)
     // Two leading slashes would send the client to another host.
     if (path.endsWith('/') && !path.startsWith('//') && methodsOf(shorter).length > 0) {
       const status = request.method === 'GET' ? 301 : 307

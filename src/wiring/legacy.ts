@@ -8,7 +8,7 @@ import type { InvokeParts } from '../api/invoke.ts'
 import { CallHistory, type CallQuery, newestMatches } from '../api/v1/call-history.ts'
 import { v1CallsApi } from '../api/v1/calls.ts'
 import { v1GatewayApi } from '../api/v1/gateway.ts'
-import { queuedRecords } from '../api/v1/queued-calls.ts'
+import { queuedOutput, queuedRecords } from '../api/v1/queued-calls.ts'
 import { statsApi, tasksApi } from '../api/v1/tasks.ts'
 import { systemClock } from '../clock.ts'
 import type { Config } from '../config.ts'
@@ -48,11 +48,16 @@ export function legacyApis(config: Config, invoke: InvokeParts, parts: Parts): A
     const queued = queuedRecords({ state, queue: store.queue, calls: queue.calls }, query)
     return newestMatches((await Promise.all([recorded(query), queued])).flat(), query)
   }
+  const outputOf = (id: string) => queuedOutput(queue.calls, id)
   const samples = forAll.gather('lb.stats', () => samplesHere(parts))
   const nodes = { ...membersAsNodes(cluster.members), samples: () => samples({}) }
   return [
     v1GatewayApi(invoke, { dialect: config.legacy.dialect, history, clock: systemClock }),
-    freshly(fresh, state, v1CallsApi({ config, token, state, findCalls, logs: forAll.logs })),
+    freshly(
+      fresh,
+      state,
+      v1CallsApi({ config, token, state, findCalls, outputOf, logs: forAll.logs }),
+    ),
     tasksApi({ config, token }, ironTasks(cluster, queue.leader)),
     statsApi(() => ({ ...counts.stats, Queue: counts.stats.Queue + backlogOf(cluster) })),
     fnlbApi(nodes, makeAuthorize(config, token)),

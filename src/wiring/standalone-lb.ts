@@ -8,7 +8,7 @@ import { makeNoRoute } from '../api/no-route.ts'
 import { jsonResponse } from '../api/objects/json.ts'
 import { pathOf, queryOf } from '../api/url.ts'
 import { requestHeaderBytesDefault } from '../config.ts'
-import { FndError } from '../errors.ts'
+import { FndError, StartError } from '../errors.ts'
 import type { Handler } from '../http/server/response.ts'
 import { listenHttp } from '../http/server/server.ts'
 import { HealthChecks, type HealthOptions } from '../lb/standalone/health.ts'
@@ -84,6 +84,13 @@ async function serve({ host, port }: Listen, log: Logger, handle: Handler) {
     idleMs: 0,
     headBytesMax: requestHeaderBytesDefault,
     onError: err => log.error({ err }, 'request failed'),
+  }).catch(cause => {
+    if (cause.code !== 'EADDRINUSE') throw cause
+    throw new StartError(
+      `port ${port} is in use: choose another with --listen. An fnd server on this host takes ` +
+        'the port after its own for peers, unless it has --peer-listen',
+      { cause },
+    )
   })
   return { server, url: `http://${host.includes(':') ? `[${host}]` : host}:${server.port}` }
 }

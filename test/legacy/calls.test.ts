@@ -1,7 +1,7 @@
 /** Calls under /r/, their records, and what is counted of them, on the compiled binary. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Fnd, until } from '../e2e/fnd.ts'
-import { clientOf, iron, ok, refusal, signed } from './client.ts'
+import { clientOf, iron, ok, refusal, runBinary, signed } from './client.ts'
 
 const source = `export default { async fetch(request) {
   const body = await request.text()
@@ -83,6 +83,32 @@ test('failures in each dialect', async () => {
   )
 })
 
+test("a failure has the route's headers, and a miss no call id", async () => {
+  expect((await post('/r/f/x', 'die')).headers.toJSON()).toMatchObject({
+    'x-both': 'a, b',
+    'content-type': 'application/json; charset=utf-8',
+  })
+  expect((await post('/r/f/none')).headers.has('fn_call_id')).toBe(false)
+})
+
+test('an image that replaces a bundle has the format default', async () => {
+  await create('back', {})
+  expect(
+    (await ask('PUT /v1/apps/back/routes/x', { route: { image: 'sh:1' } })).body.route.format,
+  ).toBe('default')
+})
+
+test('a path with dot segments is refused, also behind the redirect of routes/', async () => {
+  expect(await ask('POST /v1/apps/f/routes/', { route: { image, path: '/a/../b' } })).toEqual(
+    refusal(400, 'Path malformed'),
+  )
+})
+
+test('fnd lb names a port that is taken', async () => {
+  const { err } = await runBinary(fnd, ['lb', '--listen', `127.0.0.1:${fnd.port}`])
+  expect(err).toContain(`port ${fnd.port} is in use`)
+})
+
 test('jwt_key guards every address of the function', async () => {
   await create('j', { jwt_key: 'k' })
   const bare = await post('/r/j/x')
@@ -131,10 +157,10 @@ test('records and logs of synchronous and queued calls', async () => {
   expect((await get('?from_time=9999999999')).calls).toEqual([])
   for (const id of [first, second])
     expect((await ask(`GET /v1/apps/f/calls/${id}`)).status).toBe(404)
-  await until(async () => (await get(`/${second}/log`)).log.log !== '')
+  await until(async () => (await get(`/${second}/log`)).log.log.startsWith('got'))
   expect(await get(`/${second}/log`)).toEqual({
     message: 'Successfully loaded log',
-    log: { call_id: second, log: 'got two\n' },
+    log: { call_id: second, log: 'got two\nPOST two' },
   })
   const log = (accept: string) => ask(`GET /v1/apps/c/calls/${first}/log`, undefined, { accept })
   expect(await log('text/plain')).toEqual(ok('got one\n'))

@@ -12,6 +12,8 @@ import type { CallQuery, CallRecord } from './call-history.ts'
 interface Parts extends Pick<V1Parts, 'config' | 'token' | 'state'> {
   /** Searches all nodes and the queue; newest first. */
   readonly findCalls: (query: CallQuery) => Promise<readonly CallRecord[]>
+  /** What a queued call answered; `''` for other calls. */
+  readonly outputOf: (id: string) => Promise<string>
   readonly logs: Pick<ClusterLogs, 'ofCall'>
 }
 
@@ -64,7 +66,7 @@ async function showLog(parts: Parts, request: Request, params: Params): Promise<
     throw new FndError('call-not-found', { message: 'Call log not found' })
   }
   const { lines } = await parts.logs.ofCall(params.call)
-  const log = lines.map(line => `${line.text}\n`).join('')
+  const log = lines.map(line => `${line.text}\n`).join('') + (await parts.outputOf(params.call))
   const accept = request.headers.get('accept') ?? '*/*'
   const type = ['application/json', 'text/plain', '*/*'].find(one => accept.includes(one))
   if (type === undefined) throw new FndError('not-acceptable')

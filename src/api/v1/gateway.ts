@@ -77,8 +77,6 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
     const { queueMs, startMs } = call.phases(call.answeredMs)
     this.#waitMs = queueMs + startMs
     response.headers.set('Xxx-Fxlb-Wait', goDuration(this.#waitMs))
-    const own = this.#route && routeSettings(this.#route.fn.annotations).headers
-    if (own !== undefined) addHeaders(response.headers, own, this.#dialect)
     return response
   }
 
@@ -87,7 +85,10 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
     const { status, headers } = response
     const id = headers.get('fn-call-id')
     if (id === null) return response
-    headers.set('Fn_call_id', id)
+    // With this header, `fn call` prints an error as if it were the function's answer.
+    if (this.#route !== undefined) headers.set('Fn_call_id', id)
+    const own = this.#route && routeSettings(this.#route.fn.annotations).headers
+    if (own !== undefined) addHeaders(headers, own, this.#dialect)
     if (this.#waitMs !== undefined) this.#record(id, 'success')
     else if (status === 202) return jsonWith({ call_id: id }, status, headers)
     else if (status >= 400) return this.#failure(id, response)
@@ -96,7 +97,8 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
 
   async #failure(id: string, response: Response): Promise<Response> {
     const { status, headers } = response
-    const { message, code } = (await response.json()) as { message: string; code: string }
+    const { message: own, code } = (await response.json()) as { message: string; code: string }
+    const message = own.replace(/^function failed: (?=exit code)/, 'container ')
     this.#record(id, status === 504 ? 'timeout' : 'error', message)
     if (status === 401) headers.set('www-authenticate', 'Bearer realm=""')
     const error = { message }
@@ -126,6 +128,7 @@ function recordedPath(path: string): string {
 }
 
 function jsonWith(body: object, status: number, headers: Headers): Response {
+  headers.set('content-type', 'application/json; charset=utf-8')
   return new Response(`${JSON.stringify(body)}\n`, { status, headers })
 }
 

@@ -50,8 +50,28 @@ export async function queuedRecords(parts: Parts, query: CallQuery): Promise<Cal
   })
 }
 
+const outputBytesMax = 1024 * 1024
+
+/** The start of a queued call's answer. Fn logged it, and API v1 has no other way to it. */
+export async function queuedOutput(calls: QueuedCalls, id: string): Promise<string> {
+  const answer = await calls
+    .get(id)
+    .then(view => calls.response(view))
+    .catch(unlessGone)
+  const pieces: Uint8Array[] = []
+  let bytes = 0
+  for await (const piece of new Response(answer?.body).body ?? []) {
+    pieces.push(piece)
+    bytes += piece.length
+    if (bytes >= outputBytesMax) break
+  }
+  return Buffer.concat(pieces).toString('utf8', 0, outputBytesMax)
+}
+
+const absent = ['call-not-found', 'call-not-ended', 'call-without-response']
+
 function unlessGone(error: unknown): undefined {
-  if (!(error instanceof FndError) || error.code !== 'call-not-found') throw error
+  if (!(error instanceof FndError) || !absent.includes(error.code)) throw error
 }
 
 const sliceLength = 1000

@@ -81,7 +81,11 @@ export function update(
   const { app, fn, trigger } = route
   const { path = trigger.source, headers = {} } = routeSettings(fn.annotations)
   const merged = input.headers && { headers: mergedHeaders(headers, input.headers, dialect) }
-  const patch = fnPatch(fnChangesOf({ ...input, ...merged, path }), fn)
+  // Old clients leave out the format `default`, which a bundle has replaced.
+  const isImageAgain =
+    fn.image.startsWith('bundle:') && !(input.image || fn.image).startsWith('bundle:')
+  const format = isImageAgain && !input.format && { format: 'default' }
+  const patch = fnPatch(fnChangesOf({ ...input, ...format, ...merged, path }), fn)
   const config = { ...fn.config, ...patch.config }
   checkFnStarts(parts, app, { image: patch.image ?? fn.image, config })
   const ofTrigger = triggerPatch({ annotations: input.annotations ?? {} }, trigger)

@@ -22,7 +22,7 @@ export function newV1App(input: AppInput, dialect: Dialect, stamp: Stamp): App {
 
 export function checkNewPath(path: string, dialect: Dialect): void {
   refuseIf(path === '', 'Missing route Path')
-  refuseIf(/%(?![\da-f]{2})|\p{Cc}/iu.test(path), 'Path malformed')
+  refuseIf(/%(?![\da-f]{2})|\p{Cc}|\/\.\.?(\/|$)/iu.test(path), 'Path malformed')
   const dynamic = dialect === 'fn' ? /[:*]/ : /(?<!\/):/
   refuseIf(dynamic.test(path), 'Dynamic URL is not allowed')
   refuseIf(!path.startsWith('/'), texts[dialect].pathInvalid)
