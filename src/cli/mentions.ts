@@ -4,8 +4,10 @@
  * know them for certain takes seconds, and misses those that another module puts together. So every
  * text that fits something beside the code counts.
  */
-import { lstatSync, type Stats, statSync } from 'node:fs'
+import { lstatSync, readdirSync, type Stats, statSync } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
+import { loadsByName } from './packages.ts'
+import { isCode } from './source.ts'
 
 const textPattern = /"((?:[^"\\\n]|\\.)*)"|'((?:[^'\\\n]|\\.)*)'|`((?:[^`\\]|\\.)*)`/g
 
@@ -55,9 +57,10 @@ export interface Place {
   readonly top: string
 }
 
-/** Files and directories that the code names, absolute. Never one that holds the code itself. */
+/** Files and directories that the code names, absolute. Never the whole project. */
 export function mentionedPaths(code: string, place: Place): ReadonlySet<string> {
-  const found = new Set<string>()
+  const found = new Set(neighbours(code, place))
+  const endings = loadsByName(code) || /\b(?:fork|Worker)\(/.test(code) ? moduleEndings : []
   const groups = placePattern.test(code) ? textsIn(code) : evidentPaths(code)
   const own = dirname(place.file)
   const bases = [own, place.top]
@@ -68,7 +71,7 @@ export function mentionedPaths(code: string, place: Place): ReadonlySet<string> 
   for (const group of groups) {
     for (let from = 0; from < group.length; from++) {
       for (const base of new Set(bases)) {
-        const path = deepest(base, group.slice(from))
+        const path = deepest(base, group.slice(from), endings)
         if (path !== undefined && !isAbove(path, place)) found.add(path)
       }
     }
@@ -76,20 +79,53 @@ export function mentionedPaths(code: string, place: Place): ReadonlySet<string> 
   return found
 }
 
+const moduleEndings = ['.js', '.ts', '.json']
+const ownDirPattern = new RegExp(
+  [
+    String.raw`\breaddir(?:Sync)?\(\s*(?:__dirname|import\.meta\.dir(?:name)?)\s*[,)]`,
+    String.raw`\b(?:import|require)\((?:\`\./[\w.-]*\$|"\./[\w.-]*" \+)`,
+  ].join('|'),
+)
+
+/** For code that picks from its own directory. At the top, more than code may lie around. */
+function neighbours(code: string, { file, top }: Place): readonly string[] {
+  if (!ownDirPattern.test(code)) return []
+  const dir = dirname(file)
+  if (dir.startsWith(top + sep)) return [dir]
+  const paths = readdirSync(dir)
+    .sort()
+    .map(name => join(dir, name))
+  return paths.filter(path => isCode(path) && statOf(path)?.isFile())
+}
+
+/** Places inside packages, such as `dayjs/locale`: of computed imports, and in `node_modules`. */
+export function mentionedInPackages(code: string): readonly string[] {
+  const computed = /\b(?:import|require|\.resolve)\(["`]([\w@][\w@./-]*)\/[\w.-]*(?:\$\{|" \+)/g
+  const spelled = (code.includes('node_modules') ? textsIn(code) : []).map(group =>
+    /\bnode_modules\/([\w@][\w@./-]*)/.exec(group.join('/')),
+  )
+  return [...code.matchAll(computed), ...spelled].flatMap(match => match?.[1] ?? [])
+}
+
 /** Strings that look like paths whatever the code does with them, apart from its imports. */
 function evidentPaths(code: string): readonly (readonly string[])[] {
   const texts = textsIn(code.replace(/\b(?:from|import|require)[ (]"[^"\n]*"/g, '')).flat()
-  return texts.filter(text => /^\.\.?\/|\w\.\w+$/.test(text)).map(text => [text])
+  const evident = /^[\w.-]+\/|\w\.\w+$|^(?:views|templates|public|locales|migrations)$/
+  return texts.filter(text => evident.test(text)).map(text => [text])
 }
 
 /** The path that the texts lead to, one after the other, as far as there is something. */
-function deepest(base: string, texts: readonly string[]): string | undefined {
+function deepest(
+  base: string,
+  texts: readonly string[],
+  endings: readonly string[],
+): string | undefined {
   let found: string | undefined
   for (const text of texts) {
     if (!isPathLike(text)) break
     const path = join(found ?? base, text).replace(/\/+$/, '')
     const stat = statOf(path)
-    if (stat === undefined) break
+    if (stat === undefined) return found ?? endings.map(ending => path + ending).find(statOf)
     found = path
     if (!stat.isDirectory()) break
   }
@@ -105,7 +141,7 @@ function isAbove(path: string, { file, top }: Place): boolean {
   return file === path || file.startsWith(path + sep) || top.startsWith(path)
 }
 
-function statOf(path: string): Stats | undefined {
+export function statOf(path: string): Stats | undefined {
   try {
     return statSync(path, { throwIfNoEntry: false })
   } catch {
@@ -116,9 +152,8 @@ function statOf(path: string): Stats | undefined {
 
 /** What a package reads of the project by habit: `resolve('views')` is in the working directory. */
 export function habitualPaths(code: string, project: string): readonly string[] {
-  const names = [...code.matchAll(/\bresolve\(\s*['"]([\w-]+)['"]\s*\)/g)].map(
-    match => match[1] ?? '',
-  )
+  const habit = /\b(?:resolve\(|process\.cwd\(\),)\s*['"](?!node_modules)([\w-]+)['"]\s*\)/g
+  const names = [...code.matchAll(habit)].map(match => match[1] ?? '')
   return names.map(name => join(project, name)).filter(path => statOf(path)?.isDirectory())
 }
 

@@ -65,6 +65,11 @@ export function readSource(path: string, text: string, tsconfig?: string): Sourc
 /** The imports of code that is not compiled first. */
 export function importsOf(path: string, text: string): readonly SourceImport[] {
   const found = transpilerFor(path)?.scanImports(withoutHashbang(text)) ?? []
+  // The scanner passes over modules that are only resolved.
+  const resolved = /\b(require|import\.meta)\.resolve\(\s*['"]([^'"\n]+)['"]\s*[,)]/g
+  for (const [, by, name = ''] of text.matchAll(resolved)) {
+    found.push({ kind: by === 'require' ? 'require-resolve' : 'dynamic-import', path: name })
+  }
   return found.map(({ kind, path: specifier }) => ({
     specifier,
     isRequire: kind === 'require-call' || kind === 'require-resolve',

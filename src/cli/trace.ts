@@ -8,7 +8,14 @@ import { createRequire, isBuiltin } from 'node:module'
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { CliError } from './failure.ts'
 import { filesIn, isPrivate } from './files.ts'
-import { habitualPaths, isLink, mentionedPackages, mentionedPaths } from './mentions.ts'
+import {
+  habitualPaths,
+  isLink,
+  mentionedInPackages,
+  mentionedPackages,
+  mentionedPaths,
+  statOf,
+} from './mentions.ts'
 import { isPlaceBound, loadsByName, packageDirOf, packageFiles } from './packages.ts'
 import { decodeText, importsOf, isCode, readSource, type SourceImport } from './source.ts'
 import { isCompiledBy, type Tsconfig, tsconfigFor } from './tsconfig.ts'
@@ -42,6 +49,7 @@ interface Work {
 }
 
 const missingMax = 20
+const packageName = /^(@[^/]+\/)?[^/]+/
 
 export function trace(entry: string, options: TraceOptions): Traced {
   const tracer = new Tracer(options)
@@ -156,6 +164,18 @@ class Tracer implements Traced {
       else this.#addAll(named)
     }
     this.#addMentionedPackages(source.code)
+    for (const named of mentionedInPackages(source.code)) this.#addFromPackage(named, path)
+  }
+
+  #addFromPackage(named: string, from: string): void {
+    const place = installedAt(named, dirname(from))
+    if (place === undefined) return
+    this.#noteLinksOn(place)
+    const dir = realpathSync(place)
+    const path = join(dir, named.replace(packageName, ''))
+    // A package's `exports` may lead the name to another place in it.
+    if (path === dir || statOf(path) === undefined) this.#addWholePackage(dir)
+    else this.#addAll(path)
   }
 
   /** What compiled JSX calls; the compiler adds this import last. */
@@ -288,7 +308,7 @@ class Tracer implements Traced {
 
 /** The directory of a package as the runtime resolves it from `dir`. */
 function installedAt(specifier: string, dir: string): string | undefined {
-  const [name] = /^(@[^/]+\/)?[^/]+/.exec(specifier) ?? []
+  const [name] = packageName.exec(specifier) ?? []
   if (name === undefined) return undefined
   for (let at = dir; ; at = dirname(at)) {
     const place = join(at, 'node_modules', name)

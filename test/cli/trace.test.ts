@@ -207,3 +207,26 @@ describe('where a directory begins', () => {
     expect(begin({ 'src/server.ts': '' })).toBe('src/server.ts')
   })
 })
+
+test.each([
+  ["require.resolve('./job')", 'lib/job.js'],
+  ["fork(__dirname + '/job')", 'lib/job.js'],
+  ["require('./' + name)", 'lib/job.js'],
+  ['readdirSync(__dirname)', 'lib/job.js'],
+  ["configure('views')", 'views/a.html'],
+  ["require('settings')", 'config/default.json'],
+  ["import.meta.resolve('days/locale/de.js')", 'node_modules/days/locale/de.js'],
+  [`require(\`days/locale/\${name}\`)`, 'node_modules/days/locale/de.js'],
+  ["join(top, 'node_modules', 'days', 'a.css')", 'node_modules/days/a.css'],
+])('%s brings %s', (code, path) => {
+  const files = traced({
+    'lib/main.js': `use(${code})`,
+    'package.json': '{}',
+    'node_modules/settings/index.js': "Path.join( process.cwd(), 'config')",
+    'node_modules/days/unused.js': '',
+    'unused.txt': '',
+    [path]: '',
+  })
+  expect(files).toContain(path)
+  expect(files.join()).not.toContain('unused')
+})
