@@ -8,7 +8,7 @@ import type { Manifest } from '../store/manifest.ts'
 import { bundleFilesMax } from '../store/state/objects.ts'
 import { CliError } from './failure.ts'
 import { filesIn, isDataDir } from './files.ts'
-import { launchOf, starterOf } from './launch.ts'
+import { launchOf, starterOf, startNotes } from './launch.ts'
 import { checkExecutable } from './script.ts'
 import { type Traced, trace } from './trace.ts'
 
@@ -82,7 +82,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     ...(traced.tsconfig === undefined ? {} : { tsconfig: place(traced.tsconfig) }),
     ...launchOf(entry, traced),
   }
-  const notes = notesOf(project, traced, rest?.left ?? [])
+  const notes = [...notesOf(project, traced, rest?.left ?? []), ...startNotes(project, entry)]
   return { manifest, files, links, inputs: [...traced.files.keys()], notes }
 }
 

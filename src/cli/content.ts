@@ -3,6 +3,7 @@ import { realpathSync, statSync } from 'node:fs'
 import type { BundleContent } from './bundle.ts'
 import { CliError } from './failure.ts'
 import type { FnOptions } from './options.ts'
+import { isNodeScript } from './script.ts'
 
 export interface CodeOptions extends Pick<FnOptions, 'envFile'> {
   /** The module of a directory to begin with. */
@@ -38,7 +39,7 @@ async function wholeContent(path: string, options: CodeOptions): Promise<BundleC
   }
   const { entryOf } = await import('./entry.ts')
   const entry = entryOf(options.main ?? path)
-  if (!/\.[cm]?[jt]sx?$/i.test(entry)) {
+  if (!/\.[cm]?[jt]sx?$/i.test(entry) && !isNodeScript(entry)) {
     throw new CliError('usage', `${path} is neither TypeScript nor JavaScript`, {
       hint: 'a program is deployed with --exec',
     })

@@ -10,6 +10,8 @@ export interface StartScript {
   /** Absolute. */
   readonly file: string
   readonly args: readonly string[]
+  /** Variables and flags in front of the file that change what it does. */
+  readonly settings?: readonly string[]
 }
 
 const stems = ['index', 'main', 'func', 'mod', 'server', 'app', 'src/index', 'src/main']
@@ -44,18 +46,29 @@ function fileAt(path: string): string | undefined {
 /** Programs that run the file they are given. */
 const runners = ['node', 'bun', 'tsx', 'ts-node', 'nodemon', 'ts-node-dev', 'deno']
 
+const loadingFlag = /^(?:-r|--(?:require|import|preload|loader|env-file))$/
+const settingPattern =
+  /(?<!\S)(?:(?!PORT=|NODE_ENV=p)\w+(?==)|(?:-r|--(?:require|import|preload|env-file))[ =]\S+)/g
+
 export function startScriptOf(dir: string): StartScript | undefined {
   const scripts = manifestOf(dir).scripts as Readonly<Record<string, unknown>> | undefined
   const script = scripts?.start
   if (typeof script !== 'string') return undefined
   // Only the last command serves; its environment variables belong in the config.
-  const words = (script.split('&&').at(-1) ?? '').trim().split(/\s+/)
+  const command = (script.split('&&').at(-1) ?? '').trim()
+  const words = command.split(/\s+/)
   while (words[0] === 'cross-env' || /^\w+=/.test(words[0] ?? '')) words.shift()
   const [program = '', ...rest] = words
   if (runners.includes(program)) {
-    const at = rest.findIndex(word => isCode(word) || fileAt(resolve(dir, word)) !== undefined)
+    const at = rest.findIndex(
+      (word, i) =>
+        !word.startsWith('-') &&
+        !loadingFlag.test(rest[i - 1] ?? '') &&
+        (isCode(word) || fileAt(resolve(dir, word)) !== undefined),
+    )
     const file = at < 0 ? undefined : fileAt(resolve(dir, rest[at] ?? ''))
-    return file === undefined ? undefined : { file, args: rest.slice(at + 1) }
+    const settings = command.match(settingPattern) ?? []
+    return file === undefined ? undefined : { file, args: rest.slice(at + 1), settings }
   }
   const file = installedProgram(dir, program)
   return file === undefined ? undefined : { file, args: rest }

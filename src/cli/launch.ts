@@ -33,6 +33,14 @@ export function starterOf(
   return { file, args: [`--target=${target}`, `--source=${relative(project, entry)}`] }
 }
 
+/** Names what `npm start` gives the entry and fnd does not. */
+export function startNotes(project: string, entry: string): readonly string[] {
+  const script = startScriptOf(project)
+  const left = script?.file === entry ? [...(script.settings ?? []), ...script.args] : []
+  if (left.length === 0) return []
+  return [`not taken from the start script: ${left.join(' ')}; use --config, or an import`]
+}
+
 type Launch = Pick<Manifest, 'listens' | 'deno' | 'main' | 'form' | 'concurrency'>
 
 export function launchOf(entry: string, traced: Traced): Launch {

@@ -31,7 +31,7 @@ const transpilers = new Map<string, Bun.Transpiler>()
 
 /** Undefined for what is no JavaScript or TypeScript. `tsconfig` is the text of one. */
 function transpilerFor(path: string, tsconfig = '{}'): Bun.Transpiler | undefined {
-  const loader = loaders[extname(path).toLowerCase()]
+  const loader = loaders[extname(path).toLowerCase() || '.js']
   if (loader === undefined) return undefined
   const key = `${loader} ${tsconfig}`
   let transpiler = transpilers.get(key)

@@ -84,6 +84,7 @@ class Tracer implements Traced {
 
   follow(entry: string): void {
     this.#add(entry, true)
+    if (!isCode(entry)) this.#work.push({ path: entry, isNeeded: true })
     for (const path of this.#included) this.#addAll(path)
     for (let next = this.#work.pop(); next !== undefined; next = this.#work.pop()) this.#read(next)
     for (const path of this.left) if (this.files.has(path)) this.left.delete(path)

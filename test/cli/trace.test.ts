@@ -230,3 +230,15 @@ test.each([
   expect(files).toContain(path)
   expect(files.join()).not.toContain('unused')
 })
+
+test('what a start script loads first is not its entry, and is named', () => {
+  const start = 'KEY=secret node -r ./a.js --import=./a.js s.js --fast'
+  const root = tree({
+    'package.json': JSON.stringify({ scripts: { start } }),
+    'a.js': '',
+    's.js': '',
+  })
+  const { manifest, notes } = bundleModule(entryOf(root), { dir: root })
+  expect(manifest.entry).toBe('s.js')
+  expect(notes?.join()).toContain(': KEY -r ./a.js --import=./a.js --fast;')
+})

@@ -52,6 +52,11 @@ const apps: Record<string, string | Files> = {
     'main.cjs': `const server = require('http').createServer((_, res) => res.end('fine'))
       if (require.main === module) server.listen(3000)`,
   },
+  'a script without an ending': {
+    'bin/www': `#!/usr/bin/env node
+      require('http').createServer(require('../app')).listen(3000)`,
+    'app.js': `module.exports = (_, res) => res.end('fine')`,
+  },
   'static files': {
     'main.ts': `import { Hono } from 'hono'
       import { serveStatic as files } from 'hono/bun'
