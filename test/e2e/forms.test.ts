@@ -218,3 +218,19 @@ test.each(['', 'port: 1,'])('{ %s fetch } hears its caller leave after a collect
 test('the printed address answers where the path has characters of URL syntax', async () => {
   expect(await textAt(await deploy(`export default () => 'me'`, '--path', '/c# 50%?'))).toBe('me')
 })
+
+test.each([
+  '(req, res) => res.json(req.body)',
+  '(req, res) => void req.pipe(res)',
+  `express().use(express.json({ limit: '2mb' }), (req, res) => res.json(req.body))`,
+])('a wrapped handler gets the body: %s', async inner => {
+  const url = await deploy(`import express from 'express'
+    const wrap = inner => (req, res) => inner(req, res)
+    export default wrap(${inner})`)
+  const post = { method: 'POST', headers: { 'content-type': 'application/json' } }
+  for (const text of ['[1]', JSON.stringify(['a'.repeat(1_000_000)])]) {
+    const chunked = new Blob([text]).stream().pipeThrough(new TransformStream())
+    for (const body of [text, chunked]) expect(await textAt(url, { ...post, body })).toBe(text)
+  }
+  expect((await fetch(url, post)).status).toBe(200)
+})

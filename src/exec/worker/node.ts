@@ -26,21 +26,32 @@ export function isRequestListener(call: unknown): call is Call {
   return new RegExp(uses).test(textOf(call))
 }
 
-/** Whether the handler wants the body read for it, and does not read it itself. */
-function wantsBody(call: Call): boolean {
+/** Whether the handler wants the body read for it. One that does not say may wrap one that does. */
+function wantsBody(call: Call): 'yes' | 'no' | 'maybe' {
   const text = textOf(call)
-  return (
-    /\b(?:body|rawBody)\b/.test(text) && !/\.(?:on|pipe|setEncoding)\(|\bfor await\b/.test(text)
-  )
+  if (/\.(?:on|pipe|setEncoding)\(|\bfor await\b/.test(text)) return 'no'
+  return /\b(?:body|rawBody)\b/.test(text) ? 'yes' : 'maybe'
+}
+
+/** Vercel's limit. */
+const unaskedBytesMax = 4_500_000
+
+/** Uploads and open-ended texts stay streams. */
+function isSmallData({ headers }: IncomingMessage): boolean {
+  const { 'content-type': type = '', 'content-length': length } = headers
+  const isParsed = /^application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)\b/i.test(type)
+  if (length === undefined) return isParsed
+  return (isParsed || /^text\//i.test(type)) && Number(length) <= unaskedBytesMax
 }
 
 export function withHelpers(call: Call): RequestListener {
-  const isRead = wantsBody(call)
+  const wants = wantsBody(call)
   return (request, response) => {
     addAnswers(response)
     addParts(request)
     const run = async () => {
-      if (isRead && !(await addBody(request)))
+      const isRead = wants === 'yes' || (wants === 'maybe' && isSmallData(request))
+      if (isRead && !(await addBody(request)) && wants === 'yes')
         return void response.writeHead(400).end('Invalid JSON')
       const value = await call(request, response)
       // As micro has it: what is returned is the answer, unless there was one.
@@ -137,11 +148,26 @@ function addParts(request: IncomingMessage): void {
   })
 }
 
+/** Collects the body on its way into the stream, so that the handler can still read it there. */
+function peekBody(request: IncomingMessage): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const chunks: Uint8Array[] = []
+    const push = request.push.bind(request)
+    request.push = (chunk: Uint8Array | null) => {
+      if (chunk === null) resolve(Buffer.concat(chunks))
+      else chunks.push(chunk)
+      push(chunk)
+      return true
+    }
+    request.once('error', reject).read(0)
+  })
+}
+
 /** False for a body that is declared as JSON and is not. */
 async function addBody(request: IncomingMessage): Promise<boolean> {
-  const chunks: Uint8Array[] = []
-  for await (const chunk of request) chunks.push(chunk as Uint8Array)
-  const rawBody = Buffer.concat(chunks)
+  const { 'content-length': length, 'transfer-encoding': coding } = request.headers
+  const hasBody = Number(length) > 0 || coding !== undefined
+  const rawBody = hasBody ? await peekBody(request) : Buffer.alloc(0)
   const type = (request.headers['content-type'] ?? '').toLowerCase()
   try {
     Object.assign(request, { rawBody, body: await bodyOf(rawBody, type) })
