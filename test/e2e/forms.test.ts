@@ -234,3 +234,10 @@ test.each([
   }
   expect((await fetch(url, post)).status).toBe(200)
 })
+
+test('a Lambda handler may answer with nulls, and be asked with any name', async () => {
+  const url = await deploy(`export const handler = async event => ({
+    statusCode: 200, headers: null, cookies: null, body: event.queryStringParameters.constructor,
+  })`)
+  expect(await textAt(`${url}?constructor=a`)).toBe('a')
+})

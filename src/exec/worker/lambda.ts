@@ -104,7 +104,7 @@ async function eventOf(request: Request): Promise<object> {
   const parameters = headers['fnd-params']
   const query: Record<string, string> = {}
   for (const [name, value] of url.searchParams) {
-    query[name] = name in query ? `${query[name]},${value}` : value
+    query[name] = Object.hasOwn(query, name) ? `${query[name]},${value}` : value
   }
   const bytes = Buffer.from(await request.arrayBuffer())
   const isText = textTypes.test(headers['content-type'] ?? 'text/plain')
@@ -164,14 +164,14 @@ function contextOf(headers: Headers, env: Env): object {
   }
 }
 
-function headersOf({ headers = {}, multiValueHeaders = {}, cookies = [] }: HttpAnswer): Headers {
+function headersOf({ headers, multiValueHeaders, cookies }: HttpAnswer): Headers {
   const all = new Headers()
-  for (const [name, value] of Object.entries(headers)) all.set(name, String(value))
-  for (const [name, values] of Object.entries(multiValueHeaders)) {
+  for (const [name, value] of Object.entries(headers ?? {})) all.set(name, String(value))
+  for (const [name, values] of Object.entries(multiValueHeaders ?? {})) {
     all.delete(name)
     for (const value of values) all.append(name, String(value))
   }
-  for (const cookie of cookies) all.append('set-cookie', cookie)
+  for (const cookie of cookies ?? []) all.append('set-cookie', cookie)
   if (!all.has('content-type')) all.set('content-type', 'text/plain;charset=UTF-8')
   return all
 }
@@ -179,7 +179,7 @@ function headersOf({ headers = {}, multiValueHeaders = {}, cookies = [] }: HttpA
 function responseOf(answer: HttpAnswer): Response {
   const { statusCode = 200, body = '', isBase64Encoded = false } = answer
   const hasBody = statusCode !== 204 && statusCode !== 304
-  const content = isBase64Encoded ? Buffer.from(body, 'base64') : body
+  const content = isBase64Encoded ? Buffer.from(body ?? '', 'base64') : body
   return new Response(hasBody ? content : null, { status: statusCode, headers: headersOf(answer) })
 }
 
