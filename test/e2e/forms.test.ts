@@ -241,3 +241,9 @@ test('a Lambda handler may answer with nulls, and be asked with any name', async
   })`)
   expect(await textAt(`${url}?constructor=a`)).toBe('a')
 })
+
+test('an input with a field `url` is not taken for a request', async () => {
+  const url = await deploy('export default input => new Response(input.url)')
+  const headers = { 'content-type': 'application/json' }
+  expect(await textAt(url, { method: 'POST', headers, body: '{"url":"a"}' })).toBe('a')
+})

@@ -164,8 +164,10 @@ function isWebHandler(call: Method): boolean {
   if (name === undefined || !/\bnew Response\(|\bResponse\.(?:json|redirect)\(/.test(text)) {
     return false
   }
-  const uses = String.raw`\b${name}\.(?:url\b|headers\.|method\b|(?:json|text|formData|blob)\()`
-  return new RegExp(uses).test(text)
+  const uses = (what: string) => new RegExp(String.raw`\b${name}\.(?:${what})\b`).test(text)
+  if (uses(String.raw`(?:json|text|formData|blob|arrayBuffer|headers\.get)(?=\()`)) return true
+  // An input may have these fields too.
+  return /^\w$|^_?req/i.test(name) && uses(String.raw`url|method|headers\.`)
 }
 
 /** fnd's own form: the input, read, and a context. */
