@@ -71,6 +71,7 @@ test.each(Object.entries(apps))('%s answers below its address', async (_, code) 
 
 const functions: Record<string, string | Files> = {
   'a command line of its own': `export default () => 'fine'; if (import.meta.main) process.exit(1)`,
+  'an event of SvelteKit': `export const GET = event => new Response(event.request.url && 'fine')`,
   'a script that it runs': {
     'main.ts': `export default () => Bun.spawnSync(['sh', 'say.sh']).stdout`,
     'say.sh': 'printf fine',

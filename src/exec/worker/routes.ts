@@ -25,9 +25,10 @@ export function methodsCaller(methods: Methods): (...args: unknown[]) => unknown
   }
 }
 
-/** SvelteKit and Astro hand over one object, whose parts are taken in the list of parameters. */
+/** SvelteKit and Astro hand over one object instead of the request. */
 function takesEvent(handler: Handler): boolean {
   const text = Function.prototype.toString.call(handler)
+  if (/^[^(]*\(\s*(?:event|context|ctx)\d*\s*\)/.test(text)) return true
   const [, parts = ''] = /^[^(]*\(\s*\{([^}]*)\}/.exec(text) ?? []
   return /\b(?:request|url|params|cookies|locals|platform)\b/.test(parts)
 }
