@@ -57,6 +57,15 @@ const apps: Record<string, string | Files> = {
       require('http').createServer(require('../app')).listen(3000)`,
     'app.js': `module.exports = (_, res) => res.end('fine')`,
   },
+  'an exported app that gets its routes, and listens, late': `import express from 'express'
+    export const app = express()
+    setTimeout(() => {
+      app.get('/below', (_, res) => res.send('fine'))
+      app.listen(3000)
+    }, 700)`,
+  'the second server, which has $PORT,': `import { createServer } from 'node:http'
+    createServer((_, res) => res.end('metrics')).listen(9464)
+    createServer((_, res) => res.end('fine')).listen(process.env.PORT)`,
   'static files': {
     'main.ts': `import { Hono } from 'hono'
       import { serveStatic as files } from 'hono/bun'

@@ -4,7 +4,7 @@
  */
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
-import { chmodSync, symlinkSync } from 'node:fs'
+import { chmodSync, rmSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { basename, dirname, join } from 'node:path'
 import { peerOf, withTypedUrl } from './caller.ts'
@@ -30,6 +30,7 @@ export class Listening {
   readonly #options: ListeningOptions
   readonly #begun = Promise.withResolvers<void>()
   #hasBegun = false
+  #isShown = false
   #count = 0
   /** The port of the first server; while undefined, any port is intercepted. */
   #port: number | undefined
@@ -54,11 +55,13 @@ export class Listening {
 
   /** The worker's own server takes the calls; one that listens later must not replace it. */
   yieldSocket(): void {
+    this.#isShown = true
     this.#count += 1
   }
 
   /** Shows the server to fnd. */
   show(): void {
+    this.#isShown = true
     const { listener } = this.#options
     symlinkSync(socketName, join(dirname(listener), basename(listener)))
   }
@@ -151,6 +154,12 @@ export class Listening {
    */
   #takes(port: number): boolean {
     if (port === 0) return false
+    const isOther = this.#port !== undefined && port !== this.#port
+    if (isOther && !this.#isShown && port === Number(process.env.PORT)) {
+      // The earlier server was one on the side, as for metrics.
+      rmSync(join(dirname(this.#options.listener), socketName), { force: true })
+      this.#count = 0
+    }
     if (this.#count === 0) this.#port = port
     return this.#port === undefined || port === this.#port
   }

@@ -183,7 +183,8 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   await own.stop(true)
   if (form !== undefined) {
     // The app may listen by itself in a moment, when its database is there.
-    await Promise.race([listening.begun, idle(), Bun.sleep(settleMs)])
+    const waitMs = willListen(await Bun.file(entry).text()) ? listenMsMax : settleMs
+    await Promise.race([listening.begun, idle(), Bun.sleep(waitMs)])
     if (!listening.hasBegun) await listening.serve(form)
   } else await untilListening(listening, cwd, manifest)
   listening.show()
@@ -210,6 +211,13 @@ interface Stoppable {
 
 /** How long after a module is loaded a server is waited for, or a module after its server. */
 const settleMs = 100
+const listenMsMax = 2000
+
+/** False where listening is behind one of the usual conditions, which may never hold. */
+function willListen(code: string): boolean {
+  const guard = /\b(?:require|meta)\.main\b|\bmodule\.parent\b|\bif ?\(.*\benv\b[^}]*\.listen\(/
+  return /^(?![ \t]*[/*]).*\.listen\(/m.test(code) && !guard.test(code)
+}
 
 /** Settles when the process has nothing left to do, and would end. */
 function idle(): Promise<void> {
