@@ -33,6 +33,7 @@ export interface TypedBody {
 }
 
 const textType = 'text/plain'
+const bytesType = 'application/octet-stream'
 const jsonType = 'application/json'
 
 /** A file's type follows from its name. Other bodies are JSON if they look like it, else text. */
@@ -48,7 +49,7 @@ export async function typed(
     for (let next = first; !next.done; next = await reader.read()) yield next.value
   }
   const stream = Readable.toWeb(Readable.from(whole())) as unknown as ReadableStream
-  return { body: stream, type: typeOf(Buffer.from(first.value?.subarray(0, 1000) ?? []), data) }
+  return { body: stream, type: typeOf(Buffer.from(first.value?.subarray(0, 65_536) ?? []), data) }
 }
 
 /** Charsets by their byte order mark: PowerShell's `>` writes UTF-16. */
@@ -57,11 +58,24 @@ const charsets: Readonly<Record<string, Bun.Encoding>> = { fffe: 'utf-16le', fef
 function typeOf(start: Buffer, data: string | undefined): string {
   const charset = charsets[start.toString('hex', 0, 2)]
   const parameter = charset === undefined ? '' : `; charset=${charset}`
+  const text = startText(start, charset)
   if (data?.startsWith('@') && /\.\w+$/.test(data)) {
     const type = Bun.file(data.slice(1)).type.replace(/;.*/, '')
-    return (type === 'application/octet-stream' ? textType : type) + parameter
+    if (text !== undefined) return (type === bytesType ? textType : type) + parameter
+    return type === jsonType || type.startsWith('text/') ? `${type}; charset=windows-1252` : type
   }
-  return (/^\s*[{[]/.test(new TextDecoder(charset).decode(start)) ? jsonType : textType) + parameter
+  if (text === undefined) return bytesType
+  return (/^\s*[{[]/.test(text) ? jsonType : textType) + parameter
+}
+
+/** Undefined for bytes that would be damaged if they were read as text. */
+function startText(start: Buffer, charset: Bun.Encoding | undefined): string | undefined {
+  try {
+    return new TextDecoder(charset, { fatal: true }).decode(start, { stream: true })
+  } catch (cause) {
+    if (!(cause instanceof TypeError)) throw cause
+    return undefined
+  }
 }
 
 function isJson(text: string): boolean {

@@ -257,3 +257,12 @@ test('an input with a field `url` is not taken for a request', async () => {
   const headers = { 'content-type': 'application/json' }
   expect(await textAt(url, { method: 'POST', headers, body: '{"url":"a"}' })).toBe('a')
 })
+
+test('fnd call does not declare other bytes as UTF-8', async () => {
+  await using fnd = await Fnd.start()
+  const bytes = Buffer.from('Köln am Rhein', 'latin1')
+  const code = `export default input => typeof input === 'string' ? input : input[1]`
+  await deployFiles(fnd, { 'bytes.ts': code, 'in.txt': bytes, 'in.bin': bytes }, 'bytes.ts')
+  expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.txt')).toBe('Köln am Rhein')
+  expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.bin')).toBe('246')
+})
