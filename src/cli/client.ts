@@ -58,7 +58,7 @@ export class FndClient {
       return response
     } catch (cause) {
       if (request.signal?.aborted === true) throw cause
-      throw certificateFailure(url, cause) ?? this.#unreachable(cause)
+      throw certificateFailure(url, cause) ?? this.#unreachable(url, cause)
     }
   }
 
@@ -141,7 +141,11 @@ export class FndClient {
       : `the token sent is not this server's; ${where}`
   }
 
-  #unreachable(cause: unknown): CliError {
+  #unreachable(url: string, cause: unknown): CliError {
+    if (!url.startsWith(`${this.url}/`)) {
+      const hint = `${this.url} names this address; check its FND_PUBLIC_URL`
+      return new CliError('unreachable', `cannot reach ${url}`, { hint, cause })
+    }
     const others = findServers(this.#config.stateDir).map(server => server.url)
     const start = isThisHost(new URL(this.url).hostname)
       ? 'start one with: fnd'

@@ -266,3 +266,15 @@ test('fnd call does not declare other bytes as UTF-8', async () => {
   expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.txt')).toBe('Köln am Rhein')
   expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.bin')).toBe('246')
 })
+
+test('fnd call names the public URL that it cannot reach', async () => {
+  using proxy = Bun.listen({
+    hostname: '127.0.0.1',
+    port: 0,
+    socket: { data: one => void one.end() },
+  })
+  const url = `http://127.0.0.1:${proxy.port}`
+  await using fnd = await Fnd.start({ FND_PUBLIC_URL: url })
+  await deployFiles(fnd, { 'a.ts': 'export default () => 1' }, 'a.ts')
+  await expect(command(fnd, 'call', 'default/a')).rejects.toThrow(`cannot reach ${url}/`)
+})
