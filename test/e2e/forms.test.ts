@@ -131,6 +131,7 @@ test('(req, res) has the common helpers of Express, and a body in its charset', 
 test.each([
   ['byte order mark', '\ufeff#!/bin/sh\n'],
   ['CRLF', '#!/bin/sh\r\n'],
+  ['lacks the interpreter', '#!/home/ada/venv/bin/python\n'],
   ['no #! line', 'print(1)\n'],
 ])('a script that cannot be executed is refused: %s', async (reason, run) => {
   await expect(deploy({ run }, '--exec')).rejects.toThrow(reason)

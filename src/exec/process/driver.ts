@@ -424,7 +424,10 @@ function toldBy<T>(cell: Cell, ask: () => T): T | undefined {
 /** What the host refuses fails this start, with the host's words. */
 function startFailure(cause: unknown): unknown {
   if (!isSystemError(cause)) return cause
-  return new FndError('init-failed', { detail: cause.message, cause })
+  // The program itself is in the bundle, so the missing file is another.
+  const isInterpreter = /^execve .*: ENOENT$/.test(cause.message)
+  const why = isInterpreter ? ' (the server lacks the interpreter or loader that it names)' : ''
+  return new FndError('init-failed', { detail: cause.message + why, cause })
 }
 
 async function failureOf(cell: Cell): Promise<FndError> {
