@@ -1,4 +1,5 @@
 /** fnd's objects to Fn's words on the wire, and times both ways. */
+import { textResponse } from '../../http/server/response.ts'
 import type { Annotations, App, Fn, Trigger } from '../../store/state/objects.ts'
 import { hiddenValue, invokeKeySetting } from '../../store/state/settings.ts'
 import { parseExact, stringifyExact } from '../json-text.ts'
@@ -112,5 +113,5 @@ const jsonHeaders = new Headers({ 'content-type': 'application/json; charset=utf
 
 /** A success answer in Fn's form. */
 export function jsonResponse(body: object, status = 200): Response {
-  return new Response(`${stringifyExact(body)}\n`, { status, headers: jsonHeaders })
+  return textResponse(`${stringifyExact(body)}\n`, { status, headers: jsonHeaders })
 }

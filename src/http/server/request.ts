@@ -14,8 +14,6 @@ export interface HttpRequest {
   bytes(): Promise<Uint8Array>
 }
 
-const originals = new WeakMap<HttpRequest, ServerRequest>()
-
 export class ServerRequest implements HttpRequest {
   readonly method: string
   readonly url: string
@@ -55,21 +53,41 @@ export class ServerRequest implements HttpRequest {
   }
 
   toWeb(): Request {
-    const { method, signal } = this
+    const { method } = this
     const headers = new Headers()
     this.headers.forEach((value, name) => void headers.append(name, value))
     const body = (this.#body?.whole ?? this.body) as Bun.BodyInit | null
-    const request = new Request(this.url, { method, headers, signal, body })
-    // Elysia misses the path behind `https://` and a host of one or two characters.
-    const url = this.url.replace(/^https:\/\/[^/]{1,2}(?=\/)/, '$&:443')
-    if (url !== this.url) Object.defineProperty(request, 'url', { value: url })
-    originals.set(request, this)
-    return request
+    return new RoutedRequest(this, { method, headers, body })
   }
 }
 
+/** Makes no signal until one is asked for. */
+class RoutedRequest extends Request {
+  readonly original: ServerRequest
+
+  constructor(original: ServerRequest, init: RequestInit) {
+    super(original.url, init)
+    this.original = original
+  }
+}
+
+Object.defineProperties(RoutedRequest.prototype, {
+  signal: {
+    get(this: RoutedRequest) {
+      return this.original.signal
+    },
+  },
+  // Elysia misses the path behind `https://` and a host of one or two characters.
+  url: {
+    get(this: RoutedRequest) {
+      return this.original.url.replace(/^https:\/\/[^/]{1,2}(?=\/)/, '$&:443')
+    },
+  },
+})
+
 function originalOf(request: HttpRequest): ServerRequest | undefined {
-  return request instanceof ServerRequest ? request : originals.get(request)
+  if (request instanceof ServerRequest) return request
+  return request instanceof RoutedRequest ? request.original : undefined
 }
 
 /** The same object for a request before and behind the router. */

@@ -41,21 +41,30 @@ export function refusalOf(fault: RequestFault): RawResponse {
   return { status, lines: 'content-type: application/json\r\n', body, length: body.length }
 }
 
-const originals = new WeakMap<Response, RawResponse>()
+/** Marks a `Response` with what it was made of, which spares reading it as a stream. */
+const source = Symbol('source')
+type Marked = Response & { [source]?: RawResponse }
+
+export function textResponse(text: string, init: { status: number; headers: Headers }): Response {
+  const response: Marked = new Response(text, init)
+  const body = Buffer.from(text)
+  response[source] = { status: init.status, lines: '', body, length: body.length }
+  return response
+}
 
 export function toWebResponse(raw: AnyResponse): Response {
   if (raw instanceof Response) return raw
   const { status, lines, body } = raw
   const init = { status, headers: pairsOf(lines) }
-  const response = new Response(body === noBytes ? null : (body as Bun.BodyInit), init)
-  originals.set(response, raw)
+  const response: Marked = new Response(body === noBytes ? null : (body as Bun.BodyInit), init)
+  response[source] = raw
   return response
 }
 
 export async function toRawResponse(response: AnyResponse): Promise<RawResponse> {
   if (!(response instanceof Response)) return response
   const { status, headers } = response
-  const original = originals.get(response)
+  const original = (response as Marked)[source]
   const spelled = spellingOf(original?.lines ?? '')
   let lines = ''
   headers.forEach((value, name) => {
@@ -74,8 +83,20 @@ function spellingOf(lines: string): (name: string) => string {
   return name => {
     const at = lower.indexOf(`\n${name}:`)
     if (at !== -1) return lines.slice(at, at + name.length)
-    return name.replace(/\b[a-z]/g, letter => letter.toUpperCase())
+    return capitalised(name)
   }
+}
+
+const capitals = new Map<string, string>()
+const capitalsMax = 256
+
+function capitalised(name: string): string {
+  let known = capitals.get(name)
+  if (known === undefined) {
+    known = name.replace(/\b[a-z]/g, letter => letter.toUpperCase())
+    if (capitals.size < capitalsMax) capitals.set(name, known)
+  }
+  return known
 }
 
 const readyBytesMax = 16 * 1024 * 1024
