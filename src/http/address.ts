@@ -17,5 +17,5 @@ export function belowAddress(url: string, prefix?: string): OwnAddress {
   const end = query < 0 ? url.length : query
   const address = prefix ?? url.slice(start, end)
   const below = url.slice(start + address.length)
-  return { target: below.startsWith('/') ? below : `/${below}`, prefix: address }
+  return { target: url[start + address.length] === '/' ? below : `/${below}`, prefix: address }
 }

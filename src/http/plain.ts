@@ -12,11 +12,12 @@ import { hopByHopNames, isHopByHop } from './headers.ts'
 const callerPrefix = 'fn-http-h-'
 
 /** Headers of the caller that the connection to the function, or fnd itself, decides on. */
-const notPassed = new Set([
+const notPassedNames = [
   ...hopByHopNames,
   ...['content-length', 'content-type', 'expect', 'fn-call-id', 'fn-deadline'],
   ...['fnd-params', 'fnd-url', 'x-forwarded-prefix'],
-])
+]
+const notPassed = new RegExp(`(?:${notPassedNames.join('|')}):`, 'y')
 
 interface PlainRequest {
   readonly head: string
@@ -33,14 +34,14 @@ export function plainRequest(head: string): PlainRequest {
   // By positions: splitting the head into lines and values took a twentieth of a hot call.
   for (let at = head.indexOf('\n') + 1, next = 0; at < head.length; at = next) {
     next = head.indexOf('\n', at) + 1 || head.length
-    const colon = head.indexOf(':', at)
     if (head.startsWith(callerPrefix, at)) {
-      const name = head.slice(at + callerPrefix.length, colon)
-      if (name === 'host') host = head.slice(colon + 2, next - 2)
-      else if (!notPassed.has(name)) lines += head.slice(at + callerPrefix.length, next)
-    } else if (head.startsWith('fn-http-method:', at)) method = head.slice(colon + 2, next - 2)
-    else if (head.startsWith('fn-http-request-url:', at)) url = head.slice(colon + 2, next - 2)
-    else if (head.startsWith('fnd-prefix:', at)) address = head.slice(colon + 2, next - 2)
+      const name = at + callerPrefix.length
+      notPassed.lastIndex = name
+      if (head.startsWith('host:', name)) host = valueIn(head, name, next)
+      else if (!notPassed.test(head)) lines += head.slice(name, next)
+    } else if (head.startsWith('fn-http-method:', at)) method = valueIn(head, at, next)
+    else if (head.startsWith('fn-http-request-url:', at)) url = valueIn(head, at, next)
+    else if (head.startsWith('fnd-prefix:', at)) address = valueIn(head, at, next)
     else if (!head.startsWith('host:', at) && !head.startsWith('fn-intent:', at)) {
       lines += head.slice(at, next)
     }
@@ -48,13 +49,21 @@ export function plainRequest(head: string): PlainRequest {
   const { target, prefix } = belowAddress(url, address)
   if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
   // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
-  if (url !== '' && !url.startsWith(`http://${host}/`)) {
+  if (url !== '' && !isPlainUrlOf(url, host)) {
     lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
   }
   return {
     head: `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}`,
     isHead: method === 'HEAD',
   }
+}
+
+function isPlainUrlOf(url: string, host: string): boolean {
+  return url.startsWith('http://') && url.startsWith(host, 7) && url[7 + host.length] === '/'
+}
+
+function valueIn(head: string, lineStart: number, lineEnd: number): string {
+  return head.slice(head.indexOf(':', lineStart) + 2, lineEnd - 2)
 }
 
 /** The answer of a server as the contract has it: always 200, and its own status as a header. */

@@ -86,7 +86,7 @@ export function parseRequestHead(text: string, scheme: Scheme): RequestHead | Re
   const lineEnd = requestLine.lastIndex
   if (text[lineEnd - 5] !== '1') return 'version'
   const isHttp10 = text[lineEnd - 3] === '0'
-  const method = text.slice(0, text.indexOf(' '))
+  const method = methodOf(text)
   if (!methods.has(method)) return 'method'
   const headers = parseHeaders(text, lineEnd)
   if (typeof headers === 'string') return headers
@@ -113,12 +113,30 @@ function parseHeaders(text: string, from: number): RequestHeaders | RequestFault
     headerLine.lastIndex = at
     if (!headerLine.test(text)) return 'header'
     const colon = text.indexOf(':', at)
-    const name = text.slice(at, colon).toLowerCase()
+    const name = nameOf(text, at, colon)
     const value = withoutBlanks(text, colon + 1, headerLine.lastIndex - 2)
     if (name === 'host' && headers.has(name)) return 'host'
     if (name !== 'content-length' || headers.get(name) !== value) headers.append(name, value)
   }
   return headers
+}
+
+function methodOf(text: string): string {
+  if (text.startsWith('GET ')) return 'GET'
+  return text.startsWith('POST ') ? 'POST' : text.slice(0, text.indexOf(' '))
+}
+
+/** Recent header names by first letter and length: new strings cost more than the parsing. */
+const recentNames = Array.from({ length: 256 }, () => ({ sent: '', lower: '' }))
+
+function nameOf(text: string, from: number, to: number): string {
+  const slot = (text.charCodeAt(from) * 31 + to - from) & 255
+  const known = recentNames[slot]
+  if (known?.sent.length === to - from && text.startsWith(known.sent, from)) return known.lower
+  const sent = text.slice(from, to)
+  const lower = sent.toLowerCase()
+  recentNames[slot] = { sent, lower }
+  return lower
 }
 
 function framingOf(headers: RequestHeaders, isHttp10: boolean): number | 'chunked' | RequestFault {
