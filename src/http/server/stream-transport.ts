@@ -72,6 +72,6 @@ export class StreamTransport implements Transport {
 }
 
 /** A copy where a stream's chunk shares its memory with others. */
-export function owned(bytes: Buffer): Buffer {
+function owned(bytes: Buffer): Buffer {
   return bytes.length === bytes.buffer.byteLength ? bytes : Buffer.from(bytes)
 }
