@@ -403,7 +403,6 @@ function mounted(dir: string, bytes: number): Disposable {
 }
 
 // Only root may mount. CI is root, and the runner counts a skip as a failure.
-// Needs root to mount a small disk.
 test.if(process.getuid?.() === 0)('a full disk is told, and nothing is left on it', async () => {
   await using node = new Fnd()
   using _disk = mounted(node.dataDir, 256 * mib)

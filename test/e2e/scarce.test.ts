@@ -59,7 +59,6 @@ for dir in /sys/fs/cgroup /sys/fs/cgroup/*; do
 done`
 
 // Only root may make namespaces and mounts. CI is root, and the runner counts a skip as a failure.
-// Needs root to set up the shortage.
 test.if(isRoot)(
   'control groups that became read-only are done without',
   async () => {
@@ -81,7 +80,6 @@ test('a home that cannot be written costs only the record for the command line',
 })
 
 // As above; and where temporary files lie elsewhere, /tmp says nothing.
-// Needs root to set up the shortage.
 test.if(isRoot && tmpdir() === '/tmp')(
   'a /tmp that cannot be written is not needed',
   async () => {

@@ -90,7 +90,6 @@ function leftovers(): string[] {
 }
 
 // Only root may make namespaces and mounts. CI is root, and the runner counts a skip as a failure.
-// Needs root for namespaces.
 describe.if(isRoot)('hostile functions, namespaces', () => {
   openAll('namespaces')
 
@@ -210,7 +209,6 @@ describe.if(isRoot)('hostile functions, namespaces', () => {
 
 for (const levelMax of ['namespaces', 'process'] as const) {
   // As above: the lower level needs no root.
-  // Needs root for namespaces.
   describe.if(isRoot || levelMax === 'process')(`hostile functions, ${levelMax}`, () => {
     openAll(levelMax)
 

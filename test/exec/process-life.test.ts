@@ -101,7 +101,6 @@ function cgroupsOf(dataDir: string): string[] {
 }
 
 // Only root may make namespaces and mounts. CI is root, and the runner counts a skip as a failure.
-// Needs root for namespaces, or to become another user.
 test.if(isRoot)('no function outlives fnd, however fnd ends', async () => {
   const dataDir = newDataDir()
   const { host, report } = await startHost(dataDir)
@@ -112,7 +111,6 @@ test.if(isRoot)('no function outlives fnd, however fnd ends', async () => {
   await eventually(() => processesOf(dataDir).length === 0, 'the spare is gone')
 })
 
-// Needs root for namespaces, or to become another user.
 test.if(isRoot)('the next start cleans up after one that was killed', async () => {
   const dataDir = newDataDir()
   const first = await startHost(dataDir)
@@ -126,7 +124,6 @@ test.if(isRoot)('the next start cleans up after one that was killed', async () =
   expect(existsSync(join(dataDir, 'run'))).toBe(false)
 })
 
-// Needs root for namespaces, or to become another user.
 test.if(isRoot)('without root: limits only, said so, and everything else works', async () => {
   const dataDir = newDataDir()
   chownSync(dataDir, nobody, nobody)
@@ -142,7 +139,6 @@ test.if(isRoot)('without root: limits only, said so, and everything else works',
   expect(processesOf(dataDir)).toEqual([])
 })
 
-// Needs root for namespaces, or to become another user.
 test.if(isRoot)('without root: what a killed fnd left is ended by the next', async () => {
   const dataDir = newDataDir()
   chownSync(dataDir, nobody, nobody)

@@ -101,7 +101,6 @@ describe('recovering', () => {
   })
 
   // Only root may mount. CI is root, and the runner counts a skip as a failure.
-  // Needs root to mount a small disk.
   test.if(process.getuid?.() === 0)('keeps the log while there is no room for it', async () => {
     using dir = temporaryDir()
     const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=16m', 'tmpfs', dir.path])

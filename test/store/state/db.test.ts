@@ -378,7 +378,6 @@ describe('what is applied and not settled', () => {
 
   // Only root may mount. CI is root, and the runner counts a skip as a failure.
   const isRoot = process.getuid?.() === 0
-  // Needs root to mount a small disk.
   test.if(isRoot)('stays while queries need memory and the disk is full', () => {
     const read = (db: StateDb) => db.rows.all('SELECT * FROM apps').length
     const fill = (db: StateDb) => {
@@ -389,7 +388,6 @@ describe('what is applied and not settled', () => {
     onFullDisk(16, fill, db => expect([read(db), read(db), db.appliedIndex]).toEqual([43, 43, 43]))
   })
 
-  // Needs root to mount a small disk.
   test.if(isRoot)('stays when there is no room to settle it', () => {
     const fill = (db: StateDb) => {
       add(db, 'A')
