@@ -116,6 +116,12 @@ function report(outcome: Outcome): void {
   console.log(`\nFAIL  ${name}: ${passed} passed, ${failed} failed, ${seconds}\n${output}\n`)
 }
 
+/** The failed assertions, repeated at the end of a long log. */
+function reasonsIn(output: string): string {
+  const lines = output.match(/^(\(fail\)|error:|Expected|Received|[+-] ).*/gm) ?? []
+  return lines.slice(0, 12).join('\n')
+}
+
 async function runAll(paths: readonly string[], lanes: number): Promise<Outcome[]> {
   const folder = mkdtempSync(join(tmpdir(), 'fnd-test-'))
   const outcomes: Outcome[] = []
@@ -181,7 +187,7 @@ async function main(): Promise<number> {
   const sum = (pick: (outcome: Outcome) => number) =>
     outcomes.reduce((total, outcome) => total + pick(outcome), 0)
   const broken = outcomes.filter(({ failed }) => failed > 0)
-  if (broken.length > 0) console.log(`\nFailed: ${broken.map(({ name }) => name).join(', ')}`)
+  for (const { name, output } of broken) console.log(`\nFailed: ${name}\n${reasonsIn(output)}`)
   if (paths.length === 0) console.log('No test file matches.')
   const passed = sum(outcome => outcome.passed)
   const failed = sum(outcome => outcome.failed) + (paths.length === 0 ? 1 : 0)
