@@ -25,7 +25,9 @@ export interface CallAsker {
   failed(call: AnsweredCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
   waits?(call: ActiveCall): void
-  /** The call got a slot. Returning false fails it as `call-moved`. */
+  /** The call got a slot, which is held for it until it calls `then`. */
+  confirm?(then: () => void): void
+  /** The call is about to start. Returning false fails it as `call-moved`. */
   begins?(call: ActiveCall): boolean
 }
 

@@ -188,8 +188,17 @@ export class Runner {
     this.#carryOut()
   }
 
-  /** Gives a call its slot, and sends it to the instance. */
   #assign(call: ActiveCall, id: InstanceId, nowMs: number): void {
+    if (call.asker.confirm === undefined) this.#start(call, id, nowMs)
+    else this.#startConfirmed(call, id)
+  }
+
+  #startConfirmed(call: ActiveCall, id: InstanceId): void {
+    call.asker.confirm?.(() => this.#start(call, id, this.#now()))
+  }
+
+  /** Sends a call to the instance that has a slot for it. */
+  #start(call: ActiveCall, id: InstanceId, nowMs: number): void {
     const running = this.#lifecycle.running.get(id)
     const client = running?.client
     if (running === undefined || client === null || client === undefined || client.isClosed) {

@@ -12,6 +12,7 @@ export interface ServedRequest {
   ended: () => void
   recalled: () => void
   waits(): void
+  confirm(then: () => void): void
   begins(): boolean
   reply(head: string, body: Uint8Array | Pieces): void
   fail(error: FndError, hasBegun: boolean): void
@@ -67,6 +68,10 @@ export class ServedCall implements CallAsker, Caller {
   waits(call: ActiveCall): void {
     this.#request.recalled = () => this.#parts.withdraw(call)
     this.#request.waits()
+  }
+
+  confirm(then: () => void): void {
+    this.#request.confirm(then)
   }
 
   begins(): boolean {

@@ -16,20 +16,17 @@ export type Service = (typeof services)[keyof typeof services]
 
 export interface Opened {
   readonly id: number
-  /** Milliseconds of the sender's monotonic clock, modulo 2³². */
-  readonly sentMs: number
   readonly service: number
   readonly form: number
   readonly head: Buffer
   readonly body: Buffer
 }
 
-const openBytes = 14
+const openBytes = 10
 const replyBytes = 9
 
 interface Opening {
   readonly id: number
-  readonly sentMs: number
   readonly service: Service
   readonly form: BodyForm
   /** Latin-1. */
@@ -37,14 +34,13 @@ interface Opening {
   readonly body: Uint8Array | null
 }
 
-export function openFrame({ id, sentMs, service, form, head, body }: Opening): Buffer {
+export function openFrame({ id, service, form, head, body }: Opening): Buffer {
   const from = frameHeadBytes + openBytes
   const frame = Buffer.allocUnsafe(from + head.length + (body?.length ?? 0))
   frame.writeUInt32LE(id, frameHeadBytes)
-  frame.writeUInt32LE(sentMs >>> 0, frameHeadBytes + 4)
-  frame[frameHeadBytes + 8] = service
-  frame[frameHeadBytes + 9] = form
-  frame.writeUInt32LE(head.length, frameHeadBytes + 10)
+  frame[frameHeadBytes + 4] = service
+  frame[frameHeadBytes + 5] = form
+  frame.writeUInt32LE(head.length, frameHeadBytes + 6)
   frame.write(head, from, 'latin1')
   if (body !== null) frame.set(body, from + head.length)
   sealFrame(frame, frameKinds.open)
@@ -54,13 +50,12 @@ export function openFrame({ id, sentMs, service, form, head, body }: Opening): B
 /** Undefined if malformed. */
 export function parseOpen(payload: Buffer): Opened | undefined {
   if (payload.length < openBytes) return undefined
-  const end = openBytes + payload.readUInt32LE(10)
+  const end = openBytes + payload.readUInt32LE(6)
   if (end > payload.length) return undefined
   return {
     id: payload.readUInt32LE(0),
-    sentMs: payload.readUInt32LE(4),
-    service: payload[8] as number,
-    form: payload[9] as number,
+    service: payload[4] as number,
+    form: payload[5] as number,
     head: payload.subarray(openBytes, end),
     body: payload.subarray(end),
   }
@@ -100,7 +95,7 @@ export function parseReply(payload: Buffer): Replied | undefined {
   }
 }
 
-/** A frame of numbers only: exchange ids, or one id and a byte count. */
+/** A frame of numbers only: an exchange id, and perhaps a byte count. */
 export function numbersFrame(kind: FrameKind, ...numbers: readonly number[]): Buffer {
   const frame = Buffer.allocUnsafe(frameHeadBytes + 4 * numbers.length)
   for (const [at, number] of numbers.entries()) {

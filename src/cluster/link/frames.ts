@@ -24,7 +24,7 @@ export const frameKinds = {
   progress: 41,
   joined: 42,
   open: 50,
-  taken: 51,
+  ready: 51,
   waits: 52,
   piece: 53,
   bodyEnd: 54,
@@ -33,7 +33,7 @@ export const frameKinds = {
   failed: 57,
   cancel: 58,
   recall: 59,
-  clock: 60,
+  start: 60,
 } as const
 
 export type FrameKind = (typeof frameKinds)[keyof typeof frameKinds]

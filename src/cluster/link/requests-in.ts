@@ -1,58 +1,20 @@
 /**
- * The server side of exchanges. It acknowledges a request before it starts it, and refuses one that
- * was long in transit, because the client may have retried it elsewhere. That happens after this
- * process was paused or overloaded, and when a partition heals.
+ * The server side of exchanges. A request that the client may retry elsewhere starts only when the
+ * client has confirmed it: see `requests-out.ts`.
  */
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
-import {
-  bodyForms,
-  failedFrame,
-  numbersFrame,
-  parseOpen,
-  replyFrame,
-  services,
-} from './exchange-frames.ts'
+import { bodyForms, failedFrame, numbersFrame, parseOpen, replyFrame } from './exchange-frames.ts'
 import { Inflow, Outflow, type Pieces, windowBytes } from './flow.ts'
 import { type FrameKind, frameKinds, makeFrame } from './frames.ts'
 import type { Link } from './transport.ts'
 
-/** Older requests are refused. Less than half of the client's acknowledgement timeout. */
-const lateMs = 250
-/** A queued request starts only if the client was heard this recently. */
-const heardWithinMs = 500
-/**
- * Window for the fastest transit time, which is the baseline for delays. Long, so that a spell of
- * overload does not shift the baseline.
- */
-const spanMs = 60_000
+/** A slot is held for an unconfirmed request this long, or up to twice as long. */
+const confirmMs = 500
 /** Longer replies are streamed, with flow control. */
 const wholeBytesMax = 64 * 1024
 /** Limit of concurrent requests. */
 const servedMax = 16_384
-
-/** Measures a frame's delay relative to the fastest recent one, which needs no common clock. */
-export class Lateness {
-  #spanFromMs = Number.NEGATIVE_INFINITY
-  #least = Number.POSITIVE_INFINITY
-  #leastBefore = Number.POSITIVE_INFINITY
-  #first: number | undefined
-
-  /** `sentMs` is a 32-bit count of the sender's clock. */
-  of(sentMs: number, nowMs: number): number {
-    const between = Math.trunc(nowMs) - sentMs
-    this.#first ??= between
-    // Signed 32-bit difference to the first sample, since the counter wraps.
-    const wayMs = (between - this.#first) | 0
-    if (nowMs - this.#spanFromMs > spanMs) {
-      this.#spanFromMs = nowMs
-      this.#leastBefore = this.#least
-      this.#least = Number.POSITIVE_INFINITY
-    }
-    this.#least = Math.min(this.#least, wayMs)
-    return wayMs - Math.min(this.#least, this.#leastBefore)
-  }
-}
 
 /** Takes a request, whose `head` is valid during this call. */
 export type ServedHandler = (served: Served) => void
@@ -69,7 +31,8 @@ export class Served {
   ended: () => void = () => undefined
   /** Called when the client wants a queued request back. */
   recalled: () => void = () => undefined
-  hasBegun = true
+  /** Set between `confirm` and the client's answer. */
+  onConfirmed: (() => void) | undefined
   isOver = false
   inflow: Inflow | undefined
   outflow: Outflow | undefined
@@ -92,18 +55,24 @@ export class Served {
 
   /** Tells the client that the request is queued, and can be recalled. */
   waits(): void {
-    this.hasBegun = false
     this.#serving.tell(frameKinds.waits, this.id)
   }
 
-  /** Marks the start. False if the request must not start: the client may have gone elsewhere. */
+  /** Starts without confirmation: a transfer has no effect unless the client keeps it going. */
+  started(): void {
+    this.#serving.tell(frameKinds.ready, this.id)
+  }
+
+  /** Asks the client to confirm the start. `then` is called when it has, or the request is over. */
+  confirm(then: () => void): void {
+    if (this.isOver) return then()
+    this.onConfirmed = then
+    this.#serving.confirm(this)
+  }
+
+  /** Marks the start. False if the request is over, and must not start. */
   begins(): boolean {
     if (this.isOver) return false
-    if (!this.hasBegun) {
-      this.#serving.tell(frameKinds.taken, this.id)
-      if (!this.#serving.isHeard) return false
-      this.hasBegun = true
-    }
     this.inflow?.want()
     return true
   }
@@ -125,11 +94,9 @@ export class IncomingRequests {
   readonly #link: Link
   readonly #handlers: ReadonlyMap<number, ServedHandler>
   readonly #served = new Map<number, Served>()
-  readonly #lateness = new Lateness()
   /** Requests in the chunk that is being read. */
-  #came: { readonly served: Served; readonly handler: ServedHandler; readonly ackByMs: number }[] =
-    []
-  #heardMs = 0
+  #came: { readonly served: Served; readonly handler: ServedHandler }[] = []
+  #confirmTimer: Timer | undefined
 
   constructor(link: Link, from: NodeId, handlers: ReadonlyMap<number, ServedHandler>) {
     this.#link = link
@@ -137,27 +104,46 @@ export class IncomingRequests {
     this.#handlers = handlers
   }
 
-  get isHeard(): boolean {
-    return performance.now() - this.#heardMs < heardWithinMs
+  tell(kind: FrameKind, id: number): void {
+    this.#link.writeSoon(numbersFrame(kind, id))
   }
 
-  tell(kind: FrameKind, id: number): void {
-    // Written at once: the client must be told before the request starts.
-    this.#link.write(numbersFrame(kind, id))
+  confirm(served: Served): void {
+    this.tell(frameKinds.ready, served.id)
+    if (this.#confirmTimer === undefined) this.#watch([served])
+  }
+
+  /** A client that is paused or cut off must not keep slots from other callers. */
+  #watch(unconfirmed: readonly Served[]): void {
+    this.#confirmTimer = undefined
+    if (unconfirmed.length === 0) return
+    this.#confirmTimer = setTimeout(() => {
+      if (unconfirmed.some(isUnconfirmed)) this.#refuseUnstarted()
+      this.#watch([...this.#served.values()].filter(isUnconfirmed))
+    }, confirmMs)
+  }
+
+  #refuseUnstarted(): void {
+    const error = new FndError('call-moved', { detail: `node ${this.from} did not confirm it` })
+    const all = [...this.#served.values()]
+    // The queued ones first, or each of them would hold a slot in its turn.
+    for (const served of all) served.recalled()
+    for (const served of all.filter(isUnconfirmed)) served.fail(error, false)
   }
 
   /** Returns false for a malformed or unexpected frame. */
   receive(kind: FrameKind, payload: Buffer): boolean {
     if (kind === frameKinds.open) return this.#open(payload)
-    if (payload.length < 4) return false
-    const number = payload.readUInt32LE(0)
-    if (kind === frameKinds.clock) {
-      this.#ackDeadline(number)
+    if (kind === frameKinds.alive) {
       this.#link.writeSoon(makeFrame(frameKinds.alive))
       return true
     }
-    const served = this.#served.get(number)
+    if (payload.length < 4) return false
+    const served = this.#served.get(payload.readUInt32LE(0))
     switch (kind) {
+      case frameKinds.start:
+        if (served !== undefined) resume(served)
+        return true
       case frameKinds.piece:
         return served?.inflow?.receive(payload.subarray(4)) ?? true
       case frameKinds.bodyEnd:
@@ -170,34 +156,20 @@ export class IncomingRequests {
         if (served !== undefined) this.#leave(served, 'whoever asked has left')
         return true
       case frameKinds.recall:
-        if (served !== undefined && !served.hasBegun) served.recalled()
+        served?.recalled()
         return true
       default:
         return false
     }
   }
 
-  /** The time by which a frame that was sent at `sentMs` must be acknowledged. */
-  #ackDeadline(sentMs: number): number {
-    const nowMs = performance.now()
-    const leftMs = lateMs - this.#lateness.of(sentMs, nowMs)
-    if (leftMs >= 0) this.#heardMs = nowMs
-    return nowMs + leftMs
-  }
-
-  #tooLate(): FndError {
-    return new FndError('peer-unreachable', { detail: `node ${this.from} was heard too late` })
-  }
-
   #open(payload: Buffer): boolean {
     const opened = parseOpen(payload)
     const handler = this.#handlers.get(opened?.service ?? 0)
     if (opened === undefined) return false
-    const { id, sentMs, form, head, body } = opened
-    const deadlineMs = this.#ackDeadline(sentMs)
-    const ackByMs = opened.service === services.invoke ? deadlineMs : Number.POSITIVE_INFINITY
+    const { id, form, head, body } = opened
     if (handler === undefined || this.#served.size >= servedMax) {
-      const refusal = handler === undefined ? new FndError('peer-method-unknown') : this.#tooLate()
+      const refusal = new FndError(handler === undefined ? 'peer-method-unknown' : 'busy')
       this.#link.writeSoon(failedFrame(id, false, refusal))
       return true
     }
@@ -206,22 +178,16 @@ export class IncomingRequests {
     const whole = form === bodyForms.whole ? Uint8Array.prototype.slice.call(body) : null
     const served = new Served(this, id, head, whole, inflow)
     this.#served.set(id, served)
-    this.#came.push({ served, handler, ackByMs })
+    this.#came.push({ served, handler })
     return true
   }
 
-  /** Acknowledges the requests of the chunk just read, then starts them. */
+  /** Hands over the requests of the chunk just read, but for those that it also cancelled. */
   flush(): void {
     const came = this.#came
     if (came.length === 0) return
     this.#came = []
-    this.#link.write(numbersFrame(frameKinds.taken, ...came.map(({ served }) => served.id)))
-    // The clock is read after the write, because this process may stall at any point before it.
-    const ackedMs = performance.now()
-    for (const { served, handler, ackByMs } of came) {
-      if (ackedMs > ackByMs) served.fail(this.#tooLate(), false)
-      else if (!served.isOver) handler(served)
-    }
+    for (const { served, handler } of came) if (!served.isOver) handler(served)
   }
 
   reply(served: Served, head: string, body: Uint8Array | Pieces): void {
@@ -257,6 +223,7 @@ export class IncomingRequests {
     served.ended()
     served.inflow?.fail(new FndError('peer-outcome-unknown', { detail: 'it was answered' }))
     served.outflow?.stop()
+    resume(served)
   }
 
   #leave(served: Served, reason: string): void {
@@ -272,8 +239,19 @@ export class IncomingRequests {
   }
 
   closed(reason: string): void {
+    clearTimeout(this.#confirmTimer)
     for (const served of [...this.#served.values()]) this.#leave(served, reason)
   }
+}
+
+function isUnconfirmed(served: Served): boolean {
+  return served.onConfirmed !== undefined
+}
+
+function resume(served: Served): void {
+  const { onConfirmed } = served
+  served.onConfirmed = undefined
+  onConfirmed?.()
 }
 
 function onePiece(body: Uint8Array): Pieces {

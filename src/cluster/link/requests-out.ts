@@ -1,7 +1,7 @@
 /**
  * The client side of exchanges. A request may be retried elsewhere only if the peer cannot have
- * started it. So the peer acknowledges a request before starting, and refuses one that was long in
- * transit; an unacknowledged request is given up here only once it would be refused there.
+ * started it. So the peer says `ready` when it could start, and waits for `start`. Until that is
+ * sent the request can be given up safely; afterwards only the peer can say that it did not start.
  */
 import { FndError } from '../../errors.ts'
 import { unreachable } from './connection.ts'
@@ -16,7 +16,7 @@ import {
 } from './exchange-frames.ts'
 import { failureFrom } from './failure.ts'
 import { Inflow, Outflow, type Pieces, windowBytes } from './flow.ts'
-import { type FrameKind, frameKinds } from './frames.ts'
+import { type FrameKind, frameKinds, makeFrame } from './frames.ts'
 import type { Link } from './transport.ts'
 
 /** A request, and the callbacks for its outcome. */
@@ -32,32 +32,28 @@ export interface Asker {
   ended(error: FndError | undefined, hasBegun: boolean): void
 }
 
-/** Interval of the sweep for unacknowledged requests. */
 const sweepMs = 100
 /**
- * Acknowledgement timeout of a call. Counted in sweeps, so that a pause of this process is not
- * blamed on the peer. More than twice the server's `lateMs`.
+ * A call that has not started is given up when the peer is silent for this long. Counted in sweeps,
+ * so that a pause of this process is not blamed on the peer.
  */
 const sweepsMax = 6
-/** Acknowledgement timeout of a transfer, which gives a busy node more time. */
+/** The same for a transfer, which gives a busy node more time. */
 const sweepsMaxPatient = 40
-/** Queued requests are given up after this many sweeps without any frame from the peer. */
-const silentSweepsMax = 10
 /** How long to wait for the last answers of a removed node. */
 const retireSweepsMax = 100
-/** Sweeps between keepalives; fewer while requests are queued on the peer. */
-const clockEvery = 20
-const clockEveryWaiting = 2
+/** Sweeps between keepalives while no request waits for its start. */
+const keepaliveEvery = 20
 /** With more unsent bytes than this, the connection takes no new requests. */
 const queueBytesMax = 16 * 1024 * 1024
 
-type State = 'sent' | 'taken' | 'waiting' | 'replied'
+type State = 'sent' | 'waiting' | 'started'
 
 export class Asked {
   readonly #asking: OutgoingRequests
   readonly id: number
   readonly asker: Asker
-  /** The sweep at which the request is given up unless it was acknowledged. */
+  /** Before this sweep the request is not given up. */
   readonly untilSweep: number
   state: State = 'sent'
   outflow: Outflow | undefined
@@ -91,7 +87,6 @@ export class OutgoingRequests {
   #lastId = 0
   #sweep = 0
   #heardSweep = 0
-  #waiting = 0
   isSilent = false
   isRetired = false
 
@@ -100,7 +95,6 @@ export class OutgoingRequests {
     this.#what = what
     this.#onSilent = onSilent
     this.#timer = setInterval(() => this.#look(), sweepMs)
-    this.#tellClock()
   }
 
   /** Returns undefined, and never calls `asker`, if the link is not usable now. */
@@ -116,8 +110,7 @@ export class OutgoingRequests {
     const isWhole = body instanceof Uint8Array
     const form: BodyForm =
       body === null ? bodyForms.none : isWhole ? bodyForms.whole : bodyForms.pieces
-    const opening = { id: asked.id, sentMs: performance.now(), service, form, head }
-    link.writeSoon(openFrame({ ...opening, body: isWhole ? body : null }))
+    link.writeSoon(openFrame({ id: asked.id, service, form, head, body: isWhole ? body : null }))
     if (body !== null && !isWhole) this.#send(asked, body)
     return asked
   }
@@ -127,14 +120,13 @@ export class OutgoingRequests {
     asked.outflow = outflow
     outflow.run().catch((cause: unknown) => {
       const error = new FndError('client-gone', { cause })
-      if (this.#asked.has(asked.id)) this.#giveUp(asked, error, asked.state !== 'sent')
+      if (this.#asked.has(asked.id)) this.#giveUp(asked, error, asked.state === 'started')
     })
   }
 
   cancel(asked: Asked): void {
     if (!this.#asked.has(asked.id)) return
-    const hasBegun = asked.state !== 'sent' && asked.state !== 'waiting'
-    this.#giveUp(asked, new FndError('client-gone'), hasBegun)
+    this.#giveUp(asked, new FndError('client-gone'), asked.state === 'started')
   }
 
   recall(asked: Asked): void {
@@ -149,16 +141,9 @@ export class OutgoingRequests {
 
   #end(asked: Asked, error: FndError | undefined, hasBegun: boolean): void {
     this.#asked.delete(asked.id)
-    this.#setState(asked, 'replied')
     asked.outflow?.stop()
     if (error !== undefined) asked.inflow?.fail(error)
     asked.asker.ended(error, hasBegun)
-  }
-
-  #setState(asked: Asked, state: State): void {
-    if (asked.state === 'waiting') this.#waiting -= 1
-    if (state === 'waiting') this.#waiting += 1
-    asked.state = state
   }
 
   /** Stops new requests and takes queued ones back. Resolves when all have ended. */
@@ -176,7 +161,7 @@ export class OutgoingRequests {
   closed(reason: string): void {
     clearInterval(this.#timer)
     for (const asked of [...this.#asked.values()]) {
-      const hasBegun = asked.state !== 'sent' && asked.state !== 'waiting'
+      const hasBegun = asked.state === 'started'
       const detail = `${this.#what}: ${reason}`
       const code = hasBegun ? 'peer-outcome-unknown' : 'peer-unreachable'
       this.#end(asked, new FndError(code, { detail }), hasBegun)
@@ -192,15 +177,18 @@ export class OutgoingRequests {
     }
     if (kind === frameKinds.alive) return true
     if (payload.length < 4) return false
-    if (kind === frameKinds.taken) return this.#taken(payload)
     // Frames for a request that is already over are ignored.
     const asked = this.#asked.get(payload.readUInt32LE(0))
     if (asked === undefined) return kind >= frameKinds.open
     switch (kind) {
       case frameKinds.reply:
         return this.#replied(asked, payload)
+      case frameKinds.ready:
+        asked.state = 'started'
+        this.#link.writeSoon(numbersFrame(frameKinds.start, asked.id))
+        return true
       case frameKinds.waits:
-        this.#setState(asked, 'waiting')
+        asked.state = 'waiting'
         asked.asker.waitsThere()
         return true
       case frameKinds.piece:
@@ -220,18 +208,10 @@ export class OutgoingRequests {
     }
   }
 
-  #taken(payload: Buffer): boolean {
-    for (let at = 0; at + 4 <= payload.length; at += 4) {
-      const asked = this.#asked.get(payload.readUInt32LE(at))
-      if (asked !== undefined) this.#setState(asked, 'taken')
-    }
-    return true
-  }
-
   #replied(asked: Asked, payload: Buffer): boolean {
     const reply = parseReply(payload)
     if (reply === undefined || asked.inflow !== undefined) return false
-    this.#setState(asked, 'replied')
+    asked.state = 'started'
     const { form, head, body } = reply
     if (form !== bodyForms.pieces) {
       asked.asker.replied(head, Uint8Array.prototype.slice.call(body))
@@ -243,21 +223,15 @@ export class OutgoingRequests {
     return true
   }
 
-  #tellClock(): void {
-    this.#link.writeSoon(numbersFrame(frameKinds.clock, performance.now()))
-  }
-
   #look(): void {
     this.#sweep += 1
-    const isDue = this.#sweep % (this.#waiting > 0 ? clockEveryWaiting : clockEvery) === 0
-    if (isDue && this.#link.pendingBytes === 0) this.#tellClock()
-    // While frames arrive, an acknowledgement may only be queued behind them.
-    if (this.isSilent || this.#sweep - this.#heardSweep < sweepsMax) return
-    const isUnheard = this.#sweep - this.#heardSweep >= silentSweepsMax
-    if (this.#waiting > 0 && isUnheard) return this.#fallSilent()
-    for (const { state, untilSweep } of this.#asked.values()) {
-      if (state === 'sent' && this.#sweep >= untilSweep) return this.#fallSilent()
+    let untilSweep = Number.POSITIVE_INFINITY
+    for (const asked of this.#asked.values()) {
+      if (asked.state !== 'started') untilSweep = Math.min(untilSweep, asked.untilSweep)
     }
+    const isDue = Number.isFinite(untilSweep) || this.#sweep % keepaliveEvery === 0
+    if (isDue && this.#link.pendingBytes === 0) this.#link.writeSoon(makeFrame(frameKinds.alive))
+    if (this.#sweep >= Math.max(untilSweep, this.#heardSweep + sweepsMax)) this.#fallSilent()
   }
 
   /** Gives up the requests that have not started; the others may still be answered. */
@@ -265,7 +239,7 @@ export class OutgoingRequests {
     this.isSilent = true
     this.#onSilent(true)
     for (const asked of [...this.#asked.values()]) {
-      if (asked.state !== 'sent' && asked.state !== 'waiting') continue
+      if (asked.state === 'started') continue
       this.#giveUp(asked, unreachable(this.#what, 'it does not answer'), false)
     }
   }

@@ -121,6 +121,7 @@ export function transferHandlers(
   onBug: (error: unknown) => void,
 ): [number, ServedHandler][] {
   const served = (serve: typeof serveDownload) => (request: Served) => {
+    request.started()
     serve(handlers, request, onBug).catch(error => request.fail(fndErrorOf(error, onBug)))
   }
   return [

@@ -1,38 +1,92 @@
-/** The two rules that keep a call from running twice when its acknowledgement is delayed. */
+/** Both ends of an exchange, on a network that delivers only what a test lets through. */
 import { expect, mock, test } from 'bun:test'
-import { bodyForms, openFrame, services } from '../../../src/cluster/link/exchange-frames.ts'
-import { frameHeadBytes, frameKinds } from '../../../src/cluster/link/frames.ts'
-import { IncomingRequests } from '../../../src/cluster/link/requests-in.ts'
+import { services } from '../../../src/cluster/link/exchange-frames.ts'
+import { type FrameKind, frameHeadBytes } from '../../../src/cluster/link/frames.ts'
+import { IncomingRequests, type Served } from '../../../src/cluster/link/requests-in.ts'
 import { OutgoingRequests } from '../../../src/cluster/link/requests-out.ts'
 import type { Link } from '../../../src/cluster/link/transport.ts'
 import { until } from '../harness.ts'
 
-function linkWith(write: () => void): Link {
-  return { isOpen: true, pendingBytes: 0, write, writeSoon() {} } as unknown as Link
+function linkInto(frames: Buffer[]): Link {
+  const write = (frame: Buffer) => frames.push(frame)
+  return { isOpen: true, pendingBytes: 0, write, writeSoon: write } as unknown as Link
 }
 
-test('a server that stalls before it acknowledges a call does not start it', () => {
-  const start = mock()
-  const link = linkWith(() => Bun.sleepSync(300))
-  const server = new IncomingRequests(link, 1, new Map([[services.invoke, start]]))
-  const call = { id: 1, sentMs: 0, service: services.invoke, form: bodyForms.none }
-  const frame = Buffer.from(openFrame({ ...call, head: 'call', body: null }))
-  expect(server.receive(frameKinds.open, frame.subarray(frameHeadBytes))).toBe(true)
-  server.flush()
-  expect(start).not.toHaveBeenCalled()
-})
+function deliver(frames: Buffer[], to: IncomingRequests | OutgoingRequests): void {
+  for (const frame of frames.splice(0)) {
+    expect(to.receive(frame[4] as FrameKind, frame.subarray(frameHeadBytes))).toBe(true)
+  }
+}
 
-test('a client gives an unacknowledged call up only when the peer is silent', async () => {
-  const ended = mock()
-  const client = new OutgoingRequests(linkWith(mock()), 'node 2', mock())
+/** A call that is queued on the server until `slot` is called. */
+function exchange() {
+  const [up, down]: [Buffer[], Buffer[]] = [[], []]
+  const [ran, released, ended] = [mock(), mock(), mock()]
+  let queued: Served | undefined
+  const handler = (served: Served) => {
+    queued = served
+    served.waits()
+  }
+  const server = new IncomingRequests(linkInto(down), 1, new Map([[services.invoke, handler]]))
+  const client = new OutgoingRequests(linkInto(up), 'node 2', mock())
   const call = { requestHead: '', requestBody: null, waitsThere() {}, replied() {}, ended }
   client.ask(services.invoke, call)
-  for (let frames = 0; frames < 20; frames += 1) {
-    client.receive(frameKinds.alive, Buffer.alloc(0))
+  const steps = {
+    up() {
+      deliver(up, server)
+      server.flush()
+    },
+    down: () => deliver(down, client),
+    slot() {
+      const served = queued
+      queued = undefined
+      served?.confirm(() => (served.begins() ? ran() : released()))
+    },
+    giveUp: () => client.closed('cut'),
+  }
+  const close = () => {
+    client.closed('cut')
+    server.closed('cut')
+  }
+  return { ...steps, ran, released, ended, [Symbol.dispose]: close }
+}
+
+test('in no order of events does a call start that the client may send elsewhere', () => {
+  const names = ['up', 'down', 'slot', 'giveUp'] as const
+  const length = 6
+  const outcomes = new Set<string>()
+  for (let order = 0; order < names.length ** length; order += 1) {
+    using call = exchange()
+    for (const digit of order.toString(names.length).padStart(length, '0')) {
+      call[names[Number(digit)] ?? 'up']()
+    }
+    call.giveUp()
+    const here = call.ended.mock.calls[0]?.[1] ? 'kept' : 'sent elsewhere'
+    outcomes.add(`${call.ran.mock.calls.length} runs, ${here}`)
+  }
+  expect([...outcomes].sort()).toEqual(['0 runs, kept', '0 runs, sent elsewhere', '1 runs, kept'])
+})
+
+test('a client gives a queued call up only when the peer is silent', async () => {
+  using call = exchange()
+  for (let turns = 0; turns < 20; turns += 1) {
+    call.up()
+    call.down()
     await Bun.sleep(50)
   }
-  expect(ended).not.toHaveBeenCalled()
-  await until(() => ended.mock.calls.length > 0)
-  expect(ended.mock.calls).toMatchObject([[{ code: 'peer-unreachable' }, false]])
-  client.closed('the test is over')
+  expect(call.ended).not.toHaveBeenCalled()
+  await until(() => call.ended.mock.calls.length > 0)
+  expect(call.ended.mock.calls).toMatchObject([[{ code: 'peer-unreachable' }, false]])
+})
+
+test('a slot is given back when the client does not confirm in time', async () => {
+  using call = exchange()
+  call.up()
+  call.slot()
+  call.down()
+  await until(() => call.released.mock.calls.length > 0)
+  call.up()
+  call.down()
+  expect(call.ran).not.toHaveBeenCalled()
+  expect(call.ended.mock.calls).toMatchObject([[{ code: 'call-moved' }, false]])
 })
