@@ -296,9 +296,9 @@ export const mutations: readonly Mutation[] = [
     '31',
     'a write goes on after a failed one ("fsyncgate")',
     ['simulation', 'store'],
-    `${raft}/driver.ts`,
-    '        } else this.#fail(error)\n',
-    '        } else this.#write(ready, late)\n',
+    `${raft}/writer.ts`,
+    '      } else this.#parts.onFail(error)\n',
+    '      } else this.write(ready, late)\n',
   ),
   one(
     '32',

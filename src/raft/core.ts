@@ -420,7 +420,7 @@ export class RaftCore {
     return state.conf
   }
 
-  /** For tests: the randomized election timeout in force, until the next is drawn. */
+  /** Replaces the randomized timeout until the next is drawn, as etcd's scenarios require. */
   setElectionTimeout(ticks: number): void {
     this.#state.electionTimeout = ticks
   }

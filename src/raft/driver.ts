@@ -17,6 +17,7 @@ import { assert, FndError } from '../errors.ts'
 import { Applier } from './applier.ts'
 import { LogCache } from './cache.ts'
 import type { RaftCore } from './core.ts'
+import { LeaderWatch } from './leader-watch.ts'
 import { type MemberLimits, type MemberOptions, memberLimits, newCore } from './member-options.ts'
 import { Outbox } from './outbox.ts'
 import { type ProposalDone, Proposals, type Refusal } from './proposals.ts'
@@ -24,8 +25,9 @@ import { type ReadDone, Reads } from './reads.ts'
 import { splitAt } from './split.ts'
 import { LogTail } from './tail.ts'
 import { Ticker } from './ticker.ts'
-import type { ConfChange, CoreStatus, Entry, HardState, Message, NodeId, Ready } from './types.ts'
+import type { ConfChange, CoreStatus, Entry, Message, NodeId, Ready } from './types.ts'
 import { isOnlyVoter, successorOf } from './voters.ts'
+import { Writer } from './writer.ts'
 
 /** Readys without a write that are handled in one turn. */
 const readysPerTurn = 16
@@ -42,6 +44,8 @@ export class Member {
   readonly #ticker: Ticker
   readonly #tail: LogTail
   readonly #proposals: Proposals
+  readonly #writer: Writer
+  readonly #leadership: LeaderWatch
   readonly #reads = new Reads()
   #inbox: Message[] = []
   #state: 'new' | 'open' | 'closing' | 'failed' | 'closed' = 'new'
@@ -54,13 +58,6 @@ export class Member {
   /** The disk is full. Cleared when a write or an apply succeeds. */
   #isStarved = false
   #isTurnDue = false
-  /** The configuration of an earlier snapshot is not noted as installed yet. */
-  #isInstallOpen: boolean
-  #hard: HardState
-  #soft: Pick<CoreStatus, 'role' | 'lead' | 'term'> = { role: 'follower', lead: 0, term: 0 }
-  /** When this member last lost leadership. */
-  #deposedMs = 0
-  #heardMs = 0
   #onQuiet: (() => void) | undefined
   readonly #listeners = new Set<() => void>()
 
@@ -70,11 +67,10 @@ export class Member {
     this.#options = options
     this.#limits = { ...memberLimits, ...options.limits }
     const limits = this.#limits
-    this.#hard = log.hardState
-    this.#isInstallOpen = log.installing !== ''
     this.#toldIndex = machine.appliedIndex
     this.#proposals = new Proposals(observer)
     this.#outbox = new Outbox(options, limits.holdMs)
+    this.#leadership = new LeaderWatch(options, () => this.#outbox.endBeats())
     this.#ticker = new Ticker({
       ...{ scheduler, observer, tickMs: limits.tickMs },
       isNeeded: () => !this.#isAlone(),
@@ -87,6 +83,7 @@ export class Member {
     const onFail = (error: Error) => this.#fail(error)
     this.#tail = new LogTail({ log, machine, scheduler, limits, onFail })
     this.#tail.open(this.#cache)
+    this.#writer = this.#newWriter()
     this.#core = newCore(options, limits, this.#cache)
     this.#applier = new Applier({
       core: this.#core,
@@ -107,11 +104,29 @@ export class Member {
     })
   }
 
+  #newWriter(): Writer {
+    return new Writer({
+      ...this.#options,
+      cache: this.#cache,
+      tail: this.#tail,
+      retryMs: this.#limits.retryMs,
+      onRoom: () => {
+        this.#isStarved = this.#applier.isStalled
+      },
+      onFull: () => {
+        this.#starve()
+        this.#onQuiet?.()
+      },
+      onDurable: (ready, late) => this.#logged(ready, late),
+      onFail: error => this.#fail(error),
+    })
+  }
+
   /** Begins to take part. The only voter of its group stands for election at once. */
   start(): void {
     assert(this.#state === 'new', 'a member is started once')
     this.#state = 'open'
-    this.#heardMs = this.#options.scheduler.monotonicMs()
+    this.#leadership.start()
     this.#tellSoft()
     if (this.#isOnlyVoter()) this.#core.campaign()
     this.#ticker.arm()
@@ -282,10 +297,7 @@ export class Member {
     // A member that cannot write must not be elected, nor pile up answers that it cannot send.
     if (this.#isStarved && (type === 'MsgTimeoutNow' || type === 'MsgApp')) return
     this.#core.step(message)
-    if (!isOfLeader || message.from !== this.#core.lead) return
-    const nowMs = this.#options.scheduler.monotonicMs()
-    this.#options.observer.heartbeatGap(nowMs - this.#heardMs)
-    this.#heardMs = nowMs
+    if (isOfLeader && message.from === this.#core.lead) this.#leadership.heard()
   }
 
   #logProposals(): void {
@@ -308,8 +320,8 @@ export class Member {
 
   #handle(ready: Ready): void {
     this.#isBusy = true
-    if (ready.hard !== undefined) this.#hard = ready.hard
-    if (ready.soft !== undefined || this.#core.term !== this.#soft.term) this.#tellSoft()
+    if (ready.hard !== undefined) this.#writer.hardState = ready.hard
+    if (ready.soft !== undefined || this.#core.term !== this.#leadership.term) this.#tellSoft()
     this.#route(ready.messages)
     const { appliedIndex } = this.#options.machine
     for (const { read, index } of ready.reads) this.#reads.answered(read, index, appliedIndex)
@@ -321,7 +333,7 @@ export class Member {
     const firstIndex = ready.entries[0]?.index ?? Number.POSITIVE_INFINITY
     const stableIndex = Math.min(this.#options.log.lastIndex, firstIndex - 1)
     const [early, late] = splitAt(ready.committed, stableIndex)
-    this.#write(ready, late)
+    this.#writer.write(ready, late)
     // The snapshot supersedes any committed entries.
     if (ready.snapshot !== undefined) return this.#applier.add(early)
     this.#stableIndex = stableIndex
@@ -336,59 +348,9 @@ export class Member {
     this.#tellApplied()
   }
 
-  #write(ready: Ready, late: readonly Entry[]): void {
-    const { log, scheduler, observer } = this.#options
-    const startedMs = scheduler.monotonicMs()
-    const { snapshot } = ready
-    const isInstalled = this.#isInstallOpen && snapshot === undefined
-    log.write(
-      {
-        entries: ready.entries,
-        hardState: this.#hard,
-        dropThrough: this.#tail.droppableIndex,
-        reset: snapshot,
-        isInstalled,
-      },
-      error => {
-        if (this.#state === 'failed' || this.#state === 'closed') return
-        if (error === undefined) {
-          observer.fsync(scheduler.monotonicMs() - startedMs)
-          if (isInstalled) this.#isInstallOpen = false
-          this.#isStarved = this.#applier.isStalled
-          this.#written(ready, late)
-        } else if ((error as { code?: unknown }).code === 'disk-full') {
-          this.#starve()
-          if (this.#onQuiet !== undefined) return this.#onQuiet()
-          scheduler.after(this.#limits.retryMs, () => {
-            if (this.#isRunning()) this.#write(ready, late)
-          })
-        } else this.#fail(error)
-      },
-    )
-  }
-
-  #written(ready: Ready, late: readonly Entry[]): void {
-    const { snapshot } = ready
-    if (snapshot === undefined) return this.#logged(ready, late)
-    const { machine, observer, scheduler } = this.#options
-    this.#isInstallOpen = true
-    this.#cache.reset()
-    this.#tail.reset(snapshot.index)
-    const startedMs = scheduler.monotonicMs()
-    machine.install(snapshot.data, error => {
-      if (!this.#isRunning()) return
-      const event = error === undefined ? 'installed' : 'install-failed'
-      observer.snapshot(event, 0, 0, scheduler.monotonicMs() - startedMs)
-      if (error === undefined) this.#logged(ready, late)
-      else this.#fail(error)
-    })
-  }
-
   /** Continues with a Ready once its write is durable. */
   #logged(ready: Ready, late: readonly Entry[]): void {
     this.#stableIndex = 0
-    this.#cache.appended(ready.entries)
-    this.#tail.appended(ready.entries)
     this.#route(ready.answers)
     this.#apply(late)
     // Proposals that arrived during the write go to the disk before any other work.
@@ -439,20 +401,7 @@ export class Member {
   }
 
   #tellSoft(): void {
-    const { role, lead, term } = this.#core
-    const before = this.#soft
-    if (role === before.role && lead === before.lead && term === before.term) return
-    this.#soft = { role, lead, term }
-    const { observer, scheduler } = this.#options
-    // The heartbeat gap is measured anew when the leader changes.
-    if (lead !== before.lead) this.#heardMs = scheduler.monotonicMs()
-    if (before.role === 'leader' && role !== 'leader') {
-      this.#deposedMs = scheduler.monotonicMs()
-      this.#outbox.endBeats()
-    }
-    // A sole voter campaigns without a timeout.
-    if (role === 'pre-candidate' && !this.#isOnlyVoter()) observer.electionTimeout(term)
-    observer.leaderChanged(role, lead, term)
+    if (!this.#leadership.note(this.#core, this.#isOnlyVoter())) return
     for (const listener of this.#listeners) listener()
   }
 
@@ -476,8 +425,7 @@ export class Member {
     }
     this.#route(this.#core.takeMessages())
     const isDeposed = this.#core.role !== 'leader' && this.#proposals.loggedCount > 0
-    const deposedForMs = this.#options.scheduler.monotonicMs() - this.#deposedMs
-    if (isDeposed && deposedForMs > this.#limits.unknownAfterMs) {
+    if (isDeposed && this.#leadership.deposedForMs > this.#limits.unknownAfterMs) {
       this.#proposals.endLogged('outcome-unknown')
     }
     this.#turnSoon()
@@ -485,6 +433,7 @@ export class Member {
 
   #endParts(): void {
     this.#ticker.stop()
+    this.#writer.close()
     this.#tail.close()
     this.#applier.close()
     this.#outbox.close()
