@@ -1,6 +1,7 @@
 /** How many instances a load starts: simulated in discrete time, of events and the pool alone. */
+
 import { describe, expect, test } from 'bun:test'
-import { type Demand, Pool } from '../../src/exec/pool/pool.ts'
+import { type Demand, Pool, sweepMs } from '../../src/exec/pool/pool.ts'
 
 interface Load {
   /** When each call arrives. */
@@ -98,11 +99,11 @@ function simulate(load: Load): Outcome {
   }
   for (const atMs of load.arrivalsMs) agenda.add(atMs, arrive)
   for (let caller = 0; caller < (load.callers ?? 0); caller += 1) agenda.add(0, arrive)
-  for (;;) {
+  for (let tickMs = sweepMs; ; ) {
     const event = agenda.next()
     if (event === undefined || event.atMs > load.untilMs) break
-    while (pool.nextWakeMs <= event.atMs) {
-      nowMs = pool.nextWakeMs
+    for (; tickMs <= event.atMs; tickMs += sweepMs) {
+      nowMs = tickMs
       pool.isSaturated = load.computesOn !== undefined && running >= load.computesOn
       pool.tick(nowMs)
       follow()

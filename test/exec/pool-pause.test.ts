@@ -41,12 +41,10 @@ const counts = (pool: Pool<Call>): number[] => {
 describe('pausing', () => {
   test('the longest idle first, each at its time', () => {
     const pool = warm(2)
-    expect(pool.nextWakeMs).toBe(500)
     pool.tick(499)
     expect(said(pool)).toEqual([])
     pool.tick(500)
     expect(said(pool)).toEqual(['pause 1'])
-    expect(pool.nextWakeMs).toBe(501)
     pool.tick(501)
     expect(said(pool)).toEqual(['pause 2'])
     expect(counts(pool)).toEqual([0, 0, 2, 0])
@@ -63,7 +61,6 @@ describe('pausing', () => {
     pool.takeEffects()
     pool.tick(29_000)
     expect(said(pool)).toEqual([])
-    expect(pool.nextWakeMs).toBe(Number.POSITIVE_INFINITY)
   })
 
   test('also those of instancesMin, which a paused one counts for', () => {
@@ -76,7 +73,8 @@ describe('pausing', () => {
 
   test('the idle timeout goes on', () => {
     const pool = paused(1)
-    expect(pool.nextWakeMs).toBe(30_000)
+    pool.tick(29_999)
+    expect(said(pool)).toEqual([])
     pool.tick(30_000)
     expect(said(pool)).toEqual(['stop 1 idle'])
   })
@@ -84,7 +82,6 @@ describe('pausing', () => {
   test('one that failed leaves the instance ready, and is tried again', () => {
     const pool = paused(1)
     pool.pauseFailed(1, 1100)
-    expect(pool.nextWakeMs).toBe(2100)
     pool.tick(2099)
     expect(said(pool)).toEqual([])
     expect(counts(pool)).toEqual([1, 0, 0, 0])
@@ -101,7 +98,6 @@ describe('pausing', () => {
     pool.tick(500)
     pool.pauseFailed(1, 500)
     pool.takeEffects()
-    expect(pool.nextWakeMs).toBe(501)
     pool.tick(501)
     expect(said(pool)).toEqual(['pause 2'])
   })

@@ -251,7 +251,7 @@ export class World {
       if (!this.isIdle(instance)) continue
       expect(instance.pauseDueMs).toBeGreaterThan(this.nowMs)
     }
-    expect(this.pool.nextWakeMs).toBeGreaterThan(this.nowMs)
+    this.checkIdleTimeouts()
   }
 
   /** Each instance has computed for its share of the time since it was looked at. */
@@ -366,23 +366,17 @@ export class World {
       expect(this.pool.has(key)).toBe(false)
     }
     this.checkStats()
-    this.checkWake()
     for (const { key } of demands) this.checkProgress(key, counted)
   }
 
-  /** Calling `tick` when the pool asks for it must pause and stop everything in time. */
-  checkWake(): void {
+  checkIdleTimeouts(): void {
     for (const { key, idleTimeoutMs, instancesMin } of demands) {
       const instances = this.of(key)
       const unused = instances.filter(each => this.isUnused(each))
-      for (const each of unused) {
-        if (each.state === 'paused') continue
-        expect(this.pool.nextWakeMs).toBeLessThanOrEqual(each.pauseDueMs)
-      }
       const warm = instances.filter(each => this.isWarm(each)).length
       if (unused.length === 0 || warm <= instancesMin) continue
       const oldestMs = Math.min(...unused.map(each => each.idleSinceMs))
-      expect(this.pool.nextWakeMs).toBeLessThanOrEqual(oldestMs + idleTimeoutMs)
+      expect(this.nowMs).toBeLessThan(oldestMs + idleTimeoutMs)
     }
   }
 

@@ -2,7 +2,13 @@
  * A cluster in simulated time: real pools, real placement, and between the nodes a way that takes
  * its time, so that all of them decide by what was true a while ago.
  */
-import { type Demand, type Effect, type InstanceId, Pool } from '../../src/exec/pool/pool.ts'
+import {
+  type Demand,
+  type Effect,
+  type InstanceId,
+  Pool,
+  sweepMs,
+} from '../../src/exec/pool/pool.ts'
 import { LoadReporter } from '../../src/lb/load-reporter.ts'
 import { Loads, type Placeable } from '../../src/lb/loads.ts'
 import { Agenda } from './agenda.ts'
@@ -166,7 +172,7 @@ export class SimNode {
   readonly #fns = new Map<string, SimFn>()
   /** Calls that came to this node and wait, wherever. */
   readonly waiting = new Set<Call>()
-  #wakeMs = never
+  #isTickDue = false
   #toldMs = 0
   #isChanged = true
 
@@ -238,14 +244,12 @@ export class SimNode {
 
   #settle(): void {
     while (this.pool.hasEffects) for (const effect of this.pool.takeEffects()) this.#do(effect)
-    const { nextWakeMs } = this.pool
-    if (nextWakeMs >= this.#wakeMs) return
-    this.#wakeMs = nextWakeMs
-    this.#cluster.agenda.add(Math.max(nextWakeMs, this.#nowMs), () => {
-      if (this.#wakeMs !== nextWakeMs) return
-      this.#wakeMs = never
-      this.#isChanged = true
+    if (this.#isTickDue) return
+    this.#isTickDue = true
+    this.#cluster.agenda.after(sweepMs, () => {
+      this.#isTickDue = false
       this.pool.tick(this.#nowMs)
+      this.#isChanged ||= this.pool.hasEffects || this.pool.stats().waiting > 0
       this.#settle()
     })
   }

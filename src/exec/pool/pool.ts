@@ -20,7 +20,8 @@ import {
   type PoolLoad,
   type Strain,
 } from './inventory.ts'
-import { backoffMs, backoffMsMax, wantsStart } from './scale.ts'
+import { backoffMs, backoffMsMax } from './scale.ts'
+import { Scaler } from './scaler.ts'
 
 export type { Demand, FnStats } from './fleet.ts'
 export type { InstanceId } from './instance.ts'
@@ -39,12 +40,8 @@ export interface PoolLimits {
 /** `waiting`: an `assign` or `fail` effect for the call follows, perhaps already with this turn. */
 export type Placement = InstanceId | 'waiting' | 'busy' | 'too-large'
 
-/** While calls wait, scaling and their deadlines are looked at this often; about two starts of a
- * process, so that a growing backlog is met as fast as instances can come. */
-export const rescaleMs = 50
-
-/** The least time between two scaling decisions that a function's arrivals cause. */
-const rescaleMsMin = 5
+/** How often `tick` is due: about two starts of a process, so that a backlog is met in time. */
+export const sweepMs = 50
 
 const noEffects: readonly never[] = Object.freeze([])
 
@@ -54,28 +51,19 @@ export class Pool<C extends object> {
   readonly #waiters = new Map<C, Waiter<C>>()
   /** Functions with waiting calls. */
   readonly #hungry = new Set<Fleet<C>>()
-  /** Functions that want an instance and found no memory, or too many starts under way. */
-  readonly #blocked = new Set<Fleet<C>>()
-  /** The least memory that a blocked function asks for, or less: a cheap reason not to look. */
-  #blockedMbMin = Number.POSITIVE_INFINITY
-  /** Functions with fewer instances than `instancesMin`. */
-  readonly #short = new Set<Fleet<C>>()
-  /** Lower bounds on when `tick` has work to do. */
-  #shortWakeMs = Number.POSITIVE_INFINITY
-  #waitWakeMs = Number.POSITIVE_INFINITY
-  /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
-  isSaturated = false
+  readonly #scaler: Scaler<C>
 
   constructor(limits: PoolLimits) {
     assert(limits.startsMax >= 1, 'an instance may start')
     assert(limits.cpus >= 1, 'a node has a core')
     this.#limits = limits
     this.#inventory = new Inventory(limits.memoryMbMax)
+    this.#scaler = new Scaler(limits, this.#inventory)
   }
 
-  /** When to call `tick` next; Infinity when nothing is due. Costs nothing to ask. */
-  get nextWakeMs(): number {
-    return Math.min(this.#inventory.idleWakeMs, this.#shortWakeMs, this.#waitWakeMs)
+  /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
+  set isSaturated(isSaturated: boolean) {
+    this.#scaler.isSaturated = isSaturated
   }
 
   has(key: string): boolean {
@@ -91,7 +79,7 @@ export class Pool<C extends object> {
     } else if (!fleet.isRetired) return
     fleet.isRetired = false
     this.#inventory.noteEvictable(fleet)
-    this.#keepMin(fleet, nowMs)
+    this.#scaler.keepMin(fleet, nowMs)
   }
 
   /** The function changed or is gone: what is idle stops now, what is busy when it is done. */
@@ -99,17 +87,16 @@ export class Pool<C extends object> {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined || fleet.isRetired) return
     fleet.isRetired = true
-    this.#short.delete(fleet)
+    this.#scaler.keepMin(fleet, nowMs)
     this.#inventory.dismiss(fleet)
-    this.#feed(nowMs)
+    this.#scaler.feed(nowMs)
   }
 
   /** SIGTERM: refuses new calls and stops what is idle. Waiting calls are still served. */
   drain(nowMs: number): void {
     this.#inventory.isDraining = true
-    this.#short.clear()
     for (const fleet of this.#inventory.fleets.values()) this.#inventory.dismiss(fleet)
-    this.#feed(nowMs)
+    this.#scaler.feed(nowMs)
   }
 
   /** Hot: no allocation and no search when an instance has a free slot. */
@@ -140,18 +127,7 @@ export class Pool<C extends object> {
     fleet.enqueue(waiter)
     this.#waiters.set(call, waiter)
     this.#hungry.add(fleet)
-    this.#waitWakeMs = Math.min(this.#waitWakeMs, nowMs + rescaleMs)
-    this.#wake(fleet)
-    // The age of running calls is left to `tick`, which need not look at them for each arrival. Nor
-    // does an arrival say much more than the one before it, once there are the instances that could
-    // be started without looking at how long calls wait.
-    if (
-      fleet.usable < fleet.widthOf(this.#limits.cpus) ||
-      nowMs - fleet.scaledAtMs >= rescaleMsMin
-    ) {
-      fleet.scaledAtMs = nowMs
-      while (this.#maybeStart(fleet, nowMs, 0));
-    }
+    this.#scaler.queued(fleet, nowMs)
     return 'waiting'
   }
 
@@ -163,7 +139,7 @@ export class Pool<C extends object> {
     this.#unqueue(waiter)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
       this.#inventory.dismiss(fleet)
-      this.#feed(nowMs)
+      this.#scaler.feed(nowMs)
     }
     return true
   }
@@ -198,7 +174,7 @@ export class Pool<C extends object> {
     if (instance === undefined) return
     assert(instance.phase === 'resuming', 'what is resumed was asked for')
     this.#inventory.stop(instance, 'unfit')
-    this.#afterChange(instance.fleet, nowMs)
+    this.#scaler.afterChange(instance.fleet, nowMs)
   }
 
   /** An instance runs that was to be paused. If it was to be resumed meanwhile, this ends that. */
@@ -215,7 +191,7 @@ export class Pool<C extends object> {
     this.#fill(instance, nowMs)
     this.#inventory.noteEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.dismiss(fleet)
-    this.#afterChange(fleet, nowMs)
+    this.#scaler.afterChange(fleet, nowMs)
   }
 
   /**
@@ -226,7 +202,7 @@ export class Pool<C extends object> {
     const instance = this.#inventory.find(id)
     if (instance?.phase !== 'starting') return
     this.#inventory.setFetching(instance, isFetching)
-    this.#afterChange(instance.fleet, nowMs)
+    this.#scaler.afterChange(instance.fleet, nowMs)
   }
 
   /** A start failed, and nothing of it is left. */
@@ -249,7 +225,7 @@ export class Pool<C extends object> {
         this.#fail(call, code, detail)
       }
     }
-    this.#afterChange(fleet, nowMs)
+    this.#scaler.afterChange(fleet, nowMs)
   }
 
   /** One call ended. `runMs` 0 says that it never ran. `unfit`: no further call goes there. */
@@ -266,15 +242,15 @@ export class Pool<C extends object> {
     else if (instance.phase === 'ready') fleet.doom(instance)
     if (instance.phase === 'doomed') {
       if (instance.running === 0) this.#inventory.stop(instance, 'unfit')
-      this.#afterChange(fleet, nowMs)
+      this.#scaler.afterChange(fleet, nowMs)
       return
     }
     this.#fill(instance, nowMs)
     this.#inventory.noteEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
       this.#inventory.dismiss(fleet)
-      this.#feed(nowMs)
-    } else if (this.#blocked.size > 0) this.#feed(nowMs)
+      this.#scaler.feed(nowMs)
+    } else if (this.#scaler.hasDeferred) this.#scaler.feed(nowMs)
   }
 
   /** The process exited by itself. Calls that ran on it are over; releasing them is harmless. */
@@ -291,16 +267,13 @@ export class Pool<C extends object> {
       if (fleet.exits > 0) fleet.restartAtMs = nowMs + backoffMs(fleet.exits)
     }
     this.#inventory.remove(instance)
-    this.#afterChange(fleet, nowMs)
+    this.#scaler.afterChange(fleet, nowMs)
   }
 
   tick(nowMs: number): void {
     for (const fleet of this.#hungry) this.#expireWaiting(fleet, nowMs)
     if (nowMs >= this.#inventory.idleWakeMs) this.#inventory.rest(nowMs)
-    this.#share(this.#hungry, nowMs)
-    if (nowMs >= this.#shortWakeMs) this.#shortWakeMs = Number.POSITIVE_INFINITY
-    for (const fleet of this.#short) this.#keepMin(fleet, nowMs)
-    this.#waitWakeMs = this.#hungry.size > 0 ? nowMs + rescaleMs : Number.POSITIVE_INFINITY
+    this.#scaler.tick(this.#hungry, nowMs)
   }
 
   /** Instances whose CPU time `observe` wants to know just now; a bounded number. */
@@ -310,13 +283,7 @@ export class Pool<C extends object> {
 
   /** Takes the CPU times that `toMeasure` asked for; undefined where the host cannot tell. */
   observe(cpuMsOf: ReadonlyMap<InstanceId, number | undefined>, nowMs: number): void {
-    const { cpus } = this.#limits
-    for (const [fleet, share] of this.#inventory.sharesOf(cpuMsOf, nowMs)) {
-      if (share === undefined) fleet.spread.giveUp(cpus)
-      else fleet.spread.look(share, fleet.running, cpus, this.isSaturated)
-      const isShort = fleet.usable < Math.min(fleet.spread.width, fleet.running)
-      if (isShort && !this.#inventory.isClosing(fleet)) this.#grow(fleet, nowMs)
-    }
+    this.#scaler.observe(cpuMsOf, nowMs)
   }
 
   /** Keeps calls away from instances that compute, as long as another one can be had. */
@@ -358,7 +325,7 @@ export class Pool<C extends object> {
     const { concurrency, instancesMax } = fleet.demand
     const wanted = Math.min(places, instancesMax * concurrency)
     const has = (instances: number) => instances * concurrency >= wanted
-    while (!has(fleet.usable) && this.#grow(fleet, nowMs));
+    while (!has(fleet.usable) && this.#scaler.grow(fleet, nowMs));
     return has(fleet.ready)
   }
 
@@ -398,7 +365,7 @@ export class Pool<C extends object> {
     this.#waiters.delete(waiter.call)
     if (fleet.waiting > 0) return
     this.#hungry.delete(fleet)
-    this.#blocked.delete(fleet)
+    this.#scaler.satisfied(fleet)
   }
 
   #expireWaiting(fleet: Fleet<C>, nowMs: number): void {
@@ -409,106 +376,5 @@ export class Pool<C extends object> {
       this.#fail(waiter.call, 'busy')
     }
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.dismiss(fleet)
-  }
-
-  /** A paused instance is had back sooner than a new one, and at no cost. */
-  #wake(fleet: Fleet<C>): void {
-    const { concurrency } = fleet.demand
-    while (fleet.paused > 0 && fleet.waiting > fleet.resuming * concurrency) {
-      this.#inventory.resume(fleet)
-    }
-  }
-
-  /** After an instance came or went: its function may need another, and so may others. */
-  #afterChange(fleet: Fleet<C>, nowMs: number): void {
-    this.#wake(fleet)
-    this.#inventory.noteEvictable(fleet)
-    this.#inventory.forgetIfOver(fleet)
-    if (fleet.waiting > 0) this.#block(fleet)
-    this.#feed(nowMs)
-    this.#keepMin(fleet, nowMs)
-  }
-
-  /** Starts one more instance for waiting calls if they need it and the node has room. */
-  #maybeStart(fleet: Fleet<C>, nowMs: number, oldestMs: number): boolean {
-    const pressure = fleet.pressure(this.#limits.cpus, this.isSaturated, nowMs, oldestMs)
-    if (!wantsStart(pressure)) return false
-    return this.#grow(fleet, nowMs)
-  }
-
-  /** Resumes or starts one more, unless something forbids it; without room, `feed` tries again. */
-  #grow(fleet: Fleet<C>, nowMs: number): boolean {
-    if (fleet.paused > 0) {
-      this.#inventory.resume(fleet)
-      return true
-    }
-    if (fleet.instances.size >= fleet.demand.instancesMax) return false
-    if (fleet.isRetired && fleet.usable > 0) return false
-    if (nowMs < fleet.backoffUntilMs || fleet.fetching > 0) return false
-    if (this.#inventory.starting >= this.#limits.startsMax || !this.#inventory.makeRoom(fleet)) {
-      if (fleet.waiting > 0) this.#block(fleet)
-      return false
-    }
-    fleet.pressedSinceMs = undefined
-    this.#inventory.start(fleet, nowMs)
-    return true
-  }
-
-  #block(fleet: Fleet<C>): void {
-    this.#blocked.add(fleet)
-    this.#blockedMbMin = Math.min(this.#blockedMbMin, fleet.demand.memoryMb)
-  }
-
-  /** Room or a start became free: functions that wait for it come first, then `instancesMin`. */
-  #feed(nowMs: number): void {
-    if (this.#inventory.starting >= this.#limits.startsMax) return
-    if (this.#blocked.size === 0) this.#blockedMbMin = Number.POSITIVE_INFINITY
-    else if (this.#inventory.freeMb + this.#inventory.evictableMb >= this.#blockedMbMin) {
-      this.#share(this.#blocked, nowMs)
-    }
-    if (this.#short.size === 0) return
-    for (const fleet of this.#short) if (this.#inventory.freeMb > 0) this.#keepMin(fleet, nowMs)
-  }
-
-  /**
-   * Gives each function one start in turn until none wants or gets more. Those without any instance
-   * come first, because they make no progress at all; then whose first call waits the longest.
-   */
-  #share(fleets: Set<Fleet<C>>, nowMs: number): void {
-    if (fleets.size === 0) return
-    const inTurn = Array.from(fleets).sort(
-      (a, b) =>
-        Math.min(a.usable, 1) - Math.min(b.usable, 1) ||
-        (a.firstWaiter?.sinceMs ?? 0) - (b.firstWaiter?.sinceMs ?? 0),
-    )
-    for (let isAny = true; isAny; ) {
-      isAny = false
-      for (const fleet of inTurn) {
-        this.#blocked.delete(fleet)
-        if (fleet.waiting === 0) continue
-        if (this.#maybeStart(fleet, nowMs, fleet.oldestRunningMs(nowMs))) isAny = true
-      }
-    }
-  }
-
-  /** `instancesMin` uses free memory only: what others keep warm is worth no less. */
-  #keepMin(fleet: Fleet<C>, nowMs: number): void {
-    const { demand } = fleet
-    const min = this.#inventory.instancesMin(fleet)
-    const dueMs = Math.max(fleet.backoffUntilMs, fleet.restartAtMs)
-    while (
-      fleet.usable + fleet.paused < min &&
-      fleet.instances.size < demand.instancesMax &&
-      nowMs >= dueMs
-    ) {
-      if (this.#inventory.starting >= this.#limits.startsMax || fleet.fetching > 0) break
-      if (demand.memoryMb > this.#inventory.freeMb) break
-      this.#inventory.start(fleet, nowMs)
-    }
-    if (fleet.usable + fleet.paused >= min) this.#short.delete(fleet)
-    else {
-      this.#short.add(fleet)
-      if (nowMs < dueMs) this.#shortWakeMs = Math.min(this.#shortWakeMs, dueMs)
-    }
   }
 }
