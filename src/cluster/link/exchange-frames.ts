@@ -10,8 +10,8 @@ import { type FrameKind, frameHeadBytes, frameKinds, sealFrame } from './frames.
 export const bodyForms = { none: 0, whole: 1, pieces: 2 } as const
 export type BodyForm = (typeof bodyForms)[keyof typeof bodyForms]
 
-/** The kinds of exchange: a function call, an upload, or a download. */
-export const services = { invoke: 1, upload: 2, download: 3 } as const
+/** The kinds of exchange: a function call, an upload, a download, or a call of a method. */
+export const services = { invoke: 1, upload: 2, download: 3, method: 4 } as const
 export type Service = (typeof services)[keyof typeof services]
 
 export interface Opened {

@@ -20,6 +20,13 @@ export interface Pieces {
   leave(): void
 }
 
+/** Bytes that do not fit one piece are streamed, with flow control. */
+export function wholeOrPieces(body: Uint8Array): Uint8Array | Pieces {
+  if (body.length <= pieceBytesMax) return body
+  const pieces = [body].values()
+  return { next: async () => pieces.next(), leave: () => undefined }
+}
+
 export class Outflow {
   readonly #link: Link
   readonly #id: number

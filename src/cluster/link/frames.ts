@@ -86,19 +86,15 @@ export function jsonFrame(kind: FrameKind, value: unknown): Uint8Array {
   return makeFrame(kind, encodeJson(value))
 }
 
-/**
- * A JSON text and bytes in one payload: a call's head and its body. `prefix` comes before both.
- */
-export function headFrame(
-  kind: FrameKind,
-  prefix: Uint8Array,
-  head: unknown,
-  body: Uint8Array,
-): Uint8Array {
-  const json = encodeJson(head)
-  const size = new Uint8Array(4)
-  new DataView(size.buffer).setUint32(0, json.length, true)
-  return makeFrame(kind, prefix, size, json, body)
+/** A JSON text and bytes in one message: a call's head and its body. */
+export function joinHead(head: unknown, body?: Uint8Array): Uint8Array {
+  const json = JSON.stringify(head ?? null)
+  const size = Buffer.byteLength(json)
+  const message = Buffer.allocUnsafe(4 + size + (body?.length ?? 0))
+  message.writeUInt32LE(size)
+  message.write(json, 4)
+  if (body !== undefined) message.set(body, 4 + size)
+  return message
 }
 
 export function splitHead(

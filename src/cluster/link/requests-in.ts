@@ -5,14 +5,12 @@
 import { FndError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { bodyForms, failedFrame, numbersFrame, parseOpen, replyFrame } from './exchange-frames.ts'
-import { Inflow, Outflow, type Pieces, windowBytes } from './flow.ts'
+import { Inflow, Outflow, type Pieces, wholeOrPieces, windowBytes } from './flow.ts'
 import { type FrameKind, frameKinds, makeFrame } from './frames.ts'
 import type { Link } from './transport.ts'
 
 /** A slot is held for an unconfirmed request this long, or up to twice as long. */
 const confirmMs = 500
-/** Longer replies are streamed, with flow control. */
-const wholeBytesMax = 64 * 1024
 /** Limit of concurrent requests. */
 const servedMax = 16_384
 
@@ -192,13 +190,12 @@ export class IncomingRequests {
 
   reply(served: Served, head: string, body: Uint8Array | Pieces): void {
     const { id } = served
-    const isWhole = body instanceof Uint8Array
-    if (isWhole && body.length <= wholeBytesMax) {
-      this.#link.writeSoon(replyFrame(id, bodyForms.whole, head, body))
+    const pieces = body instanceof Uint8Array ? wholeOrPieces(body) : body
+    if (pieces instanceof Uint8Array) {
+      this.#link.writeSoon(replyFrame(id, bodyForms.whole, head, pieces))
       return this.#end(served)
     }
     this.#link.writeSoon(replyFrame(id, bodyForms.pieces, head, null))
-    const pieces = isWhole ? onePiece(body) : body
     const outflow = new Outflow(this.#link, id, pieces, windowBytes)
     served.outflow = outflow
     outflow.run().then(
@@ -252,16 +249,4 @@ function resume(served: Served): void {
   const { onConfirmed } = served
   served.onConfirmed = undefined
   onConfirmed?.()
-}
-
-function onePiece(body: Uint8Array): Pieces {
-  let rest: Uint8Array | undefined = body
-  return {
-    next: async () => {
-      const value = rest
-      rest = undefined
-      return value === undefined ? { done: true } : { value }
-    },
-    leave: () => undefined,
-  }
 }

@@ -25,7 +25,7 @@ export interface Asker {
   readonly requestHead: string
   readonly requestBody: Uint8Array | Pieces | null
   /** The request is queued on the peer, and can be recalled until it starts. */
-  waitsThere(): void
+  waitsThere?(): void
   /** At most once. `head` is valid during this call. The iteration of a body may fail later. */
   replied(head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void
   /** Exactly once, and last. `hasBegun`: the other side may have begun with it. */
@@ -102,6 +102,18 @@ export class OutgoingRequests {
     const link = this.#link
     if (this.isSilent || this.isRetired || !link.isOpen || link.pendingBytes > queueBytesMax)
       return undefined
+    return this.#open(service, asker)
+  }
+
+  /** A method starts without confirmation, so it counts as started once it is sent. */
+  call(asker: Asker): Asked {
+    const asked = this.#open(services.method, asker)
+    asked.state = 'started'
+    return asked
+  }
+
+  #open(service: Service, asker: Asker): Asked {
+    const link = this.#link
     this.#lastId = this.#lastId < 0xffff_ffff ? this.#lastId + 1 : 1
     const patience = service === services.invoke ? sweepsMax : sweepsMaxPatient
     const asked = new Asked(this, this.#lastId, asker, this.#sweep + patience)
@@ -189,7 +201,7 @@ export class OutgoingRequests {
         return true
       case frameKinds.waits:
         asked.state = 'waiting'
-        asked.asker.waitsThere()
+        asked.asker.waitsThere?.()
         return true
       case frameKinds.piece:
         return asked.inflow?.receive(payload.subarray(4)) ?? false

@@ -64,10 +64,6 @@ class Transfer implements Asker {
     return this.#answer.promise
   }
 
-  waitsThere(): void {
-    // Transfers are never queued.
-  }
-
   replied(head: Buffer, body: Answer['body']): void {
     this.#answer.resolve({ head: decodeJson(head)?.value, body })
   }

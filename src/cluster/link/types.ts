@@ -2,9 +2,6 @@
 import type { NodeId } from '../../raft/types.ts'
 import type { Served } from './requests-in.ts'
 
-/** A request to a peer and its answer: at most `callBytesMax` each. */
-export const callBytesMax = 9 * 1024 * 1024
-
 export interface PeerCall {
   readonly from: NodeId
   readonly method: string

@@ -4,8 +4,8 @@ import {
   type FrameKind,
   FrameReader,
   frameKinds,
-  headFrame,
   helloBytesMax,
+  joinHead,
   jsonFrame,
   makeFrame,
   splitHead,
@@ -83,8 +83,7 @@ describe('a head and a body', () => {
   test('come apart as they were put together', () => {
     fc.assert(
       fc.property(fc.jsonValue(), fc.uint8Array(), (head, body) => {
-        const frame = headFrame(frameKinds.request, new Uint8Array([1, 2, 3, 4]), head, body)
-        const split = splitHead(frame.subarray(5 + 4))
+        const split = splitHead(joinHead(head, body))
         expect(split?.head).toEqual(JSON.parse(JSON.stringify(head)))
         expect([...(split?.body ?? [])]).toEqual([...body])
       }),

@@ -1,6 +1,5 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { connectTls } from '../../../src/cluster/link/transport.ts'
-import { callBytesMax } from '../../../src/cluster/link/types.ts'
 import { FndError } from '../../../src/errors.ts'
 import {
   credentialsOf,
@@ -165,9 +164,9 @@ describe('calls at their bounds', () => {
     },
   }
 
-  test('as large as allowed, many at a time, in both directions', async () => {
+  test('large ones, many at a time, in both directions', async () => {
     const [first, second] = await pair({ handlers: { calls } })
-    const body = new Uint8Array(callBytesMax).fill(7)
+    const body = new Uint8Array(40 * 1024 * 1024).fill(7)
     const large = await first.peers.call(2, 'echo', {}, { body, timeoutMs: 60_000 })
     expect(Buffer.compare(large.body, body)).toBe(0)
     const answers = await Promise.all(
@@ -179,9 +178,16 @@ describe('calls at their bounds', () => {
     expect(answers.map(answer => answer.body[0])).toEqual(
       Array.from({ length: 500 }, (_, at) => at & 255),
     )
-    const tooLarge = new Uint8Array(callBytesMax + 100_000)
-    const error = await failureOf(first.peers.call(2, 'echo', {}, { body: tooLarge }))
-    expect(error.code).toBe('request-too-large')
+  })
+
+  test('start in the order in which they were sent, whatever their size', async () => {
+    const started: number[] = []
+    const note = async (_call: unknown, body: Uint8Array) => ({ head: started.push(body.length) })
+    const [first] = await pair({ handlers: { calls: { note } } })
+    const sizes = [1, 3_000_000, 2, 100_000, 3]
+    const send = (size: number) => first.peers.call(2, 'note', {}, { body: new Uint8Array(size) })
+    await Promise.all(sizes.map(send))
+    expect(started).toEqual(sizes)
   })
 
   test('unknown methods and bugs are answered', async () => {

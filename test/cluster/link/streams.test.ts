@@ -264,8 +264,9 @@ describe('uploads', () => {
   }, 60_000)
 })
 
-test('with a node of the protocol before this one, transfers go both ways too', async () => {
+test('with a node of the protocol before this one, calls and transfers go both ways', async () => {
   const handlers: Partial<PeerHandlers> = {
+    calls: { size: async (_call, body) => ({ head: body.length }) },
     uploads: { file: async (_call, body) => await hashOf(body) },
     downloads: { file: async () => ({ head: 'h', body: new Flow().source(3 * mib) }) },
   }
@@ -280,5 +281,9 @@ test('with a node of the protocol before this one, transfers go both ways too', 
     expect(await from.peers.upload(to, 'file', {}, new Flow().source(3 * mib))).toBe(hash)
     const { head, body } = await from.peers.download(to, 'file', {})
     expect([head, await hashOf(body)]).toEqual(['h', hash])
+    const size = (bytes: number) => from.peers.call(to, 'size', {}, { body: new Uint8Array(bytes) })
+    expect((await size(mib)).head).toBe(mib)
+    expect((await failureOf(size(10 * mib))).code).toBe('request-too-large')
+    expect((await failureOf(from.peers.call(to, 'other', {}))).code).toBe('peer-method-unknown')
   }
 })

@@ -1,0 +1,135 @@
+/**
+ * Calls of a peer's named methods, such as a proposal or a load report. Each is one exchange with a
+ * message each way: a JSON head, and bytes.
+ */
+import { FndError } from '../../errors.ts'
+import type { NodeId } from '../../raft/types.ts'
+import { fndErrorOf } from './failure.ts'
+import { type Pieces, wholeOrPieces } from './flow.ts'
+import { joinHead, splitHead } from './frames.ts'
+import type { Served } from './requests-in.ts'
+import type { Asker } from './requests-out.ts'
+import type { Link } from './transport.ts'
+import type { PeerHandlers } from './types.ts'
+
+/** Limits of one peer's calls in progress here; beyond the bytes, reading pauses. */
+const runningMax = 1024
+const runningBytesMax = 32 * 1024 * 1024
+
+export interface CallAnswer {
+  readonly head: unknown
+  readonly body: Uint8Array
+}
+
+export class MethodCall implements Asker {
+  readonly requestHead = ''
+  readonly message: Uint8Array
+  readonly #answer = Promise.withResolvers<CallAnswer>()
+  readonly answer = this.#answer.promise
+
+  constructor(method: string, head: unknown, body: Uint8Array | undefined) {
+    this.message = joinHead({ method, head }, body)
+  }
+
+  get requestBody(): Uint8Array | Pieces {
+    return wholeOrPieces(this.message)
+  }
+
+  replied(_head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void {
+    if (body instanceof Uint8Array) this.answered(body)
+    else bytesOf(body).then(bytes => this.answered(bytes), this.#answer.reject)
+  }
+
+  answered(message: Uint8Array): void {
+    const answer = splitHead(message)
+    if (answer !== undefined) this.#answer.resolve(answer)
+    else this.ended(new FndError('peer-outcome-unknown', { detail: 'a bad answer' }))
+  }
+
+  ended(error: FndError | undefined): void {
+    if (error !== undefined) this.#answer.reject(error)
+  }
+}
+
+async function bytesOf(stream: ReadableStream<Uint8Array>): Promise<Uint8Array> {
+  return Buffer.concat(await Array.fromAsync(stream))
+}
+
+export interface MethodServing {
+  readonly from: NodeId
+  readonly calls: PeerHandlers['calls']
+  /** A handler failed with something other than an `FndError`. */
+  readonly onBug: (error: unknown) => void
+}
+
+export interface MethodRequest extends Pick<Served, 'body' | 'begins'> {
+  reply(head: '', message: Uint8Array): void
+  fail(error: FndError): void
+}
+
+/** Starts the calls of one connection in the order in which they were sent. */
+export class MethodServer {
+  readonly #serving: MethodServing
+  readonly #link: Link
+  /** A call whose message is still arriving, and the calls behind it. */
+  readonly #arriving: MethodRequest[] = []
+  #running = 0
+  #runningBytes = 0
+
+  constructor(serving: MethodServing, link: Link) {
+    this.#serving = serving
+    this.#link = link
+  }
+
+  serve(request: MethodRequest): void {
+    if (this.#running + this.#arriving.length >= runningMax) {
+      request.fail(new FndError('write-overload'))
+    } else if (this.#arriving.length === 0 && request.body instanceof Uint8Array) {
+      void this.#run(request, request.body)
+    } else if (this.#arriving.push(request) === 1) void this.#readInOrder()
+  }
+
+  async #readInOrder(): Promise<void> {
+    for (let request = this.#arriving[0]; request !== undefined; request = this.#arriving[0]) {
+      const body = request.body ?? new Uint8Array(0)
+      try {
+        if (request.begins()) {
+          void this.#run(request, body instanceof Uint8Array ? body : await bytesOf(body))
+        }
+      } catch (error) {
+        request.fail(fndErrorOf(error, this.#serving.onBug))
+      }
+      this.#arriving.shift()
+    }
+  }
+
+  async #run(request: MethodRequest, bytes: Uint8Array): Promise<void> {
+    const { calls, from, onBug } = this.#serving
+    const message = splitHead(bytes)
+    const { method, head } = Object(message?.head)
+    if (message === undefined || typeof method !== 'string') {
+      return this.#link.reject('a bad request')
+    }
+    const { length } = bytes
+    this.#running += 1
+    this.#runningBytes += length
+    if (this.#runningBytes > runningBytesMax) this.throttle()
+    try {
+      const handler = Object.hasOwn(calls, method) ? calls[method] : undefined
+      if (handler === undefined) throw new FndError('peer-method-unknown', { detail: method })
+      const answer = await handler({ from, method, head }, message.body)
+      request.reply('', joinHead(answer.head, answer.body))
+    } catch (error) {
+      request.fail(fndErrorOf(error, onBug))
+    }
+    this.#running -= 1
+    this.#runningBytes -= length
+    this.throttle()
+  }
+
+  /** Pauses or resumes reading, by the bytes that calls and unsent answers hold. */
+  throttle(): void {
+    if (this.#runningBytes + this.#link.pendingBytes > runningBytesMax) this.#link.pause()
+    else this.#link.resume()
+  }
+}
