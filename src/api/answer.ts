@@ -12,7 +12,7 @@ import {
 } from '../http/server/request.ts'
 import { type AnyResponse, toWebResponse } from '../http/server/response.ts'
 import { callHeaders, type HeaderPairs, uncalledHeaders } from './answer-headers.ts'
-import { discardBody } from './body.ts'
+import { tooLarge } from './body.ts'
 import { type Callers, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
 
 /** The part of `exec` that the invoke routes see. */
@@ -60,11 +60,7 @@ export function incomingBody(
     if (!isChunked || request.body === null) return noBody
     return bytesMax === 0 ? { ...noBody, body: request.body } : bounded(request.body, bytesMax)
   }
-  if (bytesMax > 0 && length > bytesMax) {
-    throw new FndError('request-too-large', {
-      message: `Content-Length too large for this server, ${length} > max ${bytesMax}`,
-    })
-  }
+  if (bytesMax > 0 && length > bytesMax) throw tooLarge(length, bytesMax)
   if (length === 0) return noBody
   if (length > shortBodyBytesMax) return { ...noBody, body: request.body, length }
   return shortBody(request)
@@ -78,24 +74,14 @@ async function shortBody(request: HttpRequest): Promise<IncomingBody> {
   }
 }
 
-/**
- * What comes beyond the limit is read up to here, and dropped: closing a connection on which unread
- * bytes lie resets it, and the caller might never see why (RFC 9112 §9.6).
- */
-const excessBytesMax = 1024 * 1024
-
 function bounded(body: ReadableStream<Uint8Array>, bytesMax: number): IncomingBody {
-  const tooLarge = () => new FndError('request-body-too-large')
   let bytes = 0
   const counted = body.pipeThrough(
     new TransformStream<Uint8Array, Uint8Array>({
       transform(chunk, controller) {
         bytes += chunk.length
         if (bytes <= bytesMax) controller.enqueue(chunk)
-        else if (bytes > bytesMax + excessBytesMax) controller.error(tooLarge())
-      },
-      flush(controller) {
-        if (bytes > bytesMax) controller.error(tooLarge())
+        else controller.error(new FndError('request-body-too-large'))
       },
     }),
   )
@@ -375,8 +361,6 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
     if (!(error instanceof FndError)) {
       return this.#finish(this.#parts.unexpected(error, this.caller))
     }
-    const response = failure(error, uncalledHeaders(this.#parts.newCallId()))
-    if (error.status !== 413) return this.#finish(response)
-    void discardBody(this.caller).then(() => this.#finish(response))
+    this.#finish(failure(error, uncalledHeaders(this.#parts.newCallId())))
   }
 }

@@ -5,59 +5,19 @@ import type { HttpRequest } from '../http/server/request.ts'
 import { parseFirstObject } from './json-text.ts'
 import { parseTime } from './objects/json.ts'
 
-function tooLarge(bytes: number | string, bytesMax: number): FndError {
+export function tooLarge(bytes: number | string, bytesMax: number): FndError {
   return new FndError('request-too-large', {
     message: `Content-Length too large for this server, ${bytes} > max ${bytesMax}`,
   })
 }
 
-type BodyReader = ReadableStreamDefaultReader<Uint8Array>
-
-/**
- * The body as it arrives; a disconnect throws `client-gone`. Stopping early waits until the rest is
- * drained: see `discard`.
- */
+/** The body as it arrives; a disconnect throws `client-gone`. The server skips what is left. */
 export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGenerator<Uint8Array> {
-  if (request.body === null) return
-  const reader = request.body.getReader() as BodyReader
-  let isWhole = false
   try {
-    for (;;) {
-      const part = await reader.read()
-      isWhole = part.done
-      if (part.done) return
-      yield part.value
-    }
+    yield* request.body ?? []
   } catch (cause) {
-    isWhole = true
     throw cause instanceof FndError ? cause : new FndError('client-gone', { cause })
-  } finally {
-    if (!isWhole) await discard(reader)
   }
-}
-
-const discardMs = 5000
-
-/**
- * Closing a connection on which unread bytes lie resets it, and the sender might never see why it
- * was refused (RFC 9112 §9.6). So the rest is read first, for a while.
- */
-async function discard(reader: BodyReader): Promise<void> {
-  const untilMs = performance.now() + discardMs
-  const timer = setTimeout(() => reader.cancel().catch(() => undefined), discardMs)
-  try {
-    while (performance.now() < untilMs && !(await reader.read()).done);
-  } catch {
-    // The sender left, and reads no answer.
-  } finally {
-    clearTimeout(timer)
-  }
-}
-
-/** Drains the body of a request that is refused for its length. */
-export async function discardBody(request: HttpRequest): Promise<void> {
-  if (request.body === null || request.body.locked) return
-  await discard(request.body.getReader() as BodyReader)
 }
 
 /** A byte order mark is no JSON, to Go. */
@@ -72,11 +32,9 @@ const wholeDecoder = new TextDecoder('utf-8', asSent)
 export function readText(request: HttpRequest, bytesMax: number): Promise<string> {
   const declared = request.headers.get('content-length')
   if (declared !== null && Number(declared) > bytesMax) {
-    return discardBody(request).then(() => Promise.reject(tooLarge(declared, bytesMax)))
+    return Promise.reject(tooLarge(declared, bytesMax))
   }
-  if (declared === null || request.headers.has('transfer-encoding')) {
-    return readChunks(request, bytesMax)
-  }
+  if (declared === null) return readChunks(request, bytesMax)
   // The server's parser lets no more through than was declared; a stream for each small body would
   // take a tenth of what a change costs.
   return request.bytes().then(

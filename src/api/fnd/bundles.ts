@@ -5,7 +5,7 @@ import { FndError } from '../../errors.ts'
 import type { BundleTar } from '../../store/bundles.ts'
 import { bundleFilesMax } from '../../store/state/objects.ts'
 import { type AdminParts, adminOnly } from '../admin.ts'
-import { bodyChunks, discardBody } from '../body.ts'
+import { bodyChunks } from '../body.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
@@ -120,7 +120,6 @@ export function bundlesApi(parts: AdminParts & { readonly bundles: Bundles }) {
       async ({ params, request }) => {
         const hash = hashFrom(params.hash)
         if (Number(request.headers.get('content-length') ?? 0) > bytesMax) {
-          await discardBody(request)
           throw new FndError('bundle-too-large', { detail: `more than ${bytesMax} bytes` })
         }
         const { manifest } = await bundles.put(hash, bodyChunks(request), limits)
