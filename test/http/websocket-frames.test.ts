@@ -28,7 +28,10 @@ test('fragments are joined, with pings between them, however the bytes are cut',
     const read = []
     for (let at = 0; at < bytes.length; at += step) {
       reader.push(bytes.subarray(at, at + step))
-      for (let next = reader.next(); typeof next === 'object'; next = reader.next()) read.push(next)
+      for (let next = reader.next(); next !== undefined; next = reader.next()) {
+        if (typeof next === 'object') read.push(next)
+        else expect(next).toBe('fragment')
+      }
     }
     const once = [
       ...parts.map(() => ping),
@@ -54,7 +57,8 @@ test.each([
 ] as const)('%s is refused', (_, hex, fault) => {
   const reader = new MessageReader('server')
   reader.push(Buffer.from(hex, 'hex'))
-  expect(reader.next()).toBe(fault)
+  const first = reader.next()
+  expect(first === 'fragment' ? reader.next() : first).toBe(fault)
 })
 
 test("a client's frames are unmasked, and must have a mask", () => {

@@ -136,25 +136,23 @@ export class MessageReader {
     this.#unread.push(piece)
   }
 
-  /** Undefined when more bytes are needed. */
-  next(): Message | FrameFault | undefined {
-    for (;;) {
-      const { bytes } = this.#unread
-      const head = headOf(bytes, this.#sender)
-      if (typeof head !== 'object') return head
-      const { opcode, isFinal, length } = head
-      const start = head.start + (this.#sender === 'client' ? keyBytes : 0)
-      if (this.#fragments.bytes.length + length > messageBytesMax) return 'too-large'
-      if (bytes.length < start + length) return undefined
-      const payload = this.#unread.take(start + length).subarray(start)
-      if (start > head.start) unmask(payload, bytes.subarray(head.start, start))
-      if (opcode >= opcodes.close) return checked(opcode, payload)
-      const begun = this.#opcode
-      if ((opcode === opcodes.continuation) === (begun === undefined)) return 'malformed'
-      if (isFinal && begun === undefined) return checked(opcode, payload)
-      this.#fragments.push(payload)
-      this.#opcode = isFinal ? undefined : (begun ?? opcode)
-      if (isFinal) return checked(begun ?? opcode, this.#fragments.take())
-    }
+  /** Reads one frame. Undefined when more bytes are needed. */
+  next(): Message | 'fragment' | FrameFault | undefined {
+    const { bytes } = this.#unread
+    const head = headOf(bytes, this.#sender)
+    if (typeof head !== 'object') return head
+    const { opcode, isFinal, length } = head
+    const start = head.start + (this.#sender === 'client' ? keyBytes : 0)
+    if (this.#fragments.bytes.length + length > messageBytesMax) return 'too-large'
+    if (bytes.length < start + length) return undefined
+    const payload = this.#unread.take(start + length).subarray(start)
+    if (start > head.start) unmask(payload, bytes.subarray(head.start, start))
+    if (opcode >= opcodes.close) return checked(opcode, payload)
+    const begun = this.#opcode
+    if ((opcode === opcodes.continuation) === (begun === undefined)) return 'malformed'
+    if (isFinal && begun === undefined) return checked(opcode, payload)
+    this.#fragments.push(payload)
+    this.#opcode = isFinal ? undefined : (begun ?? opcode)
+    return isFinal ? checked(begun ?? opcode, this.#fragments.take()) : 'fragment'
   }
 }

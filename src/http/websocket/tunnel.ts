@@ -20,6 +20,8 @@ const windowBytes = 256 * 1024
 const closeWaitMs = 1000
 /** A caller that is silent for one period is pinged, and after two it is dropped. */
 const pingEveryMs = 60_000
+/** Frames read before other connections get a turn: one piece may hold 80,000 empty ones. */
+const framesPerTurn = 128
 const goingAway = closePayload(closeCodes.goingAway)
 
 export class Tunnel implements Receiver {
@@ -32,6 +34,9 @@ export class Tunnel implements Receiver {
   #caller: Transport | undefined
   #pinger: Timer | undefined
   #silentPeriods = 0
+  /** Frames of the caller wait for the next turn, and its socket is paused meanwhile. */
+  #hasBacklog = false
+  #hasCallerEnded = false
   /** The last ping that is unanswered; earlier ones need no pong (RFC 6455 §5.5.3). */
   #ping: Buffer | undefined
 
@@ -41,10 +46,10 @@ export class Tunnel implements Receiver {
         start: sink => {
           this.#sink = sink
         },
-        pull: () => this.#caller?.resume(),
+        pull: () => this.#resume(),
         cancel: () => {
           this.#sink = undefined
-          this.#caller?.resume()
+          this.#resume()
         },
       },
       new ByteLengthQueuingStrategy({ highWaterMark: windowBytes }),
@@ -63,7 +68,7 @@ export class Tunnel implements Receiver {
         if (this.#caller === undefined) continue
         messages.push(read.value)
         free(read.value)
-        this.#deliver(messages)
+        while (!this.#deliver(messages)) await new Promise(setImmediate)
         await caller.drained()
       }
       this.#close(closePayload(closeCodes.failed, 'the function ended the connection'))
@@ -81,28 +86,51 @@ export class Tunnel implements Receiver {
   data(bytes: Buffer): void {
     this.#silentPeriods = 0
     this.#fromCaller.push(bytes)
-    while (this.#caller !== undefined) {
-      const message = this.#fromCaller.next()
-      if (message === undefined) return
+    if (!this.#hasBacklog) this.#readCaller()
+  }
+
+  ended(): void {
+    this.#hasCallerEnded = true
+    if (!this.#hasBacklog) this.#close(goingAway)
+  }
+
+  closed(): void {
+    this.ended()
+  }
+
+  readonly #readCaller = (): void => {
+    this.#hasBacklog = !this.#forward()
+    if (this.#hasBacklog) {
+      this.#caller?.pause()
+      setImmediate(this.#readCaller)
+    } else if (this.#hasCallerEnded) this.#close(goingAway)
+    else this.#resume()
+  }
+
+  #resume(): void {
+    if (!this.#hasBacklog && !this.#isHeldBack) this.#caller?.resume()
+  }
+
+  /** Handles the caller's frames for one turn. False when more may be left. */
+  #forward(): boolean {
+    for (let count = 0; count < framesPerTurn; count++) {
+      const message = this.#caller && this.#fromCaller.next()
+      if (message === undefined) return true
+      if (message === 'fragment') continue
       if (typeof message === 'string') this.#close(closePayload(closeCodes[message]), goingAway)
       else if (message.opcode === opcodes.close) this.#close(message.payload)
       else if (message.opcode === opcodes.ping) void this.#pong(message.payload)
       else this.#toFunction(message.opcode, message.payload)
     }
+    return false
   }
 
-  ended(): void {
-    this.#close(goingAway)
-  }
-
-  closed(): void {
-    this.#close(goingAway)
-  }
-
-  #deliver(messages: MessageReader): void {
-    while (this.#caller !== undefined) {
-      const message = messages.next()
-      if (message === undefined) return
+  /** Handles the function's frames for one turn. False when more may be left. */
+  #deliver(messages: MessageReader): boolean {
+    for (let count = 0; count < framesPerTurn; count++) {
+      const message = this.#caller && messages.next()
+      if (message === undefined) return true
+      if (message === 'fragment') continue
       if (message === 'too-large') {
         this.#close(closePayload(closeCodes[message], 'the function sent too much at once'))
       } else if (typeof message === 'string') {
@@ -110,6 +138,7 @@ export class Tunnel implements Receiver {
       } else if (message.opcode === opcodes.close) this.#close(message.payload)
       else this.#toCaller(message.opcode, message.payload)
     }
+    return false
   }
 
   async #pong(payload: Buffer): Promise<void> {

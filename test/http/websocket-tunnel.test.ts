@@ -1,0 +1,73 @@
+import { afterEach, expect, jest, test } from 'bun:test'
+import { Tunnel } from '../../src/http/websocket/tunnel.ts'
+import { MemoryTransport, nextTurn } from './memory-transport.ts'
+
+afterEach(() => void jest.useRealTimers())
+
+function open(fromFunction = '') {
+  const caller = new MemoryTransport()
+  const tunnel = new Tunnel()
+  caller.receiver = tunnel
+  const bytes = Buffer.from(fromFunction, 'latin1')
+  void tunnel.run(caller, new ReadableStream({ start: sink => sink.enqueue(bytes) }))
+  return { caller, tunnel }
+}
+
+/** A client's frame without payload. */
+const empty = (first: number) => `${String.fromCharCode(first)}\x80\0\0\0\0`
+const [ping, pong] = ['\x89\0', '\x8a\0']
+
+async function turns(count: number): Promise<void> {
+  for (let each = 0; each < count; each++) await nextTurn()
+}
+
+test('a silent caller is pinged, kept if it answers, and dropped if it does not', () => {
+  jest.useFakeTimers()
+  const { caller } = open()
+  const after = (ms: number) => {
+    jest.advanceTimersByTime(ms)
+    return [caller.written, caller.state]
+  }
+  expect(after(119_999)).toEqual(['', 'open'])
+  expect(after(1)).toEqual([ping, 'open'])
+  caller.send(empty(0x8a))
+  expect(after(179_999)).toEqual([ping + ping, 'open'])
+  expect(after(1)).toEqual([ping + ping, 'destroyed'])
+})
+
+test('a caller that fnd holds back is not taken for silent', () => {
+  jest.useFakeTimers()
+  const { caller } = open()
+  caller.send(`\x82\xfe\xff\xff\0\0\0\0${'x'.repeat(0xffff)}`.repeat(5))
+  jest.advanceTimersByTime(600_000)
+  expect(caller).toMatchObject({ isPaused: true, written: '', state: 'open' })
+})
+
+test.each([
+  ['messages', empty(0x82).repeat(2000)],
+  ['fragments', empty(0x02) + empty(0).repeat(2000)],
+])('a flood of empty %s is read over many turns', async (_, flood) => {
+  const { caller } = open()
+  caller.send(flood + empty(0x89))
+  await turns(5)
+  expect(caller).toMatchObject({ isPaused: true, written: '' })
+  await turns(50)
+  expect(caller).toMatchObject({ isPaused: false, written: pong })
+})
+
+test('frames that wait for their turn are handled before the end of the connection', async () => {
+  const { caller, tunnel } = open()
+  caller.send(empty(0x89).repeat(2000))
+  tunnel.ended()
+  await turns(50)
+  expect(caller.written).toBe(`${pong.repeat(2000)}\x88\x02\x03\xe9`)
+})
+
+test("a function's flood is delivered over many turns", async () => {
+  const flood = '\x82\0'.repeat(2000)
+  const { caller } = open(flood)
+  await turns(5)
+  expect(caller.written.length).toBeWithin(1, flood.length)
+  await turns(50)
+  expect(caller.written).toBe(flood)
+})
