@@ -205,7 +205,8 @@ export class ChunkedDecoder {
     if (this.#state === 'trailer') {
       this.#trailerBytes += line.length
       if (this.#trailerBytes > trailerBytesMax) return 'bad'
-      return line === '' ? 'end' : 'more'
+      if (line === '') return 'end'
+      return /^[^\s:]+:/.test(line) ? 'more' : 'bad'
     }
     const match = /^([0-9a-fA-F]{1,12})[ \t]*(;.*)?$/.exec(line)
     if (match === null) return 'bad'

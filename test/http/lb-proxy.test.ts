@@ -23,7 +23,7 @@ test('a body stays a body when Connection names its length', async () => {
 })
 
 test('CONNECT is answered', async () => {
-  expect((await through(echo, ask('CONNECT /'))).status).toBe(502)
+  expect((await through(echo, ask('CONNECT /'))).status).toBe(501)
 })
 
 test('names keep their case, and HEAD gets no length that the server did not give', async () => {

@@ -87,7 +87,15 @@ describe.each<[string, Partial<ServerOptions>]>([
   test.each([
     [ask('get /'), 501],
     [ask('FROB /'), 501],
-    [ask('POST /', 'transfer-encoding: gzip\r\n'), 501],
+    [ask('POST /', 'transfer-encoding: gzip, chunked\r\n'), 501],
+    [ask('POST /', 'transfer-encoding: chunked, gzip\r\n'), 400],
+    [ask('CONNECT /'), 501],
+    [ask('GET *'), 400],
+    [ask('GET http:///a'), 400],
+    [ask('GET http://user@x/'), 400],
+    [ask('GET /').replace('host: x', 'host: x/v2/apps?'), 400],
+    [ask('POST /', chunked, '0\r\n'), 400],
+    [ask(`GET /${'y'.repeat(100_000)}`), 414],
     [ask('POST /', chunked + chunked), 501],
     [ask('GET /').replace('1.1', '3.7'), 505],
     [ask('GET /', `x: ${'y'.repeat(100_000)}\r\n`), 431],
@@ -123,7 +131,8 @@ describe.each<[string, Partial<ServerOptions>]>([
     ['Example.COM:81', '/a?b=/c', 'example.com:81/a?b=/c'],
     ['x', '/a/../b/%2e/"ü"', 'x/b/%22%C3%BC%22'],
     ['x', 'http://other?a', 'other/?a'],
-    ['x/v2/apps?', '/a', 'localhost/a'],
+    ['x:99999', '/a', 'localhost/a'],
+    ['[::1]:81', '/a', '[::1]:81/a'],
     ['', '//a/b', 'localhost//a/b'],
   ])('Host %j and %s are the URL %s', async (host, target, url) => {
     const sent = ask(`GET ${target}`).replace('host: x', `host: ${host}`)
@@ -220,7 +229,7 @@ describe.each<[string, Partial<ServerOptions>]>([
   )
 
   test('a silent connection is closed after the idle time', async () => {
-    expect(await exchange('GET / HT', { idleMs: 500 })).toBe('')
+    expect(await exchange('', { idleMs: 500 })).toBe('')
   })
 
   test('a stop waits for running requests, and tells their clients to go', async () => {

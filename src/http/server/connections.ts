@@ -33,6 +33,10 @@ export interface ServerContext extends ServeOptions {
 
 export const sweepMs = 500
 
+function bare(status: number): RawResponse {
+  return { status, lines: '', body: noBytes, length: 0 }
+}
+
 /** Runs the handler, and calls `send` once, never within this call. */
 export function dispatch(
   { handle, onError }: ServeOptions,
@@ -41,14 +45,16 @@ export function dispatch(
 ): void {
   const fail = (error: unknown) => {
     if (!request.signal.aborted) onError(error)
-    send({ status: 500, lines: '', body: noBytes, length: 0 })
+    send(bare(500))
   }
   const answer = (response: AnyResponse) => {
     if (response instanceof Response) toRawResponse(response).then(send, fail)
     else send(response)
   }
+  // `OPTIONS *` asks about the server and no resource; health checks of proxies send it.
+  const isPing = request.method === 'OPTIONS' && !request.url.includes('/', 'https://'.length)
   try {
-    Promise.resolve(handle(request)).then(answer, fail)
+    Promise.resolve(isPing ? bare(200) : handle(request)).then(answer, fail)
   } catch (error) {
     queueMicrotask(() => fail(error))
   }

@@ -69,7 +69,9 @@ export class Http1Connection implements Connection, Receiver {
   ended(): void {
     if (this.#upgraded !== undefined) return this.#upgraded.ended()
     this.#hasClientEnded = true
-    if (this.#phase === 'idle' || this.#body !== undefined) this.#end()
+    if (this.#body !== undefined) this.#end()
+    // Pipelined requests may still wait for their turn.
+    else if (this.#phase === 'idle') this.#readHead()
     else if (this.#phase === 'awaited') {
       this.#phase = 'probed'
       this.#transport.write(probe)
@@ -101,7 +103,9 @@ export class Http1Connection implements Connection, Receiver {
     const isIdle = idleMs > 0 && this.#silentMs >= idleMs && this.#request?.isHeld !== true
     const isGone =
       this.#isInDoubt && this.#silentMs >= doubtMsMax && this.#transport.drained() === undefined
-    if (isIdle || isGone || this.#leftoverMs > leftoverMsMax) this.destroy()
+    if (!isIdle && !isGone && this.#leftoverMs <= leftoverMsMax) return
+    if (this.#phase === 'idle' && this.#input.length > 0) this.#refuse('slow')
+    else this.destroy()
   }
 
   #readHead(): void {
@@ -111,7 +115,10 @@ export class Http1Connection implements Connection, Receiver {
     if (blank > 0) this.#input = this.#input.subarray(blank)
     const input = this.#input
     const end = headEnd(input, this.#scanned)
-    if ((end === -1 ? input.length : end) > this.#server.headBytesMax) return this.#refuse('size')
+    const { headBytesMax } = this.#server
+    if ((end === -1 ? input.length : end) > headBytesMax) {
+      return this.#refuse(input.subarray(0, headBytesMax).includes('\n') ? 'size' : 'long')
+    }
     if (end === -1) return this.#awaitHead()
     this.#scanned = 0
     this.#leftoverMs = 0
@@ -152,6 +159,7 @@ export class Http1Connection implements Connection, Receiver {
     const rest = body.feed(bytes)
     this.#body = typeof rest === 'string' ? body : undefined
     this.#input = typeof rest === 'string' ? nothing : rest
+    if (rest !== 'more') this.#leftoverMs = 0
     if (rest !== 'bad') return
     if (this.#phase === 'awaited') this.#refuse('chunk')
     else this.#end()
@@ -162,7 +170,8 @@ export class Http1Connection implements Connection, Receiver {
     const response = refusalOf(fault)
     this.#isKeepAlive = false
     const head = this.#headOf(response, `Content-Length: ${response.length}\r\n`)
-    this.#transport.write(head, response.body as Uint8Array)
+    const method = this.#request?.method ?? this.#input.toString('latin1', 0, 5).trimEnd()
+    this.#transport.write(head, method === 'HEAD' ? nothing : (response.body as Uint8Array))
     this.#end()
   }
 

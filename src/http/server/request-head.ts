@@ -9,7 +9,7 @@ export type Scheme = 'http' | 'https'
 
 export interface RequestHead {
   readonly method: string
-  /** Absolute and normalised, with `localhost` for a host that no URL can have. */
+  /** Absolute and normalised; `localhost` for a host that no URL can have; no path for `*`. */
   readonly url: string
   readonly headers: RequestHeaders
   readonly framing: number | 'chunked'
@@ -21,11 +21,15 @@ export const requestFaults = {
   syntax: [400, 'This is not HTTP/1.1'],
   target: [400, 'The request target must be a path or a URL'],
   header: [400, 'A header line is malformed'],
-  host: [400, 'Host must be given once'],
+  host: [400, 'Host must be given once, as a name or address with an optional port'],
   length: [400, 'Content-Length must be one number, and excludes Transfer-Encoding'],
   chunk: [400, 'The chunked body is malformed'],
+  unframed: [400, 'Transfer-Encoding must end with chunked'],
+  slow: [408, 'The request head took too long to arrive'],
+  long: [414, 'The request target is too long'],
   size: [431, ''],
   method: [501, 'The method is unknown; methods are in capitals'],
+  tunnel: [501, 'CONNECT is not supported: fnd opens no tunnels'],
   coding: [501, 'Only the transfer coding chunked is known'],
   version: [505, 'fnd speaks HTTP/1.1'],
 } as const
@@ -70,7 +74,7 @@ export class RequestHeaders {
 
 /** The methods that the servers of Bun and Node take; they hang up on all others. */
 const methods = new Set(
-  `ACL BIND CHECKOUT CONNECT COPY DELETE GET HEAD LINK LOCK M-SEARCH MERGE MKACTIVITY MKCALENDAR
+  `ACL BIND CHECKOUT COPY DELETE GET HEAD LINK LOCK M-SEARCH MERGE MKACTIVITY MKCALENDAR
   MKCOL MOVE NOTIFY OPTIONS PATCH POST PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT SEARCH
   SOURCE SUBSCRIBE TRACE UNBIND UNLINK UNLOCK UNSUBSCRIBE`.split(/\s+/),
 )
@@ -87,12 +91,18 @@ export function parseRequestHead(text: string, scheme: Scheme): RequestHead | Re
   if (text[lineEnd - 5] !== '1') return 'version'
   const isHttp10 = text[lineEnd - 3] === '0'
   const method = methodOf(text)
-  if (!methods.has(method)) return 'method'
+  if (!methods.has(method)) return method === 'CONNECT' ? 'tunnel' : 'method'
   const headers = parseHeaders(text, lineEnd)
   if (typeof headers === 'string') return headers
-  const host = headers.get('host')
-  if (host === null && !isHttp10) return 'host'
-  const url = urlOf(scheme, host ?? '', text.slice(method.length + 1, lineEnd - versionLength))
+  if (!isHttp10 && !headers.has('host')) return 'host'
+  // HTTP/1.0 has no interim responses (RFC 9110 §7.8).
+  if (isHttp10) headers.delete('upgrade')
+  const sent = text.slice(method.length + 1, lineEnd - versionLength)
+  const target = sent[0] === '/' ? sent : originFormOf(method, sent, headers)
+  if (target === undefined) return 'target'
+  const origin = originOf(scheme, headers.get('host') ?? '')
+  if (origin === undefined) return 'host'
+  const url = urlOf(origin, target)
   if (url === undefined) return 'target'
   const framing = framingOf(headers, isHttp10)
   if (typeof framing === 'string' && framing !== 'chunked') return framing
@@ -145,28 +155,35 @@ function framingOf(headers: RequestHeaders, isHttp10: boolean): number | 'chunke
   if (length !== null) return coding === null && /^\d{1,15}$/.test(length) ? +length : 'length'
   if (coding === null) return 0
   if (isHttp10) return 'syntax'
-  return coding.toLowerCase() === 'chunked' ? 'chunked' : 'coding'
+  if (/^[ \t,]*chunked[ \t,]*$/i.test(coding)) return 'chunked'
+  return /,[ \t]*chunked$/i.test(coding) ? 'coding' : 'unframed'
+}
+
+/** The host of an absolute target replaces the header (RFC 9112 §3.2.2). */
+function originFormOf(method: string, target: string, headers: RequestHeaders): string | undefined {
+  if (method === 'OPTIONS' && target === '*') return ''
+  const [, host, rest] = /^https?:\/\/([^/?#]+)\/?(.*)$/i.exec(target) ?? []
+  if (host === undefined) return undefined
+  headers.delete('host')
+  headers.append('host', host)
+  return `/${rest}`
 }
 
 /** Characters that a URL escapes or rewrites, and segments that may be `.` or `..`. */
 const unusualTarget = /[^\w!$%&()*+,./:;=?@[\]~-]|\/\.|\/%2[eE]/
 
-function urlOf(scheme: Scheme, host: string, target: string): string | undefined {
-  if (target[0] !== '/') {
-    // The host of an absolute target replaces the header's (RFC 9112 §3.2.2).
-    const [, own, rest] = /^https?:\/\/([^/?#]*)\/?(.*)$/i.exec(target) ?? []
-    return own === undefined ? undefined : urlOf(scheme, own, `/${rest}`)
-  }
-  const origin = originOf(scheme, host)
+function urlOf(origin: string, target: string): string | undefined {
   if (!unusualTarget.test(target)) return origin + target
   const escaped = (byte: string) => `%${byte.charCodeAt(0).toString(16).toUpperCase()}`
   return URL.parse(origin + target.replace(/[\x80-\xff]/g, escaped))?.href
 }
 
+const hostAndPort = /^(?:\[[\w:.%~-]+\]|[\w.~%!$&'()*+,;=-]*)(?::\d*)?$/
 let lastOrigin = { scheme: '', host: '', origin: '' }
 
-function originOf(scheme: Scheme, host: string): string {
+function originOf(scheme: Scheme, host: string): string | undefined {
   if (lastOrigin.host !== host || lastOrigin.scheme !== scheme) {
+    if (!hostAndPort.test(host)) return undefined
     const url = /^[\w.:[\]~-]+$/.test(host) ? URL.parse(`${scheme}://${host}`) : null
     lastOrigin = { scheme, host, origin: url?.origin ?? `${scheme}://localhost` }
   }
