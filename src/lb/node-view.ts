@@ -38,6 +38,12 @@ export class FnView {
     return Math.max(0, this.underWay - this.underWayThen)
   }
 
+  /** A report outdates the last answer, which may be that of a process that has ended. */
+  reported(told: FnLoad | undefined): void {
+    this.told = told
+    this.answeredMs = Number.NEGATIVE_INFINITY
+  }
+
   free(nowMs: number): number {
     const isAnswer = nowMs - this.answeredMs < answerHoldsMs
     return Math.max(0, (isAnswer ? this.freeAnswered : (this.told?.free ?? 0)) - this.unseen)
@@ -92,14 +98,13 @@ export class NodeView {
     this.claimedMb = 0
     this.#reports += 1
     this.#heardMs = nowMs
-    if (report.isWhole) for (const view of this.fns.values()) view.told = undefined
+    if (report.isWhole) for (const view of this.fns.values()) view.reported(undefined)
     for (const id in report.fns) {
       const told = report.fns[id]
       const view = this.#fn(id)
       if (told === undefined || view === undefined) continue
-      view.told = isNothing(told) ? undefined : told
+      view.reported(isNothing(told) ? undefined : told)
       view.underWayThen = view.underWay
-      view.answeredMs = Number.NEGATIVE_INFINITY
     }
     if (!report.isWhole && nowMs - this.#sweptMs < sweepMs) return
     this.#sweptMs = nowMs
