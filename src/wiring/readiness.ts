@@ -14,5 +14,9 @@ export function readiness({ store, fresh, wasMember }: ClusterNode, balancing: B
     .then(() => {
       state.isCurrent = true
     })
+    .catch((error: unknown) => {
+      // A node that is stopped before it has caught up closes its store under these reads.
+      if (!state.isDraining) throw error
+    })
   return state
 }
