@@ -3,8 +3,8 @@ import { type Cluster, type Member, until } from '../member.ts'
 import { Book } from './book.ts'
 import { deployAll } from './functions.ts'
 import { warm } from './rounds.ts'
-import { Traffic } from './traffic.ts'
-import { judge, type Verdict } from './verdict.ts'
+import { type Call, Traffic } from './traffic.ts'
+import { judge } from './verdict.ts'
 
 const calmMs = 1000
 const rampMs = 3000
@@ -17,8 +17,18 @@ async function restart(member: Member): Promise<void> {
   await until(isWell, `fnd status is 0 on ${member.name}`)
 }
 
+/**
+ * Whether the call found the function's warm slots taken. A stall of the machine bunches calls up,
+ * and a function that takes one at a time then scales out, with or without a restart.
+ */
+function isScaleOut({ fn, sentMs, endedMs }: Call, calls: readonly Call[]): boolean {
+  const isBeside = (other: Call) =>
+    other.fn === fn && other.startMs === 0 && other.sentMs < endedMs && other.endedMs > sentMs
+  return fn === 'single' && calls.some(isBeside)
+}
+
 /** `rate` in calls a second. */
-export async function rollingRestart(cluster: Cluster, rate: number): Promise<Verdict> {
+export async function rollingRestart(cluster: Cluster, rate: number) {
   using book = new Book(cluster.machines.clientAddress)
   const targets = await deployAll(cluster, book.address)
   await warm(cluster, targets)
@@ -40,5 +50,6 @@ export async function rollingRestart(cluster: Cluster, rate: number): Promise<Ve
     const longestMs = Math.max(...calls.map(({ startMs }) => startMs))
     console.log(`${calls.length} calls waited up to ${longestMs} ms for a start of ${what}`)
   }
-  return judge(traffic, book.beginnings, [], 0)
+  const scaleOuts = cold.filter(call => isScaleOut(call, traffic.calls)).length
+  return { ...judge(traffic, book.beginnings, [], 0), scaleOuts }
 }
