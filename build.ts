@@ -9,6 +9,7 @@ import { execFileSync } from 'node:child_process'
 import {
   existsSync,
   mkdirSync,
+  mkdtempSync,
   readFileSync,
   realpathSync,
   renameSync,
@@ -229,7 +230,8 @@ export async function build(options: BuildOptions): Promise<void> {
   const diskThread = await bundled('src/store/disk-thread.ts')
   mkdirSync(dirname(outfile), { recursive: true })
   // Written beside its place and renamed: a running fnd keeps the file it was started from.
-  const partial = `${outfile}.${process.pid}.partial`
+  const scratch = mkdtempSync(`${outfile}.partial-`)
+  const partial = join(scratch, 'fnd')
   try {
     const built = await Bun.build({
       entrypoints: [entry],
@@ -237,6 +239,8 @@ export async function build(options: BuildOptions): Promise<void> {
       format: 'esm',
       minify: { syntax: true, whitespace: true, identifiers: false },
       bytecode: runtime === undefined,
+      // What is imported on demand then costs nothing at the start.
+      splitting: true,
       // Costs 1 % of the size and no time; a crash then names lines of the source.
       sourcemap: 'inline',
       define: {
@@ -261,9 +265,8 @@ export async function build(options: BuildOptions): Promise<void> {
     for (const log of built.logs) console.error(String(log))
     renameSync(partial, outfile)
   } finally {
-    rmSync(partial, { force: true })
-    // The compiler writes the map it embeds to a file as well.
-    rmSync(`${partial}.map`, { force: true })
+    // The compiler writes the maps that it embeds to files as well.
+    rmSync(scratch, { recursive: true })
   }
 }
 

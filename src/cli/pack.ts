@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Transform, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import tar from 'tar-stream'
+import type tar from 'tar-stream'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
 
 /** A bundle as a tar file. Disposing of it removes the file. */
@@ -31,7 +31,7 @@ export async function packBundle(bundle: BundleContent): Promise<PackedBundle> {
         done(null, chunk)
       },
     })
-    const pack = tar.pack()
+    const pack = (await import('tar-stream')).default.pack()
     await Promise.all([
       pipeline(pack, hashing, createWriteStream(path, { mode: 0o600 })),
       addAll(pack, bundle),

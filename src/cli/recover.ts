@@ -1,5 +1,4 @@
 import { resolve } from 'node:path'
-import { createInterface } from 'node:readline/promises'
 import type { Command } from 'commander'
 import type { DataSummary } from '../offline.ts'
 import { CliError } from './failure.ts'
@@ -66,6 +65,7 @@ async function confirm({ terminal }: Session): Promise<void> {
       hint: 'if you have read what may be lost, say --yes',
     })
   }
+  const { createInterface } = await import('node:readline/promises')
   const lines = createInterface({ input: process.stdin, output: process.stderr })
   try {
     const answer = await lines.question(`\nType "${confirmation}" to go on: `)

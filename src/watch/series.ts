@@ -2,7 +2,10 @@
  * Metrics that are read at scrape time. What counts on the invoke path is plain numbers in objects
  * that were looked up before; prom-client formats them, and holds none of them.
  */
-import { type Metric, Registry } from 'prom-client'
+import type { Metric, Registry as RegistryClass } from 'prom-client'
+
+// The package's index also loads node:http, node:cluster and more, which slows the start.
+const Registry: typeof RegistryClass = require('prom-client/lib/registry')
 
 type Labels = Readonly<Record<string, string | number>>
 

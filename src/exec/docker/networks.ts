@@ -4,7 +4,6 @@
  * one, is the only one to do so, and takes it along when it goes.
  */
 import type { ContainerCreateOptions } from 'dockerode'
-import { pack } from 'tar-stream'
 import type { DockerConfig } from '../../config-docker.ts'
 import { assert } from '../../errors.ts'
 import type { FnSpec } from '../driver.ts'
@@ -212,7 +211,7 @@ export class Networks {
     }
     const { Arch = '' } = await engine.ask(docker => docker.version())
     const cpu = Arch === 'arm64' || Arch === 'aarch64' ? 'arm64' : 'x64'
-    const archive = pack()
+    const archive = (await import('tar-stream')).default.pack()
     archive.entry({ name: 'hold', mode: 0o755 }, Buffer.from(pauseProgram(cpu)))
     archive.finalize()
     await engine.ask(async docker => {

@@ -8,9 +8,8 @@ import { chmod, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { type Pack, pack } from 'tar-stream'
+import type { Pack } from 'tar-stream'
 import { FndError } from '../../errors.ts'
-import { unpack } from '../unpack.ts'
 import { describeSnapshot } from './file.ts'
 import type { TakenSnapshot } from './snapshots.ts'
 
@@ -98,7 +97,7 @@ export async function* exportBackup(
   const files = all.map(part => ({ path: part.path, bytes: part.bytes, sha256: part.sha256 }))
   const head: BackupHead = { ...origin, format: formatVersion, index, term, missing, files }
   const text = `${JSON.stringify(head, null, 2)}\n`
-  const tar = pack()
+  const tar = (await import('tar-stream')).default.pack()
   // The library's own iterator would wait for ever for a reader that goes away.
   const out = tar.pipe(new PassThrough())
   const gone = new AbortController()
@@ -150,6 +149,7 @@ export async function importBackup(
   stream: AsyncIterable<Uint8Array>,
   dir: string,
 ): Promise<BackupHead> {
+  const { unpack } = await import('../unpack.ts')
   const { files } = await unpack(stream, dir, unpackLimits).catch(cause => {
     if ((cause as { code?: string }).code !== 'bundle-invalid') throw cause
     throw invalid((cause as FndError).detail ?? 'not a readable tar', cause)
