@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from './failure.ts'
-import { mustFn } from './objects.ts'
+import { findDefaultFn, mustFn } from './objects.ts'
 import { examples, wholeNumber } from './options.ts'
 import { type Host, runs, type Session } from './session.ts'
 import { printable } from './table.ts'
@@ -34,7 +34,7 @@ export function addLogs(program: Command, host: Host): void {
         const response = await session.client.send(path)
         if (!response.ok) throw await session.client.failure(response)
         const shown = await showAll(session, response)
-        if (shown === 0 && !target.includes('/')) {
+        if (shown === 0 && callId.test(target)) {
           session.terminal.note('the call printed nothing that is kept')
         }
       }),
@@ -46,14 +46,16 @@ export function addLogs(program: Command, host: Host): void {
   ])
 }
 
+const callId = /^[0-9A-Za-z]{26}$/
+
 async function pathFrom(session: Session, target: string, options: LogsOptions): Promise<string> {
-  if (target.includes('/')) {
-    const { fn } = await mustFn(session.client, target)
+  if (!callId.test(target)) {
+    const found = await (target.includes('/') ? mustFn : findDefaultFn)(session.client, target)
+    if (found === undefined) {
+      throw new CliError('usage', `"${target}" is neither app/function nor the id of a call`)
+    }
     const follow = options.follow === true ? '&follow=1' : ''
-    return `/fnd/v1/fns/${fn.id}/logs?lines=${options.lines}${follow}`
-  }
-  if (!/^[0-9A-Za-z]{26}$/.test(target)) {
-    throw new CliError('usage', `"${target}" is neither app/function nor the id of a call`)
+    return `/fnd/v1/fns/${found.fn.id}/logs?lines=${options.lines}${follow}`
   }
   if (options.follow === true) {
     throw new CliError('usage', '-f follows a function, not a call', {

@@ -101,10 +101,19 @@ export async function mustApp(client: FndClient, name: string): Promise<WireApp>
   throw missing('app', name, names, 'create it with: fnd apps create '.concat(name))
 }
 
+/** A name without an app means the app `default`, where `fnd deploy` puts a function. */
+export async function findDefaultFn(client: FndClient, name: string) {
+  const app = /^[^/]+$/.test(name) ? await findApp(client, 'default') : undefined
+  const fn = app && (await findFn(client, app.id, name))
+  return app && fn && { app, fn }
+}
+
 export async function mustFn(
   client: FndClient,
   path: string,
 ): Promise<{ app: WireApp; fn: WireFn }> {
+  const bare = await findDefaultFn(client, path)
+  if (bare !== undefined) return bare
   const { appName, fnName } = fnPathFrom(path)
   const app = await mustApp(client, appName)
   const fn = await findFn(client, app.id, fnName)
