@@ -8,8 +8,10 @@ import type { Manifest } from '../store/manifest.ts'
 import { bundleFilesMax } from '../store/state/objects.ts'
 import { CliError } from './failure.ts'
 import { filesIn, isDataDir } from './files.ts'
-import { launchOf, starterOf, startNotes } from './launch.ts'
+import { launchOf, starterOf } from './launch.ts'
+import { requestUseOf } from './request-use.ts'
 import { checkExecutable } from './script.ts'
+import { startScriptOf } from './start-script.ts'
 import { type Traced, trace } from './trace.ts'
 
 export interface BundleFile {
@@ -52,10 +54,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
   const entry = realpathSync(path)
   const project = options.dir === undefined ? projectOf(entry) : realpathSync(options.dir)
   const included = (options.include ?? []).map(mustExist)
-  const alone = trace(entry, { project, included })
-  const start = starterOf(project, entry, alone)
-  const traced =
-    start === undefined ? alone : trace(entry, { project, included: [...included, start.file] })
+  const { traced, start, script } = traceStart(entry, project, included)
   const rest = options.dir === undefined ? undefined : restOf(project, traced)
   const paths = [...traced.files.keys(), ...(rest?.files ?? [])]
   const root = commonRoot([...paths, ...traced.links.keys(), ...traced.links.values()], project)
@@ -80,10 +79,32 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     ...(project === root ? {} : { cwd: place(project) }),
     ...(start === undefined ? {} : { start: { entry: place(start.file), args: start.args } }),
     ...(traced.tsconfig === undefined ? {} : { tsconfig: place(traced.tsconfig) }),
+    ...(traced.preloads.length === 0 ? {} : { preloads: traced.preloads.map(place) }),
+    ...(script && Object.keys(script.env).length > 0 ? { env: script.env } : {}),
+    ...(script && !start && script.args.length > 0 ? { args: script.args } : {}),
     ...launchOf(entry, traced),
+    ...requestUseOf(entry, traced),
   }
-  const notes = [...notesOf(project, traced, rest?.left ?? []), ...startNotes(project, entry)]
+  const notes = [...notesOf(project, traced, rest?.left ?? [])]
+  if (script?.left.length) {
+    notes.push(
+      `not taken from the start script: ${script.left.join(', ')}; use --config or --env-file`,
+    )
+  }
   return { manifest, files, links, inputs: [...traced.files.keys()], notes }
+}
+
+/** The start script counts where it runs the entry, or the launcher that loads the entry. */
+function traceStart(entry: string, project: string, included: readonly string[]) {
+  const given = startScriptOf(project)
+  const traceFrom = (file: string, more: readonly string[]) => {
+    const script = given?.file === file ? given : undefined
+    const options = { project, included: [...included, ...more], preloads: script?.preloads ?? [] }
+    return { script, traced: trace(entry, options) }
+  }
+  const alone = traceFrom(entry, [])
+  const start = starterOf(project, entry, alone.traced)
+  return { ...(start === undefined ? alone : traceFrom(start.file, [start.file])), start }
 }
 
 function mustExist(path: string): string {

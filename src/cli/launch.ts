@@ -1,7 +1,7 @@
 /** Reads from a module's code how it has to be started, for the manifest of its bundle. */
 import { relative } from 'node:path'
 import type { Manifest } from '../store/manifest.ts'
-import { installedProgram, type StartScript, startScriptOf } from './entry.ts'
+import { installedProgram, type StartScript, startScriptOf } from './start-script.ts'
 import type { Traced } from './trace.ts'
 
 /** Calls that a module takes at a time unless told otherwise: it mostly waits. */
@@ -16,7 +16,7 @@ export function starterOf(
   project: string,
   entry: string,
   { own }: Traced,
-): StartScript | undefined {
+): Pick<StartScript, 'file' | 'args'> | undefined {
   const code = own.get(entry) ?? ''
   const google = [...own.values()].find(one => /functions-framework['"]/.test(one))
   const target = /\b(?:http|cloudEvent)\)?\(\s*['"]([\w-]+)['"]/.exec(google ?? '')?.[1]
@@ -31,14 +31,6 @@ export function starterOf(
   const file = target === undefined ? undefined : installedProgram(project, 'functions-framework')
   if (file === undefined) return undefined
   return { file, args: [`--target=${target}`, `--source=${relative(project, entry)}`] }
-}
-
-/** Names what `npm start` gives the entry and fnd does not. */
-export function startNotes(project: string, entry: string): readonly string[] {
-  const script = startScriptOf(project)
-  const left = script?.file === entry ? [...(script.settings ?? []), ...script.args] : []
-  if (left.length === 0) return []
-  return [`not taken from the start script: ${left.join(' ')}; use --config, or an import`]
 }
 
 type Launch = Pick<Manifest, 'listens' | 'deno' | 'main' | 'form' | 'concurrency'>

@@ -3,6 +3,7 @@
  * are, so that code finds at fnd what it finds at home: imports are followed with the runtime's own
  * resolver, and what is read by name is recognised by its name.
  */
+import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
@@ -27,6 +28,10 @@ export interface Traced {
   readonly links: ReadonlyMap<string, string>
   /** Code of the project itself, without types and comments. */
   readonly own: ReadonlyMap<string, string>
+  /** The files of the preloads, in their order. */
+  readonly preloads: readonly string[]
+  /** `<importing file>\0<specifier>` → the imported file. */
+  readonly resolved: ReadonlyMap<string, string>
   /** The `tsconfig.json` without which the code would be compiled to something else. */
   readonly tsconfig: string | undefined
   /** Some of the code can start an HTTP server of Node. */
@@ -40,6 +45,8 @@ export interface TraceOptions {
   readonly project: string
   /** Files and directories that are needed besides. */
   readonly included: readonly string[]
+  /** Modules that are loaded before the entry, named from the project's directory. */
+  readonly preloads?: readonly Omit<SourceImport, 'isNeeded'>[]
 }
 
 interface Work {
@@ -53,6 +60,7 @@ const packageName = /^(@[^/]+\/)?[^/]+/
 
 export function trace(entry: string, options: TraceOptions): Traced {
   const tracer = new Tracer(options)
+  for (const one of options.preloads ?? []) tracer.preload({ ...one, isNeeded: true })
   tracer.follow(entry)
   return tracer
 }
@@ -61,6 +69,8 @@ class Tracer implements Traced {
   readonly files = new Map<string, Uint8Array | undefined>()
   readonly links = new Map<string, string>()
   readonly own = new Map<string, string>()
+  readonly resolved = new Map<string, string>()
+  readonly preloads: string[] = []
   readonly left = new Set<string>()
   isServer = false
   tsconfig: string | undefined
@@ -68,6 +78,7 @@ class Tracer implements Traced {
   readonly #included: readonly string[]
   readonly #work: Work[] = []
   readonly #seen = new Set<string>()
+  readonly #undecoded = new Set<string>()
   readonly #wholePackages = new Set<string>()
   readonly #requires = new Map<string, NodeJS.Require>()
   readonly #tsconfigs = new Map<string, Tsconfig | undefined>()
@@ -82,12 +93,24 @@ class Tracer implements Traced {
     this.#dependencies = new Set(dependenciesOf(project))
   }
 
+  preload(one: SourceImport): void {
+    const file = join(this.#project, 'package.json')
+    const text = `the start script in package.json: Could not resolve: "${one.specifier}"`
+    if (!this.#import(one, file, true)) this.#faults.push({ text, file })
+    const found = this.resolved.get(`${file}\0${one.specifier}`)
+    if (found !== undefined) this.preloads.push(found)
+  }
+
   follow(entry: string): void {
     this.#add(entry, true)
     if (!isCode(entry)) this.#work.push({ path: entry, isNeeded: true })
     for (const path of this.#included) this.#addAll(path)
     for (let next = this.#work.pop(); next !== undefined; next = this.#work.pop()) this.#read(next)
     for (const path of this.left) if (this.files.has(path)) this.left.delete(path)
+    // An asset that is imported as well is refused like any other source.
+    for (const path of this.#undecoded.intersection(new Set(this.resolved.values()))) {
+      this.#readOwn(path, true)
+    }
     const [first] = this.#faults
     if (first === undefined) return
     const isResolve = this.#faults.some(fault => fault.text.includes('Could not resolve'))
@@ -128,7 +151,10 @@ class Tracer implements Traced {
   #readOwn(path: string, isNeeded: boolean): void {
     const bytes = readFileSync(path)
     const shown = relative(process.cwd(), path)
-    const text = decodeText(shown, bytes)
+    // A file that is only named may be a script for browsers, which is deployed byte for byte.
+    const isAsset = !isNeeded && !isUtf8(bytes) && (bytes[0] ?? 0) < 0xef
+    if (isAsset) this.#undecoded.add(path)
+    const text = isAsset ? bytes.toString('latin1') : decodeText(shown, bytes)
     if (bytes[0] === 0xef || bytes[0] === 0xfe || bytes[0] === 0xff) {
       this.files.set(path, new TextEncoder().encode(text))
     }
@@ -209,6 +235,7 @@ class Tracer implements Traced {
     if (/^https?:/.test(specifier)) return false
     const found = this.#resolve(specifier, from, isRequire)
     if (found === undefined) return false
+    this.resolved.set(`${from}\0${specifier}`, found)
     this.#noteLinks(specifier, from)
     this.#add(found, isNeeded)
     // The worker serves an exported router with this adapter.

@@ -21,8 +21,18 @@ export interface Manifest {
   readonly deno?: true
   /** The entry runs as the main module, as under `node entry`, not as an imported one. */
   readonly main?: true
+  /** The default export routes by the path of its request. */
+  readonly routes?: true
+  /** The default function takes a `Request`; `either`: unless the input has a request's fields. */
+  readonly takes?: 'request' | 'either'
   /** The `tsconfig.json` by which the runtime has to compile; absent: by its own rules. */
   readonly tsconfig?: string
+  /** Modules that are imported before the entry. */
+  readonly preloads?: readonly string[]
+  /** The entry's arguments, in which `${NAME}` stands for a variable. */
+  readonly args?: readonly string[]
+  /** Variables of a module, unless its config sets them. */
+  readonly env?: Readonly<Record<string, string>>
   /** A framework's launcher, which loads the module and serves it. */
   readonly start?: { readonly entry: string; readonly args: readonly string[] }
 }
@@ -41,7 +51,7 @@ export function parseManifest(text: string): Manifest {
     throw invalid('is not a JSON object')
   }
   const fields = value as Record<string, unknown>
-  const { version, kind, entry, concurrency, form } = fields
+  const { version, kind, entry, concurrency, form, takes } = fields
   if (version !== 1) throw invalid('version must be 1')
   if (kind !== 'module' && kind !== 'program') throw invalid('kind must be module or program')
   if (typeof entry !== 'string' || entryPath(entry) === undefined) {
@@ -71,8 +81,30 @@ export function parseManifest(text: string): Manifest {
     ...(fields.traced === true ? { traced: true } : {}),
     ...(fields.deno === true ? { deno: true } : {}),
     ...(fields.main === true ? { main: true } : {}),
+    ...(fields.routes === true ? { routes: true } : {}),
+    ...(takes === 'request' || takes === 'either' ? { takes } : {}),
     ...(start === undefined ? {} : { start }),
+    ...scriptFrom(fields),
   }
+}
+
+function scriptFrom({ preloads, args, env }: Record<string, unknown>): Partial<Manifest> {
+  if (preloads !== undefined && !(isTexts(preloads) && preloads.every(entryPath))) {
+    throw invalid('preloads must be paths of files inside the bundle')
+  }
+  if (args !== undefined && !isTexts(args)) throw invalid('args must be strings')
+  if (env !== undefined && !(env instanceof Object && isTexts(Object.values(env)))) {
+    throw invalid('env must be an object of strings')
+  }
+  return {
+    ...(preloads && { preloads }),
+    ...(args && { args }),
+    ...(env && { env: env as Record<string, string> }),
+  }
+}
+
+function isTexts(value: unknown): value is string[] {
+  return Array.isArray(value) && value.every(one => typeof one === 'string')
 }
 
 function pathFrom(fields: Record<string, unknown>, name: string): string | undefined {
@@ -86,9 +118,8 @@ function pathFrom(fields: Record<string, unknown>, name: string): string | undef
 function startFrom(value: unknown): Manifest['start'] {
   if (value === undefined) return undefined
   const { entry, args } = (value ?? {}) as Record<string, unknown>
-  const isText = (one: unknown): one is string => typeof one === 'string'
-  const path = isText(entry) ? entryPath(entry) : undefined
-  if (path === undefined || !Array.isArray(args) || !args.every(isText)) {
+  const path = typeof entry === 'string' ? entryPath(entry) : undefined
+  if (path === undefined || !isTexts(args)) {
     throw invalid('start must hold the path of a file inside the bundle, and arguments')
   }
   return { entry: path, args }

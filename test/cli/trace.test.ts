@@ -231,14 +231,39 @@ test.each([
   expect(files.join()).not.toContain('unused')
 })
 
-test('what a start script loads first is not its entry, and is named', () => {
-  const start = 'KEY=secret node -r ./a.js --import=./a.js s.js --fast'
-  const root = tree({
-    'package.json': JSON.stringify({ scripts: { start } }),
-    'a.js': '',
-    's.js': '',
-  })
-  const { manifest, notes } = bundleModule(entryOf(root), { dir: root })
-  expect(manifest.entry).toBe('s.js')
-  expect(notes?.join()).toContain(': KEY -r ./a.js --import=./a.js --fast;')
+function startedBy(start: string, entry?: string): BundleContent {
+  const scripts = { start, serve: 'B=2 node s.js', loop: 'npm run start' }
+  const files = { 'a.js': '', 's.js': 'export default () => 1', 'other.js': 'export default 1' }
+  const root = tree({ 'package.json': JSON.stringify({ scripts }), ...files })
+  return bundleModule(entry === undefined ? entryOf(root) : join(root, entry))
+}
+
+test.each([
+  [
+    `A='b c' node -r ./a s.js --to "x y"`,
+    { env: { A: 'b c' }, preloads: ['a.js'], args: ['--to', 'x y'] },
+  ],
+  ['tsc && cross-env NODE_OPTIONS=--import=./a.js node s', { preloads: ['a.js'] }],
+  ['node -r ts-node/register s.js 2>&1 | pino-pretty', {}],
+  [`export A=\${A:-1} && npm run serve -- -v`, { env: { A: '1', B: '2' }, args: ['-v'] }],
+])('the start script %s is applied', (start, wanted) => {
+  const { entry, env, preloads, args } = startedBy(start).manifest
+  expect<object>({ entry, env, preloads, args }).toEqual({ entry: 's.js', ...wanted })
+})
+
+test('what a start script cannot give is named or refused', () => {
+  const { notes, manifest } = startedBy('KEY=secret$MORE node --env-file=.env s.js')
+  expect(notes?.join()).toContain(': KEY, --env-file .env;')
+  expect(manifest.env).toBeUndefined()
+  expect(() => startedBy('node -r ./gone s.js')).toThrow('Could not resolve: "./gone"')
+  for (const start of ['A=1 node s.js', 'A=1 npm run loop', 'A=${']) {
+    expect(startedBy(start, 'other.js').manifest.env).toBeUndefined()
+  }
+})
+
+test('a Latin-1 script is deployed as an asset, and refused as a module', () => {
+  const asset = { 'public/old.js': Buffer.from('alert("Köln")', 'latin1') }
+  expect(traced({ 'main.js': `serveStatic('public')`, ...asset })).toContain('public/old.js')
+  const lazy = { 'main.js': `fork('job.js')`, 'job.js': `require('./public/old')`, ...asset }
+  expect(() => traced(lazy)).toThrow('old.js is not UTF-8')
 })

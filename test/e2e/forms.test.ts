@@ -36,6 +36,11 @@ const apps: Record<string, string | Files> = {
   "Vercel's adapter": `${hono} export default handle(app)`,
   'an app behind GET': `${hono} export const GET = handle(app)`,
   "Bun's routes": `export default { routes: { '/below': () => new Response('fine') } }`,
+  'a fetch that routes in another module': {
+    'main.ts': `import { route } from './route'; export default { fetch: req => route(req) }`,
+    'route.ts': `export const route = ({ url }: Request) =>
+      new Response(new URL(url).pathname === '/below' ? 'fine' : url)`,
+  },
   'a fetch event': `addEventListener('fetch', event => event.respondWith(new Response('fine')))`,
   'a Lambda handler of any name': `
     export const hi = async event => ({ statusCode: 200, body: 'fine' })`,
@@ -259,13 +264,76 @@ test('an input with a field `url` is not taken for a request', async () => {
   expect(await textAt(url, { method: 'POST', headers, body: '{"url":"a"}' })).toBe('a')
 })
 
-test('fnd call does not declare other bytes as UTF-8', async () => {
+test('a default function gets the request, whole or taken apart', async () => {
+  const whole = await deploy('export default request => new Response(request.url)')
+  expect(await textAt(`${whole}?a=1`)).toBe(`${whole}?a=1`)
+  const url = await deploy(`export default async ({ url, body }) =>
+    new Response(url + await new Response(body).text())`)
+  const post = { method: 'POST', headers: { 'content-type': 'application/json' } }
+  expect(await textAt(url)).toBe(url)
+  expect(await textAt(url, { ...post, body: '{"a":1}' })).toBe(`${url}{"a":1}`)
+  expect(await textAt(url, { ...post, body: '{"url":"an ","body":"input"}' })).toBe('an input')
+})
+
+test('the start script gives preloads, arguments, and variables below the config', async () => {
+  const start = 'A=a B=b node -r ./first.cjs main.js --port $PORT'
+  const files = {
+    'main.js': `const { argv, env } = process
+      Bun.serve({ port: 1, fetch: () => new Response([early, env.B, ...argv.slice(2)].join()) })`,
+    'first.cjs': `globalThis.early = process.env.A; require('http').createServer().listen(2)`,
+    'package.json': JSON.stringify({ scripts: { start } }),
+  }
+  expect(await textAt(await deploy(files, '--config', 'B=config'))).toBe('a,config,--port,8080')
+})
+
+test.each([
+  'Bun.serve({ fetch: ask }); side()',
+  'side(); Bun.serve({ fetch: ask })',
+  'await new Promise(side); export default { fetch: ask }',
+])("a further server's port belongs to its instance: %s", async start => {
+  using host = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('host') })
+  const url = await deploy(`import { createServer, get } from 'node:http'
+    const side = told => createServer((_, res) => res.end('own')).listen(${host.port}, told)
+    const ask = async () => new Response([
+      await (await fetch('${host.url}')).text(),
+      await new Promise(resolve => get('${host.url}', res => res.once('data', resolve))),
+    ].join())
+    ${start}`)
+  expect(await textAt(url)).toBe('own,own')
+})
+
+test('route handlers have the cookies of their framework', async () => {
+  const asked = { headers: { cookie: 'seen=a%20b; old=1' }, redirect: 'manual' } as const
+  const url = await deploy(`export function GET({ cookies, setHeaders }) {
+    cookies.set('copy', cookies.get('seen'), { path: '/' })
+    cookies.delete('old', { path: '/' })
+    setHeaders({ 'x-old': String(cookies.get('old')) })
+    throw new (class Redirect { status = 303; location = '/next' })()
+  }`)
+  const { status, headers } = await fetch(url, asked)
+  expect([status, headers.get('location'), headers.get('x-old')]).toEqual([
+    303,
+    '/next',
+    'undefined',
+  ])
+  expect(headers.getSetCookie()).toEqual([
+    'copy=a%20b; Path=/; HttpOnly; SameSite=Lax',
+    'old=; Path=/; Max-Age=0; HttpOnly; SameSite=Lax',
+  ])
+  const astro = `export const GET = ({ cookies }) => new Response(cookies.get('seen').value)`
+  const next = `export const GET = request => new Response(request.cookies.get('seen').value)`
+  for (const code of [{ 'src/pages/a.ts': astro, 'package.json': '{}' }, next]) {
+    expect(await textAt(await deploy(code), asked)).toBe('a b')
+  }
+})
+
+test('fnd call takes a bare name, and does not declare other bytes as UTF-8', async () => {
   await using fnd = await Fnd.start()
   const bytes = Buffer.from('Köln am Rhein', 'latin1')
   const code = `export default input => typeof input === 'string' ? input : input[1]`
   await deployFiles(fnd, { 'bytes.ts': code, 'in.txt': bytes, 'in.bin': bytes }, 'bytes.ts')
   expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.txt')).toBe('Köln am Rhein')
-  expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.bin')).toBe('246')
+  expect(await command(fnd, 'call', 'bytes', '-d', '@in.bin')).toBe('246')
 })
 
 test('fnd call names the public URL that it cannot reach', async () => {

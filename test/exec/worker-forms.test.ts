@@ -189,9 +189,7 @@ test('handlers of Lambda: by promise, by callback, and streaming', async () => {
   })
 })
 
-test('a function that answers a Request, and one of Google', async () => {
-  const deno = 'export default (request) => new Response(new URL(request.url).search)'
-  expect((await ask(await started(deno))).text).toBe('?a=1')
+test('a function of Google', async () => {
   const google = `exports.hello = (req, res) => { res.send('hello ' + req.query.a) }`
   expect((await ask(await started(google))).text).toBe('hello 1')
 })

@@ -256,7 +256,7 @@ export class ProcessDriver implements Driver {
     const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
     const cell = spare ?? this.#startWorker(bundle.dir, spec.network, memoryBytesMax, flags)
     const job: WorkerJob = {
-      env: { ...moduleEnv, ...spec.env, FN_LISTENER: cell.listener },
+      env: { ...moduleEnv, ...bundle.manifest.env, ...spec.env, FN_LISTENER: cell.listener },
       cwd: dir,
       manifest: bundle.manifest,
       version: this.#options.version,

@@ -1,7 +1,4 @@
-/**
- * Whether code that answers requests has routes of its own, so that it is to get whatever comes
- * below its address. An app of a framework has; what a plain function does its text says.
- */
+/** Recognises the apps of frameworks. Whether a project's own code routes is in its manifest. */
 
 /** An app object, or what describes a server: its URLs begin at its address, whatever that is. */
 export function isApp(exported: Readonly<Record<string, unknown>>): boolean {
@@ -10,9 +7,9 @@ export function isApp(exported: Readonly<Record<string, unknown>>): boolean {
   return !isPlain || Array.isArray(exported.routes) || exported.port !== undefined
 }
 
-export function hasRoutes(call: (...args: unknown[]) => unknown): boolean {
-  const text = Function.prototype.toString.call(call)
-  return comparesPaths(text) || handsOn(text) || isOfApp(text)
+/** A plain `{ fetch }`, which is written to be called and not to listen. */
+export function isWorker(exported: Readonly<Record<string, unknown>> | undefined): boolean {
+  return typeof exported?.fetch === 'function' && !isApp(exported) && !isOfApp(exported.fetch)
 }
 
 /** An app's `fetch` on its own, or what an adapter makes of it: `req => app.fetch(req)`. */
@@ -20,28 +17,12 @@ export function isAppFetch(call: unknown): boolean {
   const text = Function.prototype.toString.call(call)
   if (!/^(?:async\s*)?(?:function\b[^(]*)?\(?req(?:uest)?\b/.test(text)) return false
   const isAdapter = /\.fetch\(req(?:uest)?[,)]|\bfetchRequestHandler\(/.test(text)
-  return isAdapter || (isOfApp(text) && /\breq(?:uest)?\.method\b/.test(text))
-}
-
-/** Whether the code routes by paths of its own; one that begins with `/t/` is fnd's. */
-function comparesPaths(text: string): boolean {
-  if (/\bnew URLPattern\(|\bpathname\]/.test(text)) return true
-  const whole = /(?:[!=]==?|\bcase|\bstartsWith\()\s*["'`]\/(?!t\/)/
-  const pattern = /\/\^\\\/(?!t\\\/)/
-  return /\bpathname\b/.test(text) && (whole.test(text) || pattern.test(text))
-}
-
-/** `fetch: request => router.fetch(request)` */
-function handsOn(text: string): boolean {
-  const [, alone, first] = /^(?:async\s+)?(?:(\w+)\s*=>|[^(]*\(\s*(\w+))/.exec(text) ?? []
-  const name = alone ?? first
-  const handed = String.raw`\b(?!globalThis|self)\w+\.(?:fetch|handle|handler)\(\s*${name}\b`
-  // Adapters are plain functions: `fetchRequestHandler({ req, router })` of tRPC.
-  return name !== undefined && (new RegExp(handed).test(text) || /RequestHandler\(/.test(text))
+  return isAdapter || (isOfApp(call) && /\breq(?:uest)?\.method\b/.test(text))
 }
 
 /** `fetch: app.fetch`, which is bound to its app in one way or the other. */
-function isOfApp(text: string): boolean {
+export function isOfApp(call: unknown): boolean {
+  const text = Function.prototype.toString.call(call)
   const isArrow = /^(?:async\s*)?(?:\([^)]*\)|\w+)\s*=>/.test(text)
   return text.includes('[native code]') || (isArrow && /\bthis\b/.test(text))
 }

@@ -6,7 +6,7 @@
 import type { RequestListener, Server } from 'node:http'
 import type { Manifest } from '../../store/manifest.ts'
 import { answerResponse, answerValue, callerRequest, inputFrom, type Stamp } from './answer.ts'
-import { hasRoutes, isApp, isAppFetch } from './app.ts'
+import { isApp, isAppFetch, isOfApp } from './app.ts'
 import { withTypedUrl } from './caller.ts'
 import { Context } from './context.ts'
 import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
@@ -30,7 +30,7 @@ export type Form =
 export interface FormParts {
   readonly env: Readonly<Record<string, string>>
   readonly stamp: Stamp
-  readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced'>
+  readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced' | 'routes' | 'takes'>
   /** Loads a package that the module's own code can load. */
   readonly load: (name: string) => Promise<Record<string, unknown>>
 }
@@ -68,7 +68,7 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
   const handler = named.handler ?? named.lambdaHandler
   if (isLambdaHandler(handler)) return lambdaForm(handler, parts)
   if (isMethods(named)) {
-    const call = methodsCaller(named as Methods)
+    const call = methodsCaller(named as Methods, parts.manifest.entry)
     return [...functions].some(isAppFetch) ? appForm(call, parts) : webForm(call, parts, false)
   }
   const listener = [handler, only].find(isRequestListener)
@@ -100,8 +100,10 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
   if (isAppFetch(call)) return appForm(call, parts)
-  if (isWebHandler(call)) return webForm(call, parts, hasRoutes(call))
-  return { handle: inputCaller(call, parts), kind: 'function' }
+  const { takes, routes = false } = parts.manifest
+  if (takes === 'request') return webForm(call, parts, routes)
+  const read = takes === 'either' ? inputOrRequest(invokeUrlOf(parts.env)) : inputFrom
+  return { handle: inputCaller(call, parts, read), kind: 'function' }
 }
 
 type Method = (...args: unknown[]) => unknown
@@ -157,24 +159,25 @@ function isServer(value: unknown): value is Server {
   return typeof server?.listen === 'function' && typeof server.emit === 'function'
 }
 
-/** `(request) => Response`, as Deno and the edge of others have it. */
-function isWebHandler(call: Method): boolean {
-  const text = Function.prototype.toString.call(call)
-  const [, name] = /^(?:async\s+)?(?:function\b[^(]*)?\(?\s*(\w+)/.exec(text) ?? []
-  if (name === undefined || !/\bnew Response\(|\bResponse\.(?:json|redirect)\(/.test(text)) {
-    return false
+/** `({ url }) => …` may take apart a request or an input, so each call's JSON has to decide. */
+function inputOrRequest(invokeUrl: string): typeof inputFrom {
+  return async request => {
+    const mayBeJson = /^$|[/+]json\s*(?:;|$)/i.test(request.headers.get('content-type') ?? '')
+    const input = mayBeJson ? await inputFrom(request.clone() as Request) : undefined
+    const isInput = ['url', 'method', 'headers', 'body'].some(name => name in Object(input))
+    return isInput ? input : callerRequest(request, invokeUrl)
   }
-  const uses = (what: string) => new RegExp(String.raw`\b${name}\.(?:${what})\b`).test(text)
-  if (uses(String.raw`(?:json|text|formData|blob|arrayBuffer|headers\.get)(?=\()`)) return true
-  // An input may have these fields too.
-  return /^\w$|^_?req/i.test(name) && uses(String.raw`url|method|headers\.`)
+}
+
+function invokeUrlOf(env: FormParts['env']): string {
+  return `http://localhost/invoke/${env.FN_FN_ID ?? ''}`
 }
 
 /** fnd's own form: the input, read, and a context. */
-function inputCaller(call: Method, { env, stamp }: FormParts): Handle {
+function inputCaller(call: Method, { env, stamp }: FormParts, read = inputFrom): Handle {
   return async request => {
     const ctx = new Context(request, env)
-    const value = await call(await inputFrom(request), ctx)
+    const value = await call(await read(request), ctx)
     const { status, headers } = Context.answerOf(ctx)
     return answerValue(value, status, headers, stamp)
   }
@@ -183,7 +186,8 @@ function inputCaller(call: Method, { env, stamp }: FormParts): Handle {
 function fetchForm(app: Exports, parts: FormParts): Form {
   const fetch = app.fetch as Method
   const call: Method = (request, env, ctx) => fetch.call(app, request, env, ctx)
-  return isApp(app) ? appForm(call, parts) : webForm(call, parts, hasRoutes(fetch))
+  if (isApp(app)) return appForm(call, parts)
+  return webForm(call, parts, parts.manifest.routes ?? isOfApp(fetch))
 }
 
 /** The third argument of a Worker's `fetch`. */
@@ -214,7 +218,7 @@ function appForm(call: Method, { env }: FormParts): Form {
 
 /** A plain `fetch`, which sees the whole URL unless its address is a prefix. */
 function webForm(call: Method, { env, stamp }: FormParts, hasOwnRoutes: boolean): Form {
-  const invokeUrl = `http://localhost/invoke/${env.FN_FN_ID ?? ''}`
+  const invokeUrl = invokeUrlOf(env)
   const settings = { ...env }
   const answerOf = (value: unknown) => answerResponse(mustResponse(value), stamp)
   const handle: Handle = request => {

@@ -1,12 +1,13 @@
 /**
  * Servers that the code starts itself. They ask for a port; here they get a socket of their
  * instance, so that many of them run beside each other, and fnd calls them as any proxy would.
+ * Port 0 stays a real one, which cannot collide.
  */
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
-import { chmodSync, rmSync, symlinkSync } from 'node:fs'
+import { chmodSync, existsSync, linkSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
-import { basename, dirname, join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { peerOf, withTypedUrl } from './caller.ts'
 
 const socketName = 'http.sock'
@@ -30,10 +31,13 @@ export class Listening {
   readonly #options: ListeningOptions
   readonly #begun = Promise.withResolvers<void>()
   #hasBegun = false
-  #isShown = false
+  #isAside = false
   #count = 0
-  /** The port of the first server; while undefined, any port is intercepted. */
-  #port: number | undefined
+  /** The socket of the first server on each port. */
+  readonly #sockets = new Map<number, string>()
+  /** The socket of the first server that is not a preload's. */
+  #first: string | undefined
+  #shown: string | undefined
 
   constructor(options: ListeningOptions) {
     this.#options = options
@@ -48,22 +52,45 @@ export class Listening {
     return this.#hasBegun
   }
 
-  #begin(): void {
+  get hasDefaultPort(): boolean {
+    return this.#sockets.has(Number(process.env.PORT))
+  }
+
+  /** Servers that start meanwhile, such as a preload's for metrics, get no calls. */
+  async aside(load: () => Promise<unknown>): Promise<void> {
+    this.#isAside = true
+    await load()
+    this.#isAside = false
+  }
+
+  #begin(path: string): void {
+    if (path !== this.#first) return
     this.#hasBegun = true
     this.#begun.resolve()
   }
 
-  /** The worker's own server takes the calls; one that listens later must not replace it. */
-  yieldSocket(): void {
-    this.#isShown = true
-    this.#count += 1
+  /** Shows fnd the server on `$PORT`, else the first. */
+  show(): void {
+    const { listener } = this.#options
+    const wanted = this.#sockets.get(Number(process.env.PORT)) ?? ''
+    this.#shown = existsSync(wanted) ? wanted : (this.#first ?? '')
+    linkSync(this.#shown, join(dirname(listener), socketName))
+    symlinkSync(socketName, listener)
   }
 
-  /** Shows the server to fnd. */
-  show(): void {
-    this.#isShown = true
-    const { listener } = this.#options
-    symlinkSync(socketName, join(dirname(listener), basename(listener)))
+  /** The socket behind a URL by which the code calls one of its own servers. */
+  socketOfUrl(target: string | URL | Request): string | undefined {
+    if (this.#sockets.size === 0) return undefined
+    const url = target instanceof Request ? target.url : String(target)
+    const [, host, port] = /^http:\/\/([^/]+):(\d+)(?:[/?#]|$)/.exec(url) ?? []
+    return this.#socketAt(host, port)
+  }
+
+  #socketAt(host: unknown, port: unknown): string | undefined {
+    const isLocal = /^(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[?::1\]?)$/.test(String(host))
+    const path = isLocal ? this.#sockets.get(Number(port)) : undefined
+    // The main server often has fnd's own port, at which the code calls other functions.
+    return path === this.#shown ? undefined : path
   }
 
   /** Intercepts `Bun.serve`. */
@@ -71,7 +98,8 @@ export class Listening {
     const serve = Bun.serve
     const replaced = (given: Options) => {
       const port = Number(given.port ?? process.env.PORT ?? 3000)
-      if (given.unix !== undefined || !this.#takes(port)) return serve(given as never)
+      if (given.unix !== undefined || port === 0) return serve(given as never)
+      const unix = this.#place(port)
       const { port: _, hostname = 'localhost', tls: __, ...options } = given
       const routes = Object.entries((options.routes as Options | undefined) ?? {})
       const server = serve({
@@ -83,7 +111,7 @@ export class Listening {
             }),
         ...(options.fetch === undefined ? {} : { fetch: this.#wrapped(options.fetch) }),
         idleTimeout: 0,
-        unix: this.#place(),
+        unix,
       } as never) as unknown as Options
       Object.defineProperties(server, {
         requestIP: { value: requestIP },
@@ -91,7 +119,7 @@ export class Listening {
         hostname: { value: hostname },
         url: { value: new URL(`http://${hostname}:${port}/`) },
       })
-      this.#begin()
+      this.#begin(unix)
       return server
     }
     Bun.serve = replaced as unknown as typeof Bun.serve
@@ -99,13 +127,22 @@ export class Listening {
 
   /** Intercepts `listen` of Node's HTTP servers. */
   installNode(): void {
-    const { Server: Servers, ServerResponse } = require('node:http') as typeof import('node:http')
+    const {
+      Agent,
+      Server: Servers,
+      ServerResponse,
+    } = require('node:http') as typeof import('node:http')
     takeAnySocket(ServerResponse.prototype)
     const listening = this
+    const connect = Agent.prototype.createConnection
+    Agent.prototype.createConnection = function (options, told) {
+      const path = listening.#socketAt(options.host, options.port)
+      return connect.call(this, path === undefined ? options : { ...options, path }, told)
+    }
     const listen = Servers.prototype.listen as (...args: unknown[]) => Server
     Servers.prototype.listen = function (this: Server, ...args: unknown[]) {
       const port = portOf(args)
-      if (port === undefined || !listening.#takes(port)) return listen.apply(this, args)
+      if (port === undefined || port === 0) return listen.apply(this, args)
       const told = args.find(one => typeof one === 'function')
       return listening.#listen(this, port, (path: string) => listen.call(this, { path }, told))
     } as typeof Servers.prototype.listen
@@ -125,7 +162,7 @@ export class Listening {
   }
 
   #listen(server: Server, port: number, listen: (path: string) => Server): Server {
-    const path = this.#place()
+    const path = this.#place(port)
     const { calls, ended } = this.#options
     const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
     server.emit = (event: string, ...args: unknown[]) => {
@@ -143,31 +180,18 @@ export class Listening {
     server.address = () => ({ address: '0.0.0.0', family: 'IPv4', port })
     server.once('listening', () => {
       chmodSync(path, 0o666)
-      this.#begin()
+      this.#begin(path)
     })
     return listen(path)
   }
 
-  /**
-   * The first port is the one to call, by whatever addresses. Others are the code's own, and so is
-   * any that it leaves to chance, which nobody else could know.
-   */
-  #takes(port: number): boolean {
-    if (port === 0) return false
-    const isOther = this.#port !== undefined && port !== this.#port
-    if (isOther && !this.#isShown && port === Number(process.env.PORT)) {
-      // The earlier server was one on the side, as for metrics.
-      rmSync(join(dirname(this.#options.listener), socketName), { force: true })
-      this.#count = 0
-    }
-    if (this.#count === 0) this.#port = port
-    return this.#port === undefined || port === this.#port
-  }
-
-  #place(): string {
+  #place(port: number): string {
     this.#count += 1
-    const name = this.#count === 1 ? socketName : `http-${this.#count}.sock`
-    return join(dirname(this.#options.listener), name)
+    const path = join(dirname(this.#options.listener), `${this.#count}.sock`)
+    if (!existsSync(this.#sockets.get(port) ?? '')) this.#sockets.set(port, path)
+    // A server that only tried its port is closed again, and its socket is gone.
+    if (!this.#isAside && !existsSync(this.#first ?? '')) this.#first = path
+    return path
   }
 
   #wrapped(route: unknown): unknown {

@@ -11,6 +11,7 @@ import { createRequire } from 'node:module'
 import { basename, dirname, join } from 'node:path'
 import type { Manifest } from '../../store/manifest.ts'
 import { answerError } from './answer.ts'
+import { isWorker } from './app.ts'
 import { installDeno } from './deno.ts'
 import { type Answer, formOf, type Handle } from './forms.ts'
 import { Listening } from './listen.ts'
@@ -148,7 +149,6 @@ async function main(): Promise<void> {
   Object.assign(process.env, job.env)
   stamp.version = `fnd/${job.version}`
   installHandlers()
-  installRuntime()
   await run(job, server)
 }
 
@@ -156,12 +156,14 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   const listener = listenerOf(env)
   process.chdir(join(cwd, manifest.cwd ?? ''))
   const listening = new Listening({ listener, calls, ended: callId => output.end(callId) })
+  installRuntime(listening)
   listening.installBun()
   // Loading `node:http` would add to the cold start of every function.
   if (manifest.listens === true) listening.installNode()
   const entry = join(cwd, manifest.entry)
-  process.argv = [process.execPath, entry]
+  setArguments(entry, manifest.args)
   if (manifest.main === true) Object.assign(Bun, { main: entry })
+  for (const path of manifest.preloads ?? []) await listening.aside(() => import(join(cwd, path)))
   // A server may take calls before its module is through, which it may never be.
   const module = await Promise.race([
     manifest.deno === true ? importForDeno(entry) : import(entry),
@@ -169,11 +171,11 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   ])
   const load = (name: string) => loadPackage(name, entry)
   const parts = { env, stamp, load, manifest }
-  const form = listening.hasBegun ? undefined : await formOf(module ?? {}, parts)
+  const isServing = listening.hasBegun && (listening.hasDefaultPort || !isWorker(module?.default))
+  const form = isServing ? undefined : await formOf(module ?? {}, parts)
   if (form !== undefined && 'handle' in form) {
     handle = form.handle
     isPlain = form.kind === 'plain'
-    listening.yieldSocket()
     const dir = dirname(listener)
     const name = socketNames[form.kind]
     if (name !== ownSocketName) renameSync(join(dir, ownSocketName), join(dir, name))
@@ -188,6 +190,11 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
     if (!listening.hasBegun) await listening.serve(form)
   } else await untilListening(listening, cwd, manifest)
   listening.show()
+}
+
+function setArguments(file: string, args: readonly string[] = []): void {
+  const expand = (arg: string) => arg.replace(/\$\{(\w+)\}/g, (_, name) => process.env[name] ?? '')
+  process.argv = [process.execPath, file, ...args.map(expand)]
 }
 
 /** A package may have a build for `import` and one for `require`; only the used one is deployed. */
@@ -242,7 +249,7 @@ async function untilListening(
   if (!(await Promise.race([listening.begun, isIdle]))) return
   if (start === undefined) return giveUpSoon()
   const file = join(cwd, start.entry)
-  process.argv = [process.execPath, file, ...start.args]
+  setArguments(file, start.args)
   await import(file)
   void idle().then(giveUpSoon)
   await listening.begun

@@ -1,4 +1,6 @@
 /** Functions named after methods, `GET`, `POST` …, as Next.js, SvelteKit and Astro have them. */
+import { peerOf } from './caller.ts'
+
 const names = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'] as const
 
 type Handler = (first: unknown, second: unknown) => unknown
@@ -8,9 +10,14 @@ export function isMethods(exports: Readonly<Record<string, unknown>>): boolean {
   return [...names, 'ALL'].some(name => typeof exports[name] === 'function')
 }
 
-export function methodsCaller(methods: Methods): (...args: unknown[]) => unknown {
+export function methodsCaller(methods: Methods, entry: string): (...args: unknown[]) => unknown {
   const allowed = names.filter(name => methods[name] !== undefined)
   const allow = [...allowed, ...(methods.HEAD === undefined && methods.GET ? ['HEAD'] : [])]
+  // Astro's endpoints are the files below `pages`; SvelteKit's are named `+server`.
+  const isAstro = /(?:^|\/)pages\/[^+]*$/.test(entry)
+  const withEvent = new Set(
+    Object.values(methods).filter(one => typeof one === 'function' && takesEvent(one)),
+  )
   return (request, env) => {
     const { method } = request as Request
     const own = methods[method] ?? (method === 'HEAD' ? methods.GET : undefined)
@@ -19,9 +26,11 @@ export function methodsCaller(methods: Methods): (...args: unknown[]) => unknown
       const status = method === 'OPTIONS' ? 204 : 405
       return new Response(null, { status, headers: { allow: allow.join(', ') } })
     }
-    return takesEvent(handler)
-      ? handler(eventOf(request as Request, env), undefined)
-      : handler(withUrl(request as Request), { params: paramsOf(request as Request) })
+    return withEvent.has(handler)
+      ? callWithEvent(handler, request as Request, env, isAstro)
+      : handler(Object.defineProperties(request, nextFields), {
+          params: paramsOf(request as Request),
+        })
   }
 }
 
@@ -30,25 +39,103 @@ function takesEvent(handler: Handler): boolean {
   const text = Function.prototype.toString.call(handler)
   if (/^[^(]*\(\s*(?:event|context|ctx)\d*\s*\)/.test(text)) return true
   const [, parts = ''] = /^[^(]*\(\s*\{([^}]*)\}/.exec(text) ?? []
-  return /\b(?:request|url|params|cookies|locals|platform)\b/.test(parts)
+  return /\b(?:request|url|params|cookies|locals|platform|setHeaders|redirect|getClientAddress|clientAddress)\b/.test(
+    parts,
+  )
 }
 
 function paramsOf({ headers }: Request): Record<string, string> {
   return Object.fromEntries(new URLSearchParams(headers.get('fnd-params') ?? ''))
 }
 
-function eventOf(request: Request, env: unknown): object {
-  return {
+async function callWithEvent(
+  handler: Handler,
+  request: Request,
+  env: unknown,
+  isAstro: boolean,
+): Promise<unknown> {
+  const url = new URL(request.url)
+  const jar = jarOf(request)
+  const headers: Record<string, string> = {}
+  const clientAddress = peerOf(request.headers.get('x-forwarded-for'))
+  const event = {
     request,
-    url: new URL(request.url),
+    url,
     params: paramsOf(request),
     locals: {},
     platform: { env },
     fetch,
+    cookies: isAstro ? wrapping(cookiesOf(jar, url)) : cookiesOf(jar, url),
+    setHeaders: (more: object) => void Object.assign(headers, more),
+    clientAddress,
+    getClientAddress: () => clientAddress,
+    redirect: Response.redirect,
+  }
+  const response = await Promise.try(handler, event, undefined).catch(thrownAnswer)
+  const cookies = jar.toSetCookieHeaders()
+  const more = Object.entries(headers)
+  if (!(response instanceof Response) || cookies.length + more.length === 0) return response
+  // The handler may give the same response to other callers.
+  const own = response.body === null ? response.clone() : response
+  for (const [name, value] of more) own.headers.set(name, value)
+  for (const line of cookies) own.headers.append('set-cookie', line)
+  return own
+}
+
+/** SvelteKit's `redirect()` and `error()` throw their answers, as objects that are no errors. */
+function thrownAnswer(thrown: unknown): Response {
+  const { status, location, body } = Object(thrown)
+  if (!/^(?:Redirect|HttpError)$/.test(thrown?.constructor.name ?? '') || thrown instanceof Error) {
+    throw thrown
+  }
+  return location ? Response.redirect(location, status) : Response.json(body, { status })
+}
+
+function jarOf({ headers }: Request): Bun.CookieMap {
+  return new Bun.CookieMap(headers.get('cookie') ?? '')
+}
+
+/** SvelteKit's `cookies`. They are `Secure` only over HTTPS, where a browser would keep them. */
+function cookiesOf(jar: Bun.CookieMap, url: URL) {
+  const defaults = { httpOnly: true, secure: url.protocol === 'https:' }
+  const set = (name: string, value: unknown, options?: object) =>
+    jar.set(name, String(value), { ...defaults, ...options })
+  return {
+    get: (name: string) => jar.get(name) ?? undefined,
+    getAll: () => [...jar].map(([name, value]) => ({ name, value })),
+    has: (name: string) => jar.has(name),
+    set,
+    delete: (name: string, options?: object) => set(name, '', { ...options, maxAge: 0 }),
+    serialize: (name: string, value: string, options?: object) =>
+      String(new Bun.Cookie(name, value, { ...defaults, ...options })),
   }
 }
 
-/** Next.js gives the address as an object besides. */
-function withUrl(request: Request): Request {
-  return Object.defineProperty(request, 'nextUrl', { get: () => new URL(request.url) })
+/** Astro and Next.js wrap a cookie's value in an object. */
+function wrapping(cookies: ReturnType<typeof cookiesOf>): object {
+  const get = (name: string) => {
+    const value = cookies.get(name)
+    if (value === undefined) return undefined
+    return { name, value, json: () => JSON.parse(value), number: () => Number(value) }
+  }
+  const set = (name: string, value: unknown, options?: object) =>
+    cookies.set(name, typeof value === 'object' ? JSON.stringify(value) : value, {
+      httpOnly: false,
+      ...options,
+    })
+  return { ...cookies, get, set }
+}
+
+/** What Next.js adds to a request. */
+const nextFields: PropertyDescriptorMap = {
+  nextUrl: {
+    get(this: Request) {
+      return new URL(this.url)
+    },
+  },
+  cookies: {
+    get(this: Request) {
+      return wrapping(cookiesOf(jarOf(this), new URL(this.url)))
+    },
+  },
 }

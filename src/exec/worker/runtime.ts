@@ -2,12 +2,13 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { awslambda } from './lambda.ts'
+import type { Listening } from './listen.ts'
 import { installFetchEvents } from './service-worker.ts'
 import { WebSocketPair } from './websocket.ts'
 
-export function installRuntime(): void {
+export function installRuntime(listening: Listening): void {
   Object.assign(globalThis, { awslambda, WebSocketPair })
-  installFetch()
+  installFetch(listening)
   installFetchEvents()
   if (process.pid === 1) process.on('SIGCHLD', reapLater)
 }
@@ -16,10 +17,11 @@ export function installRuntime(): void {
  * Bun decodes the body of an answer and leaves the header that says how it was encoded. Code that
  * passes the answer on would promise its caller what is no longer so.
  */
-function installFetch(): void {
+function installFetch(listening: Listening): void {
   const fetch = globalThis.fetch
   const decoding = async (input: string | URL | Request, init?: BunFetchRequestInit) => {
-    const response = await fetch(input, init)
+    const unix = listening.socketOfUrl(input)
+    const response = await fetch(input, unix === undefined ? init : { unix, ...init })
     if (response.headers.has('content-encoding') && init?.decompress !== false) {
       response.headers.delete('content-encoding')
       response.headers.delete('content-length')

@@ -1,0 +1,195 @@
+/**
+ * What the default export does with its first argument: whether it uses it as a `Request`, and
+ * whether it routes by its path. These labels are followed through the code:
+ *
+ * - `request`, its `headers`, its URL as a string (`href`) and parsed (`url`)
+ * - the `path`, its `segments`, and its `head`: the first segment, or all behind the first slash
+ * - constants: a `route` such as `/users`, an `address` of fnd such as `/t/shop`, other `text`
+ * - a `response` that the code makes, and what a package makes of the request (`delegated`)
+ */
+import type { Manifest } from '../store/manifest.ts'
+import { type Call, Flow, functionsIn, nameOf, type Rules, type Values } from './flow.ts'
+import type { Traced } from './trace.ts'
+
+type RequestUse = Pick<Manifest, 'routes' | 'takes'>
+
+export function requestUseOf(entry: string, traced: Traced): RequestUse {
+  const rules = new RequestRules()
+  const flow = new Flow(traced, rules)
+  let handlers: Values = []
+  let answers: Values = []
+  flow.settle(() => {
+    handlers = flow.defaultExport(entry)
+    // Compilers to CommonJS hide the export behind a getter.
+    if (functionsIn(handlers).length === 0)
+      handlers = [...handlers, ...flow.call(flow.named('default'), [])]
+    answers = flow.call(handlers, [['request'], ['package']])
+  })
+  const { seen, fields } = rules
+  const params = functionsIn(handlers).map(({ params }) => params[0])
+  const isRouted =
+    seen.has('routing') ||
+    (seen.has('lookup') && seen.has('route')) ||
+    answers.includes('delegated') ||
+    (params.length === 0 && handlers.includes('package'))
+  const routes = isRouted && !seen.has('address') ? ({ routes: true } as const) : {}
+  if (handlers.includes('worker')) return routes
+  // An input may have fields of the same names as a request, but it has no methods.
+  const isAlike = seen.has('response') && fields.size > 0 && fields.isSubsetOf(requestFields)
+  const isNamed = params.some(param => /^\w$|^_?req/i.test(nameOf(param)))
+  const isRead = seen.has('response') && ['url', 'method', 'headers'].some(name => fields.has(name))
+  if (
+    (seen.has('method') && seen.has('response')) ||
+    (isNamed && (isRead || seen.has('router') || seen.has('method')))
+  ) {
+    return { ...routes, takes: 'request' }
+  }
+  const isTakenApart = params.some(param => param?.type === 'ObjectPattern')
+  if (!isAlike || !isTakenApart || seen.has('input')) return {}
+  return { ...routes, takes: routes.routes ? 'request' : 'either' }
+}
+
+const requestFields = new Set(['url', 'method', 'headers', 'body', 'signal'])
+const bodyMethod = /^(?:json|text|formData|blob|arrayBuffer)$/
+
+/** Label, property, and the label of that property. */
+const properties = [
+  ['request', /^url$/, 'href'],
+  ['request', /^headers$/, 'headers'],
+  ['url', /^href$/, 'href'],
+  ['url', /^pathname$/, 'path'],
+  ['segments', /^[01]$/, 'head'],
+  ['package', /^/, 'package'],
+] as const
+
+/** Label, method, and the label of its result. */
+const methods = [
+  ['request', /^clone$/, 'request'],
+  ['url', /^toString$/, 'href'],
+  ['path', /^(?:replace|replaceAll|slice|substring|toLowerCase|trim)$/, 'path'],
+  ['path', /^split$/, 'segments'],
+  ['segments', /^(?:filter|map|slice)$/, 'segments'],
+  ['segments', /^shift$/, 'head'],
+  ['delegated', /^(?:then|catch|finally)$/, 'delegated'],
+] as const
+
+/** Label of the first argument, global function or class, and the label of its result. */
+const globals = [
+  ['href', /^global URL$/, 'url'],
+  ['url', /^global URL$/, 'url'],
+  ['request', /^global Request$/, 'request'],
+  ['path', /^global decodeURI/, 'path'],
+  ['head', /^global decodeURI/, 'head'],
+] as const
+
+type Table = readonly (readonly [string, RegExp, string])[]
+
+function derived(table: Table, values: Values, name: string): Values {
+  return table.filter(([from, by]) => values.includes(from) && by.test(name)).map(row => row[2])
+}
+
+function has(values: Values, ...labels: string[]): boolean {
+  return labels.some(label => values.includes(label))
+}
+
+type Finding =
+  | 'routing' // The path is compared with a route.
+  | 'lookup' // The path is compared with something unknown, or is a key.
+  | 'route' // The code has a constant that looks like a route.
+  | 'address' // The code expects fnd's own prefix in the path.
+  | 'router' // The argument goes to a router.
+  | 'method' // A method of `Request` is called on the argument.
+  | 'input' // The argument's `url` is fetched, or may be missing.
+  | 'response'
+
+class RequestRules implements Rules {
+  readonly seen = new Set<Finding>()
+  /** The properties that are read from the argument. */
+  readonly fields = new Set<string>()
+
+  literal(value: unknown): Values {
+    if (value === 1) return ['one']
+    const text = value instanceof RegExp ? value.source.replaceAll('\\/', '/') : value
+    if (typeof text !== 'string' || text === '') return []
+    if (/^\^?\/(?:t|invoke)\/(?!:)|^t$/.test(text)) return ['address']
+    const route = value instanceof RegExp ? /^\^\/|^\/\w/ : /^\^?(?:[A-Z]+[ :])?\//
+    if (!route.test(text)) return ['text']
+    this.seen.add('route')
+    return ['route']
+  }
+
+  property(object: Values, name: string): Values {
+    if (has(object, 'request')) this.fields.add(name)
+    if (has(object, 'segments') && name === '[]') return ['segment']
+    return [...derived(properties, object, name), ...(name === '[]' ? functionsIn(object) : [])]
+  }
+
+  /** `{ fetch }` stands for its function. */
+  object(fields: ReadonlyMap<string, Values>): Values {
+    const fetch = fields.get('fetch')
+    if (fetch !== undefined) return [...fetch, 'worker']
+    const spread = fields.get('...') ?? []
+    if (has(spread, 'worker')) return spread
+    return has([...fields.values()].flat(), 'request') ? ['options'] : []
+  }
+
+  operator(operator: string, left: Values, right: Values): Values {
+    if (/^(?:[!=]==?|in)$/.test(operator)) this.#compare(left, right)
+    if (/^(?:!|typeof|\?\?|\|\|)$/.test(operator) && has(left, 'href')) this.seen.add('input')
+    const both = [...left, ...right]
+    if (operator === '+') return both.filter(one => has([one], 'path', 'route', 'address'))
+    return /^(?:\?\?|\|\||&&)$/.test(operator) ? both : []
+  }
+
+  call(call: Call): Values {
+    const { callee, method, self, args } = call
+    const [first = []] = args
+    const named = [...callee, ...self].filter(one => typeof one === 'string')
+    this.#observe(call)
+    if (has(named, 'global Response')) {
+      this.seen.add('response')
+      return ['response']
+    }
+    if (has(named, 'global URLPattern')) return ['pattern']
+    if (has(callee, 'package')) {
+      const given = args.flat()
+      // Middleware gets the handler or the answer too; a wrapper stands for what it wraps.
+      const own = [...functionsIn(given), ...given.filter(one => has([one], 'response', 'worker'))]
+      const isDelegated = own.length === 0 && has(given, 'request', 'options')
+      return ['package', ...(isDelegated ? ['delegated'] : has(first, 'route') ? [] : own)]
+    }
+    if (has(self, 'path') && /^s(?:lice|ubstr)/.test(method) && has(first, 'one')) {
+      return ['head', 'path']
+    }
+    return [...derived(methods, self, method), ...named.flatMap(by => derived(globals, first, by))]
+  }
+
+  #observe({ callee, method, self, args: [first = []] }: Call): void {
+    const { seen } = this
+    if (has(self, 'request') && bodyMethod.test(method)) seen.add('method')
+    if (has(self, 'headers') && /^(?:get|has|entries)$/.test(method)) seen.add('method')
+    const isSent = has(callee, 'global fetch', 'package') || method === 'redirect'
+    if (isSent && has(first, 'href', 'url')) seen.add('input')
+    if (/^(?:startsWith|match|test|exec|get|has)$/.test(method)) this.#compare(self, first)
+    if (method === 'includes' && has(first, 'path')) this.#compare(self, first)
+    if (has(self, 'path') && has(first, 'address')) seen.add('address')
+    if (has(self, 'pattern')) seen.add('routing')
+    if (/^(?:test|exec)$/.test(method) && has(first, 'href', 'url') && !has(self, 'text')) {
+      seen.add('lookup')
+    }
+    const isGlobal = has(self, 'global globalThis', 'global self')
+    if (/^(?:fetch|handler?)$/.test(method) && has(first, 'request') && !isGlobal) {
+      if (has(callee, 'package')) seen.add('routing').add('router')
+      // A framework that is bundled into the project may find the path in ways of its own.
+      else if (method === 'fetch') seen.add('lookup')
+    }
+  }
+
+  #compare(left: Values, right: Values): void {
+    const both = [...left, ...right]
+    if (!has(both, 'path', 'head', 'segment')) return
+    if (has(both, 'address')) this.seen.add('address')
+    else if (has(both, 'route', 'head')) this.seen.add('routing')
+    else if (!has(both, 'text')) this.seen.add('lookup')
+  }
+}
