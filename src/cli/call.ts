@@ -28,7 +28,7 @@ export function addCall(program: Command, host: Host): void {
     .command('call')
     .alias('invoke')
     .description('call a function and print its answer')
-    .argument('<app/fn>', 'app and function; a name alone is in the app default')
+    .argument('<app/fn>', 'app and function, or the name of a function alone')
     .option('-d, --data <text>', 'what to send: text, @file, or - for standard input')
     .option('-H, --header <header>', 'a header, "Name: value"; repeatable', headerLine)
     .option(

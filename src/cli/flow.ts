@@ -17,7 +17,7 @@ export interface Scope {
   readonly result: Set<Value>
 }
 
-/** A function, a label from the rules, `package` for what comes from outside, or `global <name>`. */
+/** A function, a label from the rules, `package` for foreign values, or `global <name>`. */
 export type Value = Scope | string
 export type Values = readonly Value[]
 
@@ -33,6 +33,8 @@ export interface Rules {
   literal(value: unknown): Values
   property(object: Values, name: string): Values
   object(fields: ReadonlyMap<string, Values>): Values
+  /** What an object, map or set becomes when it is given these keys. */
+  keyed(keys: Values): Values
   call(call: Call): Values
   /** Also `case` as `===`, templates as `+`, `table[key]` as `in`, and defaults as `??`. */
   operator(operator: string, left: Values, right: Values): Values
@@ -41,8 +43,9 @@ export interface Rules {
 type Sources = Pick<Traced, 'own' | 'resolved'>
 type NodeOf<Type> = Extract<AnyNode, { type: Type }>
 
-/** Bounds the time that a large, already bundled file adds to a deploy. */
-const stepsMax = 1_000_000
+/** These bound the time that a large, already bundled file adds to a deploy. */
+const stepsMax = 300_000
+const functionsPerSetMax = 24
 
 export function functionsIn(values: Values): Scope[] {
   return values.filter(value => typeof value !== 'string')
@@ -80,7 +83,8 @@ export class Flow {
 
   call(callee: Values, args: readonly Values[]): Values {
     return functionsIn(callee).flatMap(scope => {
-      this.#add(this.#reached, [scope])
+      if (!this.#reached.has(scope)) this.#changes += 1
+      this.#reached.add(scope)
       for (const [i, param] of scope.params.entries()) this.#bind(param, args[i] ?? [], scope)
       return [...scope.result]
     })
@@ -104,7 +108,9 @@ export class Flow {
 
   #add(set: Set<Value>, values: Values): Values {
     const { size } = set
-    for (const value of values) set.add(value)
+    for (const value of values) {
+      if (typeof value === 'string' || set.size < functionsPerSetMax) set.add(value)
+    }
     this.#changes += set.size - size
     this.#steps += values.length
     return values
@@ -118,6 +124,10 @@ export class Flow {
     return this.defaultExport(this.#sources.resolved.get(`${file}\0${nameOf(source)}`) ?? '')
   }
 
+  #assign(target: AnyNode | undefined, values: Values, scope: Scope): Values {
+    return this.#bind(target, values, ownerOf(nameOf(target), scope))
+  }
+
   #bind(target: AnyNode | null | undefined, values: Values, scope: Scope): Values {
     if (target?.type === 'Identifier') this.#add(slot(scope.variables, target.name), values)
     else if (target?.type === 'RestElement') this.#bind(target.argument, values, scope)
@@ -129,8 +139,9 @@ export class Flow {
     } else if (target?.type === 'MemberExpression') {
       const name = nameOf(target.property)
       this.#export(name === 'exports' ? 'default' : name, values, scope)
-      const extended = this.#rules.object(new Map([[name, values]]))
-      this.#bind(target.object, extended, ownerOf(nameOf(target.object), scope))
+      this.#assign(target.object, this.#rules.object(new Map([[name, values]])), scope)
+      if (target.computed)
+        this.#assign(target.object, this.#rules.keyed(this.#read(target.property, scope)), scope)
     } else if (target?.type === 'ArrayPattern') {
       for (const [i, one] of target.elements.entries()) {
         this.#bind(one, this.property(values, String(i)), scope)
@@ -168,7 +179,7 @@ export class Flow {
       case 'ImportExpression':
         return this.#import(node.source, scope)
       case 'AssignmentExpression':
-        return this.#bind(node.left, read(node.right), ownerOf(nameOf(node.left), scope))
+        return this.#assign(node.left, read(node.right), scope)
       case 'ArrowFunctionExpression':
       case 'FunctionExpression':
       case 'FunctionDeclaration': {
@@ -238,8 +249,9 @@ export class Flow {
       if (member.type === 'SpreadElement') fields.set('...', this.#read(member, scope))
       if (!('key' in member)) continue
       const name = nameOf(member.key)
-      this.#rules.literal(name)
-      fields.set(name, this.#add(slot(this.#properties, name), this.#read(member.value, scope)))
+      const value = this.#read(member.value, scope)
+      const values = 'kind' in member && member.kind === 'get' ? this.call(value, []) : value
+      fields.set(name, this.#add(slot(this.#properties, name), values))
     }
     return fields
   }
@@ -256,6 +268,9 @@ export class Flow {
     const self = this.#read(member?.object, scope)
     const method = nameOf(member?.property)
     const args = node.arguments.map(one => this.#read(one, scope))
+    if (method === 'push') return this.#assign(member?.object, args.flat(), scope)
+    if (/^(?:set|add)$/.test(method))
+      this.#assign(member?.object, this.#rules.keyed(args[0] ?? []), scope)
     if (method === 'bind') return self
     if (method === 'call' || method === 'apply') return this.call(self, args.slice(1))
     const callee = member ? this.#member(member, self, scope) : this.#read(node.callee, scope)

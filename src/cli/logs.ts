@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from './failure.ts'
-import { findDefaultFn, mustFn } from './objects.ts'
+import { findBareFn, mustFn } from './objects.ts'
 import { examples, wholeNumber } from './options.ts'
 import { type Host, runs, type Session } from './session.ts'
 import { printable } from './table.ts'
@@ -50,7 +50,7 @@ const callId = /^[0-9A-Za-z]{26}$/
 
 async function pathFrom(session: Session, target: string, options: LogsOptions): Promise<string> {
   if (!callId.test(target)) {
-    const found = await (target.includes('/') ? mustFn : findDefaultFn)(session.client, target)
+    const found = await (target.includes('/') ? mustFn : findBareFn)(session.client, target)
     if (found === undefined) {
       throw new CliError('usage', `"${target}" is neither app/function nor the id of a call`)
     }

@@ -101,18 +101,26 @@ export async function mustApp(client: FndClient, name: string): Promise<WireApp>
   throw missing('app', name, names, 'create it with: fnd apps create '.concat(name))
 }
 
-/** A name without an app means the app `default`, where `fnd deploy` puts a function. */
-export async function findDefaultFn(client: FndClient, name: string) {
-  const app = /^[^/]+$/.test(name) ? await findApp(client, 'default') : undefined
-  const fn = app && (await findFn(client, app.id, name))
-  return app && fn && { app, fn }
+/** A name without an app means the function in the app `default`, else the only one so named. */
+export async function findBareFn(client: FndClient, name: string) {
+  if (name.includes('/')) return undefined
+  const [apps, fns] = await Promise.all([listApps(client), listFns(client)])
+  const byApp = new Map(fns.filter(fn => fn.name === name).map(fn => [fn.app_id, fn]))
+  const all = apps.flatMap(app => {
+    const fn = byApp.get(app.id)
+    return fn === undefined ? [] : [{ app, fn }]
+  })
+  const usual = all.find(({ app }) => app.name === 'default')
+  if (usual !== undefined || all.length < 2) return usual ?? all[0]
+  const paths = all.slice(0, 10).map(({ app }) => `${app.name}/${name}`)
+  throw new CliError('usage', `several apps have a function ${name}: write ${paths.join(' or ')}`)
 }
 
 export async function mustFn(
   client: FndClient,
   path: string,
 ): Promise<{ app: WireApp; fn: WireFn }> {
-  const bare = await findDefaultFn(client, path)
+  const bare = await findBareFn(client, path)
   if (bare !== undefined) return bare
   const { appName, fnName } = fnPathFrom(path)
   const app = await mustApp(client, appName)

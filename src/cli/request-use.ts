@@ -5,15 +5,25 @@
  * - `request`, its `headers`, its URL as a string (`href`) and parsed (`url`)
  * - the `path`, its `segments`, and its `head`: the first segment, or all behind the first slash
  * - constants: a `route` such as `/users`, an `address` of fnd such as `/t/shop`, other `text`
+ * - a `table` whose keys are routes
  * - a `response` that the code makes, and what a package makes of the request (`delegated`)
  */
 import type { Manifest } from '../store/manifest.ts'
-import { type Call, Flow, functionsIn, nameOf, type Rules, type Values } from './flow.ts'
+import {
+  type Call,
+  Flow,
+  functionsIn,
+  nameOf,
+  type Rules,
+  type Scope,
+  type Values,
+} from './flow.ts'
 import type { Traced } from './trace.ts'
 
 type RequestUse = Pick<Manifest, 'routes' | 'takes'>
 
 export function requestUseOf(entry: string, traced: Traced): RequestUse {
+  if (!/\b(?:default|exports)\b/.test(traced.own.get(entry) ?? '')) return {}
   const rules = new RequestRules()
   const flow = new Flow(traced, rules)
   let handlers: Values = []
@@ -25,28 +35,31 @@ export function requestUseOf(entry: string, traced: Traced): RequestUse {
       handlers = [...handlers, ...flow.call(flow.named('default'), [])]
     answers = flow.call(handlers, [['request'], ['package']])
   })
-  const { seen, fields } = rules
-  const params = functionsIn(handlers).map(({ params }) => params[0])
+  const { seen } = rules
+  const params = functionsIn(handlers).flatMap(({ params }) => params.slice(0, 1))
   const isRouted =
     seen.has('routing') ||
     (seen.has('lookup') && seen.has('route')) ||
     answers.includes('delegated') ||
-    (params.length === 0 && handlers.includes('package'))
+    (functionsIn(handlers).length === 0 && handlers.includes('package'))
   const routes = isRouted && !seen.has('address') ? ({ routes: true } as const) : {}
   if (handlers.includes('worker')) return routes
-  // An input may have fields of the same names as a request, but it has no methods.
-  const isAlike = seen.has('response') && fields.size > 0 && fields.isSubsetOf(requestFields)
+  const takes = argumentOf(params, rules)
+  if (takes === undefined) return {}
+  return { ...routes, takes: routes.routes && seen.has('response') ? 'request' : takes }
+}
+
+/** Undefined for an input, which may have fields of the same names as a request, but no methods. */
+function argumentOf(params: Scope['params'], { seen, fields }: RequestRules): Manifest['takes'] {
   const isNamed = params.some(param => /^\w$|^_?req/i.test(nameOf(param)))
-  const isRead = seen.has('response') && ['url', 'method', 'headers'].some(name => fields.has(name))
-  if (
-    (seen.has('method') && seen.has('response')) ||
-    (isNamed && (isRead || seen.has('router') || seen.has('method')))
-  ) {
-    return { ...routes, takes: 'request' }
-  }
-  const isTakenApart = params.some(param => param?.type === 'ObjectPattern')
-  if (!isAlike || !isTakenApart || seen.has('input')) return {}
-  return { ...routes, takes: routes.routes ? 'request' : 'either' }
+  const isTakenApart = params.some(param => param.type === 'ObjectPattern')
+  const responds = seen.has('response')
+  const isRead = ['url', 'method', 'headers'].some(name => fields.has(name))
+  if (seen.has('method') && (responds || isNamed || isTakenApart)) return 'request'
+  if (isNamed && (seen.has('router') || (responds && isRead))) return 'request'
+  if (seen.has('input') || fields.size === 0 || !fields.isSubsetOf(requestFields)) return undefined
+  const isAlike = seen.has('query') ? isNamed || isTakenApart : responds && isTakenApart
+  return isAlike ? 'either' : undefined
 }
 
 const requestFields = new Set(['url', 'method', 'headers', 'body', 'signal'])
@@ -59,6 +72,7 @@ const properties = [
   ['url', /^href$/, 'href'],
   ['url', /^pathname$/, 'path'],
   ['segments', /^[01]$/, 'head'],
+  ['table', /^\[\]$/, 'table'],
   ['package', /^/, 'package'],
 ] as const
 
@@ -75,6 +89,7 @@ const methods = [
 
 /** Label of the first argument, global function or class, and the label of its result. */
 const globals = [
+  ['route', /^global (?:Map|Set)$/, 'table'],
   ['href', /^global URL$/, 'url'],
   ['url', /^global URL$/, 'url'],
   ['request', /^global Request$/, 'request'],
@@ -94,12 +109,13 @@ function has(values: Values, ...labels: string[]): boolean {
 
 type Finding =
   | 'routing' // The path is compared with a route.
-  | 'lookup' // The path is compared with something unknown, or is a key.
+  | 'lookup' // The path is compared with something unknown.
   | 'route' // The code has a constant that looks like a route.
   | 'address' // The code expects fnd's own prefix in the path.
   | 'router' // The argument goes to a router.
   | 'method' // A method of `Request` is called on the argument.
   | 'input' // The argument's `url` is fetched, or may be missing.
+  | 'query' // The query of the argument's `url` is read.
   | 'response'
 
 class RequestRules implements Rules {
@@ -114,12 +130,13 @@ class RequestRules implements Rules {
     if (/^\^?\/(?:t|invoke)\/(?!:)|^t$/.test(text)) return ['address']
     const route = value instanceof RegExp ? /^\^\/|^\/\w/ : /^\^?(?:[A-Z]+[ :])?\//
     if (!route.test(text)) return ['text']
-    this.seen.add('route')
+    if (text !== '/') this.seen.add('route')
     return ['route']
   }
 
   property(object: Values, name: string): Values {
     if (has(object, 'request')) this.fields.add(name)
+    if (has(object, 'url') && name.startsWith('search')) this.seen.add('query')
     if (has(object, 'segments') && name === '[]') return ['segment']
     return [...derived(properties, object, name), ...(name === '[]' ? functionsIn(object) : [])]
   }
@@ -130,11 +147,20 @@ class RequestRules implements Rules {
     if (fetch !== undefined) return [...fetch, 'worker']
     const spread = fields.get('...') ?? []
     if (has(spread, 'worker')) return spread
-    return has([...fields.values()].flat(), 'request') ? ['options'] : []
+    const values = [...fields.values()].flat()
+    if (has(values, 'request')) return ['options']
+    return has(values, 'table')
+      ? ['table']
+      : this.keyed([...fields.keys()].flatMap(key => this.literal(key)))
+  }
+
+  keyed(keys: Values): Values {
+    return has(keys, 'route') && !has(keys, 'path') ? ['table'] : []
   }
 
   operator(operator: string, left: Values, right: Values): Values {
-    if (/^(?:[!=]==?|in)$/.test(operator)) this.#compare(left, right)
+    if (/^[!=]==?$/.test(operator)) this.#compare(left, right)
+    if (operator === 'in') this.#lookUp(left, right)
     if (/^(?:!|typeof|\?\?|\|\|)$/.test(operator) && has(left, 'href')) this.seen.add('input')
     const both = [...left, ...right]
     if (operator === '+') return both.filter(one => has([one], 'path', 'route', 'address'))
@@ -170,7 +196,8 @@ class RequestRules implements Rules {
     if (has(self, 'headers') && /^(?:get|has|entries)$/.test(method)) seen.add('method')
     const isSent = has(callee, 'global fetch', 'package') || method === 'redirect'
     if (isSent && has(first, 'href', 'url')) seen.add('input')
-    if (/^(?:startsWith|match|test|exec|get|has)$/.test(method)) this.#compare(self, first)
+    if (/^(?:startsWith|indexOf|match|test|exec)$/.test(method)) this.#compare(self, first)
+    if (/^(?:get|has)$/.test(method)) this.#lookUp(first, self)
     if (method === 'includes' && has(first, 'path')) this.#compare(self, first)
     if (has(self, 'path') && has(first, 'address')) seen.add('address')
     if (has(self, 'pattern')) seen.add('routing')
@@ -183,6 +210,10 @@ class RequestRules implements Rules {
       // A framework that is bundled into the project may find the path in ways of its own.
       else if (method === 'fetch') seen.add('lookup')
     }
+  }
+
+  #lookUp(key: Values, table: Values): void {
+    if (has(key, 'head') || (has(key, 'path') && has(table, 'table'))) this.seen.add('routing')
   }
 
   #compare(left: Values, right: Values): void {

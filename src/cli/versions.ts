@@ -88,8 +88,8 @@ function share(text: string, before: Shares = {}): Shares {
 }
 
 async function historyOf({ client }: Session, given: string): Promise<History> {
-  const path = given.includes('/') ? given : `default/${given}`
-  const { fn } = await mustFn(client, path)
+  const { app, fn } = await mustFn(client, given)
+  const path = `${app.name}/${fn.name}`
   const answer = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
   return { path, fnId: fn.id, versions: (answer as { items: WireVersion[] }).items }
 }

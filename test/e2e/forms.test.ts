@@ -142,6 +142,10 @@ test.each([
   await expect(deploy({ run }, '--exec')).rejects.toThrow(reason)
 })
 
+test('a class is refused at the deploy, since it cannot be called', async () => {
+  await expect(deploy('export default class { fetch() {} }')).rejects.toThrow('nothing to call')
+})
+
 test('an import of another runtime is refused by name', async () => {
   const reason = /main.ts:1:8: .*cloudflare:workers.* needs another runtime/
   await expect(deploy(`import 'cloudflare:workers'`)).rejects.toThrow(reason)
@@ -197,6 +201,24 @@ h.HTTPServer(('127.0.0.1', 8000), h.SimpleHTTPRequestHandler).serve_forever()`,
   )
   const outside = deployFiles(fnd, {}, '--exec', 'tool/run', '--include', '.')
   await expect(outside).rejects.toThrow("outside of the program's directory")
+})
+
+test('a line that Perl prints arrives while it runs', async () => {
+  const run = `#!/usr/bin/perl
+    use IO::Socket::INET;
+    $server = IO::Socket::INET->new(LocalAddr => '127.0.0.1:5000', Listen => 5);
+    while ($peer = $server->accept) {
+      while (<$peer>) { last if /^\\r$/ }
+      print "asked\\n";
+      print $peer "HTTP/1.0 200 OK\\r\\n\\r\\nfine";
+      close $peer;
+    }`
+  expect(await textAt(await deploy({ run }, '--exec'))).toBe('fine')
+  await until(
+    async () => (await command(fnd, 'logs', `f${count}`)).includes('asked'),
+    'its line',
+    50_000,
+  )
 })
 
 test('the command line takes JSON in UTF-16, and the short image that it printed', async () => {
@@ -327,13 +349,24 @@ test('route handlers have the cookies of their framework', async () => {
   }
 })
 
-test('fnd call takes a bare name, and does not declare other bytes as UTF-8', async () => {
+test('fnd call does not declare other bytes as UTF-8', async () => {
   await using fnd = await Fnd.start()
   const bytes = Buffer.from('Köln am Rhein', 'latin1')
   const code = `export default input => typeof input === 'string' ? input : input[1]`
   await deployFiles(fnd, { 'bytes.ts': code, 'in.txt': bytes, 'in.bin': bytes }, 'bytes.ts')
   expect(await command(fnd, 'call', 'default/bytes', '-d', '@in.txt')).toBe('Köln am Rhein')
   expect(await command(fnd, 'call', 'bytes', '-d', '@in.bin')).toBe('246')
+})
+
+test('a bare name means the function in the app default, else the only one', async () => {
+  await using fnd = await Fnd.start()
+  const files = { 'f.ts': 'export default (_, ctx) => ctx.appName' }
+  await deployFiles(fnd, files, 'f.ts', '--app', 'a')
+  expect(await command(fnd, 'call', 'f')).toBe('a')
+  await deployFiles(fnd, files, 'f.ts', '--app', 'b')
+  await expect(command(fnd, 'versions', 'f')).rejects.toThrow('a/f or b/f')
+  await deployFiles(fnd, files, 'f.ts')
+  expect(await command(fnd, 'call', 'f')).toBe('default')
 })
 
 test('fnd call names the public URL that it cannot reach', async () => {

@@ -53,7 +53,14 @@ export function withStdioAdapter(bundle: BundleContent, isIron: boolean): Bundle
   const source = `const { entry, isIron } = ${JSON.stringify({ entry, isIron })}${adapter}`
   return {
     ...bundle,
-    manifest: { version: 1, kind, entry: adapterPath, concurrency: 1, ...(cwd && { cwd }) },
+    manifest: {
+      version: 1,
+      kind,
+      entry: adapterPath,
+      takes: 'request',
+      concurrency: 1,
+      ...(cwd && { cwd }),
+    },
     files: [
       ...bundle.files,
       { path: adapterPath, content: Buffer.from(source), isExecutable: false },

@@ -355,8 +355,13 @@ const workerEnv = {
   LANG: 'C.UTF-8',
 } as const
 
-/** The defaults for programs add a port, and unbuffered output for Python. */
-const programEnv = { ...workerEnv, PORT: '8080', PYTHONUNBUFFERED: '1' } as const
+/** The defaults for programs add a port, and unbuffered output for Python and Perl. */
+const programEnv = {
+  ...workerEnv,
+  PORT: '8080',
+  PYTHONUNBUFFERED: '1',
+  PERL5OPT: '-M5;$|=1',
+} as const
 
 /**
  * The defaults for modules add what production code expects, and what makes `process.execPath` a

@@ -96,7 +96,7 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
   if (typeof app.fetch === 'function') return fetchForm(app, parts)
   const listener = await listenerOf(app, parts)
   if (listener !== undefined) return { listener }
-  if (typeof exported !== 'function') return undefined
+  if (typeof exported !== 'function' || /^class\b/.test(String(exported))) return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
   if (isAppFetch(call)) return appForm(call, parts)

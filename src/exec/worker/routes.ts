@@ -39,7 +39,7 @@ function takesEvent(handler: Handler): boolean {
   const text = Function.prototype.toString.call(handler)
   if (/^[^(]*\(\s*(?:event|context|ctx)\d*\s*\)/.test(text)) return true
   const [, parts = ''] = /^[^(]*\(\s*\{([^}]*)\}/.exec(text) ?? []
-  return /\b(?:request|url|params|cookies|locals|platform|setHeaders|redirect|getClientAddress|clientAddress)\b/.test(
+  return /\b(?:request|url|params|cookies|locals|platform|setHeaders|redirect)\b|Address/.test(
     parts,
   )
 }
