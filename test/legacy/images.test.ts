@@ -48,7 +48,15 @@ test('IronFunctions, default: payload, environment and a failing exit', async ()
   await create('iron', { path: '/exit', image: 'fn-default:1', config: { MODE: 'exit' } })
   expect(await ask('GET /r/iron/exit')).toMatchObject({
     status: 500,
-    body: { request_id: expect.any(String) },
+    body: { request_id: expect.any(String), error: { message: 'container exit code 3' } },
+  })
+})
+
+test('Fn, default: a failing exit', async () => {
+  await create('fn', { path: '/exit', image: 'fn-default:1', config: { MODE: 'exit' } })
+  expect(await ask('GET /r/fn/exit')).toEqual({
+    status: 502,
+    body: { error: { message: 'container exit code 3' } },
   })
 })
 
