@@ -64,11 +64,6 @@ export class ReverseProxy {
     try {
       const answer = await new Promise<IncomingMessage>((resolve, reject) => {
         outgoing.on('response', resolve).on('error', reject)
-        // An answer to CONNECT is neither of the two.
-        outgoing.on('connect', (_, socket) => {
-          socket.destroy()
-          reject(new Error('tunnels are not passed on'))
-        })
         const send = async () => {
           isSent = true
           if (isShort) outgoing.end(await incoming.request.bytes())
