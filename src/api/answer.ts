@@ -132,6 +132,7 @@ const special: ReadonlyMap<string, Special> = new Map([
   ['expect', 'own'],
   ['fn-call-id', 'own'],
   ['fn-deadline', 'own'],
+  ['fnd-ticket', 'own'],
   ['fnd-explain', 'explain'],
 ])
 

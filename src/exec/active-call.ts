@@ -5,6 +5,7 @@ import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handsha
 import { type CallEnd, CallLife, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
+import { ticketHeader } from './tickets.ts'
 
 /**
  * A request to a function, with callbacks for its outcome, which comes once; a streamed body may
@@ -98,6 +99,9 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
   running: Running | null = null
   /** Set while an exchange is under way. */
   exchange: Exchange | null = null
+  /** The asker was told that the call begins, and hears nothing of further placements. */
+  wasRecalled = false
+  #ticket = 0
   readonly #keeper: CallKeeper
 
   constructor(keeper: CallKeeper, id: string, spec: FnSpec, asker: CallAsker, arrivedMs: number) {
@@ -108,11 +112,16 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     this.asker = asker
   }
 
-  /** Sends the call. `start` is the request line and fnd's own header lines. */
-  send(client: Exchanger, start: string): Exchange {
+  /** Sends the call. `own` is the request line and fnd's own header lines. */
+  send(client: Exchanger, own: string): Exchange {
     const { asker } = this
     const { headers } = asker
-    if (!isHandshake(asker)) return client.exchange(start + headers, asker, this)
+    const isUpgrade = isHandshake(asker)
+    // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
+    const isRepeatable = isUpgrade || asker.body === null || asker.body instanceof Uint8Array
+    this.#ticket = isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
+    const start = this.#ticket === 0 ? own : `${own}${ticketHeader}: ${this.#ticket}\r\n`
+    if (!isUpgrade) return client.exchange(start + headers, asker, this)
     if (client.takesWebSockets !== true) {
       return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)
     }
@@ -120,7 +129,22 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     return client.exchange(start + headers, { body: null, frames: asker.body }, this)
   }
 
+  /** Takes the call back from its instance. False when the function may have begun it. */
+  recall(): boolean {
+    const tickets = this.running?.instance?.tickets
+    if (tickets?.isChecked !== true || !tickets.take(this.#ticket)) return false
+    this.requeue()
+    this.wasRecalled = true
+    this.running = null
+    this.deadlineMs = Number.POSITIVE_INFINITY
+    this.exchange?.abort('aborted')
+    return true
+  }
+
   replied(reply: Reply): void {
+    const tickets = this.running?.instance?.tickets
+    // An answer with an unused ticket shows a way past the worker's check.
+    if (tickets?.take(this.#ticket) === true) tickets.isChecked = false
     if (this.webSocket === 'asked' && isAccepted(reply)) {
       this.webSocket = 'open'
       this.deadlineMs = Number.POSITIVE_INFINITY
@@ -130,6 +154,9 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
 
   exchangeEnded(status: number, fault: ExchangeFault | null): void {
     this.exchange = null
+    // A recalled call has no slot to give back.
+    if (this.running === null) return
+    if (fault !== null) this.running.instance?.tickets?.take(this.#ticket)
     // However a WebSocket ends, its call was served.
     if (this.webSocket === 'open') return this.#keeper.release(this, 200)
     this.#keeper.release(this, fault === null ? status : endOf(status, fault))

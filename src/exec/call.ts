@@ -2,7 +2,8 @@
  * The life of one call: queued → running → done.
  *
  * `queued` waits for a slot; `running` has one, and its request went, or may have gone, to the
- * function; `done` is final and reached exactly once. A call that never gets a slot stays queued.
+ * function; `done` is final and reached exactly once. A call that never gets a slot stays queued,
+ * and one that is recalled before the function began it is queued again.
  * Pure: times come in, what became of the call goes out as a value.
  */
 import { assert, type ErrorCode } from '../errors.ts'
@@ -58,6 +59,11 @@ export class CallLife {
     assert(this.#placedMs < 0, 'a call runs once')
     this.#placedMs = nowMs
     this.#coldMs = Math.max(0, Math.min(nowMs, readyMs) - Math.max(this.arrivedMs, startedMs))
+  }
+
+  requeue(): void {
+    assert(this.state === 'running', 'what is recalled was running')
+    this.#placedMs = -1
   }
 
   end(nowMs: number): void {

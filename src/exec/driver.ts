@@ -2,6 +2,7 @@ import type { ExchangeLimits, Exchanger } from '../http/exchange.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { RouteSettings } from '../store/state/settings.ts'
 import type { ThreadReading } from './pool/blocking.ts'
+import type { Tickets } from './tickets.ts'
 
 /** Everything that an instance is made from. Two specs with the same `key` may share instances. */
 export interface FnSpec {
@@ -66,6 +67,8 @@ export interface Instance {
   readonly pid: number
   /** Opens the way for calls. The runner does so once, and closes it when the instance exits. */
   connect(limits: ExchangeLimits): Exchanger
+  /** Present where calls that the instance has not begun can be recalled. */
+  readonly tickets?: Tickets | undefined
   /** The code has routes of its own. */
   readonly isApp?: boolean
   /** Settles when every process of the instance is gone. Never rejects. */

@@ -210,6 +210,10 @@ export class CallCounter implements CallObserver {
     this.#byFn.get(call.spec.fnId)?.start()
   }
 
+  recalled(call: ActiveCall): void {
+    this.#byFn.get(call.spec.fnId)?.requeue()
+  }
+
   refused(call: ActiveCall, code: ErrorCode): void {
     const waitMs = call.phases(call.answeredMs).queueMs
     this.#byFn.get(call.spec.fnId)?.leave(Math.max(0, waitMs), endsOfWait[code] ?? 'error')

@@ -8,6 +8,8 @@ import type { FnSpec } from './driver.ts'
 export interface CallObserver {
   queued(spec: FnSpec): void
   placed(call: ActiveCall): void
+  /** Undoes `placed`: the call waits again. */
+  recalled?(call: ActiveCall): void
   /** The call never got a slot. */
   refused(call: ActiveCall, code: ErrorCode): void
   /** The call gave its slot back; its answer may have begun long before. */

@@ -14,7 +14,7 @@ import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
 import type { CallObserver } from './observers.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
-import { type Effect, type InstanceId, Pool, type PoolLimits } from './pool/pool.ts'
+import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './pool/pool.ts'
 import { refusalOf } from './reply-refusal.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
@@ -24,8 +24,6 @@ export interface RunnerOptions extends LifecycleOptions {
   readonly calls: CallObserver
 }
 
-/** How often deadlines, idle timeouts and waiting calls are looked at. */
-const sweepMs = 50
 /** Calls that run or wait for this long are worth the cost of hearing that their caller left. */
 const watchedFromMs = 100
 /** Sweeps between looks at the cores: ten ticks of the kernel's clock, and `settleMs`. */
@@ -154,12 +152,12 @@ export class Runner {
     if (placement === 'too-large') return this.#refuse(call, new FndError('node-too-small'))
     this.#calls.add(call)
     if (typeof placement === 'number') this.#assign(call, placement, nowMs)
-    else call.asker.waits?.(call)
+    else if (!call.wasRecalled) call.asker.waits?.(call)
   }
 
   /** Takes back a call that has no place yet. False when it has one, or is over. */
   withdraw(call: ActiveCall): boolean {
-    if (!this.#pool.cancel(call, this.#now())) return false
+    if (call.wasRecalled || !this.#pool.cancel(call, this.#now())) return false
     this.#refuse(call, new FndError('call-moved'))
     this.#carryOutSoon()
     return true
@@ -189,7 +187,7 @@ export class Runner {
   }
 
   #assign(call: ActiveCall, id: InstanceId, nowMs: number): void {
-    if (call.asker.confirm === undefined) this.#start(call, id, nowMs)
+    if (call.asker.confirm === undefined || call.wasRecalled) this.#start(call, id, nowMs)
     else this.#startConfirmed(call, id)
   }
 
@@ -207,7 +205,7 @@ export class Runner {
       this.#place(call, nowMs)
       return this.#carryOutSoon()
     }
-    if (call.asker.begins?.(call) === false) {
+    if (!call.wasRecalled && call.asker.begins?.(call) === false) {
       this.#pool.release(id, 0, 'keep', nowMs)
       this.#refuse(call, new FndError('call-moved'))
       return this.#carryOutSoon()
@@ -311,12 +309,28 @@ export class Runner {
     this.#sweeps += 1
     if (this.#sweeps % coresEvery === 0) this.#pool.isSaturated = this.#options.isSaturated()
     if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
-    this.#pool.findBlocked(id => this.#lifecycle.running.get(id)?.instance?.mainThread?.(), nowMs)
+    this.#recallFromBlocked(nowMs)
     this.#pool.tick(nowMs)
     this.#carryOut()
     for (const key of this.#retired) {
       if (this.#pool.has(key)) continue
       if (this.#retired.delete(key)) this.#specs.delete(key)
+    }
+  }
+
+  /** Places anew, oldest first, the calls that a computing instance has not begun. */
+  #recallFromBlocked(nowMs: number): void {
+    const threadOf = (id: InstanceId) => this.#lifecycle.running.get(id)?.instance?.mainThread?.()
+    if (!this.#pool.findBlocked(threadOf, nowMs)) return
+    for (const call of this.#calls.copy().sort((a, b) => a.arrivedMs - b.arrivedMs)) {
+      const { running } = call
+      if (running === null || !this.#pool.mayRecall(running.id, nowMs - call.arrivedMs)) continue
+      if (!call.recall()) continue
+      this.#pool.recalled(running.id, nowMs)
+      this.#options.instances.end(running.name, call.id)
+      this.#options.calls.recalled?.(call)
+      this.#calls.delete(call)
+      this.#place(call, nowMs)
     }
   }
 

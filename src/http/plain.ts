@@ -15,7 +15,7 @@ const callerPrefix = 'fn-http-h-'
 const notPassedNames = [
   ...hopByHopNames,
   ...['content-length', 'content-type', 'expect', 'fn-call-id', 'fn-deadline'],
-  ...['fnd-params', 'fnd-url', 'x-forwarded-prefix'],
+  ...['fnd-params', 'fnd-ticket', 'fnd-url', 'x-forwarded-prefix'],
 ]
 const notPassed = new RegExp(`(?:${notPassedNames.join('|')}):`, 'y')
 

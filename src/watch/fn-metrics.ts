@@ -74,6 +74,12 @@ export class FnMetrics {
     this.running += 1
   }
 
+  /** Undoes `start`. */
+  requeue(): void {
+    this.waiting += 1
+    this.running -= 1
+  }
+
   /** The call never got a slot. */
   leave(waitMs: number, end: WaitEnd): void {
     this.waiting -= 1

@@ -31,6 +31,12 @@ export class LegacyCounts implements CallObserver {
     this.#next.placed(call)
   }
 
+  recalled(call: ActiveCall): void {
+    this.stats.Queue += 1
+    this.stats.Running -= 1
+    this.#next.recalled?.(call)
+  }
+
   refused(call: ActiveCall, code: ErrorCode): void {
     this.stats.Queue -= 1
     this.#lines?.refused(call, code)

@@ -45,3 +45,38 @@ test.each(['ends', 'goes on to wait'])('when the call %s, waiting calls get its 
   else for (const ms of [200, 250]) pool.findBlocked(() => ({ isRunnable: false, cpuMs: 50 }), ms)
   expect(said(pool)).toEqual(['start hello 2', 'assign a 1', 'assign b 1'])
 })
+
+test('a call is recalled from a full instance too, which then stays blocked', () => {
+  const pool = poolOf([{ ...hello, concurrency: 2 }])
+  for (const name of ['long', 'a']) pool.acquire('hello', call(name), 0)
+  pool.ready(1, 0)
+  said(pool)
+  expect(pool.mayRecall(1, 0)).toBe(false)
+  for (const nowMs of [50, 100, 150]) pool.findBlocked(() => computing(nowMs), nowMs)
+  expect(pool.mayRecall(1, 150)).toBe(true)
+  pool.recalled(1, 150)
+  pool.acquire('hello', call('a'), 150)
+  expect(pool.loadOf('hello', 150)).toMatchObject({ free: 0, running: 1, waiting: 1 })
+  pool.ready(2, 180)
+  expect(said(pool)).toEqual(['start hello 2', 'assign a 2'])
+})
+
+test('no call is recalled that is overdue, or that the pool would refuse', () => {
+  const [draining, full] = [watched(computing), watched(computing)]
+  expect(draining.mayRecall(1, 3_600_000)).toBe(false)
+  draining.drain(150)
+  while (full.acquire('hello', call('a'), 150) === 'waiting');
+  expect([draining.mayRecall(1, 0), full.mayRecall(1, 0)]).toEqual([false, false])
+})
+
+test('an instance that computes without a call is used again when done, or else stopped', () => {
+  const [done, endless] = [watched(computing), watched(computing)]
+  for (const pool of [done, endless]) pool.recalled(1, 150)
+  for (const ms of [200, 250]) done.findBlocked(() => ({ isRunnable: false, cpuMs: 50 }), ms)
+  expect(done.acquire('hello', call('a'), 260)).toBe(1)
+  const effects = [149, 150].map(ms => {
+    endless.findBlocked(() => computing(ms + hello.idleTimeoutMs), ms + hello.idleTimeoutMs)
+    return said(endless)
+  })
+  expect(effects).toEqual([[], ['stop hello 1 idle']])
+})

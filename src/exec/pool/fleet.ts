@@ -243,6 +243,14 @@ export class Fleet<C extends object> {
     if (instance.phase === 'ready') this.#list(instance)
   }
 
+  /** Frees the slot of a recalled call. That is no progress, so the instance stays blocked. */
+  recall(instance: PoolInstance<C>, nowMs: number): void {
+    assert(instance.isBlocked && instance.running > 0, 'calls are recalled from a blocked instance')
+    instance.running -= 1
+    this.#blockedSlots += 1
+    instance.idleSinceMs = nowMs
+  }
+
   setBlocked(instance: PoolInstance<C>, isBlocked: boolean): void {
     this.#unlist(instance)
     instance.isBlocked = isBlocked

@@ -295,8 +295,9 @@ export class Inventory<C extends object> {
   suspects(nowMs: number): PoolInstance<C>[] {
     const found: PoolInstance<C>[] = []
     for (const instance of this.#instances.values()) {
-      const { phase, running, fleet, progressMs, blockWatch } = instance
-      if (phase !== 'ready' || running === 0 || running === fleet.demand.concurrency) continue
+      const { phase, running, fleet, progressMs, blockWatch, isBlocked } = instance
+      if (phase !== 'ready' || fleet.demand.concurrency === 1) continue
+      if (running === 0 && !isBlocked) continue
       if (nowMs - progressMs >= suspectMs && nowMs >= blockWatch.dueMs) found.push(instance)
     }
     return found

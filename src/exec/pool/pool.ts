@@ -120,15 +120,18 @@ export class Pool<C extends object> {
       this.#fail(call, failure.code, failure.detail)
       return 'waiting'
     }
-    if (fleet.waiting >= this.#limits.waitingPerFnMax) return 'busy'
-    if (this.#waiters.size >= this.#limits.waitingMax) return 'busy'
-    if (!this.#inventory.admits(fleet)) return 'busy'
+    if (!this.#hasRoomToWait(fleet) || !this.#inventory.admits(fleet)) return 'busy'
     const waiter = new Waiter(call, fleet, nowMs)
     fleet.enqueue(waiter)
     this.#waiters.set(call, waiter)
     this.#hungry.add(fleet)
     this.#scaler.queued(fleet, nowMs)
     return 'waiting'
+  }
+
+  #hasRoomToWait(fleet: Fleet<C>): boolean {
+    const { waitingPerFnMax, waitingMax } = this.#limits
+    return fleet.waiting < waitingPerFnMax && this.#waiters.size < waitingMax
   }
 
   /** The caller of a waiting call went away. False when the call does not wait. */
@@ -286,17 +289,40 @@ export class Pool<C extends object> {
     this.#scaler.observe(cpuMsOf, nowMs)
   }
 
-  /** Keeps calls away from instances that compute, as long as another one can be had. */
-  findBlocked(threadOf: (id: InstanceId) => ThreadReading | undefined, nowMs: number): void {
+  /** Keeps calls from instances that compute, while another can be had. True if there are any. */
+  findBlocked(threadOf: (id: InstanceId) => ThreadReading | undefined, nowMs: number): boolean {
+    let isAny = false
     for (const instance of this.#inventory.suspects(nowMs)) {
-      const { id, fleet, blockWatch, progressMs } = instance
+      const { id, fleet, blockWatch, progressMs, phase, running, idleSinceMs } = instance
+      if (phase !== 'ready') continue
       const isBlocked =
         blockWatch.look(threadOf(id), progressMs, nowMs) &&
         this.#inventory.hasStandIn(instance, this.#limits.cpus, nowMs)
-      if (isBlocked === instance.isBlocked || instance.phase !== 'ready') continue
-      fleet.setBlocked(instance, isBlocked)
-      if (!isBlocked) this.#serve(instance, nowMs)
+      isAny ||= isBlocked
+      if (isBlocked !== instance.isBlocked) {
+        fleet.setBlocked(instance, isBlocked)
+        if (!isBlocked) this.#serve(instance, nowMs)
+      } else if (running === 0 && nowMs - idleSinceMs >= fleet.demand.idleTimeoutMs) {
+        // The computation belongs to no call, so no call's timeout would end it.
+        this.#inventory.stop(instance, 'idle')
+        this.#scaler.afterChange(fleet, nowMs)
+      }
     }
+    return isAny
+  }
+
+  /** Whether a call of this age should leave its instance, and would not be refused for it. */
+  mayRecall(id: InstanceId, ageMs: number): boolean {
+    const instance = this.#inventory.find(id)
+    if (instance?.phase !== 'ready' || !instance.isBlocked) return false
+    if (ageMs >= this.#limits.waitMs || this.#inventory.isClosing(instance.fleet)) return false
+    return this.#hasRoomToWait(instance.fleet)
+  }
+
+  /** A call has left its instance, as `mayRecall` allowed. `acquire` follows. */
+  recalled(id: InstanceId, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    instance?.fleet.recall(instance, nowMs)
   }
 
   get hasEffects(): boolean {

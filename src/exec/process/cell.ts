@@ -8,10 +8,11 @@ import { assert } from '../../errors.ts'
 import type { Exit } from '../driver.ts'
 import { removeTree } from '../remove-tree.ts'
 import { openRendezvous } from '../rendezvous.ts'
+import { Tickets, ticketsBytes } from '../tickets.ts'
 import { BindWatch, isListening, openChannel, receiveWatch } from './binds.ts'
 import type { Cgroup, Cgroups } from './cgroup.ts'
 import { Child, type Reaper } from './child.ts'
-import { isSystemError, makePipe } from './libc.ts'
+import { isSystemError, makePipe, makeSharedMemory } from './libc.ts'
 import {
   catchesTermination,
   killAll,
@@ -47,7 +48,7 @@ export interface CellSpec {
   readonly network: 'host' | 'none'
   /** Undefined until it is known what will run here. */
   readonly memoryBytesMax: number | undefined
-  /** Whether the process is told more on stdin. */
+  /** Whether it is a worker, which is told more on stdin and shares `tickets`. */
   readonly hasStdin: boolean
   /** Whether it may listen on ports, which are not to be those of others. */
   readonly mayListen?: boolean
@@ -66,6 +67,7 @@ export class Cell {
   readonly listener: string
   /** Settles when no process, group, directory or descriptor is left. Never rejects. */
   readonly gone: Promise<Exit>
+  tickets: Tickets | undefined
   readonly #host: CellHost
   #cgroup: Cgroup | undefined
   /** Settles when the process is in its cgroup. */
@@ -152,6 +154,7 @@ export class Cell {
         stdinFd: stdin.readFd,
         stdoutFd: stdout.writeFd,
         stderrFd: stderr.writeFd,
+        ticketsFd: spec.hasStdin ? this.#shareTickets(opened) : -1,
         cgroupFds,
         bindsFd: channel?.childFd ?? -1,
         limits,
@@ -165,6 +168,19 @@ export class Cell {
       return { child: new Child(pid, fds, reaper), stdinFd: stdin.writeFd }
     } finally {
       for (const fd of opened) if (!kept.includes(fd)) closeSync(fd)
+    }
+  }
+
+  /** -1 where the host refuses shared memory; calls then stay with the instance that got them. */
+  #shareTickets(opened: number[]): number {
+    try {
+      const fd = makeSharedMemory(ticketsBytes)
+      opened.push(fd)
+      this.tickets = new Tickets(fd)
+      return fd
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
+      return -1
     }
   }
 

@@ -12,8 +12,10 @@
 import { cc, dlopen, FFIType, ptr } from 'bun:ffi'
 import {
   accessSync,
+  closeSync,
   constants,
   existsSync,
+  ftruncateSync,
   mkdtempSync,
   rmSync,
   statSync,
@@ -437,4 +439,19 @@ export function makePipe({ blocks = false } = {}): {
   const [readFd = -1, writeFd = -1] = fds
   if (!blocks) mustSyscall('fcntl', readFd, setFlags, nonBlocking)
   return { readFd, writeFd }
+}
+
+/** A file in memory with a sealed size: shrinking it would kill all who map it, by SIGBUS. */
+export function makeSharedMemory(bytes: number): number {
+  const [closeOnExec, allowSealing] = [1, 2]
+  const [addSeals, sealSeals, sealShrink, sealGrow] = [1033, 1, 2, 4]
+  const fd = mustSyscall('memfd_create', 'fnd', closeOnExec | allowSealing)
+  try {
+    ftruncateSync(fd, bytes)
+    mustSyscall('fcntl', fd, addSeals, sealSeals | sealShrink | sealGrow)
+    return fd
+  } catch (cause) {
+    closeSync(fd)
+    throw cause
+  }
 }

@@ -12,6 +12,7 @@
 
 import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { ticketsFd } from '../tickets.ts'
 import { addBindWatch } from './binds.ts'
 import { launchWithInit, type Spawned } from './init.ts'
 import { reap, Script, SyscallError, syscall } from './libc.ts'
@@ -95,6 +96,8 @@ export interface ChildSpec {
   readonly stdinFd: number
   readonly stdoutFd: number
   readonly stderrFd: number
+  /** The memory of a worker's `Tickets`; -1 for none. */
+  readonly ticketsFd: number
   /** Open `cgroup.procs` files that the child joins first. */
   readonly cgroupFds: readonly number[]
   readonly limits: ChildLimits
@@ -364,10 +367,11 @@ function addExec(script: Script, child: ChildSpec): Script {
   script.must('prctl', parentDeathSignal, kill, 0, 0, 0).must('umask', 0o22)
   script.must('chdir', child.cwd)
   const stdio = [child.stdinFd, child.stdoutFd, child.stderrFd]
+  if (child.ticketsFd >= 0) stdio[ticketsFd] = child.ticketsFd
   stdio.forEach((fd, i) => {
     if (fd >= 0) script.must('dup3', fd, i, 0)
   })
-  if (child.bindsFd < 0) script.must('close_range', 3, 0xffff_ffff, 0)
+  if (child.bindsFd < 0) script.must('close_range', stdio.length, 0xffff_ffff, 0)
   stdio.forEach((fd, i) => {
     if (fd < 0) script.must('close', i).must('openat', here, '/dev/null', readWrite, 0)
   })
