@@ -4,7 +4,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
-import { connectionOptions, isHopByHop } from '../http/headers.ts'
+import { connectionOptions, headerOf, isHopByHop } from '../http/headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import type { FnRoute, Routes } from '../store/state/state.ts'
@@ -107,14 +107,6 @@ function passedHeaders(from: readonly string[]): HeaderPairs {
     to.push([name, from[i + 1] ?? ''])
   }
   return to
-}
-
-function headerOf(headers: readonly string[], lowerName: string): string | undefined {
-  for (let i = 0; i < headers.length; i += 2) {
-    const name = headers[i] ?? ''
-    if (name.length === lowerName.length && name.toLowerCase() === lowerName) return headers[i + 1]
-  }
-  return undefined
 }
 
 const callRoute: CallRoute<FnRoute, InvokeParts> = { plan, answer }

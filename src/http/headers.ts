@@ -24,3 +24,11 @@ export function connectionOptions(value: string | null | undefined): readonly st
   if (value === null || value === undefined || value === '') return []
   return value.split(',').map(part => part.trim().toLowerCase())
 }
+
+/** The value of a header, '' when there is none. */
+export function headerOf(headers: readonly string[], lowerName: string): string {
+  for (let i = 0; i < headers.length; i += 2) {
+    if (headers[i]?.toLowerCase() === lowerName) return headers[i + 1] ?? ''
+  }
+  return ''
+}

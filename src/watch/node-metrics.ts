@@ -1,6 +1,7 @@
 /** Gauges and counters of the node's parts, read from their owners at scrape time. */
+
 import { registerBundles, registerPeers, registerRaft } from './raft-metrics.ts'
-import type { Sample, SeriesRegistry } from './series.ts'
+import { type Row, registerRows, type Sample, type SeriesRegistry } from './series.ts'
 import type {
   BalancerStats,
   FnInstances,
@@ -13,9 +14,6 @@ import type {
   ScaleStats,
   SyslogStats,
 } from './sources.ts'
-
-type Kind = 'counter' | 'gauge'
-type Row<T> = readonly [name: string, type: Kind, help: string, read: (from: T) => number]
 
 const poolRows: readonly Row<PoolStats>[] = [
   ['fn_util_mem_used', 'gauge', 'Bytes reserved by instances', pool => pool.memoryUsedBytes],
@@ -127,12 +125,6 @@ export function registerNodeMetrics(registry: SeriesRegistry, sources: MetricSou
       help: 'Free space where the data directory lies',
       samples: () => [{ value: dataFreeBytes() }],
     })
-  }
-}
-
-function registerRows<T>(registry: SeriesRegistry, rows: readonly Row<T>[], source: () => T): void {
-  for (const [name, type, help, read] of rows) {
-    registry.add({ name, type, help, samples: () => [{ value: read(source()) }] })
   }
 }
 

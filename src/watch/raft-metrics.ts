@@ -1,10 +1,8 @@
 /** Metrics of the Raft group and its traffic, named after etcd's. */
-import type { RaftRecorder } from './raft-recorder.ts'
-import type { Sample, SeriesRegistry } from './series.ts'
-import type { BundleStats, RaftPeerStats, RaftStats } from './sources.ts'
 
-type Kind = 'counter' | 'gauge'
-type Row<T> = readonly [name: string, type: Kind, help: string, read: (from: T) => number]
+import type { RaftRecorder } from './raft-recorder.ts'
+import { type Row, registerRows, type Sample, type SeriesRegistry } from './series.ts'
+import type { BundleStats, RaftPeerStats, RaftStats } from './sources.ts'
 
 const statRows: readonly Row<RaftStats>[] = [
   ['fnd_raft_term', 'gauge', 'Current term', raft => raft.term],
@@ -127,7 +125,7 @@ export function registerPeers(
   })
   const rows: readonly (readonly [
     string,
-    Kind,
+    'counter' | 'gauge',
     string,
     (peer: RaftPeerStats) => number | undefined,
   ])[] = [
@@ -165,12 +163,6 @@ export function registerBundles(registry: SeriesRegistry, source: () => BundleSt
 }
 
 const noLabels = {}
-
-function registerRows<T>(registry: SeriesRegistry, rows: readonly Row<T>[], source: () => T): void {
-  for (const [name, type, help, read] of rows) {
-    registry.add({ name, type, help, samples: () => [{ value: read(source()) }] })
-  }
-}
 
 function registerSnapshots(registry: SeriesRegistry, recorder: RaftRecorder): void {
   registry.add({

@@ -115,3 +115,21 @@ export class Buckets {
 function boundText(bound: number): string {
   return String(Number(bound.toPrecision(12)))
 }
+
+/** A series with one sample and no labels. */
+export type Row<T> = readonly [
+  name: string,
+  type: 'counter' | 'gauge',
+  help: string,
+  read: (from: T) => number,
+]
+
+export function registerRows<T>(
+  registry: SeriesRegistry,
+  rows: readonly Row<T>[],
+  source: () => T,
+): void {
+  for (const [name, type, help, read] of rows) {
+    registry.add({ name, type, help, samples: () => [{ value: read(source()) }] })
+  }
+}

@@ -34,13 +34,10 @@ export type EngineState =
 
 export interface EngineFacts {
   readonly version: string
-  readonly apiVersion: string
-  readonly cgroupVersion: 1 | 2
   /** Rootless, or with `userns-remap`: uids of containers are not those of the host. */
   readonly areUidsMapped: boolean
   readonly hasSelinux: boolean
   readonly isPodman: boolean
-  readonly storageDriver: string
 }
 
 export interface EngineOptions {
@@ -308,12 +305,9 @@ async function factsOf(docker: Docker): Promise<EngineFacts> {
   const components: readonly { readonly Name?: string }[] = version.Components ?? []
   return {
     version: version.Version,
-    apiVersion: version.ApiVersion,
-    cgroupVersion: String(info.CgroupVersion ?? '1') === '2' ? 2 : 1,
     areUidsMapped: security.some(option => /rootless|name=userns/.test(option)),
     hasSelinux: security.includes('name=selinux'),
     isPodman: components.some(({ Name = '' }) => /podman/i.test(Name)),
-    storageDriver: info.Driver ?? '',
   }
 }
 

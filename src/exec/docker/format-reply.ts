@@ -1,19 +1,11 @@
 /** What a function of an older format answered, as a reply of the http-stream contract. */
-import { isHopByHop } from '../../http/headers.ts'
+import { headerOf, isHopByHop } from '../../http/headers.ts'
 import type { FormatCall } from './format-call.ts'
 
 export interface FnAnswer {
   readonly status: number
   /** Name and value alternate; values are bytes as latin1 characters. */
   readonly headers: readonly string[]
-}
-
-/** The value of a header, '' when there is none. */
-export function headerOf(headers: readonly string[], lowerName: string): string {
-  for (let i = 0; i < headers.length; i += 2) {
-    if (headers[i]?.toLowerCase() === lowerName) return headers[i + 1] ?? ''
-  }
-  return ''
 }
 
 /**

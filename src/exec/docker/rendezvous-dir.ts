@@ -41,8 +41,6 @@ export interface RendezvousDirs {
   make(name: string, writer: Writer): RendezvousDir
   /** Removes all of them; their containers should be gone. Never rejects. */
   removeAll(): Promise<void>
-  /** Whether a function cannot fill the disk there. */
-  readonly areSmall: boolean
 }
 
 export interface RendezvousDir {
@@ -76,7 +74,6 @@ export async function openRendezvousDirs(options: RendezvousOptions): Promise<Re
     removals.add(removal)
   }
   return {
-    areSmall,
     make: (name, writer) => {
       const path = join(base, name)
       mkdirSync(path, { mode: 0o700 })

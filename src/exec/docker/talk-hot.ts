@@ -5,6 +5,7 @@
 
 import { FndError } from '../../errors.ts'
 import type { ExchangeLimits } from '../../http/exchange.ts'
+import { headerOf } from '../../http/headers.ts'
 import { chunkFrom } from '../../http/wire.ts'
 import type { FnSpec } from '../driver.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'
@@ -17,7 +18,7 @@ import {
   ObjectScanner,
   requestText,
 } from './format-json.ts'
-import { headerOf, replyHeaders } from './format-reply.ts'
+import { replyHeaders } from './format-reply.ts'
 import { invalidAnswer } from './refusal.ts'
 import type { ServedCall } from './served-call.ts'
 import { sniffedType } from './sniff.ts'

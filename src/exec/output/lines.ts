@@ -15,7 +15,7 @@ const none = new Uint8Array(0)
 const pendingBytesMin = 256
 
 /** Bytes 0x80 to 0xBF never begin a character. */
-function isInsideCharacter(byte: number | undefined): boolean {
+export function isInsideCharacter(byte: number | undefined): boolean {
   return byte !== undefined && (byte & 0xc0) === 0x80
 }
 

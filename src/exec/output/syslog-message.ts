@@ -6,7 +6,9 @@
  * Facility user, as Fn has it; severity informational for stdout and error for stderr, as Docker
  * has it. The text is handed on byte for byte: RFC 5424 allows any octets where no BOM precedes.
  */
+
 import type { Stream } from './call-log.ts'
+import { isInsideCharacter } from './lines.ts'
 
 /** The fields that all messages of an instance share. */
 export interface SyslogSource {
@@ -126,10 +128,6 @@ function pieces(bytes: Uint8Array, bytesMax: number): Uint8Array[] {
   }
   found.push(bytes.subarray(start))
   return found
-}
-
-function isInsideCharacter(byte: number | undefined): boolean {
-  return byte !== undefined && (byte & 0xc0) === 0x80
 }
 
 /** PRINTUSASCII without spaces (§6): other characters become `_`; nothing becomes the NILVALUE. */

@@ -37,8 +37,6 @@ export interface FnStats {
   /** Calls on all instances. */
   readonly running: number
   readonly isRetired: boolean
-  /** Why the last start failed, until one succeeds. */
-  readonly failing: ErrorCode | undefined
 }
 
 /** What one more call would find. */
@@ -391,7 +389,6 @@ export class Fleet<C extends object> {
       doomed,
       running,
       isRetired: this.isRetired,
-      failing: this.failure?.code,
     }
   }
 

@@ -31,7 +31,6 @@ export type Effect<C> =
       readonly call: C
       readonly code: ErrorCode
       readonly detail?: string
-      readonly retryAfterS?: number
     }
 
 /** Instances whose CPU time is read with one look, or a few more. */

@@ -24,7 +24,6 @@ export interface Described {
   readonly index: number
   readonly term: number
   readonly confState: ConfState
-  readonly schemaVersion: number
   /** Version of the newest commands that may have been applied to it. */
   readonly clusterVersion: number
   readonly stateHash: string
@@ -61,7 +60,6 @@ export function describeSnapshot(path: string): Described {
       index: Number(row.applied_index),
       term: Number(row.applied_term),
       confState: decodeConfState(String(row.conf_state)),
-      schemaVersion: found,
       clusterVersion,
       stateHash: Buffer.from(row.state_hash as Uint8Array).toString('hex'),
     }
