@@ -75,6 +75,10 @@ export class Runner {
     return this.#pool.loadOf(key, this.#now())
   }
 
+  get memoryMbFree(): number {
+    return this.#pool.memoryMbFree
+  }
+
   get limits(): PoolLimits {
     return this.#options.pool
   }

@@ -10,7 +10,7 @@ import { routeId } from '../store/state/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { parseCall, ReplyReader, stampOf } from './call-wire.ts'
 import type { HandOffParts } from './hand-off.ts'
-import { isQuick } from './load.ts'
+import { isQuick, lacksRoom } from './load.ts'
 import type { Decision, Explanation, Loads, Placeable } from './loads.ts'
 import { PlacedCall, type Placer, type Sent } from './placed-call.ts'
 import { PlacementStats } from './placement-stats.ts'
@@ -21,6 +21,7 @@ export interface Here {
   call(route: FnRoute, asker: CallAsker): void
   loadOf(route: FnRoute): FnLoad | undefined
   withdraw(call: ActiveCall): boolean
+  memoryMbFree(): number
   /** Memory and concurrency of one instance. */
   sizeOf(route: FnRoute): { readonly memoryMb: number; readonly concurrency: number }
 }
@@ -139,6 +140,9 @@ export class Balancer implements Placer {
       return request.fail(new FndError('version-unknown'), false)
     }
     if (this.isDraining) return request.fail(new FndError('shutting-down'), false)
+    if (head.hasOtherRoom && this.#lacksRoom(route)) {
+      return request.fail(new FndError('call-moved'), false)
+    }
     this.stats.served += 1
     this.#serving += 1
     request.ended = () => {
@@ -211,6 +215,11 @@ export class Balancer implements Placer {
     call.recall(better)
   }
 
+  #lacksRoom(route: FnRoute): boolean {
+    const { here } = this.#parts
+    return lacksRoom(here.loadOf(route), this.#sizeOf(route).memoryMb, here.memoryMbFree())
+  }
+
   #sizeOf(route: FnRoute): Placeable {
     let size = this.#sizes.get(route)
     if (size === undefined) {
@@ -234,7 +243,10 @@ export class Balancer implements Placer {
   decide(call: PlacedCall): Decision | undefined {
     const { route, tried } = call
     const fn = this.#sizeOf(route)
-    const decision = this.#parts.loads.place(fn, this.#ask(route, tried))
+    const { loads } = this.#parts
+    const ask = this.#ask(route, tried)
+    const decision = loads.place(fn, ask)
+    call.hasOtherRoom = decision !== undefined && loads.hasOtherRoom(fn, decision, ask)
     if (decision?.prewarm !== undefined) void this.#prewarm(decision.prewarm, fn.id)
     return decision ?? this.#alone(tried) ?? this.#lastResort(fn, call)
   }
@@ -266,7 +278,9 @@ export class Balancer implements Placer {
   }
 
   runHere(call: PlacedCall): void {
-    this.#parts.here.call(call.route, call)
+    const isDeclined = call.hasOtherRoom && this.#lacksRoom(call.route)
+    if (isDeclined) call.failed(call, new FndError('call-moved'))
+    else this.#parts.here.call(call.route, call)
   }
 
   send(call: PlacedCall, to: number): Sent | undefined {

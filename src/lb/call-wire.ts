@@ -7,6 +7,8 @@ export interface CallHead {
   readonly fnId: string
   /** The sender's version of the function: see `stampOf`. */
   readonly stamp: number
+  /** Refuse the call rather than evict an instance for it. */
+  readonly hasOtherRoom: boolean
   /** Declared length of a streamed body. */
   readonly length: number | undefined
   /** Header lines for the function, which say also who calls. */
@@ -21,8 +23,9 @@ export function stampOf({ app, fn }: FnRoute): number {
   return app.updatedMs + fn.updatedMs
 }
 
-export function callText({ callId, fnId, stamp, length, headers }: CallHead): string {
-  return `${callId}\n${fnId}\n${stamp}\n${length ?? ''}\n${headers}`
+export function callText(head: CallHead): string {
+  const { hasOtherRoom, callId, fnId, stamp, length, headers } = head
+  return `${hasOtherRoom ? 1 : 0}${callId}\n${fnId}\n${stamp}\n${length ?? ''}\n${headers}`
 }
 
 /** Undefined if malformed. */
@@ -31,12 +34,13 @@ export function parseCall(text: string): CallHead | undefined {
   const second = text.indexOf('\n', first + 1)
   const third = text.indexOf('\n', second + 1)
   const fourth = text.indexOf('\n', third + 1)
-  if (first < 1 || fourth === -1) return undefined
+  if (first < 2 || fourth === -1) return undefined
   const stamp = Number(text.slice(second + 1, third))
   const length = third + 1 === fourth ? undefined : Number(text.slice(third + 1, fourth))
   if (!(stamp >= 0) || (length !== undefined && !(length >= 0))) return undefined
   return {
-    callId: text.slice(0, first),
+    hasOtherRoom: text[0] === '1',
+    callId: text.slice(1, first),
     fnId: text.slice(first + 1, second),
     stamp,
     length,

@@ -68,3 +68,8 @@ function hasCounts(value: unknown, names: readonly string[]): boolean {
 function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null
 }
+
+/** Whether a function's first instance on a node would not fit without an eviction. */
+export function lacksRoom(load: FnLoad | undefined, memoryMb: number, freeMb: number): boolean {
+  return memoryMb > freeMb && (load === undefined || isNothing(load))
+}

@@ -170,6 +170,18 @@ export class Loads {
     return decisionOf(better(places, where, ask.random, hasMoved))
   }
 
+  /**
+   * Whether the chosen node should refuse rather than evict, because another one has reported free
+   * memory. Starts within the interval of reports are known only where they happen.
+   */
+  hasOtherRoom(fn: Placeable, { to, why }: Decision, ask: Ask): boolean {
+    if (why === 'warm' || why === 'warm-here') return false
+    return this.#look(fn, ask).some(({ node, out, busy }) => {
+      const freeMb = this.#nodes.get(node)?.load?.memoryMbFree ?? 0
+      return node !== to && out === undefined && busy < crowdedShare && freeMb >= fn.memoryMb
+    })
+  }
+
   explain(fn: Placeable, ask: Ask): Explanation {
     const places = this.#look(fn, ask)
     return {

@@ -86,6 +86,10 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   isWaiting = false
   isWatched = false
   hasMoved = false
+  /** See `Loads.hasOtherRoom`. */
+  hasOtherRoom = false
+  /** A node that is not overloaded refused it in this round, and may be asked again. */
+  #wasDeclined = false
   #rounds = 0
   #hasLeft = false
   #hasBegunHere = false
@@ -163,7 +167,9 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   #again(last: FndError): void {
     this.#rounds += 1
     const isLate = this.#rounds > roundsMax || this.isOverdue
-    if (last.code === 'busy' || last.code === 'node-too-small' || isLate) return this.#fail(last)
+    const isFull = last.code === 'busy' || last.code === 'node-too-small'
+    if (isLate || (isFull && !this.#wasDeclined)) return this.#fail(last)
+    this.#wasDeclined = false
     this.at = 0
     setTimeout(() => {
       this.tried.length = 0
@@ -176,6 +182,7 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   recall(to?: Decision): void {
     this.#next = to
     this.hasMoved = true
+    this.hasOtherRoom = false
     this.isWaiting = false
     if (this.#local === undefined) this.#sent?.recall()
     else if (!this.#placer.withdraw(this.#local)) this.#next = undefined
@@ -210,14 +217,15 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   #refused(error: FndError): void {
     const { at } = this
     if (this.#hasLeft || !elsewhere.has(error.code)) return this.#fail(error)
-    if (this.isOverdue)
-      return this.#fail(error.code === 'call-moved' ? new FndError('busy') : error)
+    const refusal = error.code === 'call-moved' ? new FndError('busy') : error
+    if (this.isOverdue) return this.#fail(refusal)
     // A call that was recalled to move does not count as refused.
     if (this.#next === undefined) {
       this.#placer.refused(this, at, refusals[error.code] ?? 'busy')
       this.tried.push(at)
+      this.#wasDeclined ||= error.code === 'call-moved'
     }
-    this.place(error)
+    this.place(refusal)
   }
 
   // Callbacks of this node's runner.
@@ -251,8 +259,9 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   // Callbacks of the connection to another node.
 
   get requestHead(): string {
-    const { callId, route, length, headers } = this
-    return callText({ callId, fnId: routeId(route), stamp: stampOf(route), length, headers })
+    const { callId, route, length, headers, hasOtherRoom } = this
+    const fnId = routeId(route)
+    return callText({ callId, fnId, stamp: stampOf(route), hasOtherRoom, length, headers })
   }
 
   get requestBody(): Uint8Array | Pieces | null {

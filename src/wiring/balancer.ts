@@ -209,6 +209,7 @@ export function hereOf({ invocations, runner }: BalancerNodeParts): Here {
     call: (route, asker) => invocations.call(route, asker),
     loadOf: route => invocations.loadOf(route),
     withdraw: call => runner.withdraw(call),
+    memoryMbFree: () => runner.memoryMbFree,
     sizeOf: route => invocations.sizeOf(route),
   }
 }

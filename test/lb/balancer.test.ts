@@ -35,6 +35,16 @@ test('whatever node it comes to, a call runs where the function is warm', async 
   expect(cluster.nodes.every(({ driver }) => driver.starts > 0)).toBe(true)
 })
 
+test('functions with one home that begin at once each get a node with memory', async () => {
+  await using cluster = await TestCluster.start(3, { handler: where, memoryMbMax: 200 })
+  const { balancing, routes } = cluster.node(1)
+  for (let at = 0; at < 30; at += 1) cluster.define(`f${at}`)
+  const homeOf = (id: string) => balancing.balancer.explain(routes.get(id) as FnRoute).decision?.to
+  const ids = [...routes.keys()].filter(id => homeOf(id) === 1)
+  const answers = await Promise.all(cluster.nodes.map((node, at) => node.call(ids[at] ?? '')))
+  expect(answers.map(({ text }) => text).sort()).toEqual(['1', '2', '3'])
+})
+
 test('a call that goes to another node keeps its id, its headers and its body', async () => {
   const handler: Handler = async (request, node) =>
     Response.json({

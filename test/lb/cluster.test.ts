@@ -72,8 +72,8 @@ function steady(cluster: Cluster, fn: SimFn, perS: number, untilMs: number): voi
 }
 
 describe('functions with one home, while other nodes have memory,', () => {
-  function begun(apartMs: number): Cluster {
-    const cluster = new Cluster({ nodes: 3, memoryMb: 1000 })
+  function begun(apartMs: number, nodes: number): Cluster {
+    const cluster = new Cluster({ nodes, memoryMb: 1000 })
     const homeOf = (id: string) => cluster.nodes[0]?.place(callOf({ ...js, id }))
     const ids = Array.from({ length: 100 }, (_, index) => `fn-${index}`)
     const three = ids.filter(id => homeOf(id) === homeOf('fn-0')).slice(0, 3)
@@ -81,27 +81,26 @@ describe('functions with one home, while other nodes have memory,', () => {
       const fn = { ...js, id, memoryMb: 600 }
       cluster.agenda.add(1 + at * apartMs, () => {
         cluster.arrive(fn, 20, Math.floor(chance() * 3))
-        steady(cluster, fn, 5, 60_000)
+        steady(cluster, fn, 5, 10_000)
       })
     }
     return cluster
   }
 
-  test('push nobody out', () => {
+  test.each([0, 5, 30, 60])('push nobody out when they begin %d ms apart', apartMs => {
     for (let run = 0; run < 100; run++) {
-      const cluster = begun(110)
-      cluster.agenda.run(61_000)
-      expect([cluster.starts, cluster.evicted, cluster.failed]).toEqual([3, 0, 0])
+      // With room to spare: between two reports one function may start on two nodes.
+      const cluster = begun(apartMs, 5)
+      cluster.agenda.run(11_000)
+      expect([cluster.evicted, cluster.failed]).toEqual([0, 0])
     }
   })
 
-  test('part for good if they all began between two reports of load', () => {
+  test('start once each when a report lies between their beginnings', () => {
     for (let run = 0; run < 100; run++) {
-      const cluster = begun(0)
-      cluster.agenda.run(5000)
-      const { starts, evicted, failed } = cluster
-      cluster.agenda.run(61_000)
-      expect([cluster.starts, cluster.evicted, cluster.failed]).toEqual([starts, evicted, failed])
+      const cluster = begun(110, 3)
+      cluster.agenda.run(11_000)
+      expect([cluster.starts, cluster.evicted, cluster.failed]).toEqual([3, 0, 0])
     }
   })
 })

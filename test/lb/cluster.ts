@@ -9,6 +9,7 @@ import {
   Pool,
   sweepMs,
 } from '../../src/exec/pool/pool.ts'
+import { lacksRoom } from '../../src/lb/load.ts'
 import { LoadReporter } from '../../src/lb/load-reporter.ts'
 import { Loads, type Placeable } from '../../src/lb/loads.ts'
 import { Agenda } from './agenda.ts'
@@ -30,6 +31,7 @@ export interface Call {
   tried: number[]
   at: number
   hasMoved?: boolean
+  hasOtherRoom?: boolean
 }
 
 /** Which node gets a call that came to `from`; undefined: nobody may be asked. */
@@ -191,7 +193,9 @@ export class SimNode {
   }
 
   place(call: Call): number | undefined {
-    const decision = this.loads.place(call.fn, this.#ask(call))
+    const ask = this.#ask(call)
+    const decision = this.loads.place(call.fn, ask)
+    call.hasOtherRoom = decision !== undefined && this.loads.hasOtherRoom(call.fn, decision, ask)
     const cold = this.#cluster.nodes[decision?.prewarm ?? -1]
     if (cold !== undefined) this.#cluster.agenda.after(wayMs, () => cold.#prewarm(call.fn))
     return decision?.to
@@ -219,7 +223,9 @@ export class SimNode {
   take(call: Call): void {
     const { fn } = call
     this.#define(fn)
-    const placement = this.pool.acquire(fn.id, call, this.#nowMs)
+    const load = this.pool.loadOf(fn.id, this.#nowMs)
+    const isDeclined = call.hasOtherRoom && lacksRoom(load, fn.memoryMb, this.pool.memoryMbFree)
+    const placement = isDeclined ? 'busy' : this.pool.acquire(fn.id, call, this.#nowMs)
     if (typeof placement === 'number') this.#begin(call, placement)
     else if (placement === 'waiting') this.#cluster.nodes[call.from]?.waiting.add(call)
     else this.#cluster.leave(call, this, true)
@@ -308,6 +314,7 @@ export class SimNode {
       this.#cluster.moved += 1
       call.at = better.to
       call.hasMoved = true
+      call.hasOtherRoom = false
       if (to !== this) this.loads.sent(better.to, call.fn.id)
       this.#cluster.agenda.after(wayMs, () => to?.take(call))
     }

@@ -325,6 +325,10 @@ export class Pool<C extends object> {
     instance?.fleet.recall(instance, nowMs)
   }
 
+  get memoryMbFree(): number {
+    return this.#inventory.freeMb
+  }
+
   get hasEffects(): boolean {
     return this.#inventory.effects.length > 0
   }
