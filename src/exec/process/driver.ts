@@ -176,6 +176,7 @@ export class ProcessDriver implements Driver {
         id: instanceId,
         pid: cell.child.pid,
         ...reached,
+        tickets: cell.tickets,
         exited: cell.gone,
         stop: graceMs => cell.stop(graceMs),
         memoryBytes: () => toldBy(cell, () => cell.memoryBytes()),
@@ -260,6 +261,7 @@ export class ProcessDriver implements Driver {
       cwd: dir,
       manifest: bundle.manifest,
       version: this.#options.version,
+      hasTickets: cell.tickets !== undefined,
     }
     void cell.tell(`${JSON.stringify(job)}\n`)
     return cell

@@ -8,6 +8,7 @@ import type { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, existsSync, linkSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { dirname, join } from 'node:path'
+import { admits, admitsNode, recalled } from './admission.ts'
 import { peerOf, withTypedUrl } from './caller.ts'
 
 const socketName = 'http.sock'
@@ -101,19 +102,10 @@ export class Listening {
       if (given.unix !== undefined || port === 0) return serve(given as never)
       const unix = this.#place(port)
       const { port: _, hostname = 'localhost', tls: __, ...options } = given
-      const routes = Object.entries((options.routes as Options | undefined) ?? {})
-      const server = serve({
-        ...options,
-        ...(routes.length === 0
-          ? {}
-          : {
-              routes: Object.fromEntries(routes.map(([path, one]) => [path, this.#wrapped(one)])),
-            }),
-        ...(options.fetch === undefined ? {} : { fetch: this.#wrapped(options.fetch) }),
-        idleTimeout: 0,
-        unix,
-      } as never) as unknown as Options
+      const server = serve({ ...this.#withWrapped(options), idleTimeout: 0, unix } as never)
+      const reload = server.reload.bind(server)
       Object.defineProperties(server, {
+        reload: { value: (next: Options) => reload(this.#withWrapped(next) as never) },
         requestIP: { value: requestIP },
         port: { value: port },
         hostname: { value: hostname },
@@ -168,9 +160,13 @@ export class Listening {
     server.emit = (event: string, ...args: unknown[]) => {
       if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
       const [request, response] = args as [
-        { headers: Record<string, string>; socket: object },
+        { headers: Record<string, string>; rawHeaders: string[]; socket: { destroy(): void } },
         { once(event: string, then: () => void): void },
       ]
+      if (!admitsNode(request)) {
+        request.socket.destroy()
+        return true
+      }
       const callId = request.headers['fn-call-id'] ?? ''
       const value = peerOf(request.headers['x-forwarded-for'])
       Object.defineProperty(request.socket, 'remoteAddress', { value, configurable: true })
@@ -194,19 +190,27 @@ export class Listening {
     return path
   }
 
+  #withWrapped(options: Options): Options {
+    return {
+      ...options,
+      fetch: this.#wrapped(options.fetch),
+      routes: this.#wrapped(options.routes),
+    }
+  }
+
+  /** Wraps a handler, or each one in a table of paths or methods. */
   #wrapped(route: unknown): unknown {
     if (typeof route === 'function') {
       const { calls } = this.#options
-      return (request: Request, server: unknown) =>
-        calls.run(
-          request.headers.get('fn-call-id') ?? '',
-          route as never,
-          withTypedUrl(request),
-          server,
-        )
+      const run = (request: Request, server: unknown) => route.call(server, request, server)
+      return (request: Request, server: unknown) => {
+        if (!admits(request.headers)) return recalled()
+        const callId = request.headers.get('fn-call-id') ?? ''
+        return calls.run(callId, run, withTypedUrl(request), server)
+      }
     }
-    const isMethods = typeof route === 'object' && route !== null
-    if (!isMethods || Object.getPrototypeOf(route) !== Object.prototype) return route
+    if (typeof route !== 'object' || route === null) return route
+    if (![Object.prototype, null].includes(Object.getPrototypeOf(route))) return route
     return Object.fromEntries(
       Object.entries(route).map(([name, one]) => [name, this.#wrapped(one)]),
     )

@@ -10,6 +10,7 @@ import { chmodSync, closeSync, openSync, readSync, renameSync, symlinkSync } fro
 import { createRequire } from 'node:module'
 import { basename, dirname, join } from 'node:path'
 import type { Manifest } from '../../store/manifest.ts'
+import { admits, announceChecks, openTickets, recalled } from './admission.ts'
 import { answerError } from './answer.ts'
 import { isWorker } from './app.ts'
 import { installDeno } from './deno.ts'
@@ -27,6 +28,8 @@ export interface WorkerJob {
   readonly cwd: string
   readonly manifest: Omit<Manifest, 'version'>
   readonly version: string
+  /** Whether the memory of `Tickets` was inherited. */
+  readonly hasTickets?: boolean
 }
 
 const calls = new AsyncLocalStorage<string>()
@@ -48,6 +51,7 @@ function failure(error: unknown): Response {
 
 function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
   const { headers } = request
+  if (!admits(headers)) return recalled()
   const callId = headers.get('fn-call-id') ?? ''
   const isHandshake = request.method === 'GET' && headers.has('upgrade')
   if (!isPlain) {
@@ -142,6 +146,7 @@ async function main(): Promise<void> {
   output.install()
   const job = readJob()
   if (job === undefined) process.exit(0)
+  if (job.hasTickets === true) openTickets()
   closeSync(0)
   // The lowest free descriptor, 0, becomes /dev/null.
   openSync('/dev/null', 'r')
@@ -179,6 +184,7 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
     const dir = dirname(listener)
     const name = socketNames[form.kind]
     if (name !== ownSocketName) renameSync(join(dir, ownSocketName), join(dir, name))
+    announceChecks()
     symlinkSync(name, join(dir, basename(listener)))
     return
   }
@@ -189,6 +195,7 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
     await Promise.race([listening.begun, idle(), Bun.sleep(waitMs)])
     if (!listening.hasBegun) await listening.serve(form)
   } else await untilListening(listening, cwd, manifest)
+  announceChecks()
   listening.show()
 }
 

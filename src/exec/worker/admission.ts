@@ -1,0 +1,38 @@
+/** Keeps calls that fnd has recalled from running, and hides tickets from the function. */
+import { closeSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import { Tickets, ticketHeader, ticketsFd } from '../tickets.ts'
+
+let tickets: Tickets | undefined
+
+export function openTickets(): void {
+  tickets = new Tickets(ticketsFd)
+  closeSync(ticketsFd)
+}
+
+/** Tells fnd that the server which is about to be shown checks every call. */
+export function announceChecks(): void {
+  if (tickets !== undefined) tickets.isChecked = true
+}
+
+export function admits(headers: Headers): boolean {
+  const ticket = headers.get(ticketHeader)
+  if (!ticket) return true
+  headers.delete(ticketHeader)
+  return tickets?.take(Number(ticket)) ?? true
+}
+
+export function admitsNode(request: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): boolean {
+  const { headers, rawHeaders } = request
+  const ticket = headers[ticketHeader]
+  if (!ticket) return true
+  delete headers[ticketHeader]
+  // The code may pass these on to another of its servers. `node:http` relies on their number.
+  rawHeaders[rawHeaders.indexOf(ticketHeader) + 1] = ''
+  return tickets?.take(Number(ticket)) ?? true
+}
+
+/** The answer to a recalled call. Nobody reads it: fnd has closed the connection. */
+export function recalled(): Response {
+  return new Response(null, { status: 503 })
+}
