@@ -70,6 +70,8 @@ interface CallKeeper {
   release(call: ActiveCall, end: CallEnd): void
 }
 
+const ticketPrefix = `${ticketHeader}: `
+
 const endOfFault = {
   refused: 'closed-before-head',
   'bad-reply': 'garbage',
@@ -120,7 +122,7 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
     const isRepeatable = isUpgrade || asker.body === null || asker.body instanceof Uint8Array
     this.#ticket = isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
-    const start = this.#ticket === 0 ? own : `${own}${ticketHeader}: ${this.#ticket}\r\n`
+    const start = this.#ticket === 0 ? own : `${own}${ticketPrefix}${this.#ticket}\r\n`
     if (!isUpgrade) return client.exchange(start + headers, asker, this)
     if (client.takesWebSockets !== true) {
       return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)

@@ -25,11 +25,11 @@ export class Tickets {
 
   /** Whether every call passes the worker's check. Without that, none may be recalled. */
   get isChecked(): boolean {
-    return Atomics.load(this.#words, slots) === 1
+    return this.#words[slots] === 1
   }
 
   set isChecked(isChecked: boolean) {
-    Atomics.store(this.#words, slots, Number(isChecked))
+    this.#words[slots] = Number(isChecked)
   }
 
   /** A new ticket, or 0 when there is none and the call cannot be recalled. */
@@ -37,11 +37,21 @@ export class Tickets {
     if (!this.isChecked) return 0
     const ticket = (this.#last % ticketMax) + 1
     this.#last = ticket
-    return Atomics.compareExchange(this.#words, ticket % slots, 0, ticket) === 0 ? ticket : 0
+    if (this.#words[slotOf(ticket)] !== 0) return 0
+    // Only fnd fills slots, and sending the call orders this write before the worker's read.
+    this.#words[slotOf(ticket)] = ticket
+    return ticket
   }
 
   /** True at most once for each issued ticket, across both processes. */
   take(ticket: number): boolean {
-    return ticket > 0 && Atomics.compareExchange(this.#words, ticket % slots, ticket, 0) === ticket
+    const slot = slotOf(ticket)
+    if (ticket === 0 || this.#words[slot] !== ticket) return false
+    return Atomics.compareExchange(this.#words, slot, ticket, 0) === ticket
   }
+}
+
+/** Successive tickets lie in different cache lines, so that the two processes do not contend. */
+function slotOf(ticket: number): number {
+  return ((ticket % slots) * 16) % slots
 }
