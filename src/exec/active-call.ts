@@ -5,7 +5,7 @@ import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handsha
 import { type CallEnd, CallLife, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
-import { ticketHeader } from './tickets.ts'
+import { ticketLine } from './tickets.ts'
 
 /**
  * A request to a function, with callbacks for its outcome, which comes once; a streamed body may
@@ -70,8 +70,6 @@ interface CallKeeper {
   release(call: ActiveCall, end: CallEnd): void
 }
 
-const ticketPrefix = `${ticketHeader}: `
-
 const endOfFault = {
   refused: 'closed-before-head',
   'bad-reply': 'garbage',
@@ -122,7 +120,7 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
     const isRepeatable = isUpgrade || asker.body === null || asker.body instanceof Uint8Array
     this.#ticket = isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
-    const start = this.#ticket === 0 ? own : `${own}${ticketPrefix}${this.#ticket}\r\n`
+    const start = this.#ticket === 0 ? own : own + ticketLine(this.#ticket)
     if (!isUpgrade) return client.exchange(start + headers, asker, this)
     if (client.takesWebSockets !== true) {
       return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)

@@ -55,3 +55,16 @@ export class Tickets {
 function slotOf(ticket: number): number {
   return ((ticket % slots) * 16) % slots
 }
+
+let lineStart = { hundreds: -1, text: '' }
+const lineEnds: string[] = []
+
+/** Made of kept parts: formatting a new number took a fiftieth of a hot call. */
+export function ticketLine(ticket: number): string {
+  const rest = ticket % 100
+  const hundreds = (ticket - rest) / 100
+  if (lineStart.hundreds !== hundreds)
+    lineStart = { hundreds, text: `${ticketHeader}: ${hundreds}` }
+  lineEnds[rest] ??= `${rest}\r\n`.padStart(4, '0')
+  return lineStart.text + lineEnds[rest]
+}

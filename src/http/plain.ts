@@ -24,15 +24,45 @@ interface PlainRequest {
   readonly isHead: boolean
 }
 
+/** How the call of a trigger begins: fnd's own lines, the method and the URL. */
+const triggerStart = new RegExp(
+  '^POST /call HTTP/1.1\r\nhost: localhost\r\n' +
+    '(fn-call-id:.*\r\nfn-deadline:.*\r\n(?:fnd-ticket:.*\r\n)?)' +
+    'fn-intent: httprequest\r\nfn-http-method: (.*)\r\nfn-http-request-url: (.*)\r\n',
+)
+
+/** A busy client repeats the lines behind those, so the last ones are not read again. */
+let last = readLines('')
+
 /** `head` is what `Client.exchange` takes. */
 export function plainRequest(head: string): PlainRequest {
-  let method = 'POST'
-  let url = ''
+  const start = triggerStart.exec(head)
+  const from = start === null ? head.indexOf('\n') + 1 : start[0].length
+  if (head.length - from !== last.text.length || !head.endsWith(last.text)) {
+    last = readLines(head.slice(from))
+  }
+  const { method = start?.[2] ?? 'POST', url = start?.[3] ?? '', host, address } = last
+  let { lines } = last
+  const { target, prefix } = belowAddress(url, address)
+  if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
+  // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
+  if (url !== '' && !isPlainUrlOf(url, host)) {
+    lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
+  }
+  return {
+    head: `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${start?.[1] ?? ''}${lines}`,
+    isHead: method === 'HEAD',
+  }
+}
+
+function readLines(head: string) {
+  let method: string | undefined
+  let url: string | undefined
   let host = 'localhost'
   let lines = ''
   let address: string | undefined
   // By positions: splitting the head into lines and values took a twentieth of a hot call.
-  for (let at = head.indexOf('\n') + 1, next = 0; at < head.length; at = next) {
+  for (let at = 0, next = 0; at < head.length; at = next) {
     next = head.indexOf('\n', at) + 1 || head.length
     if (head.startsWith(callerPrefix, at)) {
       const name = at + callerPrefix.length
@@ -46,16 +76,7 @@ export function plainRequest(head: string): PlainRequest {
       lines += head.slice(at, next)
     }
   }
-  const { target, prefix } = belowAddress(url, address)
-  if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
-  // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
-  if (url !== '' && !isPlainUrlOf(url, host)) {
-    lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
-  }
-  return {
-    head: `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}`,
-    isHead: method === 'HEAD',
-  }
+  return { text: head, method, url, host, lines, address }
 }
 
 function isPlainUrlOf(url: string, host: string): boolean {

@@ -32,6 +32,8 @@ const copiedBytesMax = 4096
  * runtime add an object for the memory of the whole.
  */
 export function piece(bytes: Buffer, from: number, to: number): Uint8Array {
-  const isShort = to - from <= copiedBytesMax
-  return isShort ? Uint8Array.prototype.slice.call(bytes, from, to) : bytes.subarray(from, to)
+  if (to - from > copiedBytesMax) return bytes.subarray(from, to)
+  const copy = new Uint8Array(to - from)
+  bytes.copy(copy, 0, from, to)
+  return copy
 }

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { closeSync, ftruncateSync } from 'node:fs'
 import { makeSharedMemory } from '../../src/exec/process/libc.ts'
-import { Tickets, ticketsBytes } from '../../src/exec/tickets.ts'
+import { Tickets, ticketLine, ticketsBytes } from '../../src/exec/tickets.ts'
 
 let fd: number
 let server: Tickets
@@ -29,4 +29,8 @@ test('each ticket is taken once, also when there are more calls than slots', () 
 
 test('the size of the memory cannot be changed', () => {
   for (const bytes of [0, 2 * ticketsBytes]) expect(() => ftruncateSync(fd, bytes)).toThrow('EPERM')
+})
+
+test.each([1, 99, 100, 105, 7, 2 ** 31 - 1])('the header line of ticket %d reads as it', ticket => {
+  expect(Number(/^fnd-ticket: (\d+)\r\n$/.exec(ticketLine(ticket))?.[1])).toBe(ticket)
 })
