@@ -54,7 +54,6 @@ test('a priority that an operator gave stays', () => {
 })
 
 // Only root may take a higher priority.
-// Needs root to raise a priority.
 test.if(process.getuid?.() === 0)('a higher priority is not inherited', async () => {
   using slices = new Slices()
   const before = getPriority(self)
