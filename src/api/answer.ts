@@ -3,17 +3,13 @@
 import { FndError } from '../errors.ts'
 import type { AnsweredCall, CallAsker } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
-import { connectionOptions, hopByHopNames } from '../http/headers.ts'
-import {
-  asReceived,
-  type HeaderReader,
-  type HttpRequest,
-  holdConnection,
-} from '../http/server/request.ts'
+import { asReceived, type HttpRequest, holdConnection } from '../http/server/request.ts'
 import { type AnyResponse, toWebResponse } from '../http/server/response.ts'
+import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
 import { callHeaders, type HeaderPairs, uncalledHeaders } from './answer-headers.ts'
 import { tooLarge } from './body.ts'
-import { type Callers, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
+import type { Callers } from './forwarded.ts'
+import { type IncomingHead, invokeLines } from './incoming-head.ts'
 
 /** The part of `exec` that the invoke routes see. */
 export interface Invoker<Route> {
@@ -88,112 +84,6 @@ function bounded(body: ReadableStream<Uint8Array>, bytesMax: number): IncomingBo
   return { body: counted, length: undefined, isTooLarge: () => bytes > bytesMax }
 }
 
-/** A request's headers: the values that fnd acts on, and the lines for the function. */
-export interface IncomingHead {
-  /** Lines for the function, each ended by `\r\n`. */
-  readonly lines: string
-  /** Declared length of the body, or undefined. */
-  readonly length: number | undefined
-  readonly isChunked: boolean
-  /** `Fn-Invoke-Type: detached` was asked for. */
-  readonly isDetached: boolean
-  /** `Fnd-Explain` asks where the call ran, and why. */
-  readonly isExplained: boolean
-  /** The forwarding headers, if any; they are not in `lines`. */
-  readonly forwarded: ForwardedHeaders | undefined
-}
-
-type Special =
-  | 'forwarded'
-  | 'type'
-  | 'te'
-  | 'length'
-  | 'coding'
-  | 'connection'
-  | 'kind'
-  | 'hop'
-  | 'own'
-  | 'explain'
-
-/**
- * Headers that are not simply passed on: those of the connection, those that frame the message,
- * and those that fnd sets itself.
- */
-const special: ReadonlyMap<string, Special> = new Map([
-  ...hopByHopNames.map(name => [name, 'hop'] as const),
-  ...forwardedNames.map(name => [name, 'forwarded'] as const),
-  ['connection', 'connection'],
-  ['te', 'te'],
-  ['fn-invoke-type', 'kind'],
-  ['content-type', 'type'],
-  ['content-length', 'length'],
-  ['transfer-encoding', 'coding'],
-  ['host', 'own'],
-  ['expect', 'own'],
-  ['fn-call-id', 'own'],
-  ['fn-deadline', 'own'],
-  ['fnd-ticket', 'own'],
-  ['fnd-explain', 'explain'],
-])
-
-/**
- * Reads all headers in one pass. `prefix` is put before each name but Content-Type's; with it even
- * those that fnd sets itself pass, because they cannot be mistaken for its own.
- */
-export function incomingHead(headers: HeaderReader, prefix: '' | 'fn-http-h-'): IncomingHead {
-  return readHead(headers, prefix, [])
-}
-
-function readHead(
-  headers: HeaderReader,
-  prefix: '' | 'fn-http-h-',
-  dropped: readonly string[],
-): IncomingHead {
-  let lines = ''
-  let length: number | undefined
-  let isChunked = false
-  let isDetached = false
-  let isExplained = false
-  let forwarded: ForwardedHeaders | undefined
-  let named: readonly string[] = dropped
-  headers.forEach((value, name) => {
-    if (dropped.includes(name)) return
-    const kind = special.get(name)
-    switch (kind) {
-      case 'length':
-        length = Number(value)
-        break
-      case 'coding':
-        isChunked = true
-        return
-      case 'connection':
-        named = connectionOptions(value)
-        return
-      case 'kind':
-        isDetached = value.toLowerCase() === 'detached'
-        break
-      case 'te':
-        if (value !== 'trailers') return
-        break
-      case 'forwarded':
-        forwarded = { ...forwarded, [name]: value }
-        return
-      case 'hop':
-        return
-      case 'explain':
-        isExplained = value !== '0'
-        return
-    }
-    if (kind === 'type') lines += `content-type: ${value}\r\n`
-    else if (prefix !== '') lines += `${prefix}${name}: ${value}\r\n`
-    else if (kind !== 'own' && kind !== 'length') lines += `${name}: ${value}\r\n`
-  })
-  // Rarely does Connection name headers that the request has; then they are left out.
-  const isNaming = named.some(name => name !== 'keep-alive' && name !== 'close')
-  if (isNaming && dropped.length === 0) return readHead(headers, prefix, named)
-  return { lines, length, isChunked, isDetached, isExplained, forwarded }
-}
-
 /** The failure of a call, as an HTTP answer in Fn's form. */
 export function failure(error: FndError, headers: HeaderPairs = []): Response {
   // Fn answers nobody when the caller is gone; 499 is nginx's word for it in logs.
@@ -207,9 +97,14 @@ export function failure(error: FndError, headers: HeaderPairs = []): Response {
 /** A request that may become a call: where it goes, and what the function is to know of it. */
 export interface CallPlan<Route> {
   readonly route: Route
-  /** Header lines for the function that come before the caller's own. */
-  readonly prelude: string
   readonly head: IncomingHead
+  /** Undefined for a call by id. */
+  readonly trigger: TriggerRequest | undefined
+}
+
+/** The header lines of the call in Fn's contract. */
+export function linesOf({ head, trigger }: CallPlan<unknown>): string {
+  return trigger === undefined ? invokeLines(head) : contractLines(trigger)
 }
 
 export interface CallRouteParts<Route> {
@@ -264,7 +159,7 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
   readonly #counter: RouteCounter
   readonly caller: HttpRequest
   readonly #startedMs = performance.now()
-  headers = ''
+  #plan: CallPlan<Route> | undefined
   #incoming: IncomingBody = noBody
   #isExplained = false
 
@@ -281,6 +176,14 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
     this.#parts = parts
     this.#counter = counter
     this.caller = asReceived(request)
+  }
+
+  get headers(): string {
+    return this.#plan === undefined ? '' : linesOf(this.#plan)
+  }
+
+  get trigger(): TriggerRequest | undefined {
+    return this.#plan?.trigger
   }
 
   get body(): IncomingBody['body'] {
@@ -320,9 +223,10 @@ class Answering<Route, Parts extends CallRouteParts<Route>> implements CallAsker
     }
   }
 
-  #send({ route, prelude, head }: CallPlan<Route>, incoming: IncomingBody): void {
+  #send(plan: CallPlan<Route>, incoming: IncomingBody): void {
+    const { route, head } = plan
     this.#incoming = incoming
-    this.headers = prelude + head.lines
+    this.#plan = plan
     if (head.isExplained) this.#isExplained = this.#parts.explain?.isAllowed(this.caller) ?? false
     holdConnection(this.caller)
     this.#parts.invoker.call(route, this)

@@ -128,13 +128,3 @@ export function bareAddress(text: string): string {
   const match = /^\[([^\]]+)\](?::\d+)?$|^(\d+\.\d+\.\d+\.\d+):\d+$/.exec(address)
   return (match?.[1] ?? match?.[2] ?? address).replace(/^::ffff:(?=\d+\.)/i, '')
 }
-
-/** Header lines for a function, each name with `prefix` before it. */
-export function forwardedLines(headers: ForwardedHeaders, prefix: string): string {
-  let lines = ''
-  for (const name of forwardedNames) {
-    const value = headers[name]
-    if (value !== undefined) lines += `${prefix}${name}: ${value}\r\n`
-  }
-  return lines
-}

@@ -9,18 +9,11 @@ import type { HttpRequest } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import { asyncSetting } from '../queue/policy.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
-import {
-  answerCall,
-  answerRouted,
-  type CallPlan,
-  type CallRoute,
-  failure,
-  incomingHead,
-} from './answer.ts'
+import { answerCall, answerRouted, type CallPlan, type CallRoute, failure } from './answer.ts'
 import { responseFrom } from './answer-body.ts'
 import { AnswerHeaders, callHeaders, type HeaderPairs } from './answer-headers.ts'
 import { type Direct, pathStart } from './direct.ts'
-import { forwardedLines } from './forwarded.ts'
+import { IncomingHead } from './incoming-head.ts'
 import type { InvokeParts } from './invoke.ts'
 import { checkInvokeKey } from './invoke-key.ts'
 import { withoutVersion } from './version-address.ts'
@@ -56,7 +49,6 @@ export function gatewayApi(parts: InvokeParts) {
 }
 
 const prefix = '/t/'
-const headerPrefix = 'fn-http-h-'
 
 export function directGateway(parts: InvokeParts): Direct {
   const counter = parts.counterOf('any', '/t/:app/*source')
@@ -79,64 +71,49 @@ function plan(parts: InvokeParts, request: HttpRequest, appParam: string): CallP
   const name = decoded(appParam)
   const app = parts.routes.appByName(withoutVersion(name))
   if (app === undefined) throw new FndError('app-not-found')
-  const source = sourceOf(url)
+  const start = pathStart(url)
+  const appEnd = url.indexOf('/', start + prefix.length)
+  const query = url.indexOf('?', start)
+  const end = query === -1 ? url.length : query
+  const sourceStart = appEnd === -1 ? end : Math.min(appEnd, end)
+  const source = url.slice(sourceStart, end) || '/'
   const route = parts.routes.fnBySource(app, decoded(source))
-  if (route !== undefined) return planOf(parts, request, url, parts.versionAt(route, name))
-  const found = parts.routes.fnByPath(app, request.method, source)
+  const found =
+    route === undefined
+      ? parts.routes.fnByPath(app, request.method, source)
+      : { route, prefix: undefined, parameters: '' }
   if (found === undefined) throw new FndError('trigger-not-found')
-  const start = url.indexOf('/', url.indexOf('://') + 3)
-  const above = url.slice(start, url.indexOf('/', start + prefix.length))
-  return withAddress(planOf(parts, request, url, parts.versionAt(found.route, name)), found, above)
+  const version = parts.versionAt(found.route, name)
+  const chosen = version === found.route ? found : { ...found, route: version }
+  return planOf(parts, request, chosen, url.slice(start, sourceStart))
 }
 
+/** `above` is the part of the path before what the trigger's source was compared with. */
 export function planOf(
-  parts: InvokeParts,
+  { callers }: InvokeParts,
   request: HttpRequest,
-  url: string,
-  route: FnRoute,
-): CallPlan<FnRoute> {
-  checkInvokeKey(route, request.headers)
-  const given = incomingHead(request.headers, headerPrefix)
-  // A browser needs the function's own answer to its preflight.
-  const isAsync =
-    route.fn.annotations[asyncSetting] === 'true' &&
-    !(request.method === 'OPTIONS' && request.headers.has('access-control-request-method'))
-  const head = isAsync ? { ...given, isDetached: true } : given
-  const method = `fn-intent: httprequest\r\nfn-http-method: ${request.method}\r\n`
-  if (head.forwarded === undefined && parts.callers.isPlain) {
-    const from = `fn-http-h-x-forwarded-for: ${parts.callers.addressOf(request)}\r\n`
-    return { route, prelude: `${method}fn-http-request-url: ${url}\r\n${from}`, head }
-  }
-  const authority = url.indexOf('://') + 3
-  const path = url.indexOf('/', authority)
-  const named = url.slice(authority, path)
-  const { scheme, host, headers } = parts.callers.of(request, named, head.forwarded)
-  const typed = `fn-http-request-url: ${scheme}://${host}${url.slice(path)}\r\n`
-  return { route, prelude: method + typed + forwardedLines(headers, headerPrefix), head }
-}
-
-/**
- * Tells the function what of the path is its address, and the parameters. `above` is the part that
- * comes before what the pattern was compared with.
- */
-export function withAddress(
-  plan: CallPlan<FnRoute>,
-  { prefix, parameters }: FoundRoute,
+  found: FoundRoute,
   above: string,
 ): CallPlan<FnRoute> {
-  const address = prefix === undefined ? '' : `fnd-prefix: ${above}${prefix}\r\n`
-  const values = parameters === '' ? '' : `fnd-params: ${parameters}\r\n`
-  return { ...plan, prelude: plan.prelude + address + values }
-}
-
-/** The path behind `/t/<app>`, at least `/`. */
-function sourceOf(url: string): string {
-  const pathStart = url.indexOf('/', url.indexOf('://') + 3)
-  const sourceStart = url.indexOf('/', pathStart + 3)
-  let end = url.indexOf('?', pathStart)
-  if (end === -1) end = url.length
-  if (sourceStart === -1 || sourceStart >= end) return '/'
-  return url.slice(sourceStart, end)
+  const { route, parameters } = found
+  const { method, headers } = request
+  checkInvokeKey(route, headers)
+  const head = new IncomingHead(headers)
+  // A browser needs the function's own answer to its preflight.
+  head.isDetached ||=
+    route.fn.annotations[asyncSetting] === 'true' &&
+    !(method === 'OPTIONS' && headers.has('access-control-request-method'))
+  let { url } = request
+  if (head.forwarded === undefined && callers.isPlain) {
+    head.fields.push('x-forwarded-for', callers.addressOf(request))
+  } else {
+    const path = pathStart(url)
+    const caller = callers.of(request, url.slice(url.indexOf('://') + 3, path), head.forwarded)
+    head.forward(caller.headers)
+    url = `${caller.scheme}://${caller.host}${url.slice(path)}`
+  }
+  const prefix = found.prefix === undefined ? undefined : above + found.prefix
+  return { route, head, trigger: { method, url, prefix, parameters, fields: head.fields } }
 }
 
 /** Text that cannot be decoded stays as it is: it may still match a prefix. */

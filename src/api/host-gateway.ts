@@ -5,7 +5,7 @@ import type { HttpRequest } from '../http/server/request.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { answerCall, type CallPlan, type CallRoute } from './answer.ts'
 import type { Direct } from './direct.ts'
-import { answer, planOf, withAddress } from './gateway.ts'
+import { answer, planOf } from './gateway.ts'
 import type { InvokeParts } from './invoke.ts'
 import { pathOf } from './url.ts'
 
@@ -32,7 +32,7 @@ function plan(parts: InvokeParts, request: HttpRequest, name: string): CallPlan<
   const { url } = request
   const found = parts.routes.fnByHost(name, request.method, pathOf(url))
   if (found === undefined) throw new FndError('trigger-not-found')
-  return withAddress(planOf(parts, request, url, found.route), found, '')
+  return planOf(parts, request, found, '')
 }
 
 const callRoute: CallRoute<FnRoute, InvokeParts> = { plan, answer }

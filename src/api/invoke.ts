@@ -14,14 +14,12 @@ import {
   type CallPlan,
   type CallRoute,
   type CallRouteParts,
-  type IncomingHead,
-  incomingHead,
   type RouteCounter,
 } from './answer.ts'
 import { responseFrom } from './answer-body.ts'
 import { AnswerHeaders, type HeaderPairs } from './answer-headers.ts'
 import { type Direct, pathStart } from './direct.ts'
-import { forwardedLines } from './forwarded.ts'
+import { IncomingHead } from './incoming-head.ts'
 import { checkInvokeKey } from './invoke-key.ts'
 import { type VersionAt, withoutVersion } from './version-address.ts'
 
@@ -55,7 +53,7 @@ export function directInvoke(parts: InvokeParts): Direct {
   return request => {
     const { url } = request
     const at = pathStart(url)
-    if (!url.startsWith(prefix, at) || request.method !== 'POST') return undefined
+    if (request.method !== 'POST' || !url.startsWith(prefix, at)) return undefined
     // With a query, an escape or a further slash it is no function's id.
     const fnId = url.slice(at + prefix.length)
     if (parts.routes.fnById(fnId) === undefined) return undefined
@@ -68,19 +66,12 @@ function plan(parts: InvokeParts, request: HttpRequest, fnId: string): CallPlan<
   if (current === undefined) throw new FndError('fn-not-found')
   const route = parts.versionAt(current, fnId)
   checkInvokeKey(route, request.headers)
-  const head = incomingHead(request.headers, '')
-  return { route, prelude: callerLines(parts, request, head), head }
-}
-
-/** Forwarding headers, only behind a proxy. */
-function callerLines(
-  parts: InvokeParts,
-  request: HttpRequest,
-  { forwarded }: IncomingHead,
-): string {
-  if (forwarded === undefined) return ''
-  const host = request.headers.get('host') ?? ''
-  return forwardedLines(parts.callers.of(request, host, forwarded).headers, '')
+  const head = new IncomingHead(request.headers)
+  if (head.forwarded !== undefined) {
+    const host = request.headers.get('host') ?? ''
+    head.forward(parts.callers.of(request, host, head.forwarded).headers)
+  }
+  return { route, head, trigger: undefined }
 }
 
 function answer(call: AnsweredCall, reply: Reply, method: string): AnyResponse {

@@ -1,6 +1,7 @@
 import type { FndError } from '../errors.ts'
 import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/exchange.ts'
 import type { ExchangeFault } from '../http/exchange-error.ts'
+import type { TriggerRequest } from '../http/trigger-request.ts'
 import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import { type CallEnd, CallLife, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
@@ -18,6 +19,8 @@ export interface CallAsker {
   readonly timeoutMs?: number | undefined
   /** Header lines for the function, each ended by `\r\n`, without framing and hop-by-hop ones. */
   readonly headers: string
+  /** What `headers` says, where it is at hand: an app's call then needs no translation. */
+  readonly trigger?: TriggerRequest | undefined
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
   /** Declared length of a streamed body; undefined for chunked. */
   readonly length: number | undefined
@@ -112,15 +115,20 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     this.asker = asker
   }
 
-  /** Sends the call. `own` is the request line and fnd's own header lines. */
+  /** Sends the call. `own` is fnd's own header lines. */
   send(client: Exchanger, own: string): Exchange {
     const { asker } = this
-    const { headers } = asker
+    const { trigger } = asker
     const isUpgrade = isHandshake(asker)
     // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
     const isRepeatable = isUpgrade || asker.body === null || asker.body instanceof Uint8Array
     this.#ticket = isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
-    const start = this.#ticket === 0 ? own : own + ticketLine(this.#ticket)
+    const lines = this.#ticket === 0 ? own : own + ticketLine(this.#ticket)
+    if (trigger !== undefined && client.exchangeTrigger !== undefined) {
+      return client.exchangeTrigger(lines, trigger, asker, this)
+    }
+    const start = `POST /call HTTP/1.1\r\nhost: localhost\r\n${lines}`
+    const { headers } = asker
     if (!isUpgrade) return client.exchange(start + headers, asker, this)
     if (client.takesWebSockets !== true) {
       return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)

@@ -220,10 +220,10 @@ export class Runner {
     call.deadlineMs = nowMs + timeoutMs
     this.#options.instances.begin(running.name, call.spec.fnId, call.id)
     this.#options.calls.placed(call)
-    const head =
-      `POST /call HTTP/1.1\r\nhost: localhost\r\nfn-call-id: ${call.id}\r\n` +
+    const own =
+      `fn-call-id: ${call.id}\r\n` +
       `fn-deadline: ${this.#deadlines.text(this.#options.clock.nowMs() + timeoutMs)}\r\n`
-    call.exchange = call.send(client, head)
+    call.exchange = call.send(client, own)
     if (call.isAbandoned) call.exchange.abort('aborted')
   }
 

@@ -59,10 +59,12 @@ export class Connection {
     this.#bodyBytes = 0
     this.#interimBytes = 0
     this.#status = 0
-    this.#isBodiless = request.isBodiless === true
-    const { body } = request
+    const { body, method } = request
+    this.#isBodiless = method === 'HEAD'
+    // Body parsers take a length of 0 for a body (RFC 9110 §8.6).
+    const hasNoContent = body === null && (method === 'GET' || method === 'HEAD')
     this.#frames = request.frames
-    if (this.#frames !== undefined) {
+    if (this.#frames !== undefined || hasNoContent) {
       this.#writeWhole(`${head}\r\n`, noBytes)
     } else if (body === null) {
       this.#writeWhole(`${head}content-length: 0\r\n\r\n`, noBytes)

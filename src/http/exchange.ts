@@ -1,5 +1,6 @@
 /** One request to a function and its reply, whatever carries them. */
 import type { ExchangeFault } from './exchange-error.ts'
+import type { TriggerRequest } from './trigger-request.ts'
 
 export interface Reply {
   readonly status: number
@@ -18,12 +19,12 @@ export interface ExchangeLimits {
 }
 
 export interface OutgoingBody {
-  /** A whole short body, a stream, or null for no body (sent as length 0). */
+  /** A whole short body, a stream, or null for no body. */
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
   /** The declared length of a streamed body; undefined for chunked. */
   readonly length?: number | undefined
-  /** The reply has no body, whatever its head says: the request was HEAD. */
-  readonly isBodiless?: boolean
+  /** Absent for the contract's POST. GET and HEAD are framed differently. */
+  readonly method?: string
   /** Makes it a WebSocket handshake: these follow a reply of 101, whose body is frames too. */
   readonly frames?: ReadableStream<Uint8Array> | undefined
 }
@@ -56,6 +57,13 @@ export interface Exchanger {
    * line and headers, each line ended by `\r\n`, without the framing of the body.
    */
   exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange
+  /** The same for a server that takes the caller's own request. `own` is fnd's header lines. */
+  exchangeTrigger?(
+    own: string,
+    trigger: TriggerRequest,
+    request: OutgoingBody,
+    sink: ExchangeSink,
+  ): Exchange
   /** Ends every exchange with the fault `closed`. No exchange may start afterwards. */
   close(): void
 }

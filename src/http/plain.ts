@@ -8,83 +8,37 @@ import { Client } from './client.ts'
 import type { Exchange, ExchangeSink, OutgoingBody, Reply } from './exchange.ts'
 import type { ExchangeFault } from './exchange-error.ts'
 import { hopByHopNames, isHopByHop } from './headers.ts'
-
-const callerPrefix = 'fn-http-h-'
+import { callerPrefix, parseContractLines, type TriggerRequest } from './trigger-request.ts'
 
 /** Headers of the caller that the connection to the function, or fnd itself, decides on. */
-const notPassedNames = [
+const notPassed: ReadonlySet<string | undefined> = new Set([
   ...hopByHopNames,
-  ...['content-length', 'content-type', 'expect', 'fn-call-id', 'fn-deadline'],
+  ...['content-length', 'expect', 'fn-call-id', 'fn-deadline'],
   ...['fnd-params', 'fnd-ticket', 'fnd-url', 'x-forwarded-prefix'],
-]
-const notPassed = new RegExp(`(?:${notPassedNames.join('|')}):`, 'y')
+])
 
-interface PlainRequest {
-  readonly head: string
-  readonly isHead: boolean
-}
-
-/** How the call of a trigger begins: fnd's own lines, the method and the URL. */
-const triggerStart = new RegExp(
-  '^POST /call HTTP/1.1\r\nhost: localhost\r\n' +
-    '(fn-call-id:.*\r\nfn-deadline:.*\r\n(?:fnd-ticket:.*\r\n)?)' +
-    'fn-intent: httprequest\r\nfn-http-method: (.*)\r\nfn-http-request-url: (.*)\r\n',
-)
-
-/** A busy client repeats the lines behind those, so the last ones are not read again. */
-let last = readLines('')
-
-/** `head` is what `Client.exchange` takes. */
-export function plainRequest(head: string): PlainRequest {
-  const start = triggerStart.exec(head)
-  const from = start === null ? head.indexOf('\n') + 1 : start[0].length
-  if (head.length - from !== last.text.length || !head.endsWith(last.text)) {
-    last = readLines(head.slice(from))
+/** The request line and headers as the server gets them. `own` is fnd's own lines. */
+export function plainHead(own: string, trigger: TriggerRequest): string {
+  const { method, url, parameters, fields } = trigger
+  let host = 'localhost'
+  let lines = own
+  for (let at = 0; at < fields.length; at += 2) {
+    const name = fields[at]
+    if (name === 'host') host = fields[at + 1] ?? ''
+    else if (!notPassed.has(name)) lines += `${name}: ${fields[at + 1]}\r\n`
   }
-  const { method = start?.[2] ?? 'POST', url = start?.[3] ?? '', host, address } = last
-  let { lines } = last
-  const { target, prefix } = belowAddress(url, address)
+  const { target, prefix } = belowAddress(url, trigger.prefix)
   if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
+  if (parameters !== '') lines += `fnd-params: ${parameters}\r\n`
   // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
   if (url !== '' && !isPlainUrlOf(url, host)) {
     lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
   }
-  return {
-    head: `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${start?.[1] ?? ''}${lines}`,
-    isHead: method === 'HEAD',
-  }
-}
-
-function readLines(head: string) {
-  let method: string | undefined
-  let url: string | undefined
-  let host = 'localhost'
-  let lines = ''
-  let address: string | undefined
-  // By positions: splitting the head into lines and values took a twentieth of a hot call.
-  for (let at = 0, next = 0; at < head.length; at = next) {
-    next = head.indexOf('\n', at) + 1 || head.length
-    if (head.startsWith(callerPrefix, at)) {
-      const name = at + callerPrefix.length
-      notPassed.lastIndex = name
-      if (head.startsWith('host:', name)) host = valueIn(head, name, next)
-      else if (!notPassed.test(head)) lines += head.slice(name, next)
-    } else if (head.startsWith('fn-http-method:', at)) method = valueIn(head, at, next)
-    else if (head.startsWith('fn-http-request-url:', at)) url = valueIn(head, at, next)
-    else if (head.startsWith('fnd-prefix:', at)) address = valueIn(head, at, next)
-    else if (!head.startsWith('host:', at) && !head.startsWith('fn-intent:', at)) {
-      lines += head.slice(at, next)
-    }
-  }
-  return { text: head, method, url, host, lines, address }
+  return `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}`
 }
 
 function isPlainUrlOf(url: string, host: string): boolean {
   return url.startsWith('http://') && url.startsWith(host, 7) && url[7 + host.length] === '/'
-}
-
-function valueIn(head: string, lineStart: number, lineEnd: number): string {
-  return head.slice(head.indexOf(':', lineStart) + 2, lineEnd - 2)
 }
 
 /** The answer of a server as the contract has it: always 200, and its own status as a header. */
@@ -115,10 +69,18 @@ export class PlainClient extends Client {
   readonly takesWebSockets = true
 
   override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
-    const plain = plainRequest(head)
-    const { body, length, frames } = request
-    const outgoing = { body, length, frames, isBodiless: plain.isHead }
-    return super.exchange(plain.head, outgoing, new PlainSink(sink))
+    const { own, trigger } = parseContractLines(head.slice(head.indexOf('\n') + 1))
+    return this.exchangeTrigger(own, trigger, request, sink)
+  }
+
+  exchangeTrigger(
+    own: string,
+    trigger: TriggerRequest,
+    { body, length, frames }: OutgoingBody,
+    sink: ExchangeSink,
+  ): Exchange {
+    const outgoing = { body, length, frames, method: trigger.method }
+    return super.exchange(plainHead(own, trigger), outgoing, new PlainSink(sink))
   }
 }
 

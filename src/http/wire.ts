@@ -34,10 +34,7 @@ export function isField(name: string, value: string): boolean {
   return tokenPattern.test(name) && valuePattern.test(value)
 }
 
-/**
- * Reads a head given as latin1 text without its final empty line. `isBodiless` is for replies whose
- * request or status forbids a body (HEAD).
- */
+/** Reads a head given as latin1 text without its final empty line. */
 export function parseHead(text: string): ReplyHead | HeadFault {
   let lineEnd = text.indexOf('\r\n')
   if (lineEnd === -1) lineEnd = text.length

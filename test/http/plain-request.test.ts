@@ -1,16 +1,35 @@
 import { expect, test } from 'bun:test'
-import { plainRequest } from '../../src/http/plain.ts'
+import { plainHead } from '../../src/http/plain.ts'
+import { contractLines, parseContractLines } from '../../src/http/trigger-request.ts'
 
-test('calls in a row keep their own id, method, URL and headers', () => {
-  for (const [at, user] of ['ada', 'ada', 'bob', 'ada'].entries()) {
-    const method = at % 2 === 0 ? 'GET' : 'PUT'
-    const own = `fn-call-id: ${at}\r\nfn-deadline: d\r\nfnd-ticket: ${at}\r\n`
-    const { head } = plainRequest(
-      `POST /call HTTP/1.1\r\nhost: localhost\r\n${own}fn-intent: httprequest\r\n` +
-        `fn-http-method: ${method}\r\nfn-http-request-url: http://h/t/a/${at}\r\n` +
-        `fnd-prefix: /t/a\r\nfn-http-h-host: h\r\nfn-http-h-cookie: ${user}\r\n`,
-    )
-    const rest = `cookie: ${user}\r\nx-forwarded-prefix: /t/a\r\n`
-    expect(head).toBe(`${method} /${at} HTTP/1.1\r\nhost: h\r\n${own}${rest}`)
-  }
+const own = 'fn-call-id: 1\r\nfn-deadline: d\r\n'
+const trigger = {
+  method: 'PUT',
+  url: 'http://h/t/a/7/x?q=1',
+  prefix: '/t/a/7',
+  parameters: 'id=7',
+  fields: ['host', 'h', 'content-type', 'text/csv', 'x-empty', '', 'x-time', '12: 30'],
+}
+
+test("an app gets the caller's request below its address", () => {
+  expect(plainHead(own, trigger)).toBe(
+    `PUT /x?q=1 HTTP/1.1\r\nhost: h\r\n${own}content-type: text/csv\r\nx-empty: \r\n` +
+      'x-time: 12: 30\r\nx-forwarded-prefix: /t/a/7\r\nfnd-params: id=7\r\n',
+  )
+})
+
+test('a caller cannot set the headers that fnd sets', () => {
+  const names = ['fn-call-id', 'fn-deadline', 'fnd-ticket', 'fnd-url', 'fnd-params']
+  const sent = [...names, 'x-forwarded-prefix', 'content-length'].flatMap(name => [name, '9'])
+  const fields = [...trigger.fields, ...sent]
+  expect(plainHead(own, { ...trigger, fields })).toBe(plainHead(own, trigger))
+})
+
+test.each([
+  trigger,
+  { ...trigger, prefix: '' },
+  { ...trigger, prefix: undefined, parameters: '', fields: [] },
+  { ...trigger, fields: ['fn-http-method', 'GET', 'fnd-prefix', '/', 'fn-http-h-a', 'b'] },
+])('a request is the same after a peer or the queue has carried it (%#)', sent => {
+  expect(parseContractLines(own + contractLines(sent))).toEqual({ own, trigger: sent })
 })

@@ -9,9 +9,10 @@ import { withoutQueueHeaders } from '../../queue/envelope.ts'
 import type { Accepted, Intake } from '../../queue/intake.ts'
 import type { Fn } from '../../store/state/objects.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import { type CallPlan, type IncomingHead, incomingBody, incomingHead } from '../answer.ts'
+import { type CallPlan, incomingBody, linesOf } from '../answer.ts'
 import { bodyChunks, readText } from '../body.ts'
 import type { Callers } from '../forwarded.ts'
+import { IncomingHead } from '../incoming-head.ts'
 import { baseOf } from '../url.ts'
 import { batchBytesMax, parseBatch } from './batch.ts'
 import { invalidField, type OptionName, optionHeaders, readOptions } from './options.ts'
@@ -41,10 +42,8 @@ export class Acceptor {
   }
 
   /** Rejects with `FndError`. */
-  async one(
-    request: HttpRequest,
-    { route, prelude, head }: CallPlan<FnRoute>,
-  ): Promise<RawResponse> {
+  async one(request: HttpRequest, plan: CallPlan<FnRoute>): Promise<RawResponse> {
+    const { route, head } = plan
     const { intake, contents, callbackHosts } = this.#parts
     if (request.headers.has('sec-websocket-key')) throw invalidField('Upgrade', 'cannot be queued')
     const source = {
@@ -58,7 +57,7 @@ export class Acceptor {
     const accepted = await intake.submit({
       fn: route.fn,
       routeId: route.id,
-      lines: prelude + withoutQueueHeaders(head.lines),
+      lines: withoutQueueHeaders(linesOf(plan)),
       body,
       options,
     })
@@ -71,7 +70,7 @@ export class Acceptor {
     const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
     const context = { fn, headers, callbackHosts, nowMs: Date.now() }
     const all = await intake.submitAll(parseBatch(text.replace(/^\ufeff/, ''), context))
-    const base = this.#baseOf(request, incomingHead(headers, ''))
+    const base = this.#baseOf(request, new IncomingHead(headers))
     const calls = all.map(({ id }) => ({ call_id: id, location: this.#locationOf(base, id) }))
     const { index, term, ackedBy } = (all[0] as Accepted).receipt
     const body = JSON.stringify({ calls, index, term, acked_by: ackedBy })
@@ -79,7 +78,7 @@ export class Acceptor {
   }
 
   answer(request: HttpRequest, accepted: Accepted): Response {
-    return toWebResponse(this.#accepted(request, accepted, incomingHead(request.headers, '')))
+    return toWebResponse(this.#accepted(request, accepted, new IncomingHead(request.headers)))
   }
 
   #accepted(request: HttpRequest, { id, receipt }: Accepted, head: IncomingHead): RawResponse {

@@ -6,7 +6,7 @@ import { payloadOf, withoutQueueHeaders } from '../../queue/envelope.ts'
 import type { Submission } from '../../queue/intake.ts'
 import { callsMax } from '../../store/queue/entry.ts'
 import type { Fn } from '../../store/state/objects.ts'
-import { incomingHead } from '../answer.ts'
+import { IncomingHead, invokeLines } from '../incoming-head.ts'
 import { invalidField, optionHeaders, readOptions } from './options.ts'
 
 /** A batch is one entry of the log. */
@@ -105,7 +105,7 @@ function linesFrom(given: unknown, type: string, field: string): string {
     if (Object.values(Object(given)).some(value => typeof value === 'object')) throw new TypeError()
     const headers = new Headers(given as Record<string, string>)
     if (!headers.has('content-type')) headers.set('content-type', type)
-    const lines = withoutQueueHeaders(incomingHead(headers, '').lines)
+    const lines = withoutQueueHeaders(invokeLines(new IncomingHead(headers)))
     if (lines.length <= headBytesMax && !/[^\t\r\n -~\x80-\xff]/.test(lines)) return lines
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause

@@ -13,7 +13,7 @@ import type { App } from '../../store/state/objects.ts'
 import { type Dialect, type RouteHeaders, routeSettings } from '../../store/state/settings.ts'
 import type { FnRoute, FoundRoute, Routes } from '../../store/state/state.ts'
 import { answerRouted, type CallPlan, type CallRoute } from '../answer.ts'
-import { answer, planOf, withAddress } from '../gateway.ts'
+import { answer, planOf } from '../gateway.ts'
 import type { InvokeParts } from '../invoke.ts'
 import { decodePath, pathOf } from '../url.ts'
 import type { CallHistory } from './call-history.ts'
@@ -66,10 +66,10 @@ class RouteCall implements CallRoute<FnRoute, InvokeParts> {
     if (found === undefined) {
       throw new FndError('route-not-found', { message: texts[this.#dialect].noRouteToCall })
     }
-    const plan = planOf(parts, request, url, found.route)
+    const plan = planOf(parts, request, withWildcard(found, path), `/r/${appName}`)
     this.#route = found.route
     this.#path = path
-    return withAddress(plan, withWildcard(found, path), `/r/${appName}`)
+    return plan
   }
 
   answer(call: AnsweredCall, reply: Reply, method: string): Response {
