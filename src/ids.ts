@@ -13,7 +13,7 @@ export class IdSource {
   readonly #machine: bigint
   #counter: number
   /** The parts that change rarely are kept as text, since there is an id for every call. */
-  #time = ''
+  #start = ''
   #timeMs = -1
   #middle = ''
   #middleHigh = -1
@@ -28,21 +28,24 @@ export class IdSource {
   next(): string {
     const nowMs = this.#clock.nowMs()
     this.#counter = (this.#counter + 1) >>> 0
-    if (nowMs !== this.#timeMs) {
-      this.#timeMs = nowMs
-      this.#time = timeText(nowMs)
-    }
-    // 26 characters hold 130 bits: ten for the time, ten for the machine and the counter's top two
-    // bits, six for the 30 bits of the counter that change from one id to the next.
-    const low = this.#counter
-    const high = low >>> 30
+    const last = this.#counter & 31
+    if (nowMs !== this.#timeMs || last === 0) this.#renewStart(nowMs)
+    return this.#start + alphabet.charAt(last)
+  }
+
+  /**
+   * 26 characters hold 130 bits: ten for the time, ten for the machine and the counter's top two
+   * bits, six for the rest of the counter. `#start` is all but the last.
+   */
+  #renewStart(nowMs: number): void {
+    const high = this.#counter >>> 30
     if (high !== this.#middleHigh) {
       this.#middleHigh = high
       this.#middle = middleText((this.#machine << 2n) | BigInt(high))
     }
-    const at = (shift: number) => alphabet.charCodeAt((low >>> shift) & 31)
-    const last = String.fromCharCode(at(25), at(20), at(15), at(10), at(5), at(0))
-    return this.#time + this.#middle + last
+    this.#timeMs = nowMs
+    // `join` gives a flat string; a sum would be walked again for each id.
+    this.#start = [timeText(nowMs), this.#middle, fiveText(this.#counter >>> 5)].join('')
   }
 }
 

@@ -23,20 +23,22 @@ export function uncalledHeaders(id: string): HeaderPairs {
 
 /** The header lines of all answers that pass the same headers of a function on. */
 export class AnswerHeaders {
-  readonly #lines: string = ''
+  readonly #lines: string
   /** The function's own `Server-Timing`, which follows fnd's. */
   readonly #timing: string = ''
   readonly #hasType: boolean = false
 
   /** Throws `FndError` for a field that HTTP cannot carry. */
   constructor(passed: HeaderPairs) {
+    const lines: string[] = []
     for (const [name, value] of passed) {
       if (!isField(name, value)) throw new FndError('function-response-invalid')
       const lower = name.toLowerCase()
       this.#hasType ||= lower === 'content-type'
       if (lower === 'server-timing') this.#timing += `, ${value}`
-      else this.#lines += `${name}: ${value}\r\n`
+      else lines.push(name, ': ', value, '\r\n')
     }
+    this.#lines = lines.join('')
   }
 
   of(call: AnsweredCall, { body }: Pick<Reply, 'body'>): string {
@@ -50,10 +52,12 @@ export class AnswerHeaders {
 
 function serverTiming(call: AnsweredCall): string {
   const phases = call.phases(call.answeredMs)
-  const queue = hundredths(phases.queueMs)
-  const start = hundredths(phases.startMs)
   const way = phases.wayMs === undefined ? '' : `, way;dur=${hundredths(phases.wayMs)}`
-  return `queue;dur=${queue}, start;dur=${start}, run;dur=${hundredths(phases.runMs)}${way}`
+  const isHot = phases.queueMs === 0 && phases.startMs === 0
+  const before = isHot
+    ? 'queue;dur=0, start;dur=0, run;dur='
+    : `queue;dur=${hundredths(phases.queueMs)}, start;dur=${hundredths(phases.startMs)}, run;dur=`
+  return before + hundredths(phases.runMs) + way
 }
 
 /** Texts of short durations: printing a fraction costs as much as parsing a header. */

@@ -8,6 +8,7 @@ import { isHopByHop } from '../http/headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import { asyncSetting } from '../queue/policy.ts'
+import { decoded } from '../store/state/patterns.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
 import { answerCall, answerRouted, type CallPlan, type CallRoute, failure } from './answer.ts'
 import { responseFrom } from './answer-body.ts'
@@ -114,16 +115,6 @@ export function planOf(
   }
   const prefix = found.prefix === undefined ? undefined : above + found.prefix
   return { route, head, trigger: { method, url, prefix, parameters, fields: head.fields } }
-}
-
-/** Text that cannot be decoded stays as it is: it may still match a prefix. */
-function decoded(text: string): string {
-  if (!text.includes('%')) return text
-  try {
-    return decodeURIComponent(text)
-  } catch {
-    return text
-  }
 }
 
 /** Headers that fnd sets on each answer; a second value would contradict the first. */

@@ -11,11 +11,9 @@ export interface OwnAddress {
  * the whole path is, and the app sees `/`.
  */
 export function belowAddress(url: string, prefix?: string): OwnAddress {
-  const start = url.indexOf('/', url.indexOf('://') + 3)
+  const start = url.indexOf('/', 'https://'.length)
   if (start < 0) return { target: '/', prefix: '' }
-  const query = url.indexOf('?', start)
-  const end = query < 0 ? url.length : query
-  const address = prefix ?? url.slice(start, end)
+  const address = prefix ?? url.slice(start).replace(/\?.*/, '')
   const below = url.slice(start + address.length)
   return { target: url[start + address.length] === '/' ? below : `/${below}`, prefix: address }
 }

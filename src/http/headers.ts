@@ -19,9 +19,13 @@ export function isHopByHop(lowerName: string): boolean {
   return hopByHop.has(lowerName)
 }
 
+const none: readonly string[] = []
+const keepAlive = ['keep-alive']
+
 /** The header names that a `Connection` header declares to be of one connection as well. */
 export function connectionOptions(value: string | null | undefined): readonly string[] {
-  if (value === null || value === undefined || value === '') return []
+  if (value === null || value === undefined || value === '') return none
+  if (value === 'keep-alive') return keepAlive
   return value.split(',').map(part => part.trim().toLowerCase())
 }
 

@@ -99,13 +99,15 @@ function isBlank(code: number): boolean {
 
 /** Position of the byte after `\r\n\r\n` at or after `from`, or -1. */
 export function headEnd(bytes: Uint8Array, from: number): number {
-  let at = from
-  for (;;) {
-    at = bytes.indexOf(13, at)
-    if (at === -1 || at + 3 >= bytes.length) return -1
-    if (bytes[at + 1] === 10 && bytes[at + 2] === 13 && bytes[at + 3] === 10) return at + 4
-    at += 1
+  for (let at = from + 3; at < bytes.length; ) {
+    const byte = bytes[at]
+    if (byte === 10 && bytes[at - 1] === 13 && bytes[at - 2] === 10 && bytes[at - 3] === 13) {
+      return at + 1
+    }
+    // Any other byte is in none of the next three places where the four could end.
+    at += byte === 10 || byte === 13 ? 1 : 4
   }
+  return -1
 }
 
 /** A piece of body as one chunk. */

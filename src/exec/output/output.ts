@@ -118,11 +118,9 @@ class InstanceOutput {
   end(callId: string): void {
     const at = this.running.indexOf(callId)
     if (at === -1) return
-    // Moving by hand: splice would allocate an array for each call.
-    for (let next = at + 1; next < this.running.length; next += 1) {
-      this.running[next - 1] = this.running[next] ?? ''
-    }
-    this.running.pop()
+    // `splice` allocates, and calls mostly end in the order in which they began.
+    if (at === 0) this.running.shift()
+    else this.running.splice(at, 1)
     this.#lately[this.#latelyNext] = callId
     this.#latelyNext = (this.#latelyNext + 1) % latelyMax
   }

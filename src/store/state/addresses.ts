@@ -1,13 +1,6 @@
 /** Which trigger answers at an address: by its exact source, by a pattern, or at a host's name. */
 import type { Trigger } from './objects.ts'
-import {
-  type Pattern,
-  PatternTree,
-  parametersOf,
-  patternOf,
-  segmentsOf,
-  wholePattern,
-} from './patterns.ts'
+import { type Pattern, PatternTree, parametersOf, patternOf, wholePattern } from './patterns.ts'
 import { triggerSettings } from './settings.ts'
 
 /** A trigger with what its annotations say, read once. */
@@ -113,14 +106,13 @@ function found(
   path: string,
 ): FoundTrigger | undefined {
   if (tree === undefined) return undefined
-  const segments = segmentsOf(path)
-  const entry = tree.match(segments, place => takes(place, method))
+  const entry = tree.match(path, place => takes(place, method))
   if (entry === undefined) return undefined
   const { pattern, value } = entry
   return {
     trigger: value.trigger,
     prefix: pattern.isPrefix ? firstSegments(path, pattern.segments.length) : undefined,
-    parameters: parametersOf(pattern, segments),
+    parameters: parametersOf(pattern, path),
   }
 }
 

@@ -50,19 +50,9 @@ function isParameter(segment: string): boolean {
   return segment.startsWith(':')
 }
 
-/** The parts of a path as it was sent, decoded, as many as any pattern can tell apart. */
-export function segmentsOf(path: string): readonly string[] {
-  const segments: string[] = []
-  // By positions: `split` and `map` cost each call half a microsecond.
-  for (let at = 1; at > 0 && segments.length <= segmentsMax; ) {
-    const end = path.indexOf('/', at)
-    segments.push(path.slice(at, end === -1 ? path.length : end))
-    at = end + 1
-  }
-  return path.includes('%') ? segments.map(decoded) : segments
-}
-
-function decoded(segment: string): string {
+/** Text that cannot be decoded stays as it is: it may still match a prefix. */
+export function decoded(segment: string): string {
+  if (!segment.includes('%')) return segment
   try {
     return decodeURIComponent(segment)
   } catch {
@@ -71,11 +61,12 @@ function decoded(segment: string): string {
 }
 
 /** The values of the parameters, `id=7&name=a%20b`. */
-export function parametersOf({ segments }: Pattern, path: readonly string[]): string {
+export function parametersOf({ segments }: Pattern, path: string): string {
   if (!segments.some(isParameter)) return ''
+  const values = path.slice(1).split('/', segments.length).map(decoded)
   return segments
     .flatMap((one, i) =>
-      isParameter(one) ? [`${one.slice(1)}=${encodeURIComponent(path[i] ?? '')}`] : [],
+      isParameter(one) ? [`${one.slice(1)}=${encodeURIComponent(values[i] ?? '')}`] : [],
     )
     .join('&')
 }
@@ -137,20 +128,9 @@ export class PatternTree<T extends { readonly id: string }> {
     }
   }
 
-  /** The most exact one that `takes` agrees to. `path` is what `segmentsOf` gives. */
-  match(path: readonly string[], takes: (value: T) => boolean): Entry<T> | undefined {
-    const search = (branch: Branch<T>, at: number): Entry<T> | undefined => {
-      const segment = path[at]
-      const found =
-        segment === undefined
-          ? branch.ends.find(entry => takes(entry.value))
-          : (down(branch.names.get(segment), at) ??
-            (segment === '' ? undefined : down(branch.parameter, at)))
-      return found ?? branch.stars.find(entry => takes(entry.value))
-    }
-    const down = (branch: Branch<T> | undefined, at: number) =>
-      branch === undefined ? undefined : search(branch, at + 1)
-    return search(this.#root, 0)
+  /** The most exact one that `takes` agrees to. `path` is as it was sent. */
+  match(path: string, takes: (value: T) => boolean): Entry<T> | undefined {
+    return search(this.#root, path, 1, takes)
   }
 
   /** Whatever answers at just the same paths. */
@@ -162,6 +142,29 @@ export class PatternTree<T extends { readonly id: string }> {
     const entries = pattern.isPrefix ? branch?.stars : branch?.ends
     return (entries ?? []).map(entry => entry.value)
   }
+}
+
+/** `at` is where the next segment begins, or 0 behind the last. */
+function search<T>(
+  branch: Branch<T>,
+  path: string,
+  at: number,
+  takes: (value: T) => boolean,
+): Entry<T> | undefined {
+  let found = at === 0 ? firstTaken(branch.ends, takes) : undefined
+  if (at > 0 && (branch.names.size > 0 || branch.parameter !== undefined)) {
+    const next = path.indexOf('/', at) + 1
+    const segment = path.slice(at, next === 0 ? path.length : next - 1)
+    const named = branch.names.get(decoded(segment))
+    found = named && search(named, path, next, takes)
+    if (segment !== '') found ??= branch.parameter && search(branch.parameter, path, next, takes)
+  }
+  return found ?? firstTaken(branch.stars, takes)
+}
+
+function firstTaken<T>(entries: readonly Entry<T>[], takes: (value: T) => boolean) {
+  for (const entry of entries) if (takes(entry.value)) return entry
+  return undefined
 }
 
 function nextOf<T>(branch: Branch<T>, segment: string): Branch<T> | undefined {

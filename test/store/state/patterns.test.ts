@@ -5,7 +5,6 @@ import {
   parametersOf,
   patternFault,
   patternOf,
-  segmentsOf,
   wholePattern,
 } from '../../../src/store/state/patterns.ts'
 import { seeded } from '../../seed.ts'
@@ -26,7 +25,7 @@ function treeOf(...sources: readonly string[]): PatternTree<Named> {
 const all = () => true
 
 function sourceFor(tree: PatternTree<Named>, path: string): string | undefined {
-  return tree.match(segmentsOf(path), all)?.value.source
+  return tree.match(path, all)?.value.source
 }
 
 test('the most exact pattern wins, whichever came first', () => {
@@ -51,7 +50,7 @@ test('the most exact pattern wins, whichever came first', () => {
 
 test('parameters are one part each, decoded to be compared and encoded to be told', () => {
   const pattern = wholePattern('/users/:id/:name')
-  const path = segmentsOf('/users/a%2Fb/%zz')
+  const path = '/users/a%2Fb/%zz'
   expect(treeOf('/users/:id/:name').match(path, all)?.pattern).toEqual(pattern)
   expect(parametersOf(pattern, path)).toBe('id=a%2Fb&name=%25zz')
 })
@@ -110,7 +109,7 @@ test('a tree finds what a search of all patterns finds, also after some went', (
           return !removed.includes(i)
         })
         for (const one of paths) {
-          expect(tree.match(segmentsOf(one), all)?.value.id).toBe(naiveMatch(left, one) as string)
+          expect(tree.match(one, all)?.value.id).toBe(naiveMatch(left, one) as string)
         }
         for (const { id, source: own } of left) tree.remove(wholePattern(own), id)
         expect(tree.isEmpty).toBe(true)
