@@ -57,6 +57,20 @@ test('an app answers at its address and everywhere below it', async () => {
   expect(await ask(`${url}s`)).toBe('404')
 }, 60_000)
 
+test('an app at the root of its app sees / there, with or without a slash', async () => {
+  await deployed('root.js', app, '--app', 'whole', '--path', '/*')
+  for (const end of ['', '/', '?a=b', '?next=/x']) {
+    expect(await ask(`${node.url}/t/whole${end}`)).toBe('/ /t/whole ')
+  }
+}, 60_000)
+
+test('a GET without a body has no Content-Length, and an empty POST has one', async () => {
+  const source = `require('node:http')
+    .createServer((req, res) => res.end(req.headers['content-length'] ?? 'none')).listen(3000)`
+  const url = await deployed('length.cjs', source)
+  expect([await ask(url), await ask(url, { method: 'POST' })]).toEqual(['none', '0'])
+}, 60_000)
+
 test('a server of its own sees the same', async () => {
   const source = `require('node:http').createServer((req, res) => {
     res.end(req.url + ' ' + req.headers['x-forwarded-prefix'] + ' ' + req.headers['fnd-params'])
