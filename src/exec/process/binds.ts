@@ -73,16 +73,27 @@ export function receiveWatch(ownFd: number): number | undefined {
 const answersMax = 16
 const askedOftenMs = 5
 const askedSeldomMs = 50
+const otherPortAfterMs = 30
 
 export class BindWatch {
-  /** On which the program listens, or is about to. */
-  readonly ports: number[] = []
+  /** The ports that were bound; first those that stand for `$PORT`. */
+  readonly #ports: number[] = []
+  readonly #wanted: number
+  #wantedCount = 0
+  #boundMs = 0
   readonly #fd: number
   #timer: ReturnType<typeof setInterval>
 
-  constructor(fd: number) {
+  constructor(fd: number, wanted: number) {
+    this.#wanted = wanted
     this.#fd = fd
     this.#timer = setInterval(() => this.#look(), askedOftenMs)
+  }
+
+  /** Where calls may go. A server for metrics often starts just before the one on `$PORT`. */
+  get ports(): readonly number[] {
+    if (performance.now() - this.#boundMs >= otherPortAfterMs) return this.#ports
+    return this.#ports.slice(0, this.#wantedCount)
   }
 
   /** The program is up; what it still binds can wait a little. */
@@ -125,8 +136,11 @@ export class BindWatch {
     if (fd < 0) return false
     try {
       const port = isStream(fd) ? bindAnywhere(fd, family) : undefined
-      if (port !== undefined) this.ports.push(port)
-      return port !== undefined
+      if (port === undefined) return false
+      const at = name.readUInt16BE(2) === this.#wanted ? this.#wantedCount++ : this.#ports.length
+      this.#ports.splice(at, 0, port)
+      this.#boundMs = performance.now()
+      return true
     } finally {
       closeSync(fd)
     }
@@ -175,6 +189,8 @@ function bindAnywhere(fd: number, family: number): number | undefined {
   const head = [10, 0, 0, 0, 0, 0, 0, 0]
   const mapped = [...head, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 127, 0, 0, 1, 0, 0, 0, 0]
   const address = Uint8Array.from(family === 2 ? v4 : mapped)
+  // IPV6_V6ONLY would refuse the mapped address.
+  if (family === 10) syscall('setsockopt', fd, 41, 26, new Int32Array(1), 4)
   if (syscall('bind', fd, address, address.length) < 0) return undefined
   const size = Int32Array.from([address.length])
   if (syscall('getsockname', fd, address, size) < 0) return undefined

@@ -162,7 +162,7 @@ export class Cell {
       })
       this.#initPid = initPid
       const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
-      if (watchFd !== undefined) this.#binds = new BindWatch(watchFd)
+      if (watchFd !== undefined) this.#binds = new BindWatch(watchFd, Number(spec.env.PORT))
       const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
       kept = [stdout.readFd, stderr.readFd, stdin.writeFd]
       return { child: new Child(pid, fds, reaper), stdinFd: stdin.writeFd }

@@ -29,6 +29,7 @@ import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
 import { openSandbox, plainSandbox } from './sandbox.ts'
 import { Spares } from './spare.ts'
 import { UidRange } from './uids.ts'
+import { rubySource, unbufferedEnv } from './unbuffered.ts'
 
 /** What the driver needs to know of a bundle. */
 export interface RunnableBundle {
@@ -94,10 +95,13 @@ export class ProcessDriver implements Driver {
     mkdirSync(runDir, { recursive: true, mode: 0o711 })
     const workerPath = join(runDir, 'worker.js')
     writeFileSync(workerPath, await workerSource())
+    const rubyPath = join(runDir, 'sync.rb')
+    writeFileSync(rubyPath, rubySource)
     const sandboxOptions = {
       mountPoint: join(runDir, 'root'),
       fndPath: process.execPath,
       workerPath,
+      rubyPath,
     }
     const { sandbox, refusal } =
       options.levelMax === 'process'
@@ -305,7 +309,7 @@ export class ProcessDriver implements Driver {
 
   async #startProgram(spec: FnSpec, bundle: RunnableBundle): Promise<Cell> {
     const name = this.#newName()
-    const { cgroups, limits } = this.#host
+    const { cgroups, limits, sandbox } = this.#host
     const creating = cgroups?.create(name, limits.pidsMax)
     this.#pending.add(creating)
     let cgroup: Cgroup | undefined
@@ -320,7 +324,7 @@ export class ProcessDriver implements Driver {
       name,
       path,
       argv: [path],
-      env: { ...programEnv, ...spec.env },
+      env: { ...programEnv, ...unbufferedEnv(sandbox.rubyPath), ...spec.env },
       cwd: fnDir,
       fnDir: bundle.dir,
       network: spec.network,
@@ -357,24 +361,13 @@ const workerEnv = {
   LANG: 'C.UTF-8',
 } as const
 
-/** The defaults for programs add a port, and unbuffered output for Python and Perl. */
-const programEnv = {
-  ...workerEnv,
-  PORT: '8080',
-  PYTHONUNBUFFERED: '1',
-  PERL5OPT: '-M5;$|=1',
-} as const
+const programEnv = { ...workerEnv, PORT: '8080' } as const
 
 /**
  * The defaults for modules add what production code expects, and what makes `process.execPath` a
  * JavaScript runtime for the processes that it starts.
  */
-const moduleEnv = {
-  ...workerEnv,
-  NODE_ENV: 'production',
-  PORT: '8080',
-  BUN_BE_BUN: '1',
-} as const
+const moduleEnv = { ...programEnv, NODE_ENV: 'production', BUN_BE_BUN: '1' } as const
 
 /** Under the data directory, unless its path is too long for a socket. */
 function socketsDirFor(runDir: string, name: string): string {

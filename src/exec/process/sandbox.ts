@@ -10,7 +10,15 @@
  * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` tries it for real.
  */
 
-import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+} from 'node:fs'
 import { dirname, join } from 'node:path'
 import { ticketsFd } from '../tickets.ts'
 import { addBindWatch } from './binds.ts'
@@ -71,6 +79,8 @@ const systemFiles = [
   '/etc/ld.so.conf.d',
   '/etc/services',
   '/etc/protocols',
+  '/etc/mime.types',
+  '/etc/fonts',
 ]
 const devices = ['null', 'zero', 'full', 'random', 'urandom']
 const deviceLinks = [
@@ -114,9 +124,10 @@ export interface ChildSpec {
 /** Starts children at one level of isolation. */
 export interface Sandbox {
   readonly level: 'namespaces' | 'process'
-  /** Where fnd's executable and the worker script are, as a child sees them. */
+  /** Where fnd's executable, the worker script and Ruby's preload are, as a child sees them. */
   readonly fndPath: string
   readonly workerPath: string
+  readonly rubyPath: string
   /** Returns when the child is past exec. Throws `SyscallError`. */
   spawn(child: ChildSpec): Spawned
   /** Makes a directory of the host the /fn of a child that is running without one. */
@@ -129,6 +140,7 @@ export interface SandboxOptions {
   readonly mountPoint: string
   readonly fndPath: string
   readonly workerPath: string
+  readonly rubyPath: string
 }
 
 /** The strongest level that this host grants, and why it is not a stronger one. */
@@ -152,10 +164,12 @@ class PlainSandbox implements Sandbox {
   readonly level = 'process'
   readonly fndPath: string
   readonly workerPath: string
+  readonly rubyPath: string
 
   constructor(options: SandboxOptions) {
     this.fndPath = options.fndPath
     this.workerPath = options.workerPath
+    this.rubyPath = options.rubyPath
   }
 
   spawn(child: ChildSpec): Spawned {
@@ -178,6 +192,7 @@ class NamespaceSandbox implements Sandbox {
   readonly level = 'namespaces'
   readonly fndPath = '/.fnd/fnd'
   readonly workerPath = '/.fnd/worker.js'
+  readonly rubyPath = '/.fnd/sync.rb'
   readonly #templateFd: number
 
   constructor(options: SandboxOptions) {
@@ -290,11 +305,16 @@ function openTemplate(options: SandboxOptions): number {
     script.must('mkdirat', here, join(root, dir), 0o755)
   }
   for (const dir of systemDirs) addSystemDir(script, root, dir)
-  for (const path of systemFiles.filter(existsSync)) {
+  for (const path of [...systemFiles, ...runtimeSettings()].filter(existsSync)) {
+    const names = path.split('/')
+    for (let end = 3; end < names.length; end++) {
+      script.maybe('mkdirat', here, join(root, ...names.slice(0, end)), 0o755)
+    }
     addBind(script, realpathSync(path), join(root, path))
   }
   addBind(script, options.fndPath, join(root, '.fnd/fnd'))
   addBind(script, options.workerPath, join(root, '.fnd/worker.js'))
+  addBind(script, options.rubyPath, join(root, '.fnd/sync.rb'))
   script.must('mount_setattr', here, root, recursively, noDevAttr, attrBytes)
   for (const name of devices) addBind(script, `/dev/${name}`, join(root, 'dev', name))
   for (const [target, name] of deviceLinks) {
@@ -315,6 +335,16 @@ function openTemplate(options: SandboxOptions): number {
     if (fd >= 0) closeSync(fd)
     throw cause
   }
+}
+
+/** Debian's Java and PHP do not work without these. PHP's server pools may hold secrets. */
+function runtimeSettings(): string[] {
+  const within = (dir: string) =>
+    (existsSync(dir) ? readdirSync(dir) : []).map(name => join(dir, name))
+  return [
+    ...within('/etc').filter(path => /^\/etc\/java-\d+-openjdk$/.test(path)),
+    ...within('/etc/php').flatMap(dir => [`${dir}/cli/conf.d`, `${dir}/mods-available`]),
+  ]
 }
 
 function addSystemDir(script: Script, root: string, dir: string): void {
