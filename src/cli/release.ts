@@ -76,7 +76,8 @@ export async function release(
   await upload(session, packed)
   const image = `bundle:${packed.id}`
   const isApp = options.check === true && (await tryStart(session.client, image, options))
-  return releaseCode(session.client, { image, digest: null, isApp }, options)
+  // Without `await`, a refusal would be unhandled while the file is removed.
+  return await releaseCode(session.client, { image, digest: null, isApp }, options)
 }
 
 /**
@@ -107,11 +108,19 @@ export function startFailure(subject: string, { message }: CliError): CliError {
   return new CliError(
     'failed',
     `${subject} does not start, and nothing was changed\n${told.trim()}`,
-    {
-      hint: 'settings that it needs are given with --config; --no-check deploys it all the same',
-    },
+    { hint: startHints.find(([cause]) => cause.test(message))?.[1] ?? startHint },
   )
 }
+
+const startHint =
+  'settings that it needs are given with --config; --no-check deploys it all the same'
+const startHints = [
+  [/read-only file system/i, 'deployed files are read-only: write below /tmp'],
+  [
+    /initialization timed out/,
+    'does it listen on $PORT or a fixed port? FND_HOT_START_TIMEOUT_MSECS gives it longer',
+  ],
+] as const
 
 /** Function, app and address in one change: all of it, or nothing. */
 export async function releaseCode(

@@ -6,7 +6,7 @@
 import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
-import { basename, dirname, join, relative, resolve, sep } from 'node:path'
+import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { CliError } from './failure.ts'
 import { filesIn, isPrivate } from './files.ts'
 import {
@@ -235,9 +235,12 @@ class Tracer implements Traced {
     if (/^https?:/.test(specifier)) return false
     const found = this.#resolve(specifier, from, isRequire)
     if (found === undefined) return false
+    // Bun has its own version of some packages, such as `node-fetch`, and gives only a name.
+    if (!isAbsolute(found)) return true
     this.resolved.set(`${from}\0${specifier}`, found)
     this.#noteLinks(specifier, from)
     this.#add(found, isNeeded)
+    if (found.endsWith('.html')) this.#addPage(found)
     // The worker serves an exported router with this adapter.
     if (specifier === '@trpc/server') {
       this.#import({ specifier: `${specifier}/adapters/fetch`, isRequire, isNeeded }, from, false)
@@ -246,6 +249,15 @@ class Tracer implements Traced {
       this.left.add(join(this.#project, '.env'))
     }
     return true
+  }
+
+  /** Bun bundles the scripts and styles of an imported page when it serves it. */
+  #addPage(page: string): void {
+    const links = /(?<=<(?:script|link|img)\b[^>]*\b(?:src|href)=["'])[^"']+/g
+    for (const name of readFileSync(page, 'utf8').match(links) ?? []) {
+      const path = join(dirname(page), name)
+      if (statOf(path)?.isFile()) this.#add(path, false)
+    }
   }
 
   #resolve(specifier: string, from: string, isRequire: boolean): string | undefined {
@@ -302,7 +314,7 @@ class Tracer implements Traced {
     this.#noteLinksOn(place)
     const mains = [false, true].map(isRequire => this.#resolve(name, from, isRequire))
     const found = mains.filter(path => path !== undefined)
-    for (const path of found) if (!isBuiltin(path)) this.#add(path, false)
+    for (const path of found) if (isAbsolute(path)) this.#add(path, false)
     // A package without a program of its own brings files: libraries, fonts, data.
     if (found.length === 0) this.#addWholePackage(realpathSync(place))
   }
