@@ -10,9 +10,10 @@ import { CliError } from './failure.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { launchOf, starterOf } from './launch.ts'
 import { requestUseOf } from './request-use.ts'
-import { checkExecutable } from './script.ts'
+import { checkExecutable, filesBeside } from './script.ts'
 import { startScriptOf } from './start-script.ts'
-import { type Traced, trace } from './trace.ts'
+import { manifestOf, type Traced, trace } from './trace.ts'
+import { wranglerOf } from './wrangler.ts'
 
 export interface BundleFile {
   /** Below the bundle's root, with `/`. */
@@ -71,6 +72,8 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
   const links = [...traced.links]
     .filter(([from, to]) => from !== to)
     .map(([from, to]) => ({ path: place(from), target: relative(dirname(from), to) }))
+  const worker = [wranglerOf(project)].find(one => one?.file === entry)
+  const env = { ...npmEnvOf(project, traced), ...script?.env, ...worker?.env }
   const manifest: Manifest = {
     version: 1,
     kind: 'module',
@@ -80,9 +83,9 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     ...(start === undefined ? {} : { start: { entry: place(start.file), args: start.args } }),
     ...(traced.tsconfig === undefined ? {} : { tsconfig: place(traced.tsconfig) }),
     ...(traced.preloads.length === 0 ? {} : { preloads: traced.preloads.map(place) }),
-    ...(script && Object.keys(script.env).length > 0 ? { env: script.env } : {}),
+    ...(Object.keys(env).length > 0 ? { env } : {}),
     ...(script && !start && script.args.length > 0 ? { args: script.args } : {}),
-    ...launchOf(entry, traced),
+    ...launchOf(entry, traced, worker !== undefined),
     ...requestUseOf(entry, traced),
   }
   const notes = [...notesOf(project, traced, rest?.left ?? [])]
@@ -91,7 +94,17 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
       `not taken from the start script: ${script.left.join(', ')}; use --config or --env-file`,
     )
   }
+  if (worker?.left.length) notes.push(`not taken from wrangler's file: ${worker.left.join(', ')}`)
   return { manifest, files, links, inputs: [...traced.files.keys()], notes }
+}
+
+/** The variables of `npm start` that the code reads. */
+function npmEnvOf(project: string, { own }: Traced): Record<string, string> {
+  const isRead = (field: string) => own.values().some(code => code.includes(`npm_package_${field}`))
+  const fields = Object.entries(manifestOf(project)).filter(
+    ([name]) => /^(?:name|version)$/.test(name) && isRead(name),
+  )
+  return Object.fromEntries(fields.map(([name, value]) => [`npm_package_${name}`, String(value)]))
 }
 
 /** The start script counts where it runs the entry, or the launcher that loads the entry. */
@@ -189,18 +202,21 @@ export function bundleProgram(
   }
 }
 
-/** One executable, and the included files at their places beside it. */
+/** One executable, and the files that it names or that are included, at their places. */
 function bundleScript(path: string, included: readonly string[]): BundleContent {
   checkExecutable(path)
   const entry = resolve(path)
   const others = included.flatMap(one => (statSync(one).isDirectory() ? [...filesIn(one)] : [one]))
-  const inputs = [...new Set([entry, ...others])]
+  const named = filesBeside(entry)
+  const inputs = [...new Set([entry, ...others, ...named])]
+  const tops = new Set(named.map(file => relative(dirname(entry), file).split(sep)[0]))
+  const notes = tops.size === 0 ? [] : [`deployed with the script: ${[...tops].join(', ')}`]
   const files = inputs.map(file => {
     const { size, mode } = statSync(file)
     const isExecutable = file === entry || (mode & 0o111) !== 0
     return { path: relative(dirname(entry), file), content: { file, bytes: size }, isExecutable }
   })
-  return { manifest: { version: 1, kind: 'program', entry: basename(path) }, files, inputs }
+  return { manifest: { version: 1, kind: 'program', entry: basename(path) }, files, inputs, notes }
 }
 
 function programEntry(
@@ -230,6 +246,8 @@ function programEntry(
   )
 }
 
+const venvHint = 'a venv cannot be deployed: use pip install --target lib, and set PYTHONPATH=lib'
+
 /** All files, links followed as long as they stay inside: a bundle holds files only. */
 function addFilesBelow(root: string, below: string, files: BundleFile[]): void {
   for (const name of readdirSync(join(root, below)).sort()) {
@@ -241,7 +259,11 @@ function addFilesBelow(root: string, below: string, files: BundleFile[]): void {
     const full = join(root, path)
     const link = lstatSync(full)
     if (link.isSymbolicLink() && !isInside(root, full)) {
-      throw new CliError('usage', `${full} links to something outside of the directory`)
+      throw new CliError(
+        'usage',
+        `${full} links to something outside of the directory`,
+        /\/bin\/python[\d.]*$/.test(full) ? { hint: venvHint } : {},
+      )
     }
     const stat = statSync(full)
     if (stat.isDirectory()) {

@@ -36,7 +36,10 @@ export interface Rules {
   /** What an object, map or set becomes when it is given these keys. */
   keyed(keys: Values): Values
   call(call: Call): Values
-  /** Also `case` as `===`, templates as `+`, `table[key]` as `in`, and defaults as `??`. */
+  /**
+   * Also `case` as `===`, templates as `+`, `table[key]` as `in`, defaults as `??`, and conditions
+   * and `?.` as `?`.
+   */
   operator(operator: string, left: Values, right: Values): Values
 }
 
@@ -128,6 +131,19 @@ export class Flow {
     return this.#bind(target, values, ownerOf(nameOf(target), scope))
   }
 
+  /** Adds to what an object stands for. A global keeps its label, which a variable would hide. */
+  #extend(object: AnyNode | undefined, values: Values, scope: Scope): Values {
+    return values.length === 0 ? [] : this.#assign(object, values, scope)
+  }
+
+  #bindMember(target: NodeOf<'MemberExpression'>, values: Values, scope: Scope): void {
+    const { object, computed, property } = target
+    const name = computed && property.type !== 'Literal' ? '' : nameOf(property)
+    if (name !== '') this.#export(name === 'exports' ? 'default' : name, values, scope)
+    this.#extend(object, this.#rules.object(new Map([[name, values]])), scope)
+    if (computed) this.#extend(object, this.#rules.keyed(this.#read(property, scope)), scope)
+  }
+
   #bind(target: AnyNode | null | undefined, values: Values, scope: Scope): Values {
     if (target?.type === 'Identifier') this.#add(slot(scope.variables, target.name), values)
     else if (target?.type === 'RestElement') this.#bind(target.argument, values, scope)
@@ -137,11 +153,7 @@ export class Flow {
       const fallback = this.#read(target.right, scope)
       this.#bind(target.left, this.#rules.operator('??', values, fallback), scope)
     } else if (target?.type === 'MemberExpression') {
-      const name = nameOf(target.property)
-      this.#export(name === 'exports' ? 'default' : name, values, scope)
-      this.#assign(target.object, this.#rules.object(new Map([[name, values]])), scope)
-      if (target.computed)
-        this.#assign(target.object, this.#rules.keyed(this.#read(target.property, scope)), scope)
+      this.#bindMember(target, values, scope)
     } else if (target?.type === 'ArrayPattern') {
       for (const [i, one] of target.elements.entries()) {
         this.#bind(one, this.property(values, String(i)), scope)
@@ -171,6 +183,10 @@ export class Flow {
       case 'BinaryExpression':
       case 'LogicalExpression':
         return this.#rules.operator(node.operator, read(node.left), read(node.right))
+      case 'ConditionalExpression':
+      case 'IfStatement':
+        this.#rules.operator('?', read(node.test), [])
+        return [...read(node.consequent), ...read(node.alternate)]
       case 'MemberExpression':
         return this.#member(node, read(node.object), scope)
       case 'CallExpression':
@@ -194,17 +210,19 @@ export class Flow {
       }
       case 'ObjectExpression':
         return this.#rules.object(this.#fields(node.properties, scope))
-      default: {
-        if (this.#statement(node, scope)) return []
-        const values = Object.values(node).flat().filter(isNode).flatMap(read)
-        return /(?:Expression|Element)$/.test(node.type) ? values : []
-      }
+      default:
+        return this.#other(node, scope)
     }
   }
 
-  /** False where the node's children are still to be read. */
-  #statement(node: AnyNode, scope: Scope): boolean {
+  /** Statements, and expressions that stand for their parts. */
+  #other(node: AnyNode, scope: Scope): Values {
     const read = (one: AnyNode | null | undefined) => this.#read(one, scope)
+    if (node.type === 'ForOfStatement') this.#bind(node.left, read(node.right), scope)
+    if (node.type === 'SwitchStatement') {
+      const cases = node.cases.flatMap(one => read(one.test))
+      this.#rules.operator('===', read(node.discriminant), cases)
+    }
     if (node.type === 'VariableDeclarator') this.#bind(node.id, read(node.init), scope)
     else if (node.type === 'ReturnStatement') this.#add(scope.result, read(node.argument))
     else if (node.type === 'ExportDefaultDeclaration')
@@ -218,14 +236,10 @@ export class Flow {
         this.#bind(one.local, this.property(module, name), scope)
       }
     } else {
-      if (node.type === 'ForOfStatement') this.#bind(node.left, read(node.right), scope)
-      if (node.type === 'SwitchStatement') {
-        const cases = node.cases.flatMap(one => read(one.test))
-        this.#rules.operator('===', read(node.discriminant), cases)
-      }
-      return false
+      const values = Object.values(node).flat().filter(isNode).flatMap(read)
+      if (/(?:Expression|Element)$/.test(node.type)) return values
     }
-    return true
+    return []
   }
 
   #exportNamed(node: NodeOf<'ExportNamedDeclaration'>, scope: Scope): void {
@@ -246,7 +260,8 @@ export class Flow {
   #fields(members: readonly AnyNode[], scope: Scope): ReadonlyMap<string, Values> {
     const fields = new Map<string, Values>()
     for (const member of members) {
-      if (member.type === 'SpreadElement') fields.set('...', this.#read(member, scope))
+      if (member.type === 'SpreadElement')
+        fields.set('...', [...(fields.get('...') ?? []), ...this.#read(member, scope)])
       if (!('key' in member)) continue
       const name = nameOf(member.key)
       const value = this.#read(member.value, scope)
@@ -256,7 +271,9 @@ export class Flow {
     return fields
   }
 
-  #member({ computed, property }: NodeOf<'MemberExpression'>, self: Values, scope: Scope): Values {
+  #member(node: NodeOf<'MemberExpression'>, self: Values, scope: Scope): Values {
+    const { computed, optional, property } = node
+    if (optional) this.#rules.operator('?', self, [])
     if (!computed || property.type === 'Literal') return this.property(self, nameOf(property))
     this.#rules.operator('in', this.#read(property, scope), self)
     return this.property(self, '[]')
@@ -268,11 +285,12 @@ export class Flow {
     const self = this.#read(member?.object, scope)
     const method = nameOf(member?.property)
     const args = node.arguments.map(one => this.#read(one, scope))
-    if (method === 'push') return this.#assign(member?.object, args.flat(), scope)
+    if (method === 'push') return this.#extend(member?.object, args.flat(), scope)
     if (/^(?:set|add)$/.test(method))
-      this.#assign(member?.object, this.#rules.keyed(args[0] ?? []), scope)
+      this.#extend(member?.object, this.#rules.keyed(args[0] ?? []), scope)
     if (method === 'bind') return self
-    if (method === 'call' || method === 'apply') return this.call(self, args.slice(1))
+    if (/^(?:call|apply)$/.test(method) && functionsIn(self).length > 0)
+      return this.call(self, args.slice(1))
     const callee = member ? this.#member(member, self, scope) : this.#read(node.callee, scope)
     // Foreign code is taken to call its callbacks as `then`, `find` and `map` do.
     const isOwn = functionsIn(callee).length > 0

@@ -25,17 +25,19 @@ export function starterOf(
     namedHandler.test(code) ||
     code.includes('module.exports') ||
     [...own.values()].some(one => listens.test(one))
-  if (target === undefined && isServing) return undefined
   const script = startScriptOf(project)
+  const isPlugin =
+    script?.file.includes('/fastify-cli/') && script.args.includes(relative(project, entry))
+  if (target === undefined && isServing && !isPlugin) return undefined
   if (script !== undefined && script.file !== entry) return script
   const file = target === undefined ? undefined : installedProgram(project, 'functions-framework')
   if (file === undefined) return undefined
   return { file, args: [`--target=${target}`, `--source=${relative(project, entry)}`] }
 }
 
-type Launch = Pick<Manifest, 'listens' | 'deno' | 'main' | 'form' | 'concurrency'>
+type Launch = Pick<Manifest, 'listens' | 'deno' | 'platform' | 'main' | 'form' | 'concurrency'>
 
-export function launchOf(entry: string, traced: Traced): Launch {
+export function launchOf(entry: string, traced: Traced, isWrangled: boolean): Launch {
   const code = traced.own.get(entry) ?? ''
   const all = [...traced.own.values()]
   const isFdk =
@@ -44,9 +46,20 @@ export function launchOf(entry: string, traced: Traced): Launch {
   return {
     ...(traced.isServer ? { listens: true } : {}),
     ...(all.some(needsDeno) ? { deno: true } : {}),
+    ...(isLambda(code) ? { platform: 'lambda' } : {}),
+    ...(isWrangled || all.some(needsCloudflare) ? { platform: 'cloudflare' } : {}),
     ...(runsAsMain(code) ? { main: true } : {}),
     ...(isFdk ? { form: 'fdk' } : { concurrency: isLambda(code) ? 1 : moduleConcurrency }),
   }
+}
+
+/** Workers import `.wasm` compiled and `.html` as text, where Bun gives a path and a bundle. */
+function needsCloudflare(code: string): boolean {
+  return [
+    /\bcaches\.(?:default\b|open\()|\b(?:req|request|raw)\.cf\b/,
+    /\bimport (\w+) from "[^"]*\.wasm";.*\bWebAssembly\.\w+\(\1\b/s,
+    /\bimport (\w+) from "[^"]*\.html";.*\b(?:Response|html)\(\1\b/s,
+  ].some(pattern => pattern.test(code))
 }
 
 /** Code that asks whether there is a `Deno` also runs without. */
@@ -58,7 +71,8 @@ function needsDeno(code: string): boolean {
 
 /** Behind `if (import.meta.main)` a server starts itself, but a handler has its command line. */
 function runsAsMain(code: string): boolean {
-  if (!/\b(?:import\.meta|require)\.main\b/.test(code) || defaultExport.test(code)) return false
+  if (defaultExport.test(code)) return false
+  if (!/\b(?:import\.meta|require)\.main\b/.test(code)) return true
   return listens.test(code) || !/\bexports?\b/.test(code)
 }
 

@@ -3,6 +3,7 @@
  * whether it routes by its path. These labels are followed through the code:
  *
  * - `request`, its `headers`, its URL as a string (`href`) and parsed (`url`)
+ * - an `event` that holds the request
  * - the `path`, its `segments`, and its `head`: the first segment, or all behind the first slash
  * - constants: a `route` such as `/users`, an `address` of fnd such as `/t/shop`, other `text`
  * - a `table` whose keys are routes
@@ -24,6 +25,30 @@ type RequestUse = Pick<Manifest, 'routes' | 'takes'>
 
 export function requestUseOf(entry: string, traced: Traced): RequestUse {
   if (!/\b(?:default|exports)\b/.test(traced.own.get(entry) ?? '')) return {}
+  const { rules, handlers, routes } = follow(entry, traced, 'request')
+  if (handlers.includes('worker')) return routes
+  const params = functionsIn(handlers).flatMap(({ params }) => params.slice(0, 1))
+  const { seen, fields } = rules
+  if (fields.has('request') && fields.isSubsetOf(eventFields)) return eventUseOf(entry, traced)
+  if (seen.has('gateway') && !fields.isDisjointFrom(lambdaFields)) return { takes: 'either-lambda' }
+  const isEdge = /\bexport const config = \{[^}]*\b(?:path|runtime):/.test(
+    traced.own.get(entry) ?? '',
+  )
+  const takes = argumentOf(params, rules, isEdge)
+  if (takes === undefined) return {}
+  return { ...routes, takes: routes.routes && seen.has('response') ? 'request' : takes }
+}
+
+/** `({ request }) => …` takes an input, unless it treats that field as a `Request`. */
+function eventUseOf(entry: string, traced: Traced): RequestUse {
+  const { rules, routes } = follow(entry, traced, 'event')
+  const { seen, fields } = rules
+  if (seen.has('method') || seen.has('router')) return { ...routes, takes: 'event' }
+  const isAlike = fields.isSubsetOf(requestFields) && (fields.size > 0 || seen.has('response'))
+  return isAlike && !seen.has('optional') ? { ...routes, takes: 'either-event' } : {}
+}
+
+function follow(entry: string, traced: Traced, argument: 'request' | 'event') {
   const rules = new RequestRules()
   const flow = new Flow(traced, rules)
   let handlers: Values = []
@@ -33,40 +58,49 @@ export function requestUseOf(entry: string, traced: Traced): RequestUse {
     // Compilers to CommonJS hide the export behind a getter.
     if (functionsIn(handlers).length === 0)
       handlers = [...handlers, ...flow.call(flow.named('default'), [])]
-    answers = flow.call(handlers, [['request'], ['package']])
+    answers = flow.call(handlers, [[argument], ['package']])
   })
   const { seen } = rules
-  const params = functionsIn(handlers).flatMap(({ params }) => params.slice(0, 1))
   const isRouted =
     seen.has('routing') ||
     (seen.has('lookup') && seen.has('route')) ||
     answers.includes('delegated') ||
     (functionsIn(handlers).length === 0 && handlers.includes('package'))
   const routes = isRouted && !seen.has('address') ? ({ routes: true } as const) : {}
-  if (handlers.includes('worker')) return routes
-  const takes = argumentOf(params, rules)
-  if (takes === undefined) return {}
-  return { ...routes, takes: routes.routes && seen.has('response') ? 'request' : takes }
+  return { rules, handlers, routes }
 }
 
 /** Undefined for an input, which may have fields of the same names as a request, but no methods. */
-function argumentOf(params: Scope['params'], { seen, fields }: RequestRules): Manifest['takes'] {
+function argumentOf(
+  params: Scope['params'],
+  { seen, fields }: RequestRules,
+  isEdge: boolean,
+): Manifest['takes'] {
   const isNamed = params.some(param => /^\w$|^_?req/i.test(nameOf(param)))
   const isTakenApart = params.some(param => param.type === 'ObjectPattern')
   const responds = seen.has('response')
-  const isRead = ['url', 'method', 'headers'].some(name => fields.has(name))
+  const isRead = ['url', 'method', 'headers', 'nextUrl'].some(name => fields.has(name))
   if (seen.has('method') && (responds || isNamed || isTakenApart)) return 'request'
-  if (isNamed && (seen.has('router') || (responds && isRead))) return 'request'
+  if (isNamed && (seen.has('router') || (responds && (isRead || isEdge)))) return 'request'
   if (seen.has('input') || fields.size === 0 || !fields.isSubsetOf(requestFields)) return undefined
   const isAlike = seen.has('query') ? isNamed || isTakenApart : responds && isTakenApart
   return isAlike ? 'either' : undefined
 }
 
 const requestFields = new Set(['url', 'method', 'headers', 'body', 'signal'])
+const eventFields = new Set(
+  'request url params env cookies locals platform waitUntil setHeaders redirect'.split(' '),
+)
+const lambdaFields = new Set(
+  'queryStringParameters pathParameters rawPath routeKey httpMethod requestContext'.split(' '),
+)
 const bodyMethod = /^(?:json|text|formData|blob|arrayBuffer)$/
 
 /** Label, property, and the label of that property. */
 const properties = [
+  ['event', /^request$/, 'request'],
+  ['event', /^url$/, 'url'],
+  ['request', /^nextUrl$/, 'url'],
   ['request', /^url$/, 'href'],
   ['request', /^headers$/, 'headers'],
   ['url', /^href$/, 'href'],
@@ -116,6 +150,8 @@ type Finding =
   | 'method' // A method of `Request` is called on the argument.
   | 'input' // The argument's `url` is fetched, or may be missing.
   | 'query' // The query of the argument's `url` is read.
+  | 'optional' // The code allows for a missing request.
+  | 'gateway' // The code makes an answer for Lambda's gateway.
   | 'response'
 
 class RequestRules implements Rules {
@@ -143,6 +179,7 @@ class RequestRules implements Rules {
 
   /** `{ fetch }` stands for its function. */
   object(fields: ReadonlyMap<string, Values>): Values {
+    if (fields.has('statusCode')) this.seen.add('gateway')
     const fetch = fields.get('fetch')
     if (fetch !== undefined) return [...fetch, 'worker']
     const spread = fields.get('...') ?? []
@@ -162,6 +199,8 @@ class RequestRules implements Rules {
     if (/^[!=]==?$/.test(operator)) this.#compare(left, right)
     if (operator === 'in') this.#lookUp(left, right)
     if (/^(?:!|typeof|\?\?|\|\|)$/.test(operator) && has(left, 'href')) this.seen.add('input')
+    if (/^(?:!|typeof|\?\??|\|\||&&|[!=]==?)$/.test(operator) && has(left, 'request'))
+      this.seen.add('optional')
     const both = [...left, ...right]
     if (operator === '+') return both.filter(one => has([one], 'path', 'route', 'address'))
     return /^(?:\?\?|\|\||&&)$/.test(operator) ? both : []

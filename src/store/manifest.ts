@@ -23,8 +23,10 @@ export interface Manifest {
   readonly main?: true
   /** The default export routes by the path of its request. */
   readonly routes?: true
-  /** The default function takes a `Request`; `either`: unless the input has a request's fields. */
-  readonly takes?: 'request' | 'either'
+  /** What the default function takes, if not an input. */
+  readonly takes?: (typeof argumentKinds)[number]
+  /** The platform whose globals and variables the code expects. */
+  readonly platform?: 'lambda' | 'cloudflare'
   /** The `tsconfig.json` by which the runtime has to compile; absent: by its own rules. */
   readonly tsconfig?: string
   /** Modules that are imported before the entry. */
@@ -36,6 +38,12 @@ export interface Manifest {
   /** A framework's launcher, which loads the module and serves it. */
   readonly start?: { readonly entry: string; readonly args: readonly string[] }
 }
+
+/**
+ * A `Request`, or an `event` that holds one. The others give way to an input with the same fields:
+ * `either` for a request, `either-event`, and `either-lambda` for Lambda's event.
+ */
+const argumentKinds = ['request', 'event', 'either', 'either-event', 'either-lambda'] as const
 
 const concurrencyMax = 10_000
 
@@ -51,7 +59,8 @@ export function parseManifest(text: string): Manifest {
     throw invalid('is not a JSON object')
   }
   const fields = value as Record<string, unknown>
-  const { version, kind, entry, concurrency, form, takes } = fields
+  const { version, kind, entry, concurrency, form, platform } = fields
+  const takes = argumentKinds.find(one => one === fields.takes)
   if (version !== 1) throw invalid('version must be 1')
   if (kind !== 'module' && kind !== 'program') throw invalid('kind must be module or program')
   if (typeof entry !== 'string' || entryPath(entry) === undefined) {
@@ -82,7 +91,8 @@ export function parseManifest(text: string): Manifest {
     ...(fields.deno === true ? { deno: true } : {}),
     ...(fields.main === true ? { main: true } : {}),
     ...(fields.routes === true ? { routes: true } : {}),
-    ...(takes === 'request' || takes === 'either' ? { takes } : {}),
+    ...(takes && { takes }),
+    ...(platform === 'lambda' || platform === 'cloudflare' ? { platform } : {}),
     ...(start === undefined ? {} : { start }),
     ...scriptFrom(fields),
   }

@@ -219,6 +219,7 @@ describe('bundles', () => {
       traced: true,
       entry: 'func.js',
       form: 'fdk',
+      main: true,
     })
     const sdk = (await onlyBundle()).get('node_modules/@fnproject/fdk/i.js')
     expect(sdk?.text).toContain('globalThis.handled')

@@ -71,6 +71,22 @@ const apps: Record<string, string | Files> = {
   'the second server, which has $PORT,': `import { createServer } from 'node:http'
     createServer((_, res) => res.end('metrics')).listen(9464)
     createServer((_, res) => res.end('fine')).listen(process.env.PORT)`,
+  'a promise of a Router': `import { Router } from 'express'
+    export default Promise.resolve(Router().get('/below', (_, res) => res.send('fine')))`,
+  'a handler of a Request': `export const handler = req => new Response(req.method && 'fine')`,
+  'a default Lambda handler': `
+    export default event => ({ statusCode: 200, body: event.rawPath === '/below' && 'fine' })`,
+  "a handler that reads Lambda's variables": {
+    'main.ts': `export const handler = async () =>
+      ({ statusCode: 200, body: await Bun.file(process.env.LAMBDA_TASK_ROOT + '/a.txt').text() })`,
+    'a.txt': 'fine',
+  },
+  "a server that reads require.main and npm's variables": {
+    'main.cjs': `require('http').createServer(require('./lib.cjs')).listen(3000)`,
+    'lib.cjs': `module.exports = (_, res) =>
+      res.end(require.main.filename && process.env.npm_package_name)`,
+    'package.json': '{ "name": "fine" }',
+  },
   'static files': {
     'main.ts': `import { Hono } from 'hono'
       import { serveStatic as files } from 'hono/bun'
@@ -89,6 +105,11 @@ const functions: Record<string, string | Files> = {
   'a script that it runs': {
     'main.ts': `export default () => Bun.spawnSync(['sh', 'say.sh']).stdout`,
     'say.sh': 'printf fine',
+  },
+  'the URL of Next.js': `export default req => new Response(req.nextUrl.host && 'fine')`,
+  'a page as text': {
+    'main.ts': `import page from './a.html'; export default { fetch: () => new Response(page) }`,
+    'a.html': 'fine',
   },
   'a JSX pragma': {
     'main.tsx': `/** @jsxImportSource hono/jsx */\nexport default () => String(<>fine</>)`,

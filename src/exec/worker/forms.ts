@@ -12,7 +12,7 @@ import { Context } from './context.ts'
 import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
 import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
-import { isMethods, type Methods, methodsCaller } from './routes.ts'
+import { eventCaller, methodsCaller, methodsOf, requestCaller, waitUntil } from './routes.ts'
 import { serviceWorker } from './service-worker.ts'
 
 export type Answer = Response | Promise<Response>
@@ -23,14 +23,17 @@ export type Handle = (request: Request) => Answer
  * caller's request as it is, which saves two translations; the others get calls of http-stream.
  * All but `function` have routes of their own.
  */
-export type Form =
-  | { readonly handle: Handle; readonly kind: 'function' | 'app' | 'plain' }
-  | ServerForm
+export type Form = HandlerForm | ServerForm
+
+interface HandlerForm {
+  readonly handle: Handle
+  readonly kind: 'function' | 'app' | 'plain'
+}
 
 export interface FormParts {
   readonly env: Readonly<Record<string, string>>
   readonly stamp: Stamp
-  readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced' | 'routes' | 'takes'>
+  readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced' | 'routes' | 'takes' | 'start'>
   /** Loads a package that the module's own code can load. */
   readonly load: (name: string) => Promise<Record<string, unknown>>
 }
@@ -41,8 +44,10 @@ type Exports = Readonly<Record<string, unknown>>
 export async function formOf(module: Exports, parts: FormParts): Promise<Form | undefined> {
   const old = oldFormOf(module.default, parts)
   if (old !== undefined) return old
+  // Fastify's launcher serves a plugin, which looks like a function of an input.
+  if (parts.manifest.start?.entry.includes('/fastify-cli/')) return undefined
   for (const exported of candidatesOf(module)) {
-    const form = await formOfExport(exported, parts)
+    const form = await formOfExport(exported instanceof Promise ? await exported : exported, parts)
     if (form !== undefined) return form
   }
   // An FDK program opens its socket itself, whatever it exports for its tests.
@@ -66,9 +71,11 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
   const functions = new Set(Object.values(named).filter(one => typeof one === 'function'))
   const [only] = functions.size === 1 ? functions : []
   const handler = named.handler ?? named.lambdaHandler
+  if (isWebHandler(handler)) return appForm(requestCaller(handler), parts)
   if (isLambdaHandler(handler)) return lambdaForm(handler, parts)
-  if (isMethods(named)) {
-    const call = methodsCaller(named as Methods, parts.manifest.entry)
+  const methods = methodsOf(named)
+  if (methods !== undefined) {
+    const call = methodsCaller(methods, parts.manifest.entry)
     return [...functions].some(isAppFetch) ? appForm(call, parts) : webForm(call, parts, false)
   }
   const listener = [handler, only].find(isRequestListener)
@@ -76,7 +83,12 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
   return form ?? (takesEvent(only) ? lambdaForm(only, parts) : undefined)
 }
 
-function lambdaForm(handler: LambdaHandler, { env, stamp }: FormParts): Form {
+function isWebHandler(call: unknown): call is Method {
+  if (typeof call !== 'function' || isRequestListener(call)) return false
+  return /^[^(]*\(_?req.*\b(?:new Response|Response\.(?:json|redirect))\(/s.test(String(call))
+}
+
+function lambdaForm(handler: LambdaHandler, { env, stamp }: FormParts): HandlerForm {
   return { handle: lambdaCaller(handler, env, stamp), kind: 'app' }
 }
 
@@ -99,11 +111,41 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
   if (typeof exported !== 'function' || /^class\b/.test(String(exported))) return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
-  if (isAppFetch(call)) return appForm(call, parts)
+  return isAppFetch(call) ? appForm(call, parts) : functionForm(call, parts)
+}
+
+function functionForm(call: Method, parts: FormParts): Form {
   const { takes, routes = false } = parts.manifest
-  if (takes === 'request') return webForm(call, parts, routes)
-  const read = takes === 'either' ? inputOrRequest(invokeUrlOf(parts.env)) : inputFrom
-  return { handle: inputCaller(call, parts, read), kind: 'function' }
+  const input = inputCaller(call, parts)
+  const invokeUrl = invokeUrlOf(parts.env)
+  const unless = (fields: RegExp, other: Handle, isRouted = false): Form => ({
+    handle: async request => ((await hasField(request, fields)) ? input : other)(request),
+    kind: isRouted ? 'app' : 'function',
+  })
+  const withEvent = () => {
+    const handler = eventCaller(call)
+    const settings = { ...parts.env }
+    return inputCaller(request => handler(request, settings), parts, asRequest)
+  }
+  const asRequest = async (request: Request) => callerRequest(request, invokeUrl)
+  switch (takes) {
+    case 'request':
+      return webForm(requestCaller(call), parts, routes)
+    case 'event':
+      return { handle: withEvent(), kind: routes ? 'app' : 'function' }
+    case 'either':
+      return unless(/^(?:url|method|headers|body)$/, inputCaller(call, parts, asRequest))
+    case 'either-event':
+      return unless(/^request$/, withEvent(), routes)
+    case 'either-lambda':
+      return unless(
+        /Parameters$|^(?:rawPath|routeKey|httpMethod|requestContext)$/,
+        lambdaForm(call, parts).handle,
+        true,
+      )
+    default:
+      return { handle: input, kind: 'function' }
+  }
 }
 
 type Method = (...args: unknown[]) => unknown
@@ -134,6 +176,11 @@ async function listenerOf(
 ): Promise<RequestListener | Server | undefined> {
   const has = (...names: string[]) => names.every(name => typeof app[name] === 'function')
   const isCallable = typeof app === 'function'
+  // Express's `Router` needs an app around it.
+  if (isCallable && has('handle', 'use', 'route') && !has('listen')) {
+    const express = (await parts.load('express')) as unknown as () => { use: Method }
+    return express().use(app) as RequestListener
+  }
   // Express and Connect.
   if (isCallable && has('handle', 'use')) return app as unknown as RequestListener
   // Koa.
@@ -160,13 +207,10 @@ function isServer(value: unknown): value is Server {
 }
 
 /** `({ url }) => …` may take apart a request or an input, so each call's JSON has to decide. */
-function inputOrRequest(invokeUrl: string): typeof inputFrom {
-  return async request => {
-    const mayBeJson = /^$|[/+]json\s*(?:;|$)/i.test(request.headers.get('content-type') ?? '')
-    const input = mayBeJson ? await inputFrom(request.clone() as Request) : undefined
-    const isInput = ['url', 'method', 'headers', 'body'].some(name => name in Object(input))
-    return isInput ? input : callerRequest(request, invokeUrl)
-  }
+async function hasField(request: Request, fields: RegExp): Promise<boolean> {
+  const mayBeJson = /^$|[/+]json\s*(?:;|$)/i.test(request.headers.get('content-type') ?? '')
+  const input = mayBeJson ? await inputFrom(request.clone() as Request) : undefined
+  return input instanceof Object && Object.keys(input).some(name => fields.test(name))
 }
 
 function invokeUrlOf(env: FormParts['env']): string {
@@ -192,9 +236,7 @@ function fetchForm(app: Exports, parts: FormParts): Form {
 
 /** The third argument of a Worker's `fetch`. */
 const executionContext = {
-  waitUntil(work: unknown): void {
-    Promise.resolve(work).catch(error => console.error('Error in waitUntil:', error))
-  },
+  waitUntil,
   passThroughOnException(): void {
     // There is no origin behind a function to pass a request on to.
   },

@@ -5,7 +5,14 @@
 
 import type { PassThrough } from 'node:stream'
 import type { Stamp } from './answer.ts'
-import { answerResponse, answerValue, callerRequest, inputFrom, isTrigger } from './answer.ts'
+import {
+  answerResponse,
+  answerValue,
+  callerRequest,
+  inputFrom,
+  isTrigger,
+  textOf,
+} from './answer.ts'
 import { peerOf } from './caller.ts'
 import { isRequestListener } from './node.ts'
 
@@ -59,10 +66,11 @@ export function lambdaCaller(
   env: Env,
   stamp: Stamp,
 ): (request: Request) => Promise<Response> {
+  const routes = routesOf(handler)
   return async request => {
     const isHttp = isTrigger(request.headers)
     const event = isHttp
-      ? await eventOf(callerRequest(request, '', true))
+      ? await eventOf(callerRequest(request, '', true), routes)
       : await inputFrom(request)
     const context = contextOf(request.headers, env)
     if (handler[streams] === true)
@@ -96,32 +104,71 @@ function returned(handler: LambdaHandler, event: unknown, context: object): Prom
 const textTypes =
   /^(?:text\/|application\/(?:[\w.-]+\+)?(?:json|javascript|xml|x-www-form-urlencoded))/
 
-async function eventOf(request: Request): Promise<object> {
+type Routes = readonly { readonly key: string; readonly pattern: RegExp }[]
+
+/** The gateway's routes, as far as the handler names them: `case 'GET /items/{id}'`. */
+function routesOf(handler: LambdaHandler): Routes {
+  const keys =
+    String(handler).match(/(?<=["'`])[A-Z]+ \/(?:[\w./-]|\{[a-z_A-Z]\w*\+?\})*(?=["'`])/g) ?? []
+  // Fixed segments sort before parameters, those before greedy ones, and methods before ANY.
+  const rank = (key: string) =>
+    key
+      .replace(/\{\w+\+/, '~')
+      .replace(/^ANY/, '~')
+      .split(' ')
+      .reverse()
+      .join(' ')
+  const ranked = keys.toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1))
+  return ranked.map(key => {
+    const source = key
+      .replaceAll('.', '\\.')
+      .replace(/^ANY/, '\\w+')
+      .replace(/\{(\w+)(\+?)\}/g, (_, name, greedy) => `(?<${name}>${greedy ? '.' : '[^/]'}+)`)
+    return { key, pattern: new RegExp(`^${source}$`) }
+  })
+}
+
+/** `given` has the parameters of the function's address, as a query. */
+function routeOf(routes: Routes, asked: string, given = '') {
+  const route = routes.find(({ pattern }) => pattern.test(asked))
+  const own = Object.entries(route?.pattern.exec(asked)?.groups ?? {})
+  const pairs = own.map(([name, value]) => `${name}=${value.replace(/[+&]/g, encodeURIComponent)}`)
+  const parameters = new URLSearchParams([given, ...pairs].join('&'))
+  return {
+    routeKey: route?.key ?? '$default',
+    ...(parameters.size === 0 ? {} : { pathParameters: Object.fromEntries(parameters) }),
+  }
+}
+
+async function eventOf(request: Request, routes: Routes): Promise<object> {
   const url = new URL(request.url)
   const headers = Object.fromEntries(request.headers)
   const { cookie } = headers
-  delete headers.cookie
-  const parameters = headers['fnd-params']
   const query: Record<string, string> = {}
   for (const [name, value] of url.searchParams) {
     query[name] = Object.hasOwn(query, name) ? `${query[name]},${value}` : value
   }
   const bytes = Buffer.from(await request.arrayBuffer())
-  const isText = textTypes.test(headers['content-type'] ?? 'text/plain')
+  const type = headers['content-type']?.toLowerCase() ?? 'text/plain'
+  const isText = textTypes.test(type)
+  const isUtf8 = !/charset=(?!"?utf-?8)/.test(type)
+  const body =
+    isText && !isUtf8
+      ? await textOf(new Blob([bytes]), type)
+      : bytes.toString(isText ? 'utf8' : 'base64')
   const { method } = request
   const path = url.pathname
   const now = new Date()
+  const route = routeOf(routes, `${method} ${path}`, headers['fnd-params'])
+  const sourceIp = peerOf(headers['x-forwarded-for']) ?? '127.0.0.1'
   return {
     version: '2.0',
-    routeKey: '$default',
+    ...route,
     rawPath: path,
     rawQueryString: url.search.slice(1),
     ...(cookie === undefined ? {} : { cookies: cookie.split('; ') }),
     headers,
     ...(url.search === '' ? {} : { queryStringParameters: query }),
-    ...(parameters === undefined
-      ? {}
-      : { pathParameters: Object.fromEntries(new URLSearchParams(parameters)) }),
     requestContext: {
       accountId: 'anonymous',
       apiId: 'fnd',
@@ -130,16 +177,17 @@ async function eventOf(request: Request): Promise<object> {
         method,
         path,
         protocol: 'HTTP/1.1',
-        sourceIp: peerOf(headers['x-forwarded-for']) ?? '127.0.0.1',
+        sourceIp,
         userAgent: headers['user-agent'] ?? '',
       },
       requestId: headers['fn-call-id'] ?? '',
-      routeKey: '$default',
+      identity: { sourceIp },
+      routeKey: route.routeKey,
       stage: '$default',
       time: now.toUTCString(),
       timeEpoch: now.getTime(),
     },
-    ...(bytes.length === 0 ? {} : { body: bytes.toString(isText ? 'utf8' : 'base64') }),
+    ...(bytes.length === 0 ? {} : { body }),
     isBase64Encoded: bytes.length > 0 && !isText,
     // What version 1.0 has besides, as behind REST APIs and on Netlify.
     httpMethod: method,

@@ -17,6 +17,7 @@ import { installDeno } from './deno.ts'
 import { type Answer, formOf, type Handle } from './forms.ts'
 import { Listening } from './listen.ts'
 import { CallOutput } from './output.ts'
+import { installPlatform } from './platform.ts'
 import { installRuntime } from './runtime.ts'
 import { FunctionSocket, serveHandshake } from './websocket.ts'
 
@@ -162,6 +163,7 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   process.chdir(join(cwd, manifest.cwd ?? ''))
   const listening = new Listening({ listener, calls, ended: callId => output.end(callId) })
   installRuntime(listening)
+  if (manifest.platform !== undefined) installPlatform[manifest.platform]()
   listening.installBun()
   // Loading `node:http` would add to the cold start of every function.
   if (manifest.listens === true) listening.installNode()
@@ -257,6 +259,7 @@ async function untilListening(
   if (start === undefined) return giveUpSoon()
   const file = join(cwd, start.entry)
   setArguments(file, start.args)
+  Object.assign(Bun, { main: file })
   await import(file)
   void idle().then(giveUpSoon)
   await listening.begun
@@ -266,6 +269,7 @@ async function untilListening(
 async function giveUpSoon(): Promise<void> {
   await Bun.sleep(1)
   console.error('The module exports nothing to call, and does not listen.')
+  console.error('If it has several handlers, deploy a file that exports one of them as `handler`.')
   output.endAll()
   process.exit(1)
 }

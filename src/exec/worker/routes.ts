@@ -4,10 +4,52 @@ import { peerOf } from './caller.ts'
 const names = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'] as const
 
 type Handler = (first: unknown, second: unknown) => unknown
-export type Methods = Readonly<Partial<Record<string, Handler>>>
+type Methods = Readonly<Partial<Record<string, Handler>>>
 
-export function isMethods(exports: Readonly<Record<string, unknown>>): boolean {
-  return [...names, 'ALL'].some(name => typeof exports[name] === 'function')
+/** Undefined where none is exported. Cloudflare Pages names them `onRequestGet` and so on. */
+export function methodsOf(exports: Readonly<Record<string, unknown>>): Methods | undefined {
+  const methods = { ...exports }
+  for (const [name, value] of Object.entries(exports)) {
+    if (!name.startsWith('onRequest')) continue
+    const chain = [value].flat() as Handler[]
+    methods[name.slice('onRequest'.length).toUpperCase() || 'ALL'] ??= pagesHandler(chain)
+  }
+  const isAny = [...names, 'ALL'].some(name => typeof methods[name] === 'function')
+  return isAny ? (methods as Methods) : undefined
+}
+
+const pagesHandlers = new WeakSet<Handler>()
+
+/** `next()` calls the rest of the chain. No static site follows its end. */
+function pagesHandler([first, ...rest]: readonly Handler[]): Handler {
+  if (first === undefined) return () => new Response('Not found', { status: 404 })
+  const following = pagesHandler(rest)
+  const handler: Handler = given => {
+    const event = given as { request: Request }
+    const next = async (request = event.request) => following({ ...event, request }, undefined)
+    return first({ ...event, next }, undefined)
+  }
+  pagesHandlers.add(handler)
+  return handler
+}
+
+/** A default function of one object that holds the request. */
+export function eventCaller(handler: Handler): Handler {
+  return (request, env) => callWithEvent(handler, request as Request, env, false)
+}
+
+/** A default function of the request. Netlify's has a context where others have `env`. */
+export function requestCaller(call: (...args: unknown[]) => unknown): typeof call {
+  const text = String(call)
+  if (/^[^(]*\([\w$]+,\s*(?:(?:context|ctx)\b|\{[^}]*\b(?:params|ip|geo|cookies)\b)/.test(text)) {
+    return eventCaller(event => call((event as { request: Request }).request, event))
+  }
+  if (!/\b(?:nextUrl|cookies)\b/.test(text)) return call
+  return (request, ...rest) => call(Object.defineProperties(request, nextFields), ...rest)
+}
+
+export function waitUntil(work: unknown): void {
+  Promise.resolve(work).catch(error => console.error('Error in waitUntil:', error))
 }
 
 export function methodsCaller(methods: Methods, entry: string): (...args: unknown[]) => unknown {
@@ -36,6 +78,7 @@ export function methodsCaller(methods: Methods, entry: string): (...args: unknow
 
 /** SvelteKit and Astro hand over one object instead of the request. */
 function takesEvent(handler: Handler): boolean {
+  if (pagesHandlers.has(handler)) return true
   const text = Function.prototype.toString.call(handler)
   if (/^[^(]*\(\s*(?:event|context|ctx)\d*\s*\)/.test(text)) return true
   const [, parts = ''] = /^[^(]*\(\s*\{([^}]*)\}/.exec(text) ?? []
@@ -63,7 +106,12 @@ async function callWithEvent(
     url,
     params: paramsOf(request),
     locals: {},
+    data: {},
+    env,
     platform: { env },
+    waitUntil,
+    ip: clientAddress,
+    geo: {},
     fetch,
     cookies: isAstro ? wrapping(cookiesOf(jar, url)) : cookiesOf(jar, url),
     setHeaders: (more: object) => void Object.assign(headers, more),
@@ -98,8 +146,11 @@ function jarOf({ headers }: Request): Bun.CookieMap {
 /** SvelteKit's `cookies`. They are `Secure` only over HTTPS, where a browser would keep them. */
 function cookiesOf(jar: Bun.CookieMap, url: URL) {
   const defaults = { httpOnly: true, secure: url.protocol === 'https:' }
-  const set = (name: string, value: unknown, options?: object) =>
-    jar.set(name, String(value), { ...defaults, ...options })
+  // Netlify and Next.js also take the whole cookie as one object.
+  const set = (name: string | Bun.CookieInit, value: unknown, options?: object) =>
+    jar.set(
+      typeof name === 'string' ? { ...defaults, ...options, name, value: String(value) } : name,
+    )
   return {
     get: (name: string) => jar.get(name) ?? undefined,
     getAll: () => [...jar].map(([name, value]) => ({ name, value })),
