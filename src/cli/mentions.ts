@@ -107,6 +107,12 @@ export function mentionedInPackages(code: string): readonly string[] {
   return [...code.matchAll(computed), ...spelled].flatMap(match => match?.[1] ?? [])
 }
 
+/** Code resolves a package's `package.json` to find the other files beside it. */
+export function locatedPackages(code: string): readonly string[] {
+  const located = /\bresolve\(['"]((?:@[\w.-]+\/)?\w[\w.-]*)\/package\.json['"]/g
+  return [...code.matchAll(located)].flatMap(match => match[1] ?? [])
+}
+
 /** Strings that look like paths whatever the code does with them, apart from its imports. */
 function evidentPaths(code: string): readonly (readonly string[])[] {
   const texts = textsIn(code.replace(/\b(?:from|import|require)[ (]"[^"\n]*"/g, '')).flat()

@@ -12,6 +12,7 @@ import { filesIn, isPrivate } from './files.ts'
 import {
   habitualPaths,
   isLink,
+  locatedPackages,
   mentionedInPackages,
   mentionedPackages,
   mentionedPaths,
@@ -106,7 +107,8 @@ class Tracer implements Traced {
     if (!isCode(entry)) this.#work.push({ path: entry, isNeeded: true })
     for (const path of this.#included) this.#addAll(path)
     for (let next = this.#work.pop(); next !== undefined; next = this.#work.pop()) this.#read(next)
-    for (const path of this.left) if (this.files.has(path)) this.left.delete(path)
+    for (const path of this.left)
+      if (this.files.has(path) || this.#included.includes(path)) this.left.delete(path)
     // An asset that is imported as well is refused like any other source.
     for (const path of this.#undecoded.intersection(new Set(this.resolved.values()))) {
       this.#readOwn(path, true)
@@ -191,7 +193,8 @@ class Tracer implements Traced {
       else this.#addAll(named)
     }
     this.#addMentionedPackages(source.code)
-    for (const named of mentionedInPackages(source.code)) this.#addFromPackage(named, path)
+    for (const named of [...mentionedInPackages(source.code), ...locatedPackages(source.code)])
+      this.#addFromPackage(named, path)
   }
 
   #addFromPackage(named: string, from: string): void {
@@ -225,7 +228,9 @@ class Tracer implements Traced {
     for (const named of habitualPaths(text, this.#project)) this.#addAll(named)
     const isBound = isPlaceBound(text)
     if (isBound || loadsByName(text)) this.#addMentionedPackages(text)
-    if (isBound) this.#addWholePackage(packageDir)
+    if (!isBound) return
+    this.#addWholePackage(packageDir)
+    for (const name of locatedPackages(text)) this.#addFromPackage(name, path)
   }
 
   /** False when there is no such module. */

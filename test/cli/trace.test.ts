@@ -267,3 +267,23 @@ test('a Latin-1 script is deployed as an asset, and refused as a module', () => 
   const lazy = { 'main.js': `fork('job.js')`, 'job.js': `require('./public/old')`, ...asset }
   expect(() => traced(lazy)).toThrow('old.js is not UTF-8')
 })
+
+test('a package that is located by its package.json comes whole', () => {
+  const paths = traced({
+    'main.js': `require('a'); console.log(require.resolve('b/package.json'))`,
+    'node_modules/a/index.js': `exports.at = require.resolve('c/package.json')`,
+    'node_modules/b/package.json': '{}',
+    'node_modules/b/font.ttf': '',
+    'node_modules/c/package.json': '{}',
+    'node_modules/c/style.js': '',
+  })
+  expect(paths).toContain('node_modules/b/font.ttf')
+  expect(paths).toContain('node_modules/c/style.js')
+})
+
+test('a hidden directory is named as left out only where it is not included', () => {
+  const root = tree({ 'main.js': `readdirSync('./.out')`, '.out/a.txt': '' })
+  const notesWith = (...include: string[]) => bundleModule(join(root, 'main.js'), { include }).notes
+  expect(notesWith()?.join()).toContain('.out')
+  expect(notesWith(join(root, '.out'))).toEqual([])
+})
