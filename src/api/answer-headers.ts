@@ -2,6 +2,7 @@
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
+import { untypedHeader } from '../http/headers.ts'
 import { isField } from '../http/wire.ts'
 
 export type HeaderPairs = [string, string][]
@@ -26,7 +27,7 @@ export class AnswerHeaders {
   readonly #lines: string
   /** The function's own `Server-Timing`, which follows fnd's. */
   readonly #timing: string = ''
-  readonly #hasType: boolean = false
+  readonly #needsType: boolean = true
 
   /** Throws `FndError` for a field that HTTP cannot carry. */
   constructor(passed: HeaderPairs) {
@@ -34,16 +35,16 @@ export class AnswerHeaders {
     for (const [name, value] of passed) {
       if (!isField(name, value)) throw new FndError('function-response-invalid')
       const lower = name.toLowerCase()
-      this.#hasType ||= lower === 'content-type'
+      if (lower === 'content-type' || lower === untypedHeader) this.#needsType = false
       if (lower === 'server-timing') this.#timing += `, ${value}`
-      else lines.push(name, ': ', value, '\r\n')
+      else if (lower !== untypedHeader) lines.push(name, ': ', value, '\r\n')
     }
     this.#lines = lines.join('')
   }
 
   of(call: AnsweredCall, { body }: Pick<Reply, 'body'>): string {
     // Without a type, browsers would guess one.
-    const isUntyped = !this.#hasType && body instanceof Uint8Array && body.length > 0
+    const isUntyped = this.#needsType && body instanceof Uint8Array && body.length > 0
     const type = isUntyped ? 'content-type: application/octet-stream\r\n' : ''
     const timing = serverTiming(call) + this.#timing
     return `${this.#lines}${type}Fn-Call-Id: ${call.id}\r\nServer-Timing: ${timing}\r\n`

@@ -4,7 +4,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../errors.ts'
 import type { AnsweredCall } from '../exec/active-call.ts'
 import type { Reply } from '../http/exchange.ts'
-import { isHopByHop } from '../http/headers.ts'
+import { isHopByHop, untypedHeader } from '../http/headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import { asyncSetting } from '../queue/policy.ts'
@@ -152,6 +152,7 @@ function passedFrom(reply: readonly string[]): Passed {
     const value = reply[i + 1] ?? ''
     const lower = name.toLowerCase()
     if (lower === 'content-type' && value !== '') headers.push([name, value])
+    else if (lower === untypedHeader) headers.push([name, value])
     else if (lower === 'fn-http-status') status = Number(value)
     else if (lower.length > 10 && lower.startsWith('fn-http-h-')) {
       const own = lower.slice(10)

@@ -15,6 +15,9 @@ export const hopByHopNames = [
 ] as const
 const hopByHop: ReadonlySet<string> = new Set(hopByHopNames)
 
+/** Marks a reply that is to get no default `Content-Type`. Callers never see it. */
+export const untypedHeader = 'fnd-untyped'
+
 export function isHopByHop(lowerName: string): boolean {
   return hopByHop.has(lowerName)
 }

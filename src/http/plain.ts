@@ -7,7 +7,7 @@ import { belowAddress } from './address.ts'
 import { Client } from './client.ts'
 import type { Exchange, ExchangeSink, OutgoingBody, Reply } from './exchange.ts'
 import type { ExchangeFault } from './exchange-error.ts'
-import { hopByHopNames, isHopByHop } from './headers.ts'
+import { headerOf, hopByHopNames, isHopByHop, untypedHeader } from './headers.ts'
 import { callerPrefix, parseContractLines, type TriggerRequest } from './trigger-request.ts'
 
 /** Headers of the caller that the connection to the function, or fnd itself, decides on. */
@@ -42,7 +42,7 @@ function isPlainUrlOf(url: string, host: string): boolean {
 }
 
 /** The answer of a server as the contract has it: always 200, and its own status as a header. */
-export function contractHeaders(status: number, headers: readonly string[]): readonly string[] {
+function contractHeaders(status: number, headers: readonly string[]): readonly string[] {
   const all = ['fn-http-status', String(status)]
   for (let i = 0; i < headers.length; i += 2) {
     const name = headers[i] ?? ''
@@ -50,6 +50,8 @@ export function contractHeaders(status: number, headers: readonly string[]): rea
     if (isHopByHop(lower)) continue
     all.push(lower === 'content-type' ? name : `Fn-Http-H-${name}`, headers[i + 1] ?? '')
   }
+  // Behind any other proxy, a browser shows what such a server sends without a type.
+  if (headerOf(headers, 'content-type') === '') all.push(untypedHeader, '1')
   return all
 }
 
