@@ -2,7 +2,7 @@
 import { closeSync, existsSync, openSync, readFileSync, readSync, statSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
 import { CliError } from './failure.ts'
-import { filesIn } from './files.ts'
+import { filesIn, isDataDir } from './files.ts'
 
 /** Linux reads no more of a `#!` line. */
 const lineBytesMax = 256
@@ -48,6 +48,7 @@ export function filesBeside(script: string): readonly string[] {
     for (const name of namesIn(readFileSync(file, 'utf8'), ending)) {
       const path = join(dirname(script), name)
       if (/(?:^|\/)\./.test(name) || !existsSync(path)) continue
+      if (isOfServer(dirname(script), name)) continue
       if (statSync(path).isFile()) found.add(path)
       else if (assetDirs.includes(name) || existsSync(join(path, '__init__.py'))) {
         for (const one of filesIn(path)) if (!one.endsWith('.pyc')) found.add(one)
@@ -55,6 +56,11 @@ export function filesBeside(script: string): readonly string[] {
     }
   }
   return [...found].slice(1)
+}
+
+function isOfServer(top: string, name: string): boolean {
+  const parts = name.split('/')
+  return parts.some((_, count) => isDataDir(join(top, ...parts.slice(0, count))))
 }
 
 function namesIn(text: string, ending: string): ReadonlySet<string> {
