@@ -57,6 +57,9 @@ interface Work {
 }
 
 const missingMax = 20
+const undiciImport = /\b(?:from\s*|require\(|import\()["']undici(?=["'])/g
+const undiciClient =
+  /\bundici\w*\.(?:\w*Pool|Client)\b|\b(?:\w*Pool|Client)\b[\w\s,:]*\}[\w\s=(]*["']undici["']/
 const packageName = /^(@[^/]+\/)?[^/]+/
 
 export function trace(entry: string, options: TraceOptions): Traced {
@@ -156,7 +159,9 @@ class Tracer implements Traced {
     // A file that is only named may be a script for browsers, which is deployed byte for byte.
     const isAsset = !isNeeded && !isUtf8(bytes) && (bytes[0] ?? 0) < 0xef
     if (isAsset) this.#undecoded.add(path)
-    const text = isAsset ? bytes.toString('latin1') : decodeText(shown, bytes)
+    const text = isAsset
+      ? bytes.toString('latin1')
+      : this.#withRealUndici(path, decodeText(shown, bytes))
     if (bytes[0] === 0xef || bytes[0] === 0xfe || bytes[0] === 0xff) {
       this.files.set(path, new TextEncoder().encode(text))
     }
@@ -217,7 +222,7 @@ class Tracer implements Traced {
   }
 
   #readPackaged(path: string, packageDir: string): void {
-    const text = readFileSync(path, 'utf8')
+    const text = this.#withRealUndici(path, readFileSync(path, 'utf8'))
     let imports: readonly SourceImport[] = []
     try {
       imports = importsOf(path, text)
@@ -231,6 +236,15 @@ class Tracer implements Traced {
     if (!isBound) return
     this.#addWholePackage(packageDir)
     for (const name of locatedPackages(text)) this.#addFromPackage(name, path)
+  }
+
+  /** Bun replaces `undici`, with empty classes for its clients. A path gets the installed one. */
+  #withRealUndici(path: string, text: string): string {
+    if (!text.includes('undici') || !undiciClient.test(text)) return text
+    if (installedAt('undici', dirname(path)) === undefined) return text
+    const changed = text.replace(undiciImport, '$&/index.js')
+    if (changed !== text) this.files.set(path, new TextEncoder().encode(changed))
+    return changed
   }
 
   /** False when there is no such module. */

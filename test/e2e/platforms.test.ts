@@ -145,7 +145,8 @@ metrics.bind(('', 9464))
 server.socket = socket.create_server(('::', 8080), family=socket.AF_INET6)
 metrics.listen()
 server.serve_forever()`,
-      'helper.py': `names = ['letter.txt', '.env']`,
+      'helper.py': `names = ['letter.txt', '.env', 'data/admin.token']`,
+      'data/admin.token': '',
       'letter.txt': '',
       'other.txt': '',
       '.env': '',
@@ -164,6 +165,27 @@ test('code that writes beside itself is told where it may write', async () => {
 test('a package that the runtime replaces is not taken for a file', async () => {
   const url = await deploy(`import fetch from 'node-fetch'; export default () => typeof fetch`)
   expect(await ask(url)).toBe('function')
+})
+
+test.each([
+  `import { Pool } from 'undici'; const open = origin => new Pool(origin)`,
+  `import open from 'search'`,
+])("undici's clients work: %s", async start => {
+  const url = await deploy({
+    'main.ts': `${start}
+      export default async ({ origin }) =>
+        (await open(origin).request({ path: '/healthz', method: 'GET' })).statusCode`,
+    'node_modules/search/index.js': `const undici_1 = require("undici")
+      module.exports = origin => new undici_1.Client(origin)`,
+  })
+  expect(await ask(url, { origin: fnd.url })).toBe('200')
+})
+
+test("a server's answer without a type gets none, so that a browser shows it", async () => {
+  const url = await deploy(`require('http').createServer((_, res) => res.end('hi')).listen(80)`)
+  const answer = await fetch(url)
+  expect(await answer.text()).toBe('hi')
+  expect([...answer.headers.keys()].filter(name => name.includes('type'))).toEqual([])
 })
 
 test('a refusal in the last step of a deploy is a message, not a crash', async () => {
