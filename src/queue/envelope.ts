@@ -2,7 +2,7 @@
  * The `head` of stored requests and responses: a line of JSON with instructions for the queue,
  * mostly empty, and then header lines that end in `\r\n`. All of it is Latin-1, as in HTTP.
  */
-import { isHopByHop } from '../http/headers.ts'
+import { isHopByHop, untypedHeader } from '../http/headers.ts'
 
 export interface Instructions {
   /** The caller's URL for the result. */
@@ -67,7 +67,7 @@ export interface AnswerHead {
   readonly head: Uint8Array
 }
 
-const ofTransport = /^(content-length|date|fn-call-id|fn-fdk-.*)$/
+const ofTransport = new RegExp(`^(content-length|date|fn-call-id|fn-fdk-.*|${untypedHeader})$`)
 /** Replies of a function mostly share one array of headers. */
 const answerHeads = new WeakMap<readonly string[], AnswerHead>()
 
