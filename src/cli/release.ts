@@ -113,7 +113,7 @@ export function startFailure(subject: string, { message }: CliError): CliError {
 }
 
 const startHint =
-  'settings that it needs are given with --config; --no-check deploys it all the same'
+  'settings that it needs are given with --config; fnd deploy --no-check deploys it all the same'
 const startHints = [
   [/read-only file system/i, 'deployed files are read-only: write below /tmp'],
   [

@@ -61,15 +61,17 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   const content = await contentOf(path, options)
   const dataDir = await mkdtemp(join(tmpdir(), 'fnd-run-'))
   try {
-    const { node } = await openNode(privateConfig(session.host, dataDir, options.port))
+    const config = privateConfig(session.host, dataDir, options.port)
+    const { node } = await openNode(config, 'choose another with --port')
     try {
       stopOnSignals(node, () => undefined)
       // Others on this machine can reach loopback too, so the token is asked for here as well.
       const token = await readFile(join(dataDir, 'admin.token'), 'utf8')
       const own = session.at(node.url, token.trim())
       const { name } = namesOf(path, {})
-      const deploy = (made: BundleContent): Promise<Deployed> =>
-        release(own, made, { ...options, app: 'run', name, trigger: true })
+      // Only a start tells whether the code has routes of its own. A single call goes by id.
+      const place = { app: 'run', name, trigger: true, check: body === undefined }
+      const deploy = (made: BundleContent) => release(own, made, { ...options, ...place })
       const deployed = await deploy(content)
       if (body !== undefined) await callOnce(own, deployed, body, options)
       else await serve(own, { path, content, deployed, deploy, closed: node.closed }, options)

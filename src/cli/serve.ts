@@ -63,7 +63,10 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
 }
 
 /** Loaded here only: the server's parts would slow every other command down. */
-export async function openNode(config: Config): Promise<{ node: FndNode; logger: Logger }> {
+export async function openNode(
+  config: Config,
+  portHint = `listen elsewhere with: fnd --listen 127.0.0.1:${config.port + 1}`,
+): Promise<{ node: FndNode; logger: Logger }> {
   const [{ makeLogger }, { startNode }] = await Promise.all([
     import('../log.ts'),
     import('../node.ts'),
@@ -75,7 +78,7 @@ export async function openNode(config: Config): Promise<{ node: FndNode; logger:
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error
     throw new CliError('failed', `port ${config.port} is in use`, {
-      hint: `listen elsewhere with: fnd --listen 127.0.0.1:${config.port + 1}`,
+      hint: portHint,
       cause: error,
     })
   }

@@ -159,6 +159,21 @@ describe('fnd run', () => {
     child.kill('SIGTERM')
     expect(await child.exited).toBe(0)
   })
+
+  test('serves the routes of an app', async () => {
+    writeFileSync(
+      join(dir, 'routes.cjs'),
+      `require('node:http').createServer((req, res) => res.end(req.url)).listen(3000)`,
+    )
+    await using child = spawnCli(['run', 'routes.cjs', '--json'], { cwd: dir, env })
+    const { url: address } = JSON.parse(await firstObject(child.stdout))
+    expect(await (await fetch(`${address}/users/7`)).text()).toBe('/users/7')
+  })
+
+  test('names its own flag when the port is taken', async () => {
+    const { stderr } = await run(['run', 'web.ts', '--port', new URL(url).port])
+    expect(stderr).toContain('choose another with --port')
+  })
 })
 
 /** A JSON document spread over lines, up to the brace that closes it. */
