@@ -162,3 +162,13 @@ test('a deploy that is refused has changed nothing', async () => {
   expect(await state()).toBe(before)
   expect((await fnd('apps', 'list', '--json')).stdout).not.toContain('fresh')
 }, 60_000)
+
+test.each(['/q&a', "/it's", '/$metadata', '/items(1)', '/[id]', '/{a,b}', '/a;b|c/*'])(
+  'the printed address of %s can be pasted into a shell',
+  async path => {
+    const url = await deployed('pasted.js', 'export default () => "here"', '--path', path)
+    expect(url).toMatch(/^[\w:/.,%]+$/)
+    expect(await ask(url)).toBe('here')
+  },
+  60_000,
+)

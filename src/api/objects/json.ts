@@ -104,8 +104,10 @@ export function triggerToWire(
 /** A prefix is an address itself, which people can call as it stands. */
 export function shownPath({ source }: Trigger): string {
   const path = source.endsWith('/*') ? source.slice(0, -2) : source
-  // Sources are compared after decoding, and a URL cannot hold these as they are.
-  return path.replace(/[%?#\\\s]/g, encodeURIComponent)
+  // Sources are compared after decoding. A URL cannot hold the first, a shell or curl the second.
+  return path
+    .replace(/[%?#\\\s]/g, encodeURIComponent)
+    .replace(/[!"$&'();<>[\]`{|}]/g, sign => `%${sign.charCodeAt(0).toString(16).toUpperCase()}`)
 }
 
 /** Shared headers: a `Response` copies them faster than it reads a plain object. */
