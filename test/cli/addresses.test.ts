@@ -172,3 +172,10 @@ test.each(['/q&a', "/it's", '/$metadata', '/items(1)', '/[id]', '/{a,b}', '/a;b|
   },
   60_000,
 )
+
+test('a name that only a function may have gets its address, and can move', async () => {
+  const url = await deployed('dotted.js', plain, '--name', 'pay.v2')
+  expect(await ask(url)).toBe('/t/default/pay.v2  ')
+  await deployed('dotted.js', plain, '--name', 'pay.v2', '--path', '/moved')
+  expect(await ask(url)).toBe('404')
+}, 60_000)

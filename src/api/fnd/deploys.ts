@@ -207,12 +207,12 @@ function triggerCommand(
   const given = wanted && covering(wanted, isApp)
   const annotations = host ? { annotations: { [hostSetting]: host } } : {}
   const same = existing.find(one => !given || addressOf(one.source) === addressOf(given))
-  const old = same ?? existing.find(({ name }) => name === fn.name)
+  const old = same ?? existing.find(({ name }) => name === triggerNameOf(fn))
   const source = given || covering(old?.source ?? `/${fn.name}`, isApp)
   const isElsewhere = old === undefined || addressOf(old.source) !== addressOf(source)
   if (isElsewhere) checkFree(state, fn, source)
   if (old === undefined) {
-    const fields = { name: fn.name, app_id: fn.appId, fn_id: fn.id, type: 'http' }
+    const fields = { name: triggerNameOf(fn), app_id: fn.appId, fn_id: fn.id, type: 'http' }
     const trigger = newTrigger({ ...fields, source, ...annotations }, stampFrom(parts))
     checkAddress(state, trigger)
     return { type: 'trigger.create', trigger }
@@ -221,6 +221,11 @@ function triggerCommand(
   const patch = triggerPatch({ ...annotations, source }, old)
   checkAddress(state, patchedTrigger(old, patch))
   return { type: 'trigger.update', id: old.id, atMs: parts.clock.nowMs(), patch }
+}
+
+/** The name of a function may hold signs that the name of a trigger may not. */
+export function triggerNameOf({ name }: Pick<Fn, 'name'>): string {
+  return name.replace(/[^\w-]/g, '-')
 }
 
 export function covering(source: string, isApp: boolean): string {

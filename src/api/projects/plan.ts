@@ -8,7 +8,7 @@ import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import type { App, Fn, Trigger } from '../../store/state/objects.ts'
 import { hiddenValue, hostSetting, invokeKeySetting } from '../../store/state/settings.ts'
 import { type AdminParts, stampFrom } from '../admin.ts'
-import { covering, deployCommand, newDeployedFn } from '../fnd/deploys.ts'
+import { covering, deployCommand, newDeployedFn, triggerNameOf } from '../fnd/deploys.ts'
 import { checkAppStarts, checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
 import { appPatch, fnDefaults, newApp, newTrigger, triggerPatch } from '../objects/validate.ts'
 import { differences, pruned } from './compare.ts'
@@ -216,7 +216,7 @@ function defaultTriggers(
   isApp: boolean | undefined,
   isPruned = false,
 ): ProjectTrigger[] {
-  const name = input.name.replace(/[^\w-]/g, '-')
+  const name = triggerNameOf(input)
   const old = stored.find(one => one.name === name)
   const kept = isPruned || input.source !== undefined ? undefined : (old ?? stored[0])
   const isPrefix = isApp ?? old?.source.endsWith('/*') ?? false
