@@ -109,7 +109,7 @@ function addUpdate(fns: Command, host: Host): void {
     .action(
       runs(host, async (session, path: string, options: FnOptions & { image?: string }) => {
         const { fn } = await mustFn(session.client, path)
-        const fields = fnFieldsFrom(options)
+        const fields = fnFieldsFrom(options, { emptyRemoves: true })
         if (options.image !== undefined) {
           fields.image = await wholeImage(session.client, options.image)
         }

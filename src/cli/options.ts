@@ -8,7 +8,7 @@ export function examples(command: Command, lines: readonly (readonly [string, st
   command.addHelpText('after', `\nExamples:\n${text}`)
 }
 
-/** Parser of a repeatable `KEY=VALUE`; an empty value deletes the key, as in Fn. */
+/** Parser of a repeatable `KEY=VALUE`. */
 export function keyValue(
   text: string,
   before: Readonly<Record<string, string>> = {},
@@ -143,8 +143,11 @@ export function addFnOptions(command: Command): Command {
     .option('--annotation <KEY=JSON>', 'an annotation; repeatable', keyJson)
 }
 
-/** The options as fields of a v2 function; only what was given. */
-export function fnFieldsFrom(options: FnOptions): Record<string, unknown> {
+/** The options as fields of a v2 function; only what was given. `KEY=` is an empty variable. */
+export function fnFieldsFrom(
+  options: FnOptions,
+  { emptyRemoves = false } = {},
+): Record<string, unknown> {
   const annotations: Record<string, unknown> = { ...options.annotation }
   const queue = queueOptions().map(one => [
     `fnd.io/${one.name()}`,
@@ -162,15 +165,15 @@ export function fnFieldsFrom(options: FnOptions): Record<string, unknown> {
     'fnd.io/pause-after-ms': options.pauseAfterMs,
   }
   for (const [key, value] of Object.entries(own)) if (value !== undefined) annotations[key] = value
-  const fromFiles = options.envFile?.values ?? {}
-  const empty = Object.keys(fromFiles).filter(
-    name => fromFiles[name] === '' && options.config?.[name] === undefined,
+  const config = options.envFile ? { ...options.envFile.values, ...options.config } : options.config
+  const empty = Object.keys(config ?? {}).filter(
+    name => config?.[name] === '' && !(emptyRemoves && options.config?.[name] === ''),
   )
   const fields = {
     memory: options.memory,
     timeout: options.timeout,
     idle_timeout: options.idleTimeout,
-    config: options.envFile ? { ...fromFiles, ...options.config } : options.config,
+    config,
     empty_config: empty.length === 0 ? undefined : empty,
     annotations: Object.keys(annotations).length === 0 ? undefined : annotations,
   }

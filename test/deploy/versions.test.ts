@@ -129,3 +129,12 @@ test('forwarded calls keep their version, and shares count once', async () => {
   expect(Object.keys(again).sort()).toEqual(['new s', 'old s'])
   await cluster.agrees()
 }, 180_000)
+
+test('an empty variable stays one when it is deployed again', async () => {
+  using work = new Workspace(fnd)
+  const { url } = await deploy(work, 'empty', 'is', '--config K=')
+  expect((await deploy(work, 'empty', 'is', '--config K=')).version).toBe(1)
+  expect(await work.get(url)).toBe('is ')
+  await work.ok('fns update empty --config K=')
+  expect(await work.get(url)).toBe('is undefined')
+})
