@@ -7,15 +7,15 @@ import type { Session } from './session.ts'
 /** Streams where the source is a file or a pipe, so that size does not matter. */
 export function bodyFrom(session: Session, data: string | undefined): Bun.BodyInit | undefined {
   if (data === undefined && session.terminal.isInTty) return undefined
-  if (data === undefined ? hasPipedInput() : data === '-') {
+  if (data === undefined ? hasPipedInput() : data === '-' || data === '@-') {
     return Readable.toWeb(process.stdin) as unknown as ReadableStream
   }
   if (data === undefined) return undefined
   if (!data.startsWith('@')) return data
   const file = data.slice(1)
   const stat = statSync(file, { throwIfNoEntry: false })
-  // `<(…)` of a shell is a pipe with a name.
-  if (stat === undefined || !(stat.isFile() || stat.isFIFO())) {
+  // `<(…)` of a shell is a pipe with a name, and /dev/null is a device.
+  if (stat === undefined || !(stat.isFile() || stat.isFIFO() || stat.isCharacterDevice())) {
     throw new CliError('usage', `-d: there is no file ${file}`)
   }
   return Readable.toWeb(createReadStream(file)) as unknown as ReadableStream
@@ -64,7 +64,8 @@ function typeOf(start: Buffer, data: string | undefined): string {
     if (text !== undefined) return (type === bytesType ? textType : type) + parameter
     return type === jsonType || type.startsWith('text/') ? `${type}; charset=windows-1252` : type
   }
-  if (text === undefined) return bytesType
+  if (text === undefined)
+    return isLegacyJson(start) ? `${jsonType}; charset=windows-1252` : bytesType
   return (/^\s*[{[]/.test(text) ? jsonType : textType) + parameter
 }
 
@@ -76,6 +77,12 @@ function startText(start: Buffer, charset: Bun.Encoding | undefined): string | u
     if (!(cause instanceof TypeError)) throw cause
     return undefined
   }
+}
+
+/** JSON holds no control characters but blanks, and bytes that merely begin like it do. */
+function isLegacyJson(start: Buffer): boolean {
+  const text = start.toString('latin1')
+  return /^\s*[{[]\s*["{[]/.test(text) && !/[^\t\n\r -\xff]/.test(text)
 }
 
 function isJson(text: string): boolean {

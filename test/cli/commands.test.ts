@@ -118,6 +118,12 @@ describe('call', () => {
     expect(await typeOf('@order.json')).toBe('application/json')
     expect(await typeOf('-', ' {"id":7}')).toBe('application/json')
     expect(await typeOf('-', 'text')).toBe('text/plain')
+    expect(await typeOf('@-', '[7]')).toBe('application/json')
+    expect(await typeOf('@/dev/null')).toBe('text/plain')
+    writeFileSync(join(dir, 'unnamed'), '{"name":"Jörg"}', 'latin1')
+    expect(await typeOf('@unnamed')).toBe('application/json; charset=windows-1252')
+    writeFileSync(join(dir, 'unnamed'), '{"\0\xff', 'latin1')
+    expect(await typeOf('@unnamed')).toBe('application/octet-stream')
   })
 
   test('--json gives status, headers, call id and body', async () => {
