@@ -111,7 +111,7 @@ function addUpdate(fns: Command, host: Host): void {
         const { fn } = await mustFn(session.client, path)
         const fields = fnFieldsFrom(options, { emptyRemoves: true })
         if (options.image !== undefined) {
-          fields.image = await wholeImage(session.client, options.image)
+          fields.image = await wholeImage(session.client, fn, options.image)
         }
         const changed = await session.client.json('PUT', `/v2/fns/${fn.id}`, fields)
         await session.print(changed, () => `updated function ${path}`)
@@ -123,10 +123,14 @@ function addUpdate(fns: Command, host: Host): void {
   ])
 }
 
-/** Expands a bundle's id as `fnd fns list` shortens it. */
-async function wholeImage(client: FndClient, image: string): Promise<string> {
+/** Expands a bundle's id as `fnd fns list` shortens it, or did before the last deploys of `fn`. */
+async function wholeImage(client: FndClient, fn: WireFn, image: string): Promise<string> {
   if (!/^bundle:sha256-[0-9a-f]{12}$/.test(image)) return image
-  return (await listFns(client)).find(fn => fn.image.startsWith(image))?.image ?? image
+  const isMeant = (one: { readonly image: string }) => one.image.startsWith(image)
+  const current = (await listFns(client)).find(isMeant)
+  if (current !== undefined) return current.image
+  const kept = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
+  return (kept as { items: { image: string }[] }).items.find(isMeant)?.image ?? image
 }
 
 function addRemove(fns: Command, host: Host): void {

@@ -40,10 +40,11 @@ export function addVersions(program: Command, host: Host): void {
     .command('rollback')
     .description('send all calls to an earlier version, with its config and limits')
     .argument('<app/fn>', 'app and function')
-    .argument('[version]', 'default: the one that had all calls before', versionNumber)
+    .argument('[version]', 'default: the one that had all calls before', versionOrCode)
     .action(
-      runs(host, async (session, path: string, version: number | undefined) => {
+      runs(host, async (session, path: string, given: number | string | undefined) => {
         const history = await historyOf(session, path)
+        const version = typeof given === 'string' ? newestWith(history, given) : given
         await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
       }),
     )
@@ -72,6 +73,19 @@ export function addVersions(program: Command, host: Host): void {
 function versionNumber(text: string): number {
   if (/^v?[1-9]\d{0,8}$/i.test(text)) return Number(text.replace(/^v/i, ''))
   throw new InvalidArgumentError('write a version such as v7.')
+}
+
+/** Code is named as `fnd versions` or `fnd fns list` print it. */
+function versionOrCode(text: string): number | string {
+  return /^(?:bundle:sha256-)?([0-9a-f]{12,64})$/.exec(text)?.[1] ?? versionNumber(text)
+}
+
+function newestWith({ path, versions }: History, hash: string): number {
+  const found = versions.find(one => one.image.startsWith(`bundle:sha256-${hash}`))
+  if (found !== undefined) return found.version
+  throw new CliError('not-found', `${path} has no version with the code ${hash}`, {
+    hint: `see: fnd versions ${path}`,
+  })
 }
 
 export function percentage(text: string): number {

@@ -138,3 +138,15 @@ test('an empty variable stays one when it is deployed again', async () => {
   await work.ok('fns update empty --config K=')
   expect(await work.get(url)).toBe('is undefined')
 })
+
+test('the short hash of earlier code leads back to it', async () => {
+  using work = new Workspace(fnd)
+  const { url } = await deploy(work, 'hash', 'old')
+  const [hash] = / [0-9a-f]{12} /.exec(await work.ok('versions hash')) ?? ['']
+  for (const back of ['rollback hash ', 'fns update hash --image bundle:sha256-']) {
+    await deploy(work, 'hash', 'new')
+    await work.ok(back + hash.trim())
+    expect(await work.get(url)).toBe('old undefined')
+  }
+  expect(await work.fails('rollback hash 000000000000')).toMatch(/^5 .*no version with the code/)
+})
