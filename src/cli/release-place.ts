@@ -1,5 +1,6 @@
 /** Whether a deploy may have the name and the address that it wants, before it changes anything. */
-import { basename, relative, resolve } from 'node:path'
+import { existsSync, realpathSync } from 'node:fs'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import type { FndClient } from './client.ts'
 import { CliError } from './failure.ts'
 import { findApp, findFn, listTriggers } from './objects.ts'
@@ -13,10 +14,20 @@ export function annotationsOf(fields: Readonly<Record<string, unknown>>): Record
   return { ...(fields.annotations as Record<string, unknown> | undefined) }
 }
 
-/** A file's path below the working directory, or its name where it lies outside. */
+/**
+ * A file's path in its repository or package, which is the same from every directory and in every
+ * clone, or below the working directory where that is longer; else its name.
+ */
 export function sourceOf(path: string): string {
-  const near = relative(process.cwd(), resolve(path))
-  return near === '' || near.startsWith('..') ? basename(resolve(path)) : near
+  const full = resolve(path)
+  const top = dirWith('.git', full) ?? dirWith('package.json', full) ?? '.'
+  const paths = [top, '.'].map(dir => relative(dir, full)).filter(one => !one.startsWith('..'))
+  return paths.sort((a, b) => b.length - a.length)[0] || basename(full)
+}
+
+function dirWith(name: string, path: string): string | undefined {
+  if (existsSync(join(path, name))) return path
+  return path === dirname(path) ? undefined : dirWith(name, dirname(path))
 }
 
 export interface WantedPlace {
@@ -70,5 +81,6 @@ export function taken(app: string, cause?: unknown): CliError {
 
 /** The same file has a longer relative path when it is deployed from a parent directory. */
 function isSameFile(one: string, other: string): boolean {
+  if (existsSync(one) && existsSync(other)) return realpathSync(one) === realpathSync(other)
   return one === other || one.endsWith(`/${other}`) || other.endsWith(`/${one}`)
 }

@@ -153,6 +153,21 @@ describe('deploy of a file', () => {
     expect((await run(['orders/get.ts', '--name', 'get'], root)).exitCode).toBe(0)
   })
 
+  test.each(['.git', 'package.json'])('nor from its own directory, below a %s', async mark => {
+    const root = tree({ [mark]: '{}', 'users/get.ts': hello, 'orders/get.ts': hello })
+    await run(['get.ts'], join(root, 'users'))
+    const other = await run(['get.ts'], join(root, 'orders'))
+    expect(other.stderr).toContain('was deployed from users/get.ts, not orders/get.ts')
+    const clone = tree({ [mark]: '{}', 'users/get.ts': hello })
+    expect((await run([join(clone, 'users/get.ts')], root)).exitCode).toBe(0)
+  })
+
+  test('nor one whose path ends like that of the first', async () => {
+    const root = tree({ 'get.ts': hello, 'orders/get.ts': hello })
+    await run(['get.ts'], root)
+    expect((await run(['orders/get.ts'], root)).exitCode).toBe(1)
+  })
+
   test('a path that another function has leaves everything as it was', async () => {
     const root = tree({ 'a.ts': hello, 'b.ts': hello })
     await run(['a.ts'], root)
