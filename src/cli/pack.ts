@@ -1,5 +1,5 @@
 import { createReadStream, createWriteStream } from 'node:fs'
-import { mkdtemp, rm, stat } from 'node:fs/promises'
+import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Transform, type Writable } from 'node:stream'
@@ -20,9 +20,9 @@ export interface PackedBundle extends AsyncDisposable {
  * sorted, with no times and no owners. On disk, because a program may be larger than memory allows.
  */
 export async function packBundle(bundle: BundleContent): Promise<PackedBundle> {
-  const dir = await mkdtemp(join(tmpdir(), 'fnd-deploy-'))
-  const path = join(dir, 'bundle.tar')
-  const remove = () => rm(dir, { recursive: true, force: true })
+  const file = await namelessFile()
+  const path = `/proc/self/fd/${file.fd}`
+  const remove = () => file.close()
   try {
     const hasher = new Bun.CryptoHasher('sha256')
     const hashing = new Transform({
@@ -32,15 +32,22 @@ export async function packBundle(bundle: BundleContent): Promise<PackedBundle> {
       },
     })
     const pack = (await import('tar-stream')).default.pack()
-    await Promise.all([
-      pipeline(pack, hashing, createWriteStream(path, { mode: 0o600 })),
-      addAll(pack, bundle),
-    ])
+    await Promise.all([pipeline(pack, hashing, createWriteStream(path)), addAll(pack, bundle)])
     const id = `sha256-${hasher.digest('hex')}`
-    return { id, path, bytes: (await stat(path)).size, [Symbol.asyncDispose]: remove }
+    return { id, path, bytes: (await file.stat()).size, [Symbol.asyncDispose]: remove }
   } catch (error) {
     await remove()
     throw error
+  }
+}
+
+/** A file that goes with the process, however that ends. */
+async function namelessFile(): Promise<FileHandle> {
+  const dir = await mkdtemp(join(tmpdir(), 'fnd-deploy-'))
+  try {
+    return await open(join(dir, 'bundle.tar'), 'w', 0o600)
+  } finally {
+    await rm(dir, { recursive: true })
   }
 }
 

@@ -139,6 +139,20 @@ describe('a server of the same user', () => {
   })
 })
 
+test('a deploy that is interrupted leaves no function and no copy of the code', async () => {
+  const { promise: isLoading, resolve } = Promise.withResolvers<void>()
+  const hang = () => new Promise<Response>(() => resolve())
+  const witness = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: hang })
+  writeFileSync(join(dir, 'slow.ts'), `await fetch('${witness.url}')\nexport default () => 1`)
+  await using child = spawnCli(['deploy', 'slow.ts', '--url', url], { cwd: dir, env })
+  await isLoading
+  child.kill('SIGINT')
+  await child.exited
+  void witness.stop(true)
+  expect(readdirSync(join(dir, 'tmp')).filter(name => name.startsWith('fnd-deploy-'))).toEqual([])
+  expect((await run(['fns', 'list'])).stdout).not.toContain('slow')
+})
+
 describe('fnd run', () => {
   test('calls once with what is piped, output of the function on standard error', async () => {
     const { exitCode, stdout, stderr } = await run(['run', 'hello.ts'], '{"name":"Ada"}')
