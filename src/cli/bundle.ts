@@ -6,9 +6,11 @@ import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import type { Manifest } from '../store/manifest.ts'
 import { bundleFilesMax } from '../store/state/objects.ts'
+import { checkAddons } from './addons.ts'
 import { CliError } from './failure.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { launchOf, starterOf } from './launch.ts'
+import { servesProject } from './mentions.ts'
 import { requestUseOf } from './request-use.ts'
 import { checkExecutable, filesBeside } from './script.ts'
 import { startScriptOf } from './start-script.ts'
@@ -56,7 +58,13 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
   const project = options.dir === undefined ? projectOf(entry) : realpathSync(options.dir)
   const included = (options.include ?? []).map(mustExist)
   const { traced, start, script } = traceStart(entry, project, included)
-  const rest = options.dir === undefined ? undefined : restOf(project, traced)
+  const isServed = [...traced.own].some(([file, code]) =>
+    servesProject(code, { file, top: project }),
+  )
+  // Without a package.json, the directory may be any that the file happens to lie in.
+  const isWhole =
+    options.dir !== undefined || (isServed && existsSync(join(project, 'package.json')))
+  const rest = isWhole ? restOf(project, traced) : undefined
   const paths = [...traced.files.keys(), ...(rest?.files ?? [])]
   const root = commonRoot([...paths, ...traced.links.keys(), ...traced.links.values()], project)
   const place = (absolute: string) => relative(root, absolute).replaceAll(sep, '/')
@@ -88,7 +96,12 @@ export function bundleModule(path: string, options: ModuleOptions = {}): BundleC
     ...launchOf(entry, traced, worker !== undefined),
     ...requestUseOf(entry, traced),
   }
-  const notes = [...notesOf(project, traced, rest?.left ?? [])]
+  const notes = [...notesOf(project, traced, rest?.left ?? []), ...checkAddons(traced)]
+  if (manifest.clustered)
+    notes.push("each instance runs as a worker of node:cluster; the primary's code does not run")
+  if (!isWhole && (isServed || traced.unsure.size > 0)) {
+    notes.push('the code reads files that it does not name: deploy its directory, or use --include')
+  }
   if (script?.left.length) {
     notes.push(
       `not taken from the start script: ${script.left.join(', ')}; use --config or --env-file`,
@@ -113,7 +126,7 @@ function traceStart(entry: string, project: string, included: readonly string[])
   const traceFrom = (file: string, more: readonly string[]) => {
     const script = given?.file === file ? given : undefined
     const options = { project, included: [...included, ...more], preloads: script?.preloads ?? [] }
-    return { script, traced: trace(entry, options) }
+    return { script, traced: trace(entry, { ...options, nodePath: script?.env.NODE_PATH }) }
   }
   const alone = traceFrom(entry, [])
   const start = starterOf(project, entry, alone.traced)
@@ -145,12 +158,10 @@ function restOf(dir: string, traced: Traced): { files: string[]; left: string[] 
 function notesOf(project: string, traced: Traced, left: readonly string[]): readonly string[] {
   const near = (path: string) => relative(project, path) || '.'
   const hidden = [...traced.left].map(near).sort().join(', ')
-  const forks = [...traced.own.values()].some(code =>
-    /(?:from |require\()"(?:node:)?cluster"/.test(code),
-  )
+  const missing = [...traced.missing].sort().join(', ')
   return [
-    ...(forks ? ['workers of node:cluster get no calls: listen in the first process'] : []),
     ...(hidden === '' ? [] : [`not deployed: ${hidden}; add it with --include, or use --config`]),
+    ...(missing === '' ? [] : [`not found, so loading it will fail: ${missing}`]),
     ...left.map(() => 'the directory is large: only what the code names is deployed'),
   ]
 }

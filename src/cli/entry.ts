@@ -15,7 +15,7 @@ export function entryOf(path: string): string {
   const stat = statSync(path, { throwIfNoEntry: false })
   if (stat === undefined) throw new CliError('usage', `there is no file or directory ${path}`)
   if (stat.isFile()) return resolve(path)
-  const { module, main } = manifestOf(path)
+  const { module, main, exports } = manifestOf(path)
   const named = [module, main].find(one => typeof one === 'string' && one !== '')
   const entry = typeof named === 'string' ? fileAt(resolve(path, named)) : undefined
   const started = startScriptOf(path)?.file
@@ -23,7 +23,13 @@ export function entryOf(path: string): string {
   const own = started && packageDirOf(started) === undefined ? started : undefined
   if (own && entry && isServerOf(own, entry)) return own
   const worker = wranglerOf(path)
-  const found = entry ?? (worker && fileAt(worker.file)) ?? own ?? habitualEntry(path) ?? started
+  const found =
+    entry ??
+    (worker && fileAt(worker.file)) ??
+    own ??
+    habitualEntry(path) ??
+    started ??
+    exportedEntry(path, exports)
   if (found !== undefined) return found
   throw new CliError('usage', `${path} has no index.ts, main.ts or func.js to begin with`, {
     hint: 'name the file itself, or set "main" in package.json; programs need --exec',
@@ -37,6 +43,13 @@ function isServerOf(started: string, main: string): boolean {
     readFileSync(started, 'utf8').includes('.listen(') &&
     exportsApp.test(readFileSync(main, 'utf8'))
   )
+}
+
+function exportedEntry(dir: string, exports: unknown): string | undefined {
+  if (typeof exports === 'string') return fileAt(resolve(dir, exports))
+  const choices = { ...(exports as Record<string, unknown> | undefined) }
+  const chosen = choices['.'] ?? choices.import ?? choices.require ?? choices.default
+  return chosen === undefined ? undefined : exportedEntry(dir, chosen)
 }
 
 function habitualEntry(dir: string): string | undefined {

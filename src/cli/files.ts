@@ -1,17 +1,26 @@
 /** What a directory holds for a deploy: everything but what tools keep in it for themselves. */
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 
 /** A server's data, which holds the admin token, is never part of what is deployed. */
 export function isDataDir(dir: string): boolean {
   return existsSync(join(dir, 'admin.token'))
 }
 
+/** Whether the path is or lies in a data directory. One that holds `project` does not count. */
+export function isOfServer(path: string, project: string): boolean {
+  if (path === dirname(path) || `${project}/`.startsWith(`${path}/`)) return false
+  return isDataDir(path) || isOfServer(dirname(path), project)
+}
+
 const lockFiles = ['package-lock.json', 'yarn.lock', 'pnpm-lock.yaml', 'bun.lock', 'bun.lockb']
+
+/** A bundle holds only files, so that an empty directory needs its placeholder. */
+const harmless = ['.', '..', '.well-known', '.gitkeep', '.keep']
 
 /** Settings with secrets, and what tools keep for themselves. */
 export function isPrivate(name: string): boolean {
-  return name.startsWith('.') && name !== '.' && name !== '..' && name !== '.well-known'
+  return name.startsWith('.') && !harmless.includes(name)
 }
 
 /** Plain files below a directory, absolute and sorted, at most `max`. Links are followed. */

@@ -35,7 +35,10 @@ export function starterOf(
   return { file, args: [`--target=${target}`, `--source=${relative(project, entry)}`] }
 }
 
-type Launch = Pick<Manifest, 'listens' | 'deno' | 'platform' | 'main' | 'form' | 'concurrency'>
+type Launch = Pick<
+  Manifest,
+  'listens' | 'deno' | 'platform' | 'main' | 'form' | 'concurrency' | 'nativeEnv' | 'clustered'
+>
 
 export function launchOf(entry: string, traced: Traced, isWrangled: boolean): Launch {
   const code = traced.own.get(entry) ?? ''
@@ -43,20 +46,40 @@ export function launchOf(entry: string, traced: Traced, isWrangled: boolean): La
   const isFdk =
     [...traced.files.keys()].some(path => /@fnproject[\\/]fdk[\\/]/.test(path)) ||
     all.some(one => one.includes('FN_LISTENER'))
+  const hasAddon = traced.files.keys().some(path => path.endsWith('.node'))
   return {
     ...(traced.isServer ? { listens: true } : {}),
     ...(all.some(needsDeno) ? { deno: true } : {}),
     ...(isLambda(code) ? { platform: 'lambda' } : {}),
     ...(isWrangled || all.some(needsCloudflare) ? { platform: 'cloudflare' } : {}),
+    ...(hasAddon || all.some(one => nativeEnvUse.test(one)) ? { nativeEnv: true } : {}),
+    ...(all.some(listensInWorkers) ? { clustered: true } : {}),
     ...(runsAsMain(code) ? { main: true } : {}),
     ...(isFdk ? { form: 'fdk' } : { concurrency: isLambda(code) ? 1 : moduleConcurrency }),
   }
+}
+
+const nativeParts = String.raw`(?:spawn(?:Sync)?|which|s3|S3Client|sql|SQL|redis|RedisClient)\b`
+/** These parts of Bun do not look at `process.env`. */
+const nativeEnvUse = new RegExp(
+  String.raw`\bBun\.${nativeParts}|\b${nativeParts}[^;]*\} from "bun"|\bnew Worker\(|"bun:ffi"`,
+)
+
+/** Whether the primary of `node:cluster` only forks, and leaves the serving to its workers. */
+function listensInWorkers(code: string): boolean {
+  if (!/"(?:node:)?cluster"/.test(code) || !/\bfork\)?\(/.test(code)) return false
+  const ofPrimary = /^( *)if \([^!\n]*\bis(?:Primary|Master)\b.*\n(?:\1 .*\n)*/gm
+  const isAsked = /\bis(?:Primary|Master|Worker)\b/.test(code)
+  return (
+    isAsked && !(code.match(ofPrimary) ?? []).some(branch => /\b(?:listen|serve)\(/.test(branch))
+  )
 }
 
 /** Workers import `.wasm` compiled and `.html` as text, where Bun gives a path and a bundle. */
 function needsCloudflare(code: string): boolean {
   return [
     /\bcaches\.(?:default\b|open\()|\b(?:req|request|raw)\.cf\b/,
+    /"cloudflare:workers"|\bscheduler\.wait\(|\bsubtle\.timingSafeEqual\(/,
     /\bimport (\w+) from "[^"]*\.wasm";.*\bWebAssembly\.\w+\(\1\b/s,
     /\bimport (\w+) from "[^"]*\.html";.*\b(?:Response|html)\(\1\b/s,
   ].some(pattern => pattern.test(code))

@@ -5,49 +5,40 @@
  * text that fits something beside the code counts.
  */
 import { lstatSync, readdirSync, type Stats, statSync } from 'node:fs'
-import { dirname, join, sep } from 'node:path'
+import { dirname, extname, join, sep } from 'node:path'
+import { literalsIn } from './literals.ts'
 import { loadsByName } from './packages.ts'
 import { isCode } from './source.ts'
-
-const textPattern = /"((?:[^"\\\n]|\\.)*)"|'((?:[^'\\\n]|\\.)*)'|`((?:[^`\\]|\\.)*)`/g
+import { filesLike, wildcardsIn } from './wildcards.ts'
 
 /** Code that deals with places at all; elsewhere a plain word is no name of a directory. */
 const placePattern = new RegExp(
   [
     String.raw`\b(?:__(?:dir|file)name|import\.meta|cwd|read\w*|file|fs|\w*[sS]tatic\w*|join|resolve|Worker)\b`,
-    String.raw`\b(?:import|require)\(\s*(?!['"\s)])`,
+    String.raw`\b(?:import|require)\(\s*(?!['"\s)])|\.require\(`,
   ].join('|'),
 )
 
 const lengthMax = 300
 
-/** Texts that stand together in one list of arguments, as parts of one path. */
-export function textsIn(code: string): readonly (readonly string[])[] {
-  const groups: string[][] = []
-  let end = -1
-  for (const match of code.matchAll(textPattern)) {
-    const isNext = end >= 0 && /^\s*,\s*$/.test(code.slice(end, match.index))
-    end = match.index + match[0].length
-    const texts = match[3] === undefined ? [fixed(match[1] ?? match[2])] : fixedParts(match[3])
-    const group = isNext ? groups.at(-1) : undefined
-    if (group === undefined) groups.push([...texts])
-    else group.push(...texts)
-  }
-  return groups
+/** The fixed parts of texts that stand together in one list of arguments, as parts of one path. */
+function textsIn(code: string): readonly (readonly string[])[] {
+  return literalsIn(code).map(group =>
+    group.flatMap(parts => (parts.length === 1 ? parts.map(fixed) : fixedParts(parts))),
+  )
 }
 
 /** The fixed directory of a pattern such as `locales/{{lng}}.json` or `routes/*.js`. */
-function fixed(text = ''): string {
+function fixed(text: string): string {
   const open = text.search(/[{*%<]/)
   return open < 0 ? text : text.slice(0, text.lastIndexOf('/', open) + 1)
 }
 
 /** The fixed directories of a template such as `./config/${name}.ts`. */
-function fixedParts(template: string): string[] {
-  const parts = template.split(/\$\{[^}]*\}/)
+function fixedParts(parts: readonly string[]): string[] {
   return parts
     .map((part, i) => (i < parts.length - 1 ? part.slice(0, part.lastIndexOf('/') + 1) : part))
-    .filter(part => part.includes('/') || parts.length === 1)
+    .filter(part => part.includes('/'))
 }
 
 export interface Place {
@@ -59,11 +50,15 @@ export interface Place {
 
 /** Files and directories that the code names, absolute. Never the whole project. */
 export function mentionedPaths(code: string, place: Place): ReadonlySet<string> {
-  const found = new Set(neighbours(code, place))
-  const endings = loadsByName(code) || /\b(?:fork|Worker)\(/.test(code) ? moduleEndings : []
+  const found = new Set([...neighbours(code, place), ...inCommands(code, place)])
+  const endings =
+    loadsByName(code) || /(?:\bfork|\bWorker|\.require)\(/.test(code) ? moduleEndings : []
   const groups = placePattern.test(code) ? textsIn(code) : evidentPaths(code)
   const own = dirname(place.file)
   const bases = [own, place.top]
+  for (const pattern of wildcardsIn(code)) {
+    for (const base of new Set(bases)) for (const path of filesLike(pattern, base)) found.add(path)
+  }
   if (code.includes('..')) {
     for (let dir = own; dir.startsWith(place.top + sep); dir = dirname(dir))
       bases.push(dirname(dir))
@@ -87,22 +82,49 @@ const ownDirPattern = new RegExp(
   ].join('|'),
 )
 
+/** Whether the code reads from its own directory what a variable names. */
+export function readsByName(code: string): boolean {
+  return /\b(?:join|resolve)\((?:__dirname|import\.meta\.dir(?:name)?), [\w$.]+\)/.test(code)
+}
+
 /** For code that picks from its own directory. At the top, more than code may lie around. */
 function neighbours(code: string, { file, top }: Place): readonly string[] {
-  if (!ownDirPattern.test(code)) return []
   const dir = dirname(file)
-  if (dir.startsWith(top + sep)) return [dir]
+  const isBelow = dir.startsWith(top + sep)
+  if (!ownDirPattern.test(code)) {
+    return isBelow && readsByName(code) ? filesLike('*', dir).filter(path => !isCode(path)) : []
+  }
+  if (isBelow) return [dir]
   const paths = readdirSync(dir)
     .sort()
     .map(name => join(dir, name))
-  return paths.filter(path => isCode(path) && statOf(path)?.isFile())
+  const isWanted = (path: string) => isCode(path) || code.includes(`"${extname(path) || '*'}"`)
+  return paths.filter(path => isWanted(path) && statOf(path)?.isFile())
+}
+
+/** The files in command lines, such as `python3 tools/resize.py`. */
+function inCommands(code: string, { file, top }: Place): readonly string[] {
+  if (!/\bchild_process\b|\bexeca\b|\$`/.test(code)) return []
+  const all = literalsIn(code).flat(2).join(' ')
+  const words = new Set(all.split(/\s+/).filter(word => /.[./]\w+$/.test(word) && isPathLike(word)))
+  const paths = [...words].flatMap(word => [join(top, word), join(dirname(file), word)])
+  return paths.filter(path => statOf(path)?.isFile())
+}
+
+/** Whether the code serves the files of the project's directory itself. */
+export function servesProject(code: string, { file, top }: Place): boolean {
+  const dir = String.raw`__dirname|import\.meta\.dir(?:name)?|process\.cwd\(\)|"\./?"`
+  const served = new RegExp(String.raw`(?:[sS]tatic|sirv)\w*\((?:\{ root: )?(${dir}) ?[,)}]`, 'g')
+  return code
+    .matchAll(served)
+    .some(([, given = '']) => !given.includes('dir') || dirname(file) === top)
 }
 
 /** Places inside packages, such as `dayjs/locale`: of computed imports, and in `node_modules`. */
 export function mentionedInPackages(code: string): readonly string[] {
   const computed = /\b(?:import|require|\.resolve)\(["`]([\w@][\w@./-]*)\/[\w.-]*(?:\$\{|" \+)/g
   const spelled = (code.includes('node_modules') ? textsIn(code) : []).map(group =>
-    /\bnode_modules\/([\w@][\w@./-]*)/.exec(group.join('/')),
+    /\bnode_modules\/((?:\.bin\/)?[\w@][\w@./-]*)/.exec(group.join('/')),
   )
   return [...code.matchAll(computed), ...spelled].flatMap(match => match?.[1] ?? [])
 }
@@ -116,7 +138,7 @@ export function locatedPackages(code: string): readonly string[] {
 /** Strings that look like paths whatever the code does with them, apart from its imports. */
 function evidentPaths(code: string): readonly (readonly string[])[] {
   const texts = textsIn(code.replace(/\b(?:from|import|require)[ (]"[^"\n]*"/g, '')).flat()
-  const evident = /^[\w.-]+\/|\w\.\w+$|^(?:views|templates|public|locales|migrations)$/
+  const evident = /^[\p{L}\w.-]+\/|[\p{L}\w]\.\w+$|^(?:views|templates|public|locales|migrations)$/u
   return texts.filter(text => evident.test(text)).map(text => [text])
 }
 

@@ -116,6 +116,7 @@ const startHint =
   'settings that it needs are given with --config; fnd deploy --no-check deploys it all the same'
 const startHints = [
   [/read-only file system/i, 'deployed files are read-only: write below /tmp'],
+  [/out of memory/, 'give it more with --memory, in MB'],
   [
     /initialization timed out/,
     'does it listen on $PORT or a fixed port? FND_HOT_START_TIMEOUT_MSECS gives it longer',

@@ -2,7 +2,8 @@
 import { closeSync, existsSync, openSync, readFileSync, readSync, statSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
 import { CliError } from './failure.ts'
-import { filesIn, isDataDir } from './files.ts'
+import { filesIn, isOfServer } from './files.ts'
+import { statOf } from './mentions.ts'
 
 /** Linux reads no more of a `#!` line. */
 const lineBytesMax = 256
@@ -41,16 +42,18 @@ const assetDirs = ['templates', 'static', 'views', 'public']
 /** The modules and files that a script names, below its directory. None begins with a dot. */
 export function filesBeside(script: string): readonly string[] {
   if (!startOf(script).startsWith('#!')) return []
-  const ending = extname(script)
+  const top = dirname(script)
   const found = new Set([script])
   for (const file of found) {
-    if (file !== script && (ending === '' || extname(file) !== ending)) continue
-    for (const name of namesIn(readFileSync(file, 'utf8'), ending)) {
-      const path = join(dirname(script), name)
-      if (/(?:^|\/)\./.test(name) || !existsSync(path)) continue
-      if (isOfServer(dirname(script), name)) continue
+    if (file !== script && !isScript(file, extname(script))) continue
+    const text = readFileSync(file, 'utf8')
+    const words = /^#!.*\b(?:ba|da|z)?sh\b/.test(text) ? wordsIn(text) : []
+    for (const name of new Set([...words, ...namesIn(text, extname(file))])) {
+      const path = join(top, name)
+      if (/(?:^|\/)\./.test(name) || statOf(path) === undefined || isOfServer(path, top)) continue
+      const isMeant = assetDirs.includes(name) || words.includes(name)
       if (statSync(path).isFile()) found.add(path)
-      else if (assetDirs.includes(name) || existsSync(join(path, '__init__.py'))) {
+      else if (isMeant || existsSync(join(path, '__init__.py'))) {
         for (const one of filesIn(path)) if (!one.endsWith('.pyc')) found.add(one)
       }
     }
@@ -58,17 +61,23 @@ export function filesBeside(script: string): readonly string[] {
   return [...found].slice(1)
 }
 
-function isOfServer(top: string, name: string): boolean {
-  const parts = name.split('/')
-  return parts.some((_, count) => isDataDir(join(top, ...parts.slice(0, count))))
+function isScript(file: string, ownEnding: string): boolean {
+  return /\.(?:py|rb|php|pl|sh)$/.test(file) || (ownEnding !== '' && file.endsWith(ownEnding))
+}
+
+/** A shell needs no quotes around a name, and `app:server` names a module of Python. */
+function wordsIn(text: string): string[] {
+  const commands = text.replace(/(?:^|\s)#.*/gm, '')
+  const words = commands.match(/(?<=(?:^|[\s"'=])(?:\.\/)?|[)}"]\/)[\p{L}\w][\p{L}\w./-]*/gmu) ?? []
+  return words.flatMap(word => [word, `${word}.py`])
 }
 
 function namesIn(text: string, ending: string): ReadonlySet<string> {
-  const quoted = text.match(/(?<=["'](?:\.?\/)?)\w[\w./-]*(?=["'])/g) ?? []
+  const quoted = text.match(/(?<=["'](?:\.?\/)?)[\p{L}\w][\p{L}\w ./-]*(?=["'])/gu) ?? []
   const lines = text.match(/^[ \t]*(?:import|from|require\w*) .*/gm) ?? []
   const modules = lines.join().match(/\w[\w./-]*/g) ?? []
   return new Set([
-    ...quoted,
+    ...quoted.flatMap(name => [name, name + ending]),
     ...modules.flatMap(name => [name.replace(/\..*/, ''), name.replaceAll('.', '/') + ending]),
     ...(modules.some(name => /^(?:flask|sinatra)\b/.test(name)) ? assetDirs : []),
   ])

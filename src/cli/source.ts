@@ -70,6 +70,11 @@ export function importsOf(path: string, text: string): readonly SourceImport[] {
   for (const [, by, name = ''] of text.matchAll(resolved)) {
     found.push({ kind: by === 'require' ? 'require-resolve' : 'dynamic-import', path: name })
   }
+  // And over a `require` under another name.
+  for (const [, alias] of text.matchAll(/\b(?!require\b)(\w+) = (?:\w+\.)?createRequire\(/g)) {
+    const calls = new RegExp(String.raw`\b${alias}\(['"]([^'"\n]+)['"]\)`, 'g')
+    for (const [, path = ''] of text.matchAll(calls)) found.push({ kind: 'require-call', path })
+  }
   return found.map(({ kind, path: specifier }) => ({
     specifier,
     isRequire: kind === 'require-call' || kind === 'require-resolve',

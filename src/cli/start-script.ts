@@ -1,8 +1,8 @@
 /** Reads what `npm start` runs, where that is JavaScript. No shell is started. */
-import { existsSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, extname, join, resolve } from 'node:path'
 import { parse } from 'shell-quote'
-import { isCode } from './source.ts'
+import { decodeText, isCode } from './source.ts'
 import { manifestOf } from './trace.ts'
 
 export interface StartScript {
@@ -26,7 +26,10 @@ const assignment = /^(\w+)=(.*)$/s
 const unexpanded = /\$\{|`/
 
 export function startScriptOf(dir: string): StartScript | undefined {
-  const words = wordsOf({ ...(manifestOf(dir).scripts as object) }, 'start')
+  const words = wordsOf(
+    { start: webProcessOf(dir), ...(manifestOf(dir).scripts as object) },
+    'start',
+  )
   const settings = words.splice(0, words.findIndex(isProgram))
   const variables = settings.map(word => assignment.exec(word)).filter(match => match !== null)
   const all = variables.map(([, name = '', value = '']) => [name, value] as const)
@@ -53,6 +56,13 @@ export function startScriptOf(dir: string): StartScript | undefined {
     else preloads.push({ specifier, isRequire: /^-+r/.test(flag) })
   }
   return { file, args: rest.slice(at + 1), env, preloads, left }
+}
+
+/** The command of a Procfile, as Heroku reads it. */
+function webProcessOf(dir: string): string | undefined {
+  const path = join(dir, 'Procfile')
+  if (!existsSync(path)) return undefined
+  return /^web:(.*)/m.exec(decodeText(path, readFileSync(path)))?.[1]
 }
 
 function isProgram(word: string): boolean {

@@ -7,8 +7,9 @@ import { isUtf8 } from 'node:buffer'
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
+import { filesNamedBy } from './assets.ts'
 import { CliError } from './failure.ts'
-import { filesIn, isPrivate } from './files.ts'
+import { filesIn, isOfServer, isPrivate } from './files.ts'
 import {
   habitualPaths,
   isLink,
@@ -16,9 +17,11 @@ import {
   mentionedInPackages,
   mentionedPackages,
   mentionedPaths,
+  readsByName,
   statOf,
 } from './mentions.ts'
 import { isPlaceBound, loadsByName, packageDirOf, packageFiles } from './packages.ts'
+import { withoutWebWorker, withRealUndici } from './patches.ts'
 import { decodeText, importsOf, isCode, readSource, type SourceImport } from './source.ts'
 import { isCompiledBy, type Tsconfig, tsconfigFor } from './tsconfig.ts'
 
@@ -39,6 +42,10 @@ export interface Traced {
   readonly isServer: boolean
   /** Private files, such as `.env`, that the code names and that are left out. */
   readonly left: ReadonlySet<string>
+  /** Modules that are not there, and that the code loads only as it runs. */
+  readonly missing: ReadonlySet<string>
+  /** Code that reads files beside it, none of which it names. */
+  readonly unsure: ReadonlySet<string>
 }
 
 export interface TraceOptions {
@@ -46,6 +53,8 @@ export interface TraceOptions {
   readonly project: string
   /** Files and directories that are needed besides. */
   readonly included: readonly string[]
+  /** `NODE_PATH` of the start script. */
+  readonly nodePath?: string | undefined
   /** Modules that are loaded before the entry, named from the project's directory. */
   readonly preloads?: readonly Omit<SourceImport, 'isNeeded'>[]
 }
@@ -57,9 +66,8 @@ interface Work {
 }
 
 const missingMax = 20
-const undiciImport = /\b(?:from\s*|require\(|import\()["']undici(?=["'])/g
-const undiciClient =
-  /\bundici\w*\.(?:\w*Pool|Client)\b|\b(?:\w*Pool|Client)\b[\w\s,:]*\}[\w\s=(]*["']undici["']/
+/** The parts of `cloudflare:workers` that only Cloudflare can run. */
+const needsBindings = /\b(?:DurableObject|Workflow\w+|Rpc\w+)\b[^;]*"cloudflare:workers"/
 const packageName = /^(@[^/]+\/)?[^/]+/
 
 export function trace(entry: string, options: TraceOptions): Traced {
@@ -76,10 +84,14 @@ class Tracer implements Traced {
   readonly resolved = new Map<string, string>()
   readonly preloads: string[] = []
   readonly left = new Set<string>()
+  readonly unsure = new Set<string>()
+  readonly missing = new Set<string>()
   isServer = false
   tsconfig: string | undefined
   readonly #project: string
   readonly #included: readonly string[]
+  readonly #aliases: object
+  readonly #nodePath: readonly string[]
   readonly #work: Work[] = []
   readonly #seen = new Set<string>()
   readonly #undecoded = new Set<string>()
@@ -91,7 +103,9 @@ class Tracer implements Traced {
   readonly #dependencies: Set<string>
   readonly #faults: { text: string; file: string }[] = []
 
-  constructor({ project, included }: TraceOptions) {
+  constructor({ project, included, nodePath }: TraceOptions) {
+    this.#aliases = manifestOf(project)._moduleAliases ?? {}
+    this.#nodePath = nodePath?.split(':') ?? []
     this.#project = project
     this.#included = included
     this.#dependencies = new Set(dependenciesOf(project))
@@ -131,6 +145,9 @@ class Tracer implements Traced {
     this.files.set(path, undefined)
     this.#addManifests(path)
     if (isCode(path)) this.#work.push({ path, isNeeded })
+    else if (packageDirOf(path) === undefined) {
+      for (const named of filesNamedBy(path, this.#project)) this.#addNamed(named)
+    }
   }
 
   /** `package.json` says how the files around it are read. */
@@ -159,9 +176,7 @@ class Tracer implements Traced {
     // A file that is only named may be a script for browsers, which is deployed byte for byte.
     const isAsset = !isNeeded && !isUtf8(bytes) && (bytes[0] ?? 0) < 0xef
     if (isAsset) this.#undecoded.add(path)
-    const text = isAsset
-      ? bytes.toString('latin1')
-      : this.#withRealUndici(path, decodeText(shown, bytes))
+    const text = isAsset ? bytes.toString('latin1') : this.#patched(path, decodeText(shown, bytes))
     if (bytes[0] === 0xef || bytes[0] === 0xfe || bytes[0] === 0xff) {
       this.files.set(path, new TextEncoder().encode(text))
     }
@@ -181,7 +196,10 @@ class Tracer implements Traced {
       this.tsconfig ??= tsconfig.path
     }
     for (const one of source.imports) {
-      if (this.#import(one, path, isNeeded) || !isNeeded || !one.isNeeded) continue
+      if (one.specifier === 'cloudflare:workers' && !needsBindings.test(source.code)) continue
+      if (this.#import(one, path, isNeeded) || !isNeeded) continue
+      this.missing.add(one.specifier)
+      if (!one.isNeeded) continue
       if (this.#faults.length >= missingMax) return
       const at = positionOf(text, one.specifier)
       const what = /^(?:cloudflare|npm|jsr|https?):/.test(one.specifier)
@@ -193,13 +211,17 @@ class Tracer implements Traced {
       const pragma = /@jsxImportSource\s+([^\s*]+)/.exec(text)?.[1]
       this.#addJsx(path, pragma ?? String(tsconfig?.options.jsxImportSource ?? 'react'))
     }
-    for (const named of mentionedPaths(source.code, { file: path, top: this.#project })) {
-      if (isPrivate(basename(named))) this.left.add(named)
-      else this.#addAll(named)
-    }
+    const mentioned = mentionedPaths(source.code, { file: path, top: this.#project })
+    for (const named of mentioned) this.#addNamed(named)
+    if (readsByName(source.code) && mentioned.values().every(isCode)) this.unsure.add(path)
     this.#addMentionedPackages(source.code)
     for (const named of [...mentionedInPackages(source.code), ...locatedPackages(source.code)])
       this.#addFromPackage(named, path)
+  }
+
+  #addNamed(path: string): void {
+    if (isPrivate(basename(path)) || isOfServer(path, this.#project)) this.left.add(path)
+    else this.#addAll(path)
   }
 
   #addFromPackage(named: string, from: string): void {
@@ -208,9 +230,17 @@ class Tracer implements Traced {
     this.#noteLinksOn(place)
     const dir = realpathSync(place)
     const path = join(dir, named.replace(packageName, ''))
+    if (named.startsWith('.bin/')) return this.#addCommand(path)
     // A package's `exports` may lead the name to another place in it.
     if (path === dir || statOf(path) === undefined) this.#addWholePackage(dir)
     else this.#addAll(path)
+  }
+
+  #addCommand(link: string): void {
+    if (!existsSync(link)) return
+    this.#addAll(link)
+    const dir = packageDirOf(realpathSync(link))
+    if (dir !== undefined && isLink(link)) this.#addWholePackage(dir)
   }
 
   /** What compiled JSX calls; the compiler adds this import last. */
@@ -222,7 +252,7 @@ class Tracer implements Traced {
   }
 
   #readPackaged(path: string, packageDir: string): void {
-    const text = this.#withRealUndici(path, readFileSync(path, 'utf8'))
+    const text = this.#patched(path, readFileSync(path, 'utf8'))
     let imports: readonly SourceImport[] = []
     try {
       imports = importsOf(path, text)
@@ -238,11 +268,10 @@ class Tracer implements Traced {
     for (const name of locatedPackages(text)) this.#addFromPackage(name, path)
   }
 
-  /** Bun replaces `undici`, with empty classes for its clients. A path gets the installed one. */
-  #withRealUndici(path: string, text: string): string {
-    if (!text.includes('undici') || !undiciClient.test(text)) return text
-    if (installedAt('undici', dirname(path)) === undefined) return text
-    const changed = text.replace(undiciImport, '$&/index.js')
+  #patched(path: string, text: string): string {
+    const isInstalled = () => installedAt('undici', dirname(path)) !== undefined
+    const isOwn = packageDirOf(path) === undefined
+    const changed = withRealUndici(isOwn ? text : withoutWebWorker(text), isInstalled)
     if (changed !== text) this.files.set(path, new TextEncoder().encode(changed))
     return changed
   }
@@ -283,11 +312,21 @@ class Tracer implements Traced {
     const dir = dirname(from)
     const direct = this.#resolveDirectly(specifier, dir, isRequire)
     if (direct !== undefined || specifier.startsWith('.')) return direct
-    for (const candidate of this.#tsconfigOf(dir)?.candidates(specifier) ?? []) {
+    const candidates = this.#tsconfigOf(dir)?.candidates(specifier) ?? []
+    for (const candidate of [...candidates, ...this.#aliased(specifier)]) {
       const found = this.#resolveDirectly(candidate, dir, isRequire)
       if (found !== undefined) return found
     }
     return undefined
+  }
+
+  /** Where `NODE_PATH` and the package module-alias send an import. */
+  #aliased(specifier: string): readonly string[] {
+    const aliases = Object.entries(this.#aliases)
+      .filter(([alias]) => `${specifier}/`.startsWith(`${alias}/`))
+      .map(([alias, place]) => place + specifier.slice(alias.length))
+    const searched = this.#nodePath.map(dir => join(dir, specifier))
+    return [...aliases, ...searched].map(path => resolve(this.#project, path))
   }
 
   #resolveDirectly(specifier: string, dir: string, isRequire: boolean): string | undefined {

@@ -45,7 +45,7 @@ export interface Tsconfig {
 export function tsconfigFor(dir: string, cache: Map<string, unknown>): Tsconfig | undefined {
   let found: TsConfigResult | null
   try {
-    found = getTsconfig(dir, 'tsconfig.json', cache)
+    found = getTsconfig(dir, 'tsconfig.json', cache) ?? getTsconfig(dir, 'jsconfig.json', cache)
   } catch (cause) {
     throw new CliError('failed', `tsconfig.json: ${(cause as Error).message}`, {
       hint: 'is the package that it extends installed? try: npm install',

@@ -21,6 +21,10 @@ export interface Manifest {
   readonly deno?: true
   /** The entry runs as the main module, as under `node entry`, not as an imported one. */
   readonly main?: true
+  /** Some of the code reads the environment that its process started with, not `process.env`. */
+  readonly nativeEnv?: true
+  /** The code serves in the workers of `node:cluster`, so each instance is to be one. */
+  readonly clustered?: true
   /** The default export routes by the path of its request. */
   readonly routes?: true
   /** What the default function takes, if not an input. */
@@ -44,6 +48,8 @@ export interface Manifest {
  * `either` for a request, `either-event`, and `either-lambda` for Lambda's event.
  */
 const argumentKinds = ['request', 'event', 'either', 'either-event', 'either-lambda'] as const
+
+const flags = ['listens', 'traced', 'deno', 'main', 'nativeEnv', 'clustered', 'routes'] as const
 
 const concurrencyMax = 10_000
 
@@ -86,11 +92,7 @@ export function parseManifest(text: string): Manifest {
     ...(form === undefined ? {} : { form }),
     ...(cwd === undefined ? {} : { cwd }),
     ...(tsconfig === undefined ? {} : { tsconfig }),
-    ...(fields.listens === true ? { listens: true } : {}),
-    ...(fields.traced === true ? { traced: true } : {}),
-    ...(fields.deno === true ? { deno: true } : {}),
-    ...(fields.main === true ? { main: true } : {}),
-    ...(fields.routes === true ? { routes: true } : {}),
+    ...Object.fromEntries(flags.filter(name => fields[name] === true).map(name => [name, true])),
     ...(takes && { takes }),
     ...(platform === 'lambda' || platform === 'cloudflare' ? { platform } : {}),
     ...(start === undefined ? {} : { start }),

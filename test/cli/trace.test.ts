@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { type BundleContent, bundleModule } from '../../src/cli/bundle.ts'
+import { type BundleContent, bundleModule, bundleProgram } from '../../src/cli/bundle.ts'
 import { entryOf } from '../../src/cli/entry.ts'
 
 let dir: string
@@ -205,6 +205,9 @@ describe('where a directory begins', () => {
     const start = '{"main":"index.js","scripts":{"start":"NODE_ENV=x node --watch src/s.js"}}'
     expect(begin({ 'package.json': start, 'src/s.js': '' })).toBe('src/s.js')
     expect(begin({ 'src/server.ts': '' })).toBe('src/server.ts')
+    expect(begin({ Procfile: 'web: node web.js\r\n', 'web.js': '' })).toBe('web.js')
+    const exports = '{"exports":{".":{"import":"./lib/a.js"}}}'
+    expect(begin({ 'package.json': exports, 'lib/a.js': '' })).toBe('lib/a.js')
   })
 })
 
@@ -286,4 +289,133 @@ test('a hidden directory is named as left out only where it is not included', ()
   const notesWith = (...include: string[]) => bundleModule(join(root, 'main.js'), { include }).notes
   expect(notesWith()?.join()).toContain('.out')
   expect(notesWith(join(root, '.out'))).toEqual([])
+})
+
+test.each<[string, string, Files]>([
+  [
+    'letters beyond ASCII',
+    "read(join(__dirname, 'für alle', 'größe.txt'))",
+    { 'für alle/größe.txt': '' },
+  ],
+  [
+    'a template inside a template',
+    `x = \`\${[1].map(() => \`\${read("a.txt")}\`)}\``,
+    { 'a.txt': '' },
+  ],
+  ['a quote in a pattern before it', 'x.test(/"/, read("a.txt"))', { 'a.txt': '' }],
+  ['a name with a gap', `read(\`\${__dirname}/mail-\${language}.txt\`)`, { 'mail-de.txt': '' }],
+  ['a sum', "read(__dirname + '/' + language + '.po')", { 'de.po': '', 'en.po': '' }],
+  ['a joined ending', "read(join(here, name + '.sql'))", { 'a.sql': '' }],
+  ['a glob', "glob('**/*.route.js')", { 'a/b/c.route.js': '' }],
+  ['a listing by ending', "readdirSync(__dirname).filter(f => f.endsWith('.md'))", { 'a.md': '' }],
+  [
+    'partials',
+    "render('page.ejs')",
+    {
+      'page.ejs': "<%- include('parts/head') %>",
+      'parts/head.ejs': '<link href="/a.css">',
+      'a.css': '',
+    },
+  ],
+  ['settings', "require('./c.json')", { 'c.json': '{"key":"keys/a.pem"}', 'keys/a.pem': '' }],
+  [
+    'a command line',
+    "require('child_process').exec('python3 tool.py -v')",
+    { 'tool.py': 'import helper', 'helper.py': '' },
+  ],
+  [
+    'a require of another name',
+    "const load = createRequire(x); load('./lib/a')",
+    { 'lib/a.js': '' },
+  ],
+  ['a require of a package', "root.require('/lib/a')", { 'lib/a.js': '' }],
+  [
+    'module-alias',
+    "require('@lib/a')",
+    { 'package.json': '{"_moduleAliases":{"@lib":"src"}}', 'src/a.js': '' },
+  ],
+  ['an empty directory', "readdirSync('plugins')", { 'plugins/.gitkeep': '' }],
+])('a file is found behind %s', (_, code, wanted) => {
+  const files = traced({ 'main.js': code, ...wanted, 'other.txt': '', 'other.json': '' })
+  expect(files).toEqual(['main.js', ...Object.keys(wanted)].sort())
+})
+
+test('keys, temporary files and other folders in settings bring nothing', () => {
+  const main = `read(join(tmpDir, \`\${id}.json\`)); put(\`\${id}.json\`); require('./c.json')`
+  const settings = JSON.stringify(['../above.txt', '.keys/a.pem', 'data/admin.token', 'data'])
+  const files = {
+    'p/main.js': main,
+    'p/c.json': settings,
+    ...{ 'p/other.json': '', 'above.txt': '', 'p/.keys/a.pem': '', 'p/data/admin.token': '' },
+  }
+  expect(traced(files)).toEqual(['c.json', 'main.js'])
+})
+
+test("a server's data is left out and named, also where the code names it", () => {
+  const root = tree({ 'main.js': "read('data/admin.token')", 'data/admin.token': '' })
+  const content = bundleModule(join(root, 'main.js'))
+  expect(pathsOf(content)).toEqual(['main.js'])
+  expect(content.notes?.join()).toContain('not deployed: data/admin.token')
+})
+
+test('code that reads by a variable gets its folder, and at the top a note', () => {
+  const code = 'read(join(__dirname, name))'
+  const files = {
+    'main.js': "require('./lib/a')",
+    'lib/a.js': code,
+    'lib/b.txt': '',
+    'lib/c.js': '',
+  }
+  expect(traced(files)).toEqual(['lib/a.js', 'lib/b.txt', 'main.js'])
+  const { notes } = bundleModule(join(tree({ 'main.js': code, 'b.txt': '' }), 'main.js'))
+  expect(notes?.join()).toContain('reads files that it does not name')
+})
+
+test('a package that serves its own directory comes whole, a loose file gets a note', () => {
+  const files = { 'main.js': 'app.use(express.static(__dirname))', 'index.html': '' }
+  expect(traced({ ...files, 'package.json': '{}' })).toContain('index.html')
+  const hono = { ...files, 'main.js': "app.use(serveStatic({root:'./'}))", 'package.json': '{}' }
+  expect(traced(hono)).toContain('index.html')
+  const loose = bundleModule(join(tree(files), 'main.js'))
+  expect(pathsOf(loose)).toEqual(['main.js'])
+  expect(loose.notes?.join()).toContain('deploy its directory')
+})
+
+test('a module that is loaded late and is not there is named', () => {
+  const root = tree({ 'main.js': "module.exports = () => require('absent')" })
+  expect(bundleModule(join(root, 'main.js')).notes).toEqual([
+    'not found, so loading it will fail: absent',
+  ])
+})
+
+test('an addon for V8 is refused where the code depends on it, and else named', () => {
+  const bundled = (main: string, symbols: string) => {
+    const addon = {
+      'node_modules/old/index.js': "require('./a.node')",
+      'node_modules/old/a.node': symbols,
+    }
+    return bundleModule(join(tree({ 'main.js': main, ...addon }), 'main.js'))
+  }
+  for (const main of ["const old = require('old')", "import old from 'old'; old()"]) {
+    expect(() => bundled(main, '_ZN2v8')).toThrow('main.js: old has a native addon for V8')
+    expect(bundled(main, '_ZN2v8 napi_').notes).toEqual([])
+  }
+  for (const main of ["try { x = require('old') } catch {}", "const x = y ? 1 : require('old')"]) {
+    expect(bundled(main, '_ZN2v8').notes?.join()).toContain('code that uses it will fail')
+  }
+})
+
+test('a shell script brings what it starts, and what that imports', () => {
+  const root = tree({
+    'run.sh': '#!/bin/sh\n# not other.txt\ngunicorn app:server --chdir www',
+    'app.py': "import conf\nopen('größe.txt')",
+    ...{ 'conf.py': '', 'größe.txt': '', 'www/a.html': '', 'other.txt': '' },
+  })
+  expect(pathsOf(bundleProgram(join(root, 'run.sh'), undefined))).toEqual([
+    'app.py',
+    'conf.py',
+    'größe.txt',
+    'run.sh',
+    'www/a.html',
+  ])
 })

@@ -168,8 +168,11 @@ test('a class is refused at the deploy, since it cannot be called', async () => 
 })
 
 test('an import of another runtime is refused by name', async () => {
-  const reason = /main.ts:1:8: .*cloudflare:workers.* needs another runtime/
-  await expect(deploy(`import 'cloudflare:workers'`)).rejects.toThrow(reason)
+  const reason = /main.ts:1:8: .*cloudflare:sockets.* needs another runtime/
+  await expect(deploy(`import 'cloudflare:sockets'`)).rejects.toThrow(reason)
+  const durable = `import { DurableObject } from 'cloudflare:workers'
+    export class Room extends DurableObject {}`
+  await expect(deploy(durable)).rejects.toThrow('needs another runtime')
 })
 
 test('an app has the URL that was typed, lengths for HEAD, and failures of its own', async () => {
