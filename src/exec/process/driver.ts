@@ -22,6 +22,15 @@ import { workerSource } from '../worker/source.ts'
 import { Cell, type CellHost, type CellSpec } from './cell.ts'
 import { type Cgroup, openCgroups } from './cgroup.ts'
 import { Reaper } from './child.ts'
+import {
+  type Env,
+  moduleEnv,
+  programEnv,
+  runtimeEnv,
+  runtimeScript,
+  startEnvOf,
+  workerEnv,
+} from './environment.ts'
 import { isolationOf } from './isolation.ts'
 import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
@@ -58,15 +67,6 @@ export interface ProcessDriverOptions {
   readonly levelMax?: 'namespaces' | 'process'
 }
 
-/** Bun's environment while it starts; the function's own replaces it. */
-const runtimeEnv = {
-  BUN_BE_BUN: '1',
-  BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0',
-  // Decides which code JSX becomes; a function's own variable comes too late for that.
-  NODE_ENV: 'production',
-  // One thread per core of a large host would use up `FND_MAX_PIDS`.
-  UV_THREADPOOL_SIZE: '8',
-}
 const scheme = 'bundle:'
 const mib = 1024 * 1024
 const watchMs = 100
@@ -97,11 +97,14 @@ export class ProcessDriver implements Driver {
     writeFileSync(workerPath, await workerSource())
     const rubyPath = join(runDir, 'sync.rb')
     writeFileSync(rubyPath, rubySource)
+    const binDir = join(runDir, 'bin')
+    mkdirSync(binDir)
     const sandboxOptions = {
       mountPoint: join(runDir, 'root'),
       fndPath: process.execPath,
       workerPath,
       rubyPath,
+      binDir,
     }
     const { sandbox, refusal } =
       options.levelMax === 'process'
@@ -109,6 +112,9 @@ export class ProcessDriver implements Driver {
         : openSandbox(sandboxOptions)
     if (options.config.isIsolationRequired && sandbox.level !== 'namespaces') {
       throw new FndError('isolation-missing', { detail: refusal })
+    }
+    for (const name of ['node', 'bun']) {
+      writeFileSync(join(binDir, name), runtimeScript(sandbox.fndPath), { mode: 0o755 })
     }
     const hash = createHash('sha256').update(options.dataDir).digest()
     const name = `fnd-${hash.toString('hex').slice(0, 12)}`
@@ -255,13 +261,17 @@ export class ProcessDriver implements Driver {
     const memoryBytesMax = spec.memoryMb * mib
     // The runtime reads how it is to compile when it starts.
     const { tsconfig } = bundle.manifest
-    const isSpareFit = spec.network === 'host' && tsconfig === undefined
+    const path = `${workerEnv.PATH}:${this.#host.sandbox.binDir}`
+    const env = { ...moduleEnv, PATH: path, ...bundle.manifest.env, ...spec.env }
+    const atStart = startEnvOf(bundle.manifest, env)
+    const isSpareFit = spec.network === 'host' && tsconfig === undefined && atStart === undefined
     const spare = isSpareFit ? this.#claimSpare(bundle.dir, memoryBytesMax) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
-    const cell = spare ?? this.#startWorker(bundle.dir, spec.network, memoryBytesMax, flags)
+    const cell =
+      spare ?? this.#startWorker(bundle.dir, spec.network, memoryBytesMax, { flags, env: atStart })
     const job: WorkerJob = {
-      env: { ...moduleEnv, ...bundle.manifest.env, ...spec.env, FN_LISTENER: cell.listener },
+      env: { ...env, FN_LISTENER: cell.listener },
       cwd: dir,
       manifest: bundle.manifest,
       version: this.#options.version,
@@ -290,7 +300,7 @@ export class ProcessDriver implements Driver {
     fnDir: string | undefined,
     network: 'host' | 'none',
     memoryBytesMax: number | undefined,
-    flags: readonly string[] = [],
+    { flags = [], env }: { flags?: readonly string[]; env?: Env | undefined } = {},
   ): Cell {
     const { fndPath, workerPath } = this.#host.sandbox
     return this.#startCell({
@@ -298,7 +308,7 @@ export class ProcessDriver implements Driver {
       path: fndPath,
       // Code runs as it was deployed: Bun would fetch what an import does not find.
       argv: ['fnd', '--no-install', ...flags, workerPath],
-      env: { ...workerEnv, ...runtimeEnv },
+      env: { ...workerEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1' },
       cwd: '/',
       fnDir,
       network,
@@ -352,22 +362,6 @@ export class ProcessDriver implements Driver {
     return this.#host.sandbox.level === 'namespaces'
   }
 }
-
-/** What a function finds set unless its config sets it. */
-const workerEnv = {
-  PATH: '/usr/local/bin:/usr/bin:/bin',
-  HOME: '/tmp',
-  TMPDIR: '/tmp',
-  LANG: 'C.UTF-8',
-} as const
-
-const programEnv = { ...workerEnv, PORT: '8080' } as const
-
-/**
- * The defaults for modules add what production code expects, and what makes `process.execPath` a
- * JavaScript runtime for the processes that it starts.
- */
-const moduleEnv = { ...programEnv, NODE_ENV: 'production', BUN_BE_BUN: '1' } as const
 
 /** Under the data directory, unless its path is too long for a socket. */
 function socketsDirFor(runDir: string, name: string): string {

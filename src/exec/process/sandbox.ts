@@ -128,6 +128,8 @@ export interface Sandbox {
   readonly fndPath: string
   readonly workerPath: string
   readonly rubyPath: string
+  /** The same for the commands that fnd offers to modules. */
+  readonly binDir: string
   /** Returns when the child is past exec. Throws `SyscallError`. */
   spawn(child: ChildSpec): Spawned
   /** Makes a directory of the host the /fn of a child that is running without one. */
@@ -141,6 +143,7 @@ export interface SandboxOptions {
   readonly fndPath: string
   readonly workerPath: string
   readonly rubyPath: string
+  readonly binDir: string
 }
 
 /** The strongest level that this host grants, and why it is not a stronger one. */
@@ -165,11 +168,13 @@ class PlainSandbox implements Sandbox {
   readonly fndPath: string
   readonly workerPath: string
   readonly rubyPath: string
+  readonly binDir: string
 
   constructor(options: SandboxOptions) {
     this.fndPath = options.fndPath
     this.workerPath = options.workerPath
     this.rubyPath = options.rubyPath
+    this.binDir = options.binDir
   }
 
   spawn(child: ChildSpec): Spawned {
@@ -193,6 +198,7 @@ class NamespaceSandbox implements Sandbox {
   readonly fndPath = '/.fnd/fnd'
   readonly workerPath = '/.fnd/worker.js'
   readonly rubyPath = '/.fnd/sync.rb'
+  readonly binDir = '/.fnd/bin'
   readonly #templateFd: number
 
   constructor(options: SandboxOptions) {
@@ -315,6 +321,7 @@ function openTemplate(options: SandboxOptions): number {
   addBind(script, options.fndPath, join(root, '.fnd/fnd'))
   addBind(script, options.workerPath, join(root, '.fnd/worker.js'))
   addBind(script, options.rubyPath, join(root, '.fnd/sync.rb'))
+  addBind(script, options.binDir, join(root, '.fnd/bin'))
   script.must('mount_setattr', here, root, recursively, noDevAttr, attrBytes)
   for (const name of devices) addBind(script, `/dev/${name}`, join(root, 'dev', name))
   for (const [target, name] of deviceLinks) {

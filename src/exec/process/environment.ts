@@ -1,0 +1,55 @@
+/** The variables with which programs and workers start. */
+import type { Manifest } from '../../store/manifest.ts'
+
+export type Env = Readonly<Record<string, string>>
+
+/** What a function finds set unless its config sets it. */
+export const workerEnv = {
+  PATH: '/usr/local/bin:/usr/bin:/bin',
+  HOME: '/tmp',
+  TMPDIR: '/tmp',
+  LANG: 'C.UTF-8',
+} as const
+
+export const programEnv = { ...workerEnv, PORT: '8080' } as const
+
+/**
+ * The defaults for modules add what production code expects, and what makes `process.execPath` a
+ * JavaScript runtime for the processes that it starts.
+ */
+export const moduleEnv = { ...programEnv, NODE_ENV: 'production', BUN_BE_BUN: '1' } as const
+
+/** Bun's environment while it starts; the function's own replaces it. */
+export const runtimeEnv = {
+  BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0',
+  // Decides which code JSX becomes; a function's own variable comes too late for that.
+  NODE_ENV: 'production',
+  // One thread per core of a large host would use up `FND_MAX_PIDS`.
+  UV_THREADPOOL_SIZE: '8',
+}
+
+const readAtStart = /^(?:NODE_(?:PATH|EXTRA_CA_CERTS)|SSL_CERT_(?:FILE|DIR)|LD_LIBRARY_PATH)$/
+/** Well below what `execve` takes of one variable, and of all. */
+const variableBytesMax = 100_000
+const allBytesMax = 1_000_000
+
+/**
+ * A spare has started without the function's variables, and setting `process.env` reaches neither
+ * the runtime nor addons. Returns those for a new process, or undefined where a spare will do.
+ */
+export function startEnvOf({ nativeEnv }: Pick<Manifest, 'nativeEnv'>, env: Env): Env | undefined {
+  if (nativeEnv !== true && !Object.keys(env).some(name => readAtStart.test(name))) return undefined
+  let bytes = 0
+  const fitting = Object.entries(env).filter(pair => {
+    const size = Buffer.byteLength(pair.join('='))
+    if (size > variableBytesMax || bytes + size > allBytesMax) return false
+    bytes += size
+    return true
+  })
+  return Object.fromEntries(fitting)
+}
+
+/** The commands `node` and `bun`, for code that starts them on a host that has neither. */
+export function runtimeScript(fndPath: string): string {
+  return `#!/bin/sh\nBUN_BE_BUN=1 exec '${fndPath.replaceAll("'", `'\\''`)}' --no-install "$@"\n`
+}
