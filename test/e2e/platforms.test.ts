@@ -1,5 +1,6 @@
 /** Projects as other platforms lay them out, through the compiled command line and a node. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { bundleModule } from '../../src/cli/bundle.ts'
 import { Fnd } from './fnd.ts'
@@ -210,4 +211,177 @@ test("a plugin is left to Fastify's launcher, which runs as the main module", as
       .register(require(process.cwd() + '/' + process.argv[3])).listen({ port: 3000 })`,
   })
   expect(await ask(`${url}/below`)).toBe('plugin')
+})
+
+const serving = (answer: string) => `require('node:http').createServer(${answer}).listen(3000)`
+
+test.each<[string, string | Files]>([
+  [
+    'an entry point of Cloudflare',
+    `import { env, WorkerEntrypoint } from 'cloudflare:workers'
+    export default class extends WorkerEntrypoint {
+      async fetch() {
+        await scheduler.wait(1)
+        const [a, b] = [env.A, this.env.A].map(text => Buffer.from(text))
+        return new Response(crypto.subtle.timingSafeEqual(a, b) && a)
+      }
+    }`,
+  ],
+  ['a named fetch', 'export const fetch = (_, env) => new Response(env.A)'],
+  [
+    'an app under any name',
+    `import { Hono } from 'hono'
+    export const api = new Hono().get('/', c => c.text(c.env.A))`,
+  ],
+  [
+    'a Lambda handler under any name',
+    "export const hello = async e => ({ statusCode: '200', body: 'ok' })",
+  ],
+  [
+    'a Lambda handler that returns its timer',
+    "export const handler = (e, c, done) => setTimeout(done, 5, null, { statusCode: 200, body: 'ok' })",
+  ],
+  [
+    'a handler that takes its request apart',
+    "export default ({ method }, res) => res.send(method && 'ok')",
+  ],
+  [
+    'a server in the workers of node:cluster',
+    `const cluster = require('node:cluster')
+    if (cluster.isPrimary) for (let i = 0; i < 2; i++) cluster.fork()
+    else ${serving("(_, res) => res.end(cluster.worker.id && 'ok')")}`,
+  ],
+  [
+    'a server in the primary of node:cluster',
+    `const cluster = require('node:cluster')
+    if (cluster.isPrimary) {
+      ${serving("(req, res) => req.url === '/job' ? cluster.fork() : res.end('ok')")}
+    }`,
+  ],
+  [
+    'a server that calls itself',
+    serving(`async (req, res) =>
+      res.end(req.url === '/a' ? 'ok' : await (await fetch('http://localhost:3000/a')).text())`),
+  ],
+  [
+    'a thread that reads the config',
+    {
+      'main.ts': `export default () => new Promise(resolve => {
+        new Worker(new URL('./thread.ts', import.meta.url)).onmessage = ({ data }) => resolve(data)
+      })`,
+      'thread.ts': 'postMessage(process.env.A)',
+    },
+  ],
+  [
+    'a child that reads the config',
+    "export default () => String(Bun.spawnSync(['printenv', 'A']).stdout).trim()",
+  ],
+  [
+    "a child of fnd's own node",
+    {
+      'main.js': `const { execSync } = require('node:child_process')
+        const env = { PATH: process.env.PATH.split(':').at(-1) }
+        module.exports = () => String(execSync('node child.js', { env }))`,
+      'child.js': "process.stdout.write('ok')",
+    },
+  ],
+  [
+    'paths of jsconfig.json',
+    {
+      'main.js': "export { default } from '@/a'",
+      'src/a.js': "export default () => 'ok'",
+      'jsconfig.json': '{"compilerOptions":{"paths":{"@/*":["./src/*"]}}}',
+    },
+  ],
+  [
+    'NODE_PATH of the start script',
+    {
+      'package.json': '{"scripts":{"start":"NODE_PATH=src node main.js"}}',
+      'main.js': serving("(_, res) => res.end(require('lib/a'))"),
+      'src/lib/a.js': "module.exports = 'ok'",
+    },
+  ],
+  [
+    "a package that looks for a browser's worker",
+    {
+      'main.js': "module.exports = () => require('sniffer')",
+      'node_modules/sniffer/index.js': `
+        const a = typeof self !== "undefined" && self.document === undefined
+        const b = typeof self !== 'undefined' && typeof postMessage === 'function'
+        module.exports = a || b ? 'browser' : require('worker_threads') && 'ok'`,
+    },
+  ],
+])('%s runs as it is', async (_, code) => {
+  expect(await ask(await deploy(code, '', '--config', 'A=ok'))).toBe('ok')
+})
+
+test('a server with a certificate of its own is called without TLS', async () => {
+  const make = 'req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout - -out -'
+  const pem = Bun.spawnSync(['openssl', ...make.split(' ')]).stdout
+  const main = `const pem = require('node:fs').readFileSync('own.pem')
+    const answer = (_, res) => res.end('ok')
+    require('node:https').createServer({ key: pem, cert: pem }, answer).listen(443)`
+  expect(await ask(await deploy({ 'main.js': main, 'own.pem': pem }))).toBe('ok')
+})
+
+test('a command of an installed package can be started', async () => {
+  const dir = join(fnd.dir, 'project', `p${count + 1}`, 'node_modules')
+  mkdirSync(join(dir, '.bin'), { recursive: true })
+  mkdirSync(join(dir, 'tool'))
+  writeFileSync(join(dir, 'tool/run'), '#!/bin/sh\ncat node_modules/tool/text', { mode: 0o755 })
+  symlinkSync('../tool/run', join(dir, '.bin/tool'))
+  const url = await deploy({
+    'main.js':
+      "module.exports = () => require('child_process').execSync('node_modules/.bin/tool -v')",
+    'node_modules/tool/text': 'ok',
+  })
+  expect(await ask(url)).toBe('ok')
+})
+
+test('FUNCTION_TARGET chooses among several handlers', async () => {
+  const code = `export const list = async event => ({ statusCode: 200, body: 'list' })
+    export const create = async event => ({ statusCode: 200, body: 'create' })`
+  await expect(deploy(code)).rejects.toThrow('--config FUNCTION_TARGET=')
+  expect(await ask(await deploy(code, '', '--config', 'FUNCTION_TARGET=create'))).toBe('create')
+})
+
+test('a Lambda handler without a callback is done when it returns', async () => {
+  const response = await fetch(await deploy('export function handler(event, context) {}'))
+  expect([response.status, await response.text()]).toEqual([200, ''])
+})
+
+test('a Lambda event has the repeated values of version 1.0', async () => {
+  const url = await deploy(
+    'export const handler = async e => [e.multiValueQueryStringParameters, e.requestContext.httpMethod]',
+  )
+  expect(await ask(`${url}?a=1&a=2`)).toBe('[{"a":["1","2"]},"GET"]')
+})
+
+test("a handler of Google finds Express's request and response", async () => {
+  const url = await deploy({
+    'main.js': `exports.page = (req, res) => {
+      const { body, ip, protocol, hostname, originalUrl } = req
+      const seen = [body, ip, protocol, hostname, originalUrl, req.header('A'), req.is('json')]
+      res.header('seen', JSON.stringify(seen)).append('b', '1').append('b', '2').location('/c')
+      res.cookie('d', 'e', { maxAge: 5000 }).clearCookie('f')
+      res.sendFile(req.query.file ?? 'page.html', { root: __dirname })
+    }`,
+    'page.html': 'ok',
+  })
+  const body = new URLSearchParams('x=1&x=2')
+  const response = await fetch(`${url}?y`, { method: 'POST', headers: { a: 'a' }, body })
+  const seen = [{ x: ['1', '2'] }, '127.0.0.1', 'http', '127.0.0.1', '/?y', 'a', false]
+  expect(response.headers.toJSON()).toMatchObject({
+    seen: JSON.stringify(seen),
+    b: '1, 2',
+    location: '/c',
+    'content-type': 'text/html;charset=utf-8',
+    'set-cookie': [
+      expect.stringMatching(/^d=e;.*Max-Age=5/),
+      expect.stringMatching(/^f=;.*Max-Age=0/),
+    ],
+  })
+  expect(await response.text()).toBe('ok')
+  const statusOf = async (file: string) => (await fetch(`${url}?file=${file}`)).status
+  expect([await statusOf('none'), await statusOf('../etc/hosts')]).toEqual([404, 403])
 })

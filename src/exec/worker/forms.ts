@@ -12,6 +12,7 @@ import { Context } from './context.ts'
 import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
 import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
+import { WorkerEntrypoint } from './platform.ts'
 import { eventCaller, methodsCaller, methodsOf, requestCaller, waitUntil } from './routes.ts'
 import { serviceWorker } from './service-worker.ts'
 
@@ -46,13 +47,17 @@ export async function formOf(module: Exports, parts: FormParts): Promise<Form | 
   if (old !== undefined) return old
   // Fastify's launcher serves a plugin, which looks like a function of an input.
   if (parts.manifest.start?.entry.includes('/fastify-cli/')) return undefined
+  const named = { ...(module.default as Exports | undefined), ...module }
+  const target = named[parts.env.FUNCTION_TARGET ?? '']
+  if (target !== undefined && parts.manifest.start === undefined)
+    return formOfNamed({ handler: target }, parts)
   for (const exported of candidatesOf(module)) {
     const form = await formOfExport(exported instanceof Promise ? await exported : exported, parts)
     if (form !== undefined) return form
   }
   // An FDK program opens its socket itself, whatever it exports for its tests.
   if (parts.manifest.form === 'fdk') return undefined
-  return formOfNamed({ ...(module.default as Exports | undefined), ...module }, parts)
+  return formOfNamed(named, parts)
 }
 
 /** Bundles of fnd 0.1 keep its two forms: an app among them has routes for the whole URL. */
@@ -79,8 +84,24 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
     return [...functions].some(isAppFetch) ? appForm(call, parts) : webForm(call, parts, false)
   }
   const listener = [handler, only].find(isRequestListener)
-  const form = await formOfExport(listener ?? named.app ?? serviceWorker(), parts)
+  const fetch = typeof named.fetch === 'function' ? { fetch: named.fetch } : undefined
+  const form = await formOfExport(
+    listener ?? named.app ?? serviceWorker() ?? onlyApp(named) ?? fetch,
+    parts,
+  )
   return form ?? (takesEvent(only) ? lambdaForm(only, parts) : undefined)
+}
+
+/** An app or a server under a name of its own. */
+function onlyApp({ default: _, ...named }: Exports): unknown {
+  const has = (one: unknown, name: string) =>
+    typeof (one as Exports | undefined)?.[name] === 'function'
+  const apps = new Set(
+    Object.values(named).filter(
+      one => has(one, 'listen') || (has(one, 'fetch') && has(one, 'route')),
+    ),
+  )
+  return apps.size === 1 ? [...apps][0] : undefined
 }
 
 function isWebHandler(call: unknown): call is Method {
@@ -108,6 +129,10 @@ async function formOfExport(exported: unknown, parts: FormParts): Promise<Form |
   if (typeof app.fetch === 'function') return fetchForm(app, parts)
   const listener = await listenerOf(app, parts)
   if (listener !== undefined) return { listener }
+  if (app.prototype instanceof WorkerEntrypoint && 'fetch' in app.prototype) {
+    const Entrypoint = exported as new (ctx: unknown, env: unknown) => { fetch: Method }
+    return appForm((request, env, ctx) => new Entrypoint(ctx, env).fetch(request), parts)
+  }
   if (typeof exported !== 'function' || /^class\b/.test(String(exported))) return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }

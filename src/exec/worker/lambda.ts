@@ -27,7 +27,7 @@ export interface LambdaHandler {
 
 /** What the handler says, where it is an answer of HTTP. */
 interface HttpAnswer {
-  readonly statusCode?: number
+  readonly statusCode?: number | string
   readonly headers?: Readonly<Record<string, string | number | boolean>>
   readonly multiValueHeaders?: Readonly<Record<string, readonly string[]>>
   readonly cookies?: readonly string[]
@@ -58,7 +58,8 @@ export function isLambdaHandler(call: unknown): call is LambdaHandler {
 
 /** Whether an export of any other name looks like a Lambda handler. */
 export function takesEvent(call: unknown): call is LambdaHandler {
-  return typeof call === 'function' && (streams in call || /^[^(]*\(_?event\b/.test(String(call)))
+  const sign = /^[^(]*\(_?event\b|\bstatusCode[:,]/
+  return typeof call === 'function' && (streams in call || sign.test(String(call)))
 }
 
 export function lambdaCaller(
@@ -76,7 +77,7 @@ export function lambdaCaller(
     if (handler[streams] === true)
       return answerResponse(await streamed(handler, event, context), stamp)
     const value = await returned(handler, event, context)
-    const isAnswer = typeof (value as HttpAnswer | undefined)?.statusCode === 'number'
+    const isAnswer = /^\d{3}$/.test(String((value as HttpAnswer | undefined)?.statusCode))
     if (isHttp && isAnswer) return answerResponse(responseOf(value as HttpAnswer), stamp)
     const headers = new Headers({ 'content-type': 'application/json' })
     return answerValue(value ?? null, 200, headers, stamp)
@@ -97,8 +98,22 @@ function returned(handler: LambdaHandler, event: unknown, context: object): Prom
     }
     const value = handler(event, Object.assign(context, finish), callback)
     if (value instanceof Promise) value.then(resolve, reject)
-    else if (value !== undefined) resolve(value)
+    // An arrow function returns the timer or request from which it is going to call back.
+    else if (value === undefined ? !mayCallBack(handler) : !(handler.length > 2 && isHandle(value)))
+      resolve(value)
   })
+}
+
+/** False where the handler has no way to a callback, and so is done when it returns. */
+function mayCallBack(handler: LambdaHandler): boolean {
+  const text = String(handler)
+  const [, context] = /^[^(]*\([\w$]+, (\w+)\)/.exec(text) ?? []
+  if (context !== undefined) return text.split(new RegExp(`\\b${context}\\b`)).length > 2
+  return handler.length > 1 || /\.\.\.|\barguments\b|\[native code\]/.test(text)
+}
+
+function isHandle(value: unknown): boolean {
+  return value instanceof Object && !('then' in value) && value.constructor !== Object
 }
 
 const textTypes =
@@ -144,10 +159,10 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
   const url = new URL(request.url)
   const headers = Object.fromEntries(request.headers)
   const { cookie } = headers
-  const query: Record<string, string> = {}
-  for (const [name, value] of url.searchParams) {
-    query[name] = Object.hasOwn(query, name) ? `${query[name]},${value}` : value
-  }
+  const pairs = [...new Set(url.searchParams.keys())].map(
+    name => [name, url.searchParams.getAll(name)] as const,
+  )
+  const query = Object.fromEntries(pairs.map(([name, values]) => [name, values.join()]))
   const bytes = Buffer.from(await request.arrayBuffer())
   const type = headers['content-type']?.toLowerCase() ?? 'text/plain'
   const isText = textTypes.test(type)
@@ -181,6 +196,8 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
         userAgent: headers['user-agent'] ?? '',
       },
       requestId: headers['fn-call-id'] ?? '',
+      httpMethod: method,
+      path,
       identity: { sourceIp },
       routeKey: route.routeKey,
       stage: '$default',
@@ -193,6 +210,7 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
     httpMethod: method,
     path,
     resource: '/{proxy+}',
+    multiValueQueryStringParameters: url.search === '' ? null : Object.fromEntries(pairs),
   }
 }
 
@@ -225,7 +243,8 @@ function headersOf({ headers, multiValueHeaders, cookies }: HttpAnswer): Headers
 }
 
 function responseOf(answer: HttpAnswer): Response {
-  const { statusCode = 200, body = '', isBase64Encoded = false } = answer
+  const { body = '', isBase64Encoded = false } = answer
+  const statusCode = Number(answer.statusCode)
   const hasBody = statusCode !== 204 && statusCode !== 304
   const content = isBase64Encoded ? Buffer.from(body ?? '', 'base64') : body
   return new Response(hasBody ? content : null, { status: statusCode, headers: headersOf(answer) })
@@ -253,7 +272,7 @@ async function streamed(
   await Promise.race([begun, done.then(() => begun)])
   const answer = stream[prelude] ?? { headers: { 'content-type': type } }
   return new Response(Readable.toWeb(stream) as unknown as ReadableStream, {
-    status: answer.statusCode ?? 200,
+    status: Number(answer.statusCode ?? 200),
     headers: headersOf(answer),
   })
 }

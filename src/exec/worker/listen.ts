@@ -12,6 +12,7 @@ import { admits, admitsNode, recalled } from './admission.ts'
 import { peerOf, withTypedUrl } from './caller.ts'
 
 const socketName = 'http.sock'
+const fndPath = /^\/(?:t|r|invoke|v[12]|fnd)\//
 
 export interface ListeningOptions {
   /** Path of the socket that fnd looks for. */
@@ -83,15 +84,15 @@ export class Listening {
   socketOfUrl(target: string | URL | Request): string | undefined {
     if (this.#sockets.size === 0) return undefined
     const url = target instanceof Request ? target.url : String(target)
-    const [, host, port] = /^http:\/\/([^/]+):(\d+)(?:[/?#]|$)/.exec(url) ?? []
-    return this.#socketAt(host, port)
+    const [, host, port, path = ''] = /^http:\/\/([^/]+):(\d+)([/?#].*|$)/.exec(url) ?? []
+    return this.#socketAt(host, port, fndPath.test(path))
   }
 
-  #socketAt(host: unknown, port: unknown): string | undefined {
+  #socketAt(host: unknown, port: unknown, mayBeFnd: boolean): string | undefined {
     const isLocal = /^(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[?::1\]?)$/.test(String(host))
     const path = isLocal ? this.#sockets.get(Number(port)) : undefined
     // The main server often has fnd's own port, at which the code calls other functions.
-    return path === this.#shown ? undefined : path
+    return path === this.#shown && mayBeFnd ? undefined : path
   }
 
   /** Intercepts `Bun.serve`. */
@@ -128,7 +129,11 @@ export class Listening {
     const listening = this
     const connect = Agent.prototype.createConnection
     Agent.prototype.createConnection = function (options, told) {
-      const path = listening.#socketAt(options.host, options.port)
+      const path = listening.#socketAt(
+        options.host,
+        options.port,
+        String(options.port) === process.env.PORT,
+      )
       return connect.call(this, path === undefined ? options : { ...options, path }, told)
     }
     const listen = Servers.prototype.listen as (...args: unknown[]) => Server
@@ -136,6 +141,7 @@ export class Listening {
       const port = portOf(args)
       if (port === undefined || port === 0) return listen.apply(this, args)
       const told = args.find(one => typeof one === 'function')
+      dropTls(this)
       return listening.#listen(this, port, (path: string) => listen.call(this, { path }, told))
     } as typeof Servers.prototype.listen
   }
@@ -215,6 +221,12 @@ export class Listening {
       Object.entries(route).map(([name, one]) => [name, this.#wrapped(one)]),
     )
   }
+}
+
+/** TLS ends at fnd, which calls in plain HTTP. Bun keeps a server's certificate under a symbol. */
+function dropTls(server: Server): void {
+  const key = Object.getOwnPropertySymbols(server).find(one => one.description === 'tls')
+  if (key !== undefined) Reflect.set(server, key, null)
 }
 
 function requestIP({ headers }: Request): Bun.SocketAddress | null {

@@ -17,7 +17,7 @@ import { installDeno } from './deno.ts'
 import { type Answer, formOf, type Handle } from './forms.ts'
 import { Listening } from './listen.ts'
 import { CallOutput } from './output.ts'
-import { installPlatform } from './platform.ts'
+import { becomeClusterWorker, installPlatform } from './platform.ts'
 import { installRuntime } from './runtime.ts'
 import { FunctionSocket, serveHandshake } from './websocket.ts'
 
@@ -164,6 +164,7 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   const listening = new Listening({ listener, calls, ended: callId => output.end(callId) })
   installRuntime(listening)
   if (manifest.platform !== undefined) installPlatform[manifest.platform]()
+  if (manifest.clustered === true) becomeClusterWorker()
   listening.installBun()
   // Loading `node:http` would add to the cold start of every function.
   if (manifest.listens === true) listening.installNode()
@@ -269,7 +270,7 @@ async function untilListening(
 async function giveUpSoon(): Promise<void> {
   await Bun.sleep(1)
   console.error('The module exports nothing to call, and does not listen.')
-  console.error('If it has several handlers, deploy a file that exports one of them as `handler`.')
+  console.error('If it has several handlers, name one with --config FUNCTION_TARGET=<export>.')
   output.endAll()
   process.exit(1)
 }

@@ -1,6 +1,7 @@
 /** Handlers of Node, `(request, response)`, with what Vercel and Google add to both. */
 
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
+import { join } from 'node:path'
 import { textOf as decoded } from './answer.ts'
 
 type Call = (...args: unknown[]) => unknown
@@ -11,7 +12,7 @@ function textOf(call: unknown): string {
 
 /** The names of the first two parameters, as far as they are plain names. */
 function parametersOf(call: unknown): readonly (string | undefined)[] {
-  const pattern = /^(?:async\s+)?(?:function\b[^(]*|\w+\s*)?\(\s*([\w$]+)\s*,\s*([\w$]+)/
+  const pattern = /^(?:async\s+)?(?:function\b[^(]*|\w+\s*)?\(\s*([\w$]+|\{[^()]*\})\s*,\s*([\w$]+)/
   const [, first, second] = pattern.exec(textOf(call)) ?? []
   return [first, second]
 }
@@ -48,6 +49,7 @@ export function withHelpers(call: Call): RequestListener {
   const wants = wantsBody(call)
   return (request, response) => {
     addAnswers(response)
+    addExpressAnswers(response as Answering)
     addParts(request)
     const run = async () => {
       const isRead = wants === 'yes' || (wants === 'maybe' && isSmallData(request))
@@ -120,6 +122,32 @@ function addAnswers(plain: ServerResponse): void {
   }
 }
 
+type CookieOptions = Omit<Bun.CookieInit, 'name' | 'value'>
+
+/** Google's handlers are written for Express. */
+function addExpressAnswers(response: Answering): void {
+  const cookie = (name: string, value: string, { maxAge, ...options }: CookieOptions = {}) => {
+    const age = maxAge === undefined ? {} : { maxAge: Math.floor(maxAge / 1000) }
+    const line = new Bun.Cookie(name, String(value), { ...options, ...age }).toString()
+    return response.appendHeader('set-cookie', line)
+  }
+  Object.assign(response, {
+    header: response.set,
+    get: response.getHeader,
+    append: response.appendHeader,
+    location: (url: string) => response.set('location', url),
+    cookie,
+    clearCookie: (name: string, given?: CookieOptions) => cookie(name, '', { ...given, maxAge: 0 }),
+    async sendFile(path: string, { root = '' } = {}) {
+      const file = Bun.file(join(root, path))
+      if (path.split('/').includes('..')) return response.sendStatus(403)
+      if (!(await file.exists())) return response.sendStatus(404)
+      if (!response.hasHeader('content-type')) response.type(file.type)
+      return response.end(await file.bytes())
+    },
+  })
+}
+
 /** Made when they are asked for. */
 function addParts(request: IncomingMessage): void {
   const lazily = (name: string, make: () => unknown) =>
@@ -133,19 +161,33 @@ function addParts(request: IncomingMessage): void {
       },
       set: value => Object.defineProperty(request, name, { value, writable: true }),
     })
-  lazily('query', () => {
-    const { searchParams } = new URL(request.url ?? '/', 'http://localhost')
-    const all = [...new Set(searchParams.keys())].map(name => {
-      const values = searchParams.getAll(name)
-      return [name, values.length === 1 ? values[0] : values]
-    })
-    return Object.fromEntries(all)
-  })
+  lazily('query', () => fieldsOf(request.url?.replace(/^[^?]*/, '')))
   lazily('path', () => request.url?.split('?')[0])
-  lazily('get', () => (name: string) => request.headers[name.toLowerCase()])
+  const header = (name: string) => request.headers[name.toLowerCase()]
+  const typed = () => new URL(String(header('fnd-url') ?? `http://${header('host')}`))
+  lazily('get', () => header)
+  lazily('header', () => header)
+  lazily('is', () => (type: string) => {
+    const sent = String(header('content-type') ?? '').split(';')[0] ?? ''
+    return sent.includes(type.replaceAll('*', '')) && type
+  })
+  lazily('originalUrl', () => request.url)
+  lazily('ip', () => request.socket.remoteAddress)
+  lazily('protocol', () => typed().protocol.slice(0, -1))
+  lazily('hostname', () => typed().hostname)
   lazily('cookies', () => {
     return Object.fromEntries(new Bun.CookieMap(request.headers.cookie ?? ''))
   })
+}
+
+/** A name that is repeated has a list. */
+function fieldsOf(query = ''): Record<string, unknown> {
+  const fields = new URLSearchParams(query)
+  const all = [...new Set(fields.keys())].map(name => {
+    const values = fields.getAll(name)
+    return [name, values.length === 1 ? values[0] : values]
+  })
+  return Object.fromEntries(all)
 }
 
 /** Collects the body on its way into the stream, so that the handler can still read it there. */
@@ -183,7 +225,7 @@ async function bodyOf(bytes: Buffer, type: string): Promise<unknown> {
   const text = () => decoded(new Blob([bytes]), type)
   if (/^application\/([\w.-]+\+)?json\b/.test(type)) return JSON.parse(await text())
   if (type.startsWith('application/x-www-form-urlencoded')) {
-    return Object.fromEntries(new URLSearchParams(await text()))
+    return fieldsOf(await text())
   }
   return type.startsWith('text/') ? text() : bytes
 }

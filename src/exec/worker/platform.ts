@@ -1,11 +1,19 @@
 /** Globals and variables for code of one platform. Other code would take them for that platform. */
 import { readFileSync } from 'node:fs'
+import { waitUntil } from './routes.ts'
 
 function lambda(): void {
   const { env } = process
   env.LAMBDA_TASK_ROOT ??= process.cwd()
   env.AWS_LAMBDA_FUNCTION_NAME ??= env.FN_FN_NAME
   env.AWS_LAMBDA_FUNCTION_MEMORY_SIZE ??= env.FN_MEMORY
+}
+
+/** Its instances have `fetch`. Each request gets one of its own. */
+export class WorkerEntrypoint {
+  constructor(ctx: unknown, env: unknown) {
+    Object.assign(this, { ctx, env })
+  }
 }
 
 function cloudflare(): void {
@@ -17,9 +25,13 @@ function cloudflare(): void {
   }
   Object.assign(globalThis, { caches: { default: cache, open: async () => cache } })
   Object.assign(Request.prototype, { cf: Object.freeze({}) })
+  Object.assign(globalThis, { scheduler: { wait: Bun.sleep } })
+  Object.assign(crypto.subtle, { timingSafeEqual: crypto.timingSafeEqual.bind(crypto) })
+  const exports = { env: { ...process.env }, waitUntil, WorkerEntrypoint }
   Bun.plugin({
     name: 'modules of Workers',
     setup(build) {
+      build.module('cloudflare:workers', () => ({ loader: 'object', exports }))
       build.onLoad({ filter: /\.(?:wasm|bin|html|sql)$/ }, ({ path }) => ({
         loader: 'object',
         exports: { default: moduleOf(path) },
@@ -32,6 +44,14 @@ function moduleOf(path: string): unknown {
   const bytes = readFileSync(path)
   if (path.endsWith('.wasm')) return new WebAssembly.Module(bytes)
   return path.endsWith('.bin') ? new Uint8Array(bytes).buffer : bytes.toString()
+}
+
+/** The pool starts as many instances as are needed, in place of the primary. */
+export function becomeClusterWorker(): void {
+  const { EventEmitter } = require('node:events') as typeof import('node:events')
+  const worker = Object.assign(new EventEmitter(), { id: 1, process })
+  const role = { isPrimary: false, isMaster: false, isWorker: true, worker }
+  Object.assign(require('node:cluster'), role)
 }
 
 export const installPlatform = { lambda, cloudflare }
