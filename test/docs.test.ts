@@ -165,7 +165,7 @@ describe('docs/http-api.md', () => {
   test('it lists every setting, and no other', () => {
     const settings = /\bfnd\.io\/[a-z-]+/g
     const known = new Set(
-      ['store/state/settings', 'queue/policy', 'queue/schedule']
+      ['store/state/settings', 'store/state/methods', 'queue/policy', 'queue/schedule']
         .map(name => textOf(`src/${name}.ts`))
         .join()
         .match(settings) ?? [],

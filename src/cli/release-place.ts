@@ -1,6 +1,7 @@
 /** Whether a deploy may have the name and the address that it wants, before it changes anything. */
 import { existsSync, realpathSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve } from 'node:path'
+import { methodsSetting } from '../store/state/methods.ts'
 import type { FndClient } from './client.ts'
 import { CliError } from './failure.ts'
 import { findApp, findFn, listTriggers } from './objects.ts'
@@ -62,7 +63,10 @@ export async function checkPlace(
   if (!wanted.trigger || wanted.path === undefined) return file
   const source = addressOf(`/${wanted.path.replace(/^\/+/, '')}`)
   const triggers = await listTriggers(client, app.id)
-  const isTaken = triggers.some(one => addressOf(one.source) === source && one.fn_id !== fn?.id)
+  // Whether one with methods is in the way is the server's to say.
+  const isTaken = triggers
+    .filter(one => one.annotations?.[methodsSetting] === undefined)
+    .some(one => addressOf(one.source) === source && one.fn_id !== fn?.id)
   if (isTaken) throw taken(app.name)
   return file
 }

@@ -64,7 +64,7 @@ function addList(triggers: Command, host: Host): void {
                 ['TRIGGER', 'PATH', 'URL'],
                 found.map(one => [
                   `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
-                  one.source,
+                  addressText(one),
                   endpointOf(one, httpEndpoint) ?? '',
                 ]),
               ),
@@ -72,6 +72,11 @@ function addList(triggers: Command, host: Host): void {
       }),
     )
   examples(command, [['fnd triggers list shop', 'of all functions of the app']])
+}
+
+function addressText({ source, annotations }: WireTrigger): string {
+  const methods = annotations?.['fnd.io/methods']
+  return Array.isArray(methods) ? `${methods.join()} ${source}` : source
 }
 
 function addShow(triggers: Command, host: Host): void {

@@ -125,6 +125,29 @@ test('parameters, methods and host names of a trigger', async () => {
   expect(await atHost('/healthz', 'other.example')).toContain('ok')
 }, 60_000)
 
+test('two functions share a path by their methods, and can be deployed there again', async () => {
+  const code = (name: string) => `export default () => '${name}'`
+  const create = (name: string, ...args: string[]) =>
+    fnd('triggers', 'create', `rest/${name}`, name, '--path', '/items', ...args)
+  for (const name of ['list', 'add']) {
+    await deployed(`${name}.js`, code(name), '--app', 'rest', '--no-trigger')
+  }
+  expect(await create('list', '--method', 'GET')).toMatchObject({ exitCode: 0 })
+  for (const args of [[], ['--method', 'HEAD']]) {
+    expect(await create('add', ...args)).toMatchObject({ exitCode: 1 })
+  }
+  expect(await create('add', '--method', 'POST')).toMatchObject({ exitCode: 0 })
+  expect((await fnd('triggers', 'list', 'rest')).stdout).toContain('POST /items')
+  const answers = (url: string) => Promise.all(['GET', 'POST'].map(method => ask(url, { method })))
+  const url = await deployed('add.js', code('added'), '--app', 'rest', '--path', '/items')
+  expect(await answers(url)).toEqual(['list', 'added'])
+  await deployed('add.js', code('added'), '--app', 'rest', '--path', '/things')
+  const moved = await deployed('list.js', code('list'), '--app', 'rest', '--path', '/things')
+  expect(await answers(moved)).toEqual(['list', 'added'])
+  const third = await fnd('deploy', 'add.js', '--app', 'rest', '--name', 'c', '--path', '/things')
+  expect(third.stderr).toContain('another function of app rest answers at this path')
+}, 60_000)
+
 test('an app has a host name of its own, and fnd keeps its paths elsewhere', async () => {
   writeFileSync(join(dir, 'site.js'), app)
   const { stdout, stderr } = await fnd('deploy', 'site.js', '--host', 'Shop.example')

@@ -106,6 +106,42 @@ test('addresses are swapped in one step, and only --prune removes', async () => 
   expect(await work.fails('deploy --prune')).toContain('would remove all')
 })
 
+const at = (file: string, source: string, methods: string) =>
+  `${file}: { code: ${file}.ts, triggers: [{ source: '${source}', methods: [${methods}] }] }`
+
+test.each([
+  ['items', '/items', '/items'],
+  ['users', '/users/:id', '/users/7'],
+])('functions of %s share %s by their methods', async (app, source, path) => {
+  const files = (a: string, b: string) =>
+    project(app, `${at('a', source, a)}, ${at('b', source, b)}`)
+  using work = new Workspace(fnd, files('GET', 'POST, PUT'))
+  const answers = () =>
+    Promise.all(['GET', 'POST', 'PUT'].map(method => work.get(`/t/${app}${path}`, { method })))
+  expect(await work.ok('diff')).toContain(`: POST,PUT ${source}\n`)
+  await work.ok('deploy')
+  expect(await answers()).toEqual(['a undefined', 'b', 'b'])
+
+  work.write(files('GET, PUT', 'POST, PUT'))
+  expect(await work.fails('deploy')).toContain(`another trigger answers at GET,PUT ${source}`)
+  work.write(files('POST', 'GET'))
+  await work.ok('deploy')
+  expect(await answers()).toEqual(['b', 'a undefined', '404'])
+
+  await work.ok(`export out --app ${app}`)
+  expect(await work.ok(`diff out/${app} --prune`)).toStartWith(`${app}: no changes`)
+  await work.ok(`deploy out/${app} --app ${app}-copy`)
+  expect(await work.get(`/t/${app}-copy${path}`)).toBe('b')
+
+  // A trigger for another method is not one that the file has renamed.
+  await work.ok(`triggers create ${app}/a put --path ${source} --method PUT`)
+  await work.ok(`triggers rm ${app}/a/${app === 'items' ? 'items' : 'users-id'}`)
+  await work.ok('deploy')
+  expect(await answers()).toEqual(['b', 'a undefined', 'a undefined'])
+  await work.ok('deploy --prune')
+  expect(await answers()).toEqual(['b', 'a undefined', '404'])
+})
+
 test('--watch follows func.yaml, and an address that the file does not name stays', async () => {
   using work = new Workspace(fnd, { 'w/func.yaml': '', 'w/func.ts': says('w', 'K') })
   const { url } = await work.json('deploy w --path /there')

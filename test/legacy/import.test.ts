@@ -159,3 +159,19 @@ test('paths that fall together and lists of syslog URLs are reported, on each ru
   expect((await run('fn', old.url)).lines).toContain('2 refused, 3 unchanged.')
   expect((await fnd.api('GET', '/v1/apps/twice/routes')).routes).toMatchObject([{ image: 'exact' }])
 })
+
+test('triggers that share a source by their methods stay apart in a repeat', async () => {
+  const methods = ['GET', 'POST']
+  using source = oldServer({
+    '/v2/apps': [{ id: 'rest', name: 'rest' }],
+    '/v2/fns': methods.map(id => ({ id, name: id, image: 'i' })),
+    '/v2/triggers': methods.map(id => ({
+      ...{ name: id, fn_id: id, type: 'http', source: '/items' },
+      annotations: { 'fnd.io/methods': [id] },
+    })),
+  })
+  const changes = async () =>
+    (await run('fn', source.url)).lines.filter(line => line.includes('rest/items'))
+  expect(await changes()).toEqual(methods.map(() => expect.stringContaining('created')))
+  expect(await changes()).toEqual([])
+})

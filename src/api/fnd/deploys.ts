@@ -6,7 +6,8 @@ import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
-import type { App, Fn, Trigger } from '../../store/state/objects.ts'
+import { methodsOverlap } from '../../store/state/methods.ts'
+import type { Annotations, App, Fn, Trigger } from '../../store/state/objects.ts'
 import { digestSetting, hostSetting } from '../../store/state/settings.ts'
 import type { State } from '../../store/state/state.ts'
 import { type AdminParts, adminGuard, publicBase, stampFrom } from '../admin.ts'
@@ -210,7 +211,7 @@ function triggerCommand(
   const old = same ?? existing.find(({ name }) => name === triggerNameOf(fn))
   const source = given || covering(old?.source ?? `/${fn.name}`, isApp)
   const isElsewhere = old === undefined || addressOf(old.source) !== addressOf(source)
-  if (isElsewhere) checkFree(state, fn, source)
+  if (isElsewhere) checkFree(state, fn, source, old?.annotations)
   if (old === undefined) {
     const fields = { name: triggerNameOf(fn), app_id: fn.appId, fn_id: fn.id, type: 'http' }
     const trigger = newTrigger({ ...fields, source, ...annotations }, stampFrom(parts))
@@ -237,12 +238,17 @@ function addressOf(source: string): string {
   return source.replace(/\/\*?$/, '')
 }
 
-function checkFree(state: State, fn: Pick<Fn, 'id' | 'appId'>, source: string): void {
+function checkFree(
+  state: State,
+  fn: Pick<Fn, 'id' | 'appId'>,
+  source: string,
+  annotations: Annotations = {},
+): void {
   const address = addressOf(source)
-  const takers = [address, `${address}/`, `${address}/*`].map(one =>
-    state.triggerBySource(fn.appId, one),
+  const takers = [address, `${address}/`, `${address}/*`].flatMap(one =>
+    state.triggersAt(fn.appId, one),
   )
-  if (takers.some(one => one !== undefined && one.fnId !== fn.id)) {
+  if (takers.some(one => one.fnId !== fn.id && methodsOverlap(one.annotations, annotations))) {
     throw new FndError('trigger-source-exists', { field: 'source' })
   }
 }

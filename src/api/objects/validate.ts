@@ -5,6 +5,8 @@
 import { type ErrorCode, FndError } from '../../errors.ts'
 import { parseSyslogUrl } from '../../exec/output/syslog-url.ts'
 import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
+import { sharedSourcesSince } from '../../store/state/kinds/triggers.ts'
+import { methodsOverlap } from '../../store/state/methods.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../store/state/objects.ts'
 import { patternFault } from '../../store/state/patterns.ts'
 import {
@@ -366,4 +368,18 @@ export function mergedTexts(before: Texts, after: Texts = {}): Texts {
 export function checkAddress(state: State, trigger: Trigger): void {
   const clash = state.addressClash(trigger)
   if (clash !== undefined) throw new FndError(`trigger-${clash}-exists`)
+  const others = state
+    .triggersAt(trigger.appId, trigger.source)
+    .filter(one => one.id !== trigger.id)
+  if (others.some(one => !methodsOverlap(one.annotations, trigger.annotations)))
+    checkMayShare(state)
+}
+
+/** The store refuses a shared source too while older nodes are members, but cannot say why. */
+export function checkMayShare(state: State): void {
+  if (state.clusterVersion() >= sharedSourcesSince) return
+  const older = state.nodes().find(node => node.commandVersion < sharedSourcesSince)
+  if (older === undefined) return
+  const detail = `node ${older.id} (${older.name}) runs ${older.version}, where a source has one trigger`
+  throw new FndError('upgrade-pending', { detail })
 }

@@ -5,12 +5,25 @@ import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
+import { methodsOverlap } from '../../store/state/methods.ts'
 import type { App, Fn, Trigger } from '../../store/state/objects.ts'
-import { hiddenValue, hostSetting, invokeKeySetting } from '../../store/state/settings.ts'
+import {
+  hiddenValue,
+  hostSetting,
+  invokeKeySetting,
+  triggerSettings,
+} from '../../store/state/settings.ts'
 import { type AdminParts, stampFrom } from '../admin.ts'
 import { covering, deployCommand, newDeployedFn, triggerNameOf } from '../fnd/deploys.ts'
 import { checkAppStarts, checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
-import { appPatch, fnDefaults, newApp, newTrigger, triggerPatch } from '../objects/validate.ts'
+import {
+  appPatch,
+  checkMayShare,
+  fnDefaults,
+  newApp,
+  newTrigger,
+  triggerPatch,
+} from '../objects/validate.ts'
 import { differences, pruned } from './compare.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from './schema.ts'
 
@@ -145,7 +158,7 @@ export class Plan {
     for (const trigger of wanted) {
       const old =
         stored.find(({ name }) => name === trigger.name) ??
-        [...unnamed].find(({ source }) => source === trigger.source)
+        [...unnamed].find(one => isSameAddress(one, trigger))
       if (old === undefined) this.#createTrigger(fn, trigger)
       else {
         unnamed.delete(old)
@@ -154,14 +167,15 @@ export class Plan {
     }
     for (const old of this.#input.prune ? unnamed : []) {
       this.#vacate(old)
-      this.#note('delete', [fn.name, old.name], [old.source])
+      this.#note('delete', [fn.name, old.name], [addressText(old)])
     }
   }
 
   #createTrigger(fn: Fn, wanted: ProjectTrigger): void {
     const fields = { ...wanted, app_id: fn.appId, fn_id: fn.id, type: 'http' }
-    this.#place(fn, newTrigger(fields, stampFrom(this.#parts)))
-    this.#note('create', [fn.name, wanted.name], [wanted.source])
+    const trigger = newTrigger(fields, stampFrom(this.#parts))
+    this.#place(fn, trigger)
+    this.#note('create', [fn.name, wanted.name], [addressText(trigger)])
   }
 
   /** A changed trigger is made anew under its id, so that two can swap their sources. */
@@ -192,21 +206,35 @@ export class Plan {
     const staying = state
       .triggers({ appId: this.app.id }, all)
       .filter(({ id }) => !this.#vacated.has(id))
-    const sources = new Set(staying.map(({ source }) => source))
+    const sources = Map.groupBy(staying, ({ source }) => source)
     const placed = new Addresses()
     for (const [trigger, fn] of this.#newTriggers) {
-      const clash = sources.has(trigger.source)
+      const others = sources.get(trigger.source) ?? []
+      const clash = others.some(one => methodsOverlap(one.annotations, trigger.annotations))
         ? 'source'
         : (placed.clashOf(trigger) ?? state.addressClash(trigger, this.#vacated))
       if (clash !== undefined) {
-        const address = clash === 'source' ? trigger.source : trigger.annotations[hostSetting]
+        const address = clash === 'source' ? addressText(trigger) : trigger.annotations[hostSetting]
         const message = `function ${fn.name}: another trigger answers at ${address}`
         throw new FndError(`trigger-${clash}-exists`, { field: 'triggers', message })
       }
-      sources.add(trigger.source)
+      if (others.length > 0) checkMayShare(state)
+      sources.set(trigger.source, [...others, trigger])
       placed.put(trigger)
     }
   }
+}
+
+/** A trigger for other methods is not this one under a new name. */
+function isSameAddress(old: Trigger, wanted: ProjectTrigger): boolean {
+  if (old.source !== wanted.source) return false
+  const { annotations } = patchedTrigger(old, triggerPatch(wanted, old))
+  return methodsOverlap(old.annotations, annotations)
+}
+
+function addressText({ source, annotations }: Trigger): string {
+  const { methods } = triggerSettings(annotations)
+  return methods === undefined ? source : `${methods.join()} ${source}`
 }
 
 /** A function that names no address keeps those that it has, unless it is pruned. */

@@ -35,15 +35,15 @@ export function findRoute(state: State, app: App | undefined, path: string): Rou
   if (app === undefined) return undefined
   const source = sourceOf(cleanPath(path))
   // Triggers made through API v2 may end with a slash.
-  const trigger =
-    state.triggerBySource(app.id, source) ?? state.triggerBySource(app.id, `${source}/`)
+  const trigger = state.triggersAt(app.id, source)[0] ?? state.triggersAt(app.id, `${source}/`)[0]
   return trigger && routeOf(state, app, trigger)
 }
 
-/** The routes of an app, sorted by path. */
+/** The routes of an app, sorted by path. A path names one route: that of its oldest trigger. */
 export function routesOf(state: State, app: App): (Route & { readonly path: string })[] {
-  return state
-    .triggers({ appId: app.id }, unpaged)
+  const bySource = Map.groupBy(state.triggers({ appId: app.id }, unpaged), one => one.source)
+  return [...bySource.values()]
+    .map(same => same.reduce((a, b) => (a.id < b.id ? a : b)))
     .map(trigger => routeOf(state, app, trigger))
     .map(route => ({ ...route, path: pathOfRoute(route) }))
     .sort((a, b) => (a.path < b.path ? -1 : 1))

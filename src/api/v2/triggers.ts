@@ -59,7 +59,7 @@ const createRoute = {
     tags,
     security,
     summary: 'Create a trigger',
-    description: 'Matches its source exactly.',
+    description: 'Triggers may have the same source if their `fnd.io/methods` have none in common.',
     responses: responses({ 200: json('Trigger', 'The trigger as it is now') }, 400, 404, 409, 413),
   },
 }
@@ -208,7 +208,7 @@ export function triggersApi(parts: AdminParts) {
       ({ params }) => {
         const source = typeof params['*'] === 'string' ? decodePath(params['*']) : ''
         const isHttp = params.type === 'http'
-        const trigger = isHttp ? state.triggerBySource(idFrom(params.app_id), source) : undefined
+        const [trigger] = isHttp ? state.triggersAt(idFrom(params.app_id), source) : []
         if (trigger === undefined) throw new FndError('trigger-not-found')
         return jsonResponse(triggerToWire(trigger, undefined))
       },

@@ -2,6 +2,7 @@
 import { appFieldsOf, cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../api/v1/route-fields.ts'
 import { FndError } from '../../errors.ts'
 import { idForm } from '../../ids.ts'
+import { methodsOverlap, methodsSetting } from '../../store/state/methods.ts'
 import type { Dialect } from '../../store/state/settings.ts'
 import type { FndClient } from '../client.ts'
 import { CliError } from '../failure.ts'
@@ -152,8 +153,10 @@ export class AppCopy {
   }
 
   #syncTrigger(fn_id: string, { name, source, annotations }: SourceApp['triggers'][number]) {
+    const overlaps = (one: WireTrigger) =>
+      methodsOverlap(methodsIn(one.annotations), methodsIn(annotations))
     const present =
-      this.#triggers.find(one => one.source === source) ??
+      this.#triggers.find(one => one.source === source && overlaps(one)) ??
       this.#triggers.find(one => one.fn_id === fn_id && one.name === name)
     const fixed = { name, app_id: this.#appId, type: 'http' }
     const wanted = () => ({ fn_id, source, annotations })
@@ -205,4 +208,9 @@ export class AppCopy {
   #report({ kind, name }: Pick<Step, 'kind' | 'name'>, outcome: Result['outcome'], why: string) {
     this.#results.push({ kind, name, outcome, why })
   }
+}
+
+/** The methods of a trigger, as the store keeps them. */
+function methodsIn(annotations: WireTrigger['annotations']): Record<string, string> {
+  return { [methodsSetting]: JSON.stringify(annotations?.[methodsSetting] ?? null) }
 }

@@ -1,4 +1,6 @@
 /** Which trigger answers at an address: by its exact source, by a pattern, or at a host's name. */
+
+import { methodsOverlap } from './methods.ts'
 import type { Trigger } from './objects.ts'
 import { type Pattern, PatternTree, parametersOf, patternOf, wholePattern } from './patterns.ts'
 import { triggerSettings } from './settings.ts'
@@ -79,7 +81,7 @@ export class Addresses {
     const isRival = (place: Place) =>
       place.id !== trigger.id &&
       !ignoredIds?.has(place.id) &&
-      (methods === undefined || methods.some(method => takes(place, method)))
+      methodsOverlap(trigger.annotations, place.trigger.annotations)
     const atHost = host && this.#hosts.get(host.name)?.alike(host.pattern)
     if (atHost?.some(isRival) === true) return 'host'
     const pattern = patternIn(trigger, methods)

@@ -7,7 +7,7 @@ import { ruleOf } from './kinds.ts'
  * A command in the log: one byte of version, then JSON in UTF-8. A version says which kinds of
  * commands exist and what they mean, so it must be raised with every new kind or changed meaning.
  */
-const ownVersion = 4
+const ownVersion = 5
 
 /** The newest version that this fnd understands; a build may stand for a later fnd. */
 export const commandVersion = commandVersionGiven ?? ownVersion

@@ -1,18 +1,17 @@
 /**
  * fnd's own settings of apps and functions. They live in `fnd.io/*` annotations, so that Fn's
- * tools carry them along without knowing them. This file alone knows their names, ranges and
+ * tools carry them along without knowing them. This file knows their names, ranges and
  * defaults; values are compact JSON text, as in `Annotations`.
  */
 
 import { createHash, timingSafeEqual } from 'node:crypto'
 import { policyChecks } from '../../queue/policy.ts'
 import { scheduleFault, schedulePrefix } from '../../queue/schedule.ts'
+import { methodsSetting } from './methods.ts'
 import type { Annotations } from './objects.ts'
 import { type Pattern, patternFault, wholePattern } from './patterns.ts'
 
 export const settingPrefix = 'fnd.io/'
-/** Which methods an address takes. */
-export const methodsSetting = 'fnd.io/methods'
 /** The host name at which a trigger answers besides, and where there. */
 export const hostSetting = 'fnd.io/host'
 export const invokeKeySetting = 'fnd.io/invoke-key'

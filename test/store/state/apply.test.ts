@@ -270,8 +270,8 @@ describe('removal', () => {
       'trigger T',
       'fn F',
     ])
-    expect(bench.queries.triggerBySource('A', '/T')).toBeUndefined()
-    expect(bench.queries.triggerBySource('A', '/U')?.id).toBe('U')
+    expect(bench.queries.triggersAt('A', '/T')).toEqual([])
+    expect(bench.queries.triggersAt('A', '/U')[0]?.id).toBe('U')
   })
 })
 

@@ -2,6 +2,7 @@ import type { ErrorCode } from '../../../errors.ts'
 import type { Applied, Change } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
+import { methodsOverlap } from '../methods.ts'
 import type { Annotations, Trigger } from '../objects.ts'
 import {
   hasTooManyAnnotations,
@@ -38,6 +39,9 @@ export interface TriggerPatch {
   readonly annotations?: Annotations
 }
 
+/** The cluster version from which triggers with different methods may have one source. */
+export const sharedSourcesSince = 5
+
 const tables = `
 CREATE TABLE IF NOT EXISTS triggers (
   id TEXT PRIMARY KEY NOT NULL, name TEXT NOT NULL, app_id TEXT NOT NULL REFERENCES apps (id),
@@ -46,7 +50,8 @@ CREATE TABLE IF NOT EXISTS triggers (
   UNIQUE (app_id, type, source), UNIQUE (app_id, fn_id, name)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS triggers_by_name ON triggers (app_id, name, id);
-CREATE INDEX IF NOT EXISTS triggers_by_fn ON triggers (fn_id, name);`
+CREATE INDEX IF NOT EXISTS triggers_by_fn ON triggers (fn_id, name);
+CREATE INDEX IF NOT EXISTS triggers_by_source ON triggers (app_id, source, id);`
 
 const rules: Rules<TriggerCommand> = {
   'trigger.create': {
@@ -76,11 +81,8 @@ const rules: Rules<TriggerCommand> = {
 
 const queries = (rows: Rows) => ({
   trigger: (id: string) => findTrigger(rows, id),
-  triggerBySource(appId: string, source: string): Trigger | undefined {
-    const sql = "SELECT * FROM triggers WHERE app_id = ? AND type = 'http' AND source = ?"
-    const row = rows.get(sql, appId, source)
-    return row && triggerFrom(row)
-  },
+  /** The oldest first; several where they take different methods. */
+  triggersAt: (appId: string, source: string) => triggersAt(rows, appId, source),
   /** Names are unique within one function only; triggers of one name are ordered by id. */
   triggers(filter: { appId: string; fnId?: string; name?: string }, page: Page): Trigger[] {
     const columns = { app_id: filter.appId, fn_id: filter.fnId, name: filter.name }
@@ -109,7 +111,7 @@ function createTrigger(tx: Tx, given: Trigger): Applied {
     trigger.name,
     trigger.appId,
     trigger.fnId,
-    trigger.type,
+    typeColumn(tx, trigger),
     trigger.source,
     JSON.stringify(trigger.annotations),
     trigger.createdMs,
@@ -129,10 +131,11 @@ function updateTrigger(tx: Tx, { id, atMs, patch }: Update<TriggerPatch>): Appli
   if (isSame(old, merged)) return unchanged(old)
   const trigger = { ...merged, updatedMs: atMs }
   tx.run(
-    `UPDATE triggers SET name = ?, fn_id = ?, source = ?, annotations = ?, updated_ms = ?
+    `UPDATE triggers SET name = ?, fn_id = ?, type = ?, source = ?, annotations = ?, updated_ms = ?
      WHERE id = ?`,
     trigger.name,
     trigger.fnId,
+    typeColumn(tx, trigger),
     trigger.source,
     JSON.stringify(trigger.annotations),
     trigger.updatedMs,
@@ -162,14 +165,7 @@ function triggerClash(tx: Tx, trigger: Trigger): ErrorCode | undefined {
   const fn = findFn(tx, trigger.fnId)
   if (fn === undefined) return 'fn-not-found'
   if (fn.appId !== trigger.appId) return 'trigger-fn-not-owned'
-  const sourceTaken = tx.get(
-    'SELECT 1 FROM triggers WHERE app_id = ? AND type = ? AND source = ? AND id <> ?',
-    trigger.appId,
-    trigger.type,
-    trigger.source,
-    trigger.id,
-  )
-  if (sourceTaken !== undefined) return 'trigger-source-exists'
+  if (isSourceTaken(tx, trigger)) return 'trigger-source-exists'
   const nameTaken = tx.get(
     'SELECT 1 FROM triggers WHERE app_id = ? AND fn_id = ? AND name = ? AND id <> ?',
     trigger.appId,
@@ -178,6 +174,33 @@ function triggerClash(tx: Tx, trigger: Trigger): ErrorCode | undefined {
     trigger.id,
   )
   return nameTaken === undefined ? undefined : 'trigger-exists'
+}
+
+function isSourceTaken(tx: Tx, trigger: Trigger): boolean {
+  const others = othersAtSource(tx, trigger)
+  if (others.length === 0) return false
+  // Older nodes refuse every second trigger, and so did this one when it wrote an older log.
+  const version = Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
+  if (version < sharedSourcesSince) return true
+  return others.some(other => methodsOverlap(other.annotations, trigger.annotations))
+}
+
+/**
+ * The table keeps Fn's `UNIQUE (app_id, type, source)`, since older nodes take it in snapshots and
+ * refuse another schema. A row that joins others at a source gets past it by its id in `type`, a
+ * column that nothing reads.
+ */
+function typeColumn(tx: Tx, trigger: Trigger): string {
+  return othersAtSource(tx, trigger).length === 0 ? trigger.type : `${trigger.type} ${trigger.id}`
+}
+
+function othersAtSource(rows: Rows, { id, appId, source }: Trigger): Trigger[] {
+  return triggersAt(rows, appId, source).filter(other => other.id !== id)
+}
+
+function triggersAt(rows: Rows, appId: string, source: string): Trigger[] {
+  const sql = 'SELECT * FROM triggers WHERE app_id = ? AND source = ? ORDER BY id'
+  return rows.all(sql, appId, source).map(triggerFrom)
 }
 
 function triggerChanged(trigger: Trigger): Applied {

@@ -1,0 +1,42 @@
+import { expect, test } from 'bun:test'
+import { sharedSourcesSince } from '../../../src/store/state/kinds/triggers.ts'
+import { aJoin } from '../../store/sample.ts'
+import { type Harness, openApi } from '../harness.ts'
+
+async function withFirstTrigger(api: Harness) {
+  const app_id = (await api.call('POST', '/v2/apps', { name: 'shop' })).body.id
+  const create = async (name: string, methods: readonly string[]) => {
+    const fn_id = (await api.call('POST', '/v2/fns', { app_id, name, image: name })).body.id
+    const fields = {
+      name,
+      type: 'http',
+      source: '/items',
+      annotations: { 'fnd.io/methods': methods },
+    }
+    return api.call('POST', '/v2/triggers', { app_id, fn_id, ...fields })
+  }
+  await create('list', ['GET'])
+  return create
+}
+
+test('API v1 shows a shared source as one route, that of the oldest trigger', async () => {
+  await using api = await openApi()
+  await api.store.state.propose({ type: 'cluster.version', version: sharedSourcesSince })
+  const create = await withFirstTrigger(api)
+  expect((await create('add', ['POST'])).body).toMatchObject({ type: 'http', source: '/items' })
+  expect((await create('both', ['PUT', 'POST'])).status).toBe(409)
+  const routes = async () => (await api.call('GET', '/v1/apps/shop/routes')).body.routes
+  expect(await routes()).toMatchObject([{ path: '/items', image: 'list' }])
+  expect((await api.call('GET', '/v1/apps/shop/routes/items')).body.route.image).toBe('list')
+  await api.call('DELETE', '/v1/apps/shop/routes/items')
+  expect(await routes()).toMatchObject([{ path: '/items', image: 'add' }])
+})
+
+test('a refusal during an upgrade names the older node', async () => {
+  await using api = await openApi()
+  const node = aJoin('old', { commandVersion: sharedSourcesSince - 1 })
+  await api.store.state.propose({ type: 'node.join', ...node })
+  const create = await withFirstTrigger(api)
+  const { status, text } = await create('add', ['POST'])
+  expect([status, text]).toEqual([409, expect.stringContaining('(node-old) runs 1.0.0')])
+})
