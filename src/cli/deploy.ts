@@ -1,6 +1,7 @@
 import { statSync } from 'node:fs'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { type Command, Option } from 'commander'
+import { checkPathFlag } from './address-check.ts'
 import type { BundleContent } from './bundle.ts'
 import { contentOf } from './content.ts'
 import { deployImage } from './deploy-image.ts'
@@ -109,6 +110,7 @@ async function deployAny(
   path: string | undefined,
   options: DeployOptions,
 ): Promise<void> {
+  checkPathFlag(session, options.path)
   const dirs =
     (options.image ?? options.exec ?? options.entry) === undefined ? await projectsAt(path) : []
   if (dirs.length === 0) checkSingleUse(path, options)

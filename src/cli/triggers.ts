@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { checkPathFlag } from './address-check.ts'
 import { entries } from './apps.ts'
 import {
   endpointOf,
@@ -105,6 +106,7 @@ function addCreate(triggers: Command, host: Host): void {
     .option('--host <name>', 'a host name at which it answers besides, from / on')
     .action(
       runs(host, async (session, path: string, name: string, options: TriggerOptions) => {
+        checkPathFlag(session, options.path)
         const { app, fn } = await mustFn(session.client, path)
         const made = (await session.client.json('POST', '/v2/triggers', {
           name,

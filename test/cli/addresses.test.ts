@@ -196,6 +196,21 @@ test.each(['/q&a', "/it's", '/$metadata', '/items(1)', '/[id]', '/{a,b}', '/a;b|
   60_000,
 )
 
+test('a path that will not answer as it reads is pointed out', async () => {
+  await deployed('odd.js', plain, '--app', 'odd')
+  const create = ['triggers', 'create', 'odd/odd', 'more']
+  for (const [at, args] of [['deploy', 'odd.js', '--app', 'odd'], create].entries()) {
+    expect(await fnd(...args, '--path', '/../x')).toMatchObject({
+      exitCode: 2,
+      stderr: expect.stringContaining('/../x cannot be reached'),
+    })
+    expect(await fnd(...args, '--path', `/v${at}.0/{id}`)).toMatchObject({
+      exitCode: 0,
+      stderr: expect.stringContaining(`written with a colon: /v${at}.0/:id`),
+    })
+  }
+}, 60_000)
+
 test('a name that only a function may have gets its address, and can move', async () => {
   const url = await deployed('dotted.js', plain, '--name', 'pay.v2')
   expect(await ask(url)).toBe('/t/default/pay.v2  ')

@@ -142,6 +142,13 @@ test.each([
   expect(await answers()).toEqual(['b', 'a undefined', '404'])
 })
 
+test('paths in a file that will not answer as they read get a warning', async () => {
+  const functions = `${at('a', '/users/{id}', 'GET')}, b: { code: b.ts, path: /../b }`
+  using work = new Workspace(fnd, project('odd', functions))
+  const { code, stderr } = await work.run('diff')
+  expect([code, stderr]).toEqual([0, expect.stringMatching(/users\/:id\n.*b cannot be reached/)])
+})
+
 test('--watch follows func.yaml, and an address that the file does not name stays', async () => {
   using work = new Workspace(fnd, { 'w/func.yaml': '', 'w/func.ts': says('w', 'K') })
   const { url } = await work.json('deploy w --path /there')

@@ -1,6 +1,7 @@
 /** `fnd deploy` and `fnd diff` of projects. */
 import { resolve } from 'node:path'
 import type { ProjectChange } from '../../api/projects/schema.ts'
+import { pathWarning } from '../address-check.ts'
 import { CliError } from '../failure.ts'
 import { findApp } from '../objects.ts'
 import { fnFieldsFrom } from '../options.ts'
@@ -25,6 +26,7 @@ export async function deployProjects(
   const warn = (text: string) => session.terminal.note(text)
   const projects = dirs.map(dir => loadProject(dir, options, warn))
   checkUse(projects, options)
+  for (const fn of projects.flatMap(one => one.fns)) warnOfPaths(fn, warn)
   const inputs: string[] = []
   const requests: object[] = []
   for (const project of projects) requests.push(await requestOf(session, project, options, inputs))
@@ -59,6 +61,13 @@ function checkUse(projects: readonly Project[], { name, path, host, prune }: Pro
     throw new CliError('usage', `${empty.file} has no functions, so --prune would remove all`, {
       hint: 'if that is meant, write functions: {}',
     })
+  }
+}
+
+function warnOfPaths({ file, fields }: ProjectFn, warn: (text: string) => void): void {
+  for (const path of fields.triggers?.map(one => one.source) ?? [fields.path ?? '']) {
+    const warning = pathWarning(path)
+    if (warning !== undefined) warn(`${file}: ${warning}`)
   }
 }
 
