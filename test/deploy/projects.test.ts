@@ -149,6 +149,26 @@ test('paths in a file that will not answer as they read get a warning', async ()
   expect([code, stderr]).toEqual([0, expect.stringMatching(/users\/:id\n.*b cannot be reached/)])
 })
 
+test('a stage has only the host names that it gives itself', async () => {
+  using work = new Workspace(fnd, {
+    'app.yaml': `name: site
+functions:
+  a: { code: a.ts, host: a.example }
+stages:
+  test: { config: { K: test } }
+  own: { config: { K: own }, functions: { a: { host: own.example } } }
+  live: { name: site, config: { K: live } }`,
+    'a.ts': says('a', 'K'),
+    'b/func.yaml': 'triggers: [{ source: /b, host: b.example }]',
+    'b/func.ts': says('b', 'K'),
+  })
+  for (const stage of ['test', 'live', 'own']) await work.ok(`deploy --stage ${stage}`)
+  const answers = ['a', 'b', 'own'].map(name =>
+    work.get('/', { headers: { host: `${name}.example` } }),
+  )
+  expect(await Promise.all(answers)).toEqual(['a live', 'b live', 'a own'])
+})
+
 test('--watch follows func.yaml, and an address that the file does not name stays', async () => {
   using work = new Workspace(fnd, { 'w/func.yaml': '', 'w/func.ts': says('w', 'K') })
   const { url } = await work.json('deploy w --path /there')

@@ -1,6 +1,7 @@
 /** From a directory to one app with its functions, as they are in the chosen stage. */
 import { basename, dirname, relative, resolve } from 'node:path'
 import { nameOf } from '../../api/v1/route-fields.ts'
+import { hostSetting } from '../../store/state/settings.ts'
 import { CliError } from '../failure.ts'
 import { readDocument } from './document.ts'
 import { appFileAbove, funcFilesIn } from './find.ts'
@@ -44,12 +45,24 @@ export function loadProject(
     return overlaid(fields, stage === undefined ? undefined : fields.stages?.[stage])
   }
   const base = file === undefined ? {} : readDocument(file, appFile, warn)
-  const fields = staged(base)
-  const listed = new Map(Object.entries(fields.functions ?? {}))
   const appName = base.name ?? nameOf(basename(resolve(root)))
+  const name = stage === undefined ? appName : (base.stages?.[stage]?.name ?? `${appName}-${stage}`)
+  // A host name leads to one app, so a stage that is another app has only those that it names.
+  const inherited = (own: FuncFile) =>
+    stage === undefined || (app ?? name) === appName ? own : withoutHosts(own)
+  const functions = Object.entries(base.functions ?? {}).map(([key, own]) => [key, inherited(own)])
+  const fields = staged(
+    base.functions ? { ...base, functions: Object.fromEntries(functions) } : base,
+  )
+  const listed = new Map<string, FuncFile>(Object.entries(fields.functions ?? {}))
   const fns = funcFilesIn(dir).map(path => {
     const below = relative(root, dirname(path))
-    const fn = fnOf(path, staged(readDocument(path, funcFile, warn)), below, file && appName)
+    const fn = fnOf(
+      path,
+      staged(inherited(readDocument(path, funcFile, warn))),
+      below,
+      file && appName,
+    )
     return { ...fn, fields: overlaid(fn.fields, staged(listed.get(fn.name) ?? {})) }
   })
   for (const fn of fns) listed.delete(fn.name)
@@ -64,8 +77,15 @@ export function loadProject(
           : 'add it under stages: in app.yaml',
     })
   }
-  const name = stage === undefined ? appName : (base.stages?.[stage]?.name ?? `${appName}-${stage}`)
   return { name: app ?? name, file, fields, fns, isWhole }
+}
+
+function withoutHosts({ host: _, ...fields }: FuncFile): FuncFile {
+  const triggers = fields.triggers?.map(({ host: _host, ...trigger }) => {
+    const { [hostSetting]: _setting, ...annotations } = trigger.annotations ?? {}
+    return { ...trigger, annotations }
+  })
+  return { ...fields, ...(triggers && { triggers }) }
 }
 
 function listedFn(file: string, name: string, fields: FuncFile): ProjectFn {
