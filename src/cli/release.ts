@@ -194,7 +194,7 @@ function deployOf({ image, digest, isApp = false }: Code, options: ReleaseOption
 }
 
 /** The host's URL at the server's port, which is right where no proxy is in front. */
-function hostUrl(server: string, host: string): string {
+export function hostUrl(server: string, host: string): string {
   const { protocol, port } = new URL(server)
   const [name = '', ...path] = host.toLowerCase().split('/')
   const place = path.join('/').replace(/\*$/, '')

@@ -169,6 +169,15 @@ stages:
   expect(await Promise.all(answers)).toEqual(['a live', 'b live', 'a own'])
 })
 
+test('a deploy prints the URLs at host names', async () => {
+  const triggers = '[{ source: /b }, { source: /c, host: two.example/api/* }]'
+  const functions = `a: { code: a.ts, host: one.example }, b: { code: b.ts, triggers: ${triggers} }`
+  using work = new Workspace(fnd, project('hosts', functions))
+  const { port } = new URL(fnd.url)
+  expect(await work.ok('deploy')).toContain(`/t/hosts/a  http://one.example:${port}/\n`)
+  expect((await work.json('deploy')).functions[1].host_url).toBe(`http://two.example:${port}/api/`)
+})
+
 test('--watch follows func.yaml, and an address that the file does not name stays', async () => {
   using work = new Workspace(fnd, { 'w/func.yaml': '', 'w/func.ts': says('w', 'K') })
   const { url } = await work.json('deploy w --path /there')

@@ -4,6 +4,7 @@ import { Elysia } from 'elysia'
 import { FndError } from '../../errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
+import { hostSetting } from '../../store/state/settings.ts'
 import { adminGuard } from '../admin.ts'
 import { json, responses, adminSecurity as security } from '../detail.ts'
 import { type DeployParts, deployedToWire, proposePlan } from '../fnd/deploys.ts'
@@ -26,6 +27,7 @@ const route = {
 }
 
 const one = { after: '', limit: 1 }
+const all = { after: '', limit: 2 ** 31 - 1 }
 
 export function projectsApi(parts: Parts) {
   const { state, fresh } = parts
@@ -45,7 +47,8 @@ export function projectsApi(parts: Parts) {
       const { app, changes } = await proposePlan(state, () => new Plan(parts, body, isApp))
       const functions = body.functions.map(({ name }) => {
         const [fn] = state.fns({ appId: app.id, name }, one)
-        const [trigger] = state.triggers({ appId: app.id, fnId: fn?.id ?? '' }, one)
+        const triggers = state.triggers({ appId: app.id, fnId: fn?.id ?? '' }, all)
+        const trigger = triggers.find(each => hostSetting in each.annotations) ?? triggers[0]
         const wanted = draft.changedFns.find(changed => changed.name === name)
         return deployedToWire(parts, request, { fn, trigger, wanted })
       })

@@ -1,11 +1,19 @@
 /** `fnd deploy` and `fnd diff` of projects. */
 import { resolve } from 'node:path'
 import type { ProjectChange } from '../../api/projects/schema.ts'
+import { hostSetting } from '../../store/state/settings.ts'
 import { pathWarning } from '../address-check.ts'
 import { CliError } from '../failure.ts'
 import { findApp } from '../objects.ts'
 import { fnFieldsFrom } from '../options.ts'
-import { type Deployed, deployedFrom, percentOf, type Released, startFailure } from '../release.ts'
+import {
+  type Deployed,
+  deployedFrom,
+  hostUrl,
+  percentOf,
+  type Released,
+  startFailure,
+} from '../release.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../table.ts'
 import { codeOf, type ProjectOptions } from './code.ts'
@@ -134,7 +142,12 @@ async function send({ client }: Session, request: object): Promise<Result> {
     changes: ProjectChange[]
     functions: Released[]
   }
-  return { changes, functions: functions.map(one => deployedFrom(client, one)) }
+  const deployed = (one: Released): Deployed => {
+    const host = one.trigger?.annotations?.[hostSetting]
+    const atHost = typeof host === 'string' && { host_url: hostUrl(client.url, host) }
+    return { ...deployedFrom(client, one), ...atHost }
+  }
+  return { changes, functions: functions.map(deployed) }
 }
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
@@ -152,9 +165,11 @@ function describe(
   if (made.length === 0) lines.push(`${name}: no changes`)
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
-  for (const { fn, version, staged, url, invoke_url } of functions) {
+  for (const { fn, version, staged, url, invoke_url, host_url } of functions) {
     const address = staged ? `${staged.url} (${staged.percent}% of calls)` : (url ?? invoke_url)
-    lines.push(`  ${fn.padEnd(width)}  v${version}  ${address}`)
+    lines.push(
+      `  ${fn.padEnd(width)}  v${version}  ${address}${host_url && !staged ? `  ${host_url}` : ''}`,
+    )
   }
   return lines.map(printable).join('\n')
 }
