@@ -213,6 +213,11 @@ function nameFrom(text: string): string {
 }
 
 function describe(deployed: Deployed, tookS: string): string {
+  const text = describeAddresses(deployed, tookS)
+  return deployed.note === undefined ? text : `${text}\n${deployed.note}`
+}
+
+function describeAddresses(deployed: Deployed, tookS: string): string {
   const lines = [`deployed ${deployed.app}/${deployed.fn} in ${tookS} s`]
   const { app, fn, version, staged } = deployed
   if (staged !== undefined) {

@@ -51,6 +51,8 @@ export interface Deployed {
   readonly version?: number
   /** Set where the version did not become the current one: its own address, and its share. */
   readonly staged?: { readonly url: string; readonly percent: number }
+  /** What the deploy changed for the function's other versions. */
+  readonly note?: string
 }
 
 /** What a function is made from. */
@@ -154,7 +156,8 @@ export function percentOf({ traffic }: Pick<ReleaseOptions, 'traffic'>): number 
   return traffic === false ? 0 : traffic
 }
 
-export function deployedFrom(client: FndClient, { app, fn, trigger, version }: Released): Deployed {
+export function deployedFrom(client: FndClient, released: Released): Deployed {
+  const { app, fn, trigger, version, widened_from } = released
   const staged = { url: version.url ?? version.invoke_url, percent: version.percent }
   return {
     app: app.name,
@@ -165,7 +168,18 @@ export function deployedFrom(client: FndClient, { app, fn, trigger, version }: R
     invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
     version: version.version,
     ...(version.current ? {} : { staged }),
+    ...(widened_from === undefined ? {} : { note: widenedNote(released) }),
   }
+}
+
+function widenedNote({ app, fn, trigger, version, widened_from: former }: Released): string {
+  const others = version.current ? 'an earlier version' : 'the current version'
+  return (
+    `${app.name}/${fn.name}: ${former} became ${trigger?.source} for all versions, ` +
+    'and a rollback does not undo that\n' +
+    `${others} now sees the path / instead of /t/${app.name}${former}; ` +
+    `to undo it, deploy its code with --path ${former}`
+  )
 }
 
 export interface Released {
@@ -173,6 +187,7 @@ export interface Released {
   readonly app: WireApp
   readonly fn: WireFn
   readonly trigger: WireTrigger | null
+  readonly widened_from?: string
 }
 
 function deployOf({ image, digest, isApp = false }: Code, options: ReleaseOptions): object {

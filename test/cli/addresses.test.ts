@@ -99,6 +99,19 @@ test('a function that becomes an app keeps its address', async () => {
   expect(await ask(`${url}/x`)).toBe('/x /t/default/grows ')
 }, 60_000)
 
+test('a deploy says once that the current version gets a prefix too', async () => {
+  const url = await deployed('tried.js', plain)
+  writeFileSync(join(dir, 'tried.js'), app)
+  const deploy = async () => (await fnd('deploy', 'tried.js', '--no-traffic')).stdout
+  expect(await deploy()).toMatch(
+    /\/tried became \/tried\/\* .*rollback.*\nthe current version now sees .* --path \/tried\n/,
+  )
+  expect(await ask(url)).toBe('/ /t/default/tried ')
+  expect(await deploy()).not.toContain('became')
+  await deployed('tried.js', plain, '--path', '/tried')
+  expect(await ask(url)).toBe('/t/default/tried  ')
+}, 60_000)
+
 test('parameters, methods and host names of a trigger', async () => {
   await deployed('user.js', plain)
   const create = (...args: string[]) => fnd('triggers', 'create', 'default/user', ...args)

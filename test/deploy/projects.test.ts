@@ -178,6 +178,13 @@ test('a deploy prints the URLs at host names', async () => {
   expect((await work.json('deploy')).functions[1].host_url).toBe(`http://two.example:${port}/api/`)
 })
 
+test('a deploy says when the address of earlier versions becomes a prefix', async () => {
+  using work = new Workspace(fnd, project('wide', 'a: { code: a.ts }'))
+  await work.ok('deploy')
+  work.write({ 'a.ts': server })
+  expect(await work.ok('deploy')).toContain('wide/a: /a became /a/* for all versions')
+})
+
 test('--watch follows func.yaml, and an address that the file does not name stays', async () => {
   using work = new Workspace(fnd, { 'w/func.yaml': '', 'w/func.ts': says('w', 'K') })
   const { url } = await work.json('deploy w --path /there')

@@ -53,7 +53,15 @@ export const deployBody = wireObject(
 )
 
 export const deploySchema = t.Object(
-  { app: t.Any(), fn: fnSchema, trigger: t.Nullable(triggerSchema), version: versionSchema },
+  {
+    app: t.Any(),
+    fn: fnSchema,
+    trigger: t.Nullable(triggerSchema),
+    version: versionSchema,
+    widened_from: t.Optional(
+      t.String({ description: 'The exact source that became a prefix, for other versions too.' }),
+    ),
+  },
   { description: 'What there is now.' },
 )
 
@@ -83,6 +91,7 @@ interface Plan {
   readonly commands: readonly ObjectCommand[]
   readonly wanted: Fn
   readonly triggerId: string | undefined
+  readonly formerSource?: string | undefined
 }
 
 const one = { after: '', limit: 1 }
@@ -93,8 +102,8 @@ export function deploysApi(parts: DeployParts) {
   return new Elysia().use(adminGuard(parts)).post(
     '/fnd/v1/deploys',
     async ({ body, request }) => {
-      const { wanted, triggerId } = await proposePlan(state, () => planOf(parts, body))
-      const now = { fn: state.fn(wanted.id), trigger: state.trigger(triggerId ?? ''), wanted }
+      const { triggerId, ...plan } = await proposePlan(state, () => planOf(parts, body))
+      const now = { fn: state.fn(plan.wanted.id), trigger: state.trigger(triggerId ?? ''), ...plan }
       return jsonResponse(deployedToWire(parts, request, now))
     },
     deployRoute,
@@ -106,12 +115,14 @@ interface Deployed {
   readonly trigger: Trigger | undefined
   /** The function as it was deployed, which may have become a version beside the current one. */
   readonly wanted: Fn | undefined
+  /** The source of the trigger before the deploy. */
+  readonly formerSource?: string | undefined
 }
 
 export function deployedToWire(
   parts: DeployParts,
   request: Request,
-  { fn, trigger, wanted }: Deployed,
+  { fn, trigger, wanted, formerSource }: Deployed,
 ) {
   const app = fn && parts.state.app(fn.appId)
   // Somebody may have deleted them just now.
@@ -121,11 +132,13 @@ export function deployedToWire(
   const current = currentOf(versions)
   const content = contentOf(wanted ?? fn)
   const version = [current, ...versions].find(one => Bun.deepEquals(one.content, content))
+  const isWidened = formerSource?.endsWith('/*') === false && trigger?.source.endsWith('/*')
   return {
     app: appToWire(app),
     fn: fnToWire(fn, base),
     trigger: trigger ? triggerToWire(trigger, { base, appName: app.name }) : null,
     version: versionToWire(parts, fn, version ?? current, base),
+    ...(isWidened && versions.length > 1 ? { widened_from: formerSource } : {}),
   }
 }
 
@@ -179,7 +192,8 @@ function planOf(parts: DeployParts, input: DeployInput): Plan {
   const trigger = input.has_trigger === true ? triggerCommand(parts, wanted, input) : undefined
   if (typeof trigger !== 'object') return { commands, wanted, triggerId: trigger }
   const triggerId = trigger.type === 'trigger.create' ? trigger.trigger.id : trigger.id
-  return { commands: [...commands, trigger], wanted, triggerId }
+  const formerSource = state.trigger(triggerId)?.source
+  return { commands: [...commands, trigger], wanted, triggerId, formerSource }
 }
 
 export function newDeployedFn(parts: AdminParts, app: App, input: FnInput): Fn {

@@ -44,13 +44,17 @@ export function projectsApi(parts: Parts) {
       // Many starts take longer than a connection may be silent.
       holdConnection(request)
       const isApp = body.check ? await tryAll(parts, draft, request.signal) : new Map()
+      const sources = new Map(
+        state.triggers({ appId: draft.app.id }, all).map(old => [old.id, old.source]),
+      )
       const { app, changes } = await proposePlan(state, () => new Plan(parts, body, isApp))
       const functions = body.functions.map(({ name }) => {
         const [fn] = state.fns({ appId: app.id, name }, one)
         const triggers = state.triggers({ appId: app.id, fnId: fn?.id ?? '' }, all)
         const trigger = triggers.find(each => hostSetting in each.annotations) ?? triggers[0]
         const wanted = draft.changedFns.find(changed => changed.name === name)
-        return deployedToWire(parts, request, { fn, trigger, wanted })
+        const formerSource = sources.get(trigger?.id ?? '')
+        return deployedToWire(parts, request, { fn, trigger, wanted, formerSource })
       })
       return jsonResponse({ changes: [...changes, ...kept], functions })
     },

@@ -171,5 +171,6 @@ function describe(
       `  ${fn.padEnd(width)}  v${version}  ${address}${host_url && !staged ? `  ${host_url}` : ''}`,
     )
   }
+  lines.push(...functions.flatMap(one => one.note?.split('\n') ?? []))
   return lines.map(printable).join('\n')
 }
