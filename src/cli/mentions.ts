@@ -5,7 +5,7 @@
  * text that fits something beside the code counts.
  */
 import { lstatSync, readdirSync, type Stats, statSync } from 'node:fs'
-import { dirname, extname, join, sep } from 'node:path'
+import { dirname, extname, join, relative, sep } from 'node:path'
 import { literalsIn } from './literals.ts'
 import { loadsByName } from './packages.ts'
 import { isCode } from './source.ts'
@@ -62,6 +62,12 @@ export function mentionedPaths(code: string, place: Place): ReadonlySet<string> 
   if (code.includes('..')) {
     for (let dir = own; dir.startsWith(place.top + sep); dir = dirname(dir))
       bases.push(dirname(dir))
+  }
+  for (const text of groups.flat()) {
+    // Builds name the project's folders as they were on this machine, and find them again.
+    const path = text.replace(/^file:\/\//, '').replace(/\/$/, '')
+    const isInside = path.startsWith(place.top + sep) && isPathLike(path)
+    if (isInside && isBeside(path, place) && statOf(path) !== undefined) found.add(path)
   }
   for (const group of groups) {
     for (let from = 0; from < group.length; from++) {
@@ -163,6 +169,12 @@ function deepest(
 function isPathLike(text: string): boolean {
   if (text.length > lengthMax || text.includes('\n') || text.includes('://')) return false
   return /[\p{L}\p{N}]/u.test(text) && !text.split('/').includes('node_modules')
+}
+
+/** In the same folder of the project as the code: `dist/client` for `dist/server/entry.mjs`. */
+function isBeside(path: string, place: Place): boolean {
+  const folderOf = (one: string) => relative(place.top, one).split(sep)[0]
+  return folderOf(path) === folderOf(place.file) && !isAbove(path, place)
 }
 
 function isAbove(path: string, { file, top }: Place): boolean {

@@ -370,6 +370,10 @@ class Tracer implements Traced {
     const place = installedAt(name, dirname(from))
     if (place === undefined) return
     this.#noteLinksOn(place)
+    // A package that loads this one without depending on it finds the link that pnpm hoists.
+    const [store] = /^.*\/node_modules\/\.(?:pnpm|bun)\//.exec(realpathSync(place)) ?? []
+    const hoisted = store && join(store, 'node_modules', name)
+    if (hoisted && existsSync(hoisted)) this.#noteLinksOn(hoisted)
     const mains = [false, true].map(isRequire => this.#resolve(name, from, isRequire))
     const found = mains.filter(path => path !== undefined)
     for (const path of found) if (isAbsolute(path)) this.#add(path, false)

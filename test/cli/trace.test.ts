@@ -419,3 +419,33 @@ test('a shell script brings what it starts, and what that imports', () => {
     'www/a.html',
   ])
 })
+
+test('a view engine keeps the link by which other packages find it under pnpm', () => {
+  const root = tree({
+    'main.js': "app.set('view engine', 'engine')",
+    'package.json': '{"dependencies":{"engine":"1"}}',
+    'node_modules/.pnpm/engine@1/node_modules/engine/index.js': '',
+  })
+  const real = join(root, 'node_modules/.pnpm/engine@1/node_modules/engine')
+  const links = ['node_modules/.pnpm/node_modules/engine', 'node_modules/engine']
+  mkdirSync(join(root, 'node_modules/.pnpm/node_modules'))
+  for (const link of links) symlinkSync(real, join(root, link))
+  const made = bundleModule(join(root, 'main.js')).links ?? []
+  expect(made.map(link => link.path).sort()).toEqual(links)
+})
+
+test('a build brings the folder beside it that it names by an absolute path', () => {
+  const root = tree({
+    'package.json': '{}',
+    'dist/server/a.js': '',
+    'dist/client/b': '',
+    'src/c': '',
+  })
+  const places = ['dist/client/', 'src/', ''].map(path => `file://${root}/${path}`)
+  writeFileSync(join(root, 'dist/server/a.js'), `read(import.meta.url, ${JSON.stringify(places)})`)
+  expect(pathsOf(bundleModule(join(root, 'dist/server/a.js')))).toEqual([
+    'dist/client/b',
+    'dist/server/a.js',
+    'package.json',
+  ])
+})

@@ -259,6 +259,10 @@ test.each<[string, string | Files]>([
     }`,
   ],
   [
+    'a server whose options deny a path, as SvelteKit builds it',
+    "require('node:http').createServer((_, res) => res.end('ok')).listen({ path: false, port: 3000 })",
+  ],
+  [
     'a server that calls itself',
     serving(`async (req, res) =>
       res.end(req.url === '/a' ? 'ok' : await (await fetch('http://localhost:3000/a')).text())`),

@@ -256,7 +256,7 @@ function portOf(args: readonly unknown[]): number | undefined {
   if (first === undefined || first === null || typeof first === 'function') return 0
   if (typeof first === 'object') {
     const { port, path, fd } = first as Options
-    return path !== undefined || fd !== undefined ? undefined : Number(port ?? 0)
+    return typeof path === 'string' || typeof fd === 'number' ? undefined : Number(port ?? 0)
   }
   const port = Number(first)
   return Number.isInteger(port) && first !== '' ? port : undefined
