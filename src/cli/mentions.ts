@@ -16,6 +16,7 @@ const placePattern = new RegExp(
   [
     String.raw`\b(?:__(?:dir|file)name|import\.meta|cwd|read\w*|file|fs|\w*[sS]tatic\w*|join|resolve|Worker)\b`,
     String.raw`\b(?:import|require)\(\s*(?!['"\s)])|\.require\(`,
+    String.raw`\b(?:\w*(?:[dD]ir|[dD]irectory|[fF]older)|\w+Path|root|views|sirv|configure)\b`,
   ].join('|'),
 )
 
@@ -23,9 +24,11 @@ const lengthMax = 300
 
 /** The fixed parts of texts that stand together in one list of arguments, as parts of one path. */
 function textsIn(code: string): readonly (readonly string[])[] {
-  return literalsIn(code).map(group =>
+  return literalsIn(code).flatMap(group => [
     group.flatMap(parts => (parts.length === 1 ? parts.map(fixed) : fixedParts(parts))),
-  )
+    // The gap of `./site${path}` may begin with the slash.
+    ...group.flatMap(parts => parts.slice(0, -1).map(part => [part])),
+  ])
 }
 
 /** The fixed directory of a pattern such as `locales/{{lng}}.json` or `routes/*.js`. */
@@ -193,7 +196,8 @@ export function statOf(path: string): Stats | undefined {
 /** What a package reads of the project by habit: `resolve('views')` is in the working directory. */
 export function habitualPaths(code: string, project: string): readonly string[] {
   const habit = /\b(?:resolve\(|process\.cwd\(\),)\s*['"](?!node_modules)([\w-]+)['"]\s*\)/g
-  const names = [...code.matchAll(habit)].map(match => match[1] ?? '')
+  const byDefault = /\bdirectory: ['"]\.\/(\w+)['"]/g
+  const names = [...code.matchAll(habit), ...code.matchAll(byDefault)].map(match => match[1] ?? '')
   return names.map(name => join(project, name)).filter(path => statOf(path)?.isDirectory())
 }
 

@@ -262,7 +262,11 @@ class Tracer implements Traced {
     for (const one of imports) this.#import(one, path, false)
     for (const named of habitualPaths(text, this.#project)) this.#addAll(named)
     const isBound = isPlaceBound(text)
-    if (isBound || loadsByName(text)) this.#addMentionedPackages(text)
+    const isLoader = loadsByName(text)
+    if (isBound || isLoader) this.#addMentionedPackages(text)
+    // The names of its drivers may stand in other files; its package.json has them as peers.
+    if (isLoader)
+      this.#addMentionedPackages(JSON.stringify(manifestOf(packageDir).peerDependenciesMeta ?? ''))
     if (!isBound) return
     this.#addWholePackage(packageDir)
     for (const name of locatedPackages(text)) this.#addFromPackage(name, path)

@@ -334,6 +334,19 @@ test.each<[string, string, Files]>([
     "require('@lib/a')",
     { 'package.json': '{"_moduleAliases":{"@lib":"src"}}', 'src/a.js': '' },
   ],
+  ['an option for a directory', "app.set('views', 'ui')", { 'ui/a.pug': '' }],
+  ['a gap right behind a directory', `Bun.file(\`./site\${path}\`)`, { 'site/a.txt': '' }],
+  [
+    "a package's default directory, and its optional peers",
+    "require('orm')",
+    {
+      'package.json': '{"dependencies":{"driver":"1"}}',
+      'node_modules/orm/package.json': '{"peerDependenciesMeta":{"driver":{"optional":true}}}',
+      'node_modules/orm/index.js': "exports.defaults = { directory: './changes' }; require(name)",
+      'node_modules/driver/index.js': '',
+      'changes/1.js': '',
+    },
+  ],
   ['an empty directory', "readdirSync('plugins')", { 'plugins/.gitkeep': '' }],
 ])('a file is found behind %s', (_, code, wanted) => {
   const files = traced({ 'main.js': code, ...wanted, 'other.txt': '', 'other.json': '' })

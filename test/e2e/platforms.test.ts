@@ -389,3 +389,15 @@ test("a handler of Google finds Express's request and response", async () => {
   const statusOf = async (file: string) => (await fetch(`${url}?file=${file}`)).status
   expect([await statusOf('none'), await statusOf('../etc/hosts')]).toEqual([404, 403])
 })
+
+test.each([
+  "export const handler = async () => ({ statusCode: 200, headers: { 'Set-Cookie': ['a=1', 'b=2'] } })",
+  "export default (_, ctx) => (ctx.setHeader('set-cookie', ['a=1', 'b=2']), new Response())",
+])('two cookies stay two: %s', async code => {
+  expect((await fetch(await deploy(code))).headers.getSetCookie()).toEqual(['a=1', 'b=2'])
+})
+
+test('a Lambda handler fails that answers with an object as its body', async () => {
+  const url = await deploy('export const handler = async () => ({ statusCode: 200, body: {} })')
+  expect((await fetch(url)).status).toBe(502)
+})

@@ -136,7 +136,8 @@ function renameInPlace(headers: Headers): boolean {
 export function answerValue(value: unknown, status: number, headers: Headers, stamp: Stamp) {
   if (value instanceof Response) {
     headers.forEach((text, name) => {
-      value.headers.set(name, text)
+      if (name === 'set-cookie') value.headers.append(name, text)
+      else value.headers.set(name, text)
     })
     return answerResponse(value, stamp)
   }

@@ -232,10 +232,9 @@ function contextOf(headers: Headers, env: Env): object {
 
 function headersOf({ headers, multiValueHeaders, cookies }: HttpAnswer): Headers {
   const all = new Headers()
-  for (const [name, value] of Object.entries(headers ?? {})) all.set(name, String(value))
-  for (const [name, values] of Object.entries(multiValueHeaders ?? {})) {
+  for (const [name, values] of Object.entries({ ...headers, ...multiValueHeaders })) {
     all.delete(name)
-    for (const value of values) all.append(name, String(value))
+    for (const value of [values].flat()) all.append(name, String(value))
   }
   for (const cookie of cookies ?? []) all.append('set-cookie', cookie)
   if (!all.has('content-type')) all.set('content-type', 'text/plain;charset=UTF-8')
@@ -244,6 +243,9 @@ function headersOf({ headers, multiValueHeaders, cookies }: HttpAnswer): Headers
 
 function responseOf(answer: HttpAnswer): Response {
   const { body = '', isBase64Encoded = false } = answer
+  if (Object.getPrototypeOf(body ?? '') === Object.prototype) {
+    throw new TypeError('body must be a string: use JSON.stringify')
+  }
   const statusCode = Number(answer.statusCode)
   const hasBody = statusCode !== 204 && statusCode !== 304
   const content = isBase64Encoded ? Buffer.from(body ?? '', 'base64') : body
