@@ -1,6 +1,7 @@
 /**
  * A Hono and an Express app on fnd, beside the same file on Node and on Bun behind nginx, which
- * reaches them over a unix socket with kept connections. The sides take turns in each round.
+ * reaches them over a unix socket with kept connections. The sides take turns in each round, and
+ * the figure is the median of the rounds' ratios: a shared host changes its speed between rounds.
  *
  * npm run bench:apps -- [--rounds N] [--seconds S]
  */
@@ -13,7 +14,7 @@ import { startNginx } from './front.ts'
 import { runLoad, type Target } from './load.ts'
 
 const { values } = parseArgs({
-  options: { rounds: { type: 'string', default: '3' }, seconds: { type: 'string', default: '3' } },
+  options: { rounds: { type: 'string', default: '15' }, seconds: { type: 'string', default: '1' } },
 })
 const connections = 32
 const path = '/users/7?fields=name'
@@ -67,11 +68,15 @@ interface Side {
 }
 
 const columns = ['calls/s', 'p50 ms', 'p99 ms', 'front CPU µs/call', 'app CPU µs/call']
-const durationMs = Number(values.seconds) * 1000
+const roundMs = Number(values.seconds) * 1000
+const compilingMs = 3000
 /** `runLoad` sends for this long before it counts. */
 const warmUpMs = 500
 
-async function measure({ name, target, path, front, app }: Side): Promise<number[]> {
+async function measure(
+  { name, target, path, front, app }: Side,
+  durationMs: number,
+): Promise<number[]> {
   const request = `GET ${path} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nUser-Agent: bench\r\n\r\n`
   const spentUs = async () =>
     [front, await app()].map(pids => pids.reduce((sum, pid) => sum + cpuUs(pid), 0))
@@ -100,19 +105,21 @@ async function compare(app: AppName): Promise<Figure> {
   }
   const sides = [own, await behindNginx(app, 'node', stack), await behindNginx(app, 'bun', stack)]
   const results = new Map(sides.map(side => [side, [] as number[][]]))
-  // A first round warms the compilers.
-  for (const side of sides) await measure(side)
+  for (const side of sides) await measure(side, compilingMs)
   for (let round = 0; round < Number(values.rounds); round += 1) {
-    for (const [side, rounds] of results) rounds.push(await measure(side))
+    for (const [side, rounds] of results) rounds.push(await measure(side, roundMs))
   }
   const rows = [...results].map(
     ([{ name }, rounds]) =>
       [name, ...columns.map((_, at) => median(rounds.map(round => round[at] ?? 0)))] as const,
   )
   table([[`${app}, ${connections} connections`, ...columns], ...rows])
-  console.log()
-  const [ownRate = 0, ...others] = rows.map(([, perSecond = 0]) => perSecond)
-  const value = ownRate / Math.max(...others)
+  const [ownRates = [], ...others] = [...results.values()].map(rounds =>
+    rounds.map(([rate = 0]) => rate),
+  )
+  const ratios = ownRates.map((rate, at) => rate / Math.max(...others.map(rates => rates[at] ?? 0)))
+  console.log(`rounds: ${ratios.map(ratio => ratio.toFixed(2)).join(' ')}\n`)
+  const value = median(ratios)
   return { name: `${app}: fnd over the better`, value, unit: 'ratio', targetMin: 0.7 }
 }
 
