@@ -53,10 +53,14 @@ export interface Place {
 
 /** Files and directories that the code names, absolute. Never the whole project. */
 export function mentionedPaths(code: string, place: Place): ReadonlySet<string> {
-  const found = new Set([...neighbours(code, place), ...inCommands(code, place)])
   const endings =
     loadsByName(code) || /(?:\bfork|\bWorker|\.require)\(/.test(code) ? moduleEndings : []
   const groups = placePattern.test(code) ? textsIn(code) : evidentPaths(code)
+  const found = new Set([
+    ...neighbours(code, place),
+    ...inCommands(code, place),
+    ...ofBuild(groups.flat(), place),
+  ])
   const own = dirname(place.file)
   const bases = [own, place.top]
   for (const pattern of wildcardsIn(code)) {
@@ -65,12 +69,6 @@ export function mentionedPaths(code: string, place: Place): ReadonlySet<string> 
   if (code.includes('..')) {
     for (let dir = own; dir.startsWith(place.top + sep); dir = dirname(dir))
       bases.push(dirname(dir))
-  }
-  for (const text of groups.flat()) {
-    // Builds name the project's folders as they were on this machine, and find them again.
-    const path = text.replace(/^file:\/\//, '').replace(/\/$/, '')
-    const isInside = path.startsWith(place.top + sep) && isPathLike(path)
-    if (isInside && isBeside(path, place) && statOf(path) !== undefined) found.add(path)
   }
   for (const group of groups) {
     for (let from = 0; from < group.length; from++) {
@@ -174,10 +172,14 @@ function isPathLike(text: string): boolean {
   return /[\p{L}\p{N}]/u.test(text) && !text.split('/').includes('node_modules')
 }
 
-/** In the same folder of the project as the code: `dist/client` for `dist/server/entry.mjs`. */
-function isBeside(path: string, place: Place): boolean {
-  const folderOf = (one: string) => relative(place.top, one).split(sep)[0]
-  return folderOf(path) === folderOf(place.file) && !isAbove(path, place)
+/** `dist/server/entry.mjs` may name `dist/client` as it was on this machine, and find it again. */
+function ofBuild(texts: readonly string[], place: Place): readonly string[] {
+  const [folder = ''] = relative(place.top, place.file).split(sep)
+  const build = join(place.top, folder) + sep
+  return texts
+    .map(text => text.replace(/^file:\/\/|\/$/g, ''))
+    .filter(path => path.startsWith(build) && isPathLike(path) && !isAbove(path, place))
+    .filter(path => statOf(path) !== undefined)
 }
 
 function isAbove(path: string, { file, top }: Place): boolean {

@@ -71,7 +71,8 @@ export function importsOf(path: string, text: string): readonly SourceImport[] {
     found.push({ kind: by === 'require' ? 'require-resolve' : 'dynamic-import', path: name })
   }
   // And over a `require` under another name.
-  for (const [, alias] of text.matchAll(/\b(?!require\b)(\w+) = (?:\w+\.)?createRequire\(/g)) {
+  const aliases = /\b(?!require\b)(\w+) = (?:\w+\.)?createRequire\(/g
+  for (const [, alias] of text.includes('createRequire') ? text.matchAll(aliases) : []) {
     const calls = new RegExp(String.raw`\b${alias}\(['"]([^'"\n]+)['"]\)`, 'g')
     for (const [, path = ''] of text.matchAll(calls)) found.push({ kind: 'require-call', path })
   }

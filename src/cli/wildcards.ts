@@ -12,7 +12,7 @@ const asFile = new RegExp(
     String.raw`\b(?:readFile(?:Sync)?|createReadStream|file|sendFile|renderFile|URL)\($`,
   ].join('|'),
 )
-const sum = new RegExp(String.raw`(?:(?:"[^"\n]*"|${dirValue}) \+ )+"[^"\n]*\.\w+"`, 'g')
+const sum = new RegExp(String.raw`(?<![\w$.])(?:(?:"[^"\n]*"|${dirValue}) \+ )+"[^"\n]*\.\w+"`, 'g')
 const lookBackMax = 80
 
 /** The patterns without a fixed directory. A directory that the code names is deployed whole. */

@@ -218,10 +218,10 @@ const serving = (answer: string) => `require('node:http').createServer(${answer}
 test.each<[string, string | Files]>([
   [
     'an entry point of Cloudflare',
-    `import { env, WorkerEntrypoint } from 'cloudflare:workers'
+    `import { env, waitUntil, WorkerEntrypoint } from 'cloudflare:workers'
     export default class extends WorkerEntrypoint {
       async fetch() {
-        await scheduler.wait(1)
+        waitUntil(scheduler.wait(1))
         const [a, b] = [env.A, this.env.A].map(text => Buffer.from(text))
         return new Response(crypto.subtle.timingSafeEqual(a, b) && a)
       }
@@ -263,9 +263,27 @@ test.each<[string, string | Files]>([
     "require('node:http').createServer((_, res) => res.end('ok')).listen({ path: false, port: 3000 })",
   ],
   [
+    'a late server that exports its database',
+    `export const sql = Object.assign(() => 'no', { listen() {} })
+    setTimeout(() => ${serving("(_, res) => res.end('ok')")}, 200)`,
+  ],
+  [
+    'a late server whose only export names a status',
+    `export function start() {
+      const answer = { statusCode: 200, text: 'ok' }
+      ${serving('(_, res) => res.writeHead(answer.statusCode).end(answer.text)')}
+    }
+    setTimeout(start, 200)`,
+  ],
+  [
     'a server that calls itself',
     serving(`async (req, res) =>
       res.end(req.url === '/a' ? 'ok' : await (await fetch('http://localhost:3000/a')).text())`),
+  ],
+  [
+    'a server that calls itself with node:http',
+    serving(`(req, res) => req.url === '/a'
+      ? res.end('ok') : require('node:http').get('http://localhost:3000/a', got => got.pipe(res))`),
   ],
   [
     'a thread that reads the config',
@@ -319,9 +337,35 @@ test.each<[string, string | Files]>([
   expect(await ask(await deploy(code, '', '--config', 'A=ok'))).toBe('ok')
 })
 
+function keyAndCertificate(): string {
+  const make = 'req -x509 -newkey rsa:2048 -nodes -subj /CN=a -keyout - -out - -addext'
+  return String(
+    Bun.spawnSync(['openssl', ...make.split(' '), 'subjectAltName=IP:127.0.0.1']).stdout,
+  )
+}
+
+test("the runtime's own clients are set up by the config", async () => {
+  const pem = keyAndCertificate()
+  const tls = { key: pem, cert: pem }
+  await using server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    tls,
+    fetch: () => new Response('ok'),
+  })
+  const files = { 'main.ts': `export default () => fetch('${server.url}')`, 'ca.pem': pem }
+  expect(await ask(await deploy(files, '', '--config', 'NODE_EXTRA_CA_CERTS=ca.pem'))).toBe('ok')
+  const config = ['BUCKET', 'ACCESS_KEY_ID', 'SECRET_ACCESS_KEY'].flatMap(name => [
+    '--config',
+    `S3_${name}=mine`,
+  ])
+  expect(
+    await ask(await deploy("export default () => Bun.s3.presign('a')", '', ...config)),
+  ).toContain('/mine/a')
+})
+
 test('a server with a certificate of its own is called without TLS', async () => {
-  const make = 'req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout - -out -'
-  const pem = Bun.spawnSync(['openssl', ...make.split(' ')]).stdout
+  const pem = keyAndCertificate()
   const main = `const pem = require('node:fs').readFileSync('own.pem')
     const answer = (_, res) => res.end('ok')
     require('node:https').createServer({ key: pem, cert: pem }, answer).listen(443)`

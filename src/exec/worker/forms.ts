@@ -47,17 +47,22 @@ export async function formOf(module: Exports, parts: FormParts): Promise<Form | 
   if (old !== undefined) return old
   // Fastify's launcher serves a plugin, which looks like a function of an input.
   if (parts.manifest.start?.entry.includes('/fastify-cli/')) return undefined
-  const named = { ...(module.default as Exports | undefined), ...module }
-  const target = named[parts.env.FUNCTION_TARGET ?? '']
-  if (target !== undefined && parts.manifest.start === undefined)
-    return formOfNamed({ handler: target }, parts)
+  const { FUNCTION_TARGET: name } = parts.env
+  // Google's own launcher reads this variable by itself.
+  const handler = name && parts.manifest.start === undefined && namedOf(module)[name]
+  if (handler) return formOfNamed({ handler }, parts)
   for (const exported of candidatesOf(module)) {
     const form = await formOfExport(exported instanceof Promise ? await exported : exported, parts)
     if (form !== undefined) return form
   }
   // An FDK program opens its socket itself, whatever it exports for its tests.
   if (parts.manifest.form === 'fdk') return undefined
-  return formOfNamed(named, parts)
+  return formOfNamed(namedOf(module), parts)
+}
+
+/** CommonJS has its exports in the default one. */
+function namedOf(module: Exports): Exports {
+  return { ...(module.default as Exports | undefined), ...module }
 }
 
 /** Bundles of fnd 0.1 keep its two forms: an app among them has routes for the whole URL. */
@@ -94,13 +99,13 @@ async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | und
 
 /** An app or a server under a name of its own. */
 function onlyApp({ default: _, ...named }: Exports): unknown {
-  const has = (one: unknown, name: string) =>
-    typeof (one as Exports | undefined)?.[name] === 'function'
-  const apps = new Set(
-    Object.values(named).filter(
-      one => has(one, 'listen') || (has(one, 'fetch') && has(one, 'route')),
-    ),
-  )
+  const isOne = (one: unknown) => {
+    const has = (name: string) => typeof (one as Exports | undefined)?.[name] === 'function'
+    // Clients of databases have `listen` too.
+    const isOfNode = has('listen') && ['handle', 'callback', 'inject', 'setTimeout'].some(has)
+    return isOfNode || (has('fetch') && has('route'))
+  }
+  const apps = new Set(Object.values(named).filter(isOne))
   return apps.size === 1 ? [...apps][0] : undefined
 }
 

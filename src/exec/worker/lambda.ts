@@ -58,8 +58,10 @@ export function isLambdaHandler(call: unknown): call is LambdaHandler {
 
 /** Whether an export of any other name looks like a Lambda handler. */
 export function takesEvent(call: unknown): call is LambdaHandler {
-  const sign = /^[^(]*\(_?event\b|\bstatusCode[:,]/
-  return typeof call === 'function' && (streams in call || sign.test(String(call)))
+  if (typeof call !== 'function') return false
+  const text = String(call)
+  const makesAnswer = /\bstatusCode[:,]/.test(text) && !text.includes('.listen(')
+  return streams in call || /^[^(]*\(_?event\b/.test(text) || makesAnswer
 }
 
 export function lambdaCaller(
