@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { methodsSetting } from '../store/state/methods.ts'
 import { checkPathFlag } from './address-check.ts'
 import { entries } from './apps.ts'
 import {
@@ -76,7 +77,7 @@ function addList(triggers: Command, host: Host): void {
 }
 
 function addressText({ source, annotations }: WireTrigger): string {
-  const methods = annotations?.['fnd.io/methods']
+  const methods = annotations?.[methodsSetting]
   return Array.isArray(methods) ? `${methods.join()} ${source}` : source
 }
 

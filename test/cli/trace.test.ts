@@ -347,7 +347,11 @@ test.each<[string, string, Files]>([
       'changes/1.js': '',
     },
   ],
-  ['an empty directory', "readdirSync('plugins')", { 'plugins/.gitkeep': '' }],
+  [
+    'an empty directory',
+    "readdirSync('plugins')",
+    { 'plugins/.gitkeep': '', 'plugins/a/.keep': '' },
+  ],
 ])('a file is found behind %s', (_, code, wanted) => {
   const files = traced({ 'main.js': code, ...wanted, 'other.txt': '', 'other.json': '' })
   expect(files).toEqual(['main.js', ...Object.keys(wanted)].sort())

@@ -299,12 +299,12 @@ test.each<[string, string | Files]>([
     "export default () => String(Bun.spawnSync(['printenv', 'A']).stdout).trim()",
   ],
   [
-    "a child of fnd's own node",
+    "a child of fnd's own node and bun",
     {
       'main.js': `const { execSync } = require('node:child_process')
         const env = { PATH: process.env.PATH.split(':').at(-1) }
-        module.exports = () => String(execSync('node child.js', { env }))`,
-      'child.js': "process.stdout.write('ok')",
+        module.exports = () => String(execSync('node child.js o && bun child.js k', { env }))`,
+      'child.js': 'process.stdout.write(process.argv[2])',
     },
   ],
   [
