@@ -7,6 +7,7 @@
 
 import { execFileSync } from 'node:child_process'
 import {
+  chmodSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -21,9 +22,11 @@ import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { BunPlugin } from 'bun'
 import manifest from './package.json' with { type: 'json' }
-import type { EmbeddedLibrary } from './src/store/lmdb-addon.ts'
+import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 
 const root = import.meta.dir
+/** An entry point of its own, because it shares the addon and other assets with the program. */
+const executorThread = 'src/redis/replication/thread.ts'
 
 type Libc = 'glibc' | 'musl'
 type Cpu = 'x64' | 'arm64'
@@ -123,7 +126,7 @@ function addonModule(target: Target): string {
   const libraries = cxxLibraries(target)
   const asset = (path: string) => `${JSON.stringify(path)} with { type: 'file' }`
   return [
-    `import { loadEmbeddedAddon } from ${JSON.stringify(join(root, 'src/store/lmdb-addon.ts'))}`,
+    `import { loadEmbeddedAddon } from ${JSON.stringify(join(root, 'src/store/disk/lmdb-addon.ts'))}`,
     `import addon from ${asset(join(folder, `node.napi.${target.libc}.node`))}`,
     ...libraries.map(({ path }, index) => `import library${index} from ${asset(path)}`),
     'const libraries = [',
@@ -186,7 +189,11 @@ function programsPlugin(worker: string, diskThread: string): BunPlugin {
           export const workerSource = async () => text`,
         loader: 'js',
       }))
-      build.onLoad({ filter: /\/src\/store\/disk-source\.ts$/ }, () => ({
+      build.onLoad({ filter: /\/src\/redis\/replication\/thread-source\.ts$/ }, () => ({
+        contents: `export const executorThreadUrl = './${executorThread}'`,
+        loader: 'js',
+      }))
+      build.onLoad({ filter: /\/src\/store\/disk\/thread-source\.ts$/ }, () => ({
         contents: `const text = ${JSON.stringify(diskThread)}
           let url
           export const diskThreadUrl = () =>
@@ -227,14 +234,15 @@ export async function build(options: BuildOptions): Promise<void> {
   const suffix = commandVersion === undefined ? '' : `+commands.${commandVersion}`
   // Not inside a plugin: a build waits for ever for a build that one of its own plugins starts.
   const worker = await bundled('src/exec/worker/main.ts')
-  const diskThread = await bundled('src/store/disk-thread.ts')
+  const diskThread = await bundled('src/store/disk/thread.ts')
   mkdirSync(dirname(outfile), { recursive: true })
   // Written beside its place and renamed: a running fnd keeps the file it was started from.
   const scratch = mkdtempSync(`${outfile}.partial-`)
   const partial = join(scratch, 'fnd')
   try {
     const built = await Bun.build({
-      entrypoints: [entry],
+      entrypoints: [entry, join(root, executorThread)],
+      root,
       target: 'bun',
       format: 'esm',
       minify: { syntax: true, whitespace: true, identifiers: false },
@@ -263,6 +271,7 @@ export async function build(options: BuildOptions): Promise<void> {
       },
     })
     for (const log of built.logs) console.error(String(log))
+    chmodSync(partial, 0o755)
     renameSync(partial, outfile)
   } finally {
     // The compiler writes the maps that it embeds to files as well.
@@ -279,15 +288,36 @@ async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
   console.error(`${outfile}: ${target.name}, ${megabytes} MB, built in ${seconds} s`)
 }
 
-/** One executable for each target, and their checksums as `sha256sum -c` reads them. */
+/** An executable for each target, a package for each with glibc, a Dockerfile, and checksums. */
 async function release(dir: string, chosen: readonly Target[]): Promise<void> {
-  let sums = ''
-  for (const target of chosen) {
-    const name = `fnd-${manifest.version}-${target.name}`
-    await buildFnd({ outfile: join(dir, name), target })
-    sums += `${Bun.CryptoHasher.hash('sha256', readFileSync(join(dir, name)), 'hex')}  ${name}\n`
+  const { makeDeb } = await import('./packaging/deb.ts')
+  const { version } = manifest
+  const names: string[] = []
+  const write = (name: string, content: string | Buffer): void => {
+    writeFileSync(join(dir, name), content)
+    names.push(name)
   }
-  writeFileSync(join(dir, 'SHA256SUMS'), sums)
+  for (const target of chosen) {
+    const name = `fnd-${version}-${target.name}`
+    const executable = join(dir, name)
+    await buildFnd({ outfile: executable, target })
+    names.push(name)
+    if (target.libc !== 'glibc') continue
+    const architecture = target.cpu === 'x64' ? 'amd64' : 'arm64'
+    write(
+      `fnd_${version}_${architecture}.deb`,
+      await makeDeb({ executable, version, architecture }),
+    )
+  }
+  const dockerfile = readFileSync(join(root, 'packaging/Dockerfile'), 'utf8')
+  write(
+    'Dockerfile',
+    dockerfile.replace('@VERSION@', version).replace('@TARGET@', chosen[0]?.name ?? ''),
+  )
+  const sums = names.map(
+    name => `${Bun.CryptoHasher.hash('sha256', readFileSync(join(dir, name)), 'hex')}  ${name}\n`,
+  )
+  writeFileSync(join(dir, 'SHA256SUMS'), sums.join(''))
   writeFileSync(join(dir, 'LICENSE'), readFileSync(join(root, 'LICENSE')))
 }
 

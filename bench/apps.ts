@@ -1,7 +1,7 @@
 /**
- * A Hono and an Express app on fnd, beside the same file on Node and on Bun behind nginx, which
- * reaches them over a unix socket with kept connections. The sides take turns in each round, and
- * the figure is the median of the rounds' ratios: a shared host changes its speed between rounds.
+ * Compares a Hono and an Express app on fnd with the same file on Node and on Bun behind nginx,
+ * which uses keep-alive connections over a unix socket. The sides alternate in each round. The
+ * result is the median of the rounds' ratios, because a shared host's speed varies between rounds.
  *
  * npm run bench:apps -- [--rounds N] [--seconds S]
  */
@@ -70,7 +70,7 @@ interface Side {
 const columns = ['calls/s', 'p50 ms', 'p99 ms', 'front CPU µs/call', 'app CPU µs/call']
 const roundMs = Number(values.seconds) * 1000
 const compilingMs = 3000
-/** `runLoad` sends for this long before it counts. */
+/** `runLoad` sends for this long before it starts counting. */
 const warmUpMs = 500
 
 async function measure(
@@ -120,7 +120,7 @@ async function compare(app: AppName): Promise<Figure> {
   const ratios = ownRates.map((rate, at) => rate / Math.max(...others.map(rates => rates[at] ?? 0)))
   console.log(`rounds: ${ratios.map(ratio => ratio.toFixed(2)).join(' ')}\n`)
   const value = median(ratios)
-  return { name: `${app}: fnd over the better`, value, unit: 'ratio', targetMin: 0.7 }
+  return { name: `${app}: fnd ÷ the faster baseline`, value, unit: 'ratio', targetMin: 0.7 }
 }
 
 printFigures([await compare('hono'), await compare('express')])

@@ -1,8 +1,8 @@
 /**
- * How long a wiped node takes to come back: three members hold many objects, one follower is killed
- * and loses its data directory, and joins anew. Measured from the start of its process until it has
- * applied what the leader has, with the same hash of the state, and until it is a voter. Beside it,
- * a plain copy of the leader's database on the same filesystem, flushed.
+ * Measures how long a wiped node takes to rejoin. Three members hold many objects; one follower is
+ * killed, loses its data directory and joins again. The time runs from its process start until it
+ * has the leader's applied index and state hash, and until it is a voter. The baseline is a flushed
+ * copy of the leader's database on the same file system.
  *
  * npm run bench:catch-up -- [--objects N] [--rounds N]
  */
@@ -23,7 +23,7 @@ const { values } = parseArgs({
 const objects = Number(values.objects)
 const clients = 64
 
-/** Apps with a name of their own, made by compiled clients. */
+/** Creates apps with unique names, using the compiled load generator. */
 async function fill(leader: BenchMember): Promise<void> {
   const from = (await leader.status())?.applied_index ?? 0
   for (;;) {
@@ -49,12 +49,12 @@ async function fill(leader: BenchMember): Promise<void> {
   }
 }
 
-interface Return {
+interface RejoinTimes {
   readonly caughtUpMs: number
   readonly voterMs: number
 }
 
-async function wipeAndReturn(cluster: BenchCluster): Promise<Return> {
+async function wipeAndRejoin(cluster: BenchCluster): Promise<RejoinTimes> {
   const leader = await cluster.leader()
   const victim = cluster.members.find(member => member !== leader)
   if (victim === undefined) throw new Error('a cluster has followers')
@@ -62,7 +62,7 @@ async function wipeAndReturn(cluster: BenchCluster): Promise<Return> {
   rmSync(join(victim.dir, 'data'), { recursive: true, force: true })
   const startedMs = performance.now()
   victim.spawn(leader.peerPort)
-  await victim.answers()
+  await victim.waitUntilHealthy()
   for (;;) {
     const [ours, theirs] = await Promise.all([victim.status(), leader.status()])
     if (ours !== undefined && theirs !== undefined && ours.applied_index > 0) {
@@ -73,11 +73,11 @@ async function wipeAndReturn(cluster: BenchCluster): Promise<Return> {
     await Bun.sleep(10)
   }
   const caughtUpMs = performance.now() - startedMs
-  await cluster.whole()
+  await cluster.waitUntilConverged()
   return { caughtUpMs, voterMs: performance.now() - startedMs }
 }
 
-/** Copies the database file, as fast as the machine does it. */
+/** Times a flushed copy of the database file. */
 function copyMs(member: BenchMember): number {
   const source = join(member.dir, 'data/store/state.db')
   const target = join(member.dir, 'copy.db')
@@ -96,18 +96,18 @@ await using cluster = await BenchCluster.start(3)
 const startedMs = performance.now()
 await fill(await cluster.leader())
 console.log(`${objects} objects in ${((performance.now() - startedMs) / 1000).toFixed(1)} s`)
-await cluster.whole()
-const returns: Return[] = []
+await cluster.waitUntilConverged()
+const rejoins: RejoinTimes[] = []
 const copies: number[] = []
 for (let round = 0; round < Number(values.rounds); round += 1) {
-  returns.push(await wipeAndReturn(cluster))
+  rejoins.push(await wipeAndRejoin(cluster))
   copies.push(copyMs(await cluster.leader()))
 }
-const seconds = (pick: (one: Return) => number) => median(returns.map(pick)) / 1000
+const seconds = (pick: (one: RejoinTimes) => number) => median(rejoins.map(pick)) / 1000
 const caughtUp = seconds(one => one.caughtUpMs)
 printFigures([
   { name: 'wiped node caught up', value: caughtUp, unit: 's', targetMax: 10 },
   { name: 'wiped node a voter', value: seconds(one => one.voterMs), unit: 's' },
   { name: 'copy of the database', value: median(copies) / 1000, unit: 's' },
-  { name: 'to that copy', value: caughtUp / (median(copies) / 1000), unit: 'ratio' },
+  { name: 'catch-up ÷ copy', value: caughtUp / (median(copies) / 1000), unit: 'ratio' },
 ])

@@ -1,19 +1,18 @@
 /**
- * Durable writes of 256-byte values: three members of fnd beside three of etcd, and one fnd beside
- * one etcd and LMDB alone. All on loopback and one filesystem, flushed, with default settings; the
- * sides take turns in each round, and medians over the rounds are printed.
+ * Compares durable writes of 256-byte values: three members of fnd with three of etcd, and one fnd
+ * with one etcd and with plain LMDB. All run on loopback and one file system, with default
+ * settings. The sides alternate in each round, and the medians are printed.
  *
  * npm run bench:cluster -- [--rounds N] [--seconds S] [--clients 1,64,256] [--parts cluster,single]
- *   [--plain-peers]: etcd's members speak to each other without TLS, as fnd's cannot
+ *   [--plain-peers]: no TLS between etcd's members; fnd always uses it
  *
- * One compiled load generator (pump.c) drives all of them, so that it is no side's handicap. etcd
- * is spoken to in its own gRPC, which is faster than its JSON gateway (measured too): once with a
- * connection for each client, as fnd's clients have, and once with all clients on one connection,
- * which is its fastest way because it saves it system calls. Writes go to the leader, which is the
- * fastest for both, and once spread over all members: a client alone comes to another in each
- * round. That no write was answered but not done is checked by etcd's revision and fnd's applied
- * index. A bare file is flushed on the same disk all the time: a round in which that took long says
- * nothing of who wrote in it. Needs Debian's `etcd-server` and the headers of libc.
+ * One compiled load generator (pump.c) drives all sides, so its cost is the same for each. etcd is
+ * measured over its JSON gateway and over gRPC, which is faster: once with a connection per client,
+ * as for fnd, and once with all clients on one connection, which saves etcd system calls. Writes go
+ * to the leader, and in a second run to all members; a single client uses another member in each
+ * round. etcd's revision and fnd's applied index confirm that every acknowledged write was applied.
+ * A probe flushes a file on the same disk throughout, to show rounds in which the disk stalled.
+ * Needs Debian's `etcd-server` and the libc headers.
  */
 import { parseArgs } from 'node:util'
 import { DiskProbe } from './disk-probe.ts'
@@ -21,7 +20,7 @@ import { Etcd, putOverGrpc, putOverHttp } from './etcd.ts'
 import { type Figure, printFigures } from './figures.ts'
 import { cpuUs, freePort, median, table } from './fnd.ts'
 import type { PutsResult } from './lmdb-puts.ts'
-import { BenchCluster, putOf } from './members.ts'
+import { BenchCluster, preparePut } from './members.ts'
 import { type Pump, runPump } from './pump.ts'
 
 const { values } = parseArgs({
@@ -58,24 +57,24 @@ interface Side {
 
 type PumpOf = (clients: number) => Promise<Omit<Pump, 'durationMs'>>
 
-/** `written` counts what the servers have done, to compare with what they answered. */
+/** `countWrites` returns the servers' own count of writes, to check their acknowledgements. */
 function pumpedSide(
   name: string,
   pids: readonly number[],
   pump: PumpOf,
-  written?: () => Promise<number>,
+  countWrites?: () => Promise<number>,
 ): Side {
   const cpu = () => pids.reduce((sum, pid) => sum + cpuUs(pid), 0)
   return {
     name,
     async run(clients, forMs = durationMs) {
-      const [beforeUs, writtenBefore] = [cpu(), (await written?.()) ?? 0]
+      const [beforeUs, writtenBefore] = [cpu(), (await countWrites?.()) ?? 0]
       const result = await runPump({ ...(await pump(clients)), durationMs: forMs })
-      const answered = (result.perSecond * forMs) / 1000
+      const acknowledged = (result.perSecond * forMs) / 1000
       // The server's count includes the writes of the warm-up.
-      const count = written === undefined ? Number.NaN : (await written()) - writtenBefore
-      if (count < answered - 1) {
-        throw new Error(`${name} answered more writes than it did`)
+      const count = countWrites === undefined ? Number.NaN : (await countWrites()) - writtenBefore
+      if (count < acknowledged - 1) {
+        throw new Error(`${name} acknowledged more writes than it applied`)
       }
       return { ...result, cpuUsPerWrite: (cpu() - beforeUs) / count }
     },
@@ -94,11 +93,11 @@ async function warmUp(sides: readonly Side[]): Promise<void> {
 }
 
 interface Round extends Measured {
-  /** The longest flush of a bare file meanwhile. */
+  /** The disk probe's longest flush during the round. */
   readonly flushMs: number
 }
 
-/** All sides in turns; prints a table with ratios to the first side. */
+/** Runs the sides alternately, and prints a table with ratios to the first. */
 async function compare(sides: readonly Side[], clients: number): Promise<Row[]> {
   for (const side of sides) await side.run(clients, warmUpAgainMs)
   await using probe = await DiskProbe.start()
@@ -124,8 +123,15 @@ async function compare(sides: readonly Side[], clients: number): Promise<Row[]> 
   table([
     ['', 'writes/s', 'ratio', 'p50 ms', 'p99 ms', 'ratio', 'CPU µs/write', 'errors', 'flush ms'],
     ...rows.map(row => [
-      ...[row.name, row.perSecond, row.perSecond / (base?.perSecond ?? 1)],
-      ...[row.p50Ms, row.p99Ms, row.p99Ms / (base?.p99Ms ?? 1), row.cpu, row.errors, row.flushMs],
+      row.name,
+      row.perSecond,
+      row.perSecond / (base?.perSecond ?? 1),
+      row.p50Ms,
+      row.p99Ms,
+      row.p99Ms / (base?.p99Ms ?? 1),
+      row.cpu,
+      row.errors,
+      row.flushMs,
     ]),
   ])
   return rows
@@ -133,7 +139,7 @@ async function compare(sides: readonly Side[], clients: number): Promise<Row[]> 
 
 const figures: Figure[] = []
 
-function figureOf(rows: readonly Row[], name: string, base: string, clients: number): void {
+function addFigures(rows: readonly Row[], name: string, base: string, clients: number): void {
   const [ours, theirs] = [name, base].map(wanted => rows.find(row => row.name === wanted))
   if (ours === undefined || theirs === undefined) return
   const words = `${name} to ${base}, ${clients} clients`
@@ -143,7 +149,7 @@ function figureOf(rows: readonly Row[], name: string, base: string, clients: num
 }
 
 /** All ports, rotated by one for each run. */
-function inTurns(ports: readonly number[]): () => Promise<readonly number[]> {
+function rotatePorts(ports: readonly number[]): () => Promise<readonly number[]> {
   let runs = 0
   return async () => {
     const first = runs++ % ports.length
@@ -154,51 +160,51 @@ function inTurns(ports: readonly number[]): () => Promise<readonly number[]> {
 async function compareClusters(): Promise<void> {
   await using etcd = await Etcd.start(3, !values['plain-peers'])
   await using fnd = await BenchCluster.start(3)
-  const put = await putOf(await fnd.leader(), valueBytes)
+  const put = await preparePut(await fnd.leader(), valueBytes)
   const fndPids = fnd.members.map(member => member.pid)
   const applied = async () => (await (await fnd.leader()).status())?.applied_index ?? 0
   const revision = () => etcd.revision()
   const etcdLeader = async () => [(await etcd.leaderPort()) ?? 0]
-  const ofEtcd = (name: string, pump: PumpOf) =>
+  const etcdSide = (name: string, pump: PumpOf) =>
     pumpedSide(`etcd, ${name}`, etcd.pids, pump, revision)
-  const ofFnd = (name: string, ports: () => Promise<readonly number[]>) => {
+  const fndSide = (name: string, ports: () => Promise<readonly number[]>) => {
     const pump: PumpOf = async connections => ({ ports: await ports(), connections, request: put })
     return pumpedSide(`fnd, ${name}`, fndPids, pump, applied)
   }
-  const anyOfEtcd = inTurns(etcd.ports)
+  const anyOfEtcd = rotatePorts(etcd.ports)
   const grpc = (streams: number) => putOverGrpc('bench', valueBytes, streams)
   const sides = [
-    ofEtcd('leader', async connections => ({
+    etcdSide('leader', async connections => ({
       ports: await etcdLeader(),
       connections,
       request: grpc(1),
     })),
-    ofEtcd('leader, one connection', async connections => ({
+    etcdSide('leader, one connection', async connections => ({
       ports: await etcdLeader(),
       connections,
       request: grpc(connections),
     })),
-    ofEtcd('all members', async connections => ({
+    etcdSide('all members', async connections => ({
       ports: await anyOfEtcd(),
       connections,
       request: grpc(1),
     })),
-    ofEtcd('leader, JSON gateway', async connections => ({
+    etcdSide('leader, JSON gateway', async connections => ({
       ports: await etcdLeader(),
       connections,
       request: putOverHttp('bench', valueBytes),
     })),
-    ofFnd('leader', async () => [(await fnd.leader()).port]),
-    ofFnd('all members', inTurns(fnd.ports)),
+    fndSide('leader', async () => [(await fnd.leader()).port]),
+    fndSide('all members', rotatePorts(fnd.ports)),
   ]
   console.log('Three members each, flushed, on this machine')
   await warmUp(sides)
   for (const clients of clientCounts) {
     const rows = await compare(sides, clients)
-    figureOf(rows, 'fnd, leader', 'etcd, leader', clients)
-    figureOf(rows, 'fnd, leader', 'etcd, leader, one connection', clients)
-    figureOf(rows, 'fnd, leader', 'etcd, leader, JSON gateway', clients)
-    figureOf(rows, 'fnd, all members', 'etcd, all members', clients)
+    addFigures(rows, 'fnd, leader', 'etcd, leader', clients)
+    addFigures(rows, 'fnd, leader', 'etcd, leader, one connection', clients)
+    addFigures(rows, 'fnd, leader', 'etcd, leader, JSON gateway', clients)
+    addFigures(rows, 'fnd, all members', 'etcd, all members', clients)
   }
 }
 
@@ -220,7 +226,7 @@ function lmdbSide(name: string, mode: 'each' | 'batch'): Side {
 async function compareSingle(): Promise<void> {
   await using fnd = await BenchCluster.start(1)
   await using etcd = await Etcd.start(1)
-  const request = await putOf(fnd.first, valueBytes)
+  const request = await preparePut(fnd.first, valueBytes)
   const port = await freePort()
   const server = Bun.spawn([process.execPath, lmdbProgram, 'serve', String(port)], {
     stdin: 'ignore',
@@ -263,7 +269,7 @@ async function compareSingle(): Promise<void> {
     ratio('LMDB, a transaction each', each)
     ratio('LMDB, in batches, HTTP', http)
     ratio('LMDB, in batches, no server', batch)
-    figureOf(rows, 'fnd', 'etcd', clients)
+    addFigures(rows, 'fnd', 'etcd', clients)
   }
   server.kill('SIGTERM')
   await server.exited

@@ -1,8 +1,8 @@
 /**
- * Cold start of a TypeScript function, from the request to the first byte of its answer: through
- * fnd with spare workers, through fnd without, and of the bare worker on the same bundle (its exec,
- * its socket, one request; no fnd, no confinement). The sides take turns in each round. Every trial
- * calls a version of the function that has never run, when nothing else is starting.
+ * Measures the cold start of a TypeScript function, from the request to the first response byte:
+ * through fnd with and without spare workers, and with the bare worker on the same bundle (no fnd,
+ * no sandbox). The sides alternate in each round. Every trial needs a new instance, and runs while
+ * nothing else is starting.
  *
  * npm run bench:cold -- [--rounds N] [--pause MS]
  */
@@ -29,7 +29,7 @@ const { values } = parseArgs({
   },
 })
 const rounds = Number(values.rounds)
-/** An old version's end, and two spares at 150 ms from each other, are over by then. */
+/** Long enough for the old instance to stop and for two spares to start, 150 ms apart. */
 const pauseMs = Number(values.pause)
 const withoutSparesMax = 1.5
 const withSparesMax = 0.4
@@ -41,7 +41,7 @@ interface Side {
   readonly firstByteMs: number[]
   /** The wait for an instance as fnd reports it. */
   readonly startMs: number[]
-  /** The longest hot call while an instance started, less the longest of as long a time before. */
+  /** The slowest hot call during a start, minus the slowest in an equal period before it. */
   readonly blockedMs: number[]
 }
 
@@ -57,19 +57,19 @@ function call(fnd: BenchFnd, fn: Deployed): Promise<Timed> {
   return timedRequest(target, request, performance.now())
 }
 
-/** Another config makes another version: no instance of an older one serves it. */
-async function renew({ fnd, cold }: Side, version: string): Promise<void> {
-  const answer = await fnd.api(`/v2/fns/${cold.fn_id}`, {
+/** Changes the config, so that no existing instance can serve the next call. */
+async function forceColdStart({ fnd, cold }: Side, version: string): Promise<void> {
+  const response = await fnd.api(`/v2/fns/${cold.fn_id}`, {
     method: 'PUT',
     headers: { 'content-type': 'application/json' },
     body: JSON.stringify({ config: { VERSION: version } }),
   })
-  if (!answer.ok) throw new Error(`cannot update the function: ${await answer.text()}`)
+  if (!response.ok) throw new Error(`cannot update the function: ${await response.text()}`)
   await Bun.sleep(pauseMs)
 }
 
 async function trial(side: Side, version: string): Promise<void> {
-  await renew(side, version)
+  await forceColdStart(side, version)
   const { firstByteMs, text } = await call(side.fnd, side.cold)
   const startMs = Number(/start;dur=([\d.]+)/.exec(text)?.[1] ?? 0)
   if (startMs === 0) throw new Error('the function was not cold')
@@ -77,7 +77,7 @@ async function trial(side: Side, version: string): Promise<void> {
   side.startMs.push(startMs)
 }
 
-/** Hot calls, one after the other, until `isOver`; the longest of them. */
+/** Makes hot calls in sequence until `isOver`, and returns the longest duration. */
 async function longestHot(side: Side, isOver: () => boolean): Promise<number> {
   let longestMs = 0
   while (!isOver()) {
@@ -88,7 +88,7 @@ async function longestHot(side: Side, isOver: () => boolean): Promise<number> {
 }
 
 async function blockedTrial(side: Side, version: string): Promise<void> {
-  await renew(side, version)
+  await forceColdStart(side, version)
   await call(side.fnd, side.hot)
   const windowMs = median(side.firstByteMs)
   const startedMs = performance.now()
@@ -102,7 +102,7 @@ async function blockedTrial(side: Side, version: string): Promise<void> {
   side.blockedMs.push(Math.max(0, longestMs - quietMs))
 }
 
-/** The worker by itself, as the process driver would start it at level `process`. */
+/** Starts the worker without fnd, as the process driver would at level `process`. */
 async function bareTrial(dir: string, version: number, bundleDir: string): Promise<number> {
   const sockets = join(dir, `bare-${version}`)
   mkdirSync(sockets)
@@ -120,7 +120,7 @@ async function bareTrial(dir: string, version: number, bundleDir: string): Promi
   child.stdin.write(`${JSON.stringify(job)}\n`)
   await child.stdin.end()
   while (lstatSync(socket, { throwIfNoEntry: false }) === undefined) {
-    if (child.exitCode !== null) throw new Error('the bare worker ended instead of listening')
+    if (child.exitCode !== null) throw new Error('the bare worker exited before it listened')
     await Bun.sleep(1)
   }
   const { firstByteMs } = await timedRequest(
@@ -160,10 +160,10 @@ table([
   timesRow('bare worker, exec to first byte', bareMs, bareMs),
   timesRow('fnd without spares', direct.firstByteMs, bareMs),
   timesRow('fnd with spares', spared.firstByteMs, bareMs),
-  timesRow('  of it start, without spares', direct.startMs, bareMs),
-  timesRow('  of it start, with spares', spared.startMs, bareMs),
-  ['hot call held up, without spares', median(direct.blockedMs), quantile(direct.blockedMs, 0.99)],
-  ['hot call held up, with spares', median(spared.blockedMs), quantile(spared.blockedMs, 0.99)],
+  timesRow('  instance start, without spares', direct.startMs, bareMs),
+  timesRow('  instance start, with spares', spared.startMs, bareMs),
+  ['hot call delayed, without spares', median(direct.blockedMs), quantile(direct.blockedMs, 0.99)],
+  ['hot call delayed, with spares', median(spared.blockedMs), quantile(spared.blockedMs, 0.99)],
 ])
 console.log()
 printFigures([

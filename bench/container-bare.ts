@@ -2,8 +2,8 @@
 import { chmodSync, lstatSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type Docker from 'dockerode'
-import { readConfig } from '../src/config.ts'
-import { assert } from '../src/errors.ts'
+import { assert } from '../src/base/errors.ts'
+import { readConfig } from '../src/config/config.ts'
 import { createOptions } from '../src/exec/docker/container-spec.ts'
 import { requestText, timedRequest } from './figures.ts'
 
@@ -14,7 +14,7 @@ export interface BareContainer {
 
 let started = 0
 
-/** Creates and starts a container with the options of the driver, until its socket is there. */
+/** Creates and starts a container with the driver's options, and waits for its socket. */
 export async function startBare(
   docker: Docker,
   dir: string,
@@ -26,7 +26,7 @@ export async function startBare(
   mkdirSync(iofs)
   chmodSync(iofs, 0o777)
   const read = readConfig({}, {})
-  assert(read.ok, 'the configuration by default is valid')
+  assert(read.ok, 'the default configuration is valid')
   const { exec, docker: config } = read.config
   const options = createOptions({
     spec: { ...bareSpec, image },
@@ -69,7 +69,7 @@ const bareSpec = {
   syslogUrl: '',
 } as const
 
-/** From the request to create it to the first byte of an answer. */
+/** Times a container from the create request to the first response byte. */
 export async function bareTrial(docker: Docker, dir: string, image: string): Promise<number> {
   const startedMs = performance.now()
   const { socket, container } = await startBare(docker, dir, image)
@@ -79,7 +79,7 @@ export async function bareTrial(docker: Docker, dir: string, image: string): Pro
   return firstByteMs
 }
 
-/** `docker run --rm` with a command that prints at once: from exec to its first byte. */
+/** Times `docker run --rm` of a command that prints immediately, until its first byte. */
 export async function runTrial(host: string, command: readonly string[]): Promise<number> {
   const startedMs = performance.now()
   const child = Bun.spawn(['docker', '--host', host, 'run', '--rm', ...command], {

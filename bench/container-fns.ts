@@ -1,4 +1,4 @@
-/** Functions in containers for a bench: made over the API of fnd, and looked at over Docker's. */
+/** Creates container functions through fnd's API, and inspects them through Docker's. */
 import type Docker from 'dockerode'
 import { requestText, type Timed, timedRequest } from './figures.ts'
 import { BenchFnd } from './fnd.ts'
@@ -11,12 +11,12 @@ export interface ContainerFn {
 
 const appearTimeoutMs = 20_000
 
-/** A fnd that runs containers of a daemon. */
+/** An fnd server that uses a Docker daemon. */
 export class ContainerFnd implements AsyncDisposable {
   readonly fnd: BenchFnd
   readonly #docker: Docker
   readonly #appId: string
-  #made = 0
+  #createdCount = 0
 
   private constructor(fnd: BenchFnd, docker: Docker, appId: string) {
     this.fnd = fnd
@@ -26,7 +26,7 @@ export class ContainerFnd implements AsyncDisposable {
 
   static async start(docker: Docker, environment: Record<string, string>): Promise<ContainerFnd> {
     const fnd = await BenchFnd.start(environment)
-    const { id } = await posted(fnd, '/v2/apps', { name: 'bench' })
+    const { id } = await postJson(fnd, '/v2/apps', { name: 'bench' })
     return new ContainerFnd(fnd, docker, id)
   }
 
@@ -34,17 +34,17 @@ export class ContainerFnd implements AsyncDisposable {
     image: string,
     annotations: Readonly<Record<string, number>> = {},
   ): Promise<ContainerFn> {
-    this.#made += 1
-    const name = `fn-${this.#made}`
+    this.#createdCount += 1
+    const name = `fn-${this.#createdCount}`
     const fields = { app_id: this.#appId, name, image, memory: 128, annotations }
-    const { id } = await posted(this.fnd, '/v2/fns', fields)
+    const { id } = await postJson(this.fnd, '/v2/fns', fields)
     return { id, path: `/invoke/${id}` }
   }
 
   /** Resolves when the function and its containers are gone. */
   async remove(fn: ContainerFn): Promise<void> {
-    const answer = await this.fnd.api(`/v2/fns/${fn.id}`, { method: 'DELETE' })
-    if (!answer.ok) throw new Error(`cannot remove a function: ${await answer.text()}`)
+    const response = await this.fnd.api(`/v2/fns/${fn.id}`, { method: 'DELETE' })
+    if (!response.ok) throw new Error(`cannot remove a function: ${await response.text()}`)
     await this.#until('no container', async () => (await this.containers(fn)).length === 0)
   }
 
@@ -62,8 +62,8 @@ export class ContainerFnd implements AsyncDisposable {
     return this.#docker.listContainers({ all: true, filters })
   }
 
-  /** Whether such a container came in time. */
-  async has(fn: ContainerFn, status: 'running' | 'paused'): Promise<boolean> {
+  /** Waits for a container with this status. Returns false on timeout. */
+  async waitForContainer(fn: ContainerFn, status: 'running' | 'paused'): Promise<boolean> {
     const isThere = async () => (await this.containers(fn, status)).length > 0
     return this.#until(status, isThere).then(
       () => true,
@@ -82,7 +82,7 @@ export class ContainerFnd implements AsyncDisposable {
   async #until(what: string, holds: () => Promise<boolean>): Promise<void> {
     const deadlineMs = performance.now() + appearTimeoutMs
     while (!(await holds())) {
-      if (performance.now() > deadlineMs) throw new Error(`never came: ${what}`)
+      if (performance.now() > deadlineMs) throw new Error(`timed out waiting for: ${what}`)
       await Bun.sleep(20)
     }
   }
@@ -92,9 +92,9 @@ export class ContainerFnd implements AsyncDisposable {
   }
 }
 
-async function posted(fnd: BenchFnd, path: string, fields: object): Promise<{ id: string }> {
+async function postJson(fnd: BenchFnd, path: string, fields: object): Promise<{ id: string }> {
   const headers = { 'content-type': 'application/json' }
-  const answer = await fnd.api(path, { method: 'POST', headers, body: JSON.stringify(fields) })
-  if (!answer.ok) throw new Error(`${path}: ${await answer.text()}`)
-  return (await answer.json()) as { id: string }
+  const response = await fnd.api(path, { method: 'POST', headers, body: JSON.stringify(fields) })
+  if (!response.ok) throw new Error(`${path}: ${await response.text()}`)
+  return (await response.json()) as { id: string }
 }

@@ -1,8 +1,8 @@
 /**
- * Functions in containers, on a Docker daemon of the bench's own. Cold starts against `docker run`
- * and against the same container without fnd, in turns; hot calls of a static C program and of an
- * unmodified Node FDK function, against Fn's figures, which were measured elsewhere; and what it
- * costs to pause idle containers at a steady rate.
+ * Measures functions in containers, on a private Docker daemon. Cold starts are compared with
+ * `docker run` and with the same container without fnd. Hot calls of a static C program and of an
+ * unmodified Node FDK function are compared with Fn's figures from another machine. The last part
+ * measures the cost of pausing idle containers at a steady rate.
  *
  * npm run bench:container -- [--rounds N] [--seconds S] [--connections 1,8,…] [--pause MS]
  *   [--parts cold,hot,pause]
@@ -11,8 +11,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { Daemon } from '../test/docker/daemon.ts'
-import { makeImages } from '../test/docker/images.ts'
+import { Daemon } from '../test/system/docker/daemon.ts'
+import { makeImages } from '../test/system/docker/images.ts'
 import { bareTrial, runTrial, startBare } from './container-bare.ts'
 import { ContainerFnd } from './container-fns.ts'
 import { type Figure, printFigures, timesRow } from './figures.ts'
@@ -32,11 +32,11 @@ const rounds = Number(values.rounds)
 /** Load runs are long, so they get fewer rounds. */
 const loadRounds = Math.min(3, rounds)
 const durationMs = Number(values.seconds) * 1000
-/** Containers are removed and networks made ahead by then. */
+/** Long enough to remove containers and refill the network pool. */
 const pauseMs = Number(values.pause)
 const connections = values.connections.split(',').map(Number)
 
-/** An image, and the `docker run` of it that prints something at once. */
+/** An image, and `docker run` arguments that make it print immediately. */
 interface Image {
   readonly name: 'fn-static' | 'fn-node-fdk'
   readonly printing: readonly string[]
@@ -51,8 +51,8 @@ const images: readonly Image[] = [
 ]
 
 /**
- * Fn 0.3.753, measured elsewhere: 2 cores, dockerd 20.10, POST /invoke of a hello function. Never
- * measured here; ratios to them say only which order of magnitude to expect.
+ * Fn 0.3.753 on another machine: 2 cores, dockerd 20.10, POST /invoke of a hello function. Ratios
+ * to these figures give only an order of magnitude.
  */
 interface Reference {
   readonly perSecond: number
@@ -113,11 +113,11 @@ async function waitingTrial(image: string): Promise<number> {
   return firstByteMs
 }
 
-/** A call of a function whose only container is paused; NaN where none gets paused. */
+/** Times a call that resumes a paused container. Returns NaN if none was paused. */
 async function pausedTrial(image: string): Promise<number> {
   const fn = await main.create(image, { 'fnd.io/pause-after-ms': 50 })
   await main.call(fn)
-  const isPaused = await main.has(fn, 'paused')
+  const isPaused = await main.waitForContainer(fn, 'paused')
   const { firstByteMs } = await main.call(fn)
   await main.remove(fn)
   return isPaused ? firstByteMs : Number.NaN
@@ -130,7 +130,7 @@ async function cold({ name, printing }: Image): Promise<void> {
   })
   const image = `${name}:1`
   const times: Cold = { bare: [], run: [], ahead: [], plain: [], waiting: [], paused: [] }
-  // The first container of a fnd makes it look for what the daemon is, and make networks ahead.
+  // The first container makes fnd probe the daemon and fill the network pool.
   for (const node of [main, plain]) await coldTrial(node, image)
   for (let round = 0; round < rounds; round += 1) {
     await Bun.sleep(pauseMs)
@@ -153,9 +153,9 @@ function printCold(name: string, times: Cold): void {
     ['', 'median ms', 'p99 ms', '× bare'],
     timesRow('bare: create, start, socket, one call', times.bare, times.bare),
     timesRow('docker run --rm that prints', times.run, times.bare),
-    timesRow('fnd, no network made ahead', times.plain, times.bare),
-    timesRow('fnd, networks made ahead (the default)', times.ahead, times.bare),
-    timesRow('fnd, an instance waits (min-instances 1)', times.waiting, times.bare),
+    timesRow('fnd without the network pool', times.plain, times.bare),
+    timesRow('fnd with the network pool (the default)', times.ahead, times.bare),
+    timesRow('fnd with an idle instance (min-instances 1)', times.waiting, times.bare),
     timesRow('fnd, its instance is paused', times.paused, times.bare),
   ])
   if (times.paused.some(Number.isNaN)) console.log('no container was ever paused')
@@ -168,9 +168,9 @@ function printCold(name: string, times: Cold): void {
   })
   figures.push(
     figure('cold, × bare', over(times.ahead, times.bare), 1.2),
-    figure('cold without networks made ahead, × bare', over(times.plain, times.bare), 1.2),
+    figure('cold without the network pool, × bare', over(times.plain, times.bare), 1.2),
     figure('cold, × docker run', over(times.ahead, times.run), 0.8),
-    figure('an instance waits, × bare', over(times.waiting, times.bare), 0.5),
+    figure('idle instance, × bare', over(times.waiting, times.bare), 0.5),
     figure('its instance is paused, × bare', over(times.paused, times.bare), 0.5),
   )
 }
@@ -224,22 +224,37 @@ function printHot(
   const isStatic = name === 'fn-static'
   const tuned = isStatic ? goTuned : nodeTuned
   console.log(
-    `\nhot calls of ${name}; ×: over Fn's figures with ${isStatic ? 'its Go' : 'its Node'} FDK,`,
-    'constants measured elsewhere\n',
+    `\nhot calls of ${name}; × is the ratio to Fn with its ${isStatic ? 'Go' : 'Node'} FDK,`,
+    'measured on another machine\n',
   )
   table([
     [
-      ...['connections', 'calls/s', 'p50 ms', 'p99 ms', 'errors', 'containers'],
-      ...['× Fn tuned', 'p99 × Fn tuned', '× Fn stock', 'its socket alone, calls/s', 'p99 ms'],
+      'connections',
+      'calls/s',
+      'p50 ms',
+      'p99 ms',
+      'errors',
+      'containers',
+      '× Fn tuned',
+      'p99 × Fn tuned',
+      '× Fn stock',
+      'direct, calls/s',
+      'p99 ms',
     ],
     ...[...measured].map(([count, { own, direct }]) => {
       const stock = isStatic ? goStock[count]?.perSecond : undefined
       return [
-        ...[String(count), own.perSecond, own.p50Ms, own.p99Ms, own.errors, own.containers],
+        String(count),
+        own.perSecond,
+        own.p50Ms,
+        own.p99Ms,
+        own.errors,
+        own.containers,
         own.perSecond / (tuned[count]?.perSecond ?? Number.NaN),
         own.p99Ms / (tuned[count]?.p99Ms ?? Number.NaN),
         own.perSecond / (stock ?? Number.NaN),
-        ...[direct.perSecond, direct.p99Ms],
+        direct.perSecond,
+        direct.p99Ms,
       ]
     }),
   ])
@@ -266,9 +281,7 @@ function printHot(
   const at256 = measured.get(256)?.own
   const best = Math.max(...[...measured.values()].map(({ own }) => own.perSecond))
   if (at256 !== undefined) {
-    figures.push(
-      figure('256 connections, over its best', at256.perSecond / best, { targetMin: 0.8 }),
-    )
+    figures.push(figure('256 connections, × its best', at256.perSecond / best, { targetMin: 0.8 }))
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * How long the disk itself takes to flush, beside what a bench measures: members that share one
- * disk wait together when it stands still, and no choice among them helps.
+ * Measures the disk's own flush latency during a benchmark. Members that share a disk all wait when
+ * it stalls, which says nothing about the system under test.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -13,10 +13,10 @@ interface Flush {
 }
 
 const sector = Buffer.alloc(512, 1)
-/** Shorter than a standstill that counts, and long enough to take nothing from the members. */
+/** Short enough to catch a relevant stall, and long enough not to slow the members. */
 const restMs = 20
 
-/** Writes a sector of a file and flushes it, again and again, where the members are. */
+/** Repeatedly writes and flushes one sector, on the members' file system. */
 export class DiskProbe implements AsyncDisposable {
   readonly #dir: string
   readonly #flushes: Flush[] = []
@@ -44,7 +44,7 @@ export class DiskProbe implements AsyncDisposable {
     await file.close()
   }
 
-  /** Milliseconds of the longest flush that was under way between the two times and has ended. */
+  /** Returns the duration of the longest finished flush that overlaps the interval. */
   longestMs(fromMs: number, untilMs: number): number {
     const touching = this.#flushes.filter(one => one.fromMs <= untilMs && one.untilMs >= fromMs)
     return Math.max(0, ...touching.map(one => one.untilMs - one.fromMs))

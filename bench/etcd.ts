@@ -1,4 +1,4 @@
-/** Members of etcd on loopback, with default settings, and the requests that it is measured by. */
+/** Runs an etcd cluster on loopback with default settings, and builds its put requests. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -17,7 +17,7 @@ export class Etcd implements AsyncDisposable {
   readonly #processes: Bun.Subprocess[] = []
   readonly ports: number[] = []
 
-  /** Resolves when there is a leader. `isPeerTls`: members speak TLS to each other, as fnd's do. */
+  /** Resolves when there is a leader. With `isPeerTls`, members use TLS, as fnd's do. */
   static async start(members: number, isPeerTls = false): Promise<Etcd> {
     const etcd = new Etcd()
     const peers: string[] = []
@@ -37,7 +37,7 @@ export class Etcd implements AsyncDisposable {
       etcd.#spawn(i)
     }
     while ((await etcd.leaderPort()) === undefined) {
-      if (etcd.#processes.some(process => process.exitCode !== null)) throw new Error('etcd ended')
+      if (etcd.#processes.some(process => process.exitCode !== null)) throw new Error('etcd exited')
       await Bun.sleep(50)
     }
     return etcd
@@ -56,7 +56,7 @@ export class Etcd implements AsyncDisposable {
     await this.#processes[member]?.exited
   }
 
-  /** Resolves when all members have applied the same. */
+  /** Restarts a member, and resolves when all have the same applied index. */
   async revive(member: number): Promise<void> {
     this.#spawn(member)
     for (;;) {
@@ -69,7 +69,7 @@ export class Etcd implements AsyncDisposable {
     }
   }
 
-  /** Hands leadership to another member. */
+  /** Transfers leadership to another member. */
   async transfer(): Promise<void> {
     const leader = await this.leaderPort()
     const other = this.ports.find(port => port !== leader) ?? 0
@@ -122,14 +122,14 @@ const field = (number: number, bytes: Uint8Array): number[] => {
   return [(number << 3) | 2, ...length, ...bytes]
 }
 
-/** `KV.Put` of etcd's own protocol. `streams` clients share a connection, as its own clients do. */
+/** Builds a gRPC `KV.Put`. `streams` clients share a connection, as etcd's own clients do. */
 export function putOverGrpc(key: string, valueBytes: number, streams: number): GrpcRequest {
   const fields = [...field(1, Buffer.from(key)), ...field(2, Buffer.alloc(valueBytes, 'v'))]
   const message = Buffer.from(fields).toString('base64')
   return { kind: 'grpc', path: '/etcdserverpb.KV/Put', message, streams }
 }
 
-/** The same over its gateway for HTTP and JSON; base64 comes in groups of four digits. */
+/** Builds the same put for the JSON gateway. The counter must not overwrite base64 padding. */
 export function putOverHttp(key: string, valueBytes: number): HttpRequest {
   const base64 = (bytes: Buffer) => bytes.toString('base64')
   const value = base64(Buffer.alloc(valueBytes, 'v'))

@@ -1,10 +1,10 @@
 /**
- * How long no write succeeds: after `kill -9` of the leader, and while leadership is handed over.
- * Three members of fnd and, in turns, three of etcd, with default settings. A client tries every
- * 10 ms on all members at once; what counts is the time from the kill to the first success of a
- * write that was begun after it. For a planned transfer a client for each member writes all the
- * time, and the longest time without a success that touches the handing over is taken. A bare file
- * is flushed on the same disk all the time: when that stands still, no member can take anything.
+ * Measures how long no write succeeds after `kill -9` of the leader, and during a leadership
+ * transfer, for three members of fnd and of etcd with default settings. After a kill, a client
+ * tries all members every 10 ms, until a write that started after the kill succeeds. During a
+ * transfer, one client per member writes continuously, and the result is the longest gap between
+ * successes that overlaps the transfer. A probe flushes a file on the same disk throughout, because
+ * no member can commit while the disk stalls.
  *
  * npm run bench:failover -- [--trials N] [--sides fnd,etcd]
  */
@@ -24,17 +24,17 @@ const { values } = parseArgs({
 const trials = Number(values.trials)
 const tryEveryMs = 10
 const tryTimeoutMs = 1000
-/** A flush that takes longer is the disk's standstill: ordinary ones take half a millisecond. */
+/** A longer flush counts as a disk stall; a normal one takes half a millisecond. */
 const steadyFlushMs = 20
 /** Time for the cluster to settle between trials. */
 const restMs = 1000
 
-/** Whether this write through this member was acknowledged. */
+/** Writes through one member. Resolves to whether the write was acknowledged. */
 type Write = (member: number) => Promise<boolean>
 
 interface Outage {
   readonly ms: number
-  /** The longest flush of a bare file meanwhile. */
+  /** The disk probe's longest flush during the outage. */
   readonly flushMs: number
 }
 
@@ -44,18 +44,18 @@ interface Side {
   readonly write: Write
   readonly leader: () => Promise<number>
   readonly kill: (member: number) => Promise<void>
-  /** Starts it again; resolves when all members have caught up. */
+  /** Restarts the member, and resolves when all members have caught up. */
   readonly revive: (member: number) => Promise<void>
   readonly transfer: () => Promise<void>
 }
 
-async function wrote(url: string, init: RequestInit): Promise<boolean> {
+async function tryWrite(url: string, init: RequestInit): Promise<boolean> {
   try {
     const response = await fetch(url, { ...init, signal: AbortSignal.timeout(tryTimeoutMs) })
     await response.arrayBuffer()
     return response.ok
   } catch {
-    // Refused, reset or late: the client tries again.
+    // The request was refused, reset or timed out; the client retries.
     return false
   }
 }
@@ -63,7 +63,7 @@ async function wrote(url: string, init: RequestInit): Promise<boolean> {
 async function outageOfKill(side: Side): Promise<number> {
   const victim = await side.leader()
   const done = Promise.withResolvers<number>()
-  // Not waited for: clients do not know of it.
+  // Not awaited, because real clients do not know about the kill.
   void side.kill(victim)
   const killedMs = performance.now()
   const timer = setInterval(() => {
@@ -108,8 +108,8 @@ async function outageOfTransfer(side: Side, probe: DiskProbe): Promise<Outage> {
 
 async function fndSide(cluster: BenchCluster): Promise<Side> {
   const { members } = cluster
-  const made = await cluster.first.api('POST', '/v2/apps', { name: 'bench', config: { v: '' } })
-  const { id } = (await made.json()) as { id: string }
+  const created = await cluster.first.api('POST', '/v2/apps', { name: 'bench', config: { v: '' } })
+  const { id } = (await created.json()) as { id: string }
   const { token } = cluster.first
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
   let written = 0
@@ -118,18 +118,18 @@ async function fndSide(cluster: BenchCluster): Promise<Side> {
     members: members.length,
     write: member => {
       const body = JSON.stringify({ config: { v: `${++written}` } })
-      return wrote(`${members[member]?.url}/v2/apps/${id}`, { method: 'PUT', headers, body })
+      return tryWrite(`${members[member]?.url}/v2/apps/${id}`, { method: 'PUT', headers, body })
     },
     leader: async () => members.indexOf(await cluster.leader()),
     kill: async member => members[member]?.kill(),
     revive: async member => {
       members[member]?.spawn()
-      await members[member]?.answers()
-      await cluster.whole()
+      await members[member]?.waitUntilHealthy()
+      await cluster.waitUntilConverged()
     },
     transfer: async () => {
-      const answer = await cluster.first.api('POST', '/fnd/v1/nodes/transfer', {})
-      if (!answer.ok) throw new Error(`no transfer: ${await answer.text()}`)
+      const response = await cluster.first.api('POST', '/fnd/v1/nodes/transfer', {})
+      if (!response.ok) throw new Error(`leadership transfer failed: ${await response.text()}`)
     },
   }
 }
@@ -143,7 +143,7 @@ function etcdSide(etcd: Etcd): Side {
     write: member => {
       const value = Buffer.from(`${++written}`).toString('base64')
       const body = JSON.stringify({ key, value })
-      return wrote(`http://127.0.0.1:${etcd.ports[member]}/v3/kv/put`, { method: 'POST', body })
+      return tryWrite(`http://127.0.0.1:${etcd.ports[member]}/v3/kv/put`, { method: 'POST', body })
     },
     leader: async () => etcd.ports.indexOf((await etcd.leaderPort()) ?? 0),
     kill: member => etcd.kill(member),
@@ -171,9 +171,13 @@ for (let trial = 0; trial < trials; trial += 1) {
 const steady = (outages: readonly Outage[]) =>
   outages.filter(({ flushMs }) => flushMs <= steadyFlushMs).map(({ ms }) => ms)
 const row = (name: string, times: readonly number[]) => [
-  ...[name, median(times), quantile(times, 0.99), Math.max(...times), times.length],
+  name,
+  median(times),
+  quantile(times, 0.99),
+  Math.max(...times),
+  times.length,
 ]
-const ofTransfers = [...transfers].flatMap(([{ name }, outages]) => [
+const transferRows = [...transfers].flatMap(([{ name }, outages]) => [
   row(
     `${name}, planned transfer`,
     outages.map(({ ms }) => ms),
@@ -188,7 +192,7 @@ console.log('Milliseconds without a successful write')
 table([
   ['', 'p50', 'p99', 'longest', 'trials'],
   ...[...kills].map(([{ name }, times]) => row(`${name}, kill -9 of the leader`, times)),
-  ...ofTransfers,
+  ...transferRows,
 ])
 const ours = sides.find(({ name }) => name === 'fnd')
 if (ours !== undefined) {

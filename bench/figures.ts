@@ -1,9 +1,9 @@
-/** Figures of a bench: quantiles, targets printed beside what was measured, one timed request. */
+/** Helpers for results: quantiles, comparison with targets, and one timed request. */
 import type { Socket } from 'bun'
 import { median, table } from './fnd.ts'
 import type { Target } from './load.ts'
 
-/** A figure and what was wanted of it. A missed target is printed, and is no failure. */
+/** A result and its target. A missed target is printed, but does not fail the run. */
 export interface Figure {
   readonly name: string
   readonly value: number
@@ -20,9 +20,9 @@ export function printFigures(figures: readonly Figure[]): void {
 }
 
 function verdict({ value, targetMax, targetMin }: Figure): string {
-  const said = (isMet: boolean) => (isMet ? 'met' : 'missed')
-  if (targetMax !== undefined) return `≤ ${targetMax}: ${said(value <= targetMax)}`
-  return targetMin === undefined ? '' : `≥ ${targetMin}: ${said(value >= targetMin)}`
+  const label = (isMet: boolean) => (isMet ? 'met' : 'missed')
+  if (targetMax !== undefined) return `≤ ${targetMax}: ${label(value <= targetMax)}`
+  return targetMin === undefined ? '' : `≥ ${targetMin}: ${label(value >= targetMin)}`
 }
 
 export function quantile(values: readonly number[], part: number): number {
@@ -59,11 +59,11 @@ const handlers = {
   },
   close: (socket: Socket<Exchange>) => socket.data.done.resolve(),
   error: (socket: Socket<Exchange>) => socket.data.done.resolve(),
-  // Bun reports a refused connection here and in the promise; the promise is what is looked at.
+  // Bun reports a refused connection here and in the promise; only the promise is used.
   connectError: () => undefined,
 }
 
-/** One request on a connection of its own, which the server closes. Rejects when refused. */
+/** Sends one request on a new connection, which the server closes. Rejects if it is refused. */
 export async function timedRequest(
   target: Target,
   request: string,
@@ -78,7 +78,7 @@ export async function timedRequest(
   socket.write(request)
   await exchange.done.promise
   if (!exchange.text.startsWith('HTTP/1.1 200')) {
-    throw new Error(`not an answer: ${exchange.text.slice(0, 300)}`)
+    throw new Error(`unexpected response: ${exchange.text.slice(0, 300)}`)
   }
   return { firstByteMs: exchange.firstMs - startedMs, text: exchange.text }
 }

@@ -1,10 +1,9 @@
 /**
- * What a durable append of 512 bytes takes without anything around it, for one process and for
- * three at once on the same disk, as the members in bench:cluster are: a sector of a file that has
- * its size already, written through and past the page cache (fnd's journal); a page of such a file,
- * written and flushed (as etcd's log does it); and a transaction of LMDB with one put into a tree
- * of some hundred, which flushes its pages and then the page that names them. The ratio is to the
- * last, which is what the journal saves.
+ * Measures a bare durable append of 512 bytes, from one process and from three on the same disk, as
+ * in bench:cluster. It compares a sector of a preallocated file written with O_DSYNC and O_DIRECT
+ * (fnd's journal), a page that is written and flushed (etcd's log), and an LMDB transaction with
+ * one put into a tree of a few hundred entries, which flushes twice. Ratios are to LMDB, and show
+ * what the journal saves.
  *
  * npm run bench:flush -- [--seconds S] [--dir PATH]
  */
@@ -40,8 +39,8 @@ const pageBytes = 4096
 const filePages = 4096
 const kept = 400
 
-/** Appends until the time is over; how long each took, in ms. */
-function timed(append: (count: number) => void): number[] {
+/** Appends for the configured duration, and returns each append's time in ms. */
+function timeAppends(append: (count: number) => void): number[] {
   const taken: number[] = []
   const endMs = performance.now() + durationMs
   for (let count = 0; performance.now() < endMs; count += 1) {
@@ -52,8 +51,7 @@ function timed(append: (count: number) => void): number[] {
   return taken
 }
 
-/** Makes a preallocated file. */
-function madeFile(dir: string): string {
+function preallocateFile(dir: string): string {
   const path = join(dir, 'file')
   const file = openSync(path, 'w')
   writeSync(file, Buffer.alloc(pageBytes * filePages, 1))
@@ -64,20 +62,20 @@ function madeFile(dir: string): string {
 
 function journalAppends(dir: string): number[] {
   const { O_WRONLY, O_DSYNC, O_DIRECT } = constants
-  const file = openSync(madeFile(dir), O_WRONLY | O_DSYNC | O_DIRECT)
+  const file = openSync(preallocateFile(dir), O_WRONLY | O_DSYNC | O_DIRECT)
   const memory = new Uint8Array(2 * pageBytes).fill(7)
   const from = pageBytes - (ptr(memory) % pageBytes)
   const sector = memory.subarray(from, from + sectorBytes)
   const sectors = (filePages * pageBytes) / sectorBytes
-  return timed(count => {
+  return timeAppends(count => {
     writeSync(file, sector, 0, sectorBytes, (count % sectors) * sectorBytes)
   })
 }
 
 function fileAppends(dir: string): number[] {
-  const file = openSync(madeFile(dir), 'r+')
+  const file = openSync(preallocateFile(dir), 'r+')
   const page = Buffer.alloc(pageBytes, 7)
-  return timed(count => {
+  return timeAppends(count => {
     writeSync(file, page, 0, pageBytes, (count % filePages) * pageBytes)
     fdatasyncSync(file)
   })
@@ -94,7 +92,7 @@ function lmdbAppends(dir: string): number[] {
   root.transactionSync(() => {
     for (let key = 0; key < kept; key += 1) root.putSync(key, value)
   })
-  return timed(count => {
+  return timeAppends(count => {
     root.transactionSync(() => {
       root.putSync(kept + count, value)
       root.removeSync(count)

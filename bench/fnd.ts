@@ -1,4 +1,4 @@
-/** Starts the compiled fnd for a bench, deploys to it, and looks at its processes. */
+/** Starts the compiled fnd for a benchmark, deploys to it, and inspects its processes. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -66,7 +66,7 @@ export class BenchFnd implements AsyncDisposable {
   static async start(environment: Record<string, string> = {}): Promise<BenchFnd> {
     const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-'))
     const fnd = new BenchFnd(dir, await freePort(), environment)
-    await fnd.answers()
+    await fnd.waitUntilHealthy()
     return fnd
   }
 
@@ -83,20 +83,20 @@ export class BenchFnd implements AsyncDisposable {
     })
   }
 
-  /** Resolves at the first answer to /healthz. */
-  async answers(): Promise<void> {
+  /** Resolves at the first successful response of /healthz. */
+  async waitUntilHealthy(): Promise<void> {
     for (;;) {
       const isThere = await fetch(`${this.url}/healthz`).then(
         response => response.ok,
         () => false,
       )
       if (isThere) return
-      if (this.#process.exitCode !== null) throw new Error('fnd ended instead of starting')
+      if (this.#process.exitCode !== null) throw new Error('fnd exited during startup')
       await Bun.sleep(1)
     }
   }
 
-  /** Starts it again after `stop`; returns before it answers. */
+  /** Restarts the server after `stop`, without waiting for it. */
   spawn(): void {
     this.#process = this.#start()
   }
@@ -124,14 +124,14 @@ export class BenchFnd implements AsyncDisposable {
     const { image } = (await (await this.api(`/v2/fns/${first.fn_id}`)).json()) as {
       image: string
     }
-    let made = 0
+    let createdCount = 0
     const writer = async (): Promise<void> => {
-      while (made < count) {
-        made += 1
-        const body = JSON.stringify({ name: `copy-${made}`, app_id: first.app_id, image })
+      while (createdCount < count) {
+        createdCount += 1
+        const body = JSON.stringify({ name: `copy-${createdCount}`, app_id: first.app_id, image })
         const headers = { 'content-type': 'application/json' }
-        const answer = await this.api('/v2/fns', { method: 'POST', headers, body })
-        if (!answer.ok) throw new Error(`cannot create a function: ${await answer.text()}`)
+        const response = await this.api('/v2/fns', { method: 'POST', headers, body })
+        if (!response.ok) throw new Error(`cannot create a function: ${await response.text()}`)
       }
     }
     await Promise.all(Array.from({ length: writersMax }, writer))

@@ -1,12 +1,11 @@
 /**
- * Hot calls of a TypeScript hello that come to one node and run on another, beside nginx in front
- * of that other node's HTTP port, and that port itself. The sides take turns in each round. The
- * node that the calls come to is drained, so that it runs none.
+ * Measures hot calls that one node receives and another runs. The baselines are nginx in front of
+ * the second node, and that node directly. The sides alternate in each round. The receiving node is
+ * drained, so that it forwards every call.
  *
  * npm run bench:forward -- [--rounds N] [--seconds S] [--connections LIST]
  *
- * With `--cpu` it tells instead where the CPU time of both nodes goes, by thread, and by `perf`
- * where that is installed.
+ * `--cpu` prints both nodes' CPU time by thread instead, and a profile if `perf` is installed.
  */
 import { parseArgs } from 'node:util'
 import { deployFrom, helloSource, table } from './fnd.ts'
@@ -29,7 +28,7 @@ const [home, front] = cluster.members as [BenchMember, BenchMember]
 const environment = { PATH: process.env.PATH, FND_URL: home.url, FND_TOKEN: home.token }
 const flags = ['--idle-timeout', '3600']
 const hello = deployFrom(home.dir, environment, 'hello', helloSource, flags)
-await cluster.whole()
+await cluster.waitUntilConverged()
 const path = new URL(hello.invoke_url).pathname
 await drain(front)
 await warm(home)
@@ -47,18 +46,18 @@ if (values.cpu) {
     await printCpu(forwarded, { front: front.pid, home: home.pid }, turns.durationMs, connections)
   }
 } else await printRatios()
-await tellWhere()
+await checkAllForwarded()
 
 async function warm(member: BenchMember): Promise<void> {
-  const answer = await fetch(member.url + path, { method: 'POST' })
-  const text = await answer.text()
-  if (text !== 'hello world') throw new Error(`the hello function answers ${text}`)
+  const response = await fetch(member.url + path, { method: 'POST' })
+  const text = await response.text()
+  if (text !== 'hello world') throw new Error(`the hello function returned ${text}`)
 }
 
 async function drain(member: BenchMember): Promise<void> {
   const id = (await member.status())?.node_id
-  const answer = await home.api('POST', `/fnd/v1/nodes/${id}/drain`)
-  if (!answer.ok) throw new Error(`cannot drain: ${await answer.text()}`)
+  const response = await home.api('POST', `/fnd/v1/nodes/${id}/drain`)
+  if (!response.ok) throw new Error(`cannot drain: ${await response.text()}`)
   while ((await fetch(`${member.url}/readyz`)).ok) await Bun.sleep(10)
   // Time for its load report to reach the other node.
   await Bun.sleep(500)
@@ -72,12 +71,12 @@ async function printRatios(): Promise<void> {
   for (const connections of (values.connections ?? '1,8,32,64,256').split(',').map(Number)) {
     ratios.push({ connections, ...(await compare(sides, turns, connections)) })
   }
-  console.log('\nforwarded over nginx')
+  console.log('\nforwarded ÷ nginx')
   table([
     ['connections', 'calls/s', 'must ≥ 0.6', 'aim ≥ 1', 'p99', 'must ≤ 2', 'aim ≤ 1.1'],
     ...ratios.map(({ connections, perSecond, p99 }) => {
-      const isAsked = connections === 32 || connections === 64
-      const wanted = (least: number) => (isAsked ? verdict(perSecond >= least) : '')
+      const hasTarget = connections === 32 || connections === 64
+      const wanted = (least: number) => (hasTarget ? verdict(perSecond >= least) : '')
       const late = [verdict(p99 <= 2), verdict(p99 <= 1.1)]
       return [String(connections), perSecond, wanted(0.6), wanted(1), p99, ...late]
     }),
@@ -89,16 +88,16 @@ function verdict(isMet: boolean): string {
 }
 
 /** The figures count only if the front node ran none of the calls itself. */
-async function tellWhere(): Promise<void> {
+async function checkAllForwarded(): Promise<void> {
   const metrics = await (await fetch(`${front.url}/metrics`)).text()
   const countOf = (where: string): number =>
     metrics
       .split('\n')
       .filter(line => line.startsWith(`fnd_lb_calls_total{where="${where}"`))
       .reduce((sum, line) => sum + Number(line.split(' ')[1]), 0)
-  const [here, there] = [countOf('here'), countOf('other')]
-  console.log(`\ncalls: ${here} ran on the node that they came to, ${there} on the other`)
-  if (here === 0 && there > 0) return
-  console.log('Not all calls were forwarded: these figures do not count.')
+  const [localCalls, forwardedCalls] = [countOf('here'), countOf('other')]
+  console.log(`\ncalls: ${localCalls} ran on the receiving node, ${forwardedCalls} on the other`)
+  if (localCalls === 0 && forwardedCalls > 0) return
+  console.log('Not all calls were forwarded, so these figures are not valid.')
   process.exitCode = 1
 }

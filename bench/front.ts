@@ -1,4 +1,4 @@
-/** Fronts of one hello function, measured in turns: what the benches of hot calls share. */
+/** Compares proxies in front of one hello function; shared by the benchmarks of hot calls. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { cpuUs, freePort, median, table } from './fnd.ts'
@@ -8,11 +8,11 @@ export interface Side {
   readonly name: string
   readonly target: Target
   readonly request: string
-  /** Processes whose CPU is this side's cost, beside the function itself. */
+  /** The processes whose CPU time counts for this side, excluding the function. */
   readonly pids: () => number[]
 }
 
-export interface Turns {
+export interface RoundOptions {
   readonly rounds: number
   readonly durationMs: number
 }
@@ -25,8 +25,8 @@ export interface Nginx extends AsyncDisposable {
 }
 
 /**
- * nginx that proxies to `server`: `unix:` and the function's socket, or host and port of a node.
- * Its files are in `dir`.
+ * Starts nginx as a proxy to `server`: `unix:` and the function's socket, or a node's host and
+ * port. Its files are in `dir`.
  */
 export async function startNginx(dir: string, server: string, path = '/call'): Promise<Nginx> {
   const nginxPort = await freePort()
@@ -67,7 +67,7 @@ export async function startNginx(dir: string, server: string, path = '/call'): P
   }
 }
 
-/** Calls of the socket itself. */
+/** Calls the function's socket directly. */
 export function directSide(socket: string): Side {
   return {
     name: 'direct',
@@ -100,10 +100,10 @@ export interface Ratios {
   readonly p99: number
 }
 
-/** Prints the first side beside the others, of which one is nginx and one has no front. */
+/** Measures and prints the first side against the others, which must include nginx and direct. */
 export async function compare(
   sides: readonly [Side, ...Side[]],
-  { rounds, durationMs }: Turns,
+  { rounds, durationMs }: RoundOptions,
   connections: number,
   rate?: number,
 ): Promise<Ratios> {
@@ -157,5 +157,5 @@ async function childOf(pid: number): Promise<number> {
     if (child > 0) return child
     await Bun.sleep(20)
   }
-  throw new Error(`process ${pid} started no other`)
+  throw new Error(`process ${pid} started no child`)
 }

@@ -1,15 +1,13 @@
 /**
- * Whether heartbeats wait for anything: three members with a large state, every one of them with as
- * many calls of a function as it can take, and a wiped follower that is sent a snapshot. What is
- * taken is the longest gap between two heartbeats that any member tells (`/metrics`), at rest,
- * under calls, and under calls with a snapshot on the way; and whether there was an election.
- * Beside it stands how long the event loops of the members were held, that of the node which
- * receives the snapshot too, and that of this process, which has nothing to do: what the machine
- * itself keeps from everybody.
+ * Checks that load does not delay heartbeats, on three members with a large state. It reports the
+ * longest heartbeat gap in any member's `/metrics`, and any elections: when idle, when saturated
+ * with calls, and while also sending a snapshot to a wiped follower. It also reports the longest
+ * event loop stall of the members, of the snapshot's receiver, and of this idle process, which
+ * shows the delay that the machine itself causes.
  *
  * npm run bench:heartbeat -- [--megabytes N] [--connections N] [--seconds S]
  *
- * Members remember the longest gap of the last minute, so that a phase lasts a minute or longer.
+ * The metric covers the last minute, so each phase must last at least that long.
  */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -32,15 +30,15 @@ const phaseMs = Number(values.seconds) * 1000
 const electionTimeoutMs = 400
 const writers = 4
 
-/** Apps of a megabyte each. */
+/** Creates apps of one megabyte each. */
 async function fill(leader: BenchMember): Promise<void> {
-  let made = 0
+  let createdCount = 0
   const writer = async () => {
-    while (made < megabytes) {
-      made += 1
+    while (createdCount < megabytes) {
+      createdCount += 1
       const config = { v: 'v'.repeat(1_000_000) }
-      const answer = await leader.api('POST', '/v2/apps', { name: `app-${made}`, config })
-      if (!answer.ok) throw new Error(`cannot create an app: ${await answer.text()}`)
+      const response = await leader.api('POST', '/v2/apps', { name: `app-${createdCount}`, config })
+      if (!response.ok) throw new Error(`cannot create an app: ${await response.text()}`)
     }
   }
   await Promise.all(Array.from({ length: writers }, writer))
@@ -56,7 +54,7 @@ async function deploy(member: BenchMember): Promise<string> {
   return new URL((JSON.parse(run.stdout.toString()) as { invoke_url: string }).invoke_url).pathname
 }
 
-function callsOf(members: readonly BenchMember[], path: string, ms: number): Promise<PumpResult> {
+function runCalls(members: readonly BenchMember[], path: string, ms: number): Promise<PumpResult> {
   return runPump({
     ports: members.map(member => member.port),
     connections: Number(values.connections) * members.length,
@@ -66,7 +64,7 @@ function callsOf(members: readonly BenchMember[], path: string, ms: number): Pro
   })
 }
 
-/** The longest of the last minute that any of the members tells. */
+/** Returns the maximum of the last minute over all members. */
 async function longestMs(
   what: 'heartbeat_gap' | 'stall',
   members: readonly BenchMember[],
@@ -80,7 +78,7 @@ async function longestMs(
   return Math.max(...(await Promise.all(found)))
 }
 
-/** How late a timer of this process is at worst, until it is told to end. */
+/** Tracks this process's worst timer delay. The returned function stops and reports it. */
 function idleStall(): () => number {
   const tickMs = 20
   let longestMs = 0
@@ -116,11 +114,11 @@ await using cluster = await BenchCluster.start(3)
 const leader = await cluster.leader()
 const path = await deploy(leader)
 await fill(leader)
-await cluster.whole()
+await cluster.waitUntilConverged()
 const victim = cluster.members.find(member => member !== leader)
 if (victim === undefined) throw new Error('a cluster has followers')
 const steady = cluster.members.filter(member => member !== victim)
-await callsOf(cluster.members, path, 2000)
+await runCalls(cluster.members, path, 2000)
 
 async function phase(name: string, run: () => Promise<number>): Promise<Phase> {
   const termBefore = await terms(cluster)
@@ -146,18 +144,18 @@ phases.push(
   }),
 )
 phases.push(
-  await phase('calls', async () => (await callsOf(cluster.members, path, phaseMs)).perSecond),
+  await phase('calls', async () => (await runCalls(cluster.members, path, phaseMs)).perSecond),
 )
 let snapshotMs = 0
 phases.push(
   await phase('calls and a snapshot', async () => {
-    const calls = callsOf(steady, path, phaseMs)
+    const calls = runCalls(steady, path, phaseMs)
     await victim.kill()
     rmSync(join(victim.dir, 'data'), { recursive: true, force: true })
     const startedMs = performance.now()
     victim.spawn(leader.peerPort)
-    await victim.answers()
-    await cluster.whole()
+    await victim.waitUntilHealthy()
+    await cluster.waitUntilConverged()
     snapshotMs = performance.now() - startedMs
     return (await calls).perSecond
   }),
@@ -166,7 +164,7 @@ console.log(
   `Three members, a state of ${megabytes} MB; sent and installed in ${Math.round(snapshotMs)} ms`,
 )
 table([
-  ['longest, ms', 'gap', 'stall', 'of the third', 'idle', 'elections', 'calls/s'],
+  ['longest, ms', 'gap', 'stall', 'receiver stall', 'idle stall', 'elections', 'calls/s'],
   ...phases.map(one => [
     one.name,
     one.gapMs,

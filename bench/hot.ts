@@ -1,7 +1,7 @@
 /**
- * Hot calls of a TypeScript hello: through fnd, through nginx that proxies to the same socket, and
- * on the socket itself. The sides take turns in each round, so that a noisy machine hits them all;
- * medians over the rounds are printed, and ratios to nginx.
+ * Measures hot calls of a TypeScript hello: through fnd, through nginx in front of the same socket,
+ * and on the socket directly. The sides alternate in each round, so that noise affects them all.
+ * It prints the medians, and ratios to nginx.
  *
  * npm run bench:hot -- [--rounds N] [--seconds S]
  */
@@ -20,11 +20,11 @@ const turns = { rounds: Number(values.rounds), durationMs: Number(values.seconds
 
 // The socket is also called directly, by more connections than fnd would make.
 await using fnd = await BenchFnd.start({ FND_MAX_OPEN_FILES: '8192' })
-// fnd may keep its calls on another instance, and must not end the one that the others call.
+// fnd may send its calls to another instance, and must not stop the one that the baselines call.
 const hello = await fnd.deploy('hello', helloSource, ['--idle-timeout', '3600', '--memory', '512'])
 const path = new URL(hello.invoke_url).pathname
 const warm = await fetch(hello.invoke_url, { method: 'POST' })
-if ((await warm.text()) !== 'hello world') throw new Error('the hello function does not answer')
+if ((await warm.text()) !== 'hello world') throw new Error('the hello function failed')
 const instance = (await fnd.describe(hello.fn_id)).instances[0]
 if (instance === undefined) throw new Error('no hot instance to compare with')
 const socket = `/proc/${instance.pid}/root/tmp/iofs/lsnr.sock`

@@ -1,8 +1,8 @@
 /**
- * What LMDB alone does on this disk, flushed: the program that `bench:cluster` measures fnd's
- * single node beside. `each <n> <ms>`: a transaction and its flush for each put, one after the
- * other, whatever n is. `batch <n> <ms>`: n writers that each wait for theirs, in one process.
- * `serve <port>`: the same behind the runtime's own HTTP server, until it is ended.
+ * Measures flushed puts into plain LMDB, as the single-node baseline of `bench:cluster`.
+ * - `each <n> <ms>`: one transaction and flush per put, in sequence; n is ignored.
+ * - `batch <n> <ms>`: n writers in one process, each waiting for its own put.
+ * - `serve <port>`: the same behind Bun's HTTP server, until SIGTERM.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,7 +1,7 @@
 /**
- * A load generator over raw sockets, TCP or unix, so that a front and the function's own socket are
- * measured by the same program. Closed loop: each connection sends when its answer came. Open loop:
- * requests leave at a rate, and latency counts from when they should have left.
+ * A load generator over raw TCP or unix sockets, so that one program measures both a proxy and the
+ * function's socket. In a closed loop, each connection sends after its last response. In an open
+ * loop, requests are due at a fixed rate, and latency includes the wait for a free connection.
  */
 import type { Socket } from 'bun'
 
@@ -11,7 +11,7 @@ export type Target =
 
 export interface Load {
   readonly target: Target
-  /** A whole request, head and body. */
+  /** A complete request, with headers and body. */
   readonly request: string
   readonly connections: number
   readonly durationMs: number
@@ -23,7 +23,7 @@ export interface LoadResult {
   readonly perSecond: number
   readonly p50Ms: number
   readonly p99Ms: number
-  /** Answers that were not 200, and connections that broke. */
+  /** Responses other than 200, and broken connections. */
   readonly errors: number
 }
 
@@ -78,7 +78,7 @@ class Client {
   data(chunk: Buffer): void {
     this.#text =
       this.#text === '' ? chunk.toString('latin1') : this.#text + chunk.toString('latin1')
-    if (!isWhole(this.#text)) return
+    if (!isCompleteResponse(this.#text)) return
     if (!this.#text.startsWith('HTTP/1.1 200')) this.#run.errors += 1
     this.#run.record(performance.now() - this.#sentMs)
     if (!this.#run.isOver) this.#onFree(this)
@@ -89,7 +89,7 @@ class Client {
   }
 }
 
-function isWhole(text: string): boolean {
+function isCompleteResponse(text: string): boolean {
   const head = text.indexOf('\r\n\r\n')
   if (head === -1) return false
   const length = /content-length: *(\d+)/i.exec(text.slice(0, head))?.[1]
@@ -121,7 +121,7 @@ export async function runLoad(load: Load): Promise<LoadResult> {
   const clients = await Promise.all(
     Array.from({ length: load.connections }, async () => {
       const client = new Client(run, request, onFree)
-      client.socket = await connected(load.target, client)
+      client.socket = await connectWithRetry(load.target, client)
       return client
     }),
   )
@@ -144,8 +144,8 @@ export async function runLoad(load: Load): Promise<LoadResult> {
   }
 }
 
-/** A full backlog of a unix socket refuses; a thousand clients that come at once fill it. */
-async function connected(target: Target, client: Client): Promise<Socket<Client>> {
+/** Retries, because a thousand simultaneous clients overflow a unix socket's backlog. */
+async function connectWithRetry(target: Target, client: Client): Promise<Socket<Client>> {
   const options = { data: client, socket: handlers }
   for (let attempt = 1; ; attempt += 1) {
     try {
@@ -166,7 +166,7 @@ function pace(rate: number, due: number[], free: Client[]): ReturnType<typeof se
     const nowMs = performance.now()
     const wanted = Math.floor(((nowMs - startMs) * rate) / 1000)
     for (; sent < wanted; sent += 1) {
-      // Several may fall due in one turn of a late timer; that lateness is ours, not the server's.
+      // A late timer makes several due at once; that delay must not count against the server.
       const client = free.pop()
       if (client === undefined) due.push(nowMs)
       else client.send(nowMs)

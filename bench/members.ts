@@ -1,4 +1,4 @@
-/** Members of a cluster of compiled fnd on loopback, with default settings. */
+/** Runs a cluster of the compiled fnd on loopback, with default settings. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -45,7 +45,7 @@ export class BenchMember {
     return readFileSync(join(this.dir, 'data/admin.token'), 'utf8').trim()
   }
 
-  /** Returns before it answers. `join` is the peer port of a member. */
+  /** Starts the process without waiting for it. `join` is the peer port of a member. */
   spawn(join?: number): void {
     this.#process = Bun.spawn([binary], {
       env: {
@@ -68,10 +68,10 @@ export class BenchMember {
     })
   }
 
-  /** Resolves at the first answer to /healthz. */
-  async answers(): Promise<void> {
+  /** Resolves at the first successful response of /healthz. */
+  async waitUntilHealthy(): Promise<void> {
     while (!(await fetch(`${this.url}/healthz`).then(ok, no))) {
-      if (this.#process?.exitCode !== null) throw new Error('fnd ended instead of starting')
+      if (this.#process?.exitCode !== null) throw new Error('fnd exited during startup')
       await Bun.sleep(5)
     }
   }
@@ -118,9 +118,9 @@ export class BenchCluster implements AsyncDisposable {
       const member = new BenchMember(dir, await freePort(), await freePort(), env)
       cluster.members.push(member)
       member.spawn(cluster.members[i - 1]?.peerPort)
-      await member.answers()
+      await member.waitUntilHealthy()
     }
-    await cluster.whole()
+    await cluster.waitUntilConverged()
     return cluster
   }
 
@@ -142,20 +142,20 @@ export class BenchCluster implements AsyncDisposable {
     }
   }
 
-  /** There are as many voters as can be, and all know one leader and have applied the same. */
-  async whole(): Promise<void> {
+  /** Waits until the voters are complete, and all agree on the leader and the applied index. */
+  async waitUntilConverged(): Promise<void> {
     const voters = this.members.length - 1 + (this.members.length % 2)
     for (;;) {
       const all = await Promise.all(this.members.map(member => member.status()))
       const [first] = all
-      const isWhole = all.every(
+      const isConverged = all.every(
         status =>
           status !== undefined &&
           status.cluster.leader_id === first?.cluster.leader_id &&
           status.cluster.voters.length === voters &&
           status.applied_index === first.applied_index,
       )
-      if (isWhole && first !== undefined && first.cluster.leader_id !== null) return
+      if (isConverged && first !== undefined && first.cluster.leader_id !== null) return
       await Bun.sleep(20)
     }
   }
@@ -166,11 +166,11 @@ export class BenchCluster implements AsyncDisposable {
   }
 }
 
-/** A PUT of an app whose configuration holds a value of that many bytes. Makes the app. */
-export async function putOf(member: BenchMember, valueBytes: number): Promise<HttpRequest> {
-  const made = await member.api('POST', '/v2/apps', { name: 'bench', config: { v: '' } })
-  if (!made.ok) throw new Error(`cannot create an app: ${await made.text()}`)
-  const { id } = (await made.json()) as { id: string }
+/** Creates an app, and returns a PUT that sets a config value of `valueBytes` on it. */
+export async function preparePut(member: BenchMember, valueBytes: number): Promise<HttpRequest> {
+  const created = await member.api('POST', '/v2/apps', { name: 'bench', config: { v: '' } })
+  if (!created.ok) throw new Error(`cannot create an app: ${await created.text()}`)
+  const { id } = (await created.json()) as { id: string }
   return {
     kind: 'http',
     method: 'PUT',

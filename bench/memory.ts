@@ -1,7 +1,7 @@
 /**
- * Memory of fnd and of the functions it runs: idle, with 1,000 functions stored, after calls; of
- * spare workers and of hot instances; and while a large body passes through a call. Beside it what
- * a server that only says hello takes on the same runtime, and nginx.
+ * Measures fnd's memory when idle, with 1,000 functions, after calls, and while a large body
+ * streams through it; and that of spare workers and hot instances. The baselines are a hello server
+ * on the same runtime, and nginx.
  *
  * npm run bench:memory -- [--functions N] [--seconds S] [--megabytes N]
  */
@@ -28,7 +28,7 @@ const bodyTargetMb = 32
 const hotCounts = [1, 2, 4, 8, 16]
 const callsPerInstance = 200
 const sampleMs = 10
-/** Long enough for a collector to run and for freed pages to go back. */
+/** Long enough for garbage collection, and for freed pages to return to the kernel. */
 const quietMs = 2000
 const chunkBytes = 64 * 1024
 
@@ -69,8 +69,8 @@ function loadOn(port: number, path: string) {
   return runLoad({ target, request, connections: 32, durationMs: loadMs })
 }
 
-/** RSS of a server that is started, left alone, loaded, and left alone again. */
-async function ofServer(child: Bun.Subprocess, port: number, pidOf: () => number) {
+/** Measures a server's RSS when idle, before and after load. */
+async function measureServer(child: Bun.Subprocess, port: number, pidOf: () => number) {
   for (;;) {
     const target = { hostname: '127.0.0.1', port }
     const isThere = await timedRequest(target, requestText('GET', '/'), 0).then(
@@ -100,10 +100,10 @@ async function bareServer(dir: string) {
     stdout: 'inherit',
     stderr: 'inherit',
   })
-  return ofServer(child, port, () => child.pid)
+  return measureServer(child, port, () => child.pid)
 }
 
-/** Undefined where there is no nginx. */
+/** Returns undefined if nginx is not installed. */
 async function nginxServer(dir: string) {
   if (Bun.which('nginx') === null) return undefined
   const port = await freePort()
@@ -120,7 +120,7 @@ http {
 `,
   )
   const child = Bun.spawn(['nginx', '-c', conf], { stdout: 'inherit', stderr: 'inherit' })
-  return ofServer(child, port, () => childrenOf(child.pid)[0] ?? child.pid)
+  return measureServer(child, port, () => childrenOf(child.pid)[0] ?? child.pid)
 }
 
 async function idle(fnd: BenchFnd) {
@@ -135,7 +135,7 @@ async function idle(fnd: BenchFnd) {
   const filledMb = mb(fnd.pid, 'Rss')
   await fnd.stop()
   fnd.spawn()
-  await fnd.answers()
+  await fnd.waitUntilHealthy()
   await Bun.sleep(quietMs)
   const restartedMb = mb(fnd.pid, 'Rss')
   const path = new URL(first.invoke_url).pathname
@@ -160,7 +160,7 @@ interface HotRow {
   readonly totalPssMb: number
 }
 
-/** Instances of so many functions, each of which has answered some hundred calls. */
+/** Measures growing numbers of instances, each of which has served a few hundred calls. */
 async function hot(fnd: BenchFnd): Promise<HotRow[]> {
   const rows: HotRow[] = []
   const pids: number[] = []
@@ -187,7 +187,7 @@ async function hot(fnd: BenchFnd): Promise<HotRow[]> {
   return rows
 }
 
-/** How much more of fnd is resident at the peak of `work` than before it. */
+/** Returns how far fnd's RSS peaks above its starting value during `work`. */
 async function growthMb(fnd: BenchFnd, work: () => Promise<void>): Promise<number> {
   const beforeMb = mb(fnd.pid, 'Rss')
   let peakMb = beforeMb
@@ -199,15 +199,15 @@ async function growthMb(fnd: BenchFnd, work: () => Promise<void>): Promise<numbe
   return peakMb - beforeMb
 }
 
-/** Each on an fnd that has just started: one that was busy has freed pages to grow into. */
+/** Restarts fnd before each direction, because a busy server would reuse freed pages. */
 async function bodies(fnd: BenchFnd): Promise<{ upMb: number; downMb: number }> {
   const echo = await fnd.deploy('echo', echoSource, ['--memory', '256', '--timeout', '120'])
   const startAgain = async (): Promise<void> => {
     await fnd.stop()
     fnd.spawn()
-    await fnd.answers()
+    await fnd.waitUntilHealthy()
     const warm = await fetch(echo.url, { method: 'POST', body: 'x' })
-    if ((await warm.text()) !== '1') throw new Error('the echo function does not answer')
+    if ((await warm.text()) !== '1') throw new Error('the echo function failed')
     await Bun.sleep(quietMs)
   }
   const run = (args: string[]): Promise<string> => {
@@ -219,14 +219,14 @@ async function bodies(fnd: BenchFnd): Promise<{ upMb: number; downMb: number }> 
   if (file.exitCode !== 0) throw new Error('cannot make the body')
   await startAgain()
   const upMb = await growthMb(fnd, async () => {
-    const answer = await run(['-X', 'POST', '-T', size, echo.url])
-    if (answer !== String(bodyBytes)) throw new Error(`the function counted ${answer}`)
+    const output = await run(['-X', 'POST', '-T', size, echo.url])
+    if (output !== String(bodyBytes)) throw new Error(`the function counted ${output}`)
   })
   await startAgain()
   const downMb = await growthMb(fnd, async () => {
     const where = `${echo.url}?bytes=${bodyBytes}`
-    const answer = await run(['-o', '/dev/null', '-w', '%{size_download}', where])
-    if (answer !== String(bodyBytes)) throw new Error(`curl got ${answer} bytes`)
+    const output = await run(['-o', '/dev/null', '-w', '%{size_download}', where])
+    if (output !== String(bodyBytes)) throw new Error(`curl got ${output} bytes`)
   })
   return { upMb, downMb }
 }
@@ -243,17 +243,17 @@ console.log('resident memory of servers, MB\n')
 table([
   ['', 'fresh', `${functions} functions`, 'after a start with them', 'after calls'],
   ['fnd', own.freshMb, own.filledMb, own.restartedMb, own.loadedMb],
-  ['Bun.serve that says hello, same runtime', bare.freshMb, '', '', bare.loadedMb],
+  ['Bun.serve hello, same runtime', bare.freshMb, '', '', bare.loadedMb],
   ...(nginx === undefined
     ? []
-    : [['nginx that says hello, one worker', nginx.freshMb, '', '', nginx.loadedMb]]),
+    : [['nginx hello, one worker', nginx.freshMb, '', '', nginx.loadedMb]]),
 ])
 console.log(`\nspare workers: ${own.spares}, each, MB\n`)
 table([
   ['RSS', 'PSS'],
   [own.spareRssMb, own.sparePssMb],
 ])
-console.log('\nhot instances of as many hello functions, MB\n')
+console.log('\nhot instances, one per hello function, MB\n')
 table([
   ['instances', 'RSS each', 'PSS each', 'PSS together'],
   ...hotRows.map(row => [String(row.count), row.rssMb, row.pssMb, row.totalPssMb]),

@@ -1,8 +1,7 @@
 /**
- * Messages of one 256-byte entry between two nodes, each answered by a message, beside a bare TLS
- * echo of 256 bytes on Bun's sockets with the same certificates: what the peers' protocol adds.
- * Both ends are processes of their own. The sides take turns in each round; medians are printed.
- * One way is half of a round trip.
+ * Measures the overhead of the peer protocol. Two processes exchange messages with one 256-byte
+ * entry; the baseline is a TLS echo of 256 bytes on Bun's sockets, with the same certificates. The
+ * sides alternate in each round, and the medians are printed. One way is half of a round trip.
  *
  * npm run bench:peers -- [--rounds N] [--seconds S]
  */
@@ -11,10 +10,10 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { parseArgs } from 'node:util'
 import type { Socket } from 'bun'
-import { issueNode, makeAuthority, makeKeyPair } from '../src/cluster/join/certificates.ts'
+import { createCa, issueNodeCertificate, makeKeyPair } from '../src/cluster/join/certificates.ts'
 import { ClusterPeers, type PeerEvents } from '../src/cluster/link/peers.ts'
 import type { Credentials } from '../src/cluster/link/transport.ts'
-import type { Message, NodeId } from '../src/raft/types.ts'
+import type { Message, NodeId } from '../src/raft/core/types.ts'
 
 const entryBytes = 256
 const { values } = parseArgs({
@@ -31,20 +30,29 @@ type Events = Pick<PeerEvents, 'messages'> & Partial<PeerEvents>
 function makePeers(nodeId: NodeId, credentials: Credentials, events: Events): ClusterPeers {
   const nothing = () => undefined
   return new ClusterPeers({
-    ...{ clusterId: 'bench', nodeId, groupId: 1, incarnation: `${process.pid}` },
-    ...{ commandVersion: 1, version: 'bench', credentials, host: '127.0.0.1', port: 0 },
-    ...{ wallMs: () => Date.now(), random: Math.random },
+    clusterId: 'bench',
+    nodeId,
+    groupId: 1,
+    incarnation: `${process.pid}`,
+    commandVersion: 1,
+    version: 'bench',
+    credentials,
+    host: '127.0.0.1',
+    port: 0,
+    wallMs: () => Date.now(),
+    random: Math.random,
     advertise: port => `127.0.0.1:${port}`,
     handlers: { calls: {}, uploads: {}, downloads: {} },
     events: {
-      ...{ unreachable: nothing, admit: nothing, hello: nothing, problem: nothing },
-      ...{
-        refused: nothing,
-        skew: nothing,
-        joiner: nothing,
-        takesCalls: nothing,
-        nonsense: nothing,
-      },
+      unreachable: nothing,
+      admit: nothing,
+      hello: nothing,
+      problem: nothing,
+      refused: nothing,
+      skew: nothing,
+      joiner: nothing,
+      takesCalls: nothing,
+      protocolError: nothing,
       bug: error => {
         throw error
       },
@@ -54,16 +62,24 @@ function makePeers(nodeId: NodeId, credentials: Credentials, events: Events): Cl
 }
 
 const empty = {
-  ...{ term: 7, logTerm: 7, index: 0, commit: 0, entries: [], reject: false, rejectHint: 0 },
-  ...{ snapshot: undefined, context: 0, isTransfer: false },
+  term: 7,
+  logTerm: 7,
+  index: 0,
+  commit: 0,
+  entries: [],
+  reject: false,
+  rejectHint: 0,
+  snapshot: undefined,
+  context: 0,
+  isTransfer: false,
 } as const
 
-function tlsOf({ authority, certificate, key }: Credentials) {
+function tlsOf({ ca: authority, certificate, key }: Credentials) {
   const [ca, cert] = [authority ?? '', certificate ?? '']
   return { ca, cert, key: key ?? '', requestCert: true, rejectUnauthorized: false }
 }
 
-/** The other process: answers on both sides, and says what CPU it took. */
+/** Runs the second process, which echoes on both protocols and reports its CPU time. */
 async function echo(text: string): Promise<void> {
   const { credentials, address } = JSON.parse(text)
   const peers = makePeers(2, credentials, {
@@ -75,7 +91,9 @@ async function echo(text: string): Promise<void> {
   peers.setMembers([{ id: 1, address }])
   const rest = new WeakMap<Socket, Buffer>()
   const bare = Bun.listen({
-    ...{ hostname: '127.0.0.1', port: 0, tls: tlsOf(credentials) },
+    hostname: '127.0.0.1',
+    port: 0,
+    tls: tlsOf(credentials),
     socket: {
       open: socket => {
         socket.setNoDelay(true)
@@ -99,10 +117,10 @@ function writeAll(rest: WeakMap<Socket, Buffer>, socket: Socket, chunk: Buffer):
 
 interface Side {
   readonly name: string
-  /** Sends `count` requests in one turn, whose numbers begin with `first`. */
+  /** Sends `count` requests in one event loop turn, numbered from `first`. */
   send(first: number, count: number): void
-  /** Called with the number of answers, which come in order. */
-  onAnswers: (count: number) => void
+  /** Called with the number of responses, which arrive in order. */
+  onResponses: (count: number) => void
 }
 
 interface Figures {
@@ -114,7 +132,7 @@ interface Figures {
 async function measure(side: Side, concurrency: number, durationMs: number): Promise<Figures> {
   const sentAt = new Float64Array(concurrency)
   const latencies: number[] = []
-  let [sent, answered] = [0, 0]
+  let [sent, received] = [0, 0]
   const send = (count: number) => {
     const nowMs = performance.now()
     for (let at = 0; at < count; at++) sentAt[(sent + at) % concurrency] = nowMs
@@ -123,18 +141,18 @@ async function measure(side: Side, concurrency: number, durationMs: number): Pro
   }
   const startedMs = performance.now()
   await new Promise<void>(resolve => {
-    side.onAnswers = count => {
+    side.onResponses = count => {
       const nowMs = performance.now()
       for (let at = 0; at < count; at++) {
-        latencies.push(nowMs - (sentAt[(answered + at) % concurrency] as number))
+        latencies.push(nowMs - (sentAt[(received + at) % concurrency] as number))
       }
-      answered += count
+      received += count
       if (nowMs - startedMs < durationMs) send(count)
-      else if (answered === sent) resolve()
+      else if (received === sent) resolve()
     }
     send(concurrency)
   })
-  const perSecond = (answered / (performance.now() - startedMs)) * 1000
+  const perSecond = (received / (performance.now() - startedMs)) * 1000
   latencies.sort((a, b) => a - b)
   const oneWayUs = (part: number) =>
     ((latencies[Math.floor(latencies.length * part)] ?? 0) / 2) * 1000
@@ -154,10 +172,12 @@ async function bareSide(port: number, credentials: Credentials): Promise<Side> {
   const side: Side = {
     name: 'bare TLS echo',
     send: (_first, count) => writeAll(rests, socket, block.subarray(0, entryBytes * count)),
-    onAnswers: () => undefined,
+    onResponses: () => undefined,
   }
   await Bun.connect({
-    ...{ hostname: '127.0.0.1', port, tls: tlsOf(credentials) },
+    hostname: '127.0.0.1',
+    port,
+    tls: tlsOf(credentials),
     socket: {
       handshake: opened => {
         opened.setNoDelay(true)
@@ -167,7 +187,7 @@ async function bareSide(port: number, credentials: Credentials): Promise<Side> {
         rest += chunk.length
         pending = Math.floor(rest / entryBytes)
         rest -= pending * entryBytes
-        if (pending > 0) side.onAnswers(pending)
+        if (pending > 0) side.onResponses(pending)
       },
       drain: opened => writeAll(rests, opened, Buffer.alloc(0)),
     },
@@ -177,16 +197,16 @@ async function bareSide(port: number, credentials: Credentials): Promise<Side> {
 }
 
 async function main(): Promise<void> {
-  const authority = await makeAuthority('bench', Date.now())
+  const authority = await createCa('bench', Date.now())
   const credentialsOf = async (nodeId: NodeId): Promise<Credentials> => {
     const { publicKey, privateKey } = makeKeyPair()
-    const life = { nowMs: Date.now(), lifeMs: 3_600_000 }
+    const life = { nowMs: Date.now(), lifetimeMs: 3_600_000 }
     const request = { clusterId: 'bench', nodeId, publicKey, ...life }
-    const certificate = await issueNode(authority, request)
-    return { authority: authority.certificate, certificate, key: privateKey }
+    const certificate = await issueNodeCertificate(authority, request)
+    return { ca: authority.certificate, certificate, key: privateKey }
   }
   const own = await credentialsOf(1)
-  const peers = makePeers(1, own, { messages: (_from, got) => through.onAnswers(got.length) })
+  const peers = makePeers(1, own, { messages: (_from, got) => through.onResponses(got.length) })
   const bytes = crypto.getRandomValues(new Uint8Array(entryBytes))
   const through: Side = {
     name: 'peers',
@@ -199,23 +219,26 @@ async function main(): Promise<void> {
       }
       peers.send(messages)
     },
-    onAnswers: () => undefined,
+    onResponses: () => undefined,
   }
-  const told = JSON.stringify({ credentials: await credentialsOf(2), address: peers.address })
-  const child = spawn(process.execPath, [import.meta.path, '--echo', told], {
+  const childOptions = JSON.stringify({
+    credentials: await credentialsOf(2),
+    address: peers.address,
+  })
+  const child = spawn(process.execPath, [import.meta.path, '--echo', childOptions], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   const lines = createInterface(child.stdout)
-  const ask = async () => JSON.parse((await once(lines, 'line'))[0])
-  const there = await ask()
-  peers.setMembers([{ id: 2, address: there.address }])
+  const readReport = async () => JSON.parse((await once(lines, 'line'))[0])
+  const remote = await readReport()
+  peers.setMembers([{ id: 2, address: remote.address }])
   while (peers.states()[0]?.isConnected !== true) await Bun.sleep(5)
   await Bun.sleep(200)
-  const bare = await bareSide(there.port, own)
+  const bare = await bareSide(remote.port, own)
   const cpuUs = async () => {
     child.stdin.write('\n')
     const { user, system } = process.cpuUsage()
-    return (await ask()).cpuUs + user + system
+    return (await readReport()).cpuUs + user + system
   }
   await compare([through, bare], cpuUs)
   child.kill()
@@ -240,8 +263,10 @@ async function compare(sides: readonly Side[], cpuUs: () => Promise<number>): Pr
       const of = (pick: (one: Figures & { cpu: number }) => number) =>
         median((figures[at] ?? []).map(pick))
       const row = {
-        ...{ perSecond: of(one => one.perSecond), p50: of(one => one.p50Us) },
-        ...{ p99: of(one => one.p99Us), cpu: of(one => one.cpu) },
+        perSecond: of(one => one.perSecond),
+        p50: of(one => one.p50Us),
+        p99: of(one => one.p99Us),
+        cpu: of(one => one.cpu),
       }
       console.log(
         `  ${name.padEnd(14)} ${row.perSecond.toFixed(0).padStart(8)} messages/s  one way ` +

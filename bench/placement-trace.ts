@@ -1,11 +1,11 @@
-/** Calls as they came in a recorded day: functions, and how many calls each had in each minute. */
+/** Reads a trace of calls per function and minute, and turns it into arrivals. */
 import { readFileSync } from 'node:fs'
 import type { SimFn } from '../test/lb/cluster.ts'
 
-export interface Traced {
+export interface TracedFunction {
   readonly name: string
   readonly memoryMb: number
-  /** Run time at `parts`. */
+  /** Run times at the quantiles in `quantiles`. */
   readonly runMs: readonly number[]
   readonly perMinute: readonly number[]
 }
@@ -14,31 +14,31 @@ export interface Arrival {
   readonly atMs: number
   readonly fn: SimFn
   readonly runMs: number
-  /** Which node it comes to: 0 to 1. */
+  /** Selects the receiving node: 0 to 1. */
   readonly from: number
 }
 
-const parts = [0, 0.01, 0.25, 0.5, 0.75, 0.99, 1]
+const quantiles = [0, 0.01, 0.25, 0.5, 0.75, 0.99, 1]
 
-export function readTrace(path: string): Traced[] {
+export function readTrace(path: string): TracedFunction[] {
   const [head = '', ...lines] = readFileSync(path, 'utf8').trim().split('\n')
   if (!head.startsWith('fn,memory_mb,run_ms_p0,')) {
-    throw new Error(`${path} is no trace: its columns should be fn, memory_mb, run_ms_p0 and so on`)
+    throw new Error(`${path} is not a trace: its columns must start with fn, memory_mb, run_ms_p0`)
   }
   return lines.map(line => {
     const [name = '', ...cells] = line.split(',')
     const [memoryMb = 0, ...rest] = cells.map(Number)
-    const runMs = rest.slice(0, parts.length)
-    return { name, memoryMb, runMs, perMinute: rest.slice(parts.length) }
+    const runMs = rest.slice(0, quantiles.length)
+    return { name, memoryMb, runMs, perMinute: rest.slice(quantiles.length) }
   })
 }
 
 /**
- * Within a minute the trace says nothing of when calls came, so each comes at any moment of it:
- * that is a Poisson process of which the sum is known. The same numbers in each run.
+ * The trace has only counts per minute, so each call gets a uniformly random time in its minute.
+ * That is a Poisson process with a known total. The seed is fixed.
  */
 export function arrivalsOf(
-  trace: readonly Traced[],
+  trace: readonly TracedFunction[],
   how: {
     readonly concurrency: number
     /** Run times and memory are divided by this. */
@@ -60,20 +60,20 @@ export function arrivalsOf(
     for (let minute = 0; minute < minutes; minute += 1) {
       for (let left = perMinute[fromMinute + minute] ?? 0; left > 0; left -= 1) {
         const atMs = 1 + 60_000 * (minute + chance())
-        arrivals.push({ atMs, fn, runMs: between(runMs, chance()) / scale, from: chance() })
+        arrivals.push({ atMs, fn, runMs: interpolate(runMs, chance()) / scale, from: chance() })
       }
     }
   }
   return arrivals.sort((a, b) => a.atMs - b.atMs)
 }
 
-/** The run time below which this part of all calls is. */
-function between(runMs: readonly number[], part: number): number {
+/** Interpolates the run time at the quantile `part`. */
+function interpolate(runMs: readonly number[], part: number): number {
   const above = Math.max(
     1,
-    parts.findIndex(each => each >= part),
+    quantiles.findIndex(each => each >= part),
   )
-  const [low = 0, high = 1] = [parts[above - 1], parts[above]]
+  const [low = 0, high = 1] = [quantiles[above - 1], quantiles[above]]
   const [from = 0, to = 0] = [runMs[above - 1], runMs[above]]
   return from + ((to - from) * (part - low)) / (high - low)
 }

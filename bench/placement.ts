@@ -1,13 +1,13 @@
 /**
- * `npm run bench:placement`: a recorded day of real functions on clusters in simulated time, placed
- * as fnd does, and otherwise. Nothing is started; the pools and the placement are fnd's own.
+ * `npm run bench:placement` replays a trace of real functions in simulated time, and compares fnd's
+ * placement with other policies. It uses fnd's own pools and placement, and starts no process.
  */
 import { existsSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { Cluster, chance, type Policy } from '../test/lb/cluster.ts'
 import { quantile } from './figures.ts'
 import { median, table } from './fnd.ts'
-import { type Arrival, arrivalsOf, readTrace, type Traced } from './placement-trace.ts'
+import { type Arrival, arrivalsOf, readTrace, type TracedFunction } from './placement-trace.ts'
 
 const { positionals, values } = parseArgs({
   allowPositionals: true,
@@ -23,7 +23,7 @@ if (!existsSync(path)) {
   process.exit(1)
 }
 
-/** Instances of this machine are a tenth of those in the trace, and run for a tenth of the time. */
+/** Memory and run times are divided by this. */
 const scale = 10
 /** A refused call counts as having waited for the whole wait timeout. */
 const lostMs = 60_000
@@ -38,8 +38,8 @@ interface Outcome {
   readonly peakMb: number
 }
 
-/** The hash of Fn's load balancer over its sorted nodes, with the division that it rounds down. */
-function oldHome(hash: bigint, nodes: number): number {
+/** fnlb's jump hash over its sorted nodes, including its integer division. */
+function fnlbHome(hash: bigint, nodes: number): number {
   let key = hash
   let home = -1n
   for (let next = 0n; next < BigInt(nodes); ) {
@@ -50,16 +50,16 @@ function oldHome(hash: bigint, nodes: number): number {
   return Number(home)
 }
 
-function oldPolicy(nodes: number): Policy {
+function fnlbPolicy(nodes: number): Policy {
   const homes = new Map<string, number>()
   return ({ fn }) => {
-    const home = homes.get(fn.id) ?? oldHome(BigInt(Bun.hash(fn.id)), nodes)
+    const home = homes.get(fn.id) ?? fnlbHome(BigInt(Bun.hash(fn.id)), nodes)
     homes.set(fn.id, home)
     return home
   }
 }
 
-function inTurns(nodes: number): Policy {
+function roundRobin(nodes: number): Policy {
   let turn = 0
   return () => {
     turn += 1
@@ -69,9 +69,9 @@ function inTurns(nodes: number): Policy {
 
 const policies: readonly (readonly [string, (nodes: number) => Policy | undefined])[] = [
   ['fnd', () => undefined],
-  ['round robin', inTurns],
+  ['round robin', roundRobin],
   ['random', () => call => call.from],
-  ['Fn’s old balancer', oldPolicy],
+  ['fnlb', fnlbPolicy],
 ]
 
 interface Run {
@@ -82,7 +82,7 @@ interface Run {
 }
 
 function simulate(arrivals: readonly Arrival[], run: Run): Outcome {
-  // The same starts for all: from half to one and a half times 100 ms.
+  // Every policy gets the same sequence of start times, from 50 to 150 ms.
   let start = 0
   const startMs = () => {
     start = (start + 0.618034) % 1
@@ -121,13 +121,13 @@ function simulate(arrivals: readonly Arrival[], run: Run): Outcome {
 
 function row(name: string, outcome: Outcome, one: Outcome): (string | number)[] {
   const { starts, meanMs, p99Ms, failed, hops } = outcome
-  const sentOn = hops === 0 ? '' : `${Math.round(100 * hops)} %`
-  return [name, starts, (starts / one.starts).toFixed(2), meanMs, p99Ms, failed, sentOn]
+  const forwardedShare = hops === 0 ? '' : `${Math.round(100 * hops)} %`
+  return [name, starts, (starts / one.starts).toFixed(2), meanMs, p99Ms, failed, forwardedShare]
 }
 
 function compare(
   title: string,
-  trace: readonly Traced[],
+  trace: readonly TracedFunction[],
   given: { readonly concurrency: number; readonly nodes: number; readonly share?: number },
 ): void {
   const { concurrency, nodes, share } = given
@@ -145,7 +145,7 @@ function compare(
     one = simulate(arrivals, { ...alone, memoryMb: memoryMb * nodes })
   }
   console.log(`\n${title}, ${nodes} nodes, ${arrivals.length} calls`)
-  const heads = ['', 'cold starts', '× one machine', 'wait ms, mean', 'p99', 'refused', 'sent on']
+  const heads = ['', 'cold starts', '× one machine', 'wait ms, mean', 'p99', 'refused', 'forwarded']
   const rows = [heads, row('one machine', one, one)]
   for (const [name, policyFor] of policies) {
     const run = { nodes, cpus: 2, memoryMb, policy: policyFor(nodes) }
@@ -154,11 +154,11 @@ function compare(
   table(rows)
 }
 
-/** One function that computes for 10 ms, so that what counts is not memory but cores. */
+/** Simulates one function that computes for 10 ms, so that cores are the limit, not memory. */
 function compute(share: number): void {
   const nodes = 5
   const cpus = 2
-  const rows: (string | number)[][] = [['', 'instances started', 'ms to the answer, median', 'p99']]
+  const rows: (string | number)[][] = [['', 'instances started', 'response ms, median', 'p99']]
   for (const [name, policyFor] of policies) {
     const cluster = new Cluster({ nodes, cpus, memoryMb: 8000, policy: policyFor(nodes) })
     const size = { memoryMb: 128, concurrency: 100, startMs: 50, idleTimeoutMs: 30_000 }

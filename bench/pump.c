@@ -20,7 +20,7 @@
 enum {
   IN_SIZE = 1 << 18,
   OUT_SIZE = 1 << 20,
-  SLOTS = 1 << 12, /* requests under way of a connection, by stream id */
+  SLOTS = 1 << 12, /* a connection's requests in flight, by stream id */
   FRAME_HEAD = 9,
   DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW = 8,
   WINDOW_FIRST = 65535
@@ -46,7 +46,7 @@ struct request {
   int length;
 };
 
-/* All of what bench/pump.ts hands in and gets back, as one array of doubles. */
+/* The inputs and results of bench/pump.ts, as one array of doubles. */
 enum {
   P_GRPC, P_CONNECTIONS, P_STREAMS, P_WARM_S, P_RUN_S, P_COUNTER_FROM_END,
   R_COUNT, R_ERRORS, R_SECONDS, R_MAX_MS
@@ -54,9 +54,9 @@ enum {
 
 struct connection {
   int fd, in_length, out_length, out_start, is_open, is_writing;
-  int waiting;      /* requests that the window of the server has no room for */
-  long window;      /* bytes of DATA that the server still takes */
-  unsigned next_id; /* of streams: odd and rising */
+  int waiting;      /* requests that do not fit into the server's flow control window */
+  long window;      /* bytes of DATA that the server still accepts */
+  unsigned next_id; /* the next stream id: odd and increasing */
   unsigned sent;
   double started[SLOTS];
   char has_data[SLOTS];
@@ -65,7 +65,7 @@ struct connection {
 
 struct run {
   int is_grpc, streams, counter_from_end, is_counting, is_over, poller;
-  /* The head of the first request fills the server's table of headers; later ones refer to it. */
+  /* The first request's headers fill the server's HPACK table; later requests refer to it. */
   struct request greeting, first_head, next_head, body;
   unsigned *buckets;
   int buckets_max;
@@ -159,7 +159,7 @@ static void answered(struct run *run, struct connection *c, unsigned id, int is_
   start(run, c);
 }
 
-/* How many bytes of a whole answer are there, or 0. */
+/* Returns the length of the first complete response, or 0. */
 static int http_answer(const unsigned char *in, int length) {
   unsigned char *end = memmem(in, length, "\r\n\r\n", 4);
   if (end == NULL) return 0;
@@ -199,7 +199,7 @@ static int read_frame(struct run *run, struct connection *c, const unsigned char
     c->waiting = 0;
     while (waiting-- > 0) start(run, c);
   } else if (type == DATA) {
-    /* A refusal has only headers. */
+    /* An error response has only headers. */
     if (size > 5) c->has_data[id / 2 % SLOTS] = 1;
   } else if (type == RESET) {
     answered(run, c, id, 0);
@@ -249,7 +249,7 @@ static struct connection *connected(struct run *run, int port) {
   return c;
 }
 
-/* Where an array is, and how many elements it has. */
+/* An array's address and element count. */
 struct array {
   const void *at;
   long length;
@@ -262,7 +262,7 @@ static struct request request(struct array array) {
 /*
  * `arrays`: ports (int), greeting, head of the first request, head of later ones, body, and buckets
  * (unsigned) that count latencies in steps of 10 us. Connections go to the ports in turn. Returns
- * after the warm-up and the run; not to be called twice in a process, since it does not tidy up.
+ * after the warm-up and the run. Call it only once per process, because it frees nothing.
  */
 void pump(double *parameters, const struct array *arrays) {
   const int *ports = arrays[0].at;

@@ -1,7 +1,7 @@
 /**
- * Load from a compiled program in a process of its own (pump.c, compiled in memory by the runtime;
- * needs the headers of libc), so that it takes little of the machine from the servers that are
- * compared, and the same little from each. Run by itself it is that process.
+ * A compiled load generator (pump.c) in its own process, so that it takes little CPU from the
+ * servers, and the same amount from each. Bun compiles it in memory, which needs the libc headers.
+ * When run as a script, this file is that process.
  */
 import { cc, ptr } from 'bun:ffi'
 import { join } from 'node:path'
@@ -22,7 +22,7 @@ export interface HttpRequest {
   readonly path: string
   readonly headers: Readonly<Record<string, string>>
   readonly body: string
-  /** Bytes at the end of the body that stay. */
+  /** The number of bytes at the end of the body that are not overwritten. */
   readonly tail: number
 }
 
@@ -32,7 +32,7 @@ export interface GrpcRequest {
   readonly path: string
   /** Protocol buffer in base64; its last eight bytes are overwritten by a counter. */
   readonly message: string
-  /** Requests under way on one connection; that many clients share it. */
+  /** Requests in flight on one connection; that many clients share it. */
   readonly streams: number
 }
 
@@ -41,7 +41,7 @@ export interface PumpResult {
   readonly p50Ms: number
   readonly p99Ms: number
   readonly maxMs: number
-  /** Answers that were no success, and connections that broke. */
+  /** Unsuccessful responses, and broken connections. */
   readonly errors: number
 }
 
@@ -96,7 +96,7 @@ function grpcBytes({ path, message: base64 }: GrpcRequest): Bytes {
     frame(4, 0, 0, new Uint8Array()),
     frame(8, 0, 0, window),
   ])
-  // `:method: POST` and `:scheme: http` of the static table, then four fields that are remembered.
+  // `:method: POST` and `:scheme: http` from the static table, then four indexed fields.
   const methodAndScheme = [0x83, 0x86]
   const remembered = [
     ...[0x44, ...hpackText(path)],
@@ -123,7 +123,7 @@ const bytesOf = (request: Pump['request']): Bytes =>
 const bucketMs = 0.01
 const bucketsMax = 1_000_000
 
-function pumped(pump: Pump): PumpResult {
+function runInProcess(pump: Pump): PumpResult {
   const { symbols } = cc({
     source: join(import.meta.dir, 'pump.c'),
     symbols: {
@@ -167,5 +167,5 @@ function pumped(pump: Pump): PumpResult {
 }
 
 if (import.meta.main) {
-  console.log(JSON.stringify(pumped(JSON.parse(process.argv[2] ?? '') as Pump)))
+  console.log(JSON.stringify(runInProcess(JSON.parse(process.argv[2] ?? '') as Pump)))
 }

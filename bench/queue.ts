@@ -1,4 +1,4 @@
-/** The durable queue beside RabbitMQ and bunqueue, and what a backlog costs. */
+/** Compares the durable queue with RabbitMQ and bunqueue, and measures the cost of a backlog. */
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { type Figure, printFigures } from './figures.ts'
@@ -17,11 +17,11 @@ const { values } = parseArgs({
   },
 })
 const rounds = Number(values.rounds)
-/** Compilers are busy for about this long with each new kind of load. */
+/** The JIT compilers need about this long for each new kind of load. */
 const warmUpMs = 8000
 const durationMs = Number(values.seconds) * 1000
 
-/** Both in turns, after a round that warms them up. Returns fnd's medians over the other's. */
+/** Runs both sides alternately after a warm-up. Returns the ratios of fnd's medians. */
 async function compare(fnd: Side, other: Side, mode: 'kept' | 'run', clients: number) {
   const runs = [fnd, other].map(side => ({ side, rates: [] as number[], p99s: [] as number[] }))
   for (let round = 0; round <= rounds; round++) {
@@ -98,7 +98,7 @@ async function callers(): Promise<Figure[]> {
     const [before, fromMs] = [await fnd.waiting(), performance.now()]
     const withMs = await callerP99(fnd, pace)
     const left = await fnd.waiting()
-    if (left === 0 || left === before) throw new Error('the queue was not being worked off')
+    if (left === 0 || left === before) throw new Error('the queue was not draining during the run')
     const perSecond = ((before - left) * 1000) / (performance.now() - fromMs)
     table([
       ['', 'p99 ms', 'with a queue', 'queued calls/s'],
@@ -110,7 +110,7 @@ async function callers(): Promise<Figure[]> {
       unit: '× without',
       targetMax: 2,
     })
-    await fnd.drained()
+    await fnd.waitUntilDrained()
   }
   return figures
 }
@@ -129,7 +129,7 @@ async function backlog(): Promise<Figure[]> {
     await leader.kill()
     const fromMs = performance.now()
     leader.spawn()
-    await leader.answers()
+    await leader.waitUntilHealthy()
     return (performance.now() - fromMs) / 1000
   }
   const [emptyS, emptyMb] = [await restartS(), await restingMb(5000)]

@@ -1,6 +1,6 @@
 /**
- * The log beside LMDB alone, in one run: N entries of 256 bytes in one write of the log, and N puts
- * of 256 bytes at once into LMDB, flushed before they answer. The sides take turns.
+ * Compares one write of N 256-byte entries to the Raft log with N concurrent, flushed puts into
+ * plain LMDB. The sides alternate.
  *
  * npm run bench:log -- [--rounds N] [--bytes N] [--dir PATH]
  */
@@ -61,7 +61,7 @@ async function writeRaw(count: number): Promise<void> {
   await Promise.all(Array.from({ length: count }, () => raw.put(rawKey++, payload)))
 }
 
-async function timed(write: () => Promise<void>): Promise<number> {
+async function timeWrite(write: () => Promise<void>): Promise<number> {
   const startedMs = performance.now()
   await write()
   return performance.now() - startedMs
@@ -72,8 +72,8 @@ try {
   for (const count of [1, 64, 256]) {
     const times: { log: number[]; raw: number[] } = { log: [], raw: [] }
     for (let round = 0; round < rounds; round += 1) {
-      times.log.push(await timed(() => writeLog(count)))
-      times.raw.push(await timed(() => writeRaw(count)))
+      times.log.push(await timeWrite(() => writeLog(count)))
+      times.raw.push(await timeWrite(() => writeRaw(count)))
     }
     const [logMs, rawMs] = [median(times.log), median(times.raw)]
     rows.push([

@@ -1,6 +1,6 @@
 /**
- * Start of fnd with 1,000 functions stored: from exec to the first answer of /healthz, and of a
- * call. Beside it, in the same rounds, what the machine takes to start programs that do nothing.
+ * Measures fnd's startup with 1,000 functions stored, from exec to the first response of /healthz
+ * and of a call. The baselines are programs that do nothing.
  *
  * npm run bench:start -- [--rounds N] [--functions N]
  */
@@ -18,8 +18,12 @@ const rounds = Number(values.rounds)
 const functions = Number(values.functions)
 const targetMs = 150
 
-/** Asks until somebody answers; what is refused costs nothing on loopback. */
-async function firstAnswer(fnd: BenchFnd, request: string, startedMs: number): Promise<number> {
+/** Polls until the server responds. A refused connection costs nothing on loopback. */
+async function timeFirstResponse(
+  fnd: BenchFnd,
+  request: string,
+  startedMs: number,
+): Promise<number> {
   for (;;) {
     try {
       const target = { hostname: '127.0.0.1', port: fnd.port }
@@ -65,18 +69,18 @@ for (let round = 0; round < rounds; round += 1) {
   await fnd.stop()
   let startedMs = performance.now()
   fnd.spawn()
-  times.health.push(await firstAnswer(fnd, healthRequest, startedMs))
+  times.health.push(await timeFirstResponse(fnd, healthRequest, startedMs))
   await fnd.stop()
   startedMs = performance.now()
   fnd.spawn()
-  times.call.push(await firstAnswer(fnd, callRequest, startedMs))
+  times.call.push(await timeFirstResponse(fnd, callRequest, startedMs))
 }
 
-console.log(`exec to first answer, ${functions} functions stored, ${rounds} rounds\n`)
+console.log(`exec to first response, ${functions} functions stored, ${rounds} rounds\n`)
 table([
   ['', 'median ms', 'p99 ms', '× fnd --version'],
-  timesRow('fnd: first answer of /healthz', times.health, times.version),
-  timesRow('fnd: first answer of a call', times.call, times.version),
+  timesRow('fnd: first response of /healthz', times.health, times.version),
+  timesRow('fnd: first response of a call', times.call, times.version),
   timesRow('fnd --version, to its exit', times.version, times.version),
   timesRow('the same runtime, no program', times.runtime, times.version),
   timesRow('node -e 0', times.node, times.version),
@@ -84,10 +88,10 @@ table([
 console.log()
 printFigures([
   {
-    name: 'first answer of /healthz',
+    name: 'first response of /healthz',
     value: median(times.health),
     unit: 'ms',
     targetMax: targetMs,
   },
-  { name: 'first answer of a call', value: median(times.call), unit: 'ms', targetMax: targetMs },
+  { name: 'first response of a call', value: median(times.call), unit: 'ms', targetMax: targetMs },
 ])

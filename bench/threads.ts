@@ -1,4 +1,4 @@
-/** Where the CPU time of processes goes while they are under load. */
+/** Prints the CPU time of processes under load, by thread and by `perf`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,7 +15,7 @@ interface Spent {
   readonly systemMs: number
 }
 
-/** Ticks are 10 ms: enough of them come together in a second of load. */
+/** Reads CPU time in ticks of 10 ms, which is precise enough for a second of load. */
 function threadsOf(pid: number): Map<string, Spent> {
   const threads = new Map<string, Spent>()
   for (const tid of readdirSync(`/proc/${pid}/task`)) {
@@ -28,7 +28,7 @@ function threadsOf(pid: number): Map<string, Spent> {
   return threads
 }
 
-/** By name of the thread; what a thread that ended had spent is lost. */
+/** Sums by thread name. The time of threads that have exited is lost. */
 function spentBetween(before: ReadonlyMap<string, Spent>, after: ReadonlyMap<string, Spent>) {
   const byName = new Map<string, Spent>()
   for (const [tid, { name, userMs, systemMs }] of after) {
@@ -43,7 +43,7 @@ function spentBetween(before: ReadonlyMap<string, Spent>, after: ReadonlyMap<str
   return [...byName.values()].sort((a, b) => b.userMs + b.systemMs - a.userMs - a.systemMs)
 }
 
-/** `processes` by what they are called in the tables. */
+/** `processes` maps the names in the tables to pids. */
 export async function printCpu(
   { target, request }: Side,
   processes: Readonly<Record<string, number>>,
@@ -79,7 +79,7 @@ function startPerf(pids: readonly number[], durationMs: number) {
       for (const [name, pid] of Object.entries(processes)) {
         for (const sort of ['dso', 'symbol']) {
           const args = ['-q', '--stdio', '--percentage', 'relative', '--percent-limit', '1']
-          // Without the process among the keys equal names of both are counted for one of them.
+          // Without the pid as a sort key, perf merges equal symbols of both processes.
           const chosen = ['--sort', `pid,${sort}`, '--pid', String(pid)]
           const report = ['perf', 'report', '-i', path, ...args, ...chosen]
           const text = Bun.spawnSync(report, { stderr: 'ignore' }).stdout.toString()

@@ -1,7 +1,7 @@
 /**
- * Runs the Bun of node_modules with the given arguments. Its npm package puts the executable in
- * place by an install script; where such scripts are off, the executable still lies in the package
- * of the platform, so it is looked for there too. Plain Node, because it runs before Bun does.
+ * Runs the Bun in node_modules with the given arguments. Bun's npm package installs the executable
+ * with an install script. If such scripts are disabled, the executable is still in the platform
+ * package, so that is searched too. This file is plain Node, because it runs before Bun.
  */
 
 import { spawn } from 'node:child_process'
@@ -11,7 +11,7 @@ import { constants } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** Where fnd is another project's dependency, Bun may lie further up. */
+/** If fnd is a dependency of another project, Bun may be in a parent directory. */
 const moduleFolders = createRequire(import.meta.url).resolve.paths('bun')
 
 /** The placeholder, which the install script of `bun` replaces, is a few hundred bytes long. */
@@ -36,7 +36,7 @@ export function bunPath() {
   ])
   const found = paths.find(isExecutable)
   if (found === undefined) {
-    throw new Error(`no Bun for ${platform} in node_modules. Run: npm install`)
+    throw new Error(`Bun for ${platform} is missing from node_modules. Run: npm install`)
   }
   return found
 }

@@ -1,30 +1,39 @@
 /**
- * Faults on real processes, each on a machine of its own; needs root and the built `dist/fnd`.
+ * Injects faults into real processes, each in its own namespaces. Needs root and a built
+ * `dist/fnd`.
  *
- * `npm run chaos -- [--rounds N] [--nodes 3,5] [--seed S] [--only TEXT]` writes and reads through
- * rounds of faults (those whose name holds the text). A failing history is kept in a file.
- * `--calls [--rate N] [--notice-ms N]` calls functions meanwhile, and tells by cause what became
- * of each call. Ends with 1 when a call failed that should not have.
- * `--rolling [--rate N]` restarts one node after the other while functions are called. Ends with 1
- * when a call failed, or waited for a cold start.
- * `--queue [--count N] [--rate N]` queues 100,000 calls while nodes are killed, cut off and paused.
- * Ends with 1 when one did not run, ran under another id, or is left over.
+ * `npm run chaos -- [--rounds N] [--nodes 3,5] [--seed S] [--only TEXT]` writes and reads during
+ * rounds of faults (those whose name contains TEXT), and checks that every bundle and large body
+ * stays on a majority of the voters. A failing history is saved to a file.
+ *
+ * `--redis` takes the same options, and checks the histories of Redis clients for linearizability.
+ *
+ * `--calls [--rate N] [--notice-ms N]` calls functions during the faults, and reports the outcomes
+ * by cause. Exits with 1 if a call failed that should have succeeded.
+ *
+ * `--rolling [--rate N]` restarts the nodes one at a time while functions are called. Exits with 1
+ * if a call failed or waited for a cold start.
+ *
+ * `--queue [--count N] [--rate N]` queues 100,000 calls while nodes are killed, partitioned and
+ * paused. Exits with 1 if a call did not run, ran under another id, or is still queued.
  */
 
 import { parseArgs } from 'node:util'
-import { faultNames as callFaultNames } from '../test/cluster-e2e/calls/faults.ts'
-import { runQueueRounds } from '../test/cluster-e2e/calls/queued.ts'
-import { rollingRestart } from '../test/cluster-e2e/calls/rolling.ts'
-import { runCallRounds, startCluster } from '../test/cluster-e2e/calls/rounds.ts'
-import { describe } from '../test/cluster-e2e/calls/verdict.ts'
-import { Cluster } from '../test/cluster-e2e/member.ts'
-import { faultNames } from '../test/cluster-e2e/nemesis.ts'
-import { describeRounds, runRounds } from '../test/cluster-e2e/rounds.ts'
+import { faultNames as callFaultNames } from '../test/system/chaos/calls/faults.ts'
+import { runQueueRounds } from '../test/system/chaos/calls/queued.ts'
+import { rollingRestart } from '../test/system/chaos/calls/rolling.ts'
+import { runCallRounds, startCluster } from '../test/system/chaos/calls/rounds.ts'
+import { describe } from '../test/system/chaos/calls/verdict.ts'
+import { Cluster } from '../test/system/chaos/member.ts'
+import { faultNames } from '../test/system/chaos/nemesis.ts'
+import { runRedisRounds } from '../test/system/chaos/redis.ts'
+import { describeRounds, runRounds } from '../test/system/chaos/rounds.ts'
 
 const { values } = parseArgs({
   options: {
     calls: { type: 'boolean', default: false },
     queue: { type: 'boolean', default: false },
+    redis: { type: 'boolean', default: false },
     count: { type: 'string', default: '100000' },
     rolling: { type: 'boolean', default: false },
     rounds: { type: 'string', default: '100' },
@@ -37,41 +46,55 @@ const { values } = parseArgs({
 })
 const seed = Number(values.seed)
 const rounds = Number(values.rounds)
-const isChosen = (name: string): boolean => name.includes(values.only)
-const say = (line: string): void => console.log(line)
+const isSelected = (name: string): boolean => name.includes(values.only)
+const log = (line: string): void => console.log(line)
 
-async function writes(cluster: Cluster, nodes: number): Promise<string> {
-  const report = await runRounds(cluster, rounds, seed, faultNames.filter(isChosen), say)
+async function runWrites(cluster: Cluster, nodes: number): Promise<string> {
+  const report = await runRounds(cluster, rounds, seed, faultNames.filter(isSelected), log)
   return describeRounds(report, nodes)
 }
 
-async function calls(cluster: Cluster, nodes: number): Promise<string> {
-  const names = callFaultNames.filter(isChosen)
+async function runRedis(cluster: Cluster, nodes: number): Promise<string> {
+  const count = await runRedisRounds(cluster, rounds, seed, faultNames.filter(isSelected), log)
+  return `${nodes} nodes, ${rounds} rounds: ${count} Redis commands acknowledged, all linearizable`
+}
+
+async function runCalls(cluster: Cluster, nodes: number): Promise<string> {
+  const names = callFaultNames.filter(isSelected)
   const noticeMs = Number(values['notice-ms'])
   const rate = Number(values.rate)
-  const verdict = await runCallRounds(cluster, { rounds, seed, rate, names, noticeMs, say })
-  if (verdict.faults.size > 0) process.exitCode = 1
+  const verdict = await runCallRounds(cluster, { rounds, seed, rate, names, noticeMs, log })
+  if (verdict.violations.size > 0) process.exitCode = 1
   return `${nodes} nodes, ${rounds} rounds: ${describe(verdict)}`
 }
 
-async function rolling(cluster: Cluster, nodes: number): Promise<string> {
+async function runRolling(cluster: Cluster, nodes: number): Promise<string> {
   const verdict = await rollingRestart(cluster, Number(values.rate))
-  if (verdict.faults.size + verdict.coldStarts > 0) process.exitCode = 1
+  if (verdict.violations.size + verdict.coldStarts > 0) process.exitCode = 1
   return `restart of ${nodes} nodes: ${describe(verdict)}`
 }
 
-async function queued(cluster: Cluster, nodes: number): Promise<string> {
-  const options = { calls: Number(values.count), rounds: 6, rate: Number(values.rate), seed, say }
+async function runQueued(cluster: Cluster, nodes: number): Promise<string> {
+  const options = { calls: Number(values.count), rounds: 6, rate: Number(values.rate), seed, log }
   const { accepted, repeated, faults } = await runQueueRounds(cluster, options)
   if (Object.values(faults).some(count => count !== 0)) process.exitCode = 1
   return `${nodes} nodes: ${accepted} accepted, ${repeated} repeated, ${JSON.stringify(faults)}`
 }
 
-const play = values.queue ? queued : values.rolling ? rolling : values.calls ? calls : writes
+const runScenario = values.queue
+  ? runQueued
+  : values.rolling
+    ? runRolling
+    : values.calls
+      ? runCalls
+      : values.redis
+        ? runRedis
+        : runWrites
+const hasCalls = runScenario !== runWrites && runScenario !== runRedis
 const summaries: string[] = []
 for (const nodes of values.nodes.split(',').map(Number)) {
-  say(`${nodes} nodes, seed ${seed}`)
-  await using cluster = await (play === writes ? Cluster.start : startCluster)(nodes, seed)
-  summaries.push(await play(cluster, nodes))
+  log(`${nodes} nodes, seed ${seed}`)
+  await using cluster = await (hasCalls ? startCluster : Cluster.start)(nodes, seed)
+  summaries.push(await runScenario(cluster, nodes))
 }
-say(`\n${summaries.join('\n')}`)
+log(`\n${summaries.join('\n')}`)

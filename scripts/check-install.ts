@@ -1,6 +1,7 @@
 /**
- * Gets fnd in each way that docs/building.md names, and has it run a function. It needs the npm
- * registry and minutes, so it is no part of `npm test`. The git URL installs the last commit.
+ * Installs fnd in each way that docs/building.md describes, and runs a function with it. This needs
+ * the npm registry and takes minutes, so it is not part of `npm test`. The git URL installs the
+ * last commit.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -16,20 +17,20 @@ const shell = join(dir, 'own-scripts')
 writeFileSync(shell, '#!/bin/sh\n[ "$npm_package_name" != fnd ] || exec sh "$@"\n', { mode: 0o755 })
 $.cwd(dir).env({ ...process.env, DOCKER_HOST: 'none' })
 
-async function installed(name: string, from: string, ...flags: string[]): Promise<string> {
+async function install(name: string, from: string, ...flags: string[]): Promise<string> {
   const prefix = join(dir, name)
   await $`npm install -g --prefer-offline --prefix ${prefix} ${flags} ${from}`.quiet()
   return join(prefix, 'bin/fnd')
 }
 
 const fromGit = () =>
-  installed('git', `git+file://${root}`, '--ignore-scripts=false', `--script-shell=${shell}`)
+  install('git', `git+file://${root}`, '--ignore-scripts=false', `--script-shell=${shell}`)
 
-/** Each resolves to the path of the command. */
-const ways: Record<string, () => Promise<string>> = {
+/** Each method resolves to the path of the installed command. */
+const methods: Record<string, () => Promise<string>> = {
   async 'the packed project'() {
     await $`npm pack ${root}`.quiet()
-    return installed('pack', `./fnd-${version}.tgz`, '--ignore-scripts')
+    return install('pack', `./fnd-${version}.tgz`, '--ignore-scripts')
   },
   'a git URL': fromGit,
   'a git URL, over an installation': fromGit,
@@ -42,14 +43,14 @@ const ways: Record<string, () => Promise<string>> = {
 }
 
 let failed = 0
-for (const [name, get] of Object.entries(ways)) {
-  const answer = await get()
+for (const [name, get] of Object.entries(methods)) {
+  const output = await get()
     .then(fnd => $`${fnd} run hello.ts -d Ada`.text())
     .catch(error => `${error}\n${error.stderr ?? ''}`.slice(-2000))
-  const isRight = answer.trim() === 'hello Ada'
-  if (!isRight) failed += 1
-  console.log(isRight ? `ok    install: ${name}` : `FAIL  install: ${name}: ${answer}`)
+  const isCorrect = output.trim() === 'hello Ada'
+  if (!isCorrect) failed += 1
+  console.log(isCorrect ? `ok    install: ${name}` : `FAIL  install: ${name}: ${output}`)
 }
 rmSync(dir, { recursive: true })
-console.log(`${Object.keys(ways).length - failed} passed, ${failed} failed`)
+console.log(`${Object.keys(methods).length - failed} passed, ${failed} failed`)
 process.exitCode = failed === 0 ? 0 : 1

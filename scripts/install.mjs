@@ -1,6 +1,6 @@
 /**
- * Installs exactly what package-lock.json names, unless that is installed already. Install scripts
- * of packages stay off: nothing here needs a compiler, and scripts/bun.mjs finds Bun without them.
+ * Installs exactly what package-lock.json lists, unless that is already installed. Install scripts
+ * stay disabled: nothing here needs a compiler, and scripts/bun.mjs finds Bun without them.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
@@ -13,7 +13,7 @@ function packages(path) {
   return existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')).packages : undefined
 }
 
-/** npm keeps what it installed in a hidden lock file. Optional packages may be missing from it. */
+/** npm records what it installed in a hidden lock file, which may lack optional packages. */
 function isInstalled() {
   const wanted = packages(join(root, 'package-lock.json'))
   const present = packages(join(root, 'node_modules', '.package-lock.json'))
@@ -36,7 +36,7 @@ if (!isInstalled()) {
     },
   )
   process.exitCode = status ?? 1
-  // The one install script that is wanted: it moves Bun to where `npx bun` looks.
+  // Only Bun's install script is run: it moves the executable to where `npx bun` expects it.
   if (status === 0)
     spawnSync('node', ['node_modules/bun/install.js'], { cwd: root, stdio: 'ignore' })
 }

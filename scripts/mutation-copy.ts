@@ -1,4 +1,4 @@
-/** A copy of the sources in which a known bug can be put. */
+/** Copies the sources and injects a known bug into the copy. */
 import { cpSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ const root = join(import.meta.dir, '..')
 /** The files that the tests of Raft and the store need. */
 const copied = ['src', 'test', 'scripts', 'package.json', 'tsconfig.json']
 
-export function copyOfSources(): string {
+export function copySources(): string {
   const dir = mkdtempSync(join(tmpdir(), 'fnd-mutations-'))
   for (const name of copied) {
     cpSync(join(root, name), join(dir, name), { recursive: true })
@@ -18,7 +18,7 @@ export function copyOfSources(): string {
   return dir
 }
 
-/** Throws when a text is not there exactly once. Returns what restores the files. */
+/** Throws unless each search text occurs exactly once. Returns a function that undoes the edits. */
 export function mutate(dir: string, { number, edits }: Mutation): () => void {
   const originals = new Map<string, string>()
   for (const { file, find, replace } of edits) {
@@ -27,7 +27,7 @@ export function mutate(dir: string, { number, edits }: Mutation): () => void {
     if (!originals.has(path)) originals.set(path, text)
     const count = text.split(find).length - 1
     if (count !== 1)
-      throw new Error(`mutation ${number} finds ${count} of this in ${file}: ${find}`)
+      throw new Error(`mutation ${number} has ${count} matches in ${file}, expected 1: ${find}`)
     writeFileSync(
       path,
       text.replace(find, () => replace),

@@ -1,10 +1,12 @@
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: a single table, looked up by number
 /** Known bugs of Raft systems as edits of fnd's sources. `--only` selects them by number. */
 
-/** Tests to be tried in this order, until one turns red. */
+/** A test suite. Those of a mutation run in order until one fails. */
 export type Suite =
   | 'simulation'
   | 'queue'
-  | 'conformance'
+  | 'files'
+  | 'redis'
   | 'raft'
   | 'driver'
   | 'store'
@@ -24,9 +26,9 @@ export interface Mutation {
   readonly suites: readonly Suite[]
 }
 
-const core: readonly Suite[] = ['simulation', 'conformance', 'raft']
+const core: readonly Suite[] = ['simulation', 'raft']
 
-function one(
+function singleEdit(
   number: string,
   name: string,
   suites: readonly Suite[],
@@ -38,34 +40,35 @@ function one(
 }
 
 const raft = 'src/raft'
-const leader = `${raft}/role-leader.ts`
+const redis = 'src/redis/replication'
+const leader = `${raft}/core/leader.ts`
 
 export const mutations: readonly Mutation[] = [
-  one(
+  singleEdit(
     '1',
-    'a vote is not written before it is told',
+    'a vote is sent before it is durable',
     core,
-    `${raft}/core.ts`,
+    `${raft}/core/core.ts`,
     'entries.length > 0 || hard.term !== before.term || hard.vote !== before.vote',
     'entries.length > 0',
   ),
-  one(
+  singleEdit(
     '2',
-    'an append is acknowledged before it is written',
+    'an append is acknowledged before it is durable',
     core,
     `${raft}/driver.ts`,
     'this.#route(ready.messages)\n    const',
-    'this.#route([...ready.messages, ...ready.answers])\n    const',
+    'this.#route([...ready.messages, ...ready.responses])\n    const',
   ),
-  one(
+  singleEdit(
     '2b',
-    'a leader counts itself before it has written',
+    'a leader counts its own entries before they are durable',
     core,
     leader,
     "state.send('MsgAppResp', state.id, { index: state.log.lastIndex })",
-    'state.progress.get(state.id)?.acknowledged(state.log.lastIndex)',
+    'state.progress.get(state.id)?.recordAck(state.log.lastIndex)',
   ),
-  one(
+  singleEdit(
     '3',
     'entries of older terms are committed by counting',
     core,
@@ -73,57 +76,57 @@ export const mutations: readonly Mutation[] = [
     'index <= log.commit || log.term(index) !== state.term',
     'index <= log.commit',
   ),
-  one(
+  singleEdit(
     '4',
-    'a leader begins without an entry of its term',
+    'a new leader appends no entry of its term',
     core,
     leader,
     "  append(state, [{ kind: 'normal', bytes: noBytes }])\n  broadcastAppend",
     '  broadcastAppend',
   ),
-  one(
+  singleEdit(
     '5',
-    'reads before the first commit of the term',
+    'reads are served before the first commit of the term',
     core,
     leader,
     '  if (log.term(log.commit) !== state.term) return\n',
     '',
   ),
-  one(
+  singleEdit(
     '6',
     'rounds of reads share a number (etcd#20418)',
     core,
-    `${raft}/readindex.ts`,
+    `${raft}/core/readindex.ts`,
     'this.#round += 1',
     'this.#round = 1',
   ),
-  one(
+  singleEdit(
     '7',
-    'a new leader changes members before it committed',
+    'a new leader changes the membership before its first commit',
     core,
     leader,
     'state.pendingConfIndex = state.log.lastIndex',
     'state.pendingConfIndex = 0',
   ),
-  one(
+  singleEdit(
     '8',
-    'two changes of members at a time',
+    'two membership changes are pending at once',
     core,
     leader,
     '  if (state.pendingConfIndex > state.log.applied) return false\n',
     '',
   ),
-  one(
+  singleEdit(
     '9',
-    'stands for election with a change not applied',
+    'a node campaigns with an unapplied membership change',
     core,
-    `${raft}/role-election.ts`,
+    `${raft}/core/election.ts`,
     ' || state.log.hasUnappliedConfChange()) return',
     ') return',
   ),
-  one(
+  singleEdit(
     '10',
-    'learners count for the majority',
+    'learners count towards the quorum',
     core,
     leader,
     'const index = committedIndex(voters, votersOutgoing, state',
@@ -135,82 +138,82 @@ export const mutations: readonly Mutation[] = [
     suites: core,
     edits: [
       {
-        file: `${raft}/role-election.ts`,
+        file: `${raft}/core/election.ts`,
         find: 'import { votersOf }',
         replace: 'import { isVoter, votersOf }',
       },
       {
-        file: `${raft}/role-election.ts`,
+        file: `${raft}/core/election.ts`,
         find: 'if (mayVote && ',
         replace: 'if (mayVote && isVoter(state.conf, state.id) && ',
       },
     ],
   },
-  one(
+  singleEdit(
     '12',
-    'next falls to match or below after a refusal',
+    'next falls to match or below after a rejection',
     core,
-    `${raft}/progress.ts`,
+    `${raft}/core/progress.ts`,
     'Math.max(this.match + 1, Math.min(rejected, guess + 1))',
     'Math.max(1, Math.min(rejected, guess + 1))',
   ),
-  one(
+  singleEdit(
     '13',
-    'a stale refusal lowers match',
+    'a stale rejection lowers match',
     core,
-    `${raft}/progress.ts`,
+    `${raft}/core/progress.ts`,
     '      if (rejected <= this.match) return false\n',
     '      this.match = Math.min(this.match, rejected)\n',
   ),
-  one(
+  singleEdit(
     '14',
-    'of the acknowledged indexes the middle one counts, unsorted (openraft#1802)',
+    'the median match index is taken without sorting (openraft#1802)',
     core,
-    `${raft}/quorum.ts`,
+    `${raft}/core/quorum.ts`,
     '  let highest = 0\n',
     '  let highest = ackedBy(voters[(voters.length - 1) >> 1] ?? 0)\n  if (quorum > 0) return highest\n',
   ),
-  one(
+  singleEdit(
     '15',
     'an acknowledgement of an earlier term counts',
     ['raft'],
-    `${raft}/core.ts`,
-    'if (isOfTerm && term < state.term) {',
-    "if (isOfTerm && term < state.term && type !== 'MsgAppResp') {",
+    `${raft}/core/core.ts`,
+    'if (hasTerm && term < state.term) {',
+    "if (hasTerm && term < state.term && type !== 'MsgAppResp') {",
   ),
-  one(
+  singleEdit(
     '16',
     'a pre-vote raises the term',
     core,
-    `${raft}/core.ts`,
+    `${raft}/core/core.ts`,
     "if (type === 'MsgPreVote' || (type === 'MsgPreVoteResp' && !received.reject)) return true",
     "if (type === 'MsgPreVoteResp' && !received.reject) return true",
   ),
-  one(
+  singleEdit(
     '17',
-    'the higher term of a refused pre-vote is ignored',
+    'the higher term of a rejected pre-vote is ignored',
     ['raft'],
-    `${raft}/core.ts`,
+    `${raft}/core/core.ts`,
     "(type === 'MsgPreVoteResp' && !received.reject)) return true",
     "type === 'MsgPreVoteResp') return true",
   ),
-  one(
+  singleEdit(
     '18',
     'late pre-votes count as votes',
     core,
-    `${raft}/role-candidate.ts`,
+    `${raft}/core/candidate.ts`,
     "if (state.role === (isPre ? 'pre-candidate' : 'candidate')) countVote",
     "if (state.role !== 'candidate' ? isPre : true) countVote",
   ),
-  one(
+  singleEdit(
     '19',
-    'a doubled append truncates below the commit',
+    'a duplicate append truncates below the commit index',
     core,
-    `${raft}/log.ts`,
+    `${raft}/core/log.ts`,
     'const same = this.#countSame(entries)',
     'const same = 0',
   ),
-  one(
+  singleEdit(
     '20',
     "a heartbeat commits beyond the follower's log",
     core,
@@ -218,64 +221,64 @@ export const mutations: readonly Mutation[] = [
     'Math.min(member.match, state.log.commit)',
     'state.log.commit',
   ),
-  one(
+  singleEdit(
     '21',
-    'a late snapshot takes the state back',
+    'a stale snapshot rolls the state back',
     core,
-    `${raft}/role-follower.ts`,
+    `${raft}/core/follower.ts`,
     'index <= log.commit || !isMember',
     '!isMember',
   ),
-  one(
+  singleEdit(
     '22',
-    'only its report ends a snapshot (etcd#10308)',
-    ['conformance'],
+    'only a status report leaves the snapshot state (etcd#10308)',
+    ['raft'],
     leader,
     '  else if (member.match + 1 >= log.firstIndex) member.becomeReplicate()\n',
     '',
   ),
-  one(
+  singleEdit(
     '23',
-    'a full window holds the commit back (etcd#14633)',
+    'a full window blocks commit index updates (etcd#14633)',
     core,
     leader,
     '  if (member.isPaused) return false\n',
     '  if (member.isPaused || member.inflights.isFull) return false\n',
   ),
-  one(
+  singleEdit(
     '24',
-    'a follower behind the whole log gets nothing',
+    'a follower behind the compacted log gets no snapshot',
     core,
     leader,
     'if (logTerm === undefined) return sendSnapshot(state, member)',
     'if (logTerm === undefined) return false',
   ),
-  one(
+  singleEdit(
     '25',
     'records are read without their checksums',
     ['simulation', 'store', 'crash'],
     'src/store/log/records.ts',
-    'record.length < headerBytes || view.getUint32(4, true) !== crc32c(record, sumFrom)',
-    'record.length < headerBytes || (sumFrom < 0 && crc32c(record) === 0)',
+    'record.length < headerBytes || view.getUint32(4, true) !== crc32c(record, checksumFrom)',
+    'record.length < headerBytes || (checksumFrom < 0 && crc32c(record) === 0)',
   ),
   {
     number: '25b',
-    name: 'a log that lacks entries is cut there',
+    name: 'a log with missing entries is silently truncated',
     suites: ['store', 'crash'],
     edits: [
       {
         file: 'src/store/log/tree.ts',
-        find: 'if (!isNext) throw new StartError(lacks(last + 1, segment.first - 1))',
+        find: 'if (!isNext) throw new StartError(missingEntriesMessage(last + 1, segment.first - 1))',
         replace: 'if (!isNext) break',
       },
       {
         file: 'src/store/log/tree.ts',
-        find: 'if (last < commit) throw new StartError(lacks(last + 1, commit))',
+        find: 'if (last < commit) throw new StartError(missingEntriesMessage(last + 1, commit))',
         replace: 'void commit',
       },
     ],
   },
-  one(
+  singleEdit(
     '26',
     'a snapshot is renamed without a sync of its directory',
     ['install', 'crash'],
@@ -283,7 +286,7 @@ export const mutations: readonly Mutation[] = [
     '  renameSync(staged, path)\n  fsyncDirSync(dir)\n',
     '  renameSync(staged, path)\n',
   ),
-  one(
+  singleEdit(
     '27',
     'the applied index is in a transaction of its own',
     ['crash', 'simulation'],
@@ -292,137 +295,137 @@ export const mutations: readonly Mutation[] = [
     "      this.#db.run('COMMIT')\n      this.#db.run('BEGIN IMMEDIATE')\n" +
       '      this.#tx.run(\n        `UPDATE meta',
   ),
-  one(
+  singleEdit(
     '31',
-    'a write goes on after a failed one ("fsyncgate")',
+    'writing continues after a failed write ("fsyncgate")',
     ['simulation', 'store'],
     `${raft}/writer.ts`,
-    '      } else this.#parts.onFail(error)\n',
+    '      } else this.#options.onFail(error)\n',
     '      } else this.write(ready, late)\n',
   ),
-  one(
+  singleEdit(
     '32',
-    'the log is cut before the state is flushed',
+    'the log is compacted before the state is flushed',
     ['simulation'],
-    `${raft}/tail.ts`,
+    'src/raft/compaction.ts',
     '    this.#machine.flush((error, durableIndex) => {\n',
     '    const flush = (done: (error: Error | undefined, index: number) => void) =>\n' +
       '      done(undefined, this.#machine.appliedIndex)\n' +
       '    flush((error, durableIndex) => {\n',
   ),
-  one(
+  singleEdit(
     '33',
-    'elections do not tell what is committed',
+    'election messages do not carry the commit index',
     ['simulation', 'raft'],
-    `${raft}/role-election.ts`,
+    `${raft}/core/election.ts`,
     "  if (state.role === 'leader' || index <= state.log.commit) return\n",
     '  if (index >= 0) return\n',
   ),
-  one(
+  singleEdit(
     '34',
-    'a vote does not ask for the newer log',
+    'a vote is granted without comparing logs',
     ['simulation', 'raft'],
-    `${raft}/role-election.ts`,
+    `${raft}/core/election.ts`,
     'if (mayVote && state.log.isUpToDate(request.index, request.logTerm)) {',
     'if (mayVote) {',
   ),
-  one(
+  singleEdit(
     '35',
-    'a leader without a majority leads on',
-    ['conformance'],
+    'a leader without a quorum does not step down',
+    ['raft'],
     leader,
     '  if (!isActive) state.becomeFollower(state.term, 0)\n',
     '',
   ),
-  one(
+  singleEdit(
     '36',
-    'what is applied during a write need not be on the disk',
+    'entries applied during a write need not be durable',
     ['simulation'],
-    `${raft}/log.ts`,
-    'Math.min(stableIndex, this.#handed, this.#commit)',
+    `${raft}/core/log.ts`,
+    'Math.min(stableIndex, this.#handedOutIndex, this.#commit)',
     'this.#commit',
   ),
-  one(
+  singleEdit(
     '37',
-    'what was applied is forgotten when it cannot be settled',
+    'applied entries are lost when their transaction fails',
     ['crash'],
     'src/store/state/db.ts',
-    '      if (this.#unsettled.length > 0) this.#applyAgain()\n',
+    '      if (this.#unsettled.length > 0) this.#reapply()\n',
     '      if (this.#unsettled.length > 0) this.#at = this.#settled\n',
   ),
-  one(
+  singleEdit(
     '38',
-    'the journal is written over before it is home',
+    'the journal is overwritten before its checkpoint',
     ['simulation', 'store'],
     'src/store/log/journal.ts',
-    'return this.#last[this.#active === 0 ? 1 : 0] <= this.#settled',
+    'return this.#last[this.#active === 0 ? 1 : 0] <= this.#checkpointed',
     'return true',
   ),
-  one(
+  singleEdit(
     '38b',
-    'what went home is told before it is on the disk',
+    'a checkpoint is recorded before it is durable',
     ['simulation', 'store'],
     'src/store/log/log.ts',
-    'this.#tree.write(write, number, error => {\n',
-    'this.#journal.settle(number)\n    this.#tree.write(write, number, error => {\n',
+    'this.#tree.write(write, writeNumber, error => {\n',
+    'this.#journal.markCheckpointed(writeNumber)\n    this.#tree.write(write, writeNumber, error => {\n',
   ),
-  one(
+  singleEdit(
     '39',
     'sectors are read without their checksums',
     ['simulation', 'store'],
     'src/store/log/journal-sectors.ts',
-    "  if (view.getUint32(0, true) !== crc32c(bytes, sumFrom)) return 'damaged'\n",
-    "  if (sumFrom < 0 && crc32c(bytes) === 0) return 'damaged'\n",
+    "  if (view.getUint32(0, true) !== crc32c(bytes, checksumFrom)) return 'damaged'\n",
+    "  if (checksumFrom < 0 && crc32c(bytes) === 0) return 'damaged'\n",
   ),
-  one(
+  singleEdit(
     '39b',
     'a damaged sector counts as torn',
     ['simulation', 'store'],
     'src/store/log/journal-sectors.ts',
-    "if (sector === 'damaged') throw damaged(",
-    "if (sector === 'damaged') return undefined\n  if (at < 0) throw damaged(",
+    "if (sector === 'damaged') throw corruptionError(",
+    "if (sector === 'damaged') return undefined\n  if (at < 0) throw corruptionError(",
   ),
-  one(
+  singleEdit(
     '39c',
-    'a torn write counts as whole',
+    'a torn write counts as complete',
     ['simulation', 'store'],
     'src/store/log/journal-sectors.ts',
-    'return isWhole ? { number, bytes } : undefined',
-    'return isWhole || first.length > 0 ? { number, bytes } : undefined',
+    'return isComplete ? { number, bytes } : undefined',
+    'return isComplete || first.length > 0 ? { number, bytes } : undefined',
   ),
-  one(
+  singleEdit(
     '39d',
-    'a journal that lacks a write is cut there',
+    'a journal with a missing write is silently truncated',
     ['simulation', 'store'],
     'src/store/log/journal-sectors.ts',
     '  if (lastNumber > expected()) {\n',
     '  if (lastNumber < 0) {\n',
   ),
-  one(
+  singleEdit(
     '39e',
-    'what a start finds is not flushed',
+    'journal writes found at startup are not flushed',
     ['simulation', 'store'],
     'src/store/log/journal.ts',
     '    files.flush()\n',
     '',
   ),
-  one(
+  singleEdit(
     '40',
-    'LMDB is told of a write that it does not hold',
+    'the checkpoint number covers a write that LMDB does not hold',
     ['simulation', 'store'],
     'src/store/log/log.ts',
-    'this.#tree.write(write, number, error => {\n',
-    'this.#tree.write(write, number + 1, error => {\n',
+    'this.#tree.write(write, writeNumber, error => {\n',
+    'this.#tree.write(write, writeNumber + 1, error => {\n',
   ),
-  one(
+  singleEdit(
     '40b',
-    'LMDB does not know how far the journal is in it',
+    'the checkpoint number is never advanced',
     ['simulation', 'store'],
     'src/store/log/tree.ts',
-    "put.push(['hard', encodeHard({ hardState, settled })])",
-    "put.push(['hard', encodeHard({ hardState, settled: this.#settled ?? 0 })])",
+    "put.push(['hard', encodeHardState({ hardState, settled })])",
+    "put.push(['hard', encodeHardState({ hardState, settled: this.#checkpointed ?? 0 })])",
   ),
-  one(
+  singleEdit(
     '40c',
     'numbers of torn writes are used again',
     ['store'],
@@ -430,61 +433,141 @@ export const mutations: readonly Mutation[] = [
     '  return { writes, lastNumber }\n',
     '  return { writes, lastNumber: expected() - 1 }\n',
   ),
-  one(
+  singleEdit(
     '41',
-    'what is replaced while it goes home is forgotten',
+    'entries replaced during a checkpoint are lost',
     ['simulation', 'store'],
     'src/store/log/log.ts',
-    'this.#forgetBelow(Math.min(last + 1, this.#writtenFrom))',
-    'this.#forgetBelow(last + 1)',
+    'this.#dropTailBelow(Math.min(last + 1, this.#writtenFrom))',
+    'this.#dropTailBelow(last + 1)',
   ),
-  one(
+  singleEdit(
     '42',
-    'entries leave before the disk knows them committed',
+    'entries are compacted before their commit index is durable',
     ['simulation', 'store'],
     'src/store/log/log.ts',
-    '    const bytes = encodeTurn(write)\n',
-    '    this.#dropThrough = write.dropThrough\n    const bytes = encodeTurn(write)\n',
+    '    const bytes = encodeJournalWrite(write)\n',
+    '    this.#dropThrough = write.dropThrough\n    const bytes = encodeJournalWrite(write)\n',
   ),
-  one(
+  singleEdit(
     '43',
-    'the log is not cut while it keeps what might have left',
+    'compaction stalls while droppable entries remain in the log',
     ['driver'],
-    `${raft}/tail.ts`,
-    '    if (this.#outside() < this.#window.firstIndex) return\n',
-    '    if (this.#outside() < this.#window.firstIndex) return\n' +
+    'src/raft/compaction.ts',
+    '    if (this.#compactableIndex() < this.#window.firstIndex) return\n',
+    '    if (this.#compactableIndex() < this.#window.firstIndex) return\n' +
       '    if (this.#droppableIndex >= this.#log.firstIndex) return\n',
   ),
-  one(
+  singleEdit(
     '28',
-    'idempotency keys grow old by the clock of each node',
+    "idempotency keys expire by each node's own clock",
     ['queue'],
-    'src/store/queue/work.ts',
+    'src/store/queue/transaction.ts',
     'row.untilMs > this.#totals.nowMs ? row',
     'row.untilMs > Date.now() ? row',
   ),
-  one(
+  singleEdit(
     '29',
-    'the late end of an earlier attempt counts',
+    'the late result of an earlier attempt counts',
     ['queue'],
     'src/store/queue/apply.ts',
     "row.state === 'held' || row.attempt !== end.attempt",
     "row.state === 'held'",
   ),
-  one(
+  singleEdit(
     '29b',
-    'a token stays valid when its call is given out again',
+    'a lease token stays valid after its call is dispatched again',
     ['queue'],
     'src/queue/dispatch.ts',
     'lease.token === grant.token && ',
     '',
   ),
-  one(
+  singleEdit(
     '44',
-    'the log is cut before the queue is flushed',
+    'the log is compacted before the queue is flushed',
     ['queue'],
     'src/store/machine.ts',
-    'done(error, Math.min(stateIndex, index))',
-    'done(error, stateIndex)',
+    'next(at + 1, cause, Math.min(durableIndex, index))',
+    'next(at + 1, cause, durableIndex)',
+  ),
+  singleEdit(
+    '45',
+    'the voters change before the files are copied',
+    ['files'],
+    'src/cluster/files/census.ts',
+    'if (underReplicated.length > 0) {',
+    'if (false) {',
+  ),
+  singleEdit(
+    '46',
+    'an unresponsive node counts as holding every file',
+    ['files'],
+    'src/cluster/files/census.ts',
+    'const reports = [...census]',
+    'const reports = conf.voters.map(id => [id, census.get(id) ?? { missing: new Map() }])',
+  ),
+  singleEdit(
+    '47',
+    'a Redis read is answered without a confirmation',
+    ['redis'],
+    `${redis}/epoch.ts`,
+    'member.read(isConfirmed => {',
+    ';(run => run(true))(isConfirmed => {',
+  ),
+  singleEdit(
+    '48',
+    'a Redis read shows uncommitted rows',
+    ['redis'],
+    `${redis}/epoch.ts`,
+    '(this.#held[0]?.sequence ?? Infinity) <= sequence',
+    'this.#held.length > 0',
+  ),
+  singleEdit(
+    '49',
+    'batches are sent again without a fence',
+    ['redis'],
+    `${redis}/sessions.ts`,
+    'if (this.#sent.size === 0) this.#restart()',
+    'if (true) this.#restart()',
+  ),
+  singleEdit(
+    '50',
+    'batches are sent again after a snapshot',
+    ['redis'],
+    `${redis}/sessions.ts`,
+    'for (const call of [...this.#sent.values()]) this.#finish(call, undefined)',
+    '',
+  ),
+  singleEdit(
+    '51',
+    'a watch survives a leader change',
+    ['redis'],
+    `${redis}/executor.ts`,
+    'interests.watch(stream, batch).isTripped = true',
+    '',
+  ),
+  singleEdit(
+    '52',
+    'Redis uses the wall clock alone',
+    ['redis'],
+    `${redis}/executor.ts`,
+    'Math.max(this.#nowMs, slowMs, this.#ports.wallMs())',
+    'this.#ports.wallMs()',
+  ),
+  singleEdit(
+    '53',
+    'the executor forgets rows before they are on disk',
+    ['redis'],
+    `${redis}/epoch.ts`,
+    'const durable = db.durablePosition',
+    'const durable = db.position',
+  ),
+  singleEdit(
+    '54',
+    'a served waiter keeps waiting',
+    ['redis'],
+    `${redis}/executor.ts`,
+    'this.#interests.removeWaiter(waiter)',
+    '',
   ),
 ]

@@ -1,48 +1,54 @@
 /**
- * Puts known bugs of Raft systems back into a copy of the sources, one at a time, and looks which
- * tests turn red: what no test finds is not tested. The list is the one that the literature and the
- * trackers of etcd, openraft, hashicorp and others give. A mutation is a replacement of text that
- * must be there exactly once, so that it fails loudly when the code has moved on.
+ * Mutation testing: injects known Raft bugs into a copy of the sources, one at a time, and reports
+ * which tests fail. A bug that no test catches is a gap in the tests. The bugs come from the
+ * literature and from the issue trackers of etcd, openraft, hashicorp and others. A mutation
+ * replaces text that must occur exactly once, so that it fails loudly when the code has changed.
  *
- * `npm run mutations` runs all, `npm run mutations -- --only 3,8` some. It ends with a table.
+ * `npm run mutations` runs all of them, `npm run mutations -- --only 3,8` a selection. Both print a
+ * summary table.
  */
 import { rmSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { copyOfSources, mutate } from './mutation-copy.ts'
+import { copySources, mutate } from './mutation-copy.ts'
 import { mutations, type Suite } from './mutation-list.ts'
 
 const seedsMax = 600
 
-interface Found {
-  readonly by: string
-  readonly how: string
+interface Detection {
+  readonly caughtBy: string
+  readonly detail: string
 }
 
-const storeTests = [
-  ...['log/log', 'log/damage', 'log/disk', 'log/model'],
-  ...['log/journal', 'log/journal-sectors', 'snapshot/recover'],
-]
+const raftTests = ['paper', 'election', 'replication', 'reads', 'quorum', 'scenarios']
 
 const commands: Readonly<Record<Suite, readonly string[]>> = {
-  simulation: ['scripts/simulate.ts', '--from', '1', '--count', `${seedsMax}`, '--until-failure'],
-  queue: [
-    ...['scripts/simulate.ts', '--from', `${2 ** 31 + 1}`, '--count', `${seedsMax}`],
-    '--until-failure',
+  simulation: simulateFrom(1),
+  queue: simulateFrom(2 ** 31 + 1),
+  files: simulateFrom(2 ** 32 + 1),
+  redis: simulateFrom(2 ** 33 + 1),
+  raft: ['test', ...raftTests.map(raftTestPath)],
+  driver: ['test', raftTestPath('driver')],
+  store: [
+    'test',
+    'test/store/log',
+    'test/store/snapshot/recover',
+    'log-model',
+    'test/system/store',
   ],
-  conformance: ['test', 'test/raft/conformance'],
-  raft: ['test', ...['paper', 'election', 'replication', 'reads', 'quorum'].map(testOfRaft)],
-  driver: ['test', testOfRaft('driver')],
-  store: ['test', ...storeTests.map(name => `test/store/${name}.test.ts`)],
-  install: ['test', 'test/store/snapshot/install.test.ts', 'test/store/snapshot/snapshots.test.ts'],
-  crash: ['test', 'test/store/crash.test.ts', 'test/store/state/db.test.ts'],
+  install: ['test', 'test/store/snapshot', 'test/system/store/snapshot-install'],
+  crash: ['test', 'store-crash', 'test/store/state/db', 'test/system/store/state-db'],
 }
 
-function testOfRaft(name: string): string {
+function simulateFrom(seed: number): string[] {
+  return ['scripts/simulate.ts', '--from', `${seed}`, '--count', `${seedsMax}`, '--until-failure']
+}
+
+function raftTestPath(name: string): string {
   return `test/raft/${name}.test.ts`
 }
 
-/** Undefined: every test of the suite passed. */
-async function run(dir: string, suite: Suite): Promise<Found | undefined> {
+/** Resolves to undefined if every test of the suite passed. */
+async function run(dir: string, suite: Suite): Promise<Detection | undefined> {
   const child = Bun.spawn([process.execPath, ...commands[suite]], {
     cwd: dir,
     stdin: 'ignore',
@@ -59,25 +65,29 @@ async function run(dir: string, suite: Suite): Promise<Found | undefined> {
   clearTimeout(timer)
   if (code === 0) return undefined
   const text = out + err
-  const ofSeed = /after (\d+) seeds: (seed \d+ failed[^\n]*)/.exec(text)
-  if (ofSeed !== null) return { by: `simulation, ${ofSeed[1]} seeds`, how: ofSeed[2] ?? '' }
-  const ofTest = /^\(fail\) ([^\n]*)/m.exec(text)
-  return { by: suite, how: ofTest?.[1] ?? `exit code ${code}: ${text.trim().slice(-200)}` }
+  const seedFailure = /after (\d+) seeds: (seed \d+ failed[^\n]*)/.exec(text)
+  if (seedFailure !== null)
+    return { caughtBy: `simulation, ${seedFailure[1]} seeds`, detail: seedFailure[2] ?? '' }
+  const testFailure = /^\(fail\) ([^\n]*)/m.exec(text)
+  return {
+    caughtBy: suite,
+    detail: testFailure?.[1] ?? `exit code ${code}: ${text.trim().slice(-200)}`,
+  }
 }
 
 async function main(): Promise<number> {
   const { values } = parseArgs({ options: { only: { type: 'string', default: '' } } })
   const only = values.only.split(',').filter(text => text !== '')
   const chosen = mutations.filter(({ number }) => only.length === 0 || only.includes(number))
-  const dir = copyOfSources()
+  const dir = copySources()
   let survivors = 0
   const rows: string[] = []
   try {
-    // All of them apply, before hours are spent on the first.
+    // Check that every mutation applies before spending hours on the first.
     for (const mutation of chosen) mutate(dir, mutation)()
     for (const mutation of chosen) {
       const restore = mutate(dir, mutation)
-      let found: Found | undefined
+      let found: Detection | undefined
       for (const suite of mutation.suites) {
         found = await run(dir, suite)
         if (found !== undefined) break
@@ -85,9 +95,9 @@ async function main(): Promise<number> {
       restore()
       if (found === undefined) survivors += 1
       const { number, name } = mutation
-      const row = `${number.padStart(3)}  ${name.padEnd(52)}  ${found?.by ?? 'NOTHING'}`
+      const row = `${number.padStart(3)}  ${name.padEnd(52)}  ${found?.caughtBy ?? 'NOTHING'}`
       rows.push(row)
-      console.log(`${row}\n       ${found?.how.slice(0, 160) ?? ''}`)
+      console.log(`${row}\n       ${found?.detail.slice(0, 160) ?? ''}`)
     }
   } finally {
     rmSync(dir, { recursive: true, force: true })

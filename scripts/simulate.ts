@@ -1,5 +1,6 @@
 /**
- * Runs seeds: `simulate.ts --seed 7 [--verbose]` replays one, `--from 1 --count 100` many.
+ * Runs the simulation: `simulate.ts --seed 7 [--verbose]` replays one seed, and
+ * `--from 1 --count 100` runs a range.
  */
 import { parseArgs } from 'node:util'
 import { simulate } from '../test/sim/sim.ts'
@@ -9,7 +10,7 @@ const { values } = parseArgs({
     seed: { type: 'string' },
     from: { type: 'string', default: '1' },
     count: { type: 'string', default: '1' },
-    /** Ends with the first that fails. */
+    /** Stops at the first seed that fails. */
     'until-failure': { type: 'boolean', default: false },
     verbose: { type: 'boolean', default: false },
   },

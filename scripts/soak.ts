@@ -1,8 +1,8 @@
 /**
- * `npm run soak -- --hours H`: the simulation with fresh seeds on all cores, for as long as wanted.
- * Seeds that fail are appended to test/sim/seeds.txt, so that every later run of the tests has
- * them. Ends with seeds and steps an hour, and fails when a seed did. SIGINT and SIGTERM end it
- * sooner, and those that run for it.
+ * `npm run soak -- --hours H` runs the simulation with new seeds on all cores. Failing seeds are
+ * appended to test/sim/seeds.txt, so that every later test run replays them. It prints seeds and
+ * steps per hour, and exits with 1 if a seed failed. SIGINT and SIGTERM stop it early, together
+ * with its child processes.
  */
 import { appendFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
@@ -11,7 +11,7 @@ import { parseArgs } from 'node:util'
 
 const root = join(import.meta.dir, '..')
 const seedsPath = join(root, 'test/sim/seeds.txt')
-const seedsAtOnce = 200
+const seedsPerProcess = 200
 
 const { values } = parseArgs({
   options: {
@@ -27,7 +27,7 @@ let next = Number(values.from ?? Math.floor(Math.random() * 2 ** 32))
 let seeds = 0
 let steps = 0
 const failed: string[] = []
-const ending = new AbortController()
+const shutdown = new AbortController()
 
 function report(): void {
   const hours = (performance.now() - startedMs) / 3_600_000
@@ -38,13 +38,20 @@ function report(): void {
 }
 
 /** Runs seeds in one short-lived process after another. */
-async function lane(): Promise<void> {
+async function runWorker(): Promise<void> {
   while (performance.now() < endMs) {
     const from = next
-    next += seedsAtOnce
+    next += seedsPerProcess
     const child = Bun.spawn(
-      [process.execPath, 'scripts/simulate.ts', '--from', `${from}`, '--count', `${seedsAtOnce}`],
-      { cwd: root, stdin: 'ignore', stdout: 'pipe', stderr: 'inherit', signal: ending.signal },
+      [
+        process.execPath,
+        'scripts/simulate.ts',
+        '--from',
+        `${from}`,
+        '--count',
+        `${seedsPerProcess}`,
+      ],
+      { cwd: root, stdin: 'ignore', stdout: 'pipe', stderr: 'inherit', signal: shutdown.signal },
     )
     const text = await new Response(child.stdout).text()
     await child.exited
@@ -54,9 +61,9 @@ async function lane(): Promise<void> {
       appendFileSync(seedsPath, `${seed} ${how}\n`)
     }
     const count = /, (\d+) steps,/.exec(text)?.[1]
-    // A process that ended before its last line ended by a bug of its own.
-    if (count === undefined) failed.push(`seeds from ${from} on ended with ${child.exitCode}`)
-    seeds += seedsAtOnce
+    // A process that exits before printing its summary line has crashed.
+    if (count === undefined) failed.push(`the run from seed ${from} exited with ${child.exitCode}`)
+    seeds += seedsPerProcess
     steps += Number(count ?? 0)
     report()
   }
@@ -67,12 +74,12 @@ for (const [signal, exitCode] of [
   ['SIGTERM', 143],
 ] as const) {
   process.on(signal, () => {
-    ending.abort()
+    shutdown.abort()
     report()
     process.exit(exitCode)
   })
 }
-console.log(`seeds from ${next} on, until ${values.hours} h are over`)
-await Promise.all(Array.from({ length: Number(values.cores) }, lane))
+console.log(`running seeds from ${next} for ${values.hours} h`)
+await Promise.all(Array.from({ length: Number(values.cores) }, runWorker))
 console.log(failed.join('\n'))
 process.exit(failed.length === 0 ? 0 : 1)

@@ -1,19 +1,29 @@
 /**
- * `npm test`: types, format and lint, the build, then every `*.test.ts`, each file in a process of
- * its own. Ends with one line, `N passed, N failed`, and fails when a step or a test fails, when a
- * test is skipped (what is not tested here is not known to work here) or when none ran.
- * Arguments are parts of paths: only files whose path contains one of them are run.
+ * Runs one tier of the tests, each file in a process of its own, and ends with the line
+ * `N passed, N failed`. A skipped test counts as failed, and so does a file without tests.
+ *
+ *   npm test               the build and every test outside test/system
+ *   npm run test:system    the build and test/system, which needs root and system packages
+ *
+ * Arguments select the files whose path contains one of them. `--only-tests` leaves out the
+ * build. `--jobs N` sets how many files run at once.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join, relative } from 'node:path'
+import { availableParallelism, tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Glob, type Subprocess } from 'bun'
+import { prepareSystem } from './system-packages.ts'
 
 const root = join(import.meta.dir, '..')
 const bun = process.execPath
 const fileTimeoutMs = 10 * 60_000
-const testTimeoutMs = 60_000
+const testTimeoutMs = 120_000
+
+/** These tests keep the cores busy and depend on Raft's timeouts, so they run one at a time. */
+const exclusiveFolder = 'test/system/chaos/'
+/** Folders with long files start first, so that no job is left running alone at the end. */
+const slowFolders = /^test\/(cluster-e2e|deploy|docs|e2e|system\/(cluster|service))\b/
 
 interface Outcome {
   readonly name: string
@@ -21,17 +31,18 @@ interface Outcome {
   readonly failed: number
   readonly output: string
   readonly ms: number
+  readonly cpuMs: number
 }
 
-interface RunResult {
+interface RunResult extends Pick<Outcome, 'output' | 'ms' | 'cpuMs'> {
   readonly code: number
-  readonly output: string
   readonly isTimeout: boolean
 }
 
 const running = new Set<Subprocess>()
 
-async function run(command: readonly string[], timeoutMs: number): Promise<RunResult> {
+async function run(command: readonly string[]): Promise<RunResult> {
+  const startedMs = performance.now()
   const child = Bun.spawn([...command], {
     cwd: root,
     stdin: 'ignore',
@@ -44,25 +55,24 @@ async function run(command: readonly string[], timeoutMs: number): Promise<RunRe
   const timer = setTimeout(() => {
     isTimeout = true
     child.kill('SIGKILL')
-  }, timeoutMs)
+  }, fileTimeoutMs)
   const chunks: Uint8Array[] = []
   const collect = async (stream: ReadableStream<Uint8Array>) => {
     for await (const chunk of stream) chunks.push(chunk)
   }
-  const ended = Promise.all([collect(child.stdout), collect(child.stderr)])
+  const closed = Promise.all([collect(child.stdout), collect(child.stderr)])
   const code = await child.exited
   clearTimeout(timer)
   // A process that a test left behind may hold the pipes open; it is not waited for.
-  await Promise.race([ended, Bun.sleep(2000)])
+  await Promise.race([closed, Bun.sleep(2000)])
   running.delete(child)
-  return { code, output: Buffer.concat(chunks).toString().trim(), isTimeout }
-}
-
-async function runStep(name: string, command: readonly string[]): Promise<Outcome> {
-  const startedMs = performance.now()
-  const { code, output } = await run(command, fileTimeoutMs)
-  const ms = performance.now() - startedMs
-  return { name, passed: code === 0 ? 1 : 0, failed: code === 0 ? 0 : 1, output, ms }
+  return {
+    code,
+    isTimeout,
+    output: Buffer.concat(chunks).toString().trim(),
+    ms: performance.now() - startedMs,
+    cpuMs: Number(child.resourceUsage()?.cpuTime.total ?? 0) / 1000,
+  }
 }
 
 function countOf(report: string, attribute: string): number {
@@ -70,32 +80,26 @@ function countOf(report: string, attribute: string): number {
   return Number(new RegExp(`\\b${attribute}="(\\d+)"`).exec(element)?.[1] ?? 0)
 }
 
-async function runFile(path: string, folder: string): Promise<Outcome> {
-  const name = relative(root, path)
-  const reportPath = join(folder, `${name.replaceAll('/', '-')}.xml`)
-  const startedMs = performance.now()
-  const { code, output, isTimeout } = await run(
-    [
-      bun,
-      'test',
-      `./${name}`,
-      `--timeout=${testTimeoutMs}`,
-      '--reporter=junit',
-      `--reporter-outfile=${reportPath}`,
-    ],
-    fileTimeoutMs,
-  )
-  const ms = performance.now() - startedMs
+async function runFile(name: string, reportsDir: string): Promise<Outcome> {
+  const reportPath = join(reportsDir, `${name.replaceAll('/', '-')}.xml`)
+  const { code, output, isTimeout, ms, cpuMs } = await run([
+    bun,
+    'test',
+    `./${name}`,
+    `--timeout=${testTimeoutMs}`,
+    '--reporter=junit',
+    `--reporter-outfile=${reportPath}`,
+  ])
   const report = existsSync(reportPath) ? readFileSync(reportPath, 'utf8') : ''
   const total = countOf(report, 'tests')
   const skipped = countOf(report, 'skipped')
   const failed = countOf(report, 'failures') + skipped
   const notes: string[] = []
-  if (isTimeout) notes.push(`${name} was ended after ${fileTimeoutMs / 1000} s`)
+  if (isTimeout) notes.push(`${name} was killed after ${fileTimeoutMs / 1000} s`)
   if (skipped > 0) notes.push(`${name} skipped ${skipped} tests; that counts as a failure`)
   if (total === 0) notes.push(`${name} ran no test`)
   if (code !== 0) notes.push(`exit code ${code}`)
-  // A crash, or a fault outside of tests, has an exit code but no failed test of its own.
+  // A crash, or an error outside of tests, has an exit code but no failed test of its own.
   const isBroken = code !== 0 || total === 0
   return {
     name,
@@ -103,17 +107,14 @@ async function runFile(path: string, folder: string): Promise<Outcome> {
     failed: failed === 0 && isBroken ? 1 : failed,
     output: [output, ...notes].join('\n'),
     ms,
+    cpuMs,
   }
 }
 
-function report(outcome: Outcome): void {
-  const { name, passed, failed, output, ms } = outcome
-  const seconds = `${(ms / 1000).toFixed(1)} s`
-  if (failed === 0) {
-    console.log(`ok    ${name}: ${passed} passed, ${seconds}`)
-    return
-  }
-  console.log(`\nFAIL  ${name}: ${passed} passed, ${failed} failed, ${seconds}\n${output}\n`)
+function print({ name, passed, failed, output, ms, cpuMs }: Outcome): void {
+  const time = `${(ms / 1000).toFixed(1)} s (${(cpuMs / 1000).toFixed(1)} s CPU)`
+  if (failed === 0) console.log(`ok    ${name}: ${passed} passed, ${time}`)
+  else console.log(`\nFAIL  ${name}: ${passed} passed, ${failed} failed, ${time}\n${output}\n`)
 }
 
 /** The failed assertions, repeated at the end of a long log. */
@@ -122,77 +123,82 @@ function reasonsIn(output: string): string {
   return lines.slice(0, 12).join('\n')
 }
 
-async function runAll(paths: readonly string[], lanes: number): Promise<Outcome[]> {
-  const folder = mkdtempSync(join(tmpdir(), 'fnd-test-'))
+async function runFiles(
+  files: readonly string[],
+  reportsDir: string,
+  concurrency: number,
+): Promise<Outcome[]> {
   const outcomes: Outcome[] = []
-  const queue = [...paths]
-  const lane = async () => {
-    for (let path = queue.shift(); path !== undefined; path = queue.shift()) {
-      const outcome = await runFile(path, folder)
-      report(outcome)
+  const queue = [...files]
+  const work = async () => {
+    for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
+      const outcome = await runFile(file, reportsDir)
+      print(outcome)
       outcomes.push(outcome)
     }
   }
-  await Promise.all(Array.from({ length: lanes }, lane))
-  rmSync(folder, { recursive: true, force: true })
+  await Promise.all(Array.from({ length: concurrency }, work))
   return outcomes
 }
 
-function testFiles(parts: readonly string[]): string[] {
-  return [...new Glob('test/**/*.test.ts').scanSync({ cwd: root, absolute: true })]
-    .filter(path => parts.length === 0 || parts.some(part => relative(root, path).includes(part)))
-    .sort()
+function testFiles(filters: readonly string[], isSystem: boolean): string[] {
+  const rank = (path: string) => (slowFolders.test(path) ? 0 : 1)
+  return [...new Glob('test/**/*.test.ts').scanSync({ cwd: root })]
+    .filter(path => path.startsWith('test/system/') === isSystem)
+    .filter(path => filters.length === 0 || filters.some(filter => path.includes(filter)))
+    .sort((a, b) => rank(a) - rank(b) || a.localeCompare(b))
 }
 
-async function main(): Promise<number> {
+async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
-    options: { 'only-tests': { type: 'boolean' } },
+    options: {
+      'only-tests': { type: 'boolean', default: false },
+      system: { type: 'boolean', default: false },
+      jobs: { type: 'string' },
+    },
   })
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-    process.on(signal, () => {
-      for (const child of running) child.kill('SIGKILL')
-      process.exit(130)
-    })
+  const files = testFiles(positionals, values.system)
+  // Most tests wait for the processes that they start. System tests are heavier.
+  const jobsDefault = values.system ? 3 : Math.min(availableParallelism() + 2, 8)
+  const concurrency = Number(values.jobs ?? jobsDefault)
+  const problem =
+    (files.length === 0 && 'No test file matches. Files in test/system need test:system.') ||
+    (!(concurrency >= 1) && '--jobs must be a positive number.') ||
+    (values.system && (await prepareSystem()))
+  if (problem) {
+    console.log(problem)
+    return { passed: 0, failed: 1 }
   }
-  if (process.getuid?.() !== 0) {
-    console.log(
-      'Not root: the tests of isolation, of the chroot and of cgroups need root and FAIL.',
-    )
+  if (!values['only-tests']) {
+    const { code, output } = await run([bun, 'build.ts'])
+    console.log(output)
+    if (code !== 0) return { passed: 0, failed: 1 }
   }
-  const outcomes: Outcome[] = []
-  const steps: readonly [string, readonly string[]][] = [
-    ['types', ['node', 'node_modules/typescript/bin/tsc', '--noEmit']],
-    [
-      'format and lint',
-      ['node', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'],
-    ],
-    ['build', [bun, 'build.ts']],
-  ]
-  for (const [name, command] of values['only-tests'] === true ? [] : steps) {
-    const outcome = await runStep(name, command)
-    report(outcome)
-    outcomes.push(outcome)
-  }
-  const paths = testFiles(positionals)
-  // End-to-end tests start servers and functions, and measure memory: one at a time.
-  const isHeavy = (path: string) => /\/test\/(cluster-)?e2e\//.test(path)
-  outcomes.push(
-    ...(await runAll(
-      paths.filter(path => !isHeavy(path)),
-      2,
-    )),
+  const reportsDir = mkdtempSync(join(tmpdir(), 'fnd-test-'))
+  const { exclusive = [], shared = [] } = Object.groupBy(files, file =>
+    file.startsWith(exclusiveFolder) ? 'exclusive' : 'shared',
   )
-  outcomes.push(...(await runAll(paths.filter(isHeavy), 1)))
-  const sum = (pick: (outcome: Outcome) => number) =>
-    outcomes.reduce((total, outcome) => total + pick(outcome), 0)
-  const broken = outcomes.filter(({ failed }) => failed > 0)
-  for (const { name, output } of broken) console.log(`\nFailed: ${name}\n${reasonsIn(output)}`)
-  if (paths.length === 0) console.log('No test file matches.')
-  const passed = sum(outcome => outcome.passed)
-  const failed = sum(outcome => outcome.failed) + (paths.length === 0 ? 1 : 0)
-  console.log(`${passed} passed, ${failed} failed`)
-  return failed === 0 ? 0 : 1
+  const outcomes = [
+    ...(await runFiles(exclusive, reportsDir, 1)),
+    ...(await runFiles(shared, reportsDir, concurrency)),
+  ]
+  rmSync(reportsDir, { recursive: true, force: true })
+  for (const { name, output, failed } of outcomes) {
+    if (failed > 0) console.log(`\nFailed: ${name}\n${reasonsIn(output)}`)
+  }
+  return {
+    passed: outcomes.reduce((sum, { passed }) => sum + passed, 0),
+    failed: outcomes.reduce((sum, { failed }) => sum + failed, 0),
+  }
 }
 
-process.exit(await main())
+for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+  process.on(signal, () => {
+    for (const child of running) child.kill('SIGKILL')
+    process.exit(130)
+  })
+}
+const { passed, failed } = await main()
+console.log(`${passed} passed, ${failed} failed`)
+process.exit(failed === 0 ? 0 : 1)

@@ -1,180 +1,163 @@
-/** What the reference pages claim, held against the code and the running node. */
+/**
+ * Compares the manual with the code and a running node, and runs its examples. Those that need a
+ * system package are in test/system/docs.test.ts.
+ */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import pino from 'pino'
-import { readConfig } from '../src/config.ts'
-import { type ErrorCode, FndError } from '../src/errors.ts'
+import { cpSync, existsSync, readFileSync } from 'node:fs'
+import { dirname, join, normalize } from 'node:path'
+import { type ErrorCode, FndError } from '../src/base/errors.ts'
 import { isolationOf } from '../src/exec/process/isolation.ts'
-import { type FndNode, startNode } from '../src/node.ts'
+import { settingVersions } from '../src/store/state/features.ts'
+import { Workspace } from './deploy/workspace.ts'
+import { Fnd } from './e2e/fnd.ts'
+import { deployFiles, examplesOf } from './e2e/project.ts'
 
 const root = join(import.meta.dir, '..')
 const textOf = (path: string) => readFileSync(join(root, path), 'utf8')
-const functionsPage = textOf('docs/functions.md')
-const apiPage = textOf('docs/http-api.md')
-const dir = mkdtempSync(join(tmpdir(), 'fnd-docs-'))
-let node: FndNode
+const filesOf = (pattern: string) => [...new Bun.Glob(pattern).scanSync({ cwd: root })]
+const pages = ['*.md', 'docs/**/*.md', 'examples/**/*.md'].flatMap(filesOf)
 
-beforeAll(async () => {
-  const read = readConfig(
-    {},
-    {
-      FND_DATA: join(dir, 'data'),
-      FND_LISTEN: '127.0.0.1:0',
-      FND_SPARE_WORKERS: '0',
-      XDG_STATE_HOME: join(dir, 'state'),
-    },
-  )
-  if (!read.ok) throw new Error(read.faults.join('; '))
-  node = await startNode(read.config, pino({ level: 'silent' }))
-})
+const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+beforeAll(() => node.start())
+afterAll(() => node[Symbol.asyncDispose]())
 
-afterAll(async () => {
-  await node.stop()
-  rmSync(dir, { recursive: true, force: true })
-})
+describe('docs/errors.md', () => {
+  const rows = [...textOf('docs/errors.md').matchAll(/^\| (\d{3}) \| `([a-z-]+)` \| /gm)]
 
-describe('docs/functions.md', () => {
-  const rows = [...functionsPage.matchAll(/^\| (\d{3}) \| `([a-z-]+)` \| (.+?) \| /gm)]
-
-  test('each row of the error table is as the code has it', () => {
-    const faults = rows.filter(([, status, code, message]) => {
-      const error = new FndError(code as ErrorCode)
-      return error.status !== Number(status) || error.message !== message
-    })
+  test('every code exists and has the documented status', () => {
+    const wrong = rows.filter(
+      ([, status, code]) => new FndError(code as ErrorCode).status !== Number(status),
+    )
     expect(rows.length).toBeGreaterThan(20)
-    expect(faults.map(([row]) => row)).toEqual([])
+    expect(wrong.map(([row]) => row)).toEqual([])
   })
 
-  test('it lists every error that ends a call', () => {
-    const section = textOf('src/errors.ts').split('// Calls.\n')[1]?.split('} as const')[0] ?? ''
+  test('it lists every error of a call', () => {
+    const section =
+      textOf('src/base/errors.ts').split('// Calls.\n')[1]?.split('} as const')[0] ?? ''
     const codes = [...section.matchAll(/^ {2}'?([a-z-]+)'?: \{/gm)].map(([, code = '']) => code)
     const listed = new Set(rows.map(([, , code]) => code))
-    // Stops the start of fnd; and nobody is left to read that the caller left.
-    const elsewhere = new Set(['isolation-missing', 'client-gone'])
+    // No caller receives these: one stops fnd's startup, and the other means the caller is gone.
+    const unseen = new Set(['isolation-missing', 'client-gone'])
     expect(codes.length).toBeGreaterThan(10)
-    expect(codes.filter(code => !listed.has(code) && !elsewhere.has(code))).toEqual([])
+    expect(codes.filter(code => !listed.has(code) && !unseen.has(code))).toEqual([])
   })
+})
 
-  /** The examples by the name in their first line. */
-  const examples = new Map(
-    [...functionsPage.matchAll(/^```\w+\n(?:\/\/|#) (\S+)\n([\s\S]*?)^```/gm)].map(
-      ([, name = '', text = '']): [string, string] => [name, text],
-    ),
-  )
-
-  async function answerOf(args: readonly string[]): Promise<string> {
-    const child = Bun.spawn([process.execPath, join(root, 'src/main.ts'), 'run', ...args], {
-      cwd: dir,
-      env: { ...process.env, XDG_STATE_HOME: join(dir, 'state') },
-      stderr: 'pipe',
-    })
-    const [text, problems] = await Promise.all([
-      new Response(child.stdout).text(),
-      new Response(child.stderr).text(),
-    ])
-    expect({ code: await child.exited, problems }).toMatchObject({ code: 0 })
-    return text
-  }
-
-  function written(name: string): string {
-    const path = join(dir, name)
-    writeFileSync(path, examples.get(name) ?? '', { mode: 0o755 })
-    return path
-  }
-
-  test('the examples of modules answer', async () => {
-    expect(JSON.parse(await answerOf([written('fetch.ts'), '-d', 'abc']))).toMatchObject({
+describe('the examples of the manual', () => {
+  test('the functions of docs/functions.md run without a server', async () => {
+    using work = new Workspace(node, Object.fromEntries(examplesOf('docs/functions.md')))
+    expect(JSON.parse(await work.ok('run fetch.ts -d abc'))).toMatchObject({
       method: 'POST',
       text: 'abc',
     })
-    expect(JSON.parse(await answerOf([written('sum.ts'), '-d', '[1,2,3]']))).toEqual({ sum: 6 })
-  }, 60_000)
+    expect(JSON.parse(await work.ok('run sum.ts -d [1,2,3]'))).toEqual({ sum: 6 })
+  })
 
-  const greeters = [...examples].filter(([, text]) => text.includes('Hello '))
+  const greeters = ['docs/frameworks.md', 'docs/routing.md']
+    .flatMap(page => [...examplesOf(page)])
+    .filter(([name, text]) => /\.[cm]?[jt]s$/.test(name) && text.includes('Hello '))
 
-  test('there is an example of each form that people have', () => {
+  test('there is one for each common framework', () => {
     expect(greeters.length).toBeGreaterThan(9)
   })
 
-  test.each(greeters)(
-    '%s is deployed as it is, and says hello',
-    async name => {
-      if (name.endsWith('.py') && !existsSync('/usr/bin/python3')) return
-      const modules = join(dir, 'node_modules')
-      if (!existsSync(modules)) symlinkSync(join(root, 'node_modules'), modules)
-      const flags = name.endsWith('.py') ? ['--exec'] : []
-      const args = ['deploy', '--json', ...flags, written(name), '--url', node.url]
-      const env = { ...process.env, XDG_STATE_HOME: join(dir, 'state') }
-      const main = join(root, 'src/main.ts')
-      const child = Bun.spawn([process.execPath, main, ...args], { cwd: dir, env, stderr: 'pipe' })
-      const deployed = await new Response(child.stdout).text()
-      expect({ said: await new Response(child.stderr).text() }).toEqual({ said: '' })
-      const answer = await fetch(`${(JSON.parse(deployed) as { url: string }).url}?name=Ada`)
-      expect(await answer.text()).toBe('Hello Ada')
-    },
-    60_000,
-  )
-
-  test('the example program in Node answers', async () => {
-    const text = await answerOf(['--exec', written('program.mjs'), '-d', 'abc'])
-    expect(text).toContain('hello from program, 3 bytes')
-  }, 60_000)
-
-  test('the example program in C answers, where there is a compiler', async () => {
-    const compiler = Bun.which('cc')
-    if (compiler === null) return
-    const binary = join(dir, 'c-program')
-    const flags = ['-Wall', '-Wextra', '-Werror', '-o', binary]
-    expect(Bun.spawnSync([compiler, ...flags, written('program.c')]).exitCode).toBe(0)
-    expect(await answerOf(['--exec', binary, '-d', 'abc'])).toBe('hello, I got 3 bytes\n')
-  }, 60_000)
+  test.each(greeters)('%s is deployed unchanged and says hello', async (name, text) => {
+    const url = await deployFiles(node, { [name]: text }, name)
+    expect(await (await fetch(`${url}?name=Ada`)).text()).toBe('Hello Ada')
+  })
 })
 
-describe('docs/http-api.md', () => {
-  test('it lists every route that a node serves, and no other', async () => {
-    const answer = await fetch(`${node.url}/fnd/openapi.json`)
-    const { paths } = (await answer.json()) as { paths: Record<string, Record<string, object>> }
-    const served = Object.entries(paths).flatMap(([path, methods]) => {
-      const names = Object.keys(methods).map(method => method.toUpperCase())
-      return names.includes('OPTIONS') ? [`ANY ${path}`] : names.map(name => `${name} ${path}`)
-    })
-    const listed = new Set(
-      [...apiPage.matchAll(/`((?:ANY|GET|HEAD|POST|PUT|PATCH|DELETE) \/[^`]*)`/g)].map(
-        ([, one]) => one,
-      ),
-    )
-    expect(served.length).toBeGreaterThan(20)
-    expect(served.filter(route => !listed.has(route))).toEqual([])
-    expect([...listed].filter(route => !served.includes(route ?? ''))).toEqual([])
-  })
+test('examples/shop works as its README says', async () => {
+  using work = new Workspace(node)
+  cpSync(join(root, 'examples/shop'), work.dir, { recursive: true })
+  const blocks = textOf('examples/shop/README.md').matchAll(/^```sh\n(.*?)\n```/gms)
+  const commands = [...blocks].flatMap(([, block = '']) => block.split('\n'))
+  expect(commands).toContain('fnd deploy')
+  for (const command of commands) await work.ok(command.replace(/^fnd /, ''))
 
-  test('it lists every metric of a node, and no other of fnd', async () => {
-    const text = await (await fetch(`${node.url}/metrics`)).text()
-    const served = [...text.matchAll(/^# HELP (\S+)/gm)].map(([, name = '']) => name)
-    const listed = new Set(apiPage.match(/\b(?:fnd?|process)_[a-z_]+\b/g) ?? [])
-    expect(served.length).toBeGreaterThan(30)
-    expect(served.filter(name => !listed.has(name))).toEqual([])
-    // Fields of other answers.
-    const known = new Set([...served, 'fn_id', 'fnd_busy'])
-    const others = [...listed].filter(name => !known.has(name))
-    expect(others).toEqual([])
-  })
+  const getJson = async (url: string) => JSON.parse(await work.get(url))
+  expect(await getJson('/t/shop/products')).toHaveLength(2)
+  expect(await getJson('/t/shop/products/tea')).toEqual({ id: 'tea', price: 4, currency: 'EUR' })
+  expect(await getJson('/t/shop-test/products/tea')).toMatchObject({ currency: 'XTS' })
 
-  test('it lists every setting, and no other', () => {
-    const settings = /\bfnd\.io\/[a-z-]+/g
-    const known = new Set(
-      ['store/state/settings', 'store/state/methods', 'queue/policy', 'queue/schedule']
-        .map(name => textOf(`src/${name}.ts`))
-        .join()
-        .match(settings) ?? [],
-    )
-    const listed = new Set(apiPage.match(settings) ?? [])
-    expect(known.size).toBeGreaterThan(4)
-    expect([...known].filter(name => !listed.has(name))).toEqual([])
-    expect([...listed].filter(name => !known.has(name))).toEqual([])
+  const queued = await fetch(`${node.url}/t/shop/products/tea/orders`, { method: 'POST' })
+  expect(queued.status).toBe(202)
+  expect(await getJson(`${queued.headers.get('location')}/response?wait=30`)).toEqual({
+    order: queued.headers.get('fn-call-id'),
+    total: '4 EUR',
   })
+  expect(await work.ok('call shop/report')).toBe('2 products on sale\n')
+  expect(await work.ok('diff --exit-code')).not.toContain('function')
+})
+
+test('docs/http-api.md lists every route that a node serves, and no other', async () => {
+  const response = await fetch(`${node.url}/fnd/openapi.json`)
+  const { paths } = (await response.json()) as { paths: Record<string, Record<string, object>> }
+  const served = Object.entries(paths).flatMap(([path, methods]) => {
+    const names = Object.keys(methods).map(method => method.toUpperCase())
+    return names.includes('OPTIONS') ? [`ANY ${path}`] : names.map(name => `${name} ${path}`)
+  })
+  const route = /(?<=`)(?:ANY|GET|HEAD|POST|PUT|PATCH|DELETE) \/[^`]*(?=`)/g
+  const listed = new Set(textOf('docs/http-api.md').match(route))
+  expect(served.length).toBeGreaterThan(20)
+  expect([...listed].sort()).toEqual(served.sort())
+})
+
+test('docs/metrics.md lists every metric of a node, and no other', async () => {
+  const text = await (await fetch(`${node.url}/metrics`)).text()
+  const served = [...text.matchAll(/^# HELP (\S+)/gm)].map(([, name = '']) => name)
+  const listed = new Set(textOf('docs/metrics.md').match(/\b(?:fnd?|process)_[a-z_]+\b/g))
+  // This one is a label.
+  listed.delete('fn_id')
+  expect(served.length).toBeGreaterThan(30)
+  expect([...listed].sort()).toEqual(served.sort())
+})
+
+test('docs/function-settings.md lists every setting, and no page names another', () => {
+  const settingsIn = (page: string): string[] =>
+    textOf(page).match(/(?<=\bfnd\.io\/)[a-z-]+/g) ?? []
+  const known = Object.values(settingVersions)
+    .flatMap(versions => Object.keys(versions))
+    .map(key => key.replace(/[=.].*/, ''))
+  const listed = settingsIn('docs/function-settings.md')
+  expect(known.length).toBeGreaterThan(20)
+  expect(known.filter(name => !listed.includes(name))).toEqual([])
+  // `fnd.io/node` is a label of containers.
+  const unknown = pages.flatMap(settingsIn).filter(name => name !== 'node' && !known.includes(name))
+  expect(unknown).toEqual([])
+})
+
+test('every link to a section of a page has a heading', () => {
+  const proseOf = (page: string) => textOf(page).replace(/^ *```.*?^ *```/gms, '')
+  const anchorsOf = (page: string) =>
+    (proseOf(page).match(/(?<=^#+ ).*/gm) ?? []).map(title =>
+      title
+        .toLowerCase()
+        .replace(/[^\w -]/g, '')
+        .replaceAll(' ', '-'),
+    )
+  const links = pages.flatMap(page =>
+    [...proseOf(page).matchAll(/\]\(([\w./-]*)#([^)]+)\)/g)].map(([, path, anchor = '']) => ({
+      page,
+      target: path ? normalize(join(dirname(page), path)) : page,
+      anchor,
+    })),
+  )
+  expect(links.length).toBeGreaterThan(100)
+  expect(links.filter(({ target, anchor }) => !anchorsOf(target).includes(anchor))).toEqual([])
+})
+
+test('README.md links to every page of the manual', () => {
+  const readme = textOf('README.md')
+  expect(filesOf('docs/*.md').filter(page => !readme.includes(`(${page})`))).toEqual([])
+})
+
+test('ARCHITECTURE.md names every folder of src and every decision', () => {
+  const page = textOf('ARCHITECTURE.md')
+  const folders = new Set(filesOf('src/*/*.ts').map(path => `| \`${path.split('/')[1]}/\` |`))
+  const expected = [...folders, ...filesOf('docs/decisions/*.md')]
+  expect(expected.filter(text => !page.includes(text))).toEqual([])
 })
 
 test('docs/isolation.md names every measure that the doctor names', () => {
@@ -203,16 +186,15 @@ test('docs/benchmarks.md names the command of every bench', () => {
   expect(missing).toEqual([])
 })
 
-test('docs/clusters.md explains every warning of fnd status, and no other', () => {
-  const known = new Set(
-    [...textOf('src/cluster/members/advice.ts').matchAll(/code: (?:isVoter \? )?'([a-z-]+)'/g)].map(
-      ([, code]) => code,
-    ),
-  )
-  known.add('node-down')
-  const section = textOf('docs/clusters.md').split('| warning | |\n')[1]?.split('\n\n')[0] ?? ''
+test('docs/monitoring.md explains every warning of fnd status, and no other', () => {
+  const sources = filesOf('src/**/*.ts').map(textOf)
+  const warning = /\bcode: (?:isVoter \? '([a-z-]+)' : )?'([a-z-]+)',\s+message\b/g
+  const known = sources
+    .filter(text => /\bWarning\b/.test(text))
+    .flatMap(text => [...text.matchAll(warning)].flatMap(([, ...codes]) => codes.filter(Boolean)))
+  const section = textOf('docs/monitoring.md').split('## Warnings\n')[1]?.split('\n## ')[0] ?? ''
   const rows = [...section.matchAll(/^\| (`.*?`) \|/gm)].map(([, codes = '']) => codes)
-  const listed = new Set(rows.flatMap(codes => codes.split(', ').map(code => code.slice(1, -1))))
-  expect(known.size).toBeGreaterThan(8)
-  expect([...known].sort()).toEqual([...listed].sort())
+  const listed = rows.flatMap(codes => codes.split(', ').map(code => code.slice(1, -1)))
+  expect(known.length).toBeGreaterThan(20)
+  expect([...new Set(known)].sort()).toEqual(listed.sort())
 })

@@ -1,7 +1,7 @@
 /**
- * What the compiler and the linter cannot see: which file may import which, which words a file may
- * not hold, and that the documents name what the code reads. Function length, file length, `any`,
- * `!`, `enum`, cycles and barrels are rules of biome.json.
+ * Repository rules that the compiler and the linter cannot check: allowed imports, banned words,
+ * and agreement between the documents and the code. Function length, file length, `any`, `!`,
+ * `enum`, import cycles and barrel files are checked by biome.json.
  */
 import { describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
@@ -11,132 +11,85 @@ import { Glob } from 'bun'
 
 const root = join(import.meta.dir, '..')
 
-/** Composition: the files that see every folder. */
-const compositionFiles = [
-  'src/main.ts',
-  'src/node.ts',
-  'src/offline.ts',
-  ...filesOf('src/wiring/*.ts'),
+/** A folder of src may import values only from itself and from the folders before it. */
+const folderOrder = [
+  'base',
+  'model',
+  'config',
+  'http',
+  'raft',
+  'store',
+  'tls',
+  'metrics',
+  'health',
+  'exec',
+  'lb',
+  'cluster',
+  'queue',
+  'redis',
+  'gateway',
+  'api',
+  'compat',
+  'node',
+  'bundler',
+  'cli',
+  'main.ts',
 ]
 
-/** Leaves that every folder may use. They import nothing but each other. */
-const leafFiles = [
-  'src/clock.ts',
-  'src/duration.ts',
-  'src/errors.ts',
-  'src/ids.ts',
-  'src/text.ts',
-  'src/version.ts',
-]
-
-/** Folder → folders whose files it may import for their values. Types may come from anywhere. */
-const folderMayUse: Readonly<Record<string, readonly string[]>> = {
-  'src/http': [],
-  'src/raft': [],
-  'src/tls': [],
-  'src/store': [],
-  'src/cluster': ['src/http'],
-  'src/exec': ['src/http'],
-  'src/watch': ['src/http'],
-  'src/lb': ['src/http'],
-  'src/queue': ['src/http'],
-  'src/api': ['src/http'],
-  'src/wiring': [],
-  'src/cli': ['src/http'],
-  src: [],
-}
-
-/** Single files that others than their own folder may use for their values, and why. */
-const openFiles: Readonly<Record<string, string>> = {
-  'src/config.ts': 'pure parsing of addresses; its environment is an argument',
-  'src/config-cluster.ts': 'pure parsing of addresses; its environment is an argument',
-  'src/exec/docker/auth.ts': 'pure parsing of Docker configurations',
-  'src/exec/docker/reference.ts': 'pure parsing of names of images',
-  'src/exec/certificates.ts': 'the authorities that this machine trusts',
-  'src/tls/local-trust.ts': 'the record by which the command line trusts a server',
-  'src/queue/envelope.ts': 'pure functions of bytes',
-  'src/queue/policy.ts': 'pure parsing of annotations',
-  'src/queue/schedule.ts': 'pure parsing of annotations',
-  'src/store/queue/entry.ts': 'pure functions of bytes',
-  'src/store/queue/rows.ts': 'the rows of the queue; no effects',
-  'src/config-legacy.ts': 'pure parsing of settings; its environment is an argument',
-  'src/api/v1/route-fields.ts': 'the pure mapping from routes to functions',
-  'src/log.ts': 'makes the logger that is handed down',
-  'src/servers.ts': 'the record by which the command line finds a server',
-  'src/store/state/methods.ts': 'pure parsing of one annotation',
-  'src/store/state/patterns.ts': 'pure parsing of addresses',
-  'src/store/state/settings.ts': 'pure parsing of annotations',
-  'src/exec/output/syslog-url.ts': 'pure parsing of addresses',
-  'src/raft/crc32c.ts': 'a pure function of bytes',
-  'src/raft/voters.ts': 'pure functions of what a member says of itself',
-  'src/raft/split.ts': 'a pure function of entries',
-  'src/raft/wire.ts': 'pure functions of bytes',
-  'src/store/fsync.ts': 'flushes files and directories; no state',
-  'src/store/state/objects.ts': 'the objects that all of fnd speaks of; no effects',
-  'src/store/state/commands.ts': 'the commands that shells propose; no effects',
-  'src/store/state/command-shape.ts': 'a pure check of what another node sent',
-}
-
-/** Single uses across folders, where one part is built on another. */
-const pairs: readonly (readonly [string, string])[] = [
-  // The replicated state is a state machine and a log under a member of a group, opened as one.
-  ['src/store/replica.ts', 'src/raft/driver.ts'],
-  ['src/store/replica.ts', 'src/raft/group.ts'],
-  ['src/store/replica.ts', 'src/raft/observer.ts'],
-  ['src/store/replica.ts', 'src/raft/scheduler.ts'],
-  ['src/store/queue/file.ts', 'src/raft/scheduler.ts'],
-  // Projects are checked, and exported bundles unpacked, as the store does it.
-  ['src/api/projects/plan.ts', 'src/store/state/addresses.ts'],
-  ['src/cli/project/unpacked.ts', 'src/store/manifest.ts'],
-  ['src/cli/project/unpacked.ts', 'src/store/unpack.ts'],
-]
-
-/** Pure cores: no effects, no time, no chance; they use each other and errors.ts. */
+/** Pure cores: no side effects, clock or randomness. They import only each other and errors.ts. */
 const coreFiles = [
-  /^src\/queue\/(dispatch|policy|growth)\.ts$/,
-  /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
-  /^src\/exec\/docker\/(format-\w+|refusal|sniff)\.ts$/,
+  /^src\/model\/retry-policy\.ts$/,
+  /^src\/raft\/core\//,
   /^src\/store\/state\/(apply|checks|kinds?|kinds\/[\w-]+|patch)\.ts$/,
-  /^src\/store\/queue\/(apply|work)\.ts$/,
-  /^src\/lb\/(place|loads|load-reporter|scale)\.ts$/,
+  /^src\/store\/queue\/(apply|transaction)\.ts$/,
+  /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
+  /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
+  /^src\/lb\/(placement|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,
+  /^src\/cluster\/files\/(census|warnings)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
-  /^src\/raft\/(types|quorum|confchange|log|progress|readindex|core|role-\w+)\.ts$/,
-  /^src\/raft\/(describe|voters)\.ts$/,
+  /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
+  /^src\/queue\/(dispatch|growth)\.ts$/,
 ]
-/** Pure files that only serve a core: a core may use them, and they obey the same rules. */
-const coreParts = [
-  'src/duration.ts',
+/** Pure helper files that a core may import. They obey the same rules. */
+const coreHelpers = [
+  'src/base/duration.ts',
+  'src/base/size.ts',
+  'src/model/function-settings.ts',
+  'src/model/setting-types.ts',
+  'src/cluster/members/build.ts',
+  'src/cluster/members/skew.ts',
   'src/store/queue/bytes.ts',
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
-  'src/store/state/methods.ts',
-  'src/store/state/patterns.ts',
+  'src/model/methods.ts',
+  'src/model/patterns.ts',
   'src/store/state/rows.ts',
-  'src/lb/load.ts',
+  'src/lb/load-report.ts',
   'src/lb/node-view.ts',
   'src/lb/rendezvous.ts',
-  'src/lb/scale-reasons.ts',
-  'src/lb/usage.ts',
+
+  'src/lb/autoscale/usage.ts',
   'src/http/wire.ts',
   'src/http/headers.ts',
 ]
 
 /**
- * Where programs begin. The worker runs in processes of functions; the addon loader is reached
- * through a module that build.ts writes; the disk thread is found by its URL.
+ * Entry points. The worker runs in function processes; the addon loader is imported by a module
+ * that build.ts generates; the disk thread is loaded by its URL.
  */
 const entryFiles = [
   'src/main.ts',
   'src/exec/worker/main.ts',
-  'src/store/lmdb-addon.ts',
-  'src/store/disk-thread.ts',
+  'src/store/disk/lmdb-addon.ts',
+  'src/store/disk/thread.ts',
+  'src/redis/replication/thread.ts',
   'build.ts',
 ]
 
-/** The only readers of the environment. The worker's is the contract with the function. */
-const environmentReaders = [/^src\/config\.ts$/, /^src\/exec\/worker\//]
-/** May hand the whole environment to config.ts, and read nothing in it. */
-const environmentGivers = [/^src\/main\.ts$/, /^src\/cli\//]
+/** The only readers of the environment. The worker's is part of the function contract. */
+const environmentReaders = [/^src\/config\/config\.ts$/, /^src\/exec\/worker\//]
+/** These may pass the whole environment to config.ts, but may not read any variable. */
+const environmentForwarders = [/^src\/main\.ts$/, /^src\/cli\//]
 
 interface Import {
   readonly from: string
@@ -155,7 +108,7 @@ function textOf(path: string): string {
   return readFileSync(join(root, path), 'utf8')
 }
 
-/** The code without comments and types, so that words in sentences do not count. */
+/** Returns the code without comments and types, so that words in comments do not match. */
 function codeOf(path: string): string {
   return new Bun.Transpiler({ loader: 'ts' }).transformSync(textOf(path))
 }
@@ -178,88 +131,69 @@ function importsOf(path: string): Import[] {
 }
 
 function isCore(path: string): boolean {
-  return coreParts.includes(path) || coreFiles.some(pattern => pattern.test(path))
+  return coreHelpers.includes(path) || coreFiles.some(pattern => pattern.test(path))
 }
 
-function folderOf(path: string): string {
-  return path.split('/').slice(0, -1).slice(0, 2).join('/')
-}
-
-function mayUse(path: string, used: string): boolean {
-  if (compositionFiles.includes(path)) return true
-  if (used === 'src/offline.ts') return /^src\/cli\/(recover|restore)\.ts$/.test(path)
-  if (used === 'src/wiring/standalone-lb.ts') return path === 'src/cli/lb.ts'
-  if (compositionFiles.includes(used)) return path === 'src/cli/serve.ts'
-  if (leafFiles.includes(used) || used in openFiles || !used.startsWith('src/')) return true
-  // The API works out what a command will do with the same pure rules that apply it.
-  if (path.startsWith('src/api/') && used.startsWith('src/store/state/kinds/')) return true
-  if (pairs.some(([user, usedByIt]) => user === path && usedByIt === used)) return true
-  const [own, other] = [folderOf(path), folderOf(used)]
-  return own === other || (folderMayUse[own]?.includes(other) ?? false)
+function rankOf(path: string): number {
+  return folderOrder.indexOf(path.split('/')[1] ?? '')
 }
 
 describe('imports', () => {
-  test('every folder of src is in the table', () => {
-    expect(sources.map(folderOf).filter(folder => !(folder in folderMayUse))).toEqual([])
+  test('every folder of src has a position in the order', () => {
+    expect(sources.filter(path => rankOf(path) < 0)).toEqual([])
   })
 
   test('every file named in the tables exists', () => {
-    const tables = [leafFiles, Object.keys(openFiles), pairs.flat(), coreParts, entryFiles]
-    const named = tables.flat()
+    const named = [...coreHelpers, ...entryFiles]
     expect(named.filter(path => !existsSync(join(root, path)))).toEqual([])
+    expect(coreFiles.filter(pattern => !sources.some(path => pattern.test(path)))).toEqual([])
   })
 
-  test('folders use only what the table allows', () => {
-    const faults = sources.flatMap(path =>
+  test('folders import values only from the folders before them', () => {
+    const violations = sources.flatMap(path =>
       importsOf(path)
-        .filter(({ from, isTypeOnly }) => !isTypeOnly && !mayUse(path, from))
+        .filter(({ from, isTypeOnly }) => !isTypeOnly && from.startsWith('src/'))
+        .filter(({ from }) => rankOf(from) > rankOf(path))
         .map(({ from }) => `${path} uses ${from}`),
     )
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 
-  test('leaves use only leaves', () => {
-    const faults = leafFiles.flatMap(path =>
+  test('pure cores import only each other, errors.ts and types', () => {
+    const violations = sources.filter(isCore).flatMap(path =>
       importsOf(path)
-        .filter(({ from }) => from.startsWith('src/') && !leafFiles.includes(from))
+        .filter(
+          ({ from, isTypeOnly }) => !isTypeOnly && from !== 'src/base/errors.ts' && !isCore(from),
+        )
         .map(({ from }) => `${path} uses ${from}`),
     )
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 
-  test('pure cores use each other, errors.ts and types', () => {
-    const faults = sources.filter(isCore).flatMap(path =>
-      importsOf(path)
-        .filter(({ from, isTypeOnly }) => !isTypeOnly && from !== 'src/errors.ts' && !isCore(from))
-        .map(({ from }) => `${path} uses ${from}`),
-    )
-    expect(faults).toEqual([])
-  })
-
-  test('pure cores have no time, no chance, no effects and nothing asynchronous', () => {
+  test('pure cores use no clock, randomness, side effects or async code', () => {
     const effects = ['console\\.', 'process\\.', 'Bun\\.', 'crypto\\.', 'fetch\\(']
     const times = ['Date\\b', 'performance\\.', 'setTimeout', 'setInterval', 'queueMicrotask']
     const words = [...effects, ...times, 'Math\\.random', 'Promise\\b', 'async ', 'await ']
     const impure = new RegExp(`\\b(${words.join('|')})`)
-    const faults = sources.filter(isCore).flatMap(path => {
+    const violations = sources.filter(isCore).flatMap(path => {
       const found = impure.exec(codeOf(path))
       return found === null ? [] : [`${path}: ${found[0]}`]
     })
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 
-  test('src does not use tests, benches or scripts, and only main.ts is run', () => {
-    const faults = sources.flatMap(path =>
+  test('src imports no tests, benchmarks or scripts', () => {
+    const violations = sources.flatMap(path =>
       importsOf(path)
         .filter(({ from }) => /^(test|bench|scripts|build\.ts)/.test(from))
         .map(({ from }) => `${path} uses ${from}`),
     )
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 })
 
 describe('files', () => {
-  test('none is dead', () => {
+  test('every file is reachable from an entry point or a test', () => {
     const tests = programs.filter(path => path.endsWith('.test.ts'))
     const tools = filesOf('bench/*.ts', 'scripts/*', 'test/raft/conformance/shim.ts')
     const reached = new Set<string>()
@@ -283,12 +217,12 @@ describe('files', () => {
     // A string that begins early and fills its line cannot be broken by the formatter.
     const isString = (line: string) => /^.{0,30}(?:'[^']*'|"[^"]*"|`[^`]*`)[,)]*$/.test(line)
     const isLong = (line: string) => [...line].length > 100 && !isString(line)
-    const faults = programs.flatMap(path =>
+    const violations = programs.flatMap(path =>
       textOf(path)
         .split('\n')
         .flatMap((line, index) => (isLong(line) ? [`${path}:${index + 1}`] : [])),
     )
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 
   test('no marker of unfinished work is left', () => {
@@ -297,25 +231,25 @@ describe('files', () => {
   })
 
   test('only config.ts reads the environment', () => {
-    const faults = sources.filter(path => {
+    const violations = sources.filter(path => {
       if (environmentReaders.some(pattern => pattern.test(path))) return false
       const code = codeOf(path).replaceAll('process.env.NODE_ENV', '')
-      const isGiver = environmentGivers.some(pattern => pattern.test(path))
-      return isGiver
+      const isForwarder = environmentForwarders.some(pattern => pattern.test(path))
+      return isForwarder
         ? /(process|Bun)\.env[.[]/.test(code)
         : /(process|Bun|import\.meta)\.env\b/.test(code)
     })
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 
-  test('a suppressed lint rule says why', () => {
+  test('a suppressed lint rule gives a reason', () => {
     const bare = /biome-ignore[^:\n]*(:\s*)?(<explanation>)?\s*(\*\/)?$/m
     const self = relative(root, import.meta.path)
     expect(programs.filter(path => path !== self && bare.test(textOf(path)))).toEqual([])
   })
 })
 
-/** What git knows or would add; in a source archive, all that is neither built nor installed. */
+/** Lists the files that git tracks or would add. In a source archive, lists all source files. */
 function publishedFiles(): string[] {
   if (existsSync(join(root, '.git'))) {
     const listing = ['ls-files', '-z', '--cached', '--others', '--exclude-standard']
@@ -327,12 +261,12 @@ function publishedFiles(): string[] {
   return all.filter(path => !/^(node_modules|dist|fnd-data|\.git|\.tmp)\//.test(path))
 }
 
-describe('what is published', () => {
+describe('published files', () => {
   const texts = publishedFiles()
     .filter(path => !/\.(png|ico|woff2?|gz|tgz|zip|node)$/.test(path))
     .map(path => ({ path, text: textOf(path) }))
 
-  test('no host of a package registry, and no path of the machine it was written on', () => {
+  test('contain no package registry host and no path of a development machine', () => {
     const configured = execFileSync('npm', ['config', 'get', 'registry'], {
       cwd: root,
       encoding: 'utf8',
@@ -344,13 +278,13 @@ describe('what is published', () => {
       ['', 'work', 'main'].join('/'),
       ['', 'work', 'shared'].join('/'),
     ]
-    const faults = texts.flatMap(({ path, text }) =>
+    const violations = texts.flatMap(({ path, text }) =>
       banned.filter(word => text.includes(word)).map(word => `${path}: ${word}`),
     )
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 
-  test('the lock file agrees with package.json and holds no address', () => {
+  test('the lock file agrees with package.json and has no registry URL', () => {
     const manifest = JSON.parse(textOf('package.json')) as Record<string, unknown>
     const lock = JSON.parse(textOf('package-lock.json')) as {
       packages: Record<string, Record<string, unknown>>
@@ -358,10 +292,10 @@ describe('what is published', () => {
     for (const kind of ['dependencies', 'devDependencies']) {
       expect(lock.packages['']?.[kind]).toEqual(manifest[kind])
     }
-    const faults = Object.entries(lock.packages).filter(
+    const violations = Object.entries(lock.packages).filter(
       ([path, entry]) => path !== '' && (entry.resolved !== undefined || !entry.integrity),
     )
-    expect(faults.map(([path]) => path)).toEqual([])
+    expect(violations.map(([path]) => path)).toEqual([])
   })
 
   test('the lock file names the packages of all platforms, or `npm ci` refuses it', () => {
@@ -380,7 +314,7 @@ describe('what is published', () => {
     expect(missing).toEqual([])
   })
 
-  test('ARCHITECTURE.md gives the reason of every dependency', () => {
+  test('ARCHITECTURE.md gives a reason for every dependency', () => {
     const manifest = JSON.parse(textOf('package.json')) as Record<string, Record<string, string>>
     const names = Object.keys({ ...manifest.dependencies, ...manifest.devDependencies })
     const text = textOf('ARCHITECTURE.md')
@@ -390,15 +324,7 @@ describe('what is published', () => {
   test('docs/configuration.md names every variable that config.ts reads, and no other', () => {
     const variables = /\bF(?:ND|N)_[A-Z][A-Z0-9_]*/g
     const read = new Set(
-      [
-        ...codeOf('src/config.ts').matchAll(variables),
-        ...codeOf('src/config-docker.ts').matchAll(variables),
-        ...codeOf('src/config-queue.ts').matchAll(variables),
-        ...codeOf('src/config-tls.ts').matchAll(variables),
-        ...codeOf('src/config-legacy.ts').matchAll(variables),
-        ...codeOf('src/config-http.ts').matchAll(variables),
-        ...codeOf('src/config-cluster.ts').matchAll(variables),
-      ].map(([name]) => name),
+      filesOf('src/config/*.ts').flatMap(path => codeOf(path).match(variables) ?? []),
     )
     const page = new Set(textOf('docs/configuration.md').match(variables) ?? [])
     const elsewhere = new Set(['FND_COMMIT', 'FND_SEED'])
@@ -406,15 +332,15 @@ describe('what is published', () => {
     expect([...page].filter(name => !read.has(name) && !elsewhere.has(name))).toEqual([])
   })
 
-  test('relative links of the documents lead somewhere', () => {
+  test('relative links in the documents point to existing files', () => {
     const pages = texts.filter(({ path }) => path.endsWith('.md'))
-    const faults = pages.flatMap(({ path, text }) =>
+    const violations = pages.flatMap(({ path, text }) =>
       [...text.matchAll(/\]\((?!\w+:|#)([^)#\s]+)/g)]
         .map(([, link = '']) => normalize(join(dirname(path), link)))
         .filter(target => !existsSync(join(root, target)))
         .map(target => `${path} links to ${target}`),
     )
-    expect(faults).toEqual([])
+    expect(violations).toEqual([])
   })
 })
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Queue, Worker } from 'bunqueue/client'
 import { freePort } from '../fnd.ts'
-import { patiently, payload, type Side } from './side.ts'
+import { payload, retryUntilStarted, type Side } from './side.ts'
 
 const program = join(import.meta.dir, '../../node_modules/bunqueue/dist/cli/index.js')
 
@@ -22,8 +22,8 @@ export async function startBunqueue(): Promise<Side> {
     [process.execPath, program, 'start', '--data-path', join(dir, 'jobs.db')],
     { env, cwd: dir, stdout: 'ignore' },
   )
-  await patiently(() => fetch(`http://${connection.host}:${httpPort}/health`))
-  // Its client shares a pool of connections, which is its quickest way.
+  await retryUntilStarted(() => fetch(`http://${connection.host}:${httpPort}/health`))
+  // Its client shares a pool of connections, which is its fastest mode.
   const queue = new Queue('run', { connection })
   const worker = new Worker('run', async () => 'hello world', {
     connection,
@@ -40,7 +40,7 @@ export async function startBunqueue(): Promise<Side> {
       unfinished += 1
       return queue.add('hello', { payload }, { durable: true })
     },
-    async drained() {
+    async waitUntilDrained() {
       while (unfinished > 0) await Bun.sleep(5)
     },
     async [Symbol.asyncDispose]() {

@@ -1,4 +1,4 @@
-/** fnd as a side: HTTP to the leader, and a hello in TypeScript that runs the calls. */
+/** fnd's side of the queue benchmark: HTTP to the leader, and a TypeScript hello as consumer. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { deployFrom, helloSource } from '../fnd.ts'
@@ -10,23 +10,23 @@ export type FndSide = Awaited<ReturnType<typeof startFnd>>
 type Send = (request: string) => Promise<unknown>
 
 /** `fetch` keeps too few connections for 256 clients. This uses `node:net`, as amqplib does. */
-async function keptConnection(port: number): Promise<Send> {
+async function openConnection(port: number): Promise<Send> {
   const socket = connect({ host: '127.0.0.1', port, noDelay: true })
   await once(socket, 'connect')
-  let answer = Promise.withResolvers()
+  let pending = Promise.withResolvers()
   let text = ''
-  socket.on('error', error => answer.reject(error))
+  socket.on('error', error => pending.reject(error))
   socket.on('data', chunk => {
     text += chunk
     if (!text.endsWith('}\n')) return
-    if (text.startsWith('HTTP/1.1 202')) answer.resolve(JSON.parse(text.slice(text.indexOf('{'))))
-    else answer.reject(new Error(text))
+    if (text.startsWith('HTTP/1.1 202')) pending.resolve(JSON.parse(text.slice(text.indexOf('{'))))
+    else pending.reject(new Error(text))
   })
   return request => {
-    answer = Promise.withResolvers()
+    pending = Promise.withResolvers()
     text = ''
     socket.write(request)
-    return answer.promise
+    return pending.promise
   }
 }
 
@@ -55,7 +55,7 @@ export async function startFnd(members: number) {
   const side: Side = {
     name: `fnd, ${members} ${members === 1 ? 'node' : 'nodes'}`,
     async client(at, mode) {
-      const send = connections[at] ?? (await keptConnection(leader.port))
+      const send = connections[at] ?? (await openConnection(leader.port))
       connections[at] = send
       const lines = Object.entries({
         host: 'localhost',
@@ -64,7 +64,7 @@ export async function startFnd(members: number) {
       }).map(([name, value]) => `${name}: ${value}\r\n`)
       return () => send(`POST /invoke/${fnIds[mode]} HTTP/1.1\r\n${lines.join('')}\r\n${payload}`)
     },
-    async drained() {
+    async waitUntilDrained() {
       while ((await waiting()) > 0) await Bun.sleep(50)
     },
     [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose](),

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type ConfirmChannel, connect } from 'amqplib'
 import { freePort } from '../fnd.ts'
-import { patiently, payload, type Side } from './side.ts'
+import { payload, retryUntilStarted, type Side } from './side.ts'
 
 const programs = '/usr/lib/rabbitmq/bin'
 const names = ['a', 'b', 'c'].map(name => `${name}@localhost`)
@@ -53,10 +53,10 @@ export async function startRabbitMq(): Promise<Side> {
       RABBITMQ_LOG_BASE: dir,
     })
     urls.push(`amqp://127.0.0.1:${port}`)
-    await (await patiently(() => connect(urls.at(-1) ?? ''))).close()
+    await (await retryUntilStarted(() => connect(urls.at(-1) ?? ''))).close()
   }
   const opened = opening.move()
-  // A queue is led by the node at which it is declared, so all clients speak to the leader.
+  // The node that declares a queue leads it, so all clients connect to the leader.
   const open = async () => {
     const connection = await connect(urls[0] ?? '', { noDelay: true })
     opened.defer(() => connection.close())
@@ -91,7 +91,7 @@ export async function startRabbitMq(): Promise<Side> {
         return channel.waitForConfirms()
       }
     },
-    async drained() {
+    async waitUntilDrained() {
       while (unconsumed > 0) await Bun.sleep(5)
     },
     [Symbol.asyncDispose]: () => opened.disposeAsync(),

@@ -8,17 +8,17 @@ export type Publish = () => Promise<unknown>
 
 export interface Side extends AsyncDisposable {
   readonly name: string
-  /** Client `at`, with a connection of its own. Its messages are only `kept`, or `run` as well. */
+  /** Returns client `at`, with its own connection. Its messages are only `kept`, or also `run`. */
   client(at: number, mode: 'kept' | 'run'): Promise<Publish>
-  /** Resolves when all that was published to be run has been, and that is recorded. */
-  drained(): Promise<void>
+  /** Resolves when every message in mode `run` has run and its result is recorded. */
+  waitUntilDrained(): Promise<void>
 }
 
 export async function drive(side: Side, mode: 'kept' | 'run', clients: number, durationMs: number) {
   const publishers: Publish[] = []
   for (let at = 0; at < clients; at++) publishers.push(await side.client(at, mode))
   await Promise.all(publishers.map(publish => publish()))
-  await side.drained()
+  await side.waitUntilDrained()
   const times: number[] = []
   const startMs = performance.now()
   const loop = async (publish: Publish) => {
@@ -28,15 +28,15 @@ export async function drive(side: Side, mode: 'kept' | 'run', clients: number, d
     }
   }
   await Promise.all(publishers.map(loop))
-  if (mode === 'run') await side.drained()
+  if (mode === 'run') await side.waitUntilDrained()
   return {
     perSecond: (times.length * 1000) / (performance.now() - startMs),
     p99Ms: quantile(times, 0.99),
   }
 }
 
-/** Tries until a server that is starting takes it. */
-export async function patiently<T>(attempt: () => Promise<T>): Promise<T> {
+/** Retries for up to three minutes, while a server is starting. */
+export async function retryUntilStarted<T>(attempt: () => Promise<T>): Promise<T> {
   for (const endMs = performance.now() + 180_000; ; await Bun.sleep(200)) {
     try {
       return await attempt()

@@ -1,44 +1,44 @@
-/** What the resources of the admin API share: authorization, then the body, then the schema. */
+/** Guards and helpers that the resources of the admin API share. */
 import { Elysia } from 'elysia'
-import type { Clock } from '../clock.ts'
-import type { Config } from '../config.ts'
-import { assert, FndError } from '../errors.ts'
-import type { IdSource } from '../ids.ts'
+import type { Clock } from '../base/clock.ts'
+import { assert, FndError } from '../base/errors.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { Config } from '../config/config.ts'
+import { baseOf } from '../http/url.ts'
+import type { App, Fn, Trigger } from '../model/objects.ts'
 import type { Outcome } from '../store/state/applied.ts'
-import type { App, Fn, Trigger } from '../store/state/objects.ts'
 import type { State } from '../store/state/state.ts'
-import type { Authorize } from './auth.ts'
+import type { Authorizer } from './auth.ts'
 import { readObject } from './body.ts'
 import type { Stamp } from './objects/validate.ts'
-import { baseOf } from './url.ts'
 
-export interface AdminParts {
+export interface AdminDeps {
   readonly config: Config
   readonly state: State
   readonly clock: Clock
   readonly ids: IdSource
-  readonly authorize: Authorize
+  readonly authorizer: Authorizer
 }
 
 /**
- * Hooks for one resource. Elysia's first hook of a route is `parse`, but only of routes that may
- * have a body; `transform` comes next, on all. So both check, and no byte of a stranger's body is
- * read. Scoped: nothing of this runs on the routes of calls.
+ * Authorizes a request and then parses its body. Elysia's first hook is `parse`, but only on routes
+ * that may have a body; `transform` runs next, on all routes. Both authorize, so an unauthorized
+ * body is never read. The hooks are scoped to one resource and do not run for calls.
  */
 export function adminGuard(
-  { config, authorize }: Pick<AdminParts, 'config' | 'authorize'>,
+  { config, authorizer }: Pick<AdminDeps, 'config' | 'authorizer'>,
   { isBodyOptional = false } = {},
 ) {
   const bytesMax = adminBodyBytesMax(config)
   return new Elysia()
     .onParse({ as: 'scoped' }, ({ request }) => {
-      authorize(request)
-      // Whatever a client sends with the other methods is ignored, not parsed.
+      authorizer.authorize(request)
+      // A body sent with any other method is ignored.
       const hasBody = request.method === 'POST' || request.method === 'PUT'
       const isLeftOut = isBodyOptional && request.body === null
       return hasBody && !isLeftOut ? readObject(request, bytesMax) : {}
     })
-    .onTransform({ as: 'scoped' }, ({ request }) => authorize(request))
+    .onTransform({ as: 'scoped' }, ({ request }) => void authorizer.authorize(request))
 }
 
 export function adminBodyBytesMax({ limits }: Config): number {
@@ -46,20 +46,23 @@ export function adminBodyBytesMax({ limits }: Config): number {
 }
 
 /** The guard of resources that have no JSON body. */
-export function adminOnly(authorize: Authorize) {
-  return new Elysia().onTransform({ as: 'scoped' }, ({ request }) => authorize(request))
+export function adminOnly(authorizer: Authorizer) {
+  return new Elysia().onTransform(
+    { as: 'scoped' },
+    ({ request }) => void authorizer.authorize(request),
+  )
 }
 
-export function stampFrom(parts: AdminParts): Stamp {
-  return { id: parts.ids.next(), nowMs: parts.clock.nowMs() }
+export function stampFrom(deps: AdminDeps): Stamp {
+  return { id: deps.ids.next(), nowMs: deps.clock.nowMs() }
 }
 
-/** The address to show in derived annotations. */
+/** The base URL to show in derived annotations. */
 export function publicBase(config: Config, request: Request): string {
   return config.publicUrl === '' ? baseOf(request) : config.publicUrl
 }
 
-/** The object a change came to. A conflict becomes the error of its code. */
+/** Returns the object that a change produced. Throws `FndError` if the change was rejected. */
 function objectOf(outcome: Outcome): NonNullable<Extract<Outcome, { ok: true }>['object']> {
   if (!outcome.ok) throw new FndError(outcome.code)
   assert(outcome.object !== null, 'creating or updating an object returns it')

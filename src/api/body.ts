@@ -1,17 +1,12 @@
-/** Reads the body of an admin request: bounded, and as Fn reads JSON. */
+/** Reads the body of an admin request, with a size limit and Fn's rules for JSON. */
 
-import { FndError } from '../errors.ts'
+import { FndError } from '../base/errors.ts'
 import type { HttpRequest } from '../http/server/request.ts'
+import { tooLarge } from '../http/too-large.ts'
 import { parseFirstObject } from './json-text.ts'
 import { parseTime } from './objects/json.ts'
 
-export function tooLarge(bytes: number | string, bytesMax: number): FndError {
-  return new FndError('request-too-large', {
-    message: `Content-Length too large for this server, ${bytes} > max ${bytesMax}`,
-  })
-}
-
-/** The body as it arrives; a disconnect throws `client-gone`. The server skips what is left. */
+/** Streams the body. A disconnect throws `client-gone`. The server discards any unread rest. */
 export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGenerator<Uint8Array> {
   try {
     yield* request.body ?? []
@@ -20,13 +15,13 @@ export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGene
   }
 }
 
-/** A byte order mark is no JSON, to Go. */
-const asSent = { ignoreBOM: true }
+/** Keeps a byte order mark, so that it is rejected as invalid JSON, as in Go. */
+const keepBom = { ignoreBOM: true }
 /** The decoder for complete bodies, which can be shared because it keeps no state. */
-const wholeDecoder = new TextDecoder('utf-8', asSent)
+const wholeDecoder = new TextDecoder('utf-8', keepBom)
 
 /**
- * The whole body as text. Stops reading at the limit, whatever Content-Length said. Rejects with
+ * Reads the whole body as text. Stops at the limit, regardless of Content-Length. Rejects with
  * `FndError` `request-too-large` or `client-gone`.
  */
 export function readText(request: HttpRequest, bytesMax: number): Promise<string> {
@@ -35,8 +30,8 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
     return Promise.reject(tooLarge(declared, bytesMax))
   }
   if (declared === null) return readChunks(request, bytesMax)
-  // The server's parser lets no more through than was declared; a stream for each small body would
-  // take a tenth of what a change costs.
+  // The HTTP parser enforces the declared length. A stream for each small body would add a tenth to
+  // the cost of a write.
   return request.bytes().then(
     whole => {
       if (whole.byteLength > bytesMax) throw tooLarge(whole.byteLength, bytesMax)
@@ -49,7 +44,7 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
 }
 
 async function readChunks(request: HttpRequest, bytesMax: number): Promise<string> {
-  const decoder = new TextDecoder('utf-8', asSent)
+  const decoder = new TextDecoder('utf-8', keepBom)
   let text = ''
   let bytes = 0
   for await (const chunk of bodyChunks(request)) {
@@ -69,18 +64,18 @@ export function isPlainObject(value: unknown): value is JsonObject {
 }
 
 /**
- * Elysia's report of a wrong type turns the value into text, and an object from JSON can make that
- * throw: with its own `toString`, or as a number kept as text. So where no object belongs, `true`
- * takes its place: a wrong type for every field too, but a harmless one.
+ * Elysia stringifies a value of the wrong type for its report, which can throw for a parsed object
+ * that has its own `toString` or is a raw JSON number. So an unexpected object is replaced by
+ * `true`, which fails validation in the same way but is safe to stringify.
  */
 function scalarOf(value: unknown): unknown {
   return typeof value === 'object' && value !== null ? true : value
 }
 
-/** The map itself when there is nothing to change, as almost always. */
+/** Returns the same map if it has only scalar values, which is the usual case. */
 function configOf(map: JsonObject): JsonObject {
-  const isTame = Object.values(map).every(each => typeof each !== 'object')
-  if (isTame) return map
+  const isFlat = Object.values(map).every(each => typeof each !== 'object')
+  if (isFlat) return map
   // Go reads null as the zero value, here of a string.
   const entries = Object.entries(map).map(([key, each]) => [key, scalarOf(each ?? '')])
   return Object.fromEntries(entries)
@@ -106,7 +101,7 @@ export async function readJson(request: HttpRequest, bytesMax: number): Promise<
   return object
 }
 
-/** An object of API v2. A null field is an absent one, as in Go. */
+/** Reads an object of API v2. A null field counts as absent, as in Go. */
 export async function readObject(request: HttpRequest, bytesMax: number): Promise<JsonObject> {
   return fieldsOf(await readJson(request, bytesMax), 0)
 }

@@ -1,19 +1,20 @@
+/** The routes for liveness, readiness and the version. */
 import { Elysia, t } from 'elysia'
 
-/** One condition of being ready. */
+/** One condition for readiness. */
 export interface ReadyCheck {
   readonly name: string
   readonly ok: boolean
-  /** Why not, in a sentence for the operator. */
+  /** Why the check fails, worded for the operator. */
   readonly reason?: string
-  /** When to ask again. */
+  /** The value of `Retry-After`. */
   readonly retryAfterS?: number
 }
 
 export interface HealthOptions {
   readonly version: string
   readonly commit: string
-  /** Asked at each request; cheap, because load balancers ask often. */
+  /** Called for each request. It must be cheap, because load balancers poll often. */
   readonly readyChecks: () => readonly ReadyCheck[]
 }
 
@@ -28,7 +29,7 @@ const checkSchema = t.Object({
 
 const readySchema = t.Object({
   ready: t.Boolean(),
-  message: t.Optional(t.String({ description: 'Why not' })),
+  message: t.Optional(t.String({ description: 'Why the node is not ready.' })),
   checks: t.Array(checkSchema),
 })
 
@@ -38,7 +39,7 @@ export function healthApi(options: HealthOptions) {
   return new Elysia({ name: 'api/health' })
     .get('/', () => ({ goto: '/fnd/docs', hello: 'world!' as const }), {
       response: t.Object({ goto: t.String(), hello: t.Literal('world!') }),
-      detail: { tags: ['Watching'], summary: 'Where to read on', security: [] },
+      detail: { tags: ['Monitoring'], summary: 'Link to the API documentation', security: [] },
     })
     .get(
       '/healthz',
@@ -49,9 +50,9 @@ export function healthApi(options: HealthOptions) {
       {
         response: t.Object({ status: t.Literal('ok') }),
         detail: {
-          tags: ['Watching'],
-          summary: 'Whether the process lives',
-          description: 'Answers 200 while it does. A failure is a reason to restart it.',
+          tags: ['Monitoring'],
+          summary: 'Check liveness',
+          description: 'Responds 200 while the process works. Restart the node if this fails.',
           security: [],
         },
       },
@@ -75,17 +76,17 @@ export function healthApi(options: HealthOptions) {
       {
         response: { 200: readySchema, 503: readySchema },
         detail: {
-          tags: ['Watching'],
-          summary: 'Whether this node takes calls',
+          tags: ['Monitoring'],
+          summary: 'Check readiness to accept calls',
           description:
-            'Answers 503 with Retry-After and the reason while the node starts, drains, or ' +
-            'cannot write. A failure is a reason to send calls elsewhere, not to restart it.',
+            'Responds 503 with `Retry-After` and a reason while the node starts, drains or ' +
+            'cannot write. If this fails, send calls to other nodes; do not restart the node.',
           security: [],
         },
       },
     )
     .get('/version', () => ({ version, commit }), {
       response: t.Object({ version: t.String(), commit: t.String() }),
-      detail: { tags: ['Watching'], summary: 'What runs here', security: [] },
+      detail: { tags: ['Monitoring'], summary: 'Get the version of fnd', security: [] },
     })
 }

@@ -1,11 +1,11 @@
 /**
- * JSON as Fn's clients expect it from a Go server: the first value of the text counts and what
- * follows is ignored, and a number comes back digit for digit. A number that a double cannot hold
- * as written is carried as a `JSON.rawJSON` object, which only `stringifyExact` needs to
- * understand; any check for a plain number refuses it.
+ * Parses JSON as Fn's Go server does: only the first value of the text counts, and numbers keep
+ * their exact digits. A number that does not round-trip through a double is kept as a
+ * `JSON.rawJSON` object. `stringifyExact` writes it back, and any check for a plain number rejects
+ * it.
  */
 
-/** The parts of JSON that the standard library's types do not know yet (JSON.parse source text). */
+/** JSON source text access, which the standard library's types do not declare yet. */
 interface ExactJson {
   parse(
     text: string,
@@ -16,7 +16,7 @@ interface ExactJson {
 
 const exact = JSON as unknown as ExactJson
 
-/** Deeper values are refused: recursion over them would end in a stack overflow. */
+/** Deeper values are rejected, because recursing over them would overflow the stack. */
 const depthMax = 500
 
 /** Index after the first value when it is an object, or undefined when there is none. */
@@ -52,7 +52,7 @@ function revive(_key: string, value: unknown, context: { readonly source?: strin
   return value
 }
 
-/** Whether `revive` would leave all of it as it is, and it is not too deep. */
+/** Whether `revive` would leave the value unchanged, and it is within the depth limit. */
 function isPlain(value: unknown, depthLeft: number): boolean {
   if (typeof value === 'string') return value.isWellFormed()
   if (typeof value !== 'object' || value === null) return typeof value !== 'number'
@@ -63,15 +63,15 @@ function isPlain(value: unknown, depthLeft: number): boolean {
 }
 
 /**
- * The text as one value when the usual parser gives the same as the exact one, which takes several
- * times as long. Undefined when that is not certain, or the text is no such value.
+ * The fast path: the exact parser is several times slower. Returns undefined unless the text is a
+ * single value for which both parsers certainly give the same result.
  */
 function parsePlain(text: string): Record<string, unknown> | undefined {
   try {
     const value: unknown = JSON.parse(text)
     return isPlain(value, depthMax) ? (value as Record<string, unknown>) : undefined
   } catch (error) {
-    // Too deep, or not one value alone: the exact way finds out.
+    // The text is too deep or is not a single value. The exact parser decides.
     if (error instanceof SyntaxError || error instanceof RangeError) return undefined
     throw error
   }
@@ -100,7 +100,7 @@ export function parseExact(text: string): unknown {
   return exact.parse(text, revive)
 }
 
-/** Compact JSON text in which numbers stand as they were sent. */
+/** Writes compact JSON in which numbers keep the digits that the client sent. */
 export function stringifyExact(value: unknown): string {
   return JSON.stringify(value)
 }

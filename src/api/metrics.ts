@@ -1,9 +1,9 @@
 import { Elysia } from 'elysia'
-import type { Metrics } from '../watch/metrics.ts'
+import type { Metrics } from '../metrics/metrics.ts'
 
 export type MetricsReader = Pick<Metrics, 'scrape' | 'contentType'>
 
-/** Unauthenticated, as Fn's: what is in it names functions, never their data. */
+/** Unauthenticated, as in Fn. Metrics name functions but never contain their data. */
 export function metricsApi(metrics: MetricsReader) {
   return new Elysia({ name: 'api/metrics' }).get(
     '/metrics',
@@ -13,8 +13,8 @@ export function metricsApi(metrics: MetricsReader) {
       }),
     {
       detail: {
-        tags: ['Watching'],
-        summary: 'Metrics in the text format of Prometheus',
+        tags: ['Monitoring'],
+        summary: 'Get metrics in the Prometheus text format',
         security: [],
       },
     },

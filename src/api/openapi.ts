@@ -1,8 +1,7 @@
-/** The OpenAPI document of a composed server, from the schemas and details of its routes. */
+/** The OpenAPI document of a server, generated from the schemas and details of its routes. */
 
 import { toOpenAPISchema } from '@elysiajs/openapi/openapi'
 import { type AnyElysia, t } from 'elysia'
-import { json, type SchemaName } from './detail.ts'
 import { bundleSchema } from './fnd/bundles.ts'
 import { deployBody, deploySchema } from './fnd/deploys.ts'
 import { imagesSchema, prepareBody } from './fnd/images.ts'
@@ -16,26 +15,29 @@ import {
   pendingSchema,
   transferBody,
 } from './fnd/nodes.ts'
+import { redisSchema, redisUrlSchema } from './fnd/redis.ts'
 import { registryBody, registrySchema } from './fnd/registries.ts'
 import { routeSchema } from './fnd/route.ts'
 import { scaleSchema } from './fnd/scale.ts'
 import { secretSchema, secretsBody } from './fnd/secrets.ts'
 import { leavingSchema, tokenBody, tokenSchema } from './fnd/token.ts'
+import { missingObjectsSchema, treeLimitsSchema } from './fnd/trees.ts'
 import { trialSchema } from './fnd/trials.ts'
 import { trafficBody, versionSchema } from './fnd/versions.ts'
 import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
+import { json, type SchemaName } from './openapi-parts.ts'
 import { projectBody, projectSchema } from './projects/schema.ts'
 
 const errorSchema = t.Object(
   {
-    message: t.String({ description: 'For people.' }),
-    code: t.String({ description: 'For programs; never changes.' }),
-    field: t.Optional(t.String({ description: 'The part of the request at fault.' })),
+    message: t.String({ description: 'A human-readable message, which may change.' }),
+    code: t.String({ description: 'A stable code for programs.' }),
+    field: t.Optional(t.String({ description: 'The invalid part of the request.' })),
     requestId: t.Optional(
-      t.String({ description: 'Find the log line of an internal error by it.' }),
+      t.String({ description: 'Identifies the log line of an internal error.' }),
     ),
   },
-  { description: 'What went wrong.' },
+  { description: 'An error.' },
 )
 
 function listOf(name: SchemaName): object {
@@ -59,6 +61,8 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   Error: errorSchema,
   V1Error: t.Object({ error: t.Object({ message: t.String() }) }),
   Bundle: bundleSchema,
+  TreeLimits: treeLimitsSchema,
+  MissingObjects: missingObjectsSchema,
   Registry: registrySchema,
   RegistryList: listOf('Registry'),
   Images: imagesSchema,
@@ -78,6 +82,8 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   VersionList: listOf('Version'),
   Secret: secretSchema,
   SecretList: listOf('Secret'),
+  Redis: redisSchema,
+  RedisUrl: redisUrlSchema,
   Route: routeSchema,
   Scale: scaleSchema,
 }
@@ -120,7 +126,9 @@ function withId(operation: Operation, method: string, path: string): Operation {
   const isAdmin = Array.isArray(operation.security) && operation.security.length > 0
   const responses = {
     ...(isAdmin ? { 401: json('Error', 'A valid bearer token is required') } : {}),
-    ...((operation.responses as object | undefined) ?? { default: { description: 'The answer' } }),
+    ...((operation.responses as object | undefined) ?? {
+      default: { description: 'The response' },
+    }),
   }
   return { ...operation, operationId, responses }
 }
@@ -129,37 +137,37 @@ function withId(operation: Operation, method: string, path: string): Operation {
 const replicated =
   /^\/(v2\/|fnd\/v1\/apps\/|fnd\/v1\/fns\/\{fn_id\}(\/(versions|traffic|secrets))?$)/
 
-const freshParameters = [
+const consistencyParameters = [
   {
     name: 'consistency',
     in: 'query',
     schema: { type: 'string', enum: ['linear', 'local'] },
     description:
-      'How fresh the read is: `linear` sees all that was acknowledged, `local` what this node ' +
-      'knows. Also as the header `Fnd-Consistency`.',
+      '`linear` (the default) is linearizable: it sees every acknowledged change. `local` reads ' +
+      "this node's state, which may be stale. Also accepted as the header `Fnd-Consistency`.",
   },
   {
     name: 'min-index',
     in: 'query',
     schema: { type: 'integer', minimum: 0 },
     description:
-      'Reads locally once this change is applied: `Fnd-Applied-Index` of an earlier answer. Also ' +
-      'as the header `Fnd-Min-Index`.',
+      'Reads locally once this index is applied. Use `Fnd-Applied-Index` of an earlier response. ' +
+      'Also accepted as the header `Fnd-Min-Index`.',
   },
 ]
 
 /** Adds the consistency parameters and the 503 to an operation on replicated rows. */
-function withFreshness(operation: Operation, method: string, path: string): Operation {
+function withConsistencyOptions(operation: Operation, method: string, path: string): Operation {
   if (!replicated.test(path)) return operation
   const own = Array.isArray(operation.parameters) ? operation.parameters : []
   const responses = { ...(operation.responses as object), 503: unavailable }
   if (method !== 'get') return { ...operation, responses }
-  return { ...operation, responses, parameters: [...own, ...freshParameters] }
+  return { ...operation, responses, parameters: [...own, ...consistencyParameters] }
 }
 
-const unavailable = json('Error', 'No leader, or no majority; `Retry-After` says when to ask again')
+const unavailable = json('Error', 'No leader or no quorum; retry after `Retry-After`')
 
-/** Elysia's wildcard is `*`; OpenAPI wants a name. */
+/** Elysia's wildcard is `*`; OpenAPI requires a name. */
 function namedWildcard(operation: Operation): Operation {
   const parameters = Array.isArray(operation.parameters) ? operation.parameters : []
   const others = parameters.filter(parameter => parameter.name !== '*')
@@ -185,7 +193,7 @@ function pathItem(
   for (const [method, operation] of Object.entries(item)) {
     const requestBody = bodies.get(`${method} ${path}`)
     const named = withId(isWild ? namedWildcard(operation) : operation, method, name)
-    const described = withFreshness(named, method, name)
+    const described = withConsistencyOptions(named, method, name)
     operations[method] = requestBody === undefined ? described : { ...described, requestBody }
   }
   return [name, operations]
@@ -206,16 +214,16 @@ export function openApiDocument(app: AnyElysia, version: string): object {
     },
     tags: [
       { name: 'Apps', description: 'Groups of functions.' },
-      { name: 'Functions', description: 'Code and how it runs.' },
+      { name: 'Functions', description: 'Functions, their settings and versions.' },
       { name: 'Triggers', description: 'URLs that call functions.' },
-      { name: 'Invocation', description: 'Calls.' },
+      { name: 'Invocation', description: 'Calling functions.' },
       { name: 'Calls', description: 'Records of calls.' },
       { name: 'Bundles', description: 'Uploaded code.' },
-      { name: 'Images', description: 'Images of containers, and where they come from.' },
+      { name: 'Images', description: 'Container images and registry credentials.' },
       { name: 'Logs', description: 'Output of functions.' },
-      { name: 'Watching', description: 'Health and metrics.' },
-      { name: 'Cluster', description: 'The nodes, and who they are.' },
-      { name: 'Node', description: 'The server itself.' },
+      { name: 'Monitoring', description: 'Health and metrics.' },
+      { name: 'Cluster', description: 'Nodes, membership and backups.' },
+      { name: 'Node', description: 'Status of the receiving node.' },
       { name: 'API v1', description: 'For clients of Fn 0.3 and IronFunctions.' },
       { name: 'fnlb', description: 'The management API of fnlb.' },
     ],

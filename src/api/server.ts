@@ -1,24 +1,18 @@
 /**
- * The whole HTTP API as one Elysia instance. Hooks of the admin resources are scoped to them, and
- * the only hook that calls see is the error hook, which costs nothing while nothing fails. It names
- * little, because Elysia prepares for every call whatever part of the context a hook mentions; the
- * route is a constant.
+ * The whole HTTP API as one Elysia instance. The hooks of admin resources are scoped to them. Calls
+ * see only the error hook, which costs nothing unless a request fails. That hook uses few context
+ * fields, because Elysia prepares every field that a hook mentions for every call; `route` is a
+ * constant.
  */
 
 import { type AnyElysia, Elysia } from 'elysia'
-import type { Clock } from '../clock.ts'
+import type { AssertionError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import { commandVersionGiven } from '../base/version.ts'
 import type { ClusterControl } from '../cluster/members/control.ts'
-import type { Config } from '../config.ts'
-import { type AssertionError, assert } from '../errors.ts'
-import type { IdSource } from '../ids.ts'
-import type { Logger } from '../log.ts'
-import type { State } from '../store/state/state.ts'
-import { commandVersionGiven } from '../version.ts'
-import { adminOnly } from './admin.ts'
-import { makeAuthorize } from './auth.ts'
-import { makeCors, type RequestHandler, withCors } from './cors.ts'
-import { type CounterOf, RequestCount } from './counted.ts'
-import { adminSecurity } from './detail.ts'
+import type { Signer } from '../gateway/version-url.ts'
+import { type AdminDeps, adminOnly } from './admin.ts'
+import { type ReadBarrier, withReadConsistency } from './consistency.ts'
 import { makeErrorMapper } from './errors.ts'
 import { type Backups, backupApi } from './fnd/backup.ts'
 import { type Bundles, bundlesApi } from './fnd/bundles.ts'
@@ -26,62 +20,59 @@ import { deploysApi } from './fnd/deploys.ts'
 import { docsApi } from './fnd/docs.ts'
 import { type Images, imagesApi } from './fnd/images.ts'
 import { fnReportApi, type NodeReports, nodeApi } from './fnd/node.ts'
-import { nodesApi, nodeWishesApi } from './fnd/nodes.ts'
+import { nodeActionsApi, nodesApi } from './fnd/nodes.ts'
 import { noteApi } from './fnd/note.ts'
-import { registriesApi, type Sealer } from './fnd/registries.ts'
+import { type RedisReports, redisApi } from './fnd/redis.ts'
+import { type Encrypter, registriesApi } from './fnd/registries.ts'
+import { type RunReleases, releasesApi } from './fnd/releases.ts'
 import { secretsApi } from './fnd/secrets.ts'
 import { tokenApi } from './fnd/token.ts'
+import { treesApi } from './fnd/trees.ts'
 import { type TryStart, trialsApi } from './fnd/trials.ts'
 import { versionsApi } from './fnd/versions.ts'
-import { type Fresh, freshly } from './freshness.ts'
-import { makeNoRoute } from './no-route.ts'
+import { makeNoRoute } from './not-found.ts'
 import { openApiDocument } from './openapi.ts'
+import { adminSecurity } from './openapi-parts.ts'
 import { projectsApi } from './projects/routes.ts'
-import { v1AppsApi } from './v1/apps.ts'
-import { v1NotFound } from './v1/no-route.ts'
-import { v1RoutesApi } from './v1/routes.ts'
+import { type CounterOf, RequestCount } from './request-metrics.ts'
 import { appsApi } from './v2/apps.ts'
 import { fnsApi } from './v2/fns.ts'
 import { triggersApi } from './v2/triggers.ts'
-import type { Signer } from './version-address.ts'
 
-export interface ApiParts {
-  readonly config: Config
-  readonly state: State
-  readonly clock: Clock
-  readonly ids: IdSource
+export interface ApiDeps extends AdminDeps {
   readonly log: Logger
   readonly bundles: Bundles
   readonly images: Images
-  readonly secrets: Sealer & Signer
+  readonly secrets: Encrypter & Signer
   readonly reports: NodeReports
   readonly cluster: ClusterControl
-  readonly fresh: Fresh
+  readonly readBarrier: ReadBarrier
   readonly backups: Backups
   readonly tryStart: TryStart
-  /** The admin token; unused when `config.isAuthOff`. */
-  readonly token: string
+  readonly runReleases: RunReleases
   /** fnd's version, for the OpenAPI document. */
   readonly version: string
-  /** Must end the process: the program is in a state that its author ruled out. */
+  /** Called with a failed assertion. Must exit the process. */
   readonly onBug: (error: AssertionError) => void
   readonly counterOf: CounterOf
-  /** Resources that are public or bring their own guard. */
+  /** API v1's views of apps and routes, and its responses to unknown paths. */
+  readonly v1: {
+    readonly resources: readonly ((deps: ApiDeps) => AnyElysia)[]
+    readonly notFound: (request: Request) => Response
+  }
+  /** Resources that are public or have their own guard. */
   readonly extra: readonly AnyElysia[]
+  readonly redis: RedisReports
   /** Resources to put behind the admin token. */
   readonly extraAdmin: readonly AnyElysia[]
 }
 
-export function makeApi(parts: ApiParts): AnyElysia {
-  const authorize = makeAuthorize(parts.config, parts.token)
-  const admin = { ...parts, authorize }
-  let noRoute: ((request: Request) => Response) | undefined
+export function makeApi(deps: ApiDeps): AnyElysia {
   const mapError = makeErrorMapper({
-    ...parts,
-    noRoute: request => {
-      assert(noRoute !== undefined, 'requests come after the server is composed')
-      return noRoute(request)
-    },
+    log: deps.log,
+    ids: deps.ids,
+    onBug: deps.onBug,
+    noRoute: request => noRoute(request),
   })
   let document: object | undefined
 
@@ -90,40 +81,61 @@ export function makeApi(parts: ApiParts): AnyElysia {
     strictPath: true,
     // Requests are checked, not copied: a copy would cost time on every call.
     normalize: false,
-    // Bun's own router matches paths differently; tests and server shall take the same one.
+    // Bun's own router matches paths differently; tests and the server must use the same one.
     systemRouter: false,
-    // Where Elysia looks for the path: behind `http://`, or, if true, behind `https://abc`.
-    handler: { standardHostname: parts.config.tls !== undefined },
+    // Where Elysia looks for the path: after `http://` or, if true, after `https://abc`.
+    handler: { standardHostname: deps.config.tls !== undefined },
   })
-  const count = new RequestCount(parts.counterOf)
-  app.onError(({ error, request, route }) => count.failed(request, route, mapError(error, request)))
-  const { fresh, state } = parts
-  const objects = [v1AppsApi, v1RoutesApi, appsApi, fnsApi, triggersApi, deploysApi]
-  const replicated = [...objects, projectsApi, versionsApi, secretsApi, registriesApi, fnReportApi]
-  for (const resource of replicated) app.use(count.over(freshly(fresh, state, resource(admin))))
-  // The note resource exists only in builds that simulate the next version of fnd.
-  const next = commandVersionGiven === undefined ? [] : [noteApi]
-  const nodes = [trialsApi, nodesApi, nodeWishesApi, tokenApi, backupApi]
-  for (const resource of [bundlesApi, imagesApi, nodeApi, ...nodes, ...next]) {
-    app.use(count.over(resource(admin)))
-  }
-  for (const instance of parts.extraAdmin) {
+  const count = new RequestCount(deps.counterOf)
+  app.onError(({ error, request, route }) =>
+    count.countFailure(request, route, mapError(error, request)),
+  )
+  const { readBarrier, state } = deps
+  // Reads of these resources accept the consistency options.
+  const replicated = [
+    ...deps.v1.resources,
+    appsApi,
+    fnsApi,
+    triggersApi,
+    deploysApi,
+    projectsApi,
+    versionsApi,
+    secretsApi,
+    redisApi,
+    registriesApi,
+    fnReportApi,
+  ]
+  for (const resource of replicated)
+    app.use(count.wrap(withReadConsistency(readBarrier, state, resource(deps))))
+  const others = [
+    bundlesApi,
+    treesApi,
+    imagesApi,
+    nodeApi,
+    trialsApi,
+    releasesApi,
+    nodesApi,
+    nodeActionsApi,
+    tokenApi,
+    backupApi,
+    // This resource exists only in builds that simulate the next version of fnd.
+    ...(commandVersionGiven === undefined ? [] : [noteApi]),
+  ]
+  for (const resource of others) app.use(count.wrap(resource(deps)))
+  for (const instance of deps.extraAdmin) {
     app.use(
-      new Elysia({ detail: { security: adminSecurity } }).use(adminOnly(authorize)).use(instance),
+      new Elysia({ detail: { security: adminSecurity } })
+        .use(adminOnly(deps.authorizer))
+        .use(instance),
     )
   }
-  for (const instance of parts.extra) app.use(instance)
+  for (const instance of deps.extra) app.use(instance)
   app.use(
     docsApi(() => {
-      document ??= openApiDocument(app, parts.version)
+      document ??= openApiDocument(app, deps.version)
       return document
     }),
   )
-  const { cors: corsOptions } = parts.config
-  if (corsOptions.origins.length > 0) {
-    const cors = makeCors(corsOptions)
-    app.wrap(handle => withCors(cors, handle as unknown as RequestHandler))
-  }
-  noRoute = makeNoRoute(app, request => v1NotFound(request, parts.config.legacy.dialect))
+  const noRoute = makeNoRoute(app, deps.v1.notFound)
   return app
 }

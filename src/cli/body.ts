@@ -1,10 +1,10 @@
-/** The body of a call, from text, a file or a pipe, and its content type. */
+/** Reads the body of a call from text, a file or a pipe, and detects its content type. */
 import { createReadStream, statSync } from 'node:fs'
 import { Readable } from 'node:stream'
-import { CliError } from './failure.ts'
+import { CliError } from '../base/cli-error.ts'
 import type { Session } from './session.ts'
 
-/** Streams where the source is a file or a pipe, so that size does not matter. */
+/** Files and pipes are streamed, so they may have any size. */
 export function bodyFrom(session: Session, data: string | undefined): Bun.BodyInit | undefined {
   if (data === undefined && session.terminal.isInTty) return undefined
   if (data === undefined ? hasPipedInput() : data === '-' || data === '@-') {
@@ -14,7 +14,7 @@ export function bodyFrom(session: Session, data: string | undefined): Bun.BodyIn
   if (!data.startsWith('@')) return data
   const file = data.slice(1)
   const stat = statSync(file, { throwIfNoEntry: false })
-  // `<(…)` of a shell is a pipe with a name, and /dev/null is a device.
+  // A shell's `<(…)` is a named pipe, and /dev/null is a device.
   if (stat === undefined || !(stat.isFile() || stat.isFIFO() || stat.isCharacterDevice())) {
     throw new CliError('usage', `-d: there is no file ${file}`)
   }
@@ -37,7 +37,7 @@ const bytesType = 'application/octet-stream'
 const jsonType = 'application/json'
 
 /** A file's type follows from its name. Other bodies are JSON if they look like it, else text. */
-export async function typed(
+export async function detectContentType(
   body: Bun.BodyInit | undefined,
   data: string | undefined,
 ): Promise<TypedBody> {
@@ -52,7 +52,7 @@ export async function typed(
   return { body: stream, type: typeOf(Buffer.from(first.value?.subarray(0, 65_536) ?? []), data) }
 }
 
-/** Charsets by their byte order mark: PowerShell's `>` writes UTF-16. */
+/** Charsets by byte order mark. PowerShell's `>` writes UTF-16. */
 const charsets: Readonly<Record<string, Bun.Encoding>> = { fffe: 'utf-16le', feff: 'utf-16be' }
 
 function typeOf(start: Buffer, data: string | undefined): string {
@@ -69,7 +69,7 @@ function typeOf(start: Buffer, data: string | undefined): string {
   return (/^\s*[{[]/.test(text) ? jsonType : textType) + parameter
 }
 
-/** Undefined for bytes that would be damaged if they were read as text. */
+/** Returns undefined if the bytes are not valid in the charset. */
 function startText(start: Buffer, charset: Bun.Encoding | undefined): string | undefined {
   try {
     return new TextDecoder(charset, { fatal: true }).decode(start, { stream: true })
@@ -79,7 +79,7 @@ function startText(start: Buffer, charset: Bun.Encoding | undefined): string | u
   }
 }
 
-/** JSON holds no control characters but blanks, and bytes that merely begin like it do. */
+/** Detects JSON in a single-byte encoding. Unlike binary data, it has no control characters. */
 function isLegacyJson(start: Buffer): boolean {
   const text = start.toString('latin1')
   return /^\s*[{[]\s*["{[]/.test(text) && !/[^\t\n\r -\xff]/.test(text)

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ClientConfig } from '../config.ts'
-import { findServer, findServers, isThisHost } from '../servers.ts'
-import { CliError, type ExitReason } from './failure.ts'
+import { CliError, type ExitReason } from '../base/cli-error.ts'
+import type { ClientConfig } from '../config/config.ts'
+import { findServer, findServers, isThisHost } from '../config/local-servers.ts'
+import { hasService, withService } from './service/find.ts'
 import { certificateFailure, serverUrl, tlsOptions } from './trust.ts'
 
 export interface Request {
@@ -14,29 +15,34 @@ export interface Request {
   readonly isPublic?: boolean
 }
 
-/** Warnings about answers that are stale or incomplete. */
+/** Warnings about responses that are stale or incomplete. */
 export interface ClientEvents {
-  /** A read is answered from what the server knows alone, for this reason. */
+  /** A read was served from the node's local state, for this reason. */
   stale(reason: string): void
-  /** Ids of the nodes that could not be asked for their part. */
+  /** The response lacks the data of the nodes with these ids, which were unreachable. */
   missing(nodes: string): void
 }
 
-/** A connection to one server: sends the token, turns answers into values or a `CliError`. */
+/** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
 export class FndClient {
   readonly url: string
   readonly #config: ClientConfig
   readonly #events: ClientEvents | undefined
   #token: string | undefined
 
-  constructor(config: ClientConfig, events?: ClientEvents) {
+  constructor(given: ClientConfig, events?: ClientEvents) {
+    const config = withService(given)
     this.url = serverUrl(config)
     this.#config = config
     this.#events = events
     this.#token = config.token ?? localToken({ ...config, url: this.url })
   }
 
-  /** The raw answer, whatever its status. `target` is a path, or a whole URL. */
+  get stateDir(): string {
+    return this.#config.stateDir
+  }
+
+  /** Returns the raw response, whatever its status. `target` is a path or a full URL. */
   async send(target: string, request: Request = {}): Promise<Response> {
     const headers = new Headers(request.headers)
     if (request.isPublic !== true && this.#token !== undefined) {
@@ -47,7 +53,7 @@ export class FndClient {
       const response = await fetch(url, {
         method: request.method ?? 'GET',
         headers,
-        // A call may take as long as its function's limit, and a followed log has no end.
+        // A call may take as long as its function's timeout, and a followed log is unbounded.
         timeout: false,
         ...(url.startsWith('https:') ? { tls: await tlsOptions(this.#config, url) } : {}),
         ...(request.body === undefined ? {} : { body: request.body }),
@@ -62,7 +68,7 @@ export class FndClient {
     }
   }
 
-  /** The body of a successful answer as JSON; `undefined` for 204. */
+  /** Returns the parsed body of a successful response; `undefined` for 204. */
   async json(method: string, path: string, body?: unknown): Promise<unknown> {
     const response = await this.send(path, {
       method,
@@ -73,41 +79,41 @@ export class FndClient {
       ...(body === undefined ? {} : { body: JSON.stringify(body) }),
     })
     if (response.status === 503 && method === 'GET' && !path.includes('consistency=')) {
-      return this.#stale(path, await this.failure(response))
+      return this.#readStale(path, await this.failure(response))
     }
     if (!response.ok) throw await this.failure(response)
     if (response.status === 204) return undefined
     try {
       return (await response.json()) as unknown
     } catch (cause) {
-      throw new CliError('failed', `${this.url} did not answer with JSON`, {
+      throw new CliError('failed', `${this.url} did not respond with JSON`, {
         hint: 'is this an fnd server? check --url',
         cause,
       })
     }
   }
 
-  /** Without a leader, repeats a read as a stale one, with a warning. */
-  async #stale(path: string, failure: CliError): Promise<unknown> {
+  /** If there is no leader, retries a read against the node's local state, with a warning. */
+  async #readStale(path: string, failure: CliError): Promise<unknown> {
     if (!/^\/(v2\/|fnd\/v1\/(apps|fns)[/?])/.test(path)) throw failure
-    const joint = path.includes('?') ? '&' : '?'
-    const found = await this.json('GET', `${path}${joint}consistency=local`)
+    const separator = path.includes('?') ? '&' : '?'
+    const found = await this.json('GET', `${path}${separator}consistency=local`)
     this.#events?.stale(failure.message)
     return found
   }
 
-  /** All pages of a list, one after the other as they are read. */
+  /** Yields the items of a list, fetching pages as needed. */
   async *items(path: string): AsyncGenerator<unknown> {
-    const joint = path.includes('?') ? '&' : '?'
+    const separator = path.includes('?') ? '&' : '?'
     let cursor = ''
     do {
       const from = cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`
-      const page = (await this.json('GET', `${path}${joint}per_page=100${from}`)) as {
+      const page = (await this.json('GET', `${path}${separator}per_page=100${from}`)) as {
         items?: unknown
         next_cursor?: unknown
       }
       if (!Array.isArray(page.items)) {
-        throw new CliError('failed', `${this.url} answered a list without items`, {
+        throw new CliError('failed', `${this.url} returned a list without "items"`, {
           hint: 'is this an fnd server? check --url',
         })
       }
@@ -116,10 +122,10 @@ export class FndClient {
     } while (cursor !== '')
   }
 
-  /** Turns an answer of 400 or more into an error for the user. */
+  /** Converts an error response to an error for the user. */
   async failure(response: Response): Promise<CliError> {
     const text = await response.text()
-    const message = messageOf(text) || `the server answered ${response.status}`
+    const message = messageOf(text) || `the server responded with status ${response.status}`
     const reasons: Record<number, ExitReason> = {
       401: 'unauthorized',
       403: 'unauthorized',
@@ -135,37 +141,43 @@ export class FndClient {
   }
 
   #tokenHint(): string {
-    const where = 'the server wrote it to <its data directory>/admin.token at its first start'
+    if (this.#token === undefined && isThisHost(new URL(this.url).hostname) && hasService()) {
+      return "only root can read the service's token: use sudo, or pass --token or FND_TOKEN"
+    }
+    const where = 'the server keeps it in <data directory>/admin.token'
     return this.#token === undefined
-      ? `give the token with --token or FND_TOKEN; ${where}`
-      : `the token sent is not this server's; ${where}`
+      ? `pass the token with --token or FND_TOKEN; ${where}`
+      : `the token is not valid for this server; ${where}`
   }
 
   #unreachable(url: string, cause: unknown): CliError {
     if (!url.startsWith(`${this.url}/`)) {
-      const hint = `${this.url} names this address; check its FND_PUBLIC_URL`
+      const hint = `the address comes from ${this.url}; check that server's FND_PUBLIC_URL`
       return new CliError('unreachable', `cannot reach ${url}`, { hint, cause })
     }
     const others = findServers(this.#config.stateDir).map(server => server.url)
+    const local = hasService()
+      ? 'the service is found only with sudo, and only while it runs: systemctl status fnd'
+      : 'start one with: fnd'
     const start = isThisHost(new URL(this.url).hostname)
-      ? 'start one with: fnd'
-      : 'check --url (or FND_URL) and that the server runs'
+      ? local
+      : 'check --url (or FND_URL), and that the server is running'
     const hint =
       others.length === 0
         ? start
-        : `${start}; a server of yours runs at ${others.join(', ')} (--url)`
+        : `${start}; you have a server running at ${others.join(', ')} (use --url)`
     return new CliError('unreachable', `cannot reach a server at ${this.url}`, { hint, cause })
   }
 }
 
 /** Fn's messages about invalid names do not state the rules. */
 const nameRules: ReadonlyMap<string, string> = new Map([
-  ['Invalid app name', 'an app has letters, digits, - and _ in its name'],
-  ['Invalid name for Trigger', 'a trigger has letters, digits, - and _ in its name'],
-  ['name must be a valid string', 'a function has A-Z, a-z, 0-9 and any of -_.~$&+:=@ in its name'],
+  ['Invalid app name', 'an app name may contain letters, digits, - and _'],
+  ['Invalid name for Trigger', 'a trigger name may contain letters, digits, - and _'],
+  ['name must be a valid string', 'a function name may contain A-Z, a-z, 0-9 and -_.~$&+:=@'],
 ])
 
-/** `message` of the API's errors, whichever version answered; else the text, shortened. */
+/** Extracts the message from an error of API v1 or v2, or else returns the truncated text. */
 export function messageOf(text: string): string {
   try {
     const body: unknown = JSON.parse(text)
@@ -176,13 +188,13 @@ export function messageOf(text: string): string {
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause
   }
-  // A page of some proxy or other server says nothing to a terminal.
+  // An HTML page from a proxy or another server is useless in a terminal.
   return text.trimStart().startsWith('<') ? '' : text.trim().slice(0, 500)
 }
 
 /**
- * The token of a server on this machine. It is sent to addresses of this machine only: a file
- * that happens to lie here must not go to a stranger.
+ * Finds the token of a server on this machine. It is only used for addresses of this machine, so
+ * that a local token is never sent to another host.
  */
 function localToken(config: ClientConfig): string | undefined {
   if (!isThisHost(new URL(config.url).hostname)) return undefined

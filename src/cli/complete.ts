@@ -1,6 +1,6 @@
 /**
  * Shell completion, derived from the command tree so that it cannot differ from the help. The
- * placeholder of an argument or option says what completes it: `<app>`, `<app/fn>`, `<file>`.
+ * placeholder of an argument or option selects its candidates: `<app>`, `<app/fn>`, `<file>`.
  */
 import type { Argument, Command, Option } from 'commander'
 
@@ -11,11 +11,11 @@ export interface Completion {
 
 export interface Completions {
   readonly items: readonly Completion[]
-  /** `space`: a finished word. `more`: the word goes on. `files`: names of files are wanted. */
+  /** `space`: the word is complete. `more`: it continues. `files`: complete file names. */
   readonly ending: 'space' | 'more' | 'files'
 }
 
-/** Names known to the server; each resolves empty where it cannot be asked. */
+/** Names from the server. Each method returns an empty list if the request fails. */
 export interface NameSource {
   apps(): Promise<string[]>
   fns(appName: string): Promise<string[]>
@@ -57,7 +57,7 @@ export async function completionsOf(
   return valuesOf(argument, current, names)
 }
 
-/** Puts back together what bash split: `--app`, `=`, `x` are one word. */
+/** Rejoins what bash split: `--app`, `=` and `x` are one word. */
 function rejoin(words: readonly string[]): string[] {
   const joined: string[] = []
   for (let index = 0; index < words.length; index++) {
@@ -73,7 +73,7 @@ function rejoin(words: readonly string[]): string[] {
   return joined
 }
 
-/** Follows finished words down the tree. `pending` is an option that still wants its value. */
+/** Follows the complete words down the tree. `pending` is an option that still needs its value. */
 function walk(
   program: Command,
   words: readonly string[],
@@ -148,7 +148,7 @@ async function namesOf(kind: string, current: string, names: NameSource): Promis
         ? (await names.fns(appName)).map(name => `${appName}/${name}${depth > 2 ? '/' : ''}`)
         : (await names.triggers(appName, fnName)).map(name => `${appName}/${fnName}/${name}`)
   const isMore = parts.length < depth
-  // `config set shop …` takes the app alone too.
+  // `config set shop …` also accepts just the app.
   const alone = isMore && /^app\|/.test(kind) ? found.map(name => name.slice(0, -1)) : []
   return {
     ...matching(

@@ -1,6 +1,6 @@
 /**
- * The scripts ask `fnd complete` what may follow. The typed words go to it as arguments and never
- * through `eval`: a half-typed `$(rm -r .)` must not run because somebody pressed TAB.
+ * The scripts get their candidates from `fnd complete`. They pass the typed words as arguments,
+ * never through `eval`, so that pressing TAB cannot run a half-typed `$(...)`.
  */
 const bash = `# bash completion for fnd; load it with: source <(fnd completion bash)
 _fnd_complete() {

@@ -1,7 +1,7 @@
-/** `.env` files. Unlike the usual parsers, this one refuses a line that it cannot read. */
+/** Parses `.env` files. Unlike most parsers, this one refuses an invalid line. */
 import { readFileSync } from 'node:fs'
-import { decodeText } from '../text.ts'
-import { CliError } from './failure.ts'
+import { CliError } from '../base/cli-error.ts'
+import { decodeText } from '../base/text.ts'
 
 const blank = /[ \t]*(?:#[^\n]*)?(?:\n|$)/y
 const assignment = /[ \t]*(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=/y
@@ -9,7 +9,7 @@ const quoted = /[ \t]*(?:"((?:\\.|[^"\\])*)"|'([^']*)')/sy
 const unquoted = /(?![ \t]*["'])[^\n]*/y
 const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', '"': '"', '\\': '\\' }
 
-/** The text of a file or a pipe, however an editor saved it. `-` is standard input. */
+/** Reads a file or a pipe as UTF-8 or UTF-16. `-` is standard input. */
 export function readTextFile(path: string): string {
   try {
     return decodeText(readFileSync(path === '-' ? 0 : path))
@@ -29,7 +29,7 @@ export interface EnvFiles {
   readonly values: Readonly<Record<string, string>>
 }
 
-/** Parser of a repeatable `--env-file`. Later files win. */
+/** Parses a repeatable `--env-file`. Later files override earlier ones. */
 export function envFile(path: string, before: EnvFiles = { paths: [], values: {} }): EnvFiles {
   const values = Object.fromEntries(parseEnv(path, readTextFile(path)))
   return { paths: [...before.paths, path], values: { ...before.values, ...values } }
@@ -46,8 +46,8 @@ export function parseEnv(path: string, content: string): [string, string][] {
     at += match?.[0].length ?? 0
     return match
   }
-  const fail = (fault: string): never => {
-    throw new CliError('usage', `${path}:${text.slice(0, at).split('\n').length}: ${fault}`)
+  const fail = (reason: string): never => {
+    throw new CliError('usage', `${path}:${text.slice(0, at).split('\n').length}: ${reason}`)
   }
   while (at < text.length) {
     if (take(blank) !== null) continue

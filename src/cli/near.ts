@@ -1,4 +1,4 @@
-/** The names most like `wanted`, best first: what a person probably meant. */
+/** Returns the names most similar to `wanted`, best first, for "did you mean" hints. */
 export function nearNames(wanted: string, names: readonly string[], countMax = 3): string[] {
   const lower = wanted.toLowerCase()
   return names

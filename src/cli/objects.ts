@@ -1,6 +1,7 @@
-/** Apps, functions and triggers by name, with their fields as they are on the wire. */
+/** Looks up apps, functions and triggers by name, in the JSON form of the API. */
+
+import { CliError } from '../base/cli-error.ts'
 import type { FndClient } from './client.ts'
-import { CliError } from './failure.ts'
 import { nearNames } from './near.ts'
 
 export interface WireApp {
@@ -94,14 +95,14 @@ export async function findFn(
   return (await collect<WireFn>(client.items(path)))[0]
 }
 
-export async function mustApp(client: FndClient, name: string): Promise<WireApp> {
+export async function requireApp(client: FndClient, name: string): Promise<WireApp> {
   const app = await findApp(client, name)
   if (app !== undefined) return app
   const names = (await listApps(client)).map(one => one.name)
-  throw missing('app', name, names, 'create it with: fnd apps create '.concat(name))
+  throw notFoundError('app', name, names, 'create it with: fnd apps create '.concat(name))
 }
 
-/** A name without an app means the function in the app `default`, else the only one so named. */
+/** Resolves a name without an app: the function in the app `default`, or else the only match. */
 export async function findBareFn(client: FndClient, name: string) {
   if (name.includes('/')) return undefined
   const [apps, fns] = await Promise.all([listApps(client), listFns(client)])
@@ -116,35 +117,45 @@ export async function findBareFn(client: FndClient, name: string) {
   throw new CliError('usage', `several apps have a function ${name}: write ${paths.join(' or ')}`)
 }
 
-export async function mustFn(
+export async function requireFn(
   client: FndClient,
   path: string,
 ): Promise<{ app: WireApp; fn: WireFn }> {
   const bare = await findBareFn(client, path)
   if (bare !== undefined) return bare
   const { appName, fnName } = fnPathFrom(path)
-  const app = await mustApp(client, appName)
+  const app = await requireApp(client, appName)
   const fn = await findFn(client, app.id, fnName)
   if (fn !== undefined) return { app, fn }
   const names = (await listFns(client, app.id)).map(one => one.name)
-  throw missing(`function in app ${app.name}`, fnName, names, 'deploy it with: fnd deploy <file>')
+  throw notFoundError(
+    `function in app ${app.name}`,
+    fnName,
+    names,
+    'deploy it with: fnd deploy <file>',
+  )
 }
 
-export async function mustTrigger(
+export async function requireTrigger(
   client: FndClient,
   path: string,
 ): Promise<{ app: WireApp; fn: WireFn; trigger: WireTrigger }> {
   const slash = path.lastIndexOf('/')
-  const { app, fn } = await mustFn(client, path.slice(0, Math.max(slash, 0)))
+  const { app, fn } = await requireFn(client, path.slice(0, Math.max(slash, 0)))
   const triggers = await listTriggers(client, app.id, fn.id)
   const name = path.slice(slash + 1)
   const trigger = triggers.find(one => one.name === name)
   if (trigger !== undefined) return { app, fn, trigger }
   const names = triggers.map(one => one.name)
-  throw missing(`trigger of ${app.name}/${fn.name}`, name, names, 'see: fnd triggers create --help')
+  throw notFoundError(
+    `trigger of ${app.name}/${fn.name}`,
+    name,
+    names,
+    'see: fnd triggers create --help',
+  )
 }
 
-/** `app/fn`, as every command takes functions. */
+/** Splits `app/fn`. */
 export function fnPathFrom(path: string): { appName: string; fnName: string } {
   const [appName, fnName, ...rest] = path.split('/')
   if (!appName || !fnName || rest.length > 0) {
@@ -155,7 +166,12 @@ export function fnPathFrom(path: string): { appName: string; fnName: string } {
   return { appName, fnName }
 }
 
-function missing(kind: string, name: string, names: readonly string[], make: string): CliError {
+function notFoundError(
+  kind: string,
+  name: string,
+  names: readonly string[],
+  make: string,
+): CliError {
   const near = nearNames(name, names)
   const known = names.slice(0, 10).join(', ') + (names.length > 10 ? ', …' : '')
   const hint =
@@ -167,7 +183,7 @@ function missing(kind: string, name: string, names: readonly string[], make: str
   return new CliError('not-found', `there is no ${kind} named ${name}`, { hint })
 }
 
-/** The text of a derived annotation, which the server adds to what it returns. */
+/** Returns a derived annotation, which the server adds to its responses. */
 export function endpointOf(
   object: { readonly annotations?: Readonly<Record<string, unknown>> },
   key: string,

@@ -1,53 +1,55 @@
-import { Command, CommanderError } from 'commander'
-import { FndError, StartError } from '../errors.ts'
-import { commit, version } from '../version.ts'
-import { addApps } from './apps.ts'
-import { addBackup } from './backup.ts'
-import { addCall } from './call.ts'
-import { addCalls } from './calls.ts'
-import { addCerts } from './certs.ts'
-import { addCompletion } from './completion.ts'
-import { addConfig } from './config.ts'
-import { addDeploy } from './deploy.ts'
-import { addDoctor } from './doctor.ts'
-import { addExport } from './export.ts'
-import { CliError, exitCodes, exitCodesHelp } from './failure.ts'
-import { addFns } from './fns.ts'
+import { Command, CommanderError, Help, type Option } from 'commander'
+import { CliError, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
+import { FndError, StartError } from '../base/errors.ts'
+import { commit, version } from '../base/version.ts'
+import { addApps } from './commands/apps.ts'
+import { addCall } from './commands/call.ts'
+import { addCalls } from './commands/calls.ts'
+import { addCompletion } from './commands/completion.ts'
+import { addConfig } from './commands/config.ts'
+import { addExport } from './commands/export.ts'
+import { addFns } from './commands/fns.ts'
+import { addLogs } from './commands/logs.ts'
+import { addRedis } from './commands/redis.ts'
+import { addRegistries } from './commands/registries.ts'
+import { addRoute } from './commands/route.ts'
+import { addRun } from './commands/run.ts'
+import { addSchedules } from './commands/schedules.ts'
+import { addSecrets } from './commands/secrets.ts'
+import { addTriggers } from './commands/triggers.ts'
+import { addVersion } from './commands/version.ts'
+import { addVersions } from './commands/versions.ts'
+import { addDeploy } from './deploy/command.ts'
 import { addImport } from './import/command.ts'
-import { addLb, withGoFlags } from './lb.ts'
-import { addLeave } from './leave.ts'
-import { addLogs } from './logs.ts'
-import { addNodes } from './nodes.ts'
-import { examples } from './options.ts'
-import { addRecover } from './recover.ts'
-import { addRegistries } from './registries.ts'
-import { addRestore } from './restore.ts'
-import { addRoute } from './route.ts'
-import { addRun } from './run.ts'
-import { addSchedules } from './schedules.ts'
-import { addSecrets } from './secrets.ts'
-import { addServe } from './serve.ts'
+import { addBackup } from './operations/backup.ts'
+import { addCerts } from './operations/certs.ts'
+import { addDoctor } from './operations/doctor.ts'
+import { addLb, withGoFlags } from './operations/lb.ts'
+import { addLeave } from './operations/leave.ts'
+import { addNodes } from './operations/nodes.ts'
+import { addRecover } from './operations/recover.ts'
+import { addRestore } from './operations/restore.ts'
+import { addServe } from './operations/serve.ts'
+import { addStatus } from './operations/status.ts'
+import { addToken } from './operations/token.ts'
+import { addExamples } from './options.ts'
+import { addService } from './service/command.ts'
 import type { Host } from './session.ts'
-import { addStatus } from './status.ts'
-import { isReaderGone } from './terminal.ts'
-import { addToken } from './token.ts'
-import { addTriggers } from './triggers.ts'
-import { addVersion } from './version.ts'
-import { addVersions } from './versions.ts'
+import { isBrokenPipe } from './terminal.ts'
 
 export function makeProgram(host: Host): Command {
   const program = new Command('fnd')
-    .description('A functions platform in one executable: server, deployer and client.')
+    .description('A functions platform in one executable. Without a command, it starts a server.')
     .usage('[command] [options]')
-    .option('--url <url>', 'the server (FND_URL; default http://127.0.0.1:8080)')
-    .option('--token <token>', 'the admin token (FND_TOKEN; found by itself on one machine)')
-    .option('--json', 'print JSON: one document, or one a line where there is a stream')
-    .version(`fnd ${version} (${commit})`, '-V, --version', 'print version and commit')
+    .option('--url <url>', 'server URL (env: FND_URL, default: http://127.0.0.1:8080)')
+    .option('--token <token>', 'admin token (env: FND_TOKEN, default: that of your local server)')
+    .option('--json', 'print JSON; streams print one document per line')
+    .version(`fnd ${version} (${commit})`, '-V, --version', 'print the version and commit')
     .helpOption('-h, --help', 'show help and examples')
-    .helpCommand('help [command]', 'show help of a command')
     .configureHelp({
       showGlobalOptions: true,
-      subcommandTerm: command => `${command.name()} ${command.usage()}`,
+      subcommandTerm,
+      optionDescription,
     })
     .configureOutput({
       writeErr: text => host.terminal.note(text.trimEnd()),
@@ -58,46 +60,78 @@ export function makeProgram(host: Host): Command {
     })
     .showSuggestionAfterError()
     .exitOverride()
-  addServe(program, host)
-  addDeploy(program, host)
-  addVersions(program, host)
-  addExport(program, host)
-  addRun(program, host)
-  addCall(program, host)
-  addCalls(program, host)
-  addSchedules(program, host)
-  addApps(program, host)
-  addFns(program, host)
-  addTriggers(program, host)
-  addConfig(program, host)
-  addSecrets(program, host)
-  addRegistries(program, host)
-  addLogs(program, host)
-  addRoute(program, host)
-  addStatus(program, host)
-  addNodes(program, host)
-  addCerts(program, host)
-  addToken(program, host)
-  addLeave(program, host)
-  addBackup(program, host)
-  addRestore(program, host)
-  addRecover(program, host)
-  addImport(program, host)
-  addLb(program, host)
-  addDoctor(program, host)
-  addVersion(program, host)
-  addCompletion(program, host)
-  examples(program, [
+  addCommands(program, host)
+  addExamples(program, [
     ['fnd', 'start a server on port 8080'],
     ['fnd deploy hello.ts', 'deploy a function to it'],
-    ['fnd call default/hello -d \'{"name":"Ada"}\'', 'call it'],
-    ['fnd logs -f default/hello', 'watch what it prints'],
+    ['fnd call default/hello -d \'{"name":"Ada"}\'', 'call the function'],
+    ['fnd logs -f default/hello', 'follow its output'],
   ])
   program.addHelpText('after', `\n${exitCodesHelp}`)
   return program
 }
 
-/** Faults of usage come before the options are known to Commander. */
+function addCommands(program: Command, host: Host): void {
+  program.commandsGroup('Run a server:')
+  addService(program, host, addServe(program, host))
+  addDoctor(program, host)
+  addCerts(program, host)
+
+  program.commandsGroup('Deploy functions:')
+  addDeploy(program, host)
+  addRun(program, host)
+  addVersions(program, host)
+  addExport(program, host)
+
+  program.commandsGroup('Call functions:')
+  addCall(program, host)
+  addLogs(program, host)
+  addCalls(program, host)
+  addSchedules(program, host)
+
+  program.commandsGroup('Manage apps and functions:')
+  addApps(program, host)
+  addFns(program, host)
+  addTriggers(program, host)
+  addConfig(program, host)
+  addSecrets(program, host)
+  addRedis(program, host)
+  addRegistries(program, host)
+
+  program.commandsGroup('Operate a cluster:')
+  addStatus(program, host)
+  addNodes(program, host)
+  addToken(program, host)
+  addLeave(program, host)
+  addRoute(program, host)
+
+  program.commandsGroup('Back up and recover:')
+  addBackup(program, host)
+  addRestore(program, host)
+  addRecover(program, host)
+
+  program.commandsGroup('Migrate from Fn or IronFunctions:')
+  addImport(program, host)
+  addLb(program, host)
+
+  program.commandsGroup('Other commands:')
+  addVersion(program, host)
+  addCompletion(program, host)
+  program.helpCommand('help [command]', 'show help for a command')
+}
+
+/** The top-level list shows names only, which leaves room for the descriptions. */
+function subcommandTerm(command: Command): string {
+  if (!command.parent?.parent) return command.name()
+  return `${command.name()} ${command.usage().replace('[options]', '').trim()}`.trim()
+}
+
+/** Merges the choices that Commander appends into the description's own parentheses. */
+function optionDescription(this: Help, option: Option): string {
+  return Help.prototype.optionDescription.call(this, option).replace(') (choices:', '; choices:')
+}
+
+/** Reads the raw arguments, because usage errors occur before Commander has parsed them. */
 function isJson(host: Host): boolean {
   return host.argv.includes('--json')
 }
@@ -110,10 +144,10 @@ export async function runCli(host: Host): Promise<number> {
     return exitCodes.ok
   } catch (error) {
     if (error instanceof CommanderError) {
-      // Help and version end by this way too; Commander has printed what there is to say.
+      // `--help` and `--version` throw too. Commander has already printed the message.
       return error.exitCode === 0 ? exitCodes.ok : exitCodes.usage
     }
-    return isReaderGone(error) ? exitCodes.ok : report(host, error)
+    return isBrokenPipe(error) ? exitCodes.ok : report(host, error)
   }
 }
 
@@ -124,7 +158,7 @@ function report(host: Host, error: unknown): number {
   return exitCodes[failure.reason]
 }
 
-/** Faults that the server parts or the operating system report; anything else is a bug. */
+/** Converts operational errors of the server code or the OS. Any other error is a bug. */
 function cliErrorFrom(error: unknown): CliError | undefined {
   if (error instanceof FndError || error instanceof StartError) {
     return new CliError('failed', error.message, { cause: error })

@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
-import { readClientConfig } from '../config.ts'
+import { CliError } from '../base/cli-error.ts'
+import { readClientConfig } from '../config/config.ts'
 import { FndClient } from './client.ts'
-import { CliError } from './failure.ts'
 import type { Terminal } from './terminal.ts'
 
-/** The process's environment, which `main.ts` hands to the command line. */
+/** The arguments, environment and terminal of the process, supplied by `main.ts`. */
 export interface Host {
   readonly argv: readonly string[]
   readonly env: Readonly<Record<string, string | undefined>>
@@ -17,14 +17,14 @@ export interface GlobalOptions {
   readonly json?: boolean
 }
 
-/** One run of one command. */
+/** The state of one command: its client, terminal and output format. */
 export class Session {
   readonly host: Host
   readonly terminal: Terminal
   readonly isJson: boolean
   readonly #options: GlobalOptions
   #client: FndClient | undefined
-  #isStaleTold = false
+  #hasWarnedOfStale = false
 
   constructor(host: Host, options: GlobalOptions) {
     this.host = host
@@ -33,7 +33,7 @@ export class Session {
     this.isJson = options.json === true
   }
 
-  /** This session, directed at another server. */
+  /** Returns a copy of this session that talks to another server. */
   at(url: string, token: string): Session {
     return new Session(this.host, { ...this.#options, url, token })
   }
@@ -43,35 +43,37 @@ export class Session {
     return this.#client
   }
 
-  /** The answer of a command: a JSON document where asked for, else text for people. */
+  /** Prints a command's result: `value` with `--json`, otherwise `text`. */
   async print(value: unknown, text: () => string): Promise<void> {
     await this.terminal.line(this.isJson ? JSON.stringify(value, null, 2) : text())
   }
 
   #connect(): FndClient {
     const read = readClientConfig(this.#options, this.host.env)
-    if (!read.ok) throw new CliError('usage', read.faults.join('\n'))
+    if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
     return new FndClient(read.config, {
       stale: reason => {
-        if (this.#isStaleTold) return
-        this.#isStaleTold = true
-        this.terminal.note(`warning: ${reason}; this is what ${read.config.url} knows`)
+        if (this.#hasWarnedOfStale) return
+        this.#hasWarnedOfStale = true
+        this.terminal.note(
+          `warning: ${reason}; showing possibly stale data from ${read.config.url}`,
+        )
       },
       missing: nodes => {
         const them = nodes.includes(',') ? `nodes ${nodes}` : `node ${nodes}`
-        this.terminal.note(`warning: ${them} could not be asked; the others answer`)
+        this.terminal.note(`warning: ${them} did not respond; the result is incomplete`)
       },
     })
   }
 }
 
-/** Every command's action, given a session before its own arguments. */
-export function runs<A extends unknown[]>(
+/** Wraps a command's action, which receives a session before its own arguments. */
+export function withSession<A extends unknown[]>(
   host: Host,
   action: (session: Session, ...args: A) => Promise<void>,
 ): (...args: unknown[]) => Promise<void> {
   return async (...args) => {
-    // Commander ends the arguments of an action with its options and the command itself.
+    // Commander passes the options and the command itself as the last two arguments.
     const command = args.at(-1) as Command
     await action(
       new Session(host, command.optsWithGlobals<GlobalOptions>()),

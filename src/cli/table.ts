@@ -1,4 +1,4 @@
-/** Aligned columns with a heading, two blanks between them and none at the end of a line. */
+/** Formats aligned columns under a heading, two spaces apart and without trailing spaces. */
 export function formatTable(
   heading: readonly string[],
   rows: readonly (readonly string[])[],
@@ -25,7 +25,7 @@ export function formatFields(fields: readonly (readonly [string, string])[]): st
     .join('\n')
 }
 
-/** Text of the server or of a function must not steer the terminal. */
+/** Replaces control characters, so that a server or function cannot send terminal escapes. */
 export function printable(text: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters are the point.
   return text.replace(/[\u0000-\u0008\u000a-\u001f\u007f-\u009f]/g, '\ufffd')

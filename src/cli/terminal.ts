@@ -6,31 +6,31 @@ export class Terminal {
   readonly isOutTty: boolean = process.stdout.isTTY === true
   readonly isErrTty: boolean = process.stderr.isTTY === true
   readonly isInTty: boolean = process.stdin.isTTY === true
-  /** The line under way, which `progress` replaces and `note` clears first. */
+  /** The current progress line, which `progress` replaces and other output clears. */
   #progress = ''
 
   constructor() {
-    // Write callbacks get the error too; without a listener the process would end at once.
+    // Write callbacks also get the error; without a listener the process would crash.
     process.stdout.on('error', () => undefined)
   }
 
-  /** Resolves when the bytes have left, so that a slow reader slows us down. */
+  /** Resolves when the chunk is flushed, so that a slow reader applies backpressure. */
   write(chunk: string | Uint8Array): Promise<void> {
     this.clearProgress()
-    return written(process.stdout, chunk)
+    return writeChunk(process.stdout, chunk)
   }
 
   line(text: string): Promise<void> {
     return this.write(`${text}\n`)
   }
 
-  /** For people: warnings, hints and what is being done. */
+  /** Prints a warning, hint or status message to standard error. */
   note(text: string): void {
     this.clearProgress()
     process.stderr.write(`${text}\n`)
   }
 
-  /** Shows one line that the next replaces; nothing unless on a terminal. */
+  /** Shows a line that the next one replaces. Does nothing unless stderr is a terminal. */
   progress(text: string): void {
     if (!this.isErrTty) return
     this.#progress = text.slice(0, (process.stderr.columns ?? 80) - 1)
@@ -52,13 +52,13 @@ export class Terminal {
   }
 }
 
-function written(stream: Writable, chunk: string | Uint8Array): Promise<void> {
+function writeChunk(stream: Writable, chunk: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     stream.write(chunk, error => (error ? reject(error) : resolve()))
   })
 }
 
-/** `fnd logs … | head` closes the pipe: then the work is over, and it is no error. */
-export function isReaderGone(error: unknown): boolean {
+/** Detects a closed pipe, as in `fnd logs … | head`, which is not an error. */
+export function isBrokenPipe(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'EPIPE'
 }

@@ -1,11 +1,12 @@
-/** Which TLS node the command line talks to, and whose certificates it accepts. */
-import type { ClientConfig } from '../config.ts'
-import { rootCertificates } from '../exec/certificates.ts'
-import { findServer, findServers, isThisHost } from '../servers.ts'
-import { type LocalTrust, readLocalTrust } from '../tls/local-trust.ts'
-import { CliError } from './failure.ts'
+/** Finds a local node that serves TLS, and chooses the CAs that the client trusts. */
 
-/** Without `--url`, a TLS node on this machine stands in for the default address. */
+import { CliError } from '../base/cli-error.ts'
+import { rootCertificates } from '../base/root-certificates.ts'
+import type { ClientConfig } from '../config/config.ts'
+import { findServer, findServers, isThisHost } from '../config/local-servers.ts'
+import { type LocalTrust, readLocalTrust } from '../tls/local-trust.ts'
+
+/** Without `--url`, a TLS node on this machine replaces the default address. */
 export function serverUrl(config: ClientConfig): string {
   if (config.isUrlGiven || findServer(config.stateDir, config.url) !== undefined) return config.url
   return localNodes(config)[0]?.url ?? config.url
@@ -24,12 +25,12 @@ export function certificateFailure(target: string, cause: unknown): CliError | u
   const { code = '' } = cause as NodeJS.ErrnoException
   if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return undefined
   const hint = {
-    ERR_TLS_CERT_ALTNAME_INVALID: 'use a name that the certificate has in --url',
+    ERR_TLS_CERT_ALTNAME_INVALID: 'use one of the host names of the certificate in --url',
     CERT_HAS_EXPIRED: 'renew it on the server',
   }[code]
   const message = `the certificate of ${new URL(target).origin} is not trusted (${code})`
   return new CliError('unreachable', message, {
-    hint: hint ?? 'for a private authority, name its certificate in FND_CA_FILE',
+    hint: hint ?? 'for a private CA, set FND_CA_FILE to its certificate',
     cause,
   })
 }

@@ -1,35 +1,37 @@
 /**
- * Forwards commands to the leader, which stamps them with its own time. The answer waits until this
- * node has applied the command too, so that a client reads its own writes.
+ * Forwards commands to the leader, which stamps them with its own time. The response waits until
+ * this node has applied the command too, so that a client reads its own writes.
  *
- * A command is never sent twice. After `no-leader` or `no-quorum` it had no effect and the client
- * may retry; after `outcome-unknown` it may or may not be committed.
+ * After `no-leader` or `no-quorum` a command had no effect, and only then is it sent again. After
+ * `outcome-unknown` it may or may not be committed.
  */
-import { FndError } from '../errors.ts'
-import type { NodeId } from '../raft/types.ts'
+import { FndError } from '../base/errors.ts'
+import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
 import type { Command, ObjectCommand } from '../store/state/commands.ts'
 import { decodeJson } from './link/frames.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 
-/** The driver and the codec, as far as they are needed here. */
+/** The part of the Raft driver that forwarding needs. */
 export interface ProposalPort {
   /** The leader's id; 0 if none is known. */
   readonly lead: NodeId
   /**
-   * Resolves when it is applied here. Rejects with `FndError`: `no-leader` says that it was not
-   * kept, `outcome-unknown` that this is not known.
+   * Resolves when the command is applied locally. Rejects with `FndError`: `no-leader` if it was
+   * not committed, `outcome-unknown` if it may have been.
    */
   propose(command: Command): Promise<{ readonly index: number; readonly outcome: Outcome }>
   readonly appliedIndex: number
   /** Sends the commit index to the followers without delay. */
-  tellCommit(): void
-  /** After role, leader or term changed, and after entries were applied. Returns how to stop. */
+  sendCommitIndex(): void
+  /**
+   * Listens for changes of role, leader, term or applied index. Returns an unsubscribe function.
+   */
   onChange(listener: () => void): () => void
 }
 
-export interface ForwardParts {
+export interface ForwardDeps {
   readonly nodeId: NodeId
   readonly member: ProposalPort
   readonly peers: Pick<Peers, 'call'>
@@ -41,70 +43,90 @@ export interface ForwardParts {
 }
 
 /** Long, because the leader may have to wait for slow disks. */
-const answerTimeoutMs = 10_000
-/** Requests that wait for an election to end; more are refused at once. */
+const responseTimeoutMs = 10_000
+/** Limit of the requests that wait for an election; more are refused at once. */
 const waitingMax = 1000
+/** Each retry follows a change of leader. */
+const retriesMax = 8
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 export class Forwarder {
-  readonly #parts: ForwardParts
+  readonly #deps: ForwardDeps
   #waiting = 0
 
-  constructor(parts: ForwardParts) {
-    this.#parts = parts
+  constructor(deps: ForwardDeps) {
+    this.#deps = deps
   }
 
-  /** To be served on the peer port. */
+  /** Handlers for the peer port. */
   get calls(): PeerHandlers['calls'] {
     return {
       propose: async (_call, body) => {
-        const { member, nodeId, nowMs } = this.#parts
+        const { member, nodeId, nowMs } = this.#deps
         if (member.lead !== nodeId) {
-          throw new FndError('no-leader', { detail: `node ${nodeId} does not lead` })
+          throw new FndError('no-leader', { detail: `node ${nodeId} is not the leader` })
         }
         const command = decodeJson(body)?.value
         // Only the leader may raise the cluster version: a node that does not know it stops.
         if (!mayBeCommand(command) || command.type === 'cluster.version') {
           throw new FndError('invalid-field', { field: 'command' })
         }
-        const { index, outcome } = await member.propose(restamped(command, nowMs()))
-        // The forwarding node answers its client only after it has applied the entry.
-        member.tellCommit()
+        const { index, outcome } = await member.propose(restampCommand(command, nowMs()))
+        // The forwarding node responds to its client only after it has applied the entry.
+        member.sendCommitIndex()
         return { head: { index }, body: encoder.encode(JSON.stringify(outcome)) }
       },
     }
   }
 
   propose(command: Command): Promise<Outcome> {
-    const { member, nodeId } = this.#parts
+    const { member, nodeId } = this.#deps
     // Fast path: most changes come to the leader, where each extra promise is measurable.
-    if (member.lead === nodeId) return member.propose(command).then(outcomeOf)
-    return this.#propose(command)
+    if (member.lead === nodeId) {
+      return member.propose(command).then(outcomeOf, error => this.#retry(command, nodeId, error))
+    }
+    return this.#propose(command, 0)
   }
 
-  async #propose(command: Command): Promise<Outcome> {
-    const { member, nodeId } = this.#parts
-    const lead = await this.#leader()
+  async #propose(command: Command, retries: number): Promise<Outcome> {
+    const lead = await this.#waitForLeader()
+    return this.#proposeAt(lead, command).catch(error => this.#retry(command, lead, error, retries))
+  }
+
+  /** A leader refuses changes while it transfers leadership. Its successor gets them instead. */
+  async #retry(command: Command, refusedBy: NodeId, error: unknown, retries = 0): Promise<Outcome> {
+    const { member, electionTimeoutMs } = this.#deps
+    const isRefused = error instanceof FndError && error.code === 'no-leader'
+    if (!isRefused || retries >= retriesMax || this.#waiting >= waitingMax) throw error
+    if (!(await this.#wait(() => member.lead !== refusedBy, 2 * electionTimeoutMs))) throw error
+    return this.#propose(command, retries + 1)
+  }
+
+  async #proposeAt(lead: NodeId, command: Command): Promise<Outcome> {
+    const { member, nodeId } = this.#deps
     if (lead === nodeId) return (await member.propose(command)).outcome
     const { head, body } = await this.#send(lead, command)
     const { index } = head as { index: number }
-    await this.#applied(index)
+    await this.#waitUntilApplied(index)
     return JSON.parse(decoder.decode(body)) as Outcome
   }
 
-  /** Waits for an election that is under way, as long as one takes. */
-  async #leader(): Promise<NodeId> {
-    const { member, electionTimeoutMs, whyLeaderless } = this.#parts
+  /** Returns the leader, waiting for an election in progress if there is one. */
+  async #waitForLeader(): Promise<NodeId> {
+    const { member, electionTimeoutMs, whyLeaderless } = this.#deps
     if (member.lead !== 0) return member.lead
     const reason = whyLeaderless()
     if (reason.code === 'no-quorum' || this.#waiting >= waitingMax) throw reason
+    if (!(await this.#wait(() => member.lead !== 0, 4 * electionTimeoutMs))) throw whyLeaderless()
+    return member.lead
+  }
+
+  async #wait(condition: () => boolean, timeoutMs: number): Promise<boolean> {
     this.#waiting += 1
     try {
-      const isFound = await until(member, () => member.lead !== 0, 4 * electionTimeoutMs)
-      if (!isFound) throw whyLeaderless()
-      return member.lead
+      return await until(this.#deps.member, condition, timeoutMs)
     } finally {
       this.#waiting -= 1
     }
@@ -113,12 +135,17 @@ export class Forwarder {
   async #send(lead: NodeId, command: Command) {
     const body = encoder.encode(JSON.stringify(command))
     try {
-      return await this.#parts.peers.call(lead, 'propose', {}, { body, timeoutMs: answerTimeoutMs })
+      return await this.#deps.peers.call(
+        lead,
+        'propose',
+        {},
+        { body, timeoutMs: responseTimeoutMs },
+      )
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       if (error.code === 'peer-unreachable') {
         throw new FndError('no-leader', {
-          detail: `node ${lead}, which led, cannot be reached`,
+          detail: `the last known leader, node ${lead}, cannot be reached`,
           cause: error,
         })
       }
@@ -129,12 +156,12 @@ export class Forwarder {
     }
   }
 
-  /** If this rejects, the change is still committed, but may not be readable here yet. */
-  async #applied(index: number): Promise<void> {
-    const { member } = this.#parts
-    if (await until(member, () => member.appliedIndex >= index, answerTimeoutMs)) return
+  /** If this rejects, the change is still committed, but may not be readable locally yet. */
+  async #waitUntilApplied(index: number): Promise<void> {
+    const { member } = this.#deps
+    if (await until(member, () => member.appliedIndex >= index, responseTimeoutMs)) return
     throw new FndError('outcome-unknown', {
-      message: `The change is kept as entry ${index}, but this node has not applied it yet`,
+      message: `The change is committed as log entry ${index}, but this node has not applied it yet`,
     })
   }
 }
@@ -143,46 +170,46 @@ function outcomeOf({ outcome }: { readonly outcome: Outcome }): Outcome {
   return outcome
 }
 
-/** Whether `isSo` came true in time. */
+/** Resolves with whether `condition` became true before the timeout. */
 export function until(
   member: Pick<ProposalPort, 'onChange'>,
-  isSo: () => boolean,
+  condition: () => boolean,
   timeoutMs: number,
 ): Promise<boolean> {
-  if (isSo()) return Promise.resolve(true)
+  if (condition()) return Promise.resolve(true)
   return new Promise(resolve => {
-    const end = (is: boolean) => {
+    const finish = (isMet: boolean) => {
       clearTimeout(timer)
       stop()
-      resolve(is)
+      resolve(isMet)
     }
-    const timer = setTimeout(end, timeoutMs, false)
+    const timer = setTimeout(finish, timeoutMs, false)
     const stop = member.onChange(() => {
-      if (isSo()) end(true)
+      if (condition()) finish(true)
     })
   })
 }
 
-const stamps = ['atMs', 'createdMs', 'updatedMs'] as const
-/** The objects that commands carry whole, which have times of their own. */
-const carried = ['app', 'fn', 'trigger', 'login'] as const
+const timeFields = ['atMs', 'createdMs', 'updatedMs'] as const
+/** Command fields that hold a whole object, which has timestamps of its own. */
+const nestedObjects = ['app', 'fn', 'trigger', 'login'] as const
 
-/** The command with the leader's time, so that times of one cluster come from one clock. */
-export function restamped(command: Command, nowMs: number): Command {
+/** Copies the command with the leader's time, so that all timestamps come from one clock. */
+export function restampCommand(command: Command, nowMs: number): Command {
   if (command.type === 'batch') {
-    const commands = command.commands.map(one => restamped(one, nowMs) as ObjectCommand)
+    const commands = command.commands.map(one => restampCommand(one, nowMs) as ObjectCommand)
     return { ...command, commands }
   }
-  const stamped: Record<string, unknown> = stampedOnce(command, nowMs)
-  for (const key of carried) {
+  const stamped: Record<string, unknown> = restampObject(command, nowMs)
+  for (const key of nestedObjects) {
     const object = stamped[key]
-    if (object !== undefined) stamped[key] = stampedOnce(object as object, nowMs)
+    if (object !== undefined) stamped[key] = restampObject(object as object, nowMs)
   }
   return stamped as unknown as Command
 }
 
-function stampedOnce(object: object, nowMs: number): Record<string, unknown> {
+function restampObject(object: object, nowMs: number): Record<string, unknown> {
   const copy: Record<string, unknown> = { ...object }
-  for (const key of stamps) if (Object.hasOwn(copy, key)) copy[key] = nowMs
+  for (const key of timeFields) if (Object.hasOwn(copy, key)) copy[key] = nowMs
   return copy
 }

@@ -1,17 +1,19 @@
-/** The instances of a function on all nodes: each knows its own. */
-import { FndError } from '../errors.ts'
-import type { NodeId } from '../raft/types.ts'
-import { askAll } from './ask.ts'
-import { fieldOf } from './bundles/stream.ts'
+/** Collects a function's instances from all nodes; each node knows only its own. */
+import { FndError } from '../base/errors.ts'
+import type { NodeId } from '../raft/core/types.ts'
+import { broadcast } from './broadcast.ts'
+import { fieldOf } from './files/stream.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 
 const countNames = ['waiting', 'starting', 'idle', 'busy', 'paused'] as const
 
 type Counts = Readonly<Record<(typeof countNames)[number], number>>
 
-/** In the shape of the API's response. */
+/** One function's instances, in the shape of the API response. */
 export interface FnInstances extends Counts {
   readonly instances: readonly object[]
+  /** A file that a web service wrote, which looks like data and will not be kept. */
+  readonly data_file?: string | undefined
 }
 
 export interface AllInstances {
@@ -20,51 +22,60 @@ export interface AllInstances {
   readonly missing: readonly NodeId[]
 }
 
-export interface InstancesParts {
+interface InstanceSource {
+  readonly localInstances: (fnId: string) => FnInstances
+}
+
+export interface InstancesDeps extends InstanceSource {
   readonly nodeId: NodeId
   readonly peers: Pick<Peers, 'call' | 'states'>
-  readonly here: (fnId: string) => FnInstances
 }
 
 const method = 'fn.instances'
 
 /** Peer handlers that report this node's instances. */
-export function instanceCalls({ here }: Pick<InstancesParts, 'here'>): PeerHandlers['calls'] {
+export function instanceHandlers({ localInstances }: InstanceSource): PeerHandlers['calls'] {
   return {
     [method]: async ({ head }) => {
       const fnId = fieldOf(head, 'fnId')
       if (typeof fnId !== 'string') throw new FndError('invalid-field', { field: 'fnId' })
-      return { head: here(fnId) }
+      return { head: localInstances(fnId) }
     },
   }
 }
 
 /** Counts are sums; each instance has its `node`. */
-export async function allInstances(parts: InstancesParts, fnId: string): Promise<AllInstances> {
-  const { nodeId, peers, here } = parts
-  const asked = await askAll(peers, { method, head: { fnId } }, ({ head }) => instancesFrom(head))
-  const own = { node: nodeId, value: here(fnId) }
-  const answers = [own, ...asked.answers].toSorted((a, b) => a.node - b.node)
-  const sum = (name: keyof Counts) => answers.reduce((total, { value }) => total + value[name], 0)
+export async function collectInstances(deps: InstancesDeps, fnId: string): Promise<AllInstances> {
+  const { nodeId, peers, localInstances } = deps
+  const remote = await broadcast(peers, { method, head: { fnId } }, ({ head }) =>
+    parseInstances(head),
+  )
+  const local = { node: nodeId, value: localInstances(fnId) }
+  const responses = [local, ...remote.responses].toSorted((a, b) => a.node - b.node)
+  const sum = (name: keyof Counts) => responses.reduce((total, { value }) => total + value[name], 0)
   return {
     total: {
-      ...{ waiting: sum('waiting'), starting: sum('starting') },
-      ...{ idle: sum('idle'), busy: sum('busy'), paused: sum('paused') },
-      instances: answers.flatMap(({ node, value }) =>
+      waiting: sum('waiting'),
+      starting: sum('starting'),
+      idle: sum('idle'),
+      busy: sum('busy'),
+      paused: sum('paused'),
+      data_file: responses.find(({ value }) => value.data_file)?.value.data_file,
+      instances: responses.flatMap(({ node, value }) =>
         value.instances.map(instance => ({ ...instance, node })),
       ),
     },
-    nodes: answers.map(({ node }) => node),
-    missing: asked.missing,
+    nodes: responses.map(({ node }) => node),
+    missing: remote.missing,
   }
 }
 
-function instancesFrom(head: unknown): FnInstances {
+function parseInstances(head: unknown): FnInstances {
   const { instances, ...counts } = (head ?? {}) as FnInstances
-  const isSound =
+  const isValid =
     countNames.every(name => Number.isSafeInteger(counts[name])) &&
     Array.isArray(instances) &&
     instances.every(instance => typeof instance === 'object')
-  if (!isSound) throw new FndError('peer-outcome-unknown', { detail: 'it sent no instances' })
+  if (!isValid) throw new FndError('peer-outcome-unknown', { detail: 'malformed instance list' })
   return { ...counts, instances }
 }

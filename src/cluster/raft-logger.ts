@@ -2,10 +2,10 @@
  * Logs Raft's events for operators. Repeated events are logged at most every ten seconds, with a
  * count.
  */
-import type { Clock } from '../clock.ts'
-import type { Logger } from '../log.ts'
+import type { Clock } from '../base/clock.ts'
+import type { Logger } from '../base/log.ts'
+import type { NodeId, Role } from '../raft/core/types.ts'
 import type { DriverObserver, SnapshotEvent } from '../raft/observer.ts'
-import type { NodeId, Role } from '../raft/types.ts'
 
 export interface RaftLoggerOptions {
   readonly log: Logger
@@ -19,13 +19,13 @@ const repeatMs = 10_000
 
 type Level = 'info' | 'warn' | 'error'
 
-/** One kind of line that may repeat. */
-class Repeating {
+/** A log message that is written at most once in `repeatMs`. */
+class RateLimitedMessage {
   readonly #options: RaftLoggerOptions
   readonly #level: Level
   readonly #text: string
-  #toldMs = Number.NEGATIVE_INFINITY
-  #untold = 0
+  #loggedMs = Number.NEGATIVE_INFINITY
+  #suppressed = 0
   #worstMs = 0
 
   constructor(options: RaftLoggerOptions, level: Level, text: string) {
@@ -35,18 +35,18 @@ class Repeating {
   }
 
   /** The line reports the largest `ms` since the previous line. */
-  tell(about: Readonly<Record<string, unknown>>, ms = 0): void {
+  log(fields: Readonly<Record<string, unknown>>, ms = 0): void {
     const nowMs = this.#options.clock.monotonicMs()
     this.#worstMs = Math.max(this.#worstMs, ms)
-    if (nowMs - this.#toldMs < repeatMs) {
-      this.#untold += 1
+    if (nowMs - this.#loggedMs < repeatMs) {
+      this.#suppressed += 1
       return
     }
     const worst = this.#worstMs === 0 ? {} : { ms: Math.round(this.#worstMs) }
-    const before = this.#untold === 0 ? {} : { untold: this.#untold }
-    this.#options.log[this.#level]({ ...about, ...worst, ...before }, this.#text)
-    this.#toldMs = nowMs
-    this.#untold = 0
+    const before = this.#suppressed === 0 ? {} : { suppressed: this.#suppressed }
+    this.#options.log[this.#level]({ ...fields, ...worst, ...before }, this.#text)
+    this.#loggedMs = nowMs
+    this.#suppressed = 0
     this.#worstMs = 0
   }
 }
@@ -55,34 +55,37 @@ const noDetails = {}
 
 export class RaftLogger implements DriverObserver {
   readonly #options: RaftLoggerOptions
-  readonly #slowFsync: Repeating
-  readonly #slowApply: Repeating
-  readonly #lateLeader: Repeating
-  readonly #quietLeader: Repeating
-  readonly #stalls: Repeating
-  readonly #elections: Repeating
-  readonly #full: Repeating
+  readonly #slowFsync: RateLimitedMessage
+  readonly #slowApply: RateLimitedMessage
+  readonly #lateHeartbeatsSent: RateLimitedMessage
+  readonly #lateHeartbeatsReceived: RateLimitedMessage
+  readonly #stalls: RateLimitedMessage
+  readonly #elections: RateLimitedMessage
+  readonly #diskFull: RateLimitedMessage
   #role: Role = 'follower'
   #lead: NodeId = 0
 
   constructor(options: RaftLoggerOptions) {
     this.#options = options
-    const of = (level: Level, text: string) => new Repeating(options, level, text)
-    this.#slowFsync = of('warn', 'the disk is slow: a write of the log took long')
-    this.#slowApply = of('warn', 'applying changes took long')
-    this.#lateLeader = of('warn', 'heartbeats left late: this node or its disk is overloaded')
-    this.#quietLeader = of('warn', 'the leader was silent for long')
-    this.#stalls = of('warn', 'fnd stood still: the machine is overloaded')
-    this.#elections = of('warn', 'there is no word from a leader: stands for election')
-    this.#full = of('error', 'the data directory is out of space: changes are refused')
+    const limited = (level: Level, text: string) => new RateLimitedMessage(options, level, text)
+    this.#slowFsync = limited('warn', 'slow disk: Raft log fsync took too long')
+    this.#slowApply = limited('warn', 'applying committed entries is slow')
+    this.#lateHeartbeatsSent = limited(
+      'warn',
+      'heartbeats sent late; this node or its disk is overloaded',
+    )
+    this.#lateHeartbeatsReceived = limited('warn', 'heartbeats from the leader arrived late')
+    this.#stalls = limited('warn', 'event loop stalled; the machine is overloaded')
+    this.#elections = limited('warn', 'election timeout; starting an election')
+    this.#diskFull = limited('error', 'disk full in the data directory; changes are refused')
   }
 
   fsync(ms: number): void {
-    if (ms > slowMs) this.#slowFsync.tell(noDetails, ms)
+    if (ms > slowMs) this.#slowFsync.log(noDetails, ms)
   }
 
   applied(count: number, ms: number): void {
-    if (ms > slowMs) this.#slowApply.tell({ entries: count }, ms)
+    if (ms > slowMs) this.#slowApply.log({ entries: count }, ms)
   }
 
   proposed(): void {
@@ -95,26 +98,26 @@ export class RaftLogger implements DriverObserver {
 
   heartbeatGap(ms: number): void {
     if (ms <= this.#options.heartbeatGapMs) return
-    if (this.#role === 'leader') this.#lateLeader.tell(noDetails, ms)
-    else this.#quietLeader.tell({ leader: this.#lead }, ms)
+    if (this.#role === 'leader') this.#lateHeartbeatsSent.log(noDetails, ms)
+    else this.#lateHeartbeatsReceived.log({ leader: this.#lead }, ms)
   }
 
   stall(ms: number): void {
-    if (ms > this.#options.heartbeatGapMs) this.#stalls.tell(noDetails, ms)
+    if (ms > this.#options.heartbeatGapMs) this.#stalls.log(noDetails, ms)
   }
 
   snapshot(event: SnapshotEvent, peer: NodeId, bytes: number, ms: number): void {
     const { log } = this.#options
-    const about = {
+    const fields = {
       ...(peer === 0 ? {} : { node: peer }),
       ...(bytes === 0 ? {} : { bytes }),
       ms: Math.round(ms),
     }
-    if (event === 'built') log.info(about, 'built a snapshot')
-    else if (event === 'sent') log.info(about, 'sent a snapshot')
-    else if (event === 'installed') log.info(about, 'installed a snapshot')
-    else if (event === 'send-failed') log.warn(about, 'a snapshot was not taken; it is sent again')
-    else log.error(about, 'a snapshot could not be installed')
+    if (event === 'built') log.info(fields, 'built a snapshot')
+    else if (event === 'sent') log.info(fields, 'sent a snapshot')
+    else if (event === 'installed') log.info(fields, 'installed a snapshot')
+    else if (event === 'send-failed') log.warn(fields, 'snapshot transfer failed; retrying')
+    else log.error(fields, 'snapshot installation failed')
   }
 
   leaderChanged(role: Role, lead: NodeId, term: number): void {
@@ -125,17 +128,17 @@ export class RaftLogger implements DriverObserver {
     if (role === 'leader') {
       if (!wasLeader) log.info({ term }, 'became leader')
     } else if (wasLeader) {
-      log.warn(lead === 0 ? { term } : { term, leader: lead }, 'is not leader any more')
+      log.warn(lead === 0 ? { term } : { term, leader: lead }, 'stepped down as leader')
     } else if (lead === before) return
     else if (lead === 0) log.warn({ term, leader: before }, 'lost the leader')
-    else log.info({ term, leader: lead }, 'follows a leader')
+    else log.info({ term, leader: lead }, 'following a new leader')
   }
 
   electionTimeout(term: number): void {
-    this.#elections.tell({ term })
+    this.#elections.log({ term })
   }
 
   diskFull(): void {
-    this.#full.tell(noDetails)
+    this.#diskFull.log(noDetails)
   }
 }

@@ -1,24 +1,25 @@
 /**
- * Sends and receives snapshots, apart from Raft's connection so that heartbeats never wait behind
- * them. A broken transfer resumes. The receiver steps a `MsgSnap` for the snapshot that it got,
- * which may be newer than the one that the leader's core asked for.
+ * Sends and receives snapshots, separately from Raft's connection so that heartbeats never wait
+ * behind them. An interrupted transfer resumes. The receiver steps a `MsgSnap` for the snapshot
+ * that it got, which may be newer than the one that the leader's core requested.
  */
+
+import type { Message, NodeId, Snapshot } from '../raft/core/types.ts'
 import type { DriverObserver } from '../raft/observer.ts'
-import type { Message, NodeId, Snapshot } from '../raft/types.ts'
-import { countOf, fieldOf } from './bundles/stream.ts'
+import { countOf, fieldOf } from './files/stream.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 
 /** A snapshot of this node's state. Disposing it removes the file. */
-interface Taken extends AsyncDisposable {
+interface SnapshotFile extends AsyncDisposable {
   readonly name: string
   readonly path: string
   readonly bytes: number
 }
 
-export interface TransferParts {
+export interface SnapshotTransferDeps {
   readonly nodeId: NodeId
   readonly peers: Pick<Peers, 'call' | 'upload'>
-  readonly take: () => Promise<Taken>
+  readonly take: () => Promise<SnapshotFile>
   readonly framesOf: (path: string, fromOffset: number) => AsyncIterable<Uint8Array>
   readonly staging: {
     receivedBytes(name: string): number
@@ -31,24 +32,24 @@ export interface TransferParts {
   readonly observer: DriverObserver
   /** Delivers messages to this node's Raft member. */
   readonly receive: (messages: readonly Message[]) => void
-  /** A snapshot could not be sent; Raft will ask for another. */
+  /** A snapshot could not be sent; Raft will request another. */
   readonly onFailure: (to: NodeId, error: unknown) => void
 }
 
 /** Attempts to send one snapshot before a new one is taken. */
 const attemptsMax = 5
-const pauseMs = 200
+const backoffMs = 200
 
 export class SnapshotTransfer {
-  readonly #parts: TransferParts
+  readonly #deps: SnapshotTransferDeps
   readonly #active = new Set<NodeId>()
   #isClosed = false
 
-  constructor(parts: TransferParts) {
-    this.#parts = parts
+  constructor(deps: SnapshotTransferDeps) {
+    this.#deps = deps
   }
 
-  /** As `Network.sendSnapshot`. */
+  /** Implements `Network.sendSnapshot`. */
   send(message: Message, done: (isOk: boolean) => void): void {
     const { to } = message
     if (this.#active.has(to) || this.#isClosed) return void setImmediate(() => done(false))
@@ -57,8 +58,8 @@ export class SnapshotTransfer {
       .then(
         () => true,
         (error: unknown) => {
-          this.#parts.observer.snapshot('send-failed', to, 0, 0)
-          this.#parts.onFailure(to, error)
+          this.#deps.observer.snapshot('send-failed', to, 0, 0)
+          this.#deps.onFailure(to, error)
           return false
         },
       )
@@ -69,32 +70,32 @@ export class SnapshotTransfer {
   }
 
   async #send({ to, term }: Message): Promise<void> {
-    const { take, observer } = this.#parts
+    const { take, observer } = this.#deps
     const startedMs = performance.now()
-    await using taken = await take()
-    const takenMs = performance.now()
-    observer.snapshot('built', 0, taken.bytes, takenMs - startedMs)
+    await using file = await take()
+    const builtMs = performance.now()
+    observer.snapshot('built', 0, file.bytes, builtMs - startedMs)
     for (let attempt = 1; ; attempt++) {
       try {
-        await this.#offer(to, term, taken)
-        observer.snapshot('sent', to, taken.bytes, performance.now() - takenMs)
+        await this.#offer(to, term, file)
+        observer.snapshot('sent', to, file.bytes, performance.now() - builtMs)
         return
       } catch (error) {
         if (attempt === attemptsMax || this.#isClosed) throw error
-        await Bun.sleep(pauseMs * attempt)
+        await Bun.sleep(backoffMs * attempt)
       }
     }
   }
 
-  async #offer(to: NodeId, term: number, { name, bytes, path }: Taken): Promise<void> {
-    const { peers, framesOf } = this.#parts
+  async #offer(to: NodeId, term: number, { name, bytes, path }: SnapshotFile): Promise<void> {
+    const { peers, framesOf } = this.#deps
     const { head } = await peers.call(to, 'snapshot.offer', { name })
     const offset = Number(fieldOf(head, 'receivedBytes'))
     await peers.upload(to, 'snapshot.put', { name, bytes, offset, term }, framesOf(path, offset))
   }
 
   handlers(): PeerHandlers {
-    const { staging, receive, nodeId } = this.#parts
+    const { staging, receive, nodeId } = this.#deps
     return {
       calls: {
         'snapshot.offer': async ({ head }) => ({

@@ -1,58 +1,74 @@
-import type { FndError } from '../errors.ts'
-import type { Exchange, Exchanger, ExchangeSink, Reply } from '../http/exchange.ts'
-import type { ExchangeFault } from '../http/exchange-error.ts'
+import type { FndError } from '../base/errors.ts'
+import type { Exchange, Exchanger, ExchangeSink, FnResponse } from '../http/client/exchange.ts'
+import type { ExchangeFailure } from '../http/client/exchange-error.ts'
+import { hintLines } from '../http/headers.ts'
 import type { TriggerRequest } from '../http/trigger-request.ts'
 import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
-import { type CallEnd, CallLife, type Phases } from './call.ts'
+import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
 import { ticketLine } from './tickets.ts'
 
+/** Asks for a call to run on one instance, if that still exists. */
+export interface Pin {
+  /** `visit` waits for a slot. So does `open`, which starts a `session`, whose calls do not. */
+  readonly kind: 'visit' | 'open' | 'session'
+  /** 0 and `''` if any will do. */
+  readonly node: number
+  readonly instance: string
+}
+
+/** The last header of the response to a call with a pin. It names the instance that ran it. */
+export const instanceHeader = 'fnd-instance'
+
 /**
- * A request to a function, with callbacks for its outcome, which comes once; a streamed body may
- * go on after that. Its fields are read when the call gets its slot.
+ * A request to a function, with callbacks for its outcome. Exactly one outcome is reported; a
+ * streamed body may continue after that. The fields are read when the call gets its slot.
  */
-export interface CallAsker {
-  /** The id of a call that got one earlier, on another node or in the queue. */
+export interface CallRequest {
+  /** Set if the call already has an id, from another node or from the queue. */
   readonly callId?: string
   /** Replaces the function's own time limit. */
   readonly timeoutMs?: number | undefined
-  /** Header lines for the function, each ended by `\r\n`, without framing and hop-by-hop ones. */
+  /** Header lines for the function, each with its `\r\n`; no framing or hop-by-hop headers. */
   readonly headers: string
-  /** What `headers` says, where it is at hand: an app's call then needs no translation. */
+  /** The parsed form of `headers`, if available. It saves parsing them for calls to an app. */
   readonly trigger?: TriggerRequest | undefined
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
   /** Declared length of a streamed body; undefined for chunked. */
   readonly length: number | undefined
   readonly caller: Caller
-  answered(call: AnsweredCall, reply: Reply): void
-  failed(call: AnsweredCall, error: FndError): void
+  readonly pin?: Pin | undefined
+  onResponse(call: FinishedCall, response: FnResponse): void
+  onFailure(call: FinishedCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
-  waits?(call: ActiveCall): void
+  onQueued?(call: ActiveCall): void
   /** The call got a slot, which is held for it until it calls `then`. */
   confirm?(then: () => void): void
   /** The call is about to start. Returning false fails it as `call-moved`. */
-  begins?(call: ActiveCall): boolean
+  tryStart?(call: ActiveCall): boolean
 }
 
-/** A finished call's id and timings, wherever it ran. */
-export interface AnsweredCall {
+/** The id and timings of a finished call, local or forwarded. */
+export interface FinishedCall {
   readonly id: string
-  /** When its answer or its failure was there; 0 before. */
-  readonly answeredMs: number
+  /** When the response head arrived or the call failed; 0 until then. */
+  readonly respondedMs: number
   phases(nowMs: number): Phases
 }
 
 /**
- * The client of a call, such as a `Request`. The signal fires when the caller goes away, and is
- * made when it is first asked for, which costs more than the rest of a short call.
+ * The client of a call, such as a `Request`. The signal fires when the caller disconnects. It is
+ * created on first access, which costs more than the rest of a short call.
  */
 export interface Caller {
   readonly signal: AbortSignal
+  /** Present where the client is connected to this node. */
+  sendEarlyHints?(lines: string): void
 }
 
-/** An instance from its start to its end. */
-export interface Running {
+/** The runner's record of an instance, from its start to its exit. */
+export interface RunningInstance {
   readonly id: InstanceId
   /** The instance's id in logs, the API and drivers. */
   readonly name: string
@@ -68,73 +84,73 @@ export interface Running {
 }
 
 /** What a call needs of the runner. */
-interface CallKeeper {
-  replied(call: ActiveCall, reply: Reply): void
-  release(call: ActiveCall, end: CallEnd): void
+interface CallOwner {
+  onResponse(call: ActiveCall, response: FnResponse): void
+  release(call: ActiveCall, outcome: CallOutcome): void
 }
 
-const endOfFault = {
+const outcomeByFailure = {
   refused: 'closed-before-head',
-  'bad-reply': 'garbage',
+  'bad-response': 'garbage',
   'head-too-large': 'head-too-large',
   'body-too-large': 'body-too-large',
   aborted: 'client-gone',
   'timed-out': 'timed-out',
 } as const
 
-/** One call, from its arrival to its end. Times are on the monotonic clock. */
-export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
+/** One call, from arrival to completion. Times are on the monotonic clock. */
+export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCall {
   readonly id: string
   readonly spec: FnSpec
-  readonly asker: CallAsker
+  readonly request: CallRequest
   /** `open` once the function has accepted the handshake; from then on it has no deadline. */
-  webSocket: 'none' | 'asked' | 'open' = 'none'
-  /** The caller left. */
+  webSocket: 'none' | 'requested' | 'open' = 'none'
+  /** The caller disconnected. */
   isAbandoned = false
   /** Whether the runner listens to the caller's signal. */
   isWatched = false
   /** Infinite until it has a slot. */
   deadlineMs = Number.POSITIVE_INFINITY
-  /** Where `CallList` keeps it; -1 when it does not. */
+  /** Index in the runner's `CallList`; -1 when not listed. */
   position = -1
-  /** When its answer or its failure was there for the caller; 0 before. */
-  answeredMs = 0
-  running: Running | null = null
+  /** When the response head arrived or the call failed; 0 until then. */
+  respondedMs = 0
+  running: RunningInstance | null = null
   /** Set while an exchange is under way. */
   exchange: Exchange | null = null
-  /** The asker was told that the call begins, and hears nothing of further placements. */
+  /** The request was already notified that the call begins, and is not notified again. */
   wasRecalled = false
   #ticket = 0
-  readonly #keeper: CallKeeper
+  readonly #owner: CallOwner
 
-  constructor(keeper: CallKeeper, id: string, spec: FnSpec, asker: CallAsker, arrivedMs: number) {
+  constructor(owner: CallOwner, id: string, spec: FnSpec, request: CallRequest, arrivedMs: number) {
     super(arrivedMs)
-    this.#keeper = keeper
+    this.#owner = owner
     this.id = id
     this.spec = spec
-    this.asker = asker
+    this.request = request
   }
 
-  /** Sends the call. `own` is fnd's own header lines. */
-  send(client: Exchanger, own: string): Exchange {
-    const { asker } = this
-    const { trigger } = asker
-    const isUpgrade = isHandshake(asker)
+  /** Sends the call. `fndHeaders` holds the header lines that fnd adds. */
+  send(client: Exchanger, fndHeaders: string): Exchange {
+    const { request } = this
+    const { trigger } = request
+    const isUpgrade = isHandshake(request)
     // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
-    const isRepeatable = isUpgrade || asker.body === null || asker.body instanceof Uint8Array
+    const isRepeatable = isUpgrade || request.body === null || request.body instanceof Uint8Array
     this.#ticket = isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
-    const lines = this.#ticket === 0 ? own : own + ticketLine(this.#ticket)
+    const lines = this.#ticket === 0 ? fndHeaders : fndHeaders + ticketLine(this.#ticket)
     if (trigger !== undefined && client.exchangeTrigger !== undefined) {
-      return client.exchangeTrigger(lines, trigger, asker, this)
+      return client.exchangeTrigger(lines, trigger, request, this)
     }
     const start = `POST /call HTTP/1.1\r\nhost: localhost\r\n${lines}`
-    const { headers } = asker
-    if (!isUpgrade) return client.exchange(start + headers, asker, this)
+    const { headers } = request
+    if (!isUpgrade) return client.exchange(start + headers, request, this)
     if (client.takesWebSockets !== true) {
       return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)
     }
-    this.webSocket = 'asked'
-    return client.exchange(start + headers, { body: null, frames: asker.body }, this)
+    this.webSocket = 'requested'
+    return client.exchange(start + headers, { body: null, frames: request.body }, this)
   }
 
   /** Takes the call back from its instance. False when the function may have begun it. */
@@ -149,29 +165,33 @@ export class ActiveCall extends CallLife implements ExchangeSink, AnsweredCall {
     return true
   }
 
-  replied(reply: Reply): void {
+  earlyHints(headers: readonly string[]): void {
+    this.request.caller.sendEarlyHints?.(hintLines(headers))
+  }
+
+  onResponse(response: FnResponse): void {
     const tickets = this.running?.instance?.tickets
-    // An answer with an unused ticket shows a way past the worker's check.
+    // A response with an unused ticket means that the call bypassed the worker's check.
     if (tickets?.take(this.#ticket) === true) tickets.isChecked = false
-    if (this.webSocket === 'asked' && isAccepted(reply)) {
+    if (this.webSocket === 'requested' && isAccepted(response)) {
       this.webSocket = 'open'
       this.deadlineMs = Number.POSITIVE_INFINITY
     }
-    this.#keeper.replied(this, reply)
+    this.#owner.onResponse(this, response)
   }
 
-  exchangeEnded(status: number, fault: ExchangeFault | null): void {
+  onExchangeFinished(status: number, failure: ExchangeFailure | null): void {
     this.exchange = null
     // A recalled call has no slot to give back.
     if (this.running === null) return
-    if (fault !== null) this.running.instance?.tickets?.take(this.#ticket)
-    // However a WebSocket ends, its call was served.
-    if (this.webSocket === 'open') return this.#keeper.release(this, 200)
-    this.#keeper.release(this, fault === null ? status : endOf(status, fault))
+    if (failure !== null) this.running.instance?.tickets?.take(this.#ticket)
+    // An accepted WebSocket counts as a successful call, however it closes.
+    if (this.webSocket === 'open') return this.#owner.release(this, 200)
+    this.#owner.release(this, failure === null ? status : outcomeOf(status, failure))
   }
 }
 
-function endOf(status: number, fault: ExchangeFault): CallEnd {
-  if (fault !== 'closed') return endOfFault[fault]
+function outcomeOf(status: number, failure: ExchangeFailure): CallOutcome {
+  if (failure !== 'closed') return outcomeByFailure[failure]
   return status === 0 ? 'closed-before-head' : 'closed-in-body'
 }

@@ -1,6 +1,6 @@
 import type { ActiveCall } from './active-call.ts'
 
-/** A set of calls, kept by position: adding and removing allocate nothing. */
+/** A set of calls in an array, so that adding and removing allocate nothing. */
 export class CallList {
   readonly #calls: ActiveCall[] = []
 
@@ -13,7 +13,7 @@ export class CallList {
     this.#calls.push(call)
   }
 
-  /** Harmless for a call that is not in the list. */
+  /** Does nothing if the call is not in the list. */
   delete(call: ActiveCall): void {
     if (call.position < 0) return
     const last = this.#calls.pop()

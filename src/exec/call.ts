@@ -1,22 +1,22 @@
 /**
- * The life of one call: queued → running → done.
+ * The states of one call: queued → running → done.
  *
  * `queued` waits for a slot; `running` has one, and its request went, or may have gone, to the
  * function; `done` is final and reached exactly once. A call that never gets a slot stays queued,
  * and one that is recalled before the function began it is queued again.
- * Pure: times come in, what became of the call goes out as a value.
+ * Pure: times are arguments and outcomes are return values.
  */
-import { assert, type ErrorCode } from '../errors.ts'
+import { assert, type ErrorCode } from '../base/errors.ts'
 
 export type CallState = 'queued' | 'running' | 'done'
 
 /**
- * What ended a running call: the status of the function's answer, which is the FDK's and not the
- * user's, or how there came none that is whole. Plain values, since every call has one.
+ * The outcome of a running call: the status of the FDK's response (not that of the user's code),
+ * or the reason why there was no complete response. Plain values, so that calls allocate nothing.
  */
-export type CallEnd =
+export type CallOutcome =
   | number
-  /** The socket closed or broke before the head of the answer was whole, or after it. */
+  /** The socket closed or failed before, or after, the response head was complete. */
   | 'closed-before-head'
   | 'closed-in-body'
   | 'timed-out'
@@ -28,20 +28,20 @@ export type CallEnd =
 
 /** Durations for `Server-Timing`. */
 export interface Phases {
-  /** Waiting for a slot, less what was the start of an instance. */
+  /** Time spent waiting for a slot, excluding `startMs`. */
   readonly queueMs: number
-  /** Start of the instance as far as this call waited for it. */
+  /** Time spent waiting for the instance to start. */
   readonly startMs: number
   readonly runMs: number
   /** Time in transit, for a call that ran on another node. */
   readonly wayMs?: number
 }
 
-export class CallLife {
+export class CallTimeline {
   readonly arrivedMs: number
   /** The part of the queueing time in which the call's instance was starting. */
   #coldMs = 0
-  /** Negative while it has not come to that. */
+  /** Both times are negative until the call reaches that state. */
   #placedMs = -1
   #doneMs = -1
 
@@ -62,17 +62,17 @@ export class CallLife {
   }
 
   requeue(): void {
-    assert(this.state === 'running', 'what is recalled was running')
+    assert(this.state === 'running', 'only a running call is recalled')
     this.#placedMs = -1
   }
 
-  end(nowMs: number): void {
-    assert(this.#placedMs >= 0, 'what ends was running')
-    assert(this.#doneMs < 0, 'a call ends once')
+  finish(nowMs: number): void {
+    assert(this.#placedMs >= 0, 'only a running call finishes')
+    assert(this.#doneMs < 0, 'a call finishes once')
     this.#doneMs = nowMs
   }
 
-  /** Adds up to the whole time of the call, up to now or to its end. */
+  /** The phases add up to the call's total time, until now or until it finished. */
   phases(nowMs: number): Phases {
     if (this.#placedMs < 0) return { queueMs: nowMs - this.arrivedMs, startMs: 0, runMs: 0 }
     return {
@@ -83,12 +83,9 @@ export class CallLife {
   }
 }
 
-/**
- * Fn's statuses by what happened. Undefined when the function's own
- * answer goes to the caller.
- */
-export function codeOf(end: CallEnd): ErrorCode | undefined {
-  switch (end) {
+/** Maps an outcome to Fn's error. Undefined if the function's response goes to the caller. */
+export function codeOf(outcome: CallOutcome): ErrorCode | undefined {
+  switch (outcome) {
     case 'closed-before-head':
     case 'closed-in-body':
       return 'function-died'
@@ -103,24 +100,24 @@ export function codeOf(end: CallEnd): ErrorCode | undefined {
     case 'body-too-large':
       return 'function-body-too-large'
     default:
-      return answerCode(end)
+      return codeOfStatus(outcome)
   }
 }
 
-/** The FDK's contract: 200 handled, 502 the function failed, 504 it overran, the rest is broken. */
-function answerCode(status: number): ErrorCode | undefined {
+/** The FDK contract: 200 handled, 502 the function failed, 504 it timed out, others are invalid. */
+function codeOfStatus(status: number): ErrorCode | undefined {
   if (status === 200) return undefined
   if (status === 502) return 'function-failed'
   return status === 504 ? 'call-timeout' : 'function-response-invalid'
 }
 
 /**
- * Whether the instance may take another call. An FDK that answers in its own words is whole, also
- * when it says that its function failed or overran. An instance that was left in the middle of a
- * call may still be at it: if it takes one call at a time it must go; one that takes several keeps
- * serving the others, unless the fault was its own.
+ * Decides whether the instance may take another call. An FDK that responds within its contract is
+ * healthy, even if it reports a failure or a timeout. After an abandoned call the instance may
+ * still be busy with it: it is stopped if it takes one call at a time, and otherwise keeps serving.
+ * Every other outcome makes it unfit.
  */
-export function verdictOf(end: CallEnd, concurrency: number): 'keep' | 'unfit' {
-  if (end === 200 || end === 502 || end === 504) return 'keep'
-  return end === 'client-gone' && concurrency > 1 ? 'keep' : 'unfit'
+export function verdictOf(outcome: CallOutcome, concurrency: number): 'keep' | 'unfit' {
+  if (outcome === 200 || outcome === 502 || outcome === 504) return 'keep'
+  return outcome === 'client-gone' && concurrency > 1 ? 'keep' : 'unfit'
 }

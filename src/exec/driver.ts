@@ -1,10 +1,10 @@
-import type { ExchangeLimits, Exchanger } from '../http/exchange.ts'
+import type { ExchangeLimits, Exchanger } from '../http/client/exchange.ts'
+import type { RouteSettings, ServiceSettings } from '../model/settings.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
-import type { RouteSettings } from '../store/state/settings.ts'
 import type { ThreadReading } from './pool/blocking.ts'
 import type { Tickets } from './tickets.ts'
 
-/** Everything that an instance is made from. Two specs with the same `key` may share instances. */
+/** Everything needed to start an instance. Two specs with the same `key` may share instances. */
 export interface FnSpec {
   /** SHA-256 over all that an instance depends on: image, config, limits, annotations. */
   readonly key: string
@@ -20,26 +20,35 @@ export interface FnSpec {
   readonly idleTimeoutMs: number
   /** App config, then fn config, then the reserved FN_* names, which win. */
   readonly env: Readonly<Record<string, string>>
-  /** Sealed; they are added to `env` when an instance starts. */
+  /** Encrypted; they are added to `env` when an instance starts. */
   readonly secrets?: readonly Secret[]
+  /** The encrypted Redis password, if the instance gets `REDIS_URL` from this node. */
+  readonly redis?: string
+  /** Set at a start. Opens a port in a container's network, given a process in that network. */
+  readonly listenInside?: (pid: number) => Disposable | undefined
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
   readonly instancesMin: number
   readonly instancesMax: number
   /** `none` cuts the instance off from every network, loopback included. */
   readonly network: 'host' | 'none'
-  /** How the program is spoken to; all but http-stream are for containers. */
+  /** The protocol of the function; all but http-stream are for containers only. */
   readonly format: Format
   /** Decides where the older formats of Fn and IronFunctions differ. */
   readonly dialect: 'fn' | 'iron'
   readonly route?: Pick<RouteSettings, 'path' | 'milliCpus' | 'tmpMb'>
+  readonly service?: ServiceSettings
+  /** The versions that fit, if it needs the host's Node. */
+  readonly nodeRange?: string
+  /** The instance is started only to see whether it works. */
+  readonly isTrial?: true
   /** When the image is fetched from its registry. */
   readonly pull: 'missing' | 'always' | 'never'
-  /** The image is this one (`sha256:<hex>`), wherever its tag points; absent: as the tag says. */
+  /** Pins the image (`sha256:<hex>`) regardless of its tag; absent: follow the tag. */
   readonly digest?: string
   /** An idle instance is paused after this time, where its driver can; Infinity: never. */
   readonly pauseAfterMs: number
-  /** Where the output of its containers goes besides; '' for nowhere. */
+  /** The syslog receiver that gets a copy of the output; '' for none. */
   readonly syslogUrl: string
 }
 
@@ -49,7 +58,7 @@ export interface FnSpec {
  */
 export type Format = 'http-stream' | 'http' | 'json' | 'cloudevent' | 'default'
 
-/** Where an instance's output goes. `text` holds whole lines or pieces of them, not yet split. */
+/** Receives an instance's output, in chunks that are not yet split into lines. */
 export interface OutputSink {
   output(instanceId: string, stream: 'stdout' | 'stderr', chunk: Uint8Array): void | Promise<void>
 }
@@ -57,38 +66,43 @@ export interface OutputSink {
 export interface Exit {
   readonly code: number | null
   readonly signal: string | null
-  /** The kernel, or the watcher of memory, ended it for using more than `memoryMb`. */
+  /** The kernel or fnd's memory poll killed it for using more than `memoryMb`. */
   readonly outOfMemory: boolean
 }
 
-/** A running instance that answers http-stream calls. */
+/** A running instance that serves http-stream calls. */
 export interface Instance {
   readonly id: string
   readonly pid: number
-  /** Opens the way for calls. The runner does so once, and closes it when the instance exits. */
+  /** Creates the client for calls. The runner does so once, and closes it on exit. */
   connect(limits: ExchangeLimits): Exchanger
   /** Present where calls that the instance has not begun can be recalled. */
   readonly tickets?: Tickets | undefined
   /** The code has routes of its own. */
   readonly isApp?: boolean
+  /** The status with which a web service responded while it started, if it got a request. */
+  readonly status?: number
+  /**
+   * If present, a failed call does not replace the instance, which holds files and sessions.
+   * This is called instead, and the instance stops by itself unless it still responds.
+   */
+  recheck?(): void
   /** Settles when every process of the instance is gone. Never rejects. */
   readonly exited: Promise<Exit>
-  /** SIGTERM, then SIGKILL after `graceMs`; resolves when nothing of it is left. Also of a paused
-   * one. */
+  /** SIGTERM, then SIGKILL after `graceMs`, even if paused. Resolves once it is cleaned up. */
   stop(graceMs: number): Promise<void>
-  /** Resident bytes of all its processes, or undefined where the host cannot tell. */
+  /** Resident bytes of all its processes; undefined if unavailable. */
   memoryBytes(): number | undefined
-  /** CPU time that its processes have used, in ms; undefined where the host cannot tell. */
+  /** CPU time that its processes have used, in ms; undefined if unavailable. */
   cpuMs?(): number | undefined
-  /** The thread that runs its event loop; undefined where the host cannot tell. */
+  /** The state of the thread that runs its event loop; undefined if unavailable. */
   mainThread?(): ThreadReading | undefined
   /**
-   * Takes the processor from it while it is idle. Rejects with `FndError`; then it still runs.
-   * Instances with both this and `resume` are paused. Neither is called while the other is under
-   * way.
+   * Freezes an idle instance. Rejects with `FndError`, in which case it keeps running. Only
+   * instances with both `pause` and `resume` are paused, and the two never overlap.
    */
   pause?(): Promise<void>
-  /** Rejects with `FndError` when it cannot be had back; then it is fit only to be stopped. */
+  /** Rejects with `FndError` if the instance cannot be resumed; it must then be stopped. */
   resume?(): Promise<void>
 }
 
@@ -97,16 +111,16 @@ export interface Driver extends AsyncDisposable {
   readonly name: string
   /** Whether this driver runs images of this form. */
   takes(image: string): boolean
-  /** Fetches what the image needs; one fetch for however many callers. Rejects with `FndError`. */
+  /** Fetches what the image needs; concurrent callers share one fetch. Rejects with `FndError`. */
   prepare(spec: FnSpec): Promise<void>
-  /** What `prepare` waits for, and how far it is, for callers who gave up; undefined: nothing. */
-  awaited?(spec: FnSpec): string | undefined
+  /** Describes the fetch in progress, for the error of a call that timed out waiting for it. */
+  describeFetch?(spec: FnSpec): string | undefined
   /**
    * Starts an instance and resolves when it accepts calls. Rejects with `FndError`
    * `init-failed` or `init-timeout`, after removing whatever was started.
    */
   start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance>
-  /** What is enforced here, for `fnd doctor` and the function's own JSON. */
+  /** The isolation that this node enforces, for `fnd doctor` and the function's JSON. */
   isolation(spec?: FnSpec): Isolation
 }
 
@@ -118,6 +132,6 @@ export interface Isolation {
 export interface IsolationMeasure {
   readonly name: string
   readonly enforced: boolean
-  /** Why not, or how, in one sentence. */
+  /** One sentence on how it is enforced, or why it is not. */
   readonly note: string
 }

@@ -1,8 +1,8 @@
-/** Hears of every instance: its output finds its call, its life is counted and logged. */
-import type { Logger } from '../log.ts'
+/** Observes instances: attributes their output to calls, and counts and logs their events. */
+import type { Logger } from '../base/log.ts'
+import type { CallOutput } from './logs/output.ts'
 import type { InstanceEvent, InstanceObserver } from './observers.ts'
-import type { CallOutput } from './output/output.ts'
-import type { SyslogSender } from './output/syslog.ts'
+import type { SyslogSender } from './syslog/sender.ts'
 
 export class InstanceWatch implements InstanceObserver {
   readonly #output: CallOutput
@@ -40,25 +40,25 @@ export class InstanceWatch implements InstanceObserver {
       case 'start-failed':
         this.startFailuresTotal += 1
         this.#output.close(instanceId)
-        this.#log.warn({ ...about, reason: event.error.message }, 'instance did not start')
+        this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
         return
       case 'paused':
       case 'resumed':
         this.#log.debug(about, `instance ${event.kind}`)
         return
       case 'pause-failed':
-        this.#log.warn({ ...about, reason: event.error.message }, 'instance was not paused')
+        this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to pause')
         return
       case 'resume-failed':
-        this.#log.warn({ ...about, reason: event.error.message }, 'instance was not resumed')
+        this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to resume')
         return
       case 'stopping':
         if (event.why === 'evicted') this.evictionsTotal += 1
-        this.#log.debug({ ...about, why: event.why }, 'instance is told to stop')
+        this.#log.debug({ ...about, why: event.why }, 'stopping instance')
         return
       case 'gone':
         this.#output.close(instanceId)
-        this.#log.debug({ ...about, reason: event.reason }, 'instance is gone')
+        this.#log.debug({ ...about, reason: event.reason }, 'instance exited')
     }
   }
 }

@@ -1,16 +1,16 @@
 /**
- * From a route to the spec that its calls run on, made once per version of a function. When the
+ * Maps a route to the spec that its calls run on, built once per version of a function. When the
  * function or its app changes, the instances of the old version are retired in the same turn.
- * Calls of a function whose code is still on its way here are held back: how many of them one
- * instance takes is written in the code.
+ * Calls are held while the function's code is being fetched, because the code determines how many
+ * calls one instance takes.
  */
 
-import { type ErrorCode, FndError } from '../errors.ts'
-import { routeId } from '../store/state/objects.ts'
+import { type ErrorCode, FndError } from '../base/errors.ts'
+import type { FnMetrics, WaitOutcome } from '../metrics/fn-metrics.ts'
+import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import type { FnMetrics, WaitEnd } from '../watch/fn-metrics.ts'
-import type { ActiveCall, CallAsker } from './active-call.ts'
-import { type CallEnd, codeOf } from './call.ts'
+import type { ActiveCall, CallRequest } from './active-call.ts'
+import { type CallOutcome, codeOf } from './call.ts'
 import type { FnSpec } from './driver.ts'
 import type { CallObserver } from './observers.ts'
 import type { FnLoad } from './pool/fleet.ts'
@@ -21,33 +21,33 @@ interface Target {
   readonly spec: FnSpec
 }
 
-/** Where the code of functions is: on this node, or on others. */
+/** Locates the code of functions, and fetches it from other nodes. */
 export interface CodeSource {
-  /** Whether all that `specOf` reads of the route's code is here. */
-  isHere(route: FnRoute): boolean
-  /** Resolves when it is. Rejects with `FndError`. */
-  bring(route: FnRoute): Promise<unknown>
+  /** Whether this node has everything that `specOf` reads from the route's code. */
+  isLocal(route: FnRoute): boolean
+  /** Resolves once the code is local. Rejects with `FndError`. */
+  fetch(route: FnRoute): Promise<unknown>
   /** Calls that may wait for code, on this node; more are refused as `busy`. */
   readonly heldMax: number
   readonly waitMs: number
 }
 
-export interface InvocationParts {
-  readonly runner: Pick<Runner, 'call' | 'refuse' | 'define' | 'retire' | 'loadOf' | 'warm'>
+export interface InvocationDeps {
+  readonly runner: Pick<Runner, 'call' | 'refuse' | 'define' | 'retire' | 'loadOf' | 'prewarm'>
   readonly specOf: (route: FnRoute) => FnSpec
-  /** Absent: all code is here. */
+  /** If absent, all code is local. */
   readonly code?: CodeSource
 }
 
 export class Invocations {
-  readonly #parts: InvocationParts
+  readonly #deps: InvocationDeps
   readonly #targets = new Map<string, Target>()
-  /** Functions that would be targets if their code were here. */
-  readonly #awaited = new Map<string, FnRoute>()
+  /** Functions that become targets once their code is local. */
+  readonly #waitingForCode = new Map<string, FnRoute>()
   #held = 0
 
-  constructor(parts: InvocationParts) {
-    this.#parts = parts
+  constructor(deps: InvocationDeps) {
+    this.#deps = deps
   }
 
   /** Calls that wait for code. */
@@ -55,85 +55,85 @@ export class Invocations {
     return this.#held
   }
 
-  call(route: FnRoute, asker: CallAsker): void {
+  call(route: FnRoute, request: CallRequest): void {
     const target = this.#targets.get(routeId(route))
     if (target !== undefined && target.route === route) {
-      this.#parts.runner.call(target.spec, asker)
-    } else if (this.#isHere(route)) this.#parts.runner.call(this.#aim(route), asker)
-    else this.#hold(route, asker)
+      this.#deps.runner.call(target.spec, request)
+    } else if (this.#isLocal(route)) this.#deps.runner.call(this.#define(route), request)
+    else this.#hold(route, request)
   }
 
-  /** Brings its code and starts instances, for `places` calls at a time. False: not all yet. */
-  warm(route: FnRoute, places: number): boolean {
-    if (!this.#isHere(route)) {
-      this.#await(route)
+  /** Starts instances for `slots` concurrent calls. False until the code and all are ready. */
+  prewarm(route: FnRoute, slots: number): boolean {
+    if (!this.#isLocal(route)) {
+      this.#waitForCode(route)
       return false
     }
-    return this.#parts.runner.warm(this.specOf(route).key, places)
+    return this.#deps.runner.prewarm(this.specOf(route).key, slots)
   }
 
-  /** What one more call would find here; undefined: the function has nothing here. */
+  /** The function's load on this node; undefined if it is not defined in the pool. */
   loadOf(route: FnRoute): FnLoad | undefined {
     const target = this.#targets.get(routeId(route))
-    return target?.route === route ? this.#parts.runner.loadOf(target.spec.key) : undefined
+    return target?.route === route ? this.#deps.runner.loadOf(target.spec.key) : undefined
   }
 
-  /** Memory and concurrency of one instance, as far as the code is here to say. */
-  sizeOf(route: FnRoute): { readonly memoryMb: number; readonly concurrency: number } {
+  /** Memory and concurrency of one instance; provisional until the code is local. */
+  sizeOf(route: FnRoute): Pick<FnSpec, 'memoryMb' | 'concurrency' | 'nodeRange'> {
     const target = this.#targets.get(routeId(route))
-    const { memoryMb, concurrency } =
-      target?.route === route ? target.spec : this.#parts.specOf(route)
-    return { memoryMb, concurrency }
+    const { memoryMb, concurrency, nodeRange } =
+      target?.route === route ? target.spec : this.#deps.specOf(route)
+    return { memoryMb, concurrency, ...(nodeRange !== undefined && { nodeRange }) }
   }
 
-  /** The spec of a route, defined in the pool if its code is here. */
+  /** Returns the spec of a route, and defines it in the pool if its code is local. */
   specOf(route: FnRoute): FnSpec {
     const target = this.#targets.get(routeId(route))
     if (target !== undefined && target.route === route) return target.spec
-    return this.#isHere(route) ? this.#aim(route) : this.#parts.specOf(route)
+    return this.#isLocal(route) ? this.#define(route) : this.#deps.specOf(route)
   }
 
   /** A function was added, changed, or removed (`after` undefined). */
   routeChanged(fnId: string, after: FnRoute | undefined): void {
-    const isUsed = this.#targets.has(fnId) || this.#awaited.has(fnId)
+    const isUsed = this.#targets.has(fnId) || this.#waitingForCode.has(fnId)
     if (after === undefined) {
-      this.#awaited.delete(fnId)
+      this.#waitingForCode.delete(fnId)
       this.#forget(fnId)
     } else if (isUsed || this.#isKeptWarm(after)) {
-      if (this.#isHere(after)) this.#aim(after)
-      else this.#await(after)
+      if (this.#isLocal(after)) this.#define(after)
+      else this.#waitForCode(after)
     }
   }
 
-  /** Most functions say nothing of it, and a spec takes its time to make, for thousands of them. */
+  /** Checks the annotation first: few functions have it, and building many specs is slow. */
   #isKeptWarm(route: FnRoute): boolean {
-    const least = route.fn.annotations['fnd.io/min-instances']
-    return least !== undefined && this.#parts.specOf(route).instancesMin > 0
+    const minInstances = route.fn.annotations['fnd.io/min-instances']
+    return minInstances !== undefined && this.#deps.specOf(route).instancesMin > 0
   }
 
-  /** Code came to this node: functions that it was missed by can be had. */
+  /** New code is local: defines the functions that were waiting for it. */
   codeArrived(): void {
-    for (const route of this.#awaited.values()) if (this.#isHere(route)) this.#aim(route)
+    for (const route of this.#waitingForCode.values()) if (this.#isLocal(route)) this.#define(route)
   }
 
-  #isHere(route: FnRoute): boolean {
-    return this.#parts.code?.isHere(route) ?? true
+  #isLocal(route: FnRoute): boolean {
+    return this.#deps.code?.isLocal(route) ?? true
   }
 
-  #aim(route: FnRoute): FnSpec {
+  #define(route: FnRoute): FnSpec {
     const target = this.#targets.get(routeId(route))
-    const spec = this.#parts.specOf(route)
+    const spec = this.#deps.specOf(route)
     if (target !== undefined && target.spec.key !== spec.key) {
-      this.#parts.runner.retire(target.spec.key)
+      this.#deps.runner.retire(target.spec.key)
     }
-    this.#awaited.delete(routeId(route))
+    this.#waitingForCode.delete(routeId(route))
     this.#targets.set(routeId(route), { route, spec })
-    this.#parts.runner.define(spec)
+    this.#deps.runner.define(spec)
     return spec
   }
 
-  #await(route: FnRoute): void {
-    this.#awaited.set(routeId(route), route)
+  #waitForCode(route: FnRoute): void {
+    this.#waitingForCode.set(routeId(route), route)
     this.#forget(routeId(route))
   }
 
@@ -141,39 +141,40 @@ export class Invocations {
     const target = this.#targets.get(fnId)
     if (target === undefined) return
     this.#targets.delete(fnId)
-    this.#parts.runner.retire(target.spec.key)
+    this.#deps.runner.retire(target.spec.key)
   }
 
-  #hold(route: FnRoute, asker: CallAsker): void {
-    const { code, runner, specOf } = this.#parts
-    this.#await(route)
+  #hold(route: FnRoute, request: CallRequest): void {
+    const { code, runner, specOf } = this.#deps
+    this.#waitForCode(route)
     if (code === undefined || this.#held >= code.heldMax) {
-      return runner.refuse(specOf(route), asker, new FndError('busy'))
+      return runner.refuse(specOf(route), request, new FndError('busy'))
     }
-    void this.#callWhenHere(code, route, asker)
+    void this.#callAfterFetch(code, route, request)
   }
 
-  async #callWhenHere(code: CodeSource, route: FnRoute, asker: CallAsker): Promise<void> {
+  async #callAfterFetch(code: CodeSource, route: FnRoute, request: CallRequest): Promise<void> {
     this.#held += 1
-    const refusal = await brought(code, route)
+    const refusal = await fetchCode(code, route)
     this.#held -= 1
-    const { runner, specOf } = this.#parts
+    const { runner, specOf } = this.#deps
     const target = this.#targets.get(routeId(route))
-    // The function may have changed meanwhile; the call still gets what it was made for.
+    // The function may have changed meanwhile; the call still runs on its original route.
     const spec = target?.route === route ? target.spec : specOf(route)
-    if (refusal !== undefined) runner.refuse(spec, asker, refusal)
-    else if (asker.caller.signal.aborted) runner.refuse(spec, asker, new FndError('client-gone'))
-    else runner.call(spec, asker)
+    if (refusal !== undefined) runner.refuse(spec, request, refusal)
+    else if (request.caller.signal.aborted)
+      runner.refuse(spec, request, new FndError('client-gone'))
+    else runner.call(spec, request)
   }
 }
 
-async function brought(code: CodeSource, route: FnRoute): Promise<FndError | undefined> {
-  const late = Promise.withResolvers<FndError>()
+async function fetchCode(code: CodeSource, route: FnRoute): Promise<FndError | undefined> {
+  const timeout = Promise.withResolvers<FndError>()
   const timer = setTimeout(() => {
-    late.resolve(new FndError('busy', { detail: 'its code is being fetched from another node' }))
+    timeout.resolve(new FndError('busy', { detail: 'its code is being fetched from another node' }))
   }, code.waitMs)
   try {
-    return await Promise.race([code.bring(route).then(() => undefined), late.promise])
+    return await Promise.race([code.fetch(route).then(() => undefined), timeout.promise])
   } catch (cause) {
     if (cause instanceof FndError) return cause
     throw cause
@@ -182,7 +183,7 @@ async function brought(code: CodeSource, route: FnRoute): Promise<FndError | und
   }
 }
 
-const endsOfWait: { readonly [Code in ErrorCode]?: WaitEnd } = {
+const waitOutcomes: { readonly [Code in ErrorCode]?: WaitOutcome } = {
   'client-gone': 'canceled',
   'call-moved': 'moved',
   busy: 'busy',
@@ -197,13 +198,13 @@ export class CallCounter implements CallObserver {
     this.#metricsOf = metricsOf
   }
 
-  /** The function is gone. What its last calls still come to is counted no more. */
+  /** The function was deleted. Calls that are still running are no longer counted. */
   forget(fnId: string): void {
     this.#byFn.delete(fnId)
   }
 
   queued(spec: FnSpec): void {
-    this.#of(spec).queued()
+    this.#metricsFor(spec).queued()
   }
 
   placed(call: ActiveCall): void {
@@ -215,25 +216,25 @@ export class CallCounter implements CallObserver {
   }
 
   refused(call: ActiveCall, code: ErrorCode): void {
-    const waitMs = call.phases(call.answeredMs).queueMs
-    this.#byFn.get(call.spec.fnId)?.leave(Math.max(0, waitMs), endsOfWait[code] ?? 'error')
+    const waitMs = call.phases(call.respondedMs).queueMs
+    this.#byFn.get(call.spec.fnId)?.leave(Math.max(0, waitMs), waitOutcomes[code] ?? 'error')
   }
 
-  released(call: ActiveCall, end: CallEnd): void {
+  released(call: ActiveCall, outcome: CallOutcome): void {
     const { queueMs, startMs, runMs } = call.phases(0)
-    const code = codeOf(end)
+    const code = codeOf(outcome)
     const how =
       code === undefined
         ? 'completed'
         : code === 'call-timeout'
           ? 'timeout'
-          : end === 'client-gone'
+          : outcome === 'client-gone'
             ? 'canceled'
             : 'error'
     this.#byFn.get(call.spec.fnId)?.done(queueMs, startMs, runMs, how)
   }
 
-  #of(spec: FnSpec): FnMetrics {
+  #metricsFor(spec: FnSpec): FnMetrics {
     let metrics = this.#byFn.get(spec.fnId)
     if (metrics === undefined) {
       metrics = this.#metricsOf(spec)

@@ -1,13 +1,12 @@
-/** Starts, pauses, resumes and stops instances for the runner, and tells the pool the outcome. */
+/** Starts, pauses, resumes and stops instances for the runner, and reports back to the pool. */
 
-import type { Clock } from '../clock.ts'
-import { assert, FndError } from '../errors.ts'
-import type { ExchangeLimits } from '../http/exchange.ts'
-import type { IdSource } from '../ids.ts'
-import type { ActiveCall, Running } from './active-call.ts'
+import type { Clock } from '../base/clock.ts'
+import { assert, FndError } from '../base/errors.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { ExchangeLimits } from '../http/client/exchange.ts'
+import type { ActiveCall, RunningInstance } from './active-call.ts'
 import type { Driver, FnSpec, Instance } from './driver.ts'
-import type { InstanceNews, InstanceObserver } from './observers.ts'
-import { canPause, Pauses } from './pauses.ts'
+import type { InstanceEventBody, InstanceObserver } from './observers.ts'
 import type { InstanceId, Pool } from './pool/pool.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
@@ -17,32 +16,32 @@ export interface LifecycleOptions extends ExchangeLimits {
   readonly instances: InstanceObserver
 }
 
-/** An instance that is told to go gets this long before it is killed. */
+/** Time between SIGTERM and SIGKILL. */
 const stopGraceMs = 500
-/** The longest that a start waits for stops, which never end while a Docker daemon hangs. */
+/** The longest that a start waits for stops, which never finish while a Docker daemon hangs. */
 const stopsWaitMs = 2000
 /** A start that is not prepared after this time counts as fetching. */
 const fetchingFromMs = 250
 
 export class Lifecycle {
-  readonly running = new Map<InstanceId, Running>()
+  readonly running = new Map<InstanceId, RunningInstance>()
   readonly #options: LifecycleOptions
   readonly #pool: Pool<ActiveCall>
-  readonly #carryOut: () => void
+  readonly #applyEffects: () => void
   readonly #pauses = new Pauses()
   /** Stops under way: a start waits a while for them, so that memory is not used twice. */
   readonly #stopping = new Set<Promise<void>>()
 
-  /** `carryOut` is called whenever the pool may have new effects. */
-  constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, carryOut: () => void) {
+  /** `applyEffects` is called whenever the pool may have new effects. */
+  constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, applyEffects: () => void) {
     this.#options = options
     this.#pool = pool
-    this.#carryOut = carryOut
+    this.#applyEffects = applyEffects
   }
 
   async start(id: InstanceId, spec: FnSpec | undefined): Promise<void> {
-    assert(spec !== undefined, 'the pool starts only what is defined')
-    const running: Running = {
+    assert(spec !== undefined, 'the pool starts only defined specs')
+    const running: RunningInstance = {
       id,
       name: this.#options.ids.next(),
       spec,
@@ -54,12 +53,12 @@ export class Lifecycle {
       isUnfit: false,
     }
     this.running.set(id, running)
-    this.#event(running, { kind: 'starting' })
+    this.#emit(running, { kind: 'starting' })
     const started = await this.#startWithDriver(running)
     const nowMs = this.#now()
     if (started instanceof FndError) {
       this.running.delete(id)
-      this.#event(running, { kind: 'start-failed', error: started })
+      this.#emit(running, { kind: 'start-failed', error: started })
       if (running.starting.signal.aborted) this.#pool.gone(id, nowMs)
       else this.#pool.failed(id, started.code, started.detail, nowMs)
     } else {
@@ -67,19 +66,19 @@ export class Lifecycle {
       running.readyMs = nowMs
       const { headBytesMax, bodyBytesMax } = this.#options
       running.client = started.connect({ headBytesMax, bodyBytesMax })
-      this.#event(running, { kind: 'ready', pid: started.pid, startMs: nowMs - running.startedMs })
+      this.#emit(running, { kind: 'ready', pid: started.pid, startMs: nowMs - running.startedMs })
       void this.#watch(running, started)
       if (running.starting.signal.aborted) void this.stop(id, 'draining')
       else this.#pool.ready(id, nowMs, canPause(started))
     }
-    this.#carryOut()
+    this.#applyEffects()
   }
 
-  /** An image may take minutes to come; others need not wait their turn behind it. */
-  async #prepare({ id, spec }: Running, driver: Driver): Promise<void> {
+  /** A pull may take minutes, so a slow one stops counting against the limit of parallel starts. */
+  async #prepare({ id, spec }: RunningInstance, driver: Driver): Promise<void> {
     const fetching = (isFetching: boolean) => {
       this.#pool.fetching(id, isFetching, this.#now())
-      this.#carryOut()
+      this.#applyEffects()
     }
     let isLong = false
     const timer = setTimeout(() => {
@@ -91,16 +90,18 @@ export class Lifecycle {
     } finally {
       clearTimeout(timer)
     }
-    // When it failed the pool hears of that alone, lest it starts one more in between.
+    // Skipped on failure: the pool would start another instance before it learns of the failure.
     if (isLong) fetching(false)
   }
 
-  /** Why a call waited in vain, where it was not for want of room. */
-  awaited(spec: FnSpec): string | undefined {
-    return this.#options.drivers.find(candidate => candidate.takes(spec.image))?.awaited?.(spec)
+  /** Describes the fetch that a timed-out call was waiting for, if there is one. */
+  describeFetch(spec: FnSpec): string | undefined {
+    return this.#options.drivers
+      .find(candidate => candidate.takes(spec.image))
+      ?.describeFetch?.(spec)
   }
 
-  async #startWithDriver(running: Running): Promise<Instance | FndError> {
+  async #startWithDriver(running: RunningInstance): Promise<Instance | FndError> {
     const { spec, name, starting } = running
     const driver = this.#options.drivers.find(candidate => candidate.takes(spec.image))
     if (driver === undefined) {
@@ -120,22 +121,22 @@ export class Lifecycle {
     }
   }
 
-  /** Waits for the end of an instance, however it comes. */
-  async #watch(running: Running, instance: Instance): Promise<void> {
+  /** Waits for an instance to exit, for whatever reason. */
+  async #watch(running: RunningInstance, instance: Instance): Promise<void> {
     const exit = await instance.exited
     running.client?.close()
     this.running.delete(running.id)
     this.#pauses.forget(running.id)
     const reason = exit.outOfMemory ? 'out of memory' : (exit.signal ?? `exit code ${exit.code}`)
-    this.#event(running, { kind: 'gone', reason })
+    this.#emit(running, { kind: 'gone', reason })
     this.#pool.gone(running.id, this.#now())
-    this.#carryOut()
+    this.#applyEffects()
   }
 
   async stop(id: InstanceId, why: string): Promise<void> {
     const running = this.running.get(id)
     if (running === undefined) return
-    this.#event(running, { kind: 'stopping', why })
+    this.#emit(running, { kind: 'stopping', why })
     if (running.instance === null) return running.starting.abort()
     const stop = this.#stopInstance(id, running.instance)
     this.#stopping.add(stop)
@@ -150,36 +151,94 @@ export class Lifecycle {
 
   async pause(id: InstanceId): Promise<void> {
     const running = this.running.get(id)
-    // The instance may have ended since the pool decided; the pool has heard of that.
+    // The instance may have exited since the pool decided; the pool already knows that.
     if (running === undefined || running.instance === null) return
-    const end = await this.#pauses.pause(id, running.instance)
+    const result = await this.#pauses.pause(id, running.instance)
     if (!this.running.has(id)) return
-    if (!(end instanceof FndError)) return this.#event(running, { kind: 'paused' })
-    this.#event(running, { kind: 'pause-failed', error: end })
+    if (!(result instanceof FndError)) return this.#emit(running, { kind: 'paused' })
+    this.#emit(running, { kind: 'pause-failed', error: result })
     this.#pool.pauseFailed(id, this.#now())
-    this.#carryOut()
+    this.#applyEffects()
   }
 
   async resume(id: InstanceId): Promise<void> {
     const running = this.running.get(id)
     if (running === undefined || running.instance === null) return
-    const end = await this.#pauses.resume(id, running.instance)
-    if (end === 'not-paused' || !this.running.has(id)) return
-    if (end === 'done') {
-      this.#event(running, { kind: 'resumed' })
+    const result = await this.#pauses.resume(id, running.instance)
+    if (result === 'not-paused' || !this.running.has(id)) return
+    if (result === 'done') {
+      this.#emit(running, { kind: 'resumed' })
       this.#pool.resumed(id, this.#now())
     } else {
-      this.#event(running, { kind: 'resume-failed', error: end })
+      this.#emit(running, { kind: 'resume-failed', error: result })
       this.#pool.resumeFailed(id, this.#now())
     }
-    this.#carryOut()
+    this.#applyEffects()
   }
 
-  #event(running: Running, event: InstanceNews): void {
+  #emit(running: RunningInstance, event: InstanceEventBody): void {
     this.#options.instances.event({ instanceId: running.name, spec: running.spec, ...event })
   }
 
   #now(): number {
     return this.#options.clock.monotonicMs()
+  }
+}
+
+/** `not-paused`: the preceding pause failed, which was reported to its caller. */
+type PauseResult = 'done' | 'not-paused' | FndError
+
+function canPause(instance: Instance): boolean {
+  return instance.pause !== undefined && instance.resume !== undefined
+}
+
+/** Runs the pauses and resumes of each instance one at a time, in the order of the requests. */
+class Pauses {
+  /** The outcome of each instance's last pause or resume. */
+  readonly #last = new Map<InstanceId, Promise<PauseResult>>()
+
+  pause(id: InstanceId, instance: Instance): Promise<PauseResult> {
+    const pausing = instance.pause?.()
+    assert(pausing !== undefined, 'only instances that support pausing are paused')
+    return this.#track(id, resultOf(pausing))
+  }
+
+  /** Waits for a pause that is under way. */
+  resume(id: InstanceId, instance: Instance): Promise<PauseResult> {
+    return this.#track(id, resumeAfter(this.#last.get(id), instance))
+  }
+
+  /** Resolves when nothing is under way. */
+  async settled(id: InstanceId): Promise<void> {
+    await this.#last.get(id)
+  }
+
+  forget(id: InstanceId): void {
+    this.#last.delete(id)
+  }
+
+  #track(id: InstanceId, result: Promise<PauseResult>): Promise<PauseResult> {
+    this.#last.set(id, result)
+    return result
+  }
+}
+
+async function resumeAfter(
+  pausing: Promise<PauseResult> | undefined,
+  instance: Instance,
+): Promise<PauseResult> {
+  if ((await pausing) instanceof FndError) return 'not-paused'
+  const resuming = instance.resume?.()
+  assert(resuming !== undefined, 'only instances that can be resumed are paused')
+  return resultOf(resuming)
+}
+
+async function resultOf(attempt: Promise<void>): Promise<PauseResult> {
+  try {
+    await attempt
+    return 'done'
+  } catch (cause) {
+    if (cause instanceof FndError) return cause
+    throw cause
   }
 }

@@ -1,7 +1,7 @@
 /** The runner's observers of calls and instances. */
-import type { ErrorCode, FndError } from '../errors.ts'
+import type { ErrorCode, FndError } from '../base/errors.ts'
 import type { ActiveCall } from './active-call.ts'
-import type { CallEnd } from './call.ts'
+import type { CallOutcome } from './call.ts'
 import type { FnSpec } from './driver.ts'
 
 /** Observes each call. It runs on the invoke path, so it has to be cheap. */
@@ -12,8 +12,8 @@ export interface CallObserver {
   recalled?(call: ActiveCall): void
   /** The call never got a slot. */
   refused(call: ActiveCall, code: ErrorCode): void
-  /** The call gave its slot back; its answer may have begun long before. */
-  released(call: ActiveCall, end: CallEnd): void
+  /** The call released its slot; its response may have begun long before. */
+  released(call: ActiveCall, outcome: CallOutcome): void
 }
 
 /** Observes instances. Their output belongs to the call that is between `begin` and `end`. */
@@ -39,5 +39,5 @@ export type InstanceEvent = {
 )
 
 /** An event without the fields that identify its instance. */
-export type InstanceNews = DistributiveOmit<InstanceEvent, 'instanceId' | 'spec'>
+export type InstanceEventBody = DistributiveOmit<InstanceEvent, 'instanceId' | 'spec'>
 type DistributiveOmit<T, K extends PropertyKey> = T extends unknown ? Omit<T, K> : never

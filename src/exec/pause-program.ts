@@ -1,7 +1,7 @@
 /**
- * The smallest program that does nothing: it holds a namespace until it is killed. An ELF
- * header, one program header and a few instructions, so that no image has to be fetched for it
- * (elf(5); the bytes of the instructions are those of the processors' manuals). Pure.
+ * Builds a minimal executable that sleeps until it is killed, to keep a namespace alive. It is an
+ * ELF header, one program header and a few instructions, so no image has to be pulled for it
+ * (elf(5); the instruction encodings are from the processors' manuals). Pure.
  */
 
 const elfHeaderBytes = 64
@@ -37,7 +37,7 @@ function instructions(words: readonly number[]): Uint8Array {
   return bytes
 }
 
-/** `cpu` in Node's words. */
+/** `cpu` is a value of `process.arch`. */
 export function pauseProgram(cpu: 'x64' | 'arm64'): Uint8Array {
   const { machine, code } = machines[cpu]
   const size = elfHeaderBytes + programHeaderBytes + code.length

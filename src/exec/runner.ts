@@ -1,37 +1,38 @@
 /**
- * Carries out what the pool decides: starts and stops instances, and takes each call through
- * queued → placed → running → done. The invoke path allocates one `ActiveCall` and one exchange,
- * sets no timer and touches no disk; deadlines are looked after by one sweep.
+ * Applies the pool's decisions: starts and stops instances, and takes each call through
+ * queued → placed → running → done. The call path allocates one `ActiveCall` and one exchange,
+ * sets no timer and touches no disk; one periodic sweep enforces all deadlines.
  */
-import { assert, type ErrorCode, FndError } from '../errors.ts'
-import type { Reply } from '../http/exchange.ts'
-import { ActiveCall, type CallAsker } from './active-call.ts'
-import { type CallEnd, codeOf, verdictOf } from './call.ts'
+import { assert, type ErrorCode, FndError } from '../base/errors.ts'
+import type { FnResponse } from '../http/client/exchange.ts'
+import { ExchangeError } from '../http/client/exchange-error.ts'
+import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
+import { type CallOutcome, codeOf, verdictOf } from './call.ts'
 import { CallList } from './call-list.ts'
-import { Deadlines } from './deadlines.ts'
+import { StdioErrorResponse } from './docker/stdio/format-error.ts'
 import type { FnSpec } from './driver.ts'
 import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
 import type { CallObserver } from './observers.ts'
+import { Pins, pollTimeoutMs } from './pins.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './pool/pool.ts'
-import { refusalOf } from './reply-refusal.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
-  /** Whether the cores were full since it was last asked. */
+  /** Whether the cores were saturated since the previous check. */
   readonly isSaturated: () => boolean
   readonly calls: CallObserver
 }
 
-/** Calls that run or wait for this long are worth the cost of hearing that their caller left. */
+/** Only calls older than this are worth the cost of listening for their caller's disconnect. */
 const watchedFromMs = 100
-/** Sweeps between looks at the cores: ten ticks of the kernel's clock, and `settleMs`. */
+/** Sweeps between checks for saturation: ten ticks of the kernel's clock, and `settleMs`. */
 const coresEvery = 2
-/** Sweeps between looks at the CPU time of instances: twenty ticks of the kernel's clock. */
+/** Sweeps between samples of the CPU time of instances: twenty ticks of the kernel's clock. */
 const sharesEvery = 4
-/** How long to wait for the reason of an instance's death before its callers are answered. */
-const deathReasonMs = 250
+/** How long to wait for an instance's exit status before its calls are failed. */
+const exitStatusWaitMs = 250
 
 export class Runner {
   readonly #options: RunnerOptions
@@ -40,19 +41,28 @@ export class Runner {
   /** Specs to forget once the pool has: until then it may still start them for waiting calls. */
   readonly #retired = new Set<string>()
   readonly #lifecycle: Lifecycle
+  readonly #pins: Pins
   /** Calls that wait for a slot or hold one. */
   readonly #calls = new CallList()
-  readonly #deadlines = new Deadlines()
+  readonly #deadlines = new DeadlineFormatter()
   readonly #sweep: ReturnType<typeof setInterval>
   #isDraining = false
-  #isCarryOutDue = false
+  #isApplyScheduled = false
   #sweeps = 0
-  #onQuiet: (() => void) | null = null
+  #onDrained: (() => void) | null = null
 
   constructor(options: RunnerOptions) {
     this.#options = options
     this.#pool = new Pool<ActiveCall>(options.pool)
-    this.#lifecycle = new Lifecycle(options, this.#pool, () => this.#carryOut())
+    this.#lifecycle = new Lifecycle(options, this.#pool, () => this.#applyEffects())
+    this.#pins = new Pins({
+      pool: this.#pool,
+      limits: options.pool,
+      isRunning: ({ id }) => this.#lifecycle.running.has(id),
+      isRetired: ({ spec }) => this.#retired.has(spec.key),
+      place: call => this.#placeAgain(call, this.#now()),
+      refuse: (call, code) => this.#refuse(call, new FndError(code)),
+    })
     this.#sweep = setInterval(() => this.#onSweep(), sweepMs)
   }
 
@@ -64,10 +74,10 @@ export class Runner {
     return this.#pool.strain(this.#now())
   }
 
-  /** Starts instances for calls that are about to come. Poll it until it returns true. */
-  warm(key: string, places: number): boolean {
-    const isWarm = this.#pool.warm(key, places, this.#now())
-    this.#carryOut()
+  /** Starts instances for calls that are expected soon. Poll it until it returns true. */
+  prewarm(key: string, slots: number): boolean {
+    const isWarm = this.#pool.prewarm(key, slots, this.#now())
+    this.#applyEffects()
     return isWarm
   }
 
@@ -77,6 +87,16 @@ export class Runner {
 
   get memoryMbFree(): number {
     return this.#pool.memoryMbFree
+  }
+
+  /** Sets memory aside for a process outside the pool; undefined if it does not fit. */
+  reserve(memoryMb: number): Disposable | undefined {
+    const change = (mb: number) => {
+      const fits = this.#pool.reserve(mb, this.#now())
+      this.#applyEffects()
+      return fits
+    }
+    return change(memoryMb) ? { [Symbol.dispose]: () => void change(-memoryMb) } : undefined
   }
 
   get limits(): PoolLimits {
@@ -94,7 +114,7 @@ export class Runner {
     return [...this.#specs.values()]
   }
 
-  /** The ready instances of a spec, for people. */
+  /** The ready instances of a spec, for display. */
   instancesOf(key: string): { id: string; pid: number; memoryBytes: number | undefined }[] {
     const found = []
     for (const { name, spec, instance } of this.#lifecycle.running.values()) {
@@ -104,7 +124,7 @@ export class Runner {
     return found
   }
 
-  /** Makes a spec known, and starts its `instancesMin`. */
+  /** Registers a spec, and starts its `instancesMin`. */
   define(spec: FnSpec): void {
     const isKnown = this.#pool.has(spec.key) && this.#specs.has(spec.key)
     // A retiring spec that is wanted again, because a change was undone, is kept.
@@ -112,40 +132,47 @@ export class Runner {
     this.#retired.delete(spec.key)
     this.#specs.set(spec.key, spec)
     this.#pool.define(spec, this.#now())
-    this.#carryOut()
+    this.#applyEffects()
   }
 
-  /** The function changed or went: its instances go as they fall idle. */
+  /** The function changed or was deleted: its instances stop as they become idle. */
   retire(key: string): void {
     if (!this.#specs.has(key)) return
     this.#pool.retire(key, this.#now())
     this.#retired.add(key)
-    this.#carryOut()
+    this.#applyEffects()
   }
 
   /**
-   * Runs one call of a defined spec; `asker` hears of it when the head of its reply is here,
-   * perhaps within this call. By callbacks, because each promise on the way would cost as much as
-   * the pool.
+   * Runs one call of a defined spec. `request` is notified when the response head arrives, perhaps
+   * synchronously. Callbacks are used because each promise would cost as much as the pool does.
    */
-  call(spec: FnSpec, asker: CallAsker): void {
-    const call = this.#arrived(spec, asker)
+  call(spec: FnSpec, request: CallRequest): void {
+    const call = this.#createCall(spec, request)
     if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
     this.#place(call, call.arrivedMs)
-    this.#carryOutSoon()
+    this.#applyEffectsSoon()
   }
 
-  /** Ends a call that came to nothing before it could be placed. */
-  refuse(spec: FnSpec, asker: CallAsker, error: FndError): void {
-    this.#refuse(this.#arrived(spec, asker), error)
+  /** Fails a call before it is placed, and counts it like any other. */
+  refuse(spec: FnSpec, request: CallRequest, error: FndError): void {
+    this.#refuse(this.#createCall(spec, request), error)
   }
 
-  #arrived(spec: FnSpec, asker: CallAsker): ActiveCall {
+  #createCall(spec: FnSpec, request: CallRequest): ActiveCall {
     this.#options.calls.queued(spec)
-    return new ActiveCall(this, asker.callId ?? this.#options.ids.next(), spec, asker, this.#now())
+    return new ActiveCall(
+      this,
+      request.callId ?? this.#options.ids.next(),
+      spec,
+      request,
+      this.#now(),
+    )
   }
 
   #place(call: ActiveCall, nowMs: number): void {
+    if (call.request.pin !== undefined && this.#pins.place(call, nowMs))
+      return this.#calls.add(call)
     const { spec } = call
     // The function may have changed while this call was on its way in.
     const isStale = !this.#pool.has(spec.key)
@@ -156,47 +183,52 @@ export class Runner {
     if (placement === 'too-large') return this.#refuse(call, new FndError('node-too-small'))
     this.#calls.add(call)
     if (typeof placement === 'number') this.#assign(call, placement, nowMs)
-    else if (!call.wasRecalled) call.asker.waits?.(call)
+    else if (!call.wasRecalled) call.request.onQueued?.(call)
   }
 
-  /** Takes back a call that has no place yet. False when it has one, or is over. */
+  #placeAgain(call: ActiveCall, nowMs: number): void {
+    this.#calls.delete(call)
+    this.#place(call, nowMs)
+  }
+
+  /** Withdraws a waiting call. False if it already has a slot or has finished. */
   withdraw(call: ActiveCall): boolean {
     if (call.wasRecalled || !this.#pool.cancel(call, this.#now())) return false
     this.#refuse(call, new FndError('call-moved'))
-    this.#carryOutSoon()
+    this.#applyEffectsSoon()
     return true
   }
 
-  /** The call ends without a slot. */
+  /** Fails a call that has no slot. */
   #refuse(call: ActiveCall, error: FndError): void {
     this.#calls.delete(call)
-    call.answeredMs = this.#now()
+    call.respondedMs = this.#now()
     this.#options.calls.refused(call, error.code)
     this.#fail(call, error)
-    if (this.#isDraining) this.#checkQuiet()
+    if (this.#isDraining) this.#checkDrained()
   }
 
   #fail(call: ActiveCall, error: FndError): void {
-    call.answeredMs = this.#now()
-    call.asker.failed(call, error)
+    call.respondedMs = this.#now()
+    call.request.onFailure(call, error)
   }
 
-  /** The caller went away. */
+  /** The caller disconnected. */
   #abandon(call: ActiveCall): void {
     call.isAbandoned = true
     call.exchange?.abort('aborted')
     if (!this.#pool.cancel(call, this.#now())) return
     this.#refuse(call, new FndError('client-gone'))
-    this.#carryOut()
+    this.#applyEffects()
   }
 
   #assign(call: ActiveCall, id: InstanceId, nowMs: number): void {
-    if (call.asker.confirm === undefined || call.wasRecalled) this.#start(call, id, nowMs)
+    if (call.request.confirm === undefined || call.wasRecalled) this.#start(call, id, nowMs)
     else this.#startConfirmed(call, id)
   }
 
   #startConfirmed(call: ActiveCall, id: InstanceId): void {
-    call.asker.confirm?.(() => this.#start(call, id, this.#now()))
+    call.request.confirm?.(() => this.#start(call, id, this.#now()))
   }
 
   /** Sends a call to the instance that has a slot for it. */
@@ -204,88 +236,100 @@ export class Runner {
     const running = this.#lifecycle.running.get(id)
     const client = running?.client
     if (running === undefined || client === null || client === undefined || client.isClosed) {
-      // The instance ended since the pool decided. Nothing was sent, so the call may go elsewhere.
-      this.#calls.delete(call)
-      this.#place(call, nowMs)
-      return this.#carryOutSoon()
+      // The instance exited since the pool decided. Nothing was sent, so the call may go elsewhere.
+      this.#placeAgain(call, nowMs)
+      return this.#applyEffectsSoon()
     }
-    if (!call.wasRecalled && call.asker.begins?.(call) === false) {
+    if (!call.wasRecalled && call.request.tryStart?.(call) === false) {
       this.#pool.release(id, 0, 'keep', nowMs)
       this.#refuse(call, new FndError('call-moved'))
-      return this.#carryOutSoon()
+      return this.#applyEffectsSoon()
     }
     call.running = running
     call.run(nowMs, running.startedMs, running.readyMs)
-    const { timeoutMs = call.spec.timeoutMs } = call.asker
+    let { timeoutMs = call.spec.timeoutMs, pin } = call.request
+    if (pin !== undefined) this.#pins.started(call, running, nowMs)
+    if (pin?.kind === 'session') timeoutMs = Math.max(timeoutMs, pollTimeoutMs)
     call.deadlineMs = nowMs + timeoutMs
     this.#options.instances.begin(running.name, call.spec.fnId, call.id)
     this.#options.calls.placed(call)
-    const own =
+    const fndHeaders =
       `fn-call-id: ${call.id}\r\n` +
-      `fn-deadline: ${this.#deadlines.text(this.#options.clock.nowMs() + timeoutMs)}\r\n`
-    call.exchange = call.send(client, own)
+      `fn-deadline: ${this.#deadlines.format(this.#options.clock.nowMs() + timeoutMs)}\r\n`
+    call.exchange = call.send(client, fndHeaders)
     if (call.isAbandoned) call.exchange.abort('aborted')
   }
 
-  /** The head of the reply is here. Any status but 200 is a failure, and its body is dropped. */
-  replied(call: ActiveCall, reply: Reply): void {
-    if (reply.status !== 200) return this.#fail(call, refusalOf(call.spec, reply))
-    call.answeredMs = this.#now()
-    call.asker.answered(call, reply)
+  /** The response head arrived. Any status but 200 is a failure, and its body is discarded. */
+  onResponse(call: ActiveCall, response: FnResponse): void {
+    if (response.status !== 200) return this.#fail(call, errorOfResponse(call.spec, response))
+    if (call.webSocket === 'open' && call.running) this.#pool.countWebSocket(call.running.id, 1)
+    call.respondedMs = this.#now()
+    if (call.request.pin === undefined) return call.request.onResponse(call, response)
+    const headers = [...response.headers, instanceHeader, call.running?.name ?? '']
+    call.request.onResponse(call, { ...response, headers })
   }
 
-  /** The reply broke before its head. How an instance died is known only when it is gone. */
-  async #failBroken(call: ActiveCall, code: ErrorCode): Promise<void> {
+  /** Fails a call that got no response head. Why an instance died is known only after its exit. */
+  async #failWithoutResponse(call: ActiveCall, code: ErrorCode): Promise<void> {
     if (code !== 'function-died') return this.#fail(call, new FndError(code))
-    const exit = await Promise.race([call.running?.instance?.exited, Bun.sleep(deathReasonMs)])
+    const exit = await Promise.race([call.running?.instance?.exited, Bun.sleep(exitStatusWaitMs)])
     this.#fail(call, new FndError(exit?.outOfMemory ? 'function-out-of-memory' : code))
   }
 
-  /** The exchange is over, whole or broken: the slot is free. */
-  release(call: ActiveCall, end: CallEnd): void {
+  /** Frees the slot of a call whose exchange has completed or failed. */
+  release(call: ActiveCall, outcome: CallOutcome): void {
     const { running } = call
     assert(running !== null, 'only a placed call has a slot to give back')
     this.#calls.delete(call)
     const nowMs = this.#now()
-    call.end(nowMs)
+    call.finish(nowMs)
     this.#options.instances.end(running.name, call.id)
-    this.#options.calls.released(call, end)
-    const verdict = verdictOf(end, call.spec.concurrency)
+    this.#options.calls.released(call, outcome)
+    // The instance of a session takes several calls at a time, whatever its setting says.
+    const isSession = call.request.pin?.kind === 'session'
+    let verdict = verdictOf(outcome, isSession ? Infinity : call.spec.concurrency)
+    if (verdict === 'unfit' && running.instance?.recheck !== undefined) {
+      running.instance.recheck()
+      verdict = 'keep'
+    }
     if (verdict === 'unfit') running.isUnfit = true
-    // The life of a WebSocket says nothing of how long calls take.
+    // The lifetime of a WebSocket must not distort the estimate of run time.
     const runMs = call.webSocket === 'open' ? 0 : call.phases(nowMs).runMs
+    if (call.webSocket === 'open') this.#pool.countWebSocket(running.id, -1)
+    this.#pins.releasing(call, running, nowMs)
     this.#pool.release(running.id, runMs, verdict, nowMs)
-    const code = codeOf(end)
-    if (call.answeredMs === 0 && code !== undefined) void this.#failBroken(call, code)
-    this.#carryOutSoon()
-    if (this.#isDraining) this.#checkQuiet()
+    const code = codeOf(outcome)
+    if (call.respondedMs === 0 && code !== undefined) void this.#failWithoutResponse(call, code)
+    this.#applyEffectsSoon()
+    if (this.#isDraining) this.#checkDrained()
   }
 
   /**
-   * At the end of this turn of the event loop, so that the calls that get the slots of many replies
-   * are sent together: an instance that is woken for each of them takes half as long again.
+   * Defers effects to the end of this turn of the event loop, so that calls that get freed slots
+   * are sent together: an instance that is woken separately for each takes 50% longer.
    */
-  #carryOutSoon(): void {
-    if (this.#isCarryOutDue || !this.#pool.hasEffects) return
-    this.#isCarryOutDue = true
+  #applyEffectsSoon(): void {
+    if (this.#isApplyScheduled || !this.#pool.hasEffects) return
+    this.#isApplyScheduled = true
     setImmediate(() => {
-      this.#isCarryOutDue = false
-      this.#carryOut()
+      this.#isApplyScheduled = false
+      this.#applyEffects()
     })
   }
 
-  #carryOut(): void {
-    for (const effect of this.#pool.takeEffects()) this.#carryOutOne(effect)
+  #applyEffects(): void {
+    for (const effect of this.#pool.takeEffects()) this.#applyEffect(effect)
   }
 
-  #carryOutOne(effect: Effect<ActiveCall>): void {
+  #applyEffect(effect: Effect<ActiveCall>): void {
     switch (effect.do) {
       case 'assign':
         return this.#assign(effect.call, effect.instance, this.#now())
       case 'fail': {
         const { code, call } = effect
         const detail =
-          effect.detail ?? (code === 'busy' ? this.#lifecycle.awaited(call.spec) : undefined)
+          effect.detail ?? (code === 'busy' ? this.#lifecycle.describeFetch(call.spec) : undefined)
         const error = new FndError(code, detail === undefined ? {} : { detail })
         return this.#refuse(effect.call, error)
       }
@@ -307,44 +351,45 @@ export class Runner {
   #onSweep(): void {
     const nowMs = this.#now()
     for (const call of this.#calls.copy()) {
-      if (call.deadlineMs <= nowMs || this.#holdsUpStop(call)) call.exchange?.abort('timed-out')
+      if (call.deadlineMs <= nowMs || this.#blocksStop(call)) call.exchange?.abort('timed-out')
       if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
     }
+    this.#pins.sweep(nowMs, this.#isDraining)
     this.#sweeps += 1
     if (this.#sweeps % coresEvery === 0) this.#pool.isSaturated = this.#options.isSaturated()
     if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
     this.#recallFromBlocked(nowMs)
     this.#pool.tick(nowMs)
-    this.#carryOut()
+    this.#applyEffects()
     for (const key of this.#retired) {
       if (this.#pool.has(key)) continue
       if (this.#retired.delete(key)) this.#specs.delete(key)
     }
   }
 
-  /** Places anew, oldest first, the calls that a computing instance has not begun. */
+  /** Places again, oldest first, the calls that an instance with a blocked loop has not begun. */
   #recallFromBlocked(nowMs: number): void {
     const threadOf = (id: InstanceId) => this.#lifecycle.running.get(id)?.instance?.mainThread?.()
     if (!this.#pool.findBlocked(threadOf, nowMs)) return
     for (const call of this.#calls.copy().sort((a, b) => a.arrivedMs - b.arrivedMs)) {
       const { running } = call
       if (running === null || !this.#pool.mayRecall(running.id, nowMs - call.arrivedMs)) continue
-      if (!call.recall()) continue
+      if (call.request.pin?.instance === running.name || !call.recall()) continue
       this.#pool.recalled(running.id, nowMs)
       this.#options.instances.end(running.name, call.id)
       this.#options.calls.recalled?.(call)
-      this.#calls.delete(call)
-      this.#place(call, nowMs)
+      this.#placeAgain(call, nowMs)
     }
   }
 
-  /** A WebSocket would keep an instance alive for ever that is meant to go. */
-  #holdsUpStop({ webSocket, spec, running }: ActiveCall): boolean {
-    if (webSocket !== 'open') return false
-    return this.#isDraining || this.#retired.has(spec.key) || running?.isUnfit === true
+  /** Whether the call is a WebSocket that would keep a stopping instance alive indefinitely. */
+  #blocksStop({ webSocket, running }: ActiveCall): boolean {
+    if (webSocket !== 'open' || running === null) return false
+    const isReplaced = this.#retired.has(running.spec.key) && !this.#pins.isHeld(running)
+    return this.#isDraining || isReplaced || running.isUnfit
   }
 
-  /** Ends the WebSockets that are open now, so that their callers connect to another node. */
+  /** Closes the WebSockets that are open now, so that their clients connect to another node. */
   closeWebSockets(): void {
     for (const call of this.#calls.copy()) if (call.webSocket === 'open') call.deadlineMs = 0
   }
@@ -357,27 +402,27 @@ export class Runner {
     if (cpuMsOf.size > 0) this.#pool.observe(cpuMsOf, nowMs)
   }
 
-  /** Only calls of some age are watched; shorter ones end before it would matter. */
+  /** Only older calls are watched; short ones finish before a disconnect would matter. */
   #watchCaller(call: ActiveCall): void {
     call.isWatched = true
-    const { signal } = call.asker.caller
+    const { signal } = call.request.caller
     if (signal.aborted) this.#abandon(call)
     else signal.addEventListener('abort', () => this.#abandon(call), { once: true })
   }
 
   /**
-   * Takes no more calls, lets those it has come to their end for at most `timeoutMs`, then stops
-   * every instance. Resolves when none is left.
+   * Refuses new calls, waits at most `timeoutMs` for current ones to finish, then stops every
+   * instance. Resolves when none is left.
    */
   async drain(timeoutMs: number): Promise<void> {
     this.#isDraining = true
     this.#pool.drain(this.#now())
-    this.#carryOut()
-    const isQuiet = new Promise<void>(resolve => {
-      this.#onQuiet = resolve
+    this.#applyEffects()
+    const drained = new Promise<void>(resolve => {
+      this.#onDrained = resolve
     })
-    this.#checkQuiet()
-    await Promise.race([isQuiet, Bun.sleep(timeoutMs)])
+    this.#checkDrained()
+    await Promise.race([drained, Bun.sleep(timeoutMs)])
     clearInterval(this.#sweep)
     for (const call of this.#calls.copy()) {
       if (this.#pool.cancel(call, this.#now())) this.#refuse(call, new FndError('shutting-down'))
@@ -387,11 +432,48 @@ export class Runner {
     )
   }
 
-  #checkQuiet(): void {
-    if (this.#calls.isEmpty) this.#onQuiet?.()
+  #checkDrained(): void {
+    if (this.#calls.isEmpty) this.#onDrained?.()
   }
 
   #now(): number {
     return this.#options.clock.monotonicMs()
+  }
+}
+
+/** Formats `Fn-Deadline`. The header has whole seconds, so the last value is cached. */
+class DeadlineFormatter {
+  #lastS = 0
+  #lastText = ''
+
+  format(deadlineMs: number): string {
+    const deadlineS = Math.floor(deadlineMs / 1000)
+    if (deadlineS !== this.#lastS) {
+      this.#lastS = deadlineS
+      this.#lastText = `${new Date(deadlineS * 1000).toISOString().slice(0, 19)}Z`
+    }
+    return this.#lastText
+  }
+}
+
+/**
+ * Maps a response other than 200 to Fn's error, and discards its body. The stdio formats are
+ * served by fnd's own bridge, which can report a more precise error than the status does.
+ */
+function errorOfResponse({ format }: FnSpec, response: FnResponse): FndError {
+  if (response.body instanceof ReadableStream) void discard(response.body)
+  const bridgeError =
+    format !== 'http-stream' && response instanceof StdioErrorResponse ? response.error : undefined
+  return bridgeError ?? new FndError(codeOf(response.status) ?? 'internal')
+}
+
+/** Reads a body completely, so that the connection and the instance stay usable. */
+async function discard(body: ReadableStream<Uint8Array>): Promise<void> {
+  const reader = body.getReader()
+  try {
+    while (!(await reader.read()).done);
+  } catch (cause) {
+    // The exchange failed meanwhile; the runner learns of that through `release`.
+    if (!(cause instanceof ExchangeError)) throw cause
   }
 }

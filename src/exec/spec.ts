@@ -1,40 +1,46 @@
-/** What an instance of a function is made from: pure, from the stored objects. */
+/** Builds the spec from which a function's instances are started. Pure. */
 import { createHash } from 'node:crypto'
-import type { App, Fn } from '../store/state/objects.ts'
-import { routeSettings } from '../store/state/settings.ts'
+import {
+  allSettings,
+  annotationKeyOf,
+  defaultsOf,
+  functionSettings,
+  readSettings,
+} from '../model/function-settings.ts'
+import type { App, Fn } from '../model/objects.ts'
+import { type FnSettings, routeSettings } from '../model/settings.ts'
 import type { FnSpec, Format } from './driver.ts'
 
-/** fnd's own settings of a function; absent where nobody set them. */
-export interface SpecSettings {
-  readonly concurrency?: number
-  readonly instancesMin?: number
-  readonly instancesMax?: number
-  readonly network?: 'host' | 'none'
-  readonly format?: Format
-  readonly dialect?: 'fn' | 'iron'
-  readonly pull?: 'missing' | 'always' | 'never'
-  readonly pauseAfterMs?: number
-  readonly digest?: string
+export interface SpecSettings extends FnSettings {
   readonly routeId?: string | undefined
   readonly secrets?: FnSpec['secrets']
+  readonly redis?: string | undefined
 }
 
-/** Fn has no limit; this is one that no node reaches. */
+/** Fn has no limit; no node reaches this one. */
 const instancesMaxDefault = 10_000
 
-/** What the node, or the code itself, says where the function's own settings are silent. */
+/** The defaults that depend on the node or on the code, and so are not in the settings table. */
 export interface SpecDefaults {
-  /** What the code says it takes, else Fn's one call at a time. */
+  /** From the bundle's manifest; otherwise 1, as in Fn. */
   readonly concurrency: number
   readonly pauseAfterMs: number
 }
 
-export function specOf(app: App, fn: Fn, settings: SpecSettings, defaults: SpecDefaults): FnSpec {
-  const format = settings.format ?? 'http-stream'
-  const dialect = settings.dialect ?? 'fn'
+const tableDefaults = defaultsOf(functionSettings.instance)
+
+/** Annotations whose change leaves running instances alone. */
+const keysWithoutRestart = new Set(
+  allSettings.filter(setting => !setting.restarts).map(annotationKeyOf),
+)
+
+export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefaults): FnSpec {
+  const { digest, routeId, secrets, redis, isSticky, ...settings } = { ...tableDefaults, ...given }
+  const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax
   const spec = {
+    ...settings,
     fnId: fn.id,
     fnName: fn.name,
     appId: app.id,
@@ -44,31 +50,29 @@ export function specOf(app: App, fn: Fn, settings: SpecSettings, defaults: SpecD
     timeoutMs: fn.timeoutS * 1000,
     idleTimeoutMs: fn.idleTimeoutS * 1000,
     env: environmentOf(app, fn, format),
-    // The older formats carry one call at a time; that is all their protocols can say.
+    // The older formats can only carry one call at a time.
     concurrency: format === 'http-stream' ? (settings.concurrency ?? defaults.concurrency) : 1,
-    instancesMin: settings.instancesMin ?? 0,
     instancesMax: settings.instancesMax ?? routeMax ?? instancesMaxDefault,
-    network: settings.network ?? 'host',
-    format,
-    dialect,
     route,
-    pull: settings.pull ?? 'missing',
-    pauseAfterMs: settings.pauseAfterMs ?? defaults.pauseAfterMs,
+    service: readSettings(functionSettings.service, fn.annotations),
+    // Only a running instance can take a visitor's call.
+    pauseAfterMs: isSticky ? Infinity : (settings.pauseAfterMs ?? defaults.pauseAfterMs),
     syslogUrl: app.syslogUrl,
-    ...(settings.digest === undefined ? {} : { digest: settings.digest }),
-    ...(settings.routeId === undefined ? {} : { routeId: settings.routeId }),
-    ...(settings.secrets?.length ? { secrets: settings.secrets } : {}),
+    ...(digest === undefined ? {} : { digest }),
+    ...(routeId === undefined ? {} : { routeId }),
+    ...(secrets?.length ? { secrets } : {}),
+    ...(redis === undefined ? {} : { redis }),
   } as const
-  // Fn also hashes annotations and the syslog url: any change of them starts new instances.
+  // A new key replaces the instances. As in Fn, it covers the syslog URL and foreign annotations.
   const identity = JSON.stringify([
     { ...spec, env: sorted(spec.env) },
     sorted(app.annotations),
-    sorted(fn.annotations),
+    sorted(fn.annotations).filter(([key]) => !keysWithoutRestart.has(key)),
   ])
   return { ...spec, key: createHash('sha256').update(identity).digest('hex') }
 }
 
-/** As in Fn: app config, then the function's, then the reserved names, which win. */
+/** As in Fn, the function's config overrides the app's, and reserved names override both. */
 function environmentOf(app: App, fn: Fn, format: Format): Record<string, string> {
   return {
     ...app.config,

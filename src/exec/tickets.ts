@@ -1,6 +1,6 @@
 /**
  * Decides whether a call that was sent to a worker runs there or is recalled. The call carries a
- * number, its ticket, which also stands in memory that fnd shares with the worker. The worker takes
+ * number, its ticket, which is also stored in memory shared with the worker. The worker takes
  * the ticket before it begins the call, fnd takes it to recall the call, and only one can succeed.
  * A function that writes to this memory can lose or repeat only its own calls.
  */
@@ -59,7 +59,7 @@ function slotOf(ticket: number): number {
 let lineStart = { hundreds: -1, text: '' }
 const lineEnds: string[] = []
 
-/** Made of kept parts: formatting a new number took a fiftieth of a hot call. */
+/** Builds the header line from cached parts: formatting each number took 2% of a hot call. */
 export function ticketLine(ticket: number): string {
   const rest = ticket % 100
   const hundreds = (ticket - rest) / 100

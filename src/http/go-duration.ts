@@ -13,7 +13,7 @@ const unitsMs: Readonly<Record<string, number>> = {
   ns: 1e-6,
 }
 
-/** Milliseconds; 0 for what is no duration. */
+/** Returns milliseconds; 0 if the text is not a duration. */
 export function parseGoDuration(text: string): number {
   let ms = 0
   for (const [, count, unit = ''] of text.matchAll(/(\d{1,12}(?:\.\d+)?)(h|[mnuµ]?s|Âµs|m)/g)) {

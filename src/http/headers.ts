@@ -15,7 +15,7 @@ export const hopByHopNames = [
 ] as const
 const hopByHop: ReadonlySet<string> = new Set(hopByHopNames)
 
-/** Marks a reply that is to get no default `Content-Type`. Callers never see it. */
+/** Marks a response that must not get a default `Content-Type`. Callers never see it. */
 export const untypedHeader = 'fnd-untyped'
 
 export function isHopByHop(lowerName: string): boolean {
@@ -25,7 +25,7 @@ export function isHopByHop(lowerName: string): boolean {
 const none: readonly string[] = []
 const keepAlive = ['keep-alive']
 
-/** The header names that a `Connection` header declares to be of one connection as well. */
+/** The names that a `Connection` header declares to be hop-by-hop as well. */
 export function connectionOptions(value: string | null | undefined): readonly string[] {
   if (value === null || value === undefined || value === '') return none
   if (value === 'keep-alive') return keepAlive
@@ -38,4 +38,28 @@ export function headerOf(headers: readonly string[], lowerName: string): string 
     if (headers[i]?.toLowerCase() === lowerName) return headers[i + 1] ?? ''
   }
   return ''
+}
+
+/** The `connectionOptions` of all headers with the given name; a response may have several. */
+export function connectionOptionsIn(
+  headers: readonly string[],
+  lowerName: string,
+): readonly string[] {
+  let options = none
+  for (let i = 0; i < headers.length; i += 2) {
+    const name = headers[i] ?? ''
+    if (name.length !== lowerName.length || name.toLowerCase() !== lowerName) continue
+    options = options.concat(connectionOptions(headers[i + 1]))
+  }
+  return options
+}
+
+/** The header lines of `103 Early Hints` that browsers act on. */
+export function hintLines(headers: readonly string[]): string {
+  let lines = ''
+  for (let i = 0; i < headers.length; i += 2) {
+    const name = headers[i] ?? ''
+    if (/^(link|content-security-policy)$/i.test(name)) lines += `${name}: ${headers[i + 1]}\r\n`
+  }
+  return lines
 }

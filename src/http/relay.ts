@@ -1,27 +1,27 @@
 /**
- * Bytes on their way through, without a copy kept. A gigabyte passes in less than a second, faster
- * than the garbage collector comes by, so each piece is freed as soon as it was handed on.
+ * Helpers for relaying bodies. A gigabyte passes in less than a second, faster than the garbage
+ * collector runs, so each chunk is freed as soon as it has been sent.
  */
 
-import { FndError } from '../errors.ts'
-import { ExchangeError } from './exchange-error.ts'
+import { FndError } from '../base/errors.ts'
+import { ExchangeError } from './client/exchange-error.ts'
 
 /** Buffers below this may be slices of one that others use too (Node's pool has 8 KiB). */
 const ownBytesMin = 16 * 1024
 
-/** Frees the memory of a piece that nobody reads again. */
+/** Frees the memory of a chunk that will not be read again. */
 export function free(piece: Uint8Array): void {
   if (piece.length < ownBytesMin || !(piece.buffer instanceof ArrayBuffer)) return
   piece.buffer.transfer(0)
 }
 
-const skimmedBytesMax = 1024 * 1024
+const discardedBytesMax = 1024 * 1024
 
 /**
- * Takes a body that nobody wants. One that ends soon leaves its connection and its instance usable,
- * and to break off would cost them; a long one is broken off.
+ * Discards an unwanted body. A short one is read completely, which keeps its connection and its
+ * instance usable; a long one is cancelled.
  */
-export async function skim(body: ReadableStream<Uint8Array>): Promise<void> {
+export async function discardBody(body: ReadableStream<Uint8Array>): Promise<void> {
   const reader = body.getReader() as ReadableStreamDefaultReader<Uint8Array>
   let bytes = 0
   try {
@@ -30,15 +30,15 @@ export async function skim(body: ReadableStream<Uint8Array>): Promise<void> {
       if (done) return
       bytes += value.length
       free(value)
-      if (bytes > skimmedBytesMax) return await reader.cancel()
+      if (bytes > discardedBytesMax) return await reader.cancel()
     }
   } catch (error) {
-    // The runner has already been told that the exchange broke.
+    // The runner already knows that the exchange failed.
     if (!isExpected(error)) throw error
   }
 }
 
-/** The function's connection broke, or that to the node on which it runs. */
+/** Whether the connection to the function, or to the node that runs it, failed. */
 export function isExpected(error: unknown): boolean {
   return error instanceof ExchangeError || error instanceof FndError
 }

@@ -4,9 +4,9 @@ export const callerPrefix = 'fn-http-h-'
 
 export interface TriggerRequest {
   readonly method: string
-  /** The URL as the caller typed it. */
+  /** The URL as the caller requested it. */
   readonly url: string
-  /** The part of the path that an address with `*` covers. */
+  /** The mount path, for a trigger whose path ends in `*`. */
   readonly prefix: string | undefined
   /** `id=7&name=a%20b`, `''` for none. */
   readonly parameters: string
@@ -27,7 +27,7 @@ export function contractLines({ method, url, prefix, parameters, fields }: Trigg
 }
 
 /**
- * Reads `contractLines` back, for a call from a peer or the queue. `own` is all other lines. A call
+ * Parses `contractLines`, for a call from a peer or the queue. `own` is all other lines. A call
  * by id reads as a POST without a URL.
  */
 export function parseContractLines(lines: string): { own: string; trigger: TriggerRequest } {

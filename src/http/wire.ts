@@ -1,19 +1,20 @@
 /**
- * HTTP/1.1 as bytes (RFC 9112), pure: what a reply's head says, and how its body is framed. Strict
- * where leniency would let a hostile function smuggle a reply: bare line feeds, folded lines, two
+ * Parses HTTP/1.1 response heads and chunked bodies (RFC 9112). Pure. It is strict where leniency
+ * would let a hostile function smuggle a response: bare line feeds, folded lines, two
  * lengths, or a length beside chunked framing are errors.
  */
+import { connectionOptions } from './headers.ts'
 
-export interface ReplyHead {
+export interface ParsedResponseHead {
   readonly status: number
   /** Name and value alternate, in the order received; names as sent. */
   readonly headers: readonly string[]
-  /** Bytes of body, or how its end is told. */
+  /** The length of the body, or how its end is marked. */
   readonly framing: number | 'chunked' | 'until-close'
   readonly isKeepAlive: boolean
 }
 
-export type HeadFault =
+export type HeadError =
   | 'bad-status-line'
   | 'bad-header'
   | 'bad-length'
@@ -21,8 +22,8 @@ export type HeadFault =
   | 'too-many-headers'
 
 /**
- * Each name of a reply is looked for among all others before it goes to the caller: 70,000 of them,
- * which fit a head of 1 MiB, would hold up everybody for five seconds.
+ * Processing a response's headers takes quadratic time: 70,000 of them, which fit a head of 1 MiB,
+ * would block the event loop for five seconds.
  */
 const headersMax = 1000
 
@@ -35,7 +36,7 @@ export function isField(name: string, value: string): boolean {
 }
 
 /** Reads a head given as latin1 text without its final empty line. */
-export function parseHead(text: string): ReplyHead | HeadFault {
+export function parseHead(text: string): ParsedResponseHead | HeadError {
   let lineEnd = text.indexOf('\r\n')
   if (lineEnd === -1) lineEnd = text.length
   if (!text.startsWith('HTTP/1.') || text.charCodeAt(8) !== 32) return 'bad-status-line'
@@ -70,9 +71,9 @@ export function parseHead(text: string): ReplyHead | HeadFault {
       if (isChunked || value.toLowerCase() !== 'chunked') return 'bad-framing'
       isChunked = true
     } else if (name.length === 10 && name.toLowerCase() === 'connection') {
-      const option = value.toLowerCase()
-      if (option === 'close') isKeepAlive = false
-      else if (option === 'keep-alive') isKeepAlive = true
+      const options = connectionOptions(value)
+      if (options.includes('close')) isKeepAlive = false
+      else if (options.includes('keep-alive')) isKeepAlive = true
     }
   }
   if (isChunked && length !== -1) return 'bad-framing'
@@ -104,7 +105,7 @@ export function headEnd(bytes: Uint8Array, from: number): number {
     if (byte === 10 && bytes[at - 1] === 13 && bytes[at - 2] === 10 && bytes[at - 3] === 13) {
       return at + 1
     }
-    // Any other byte is in none of the next three places where the four could end.
+    // Any other byte rules out a match that ends at the next three positions.
     at += byte === 10 || byte === 13 ? 1 : 4
   }
   return -1
@@ -171,9 +172,9 @@ export class ChunkedDecoder {
   }
 
   /**
-   * Reads the lines of almost all chunks, a bare size and the empty one after the data, without
-   * making text of them: chunks may be of one byte. Returns what follows the line, or -1 when it is
-   * another, or not whole.
+   * Fast path for a bare size line and for the empty line after the data. It creates no strings,
+   * since chunks may be one byte long. Returns the position after the line, or -1 if the line is of
+   * another kind or incomplete.
    */
   #plainLine(bytes: Uint8Array, from: number): number {
     let at = from

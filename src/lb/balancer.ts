@@ -1,41 +1,43 @@
 /**
- * The invoker between the API and this node's runner. A call that finds a free slot on a warm
- * instance here runs at once; any other is placed by the known load of all nodes.
+ * Routes calls between the gateway and the runners of all nodes. A call that finds a free slot on a
+ * local warm instance runs at once; any other is placed by the known load of all nodes.
  */
 
-import { FndError } from '../errors.ts'
-import type { ActiveCall, CallAsker } from '../exec/active-call.ts'
+import { FndError } from '../base/errors.ts'
+import type { ActiveCall, CallRequest } from '../exec/active-call.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
-import { routeId } from '../store/state/objects.ts'
+import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { parseCall, ReplyReader, stampOf } from './call-wire.ts'
-import type { HandOffParts } from './hand-off.ts'
-import { isQuick, lacksRoom } from './load.ts'
-import type { Decision, Explanation, Loads, Placeable } from './loads.ts'
-import { PlacedCall, type Placer, type Sent } from './placed-call.ts'
+import { parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
+import type { ClusterLoad, Decision, Explanation, FnFootprint } from './cluster-load.ts'
+import type { HandOffDeps } from './hand-off.ts'
+import { isQuick, lacksRoom } from './load-report.ts'
+import { type ForwardedRequest, PlacedCall, type Placer } from './placed-call.ts'
 import { PlacementStats } from './placement-stats.ts'
 import { ServedCall, type ServedRequest } from './served-call.ts'
 
-/** Functions on this node. */
-export interface Here {
-  call(route: FnRoute, asker: CallAsker): void
+/** Runs functions on this node. */
+export interface LocalExecutor {
+  call(route: FnRoute, request: CallRequest): void
   loadOf(route: FnRoute): FnLoad | undefined
   withdraw(call: ActiveCall): boolean
   memoryMbFree(): number
   /** Memory and concurrency of one instance. */
-  sizeOf(route: FnRoute): { readonly memoryMb: number; readonly concurrency: number }
+  sizeOf(route: FnRoute): Omit<FnFootprint, 'id'>
 }
 
-export interface BalancerParts {
+export interface BalancerDeps {
   readonly selfId: number
-  readonly here: Here
-  readonly loads: Loads
+  readonly local: LocalExecutor
+  readonly loads: ClusterLoad
   readonly routeOf: (fnId: string) => FnRoute | undefined
-  /** Sends a call; undefined when that node cannot be asked now. */
-  readonly invoke: (to: number, call: PlacedCall) => Sent | undefined
+  /** Sends a call; undefined when that node cannot be reached now. */
+  readonly invoke: (to: number, call: PlacedCall) => ForwardedRequest | undefined
   /** Logs that a node broke the protocol, and closes the connection to it. */
-  readonly reject: (nodeId: number, what: string) => void
-  readonly warm: HandOffParts['warm']
+  readonly reject: (nodeId: number, violation: string) => void
+  readonly prewarm: HandOffDeps['prewarm']
+  /** Whether a peer is connected for calls. */
+  readonly takesCalls?: (node: number) => boolean
   readonly waitMs: number
   readonly newCallId: () => string
   readonly nowMs: () => number
@@ -43,96 +45,97 @@ export interface BalancerParts {
   readonly random: () => number
 }
 
-/** Interval of `look`. */
-export const lookEveryMs = 50
+/** Interval of `tick`. */
+export const balancerTickMs = 50
 /** Only calls of this age get a listener for their caller's disconnect, which is costly. */
 const watchedFromMs = 100
 /** A wait shorter than this is not worth a move. */
 const movedFromMs = 50
 
 export class Balancer implements Placer {
-  readonly #parts: BalancerParts
+  readonly #deps: BalancerDeps
   readonly #placed = new Set<PlacedCall>()
   /** Functions for which an instance is being started ahead of their calls. */
   readonly #prewarming = new Set<string>()
-  readonly #replies = new ReplyReader()
-  #sizes = new WeakMap<FnRoute, Placeable>()
+  readonly #responses = new ResponseHeadReader()
+  #sizes = new WeakMap<FnRoute, FnFootprint>()
   /** No other node can be reached. */
   isAlone = true
   /** Calls in flight to other nodes, and from them. */
-  #away = 0
-  #serving = 0
-  #onQuiet: (() => void) | undefined
+  #outgoing = 0
+  #incoming = 0
+  #onIdle: (() => void) | undefined
   /** This node's cores are busy and another's are not, so a warm slot here may not be best. */
   isCrowded = false
   isDraining = false
   /** Counts synchronous calls, so that the queue can give way to them. */
   arrived = 0
-  /** Queued calls that were placed on this node and have not ended, by function. */
-  readonly #queuedHere = new Map<string, number>()
+  /** Queued calls that were placed on this node and have not finished, by function. */
+  readonly #queuedLocally = new Map<string, number>()
   readonly stats = new PlacementStats()
 
-  constructor(parts: BalancerParts) {
-    this.#parts = parts
+  constructor(deps: BalancerDeps) {
+    this.#deps = deps
   }
 
   get selfId(): number {
-    return this.#parts.selfId
+    return this.#deps.selfId
   }
 
   get waitMs(): number {
-    return this.#parts.waitMs
+    return this.#deps.waitMs
   }
 
-  call(route: FnRoute, asker: CallAsker): void {
-    const { here } = this.#parts
+  call(route: FnRoute, request: CallRequest): void {
+    const { local } = this.#deps
     this.arrived += 1
-    if (this.isAlone) return here.call(route, asker)
-    const load = here.loadOf(route)
+    if (this.isAlone) return local.call(route, request)
+    const load = local.loadOf(route)
     const isWarm = load !== undefined && load.free > 0 && !this.isDraining
-    if (isWarm && (!this.isCrowded || isQuick(load))) {
+    if (isWarm && !request.pin?.node && (!this.isCrowded || isQuick(load))) {
       this.stats.direct += 1
-      return here.call(route, asker)
+      return local.call(route, request)
     }
-    const call = new PlacedCall(this, this.#parts.newCallId(), route, asker)
+    const call = new PlacedCall(this, this.#deps.newCallId(), route, request)
     this.#placed.add(call)
     call.place()
   }
 
-  /** The node for a queued call; undefined when only those to `avoid` are left. */
+  /** The node for a queued call; undefined when only the nodes in `avoid` are left. */
   placeQueued(route: FnRoute, avoid: readonly number[]): number | undefined {
-    if (this.isAlone) return this.#alone(avoid)?.to
-    const ask = this.#ask(route, avoid)
-    if (ask.own !== undefined) {
+    if (this.isAlone) return this.#decideLocal(avoid)?.to
+    const request = this.#placementRequest(route, avoid)
+    if (request.own !== undefined) {
       // Many are placed at once, before the pool has seen the first of them.
-      const { free, running, waiting } = ask.own
-      const unseen = Math.max(0, (this.#queuedHere.get(route.fn.id) ?? 0) - running - waiting)
-      ask.own = {
-        ...ask.own,
+      const { free, running, waiting } = request.own
+      const unseen = Math.max(0, (this.#queuedLocally.get(route.fn.id) ?? 0) - running - waiting)
+      request.own = {
+        ...request.own,
         free: Math.max(0, free - unseen),
         running: running + Math.min(free, unseen),
       }
     }
-    const decision = this.#parts.loads.place(this.#sizeOf(route), ask)
+    const decision = this.#deps.loads.place(this.#sizeOf(route), request)
     // No caller waits for a queued call, so it can take the cold start itself.
     return decision?.prewarm ?? decision?.to
   }
 
-  /** A queued call was given to a node (1), or is over there (-1). */
+  /** Counts a queued call that was assigned to a node (1), or has finished there (-1). */
   countQueued(node: number, fnId: string, change: 1 | -1): void {
-    const { loads, selfId } = this.#parts
-    if (node !== selfId) return change === 1 ? loads.sent(node, fnId) : loads.settled(node, fnId)
-    const count = (this.#queuedHere.get(fnId) ?? 0) + change
-    if (count === 0) this.#queuedHere.delete(fnId)
-    else this.#queuedHere.set(fnId, count)
+    const { loads, selfId } = this.#deps
+    if (node !== selfId)
+      return change === 1 ? loads.onSent(node, fnId) : loads.onFinished(node, fnId)
+    const count = (this.#queuedLocally.get(fnId) ?? 0) + change
+    if (count === 0) this.#queuedLocally.delete(fnId)
+    else this.#queuedLocally.set(fnId, count)
   }
 
-  /** A call that another node sent here. */
+  /** Serves a call that another node forwarded. */
   serve(request: ServedRequest, text: string): void {
-    const { here, routeOf } = this.#parts
-    const head = parseCall(text)
+    const { local, routeOf } = this.#deps
+    const head = parseCallHead(text)
     if (head === undefined) {
-      this.#parts.reject(request.from, 'a bad call')
+      this.#deps.reject(request.from, 'a malformed call')
       return request.fail(new FndError('invalid-field'), false)
     }
     const route = routeOf(head.fnId)
@@ -144,37 +147,37 @@ export class Balancer implements Placer {
       return request.fail(new FndError('call-moved'), false)
     }
     this.stats.served += 1
-    this.#serving += 1
-    request.ended = () => {
-      this.#serving -= 1
-      this.#onQuiet?.()
+    this.#incoming += 1
+    request.onFinished = () => {
+      this.#incoming -= 1
+      this.#onIdle?.()
     }
-    const free = () => here.loadOf(route)?.free ?? 0
-    const withdraw = (call: ActiveCall) => here.withdraw(call)
-    here.call(route, new ServedCall(request, head, { free, withdraw }))
+    const free = () => local.loadOf(route)?.free ?? 0
+    const withdraw = (call: ActiveCall) => local.withdraw(call)
+    local.call(route, new ServedCall(request, head, { free, withdraw }))
   }
 
-  /** Resolves when no call is on its way between this node and another any more. */
-  async quiet(): Promise<void> {
-    while (this.#placed.size + this.#away + this.#serving > 0) {
+  /** Resolves when no call is in flight between this node and another. */
+  async waitUntilIdle(): Promise<void> {
+    while (this.#placed.size + this.#outgoing + this.#incoming > 0) {
       await new Promise<void>(resolve => {
-        this.#onQuiet = resolve
+        this.#onIdle = resolve
       })
     }
   }
 
-  /** Where the next call would run, and what that rests on. */
+  /** Returns where the next call would run, and the figures behind that decision. */
   explain(route: FnRoute): Explanation {
-    return this.#parts.loads.explain(this.#sizeOf(route), this.#ask(route, []))
+    return this.#deps.loads.explain(this.#sizeOf(route), this.#placementRequest(route, []))
   }
 
-  /** The node that gets a function's calls when this one takes none. */
-  heirOf(fnId: string): number | undefined {
-    const { loads, routeOf, selfId } = this.#parts
+  /** The node that gets a function's calls when this one accepts none. */
+  failoverNodeFor(fnId: string): number | undefined {
+    const { loads, routeOf, selfId } = this.#deps
     const route = routeOf(fnId)
     if (route === undefined) return undefined
-    const ask = { own: undefined, tried: [selfId], random: 0, nowMs: this.nowMs() }
-    return loads.place(this.#sizeOf(route), ask)?.to
+    const request = { own: undefined, tried: [selfId], random: 0, nowMs: this.nowMs() }
+    return loads.place(this.#sizeOf(route), request)?.to
   }
 
   /** Called when a bundle arrives, since its manifest may set a function's concurrency. */
@@ -183,7 +186,7 @@ export class Balancer implements Placer {
   }
 
   /** Moves or times out waiting calls, and watches for callers that disconnect. */
-  look(): void {
+  tick(): void {
     const nowMs = this.nowMs()
     for (const call of [...this.#placed]) {
       const ageMs = nowMs - call.arrivedMs
@@ -197,17 +200,17 @@ export class Balancer implements Placer {
   #watch(call: PlacedCall): void {
     call.isWatched = true
     const { signal } = call.caller
-    if (signal.aborted) call.leave()
-    else signal.addEventListener('abort', () => call.leave(), { once: true })
+    if (signal.aborted) call.onCallerGone()
+    else signal.addEventListener('abort', () => call.onCallerGone(), { once: true })
   }
 
   #moveIfBetter(call: PlacedCall, nowMs: number): void {
-    const { loads } = this.#parts
+    const { loads } = this.#deps
     const fn = this.#sizeOf(call.route)
-    const better = loads.better(
+    const better = loads.findBetterNode(
       fn,
       call.at,
-      this.#ask(call.route, call.tried, nowMs),
+      this.#placementRequest(call.route, call.tried, nowMs),
       call.hasMoved,
     )
     if (better === undefined || better.to === call.at) return
@@ -216,46 +219,53 @@ export class Balancer implements Placer {
   }
 
   #lacksRoom(route: FnRoute): boolean {
-    const { here } = this.#parts
-    return lacksRoom(here.loadOf(route), this.#sizeOf(route).memoryMb, here.memoryMbFree())
+    const { local } = this.#deps
+    return lacksRoom(local.loadOf(route), this.#sizeOf(route).memoryMb, local.memoryMbFree())
   }
 
-  #sizeOf(route: FnRoute): Placeable {
+  #sizeOf(route: FnRoute): FnFootprint {
     let size = this.#sizes.get(route)
     if (size === undefined) {
-      size = { id: routeId(route), ...this.#parts.here.sizeOf(route) }
+      size = { id: routeId(route), ...this.#deps.local.sizeOf(route) }
       this.#sizes.set(route, size)
     }
     return size
   }
 
-  #ask(route: FnRoute, tried: readonly number[], nowMs = this.nowMs()) {
-    const { here, random } = this.#parts
-    return { own: here.loadOf(route), tried, random: random(), nowMs }
+  #placementRequest(route: FnRoute, tried: readonly number[], nowMs = this.nowMs()) {
+    const { local, random } = this.#deps
+    return { own: local.loadOf(route), tried, random: random(), nowMs }
   }
 
   // The `Placer` interface.
 
   nowMs(): number {
-    return this.#parts.nowMs()
+    return this.#deps.nowMs()
   }
 
   decide(call: PlacedCall): Decision | undefined {
-    const { route, tried } = call
+    const { route, tried, pin } = call
+    const { loads } = this.#deps
+    if (pin?.node && !tried.includes(pin.node) && this.#isReachable(pin.node)) {
+      return { to: pin.node, why: 'affinity' }
+    }
     const fn = this.#sizeOf(route)
-    const { loads } = this.#parts
-    const ask = this.#ask(route, tried)
-    const decision = loads.place(fn, ask)
-    call.hasOtherRoom = decision !== undefined && loads.hasOtherRoom(fn, decision, ask)
+    const request = this.#placementRequest(route, tried)
+    const decision = loads.place(fn, request)
+    call.hasOtherRoom = decision !== undefined && loads.hasOtherRoom(fn, decision, request)
     if (decision?.prewarm !== undefined) void this.#prewarm(decision.prewarm, fn.id)
-    return decision ?? this.#alone(tried) ?? this.#lastResort(fn, call)
+    return decision ?? this.#decideLocal(tried) ?? this.#lastResort(fn, call)
+  }
+
+  #isReachable(node: number): boolean {
+    return node === this.selfId ? !this.isDraining : this.#deps.takesCalls?.(node) === true
   }
 
   /** A stopping node cannot wait out a backoff, so it also tries the nodes that are in one. */
-  #lastResort(fn: Placeable, { route, tried }: PlacedCall): Decision | undefined {
+  #lastResort(fn: FnFootprint, { route, tried }: PlacedCall): Decision | undefined {
     if (!this.isDraining) return undefined
-    const { seen } = this.#parts.loads.explain(fn, this.#ask(route, tried))
-    const to = seen.find(({ out }) => out === 'refused' || out === 'lost')
+    const { seen } = this.#deps.loads.explain(fn, this.#placementRequest(route, tried))
+    const to = seen.find(({ exclusion: out }) => out === 'refused' || out === 'lost')
     return to && { to: to.node, why: 'soonest' }
   }
 
@@ -263,63 +273,63 @@ export class Balancer implements Placer {
     if (this.#prewarming.has(id)) return
     this.#prewarming.add(id)
     try {
-      await this.#parts.warm(node, [{ id, places: 1 }])
+      await this.#deps.prewarm(node, [{ id, places: 1 }])
     } catch (error) {
       if (!(error instanceof FndError)) throw error
-      this.#parts.loads.refused(node, id, 'busy', this.nowMs())
+      this.#deps.loads.onRefused(node, id, 'busy', this.nowMs())
     } finally {
       this.#prewarming.delete(id)
     }
   }
 
-  /** A node that is drained still runs what nobody else takes. */
-  #alone(tried: readonly number[]): Decision | undefined {
+  /** Falls back to this node: even when drained, it runs the calls that no other node accepts. */
+  #decideLocal(tried: readonly number[]): Decision | undefined {
     return tried.includes(this.selfId) ? undefined : { to: this.selfId, why: 'soonest' }
   }
 
-  runHere(call: PlacedCall): void {
+  runLocally(call: PlacedCall): void {
     const isDeclined = call.hasOtherRoom && this.#lacksRoom(call.route)
-    if (isDeclined) call.failed(call, new FndError('call-moved'))
-    else this.#parts.here.call(call.route, call)
+    if (isDeclined) call.onFailure(call, new FndError('call-moved'))
+    else this.#deps.local.call(call.route, call)
   }
 
-  send(call: PlacedCall, to: number): Sent | undefined {
-    const { loads, invoke } = this.#parts
-    loads.sent(to, routeId(call.route))
-    this.#away += 1
+  send(call: PlacedCall, to: number): ForwardedRequest | undefined {
+    const { loads, invoke } = this.#deps
+    loads.onSent(to, routeId(call.route))
+    this.#outgoing += 1
     return invoke(to, call)
   }
 
   withdraw(call: ActiveCall): boolean {
-    return this.#parts.here.withdraw(call)
+    return this.#deps.local.withdraw(call)
   }
 
-  readReply(text: string, from: number) {
-    const reply = this.#replies.read(text)
-    if (reply === undefined) this.#parts.reject(from, 'a bad answer to a call')
-    return reply
+  parseResponseHead(text: string, from: number) {
+    const response = this.#responses.read(text)
+    if (response === undefined) this.#deps.reject(from, 'a malformed call response')
+    return response
   }
 
-  refused(call: PlacedCall, by: number, why: Parameters<Loads['refused']>[2]): void {
+  onRefused(call: PlacedCall, by: number, why: Parameters<ClusterLoad['onRefused']>[2]): void {
     this.stats.refused += 1
-    if (by !== this.selfId) this.#parts.loads.refused(by, routeId(call.route), why, this.nowMs())
+    if (by !== this.selfId) this.#deps.loads.onRefused(by, routeId(call.route), why, this.nowMs())
   }
 
-  settled(call: PlacedCall, at: number, free: number | undefined): void {
+  onAttemptFinished(call: PlacedCall, at: number, free: number | undefined): void {
     if (at === this.selfId) return
-    const { loads } = this.#parts
-    this.#away -= 1
-    this.#onQuiet?.()
-    loads.settled(at, routeId(call.route))
-    if (free !== undefined) loads.answered(at, routeId(call.route), free, this.nowMs())
+    const { loads } = this.#deps
+    this.#outgoing -= 1
+    this.#onIdle?.()
+    loads.onFinished(at, routeId(call.route))
+    if (free !== undefined) loads.onResponse(at, routeId(call.route), free, this.nowMs())
   }
 
-  over(call: PlacedCall): void {
+  onCallFinished(call: PlacedCall): void {
     this.#placed.delete(call)
     if (call.decision !== undefined) {
-      const isHere = call.decision.to === this.selfId
-      this.stats.count(isHere, call.decision.why, call.phases(call.answeredMs).wayMs ?? 0)
+      const isLocal = call.decision.to === this.selfId
+      this.stats.count(isLocal, call.decision.why, call.phases(call.respondedMs).wayMs ?? 0)
     }
-    this.#onQuiet?.()
+    this.#onIdle?.()
   }
 }

@@ -1,4 +1,5 @@
-/** A call on its way to another node, and its answer, as heads in Latin-1. Pure. */
+/** The wire format of a forwarded call and its response: heads in Latin-1. Pure. */
+import type { Pin } from '../exec/active-call.ts'
 import type { Phases } from '../exec/call.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
@@ -11,8 +12,10 @@ export interface CallHead {
   readonly hasOtherRoom: boolean
   /** Declared length of a streamed body. */
   readonly length: number | undefined
-  /** Header lines for the function, which say also who calls. */
+  /** Header lines for the function, including those that identify the caller. */
   readonly headers: string
+  /** Sent only when every node has command version 6. */
+  readonly pin?: Pin | undefined
 }
 
 /**
@@ -23,13 +26,14 @@ export function stampOf({ app, fn }: FnRoute): number {
   return app.updatedMs + fn.updatedMs
 }
 
-export function callText(head: CallHead): string {
-  const { hasOtherRoom, callId, fnId, stamp, length, headers } = head
-  return `${hasOtherRoom ? 1 : 0}${callId}\n${fnId}\n${stamp}\n${length ?? ''}\n${headers}`
+export function encodeCallHead(head: CallHead): string {
+  const { hasOtherRoom, callId, fnId, stamp, length, headers, pin } = head
+  const pinned = pin === undefined ? '' : ` ${pin.kind} ${pin.instance}`
+  return `${hasOtherRoom ? 1 : 0}${callId}${pinned}\n${fnId}\n${stamp}\n${length ?? ''}\n${headers}`
 }
 
 /** Undefined if malformed. */
-export function parseCall(text: string): CallHead | undefined {
+export function parseCallHead(text: string): CallHead | undefined {
   const first = text.indexOf('\n')
   const second = text.indexOf('\n', first + 1)
   const third = text.indexOf('\n', second + 1)
@@ -38,9 +42,12 @@ export function parseCall(text: string): CallHead | undefined {
   const stamp = Number(text.slice(second + 1, third))
   const length = third + 1 === fourth ? undefined : Number(text.slice(third + 1, fourth))
   if (!(stamp >= 0) || (length !== undefined && !(length >= 0))) return undefined
+  const id = text.slice(1, first)
+  const space = id.indexOf(' ')
   return {
     hasOtherRoom: text[0] === '1',
-    callId: text.slice(1, first),
+    callId: space < 0 ? id : id.slice(0, space),
+    pin: space < 0 ? undefined : parsePin(id.slice(space + 1)),
     fnId: text.slice(first + 1, second),
     stamp,
     length,
@@ -48,9 +55,14 @@ export function parseCall(text: string): CallHead | undefined {
   }
 }
 
-export interface ReplyHead {
+function parsePin(text: string): Pin {
+  const [kind, instance = ''] = text.split(' ')
+  return { kind: kind === 'open' || kind === 'session' ? kind : 'visit', node: 0, instance }
+}
+
+export interface CallResponseHead {
   readonly phases: Phases
-  /** Free slots of the function on the answering node. */
+  /** Free slots of the function on the responding node. */
   readonly free: number
   /** Known length of a streamed body. */
   readonly length: number | undefined
@@ -58,10 +70,10 @@ export interface ReplyHead {
   readonly headers: readonly string[]
 }
 
-/** Replies of a function mostly share their headers, and so the text of them. */
+/** Caches the encoded headers, which most responses of a function share. */
 const texts = new WeakMap<readonly string[], string>()
 
-export function replyText({ phases, free, length, headers }: ReplyHead): string {
+export function encodeResponseHead({ phases, free, length, headers }: CallResponseHead): string {
   let text = texts.get(headers)
   if (text === undefined) {
     text = headers.join('\n')
@@ -76,12 +88,12 @@ function hundredths(ms: number): number {
   return Math.round(ms * 100)
 }
 
-/** Parses replies. Equal headers yield the same array, which other caches use as a key. */
-export class ReplyReader {
+/** Parses response heads. Equal headers yield the same array, which other caches use as a key. */
+export class ResponseHeadReader {
   readonly #known = new Map<string, readonly string[]>()
 
   /** Undefined if malformed. */
-  read(text: string): ReplyHead | undefined {
+  read(text: string): CallResponseHead | undefined {
     const end = text.indexOf('\n')
     const numbers = text.slice(0, end).split(' ').map(Number)
     const [queue = 0, start = 0, run = 0, free = 0, length = -1] = numbers

@@ -2,46 +2,47 @@
  * Before a node stops or drains, the nodes that will get its calls start instances for them, so
  * that planned work causes no cold starts.
  */
-import { FndError } from '../errors.ts'
+import { FndError } from '../base/errors.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 
-/** A function that is to be warm, and for how many calls at a time. */
-export interface Hot {
+/** A function to prewarm. Sent to peers as JSON. */
+export interface PrewarmTarget {
   readonly id: string
+  /** The number of slots to prepare. */
   readonly places: number
 }
 
-export interface HandOffParts {
+export interface HandOffDeps {
   /** Functions with instances or calls on this node. */
   readonly fns: () => ReadonlyMap<string, FnLoad>
-  /** Where calls of the function go when this node takes none; undefined: nowhere. */
-  readonly heirOf: (fnId: string) => number | undefined
-  /** Resolves when it has started them. Rejects with `FndError`. */
-  readonly warm: (to: number, hot: readonly Hot[]) => Promise<unknown>
+  /** The node that gets the function's calls when this one accepts none; undefined if none. */
+  readonly failoverNodeFor: (fnId: string) => number | undefined
+  /** Resolves when the node has started the instances. Rejects with `FndError`. */
+  readonly prewarm: (to: number, targets: readonly PrewarmTarget[]) => Promise<unknown>
 }
 
-/** Functions that are handed off; those with the most calls come first. */
-const hotMax = 1000
+/** Limit of the functions that are handed off; those with the most calls come first. */
+const targetsMax = 1000
 
-/** Never rejects: what is not warm there starts when it is called. */
-export async function handOff({ fns, heirOf, warm }: HandOffParts): Promise<void> {
-  const hot = [...fns()]
+/** Never rejects: a function that was not prewarmed has a cold start at its next call. */
+export async function handOff({ fns, failoverNodeFor, prewarm }: HandOffDeps): Promise<void> {
+  const targets = [...fns()]
     .filter(([, load]) => load.free + load.running > 0)
     .sort(([, a], [, b]) => b.running - a.running)
-    .slice(0, hotMax)
-  const byHeir = new Map<number, Hot[]>()
-  for (const [id, { running, free }] of hot) {
-    const heir = heirOf(id)
-    if (heir === undefined) continue
-    const list = byHeir.get(heir) ?? []
+    .slice(0, targetsMax)
+  const byNode = new Map<number, PrewarmTarget[]>()
+  for (const [id, { running, free }] of targets) {
+    const node = failoverNodeFor(id)
+    if (node === undefined) continue
+    const list = byNode.get(node) ?? []
     // `running` is one instant, so some of the free slots count too; leftovers of a burst do not.
     list.push({ id, places: running + Math.min(free, running + 2) })
-    byHeir.set(heir, list)
+    byNode.set(node, list)
   }
   await Promise.all(
-    [...byHeir].map(async ([to, list]) => {
+    [...byNode].map(async ([to, list]) => {
       try {
-        await warm(to, list)
+        await prewarm(to, list)
       } catch (error) {
         if (!(error instanceof FndError)) throw error
       }
@@ -50,11 +51,11 @@ export async function handOff({ fns, heirOf, warm }: HandOffParts): Promise<void
 }
 
 /** Parses the list that another node sent. Undefined if malformed. */
-export function hotFrom(head: unknown): readonly Hot[] | undefined {
-  if (!Array.isArray(head) || head.length > hotMax) return undefined
-  const isHot = (each: unknown): each is Hot => {
+export function parsePrewarmTargets(head: unknown): readonly PrewarmTarget[] | undefined {
+  if (!Array.isArray(head) || head.length > targetsMax) return undefined
+  const isTarget = (each: unknown): each is PrewarmTarget => {
     const { id, places } = (each ?? {}) as Record<string, unknown>
     return typeof id === 'string' && Number.isSafeInteger(places) && (places as number) > 0
   }
-  return head.every(isHot) ? head : undefined
+  return head.every(isTarget) ? head : undefined
 }

@@ -3,19 +3,19 @@
  * another until it starts, and is never moved after that.
  */
 
-import { type ErrorCode, FndError } from '../errors.ts'
-import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
+import { type ErrorCode, FndError } from '../base/errors.ts'
+import type { ActiveCall, Caller, CallRequest, FinishedCall } from '../exec/active-call.ts'
 import type { Phases } from '../exec/call.ts'
-import type { Reply } from '../http/exchange.ts'
-import { routeId } from '../store/state/objects.ts'
+import type { FnResponse } from '../http/client/exchange.ts'
+import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { callText, stampOf } from './call-wire.ts'
-import type { Decision } from './loads.ts'
-import type { Refusal } from './node-view.ts'
-import type { Pieces } from './served-call.ts'
+import { encodeCallHead, stampOf } from './call-wire.ts'
+import type { Decision } from './cluster-load.ts'
+import type { CallRefusal } from './node-view.ts'
+import type { BodyChunks } from './served-call.ts'
 
-/** A request under way to another node. */
-export interface Sent {
+/** A request in flight to another node. */
+export interface ForwardedRequest {
   cancel(): void
   recall(): void
 }
@@ -27,20 +27,20 @@ export interface Placer {
   readonly waitMs: number
   nowMs(): number
   decide(call: PlacedCall): Decision | undefined
-  runHere(call: PlacedCall): void
+  runLocally(call: PlacedCall): void
   /** Undefined if the node cannot be reached now. */
-  send(call: PlacedCall, to: number): Sent | undefined
+  send(call: PlacedCall, to: number): ForwardedRequest | undefined
   withdraw(call: ActiveCall): boolean
-  /** Parses the head of an answer; undefined if malformed. */
-  readReply(text: string, from: number): ReplyRead | undefined
-  refused(call: PlacedCall, by: number, why: Refusal): void
-  /** The attempt on node `at` has ended, leaving `free` slots there. */
-  settled(call: PlacedCall, at: number, free: number | undefined): void
-  /** The call has its answer or its error. */
-  over(call: PlacedCall): void
+  /** Parses the head of a response; undefined if malformed. */
+  parseResponseHead(text: string, from: number): ResponseHead | undefined
+  onRefused(call: PlacedCall, by: number, why: CallRefusal): void
+  /** The attempt on node `at` has finished, leaving `free` slots there. */
+  onAttemptFinished(call: PlacedCall, at: number, free: number | undefined): void
+  /** The call has its response or its error. */
+  onCallFinished(call: PlacedCall): void
 }
 
-interface ReplyRead {
+interface ResponseHead {
   readonly phases: Phases
   readonly free: number
   readonly length: number | undefined
@@ -48,7 +48,7 @@ interface ReplyRead {
 }
 
 /** Errors after which another node is tried, provided that the call has not begun. */
-const elsewhere: ReadonlySet<ErrorCode> = new Set([
+const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'busy',
   'shutting-down',
   'call-moved',
@@ -61,22 +61,22 @@ const elsewhere: ReadonlySet<ErrorCode> = new Set([
   'docker-disk-full',
 ] satisfies ErrorCode[])
 
-const refusals: { readonly [Code in ErrorCode]?: Refusal } = {
+const refusals: { readonly [Code in ErrorCode]?: CallRefusal } = {
   'shutting-down': 'draining',
   'version-unknown': 'unknown-version',
 }
 
 /** Retry delay after all nodes refused, and the number of such retries. */
-const againAfterMs = 100
+const retryAfterMs = 100
 const roundsMax = 50
 
-export class PlacedCall implements CallAsker, AnsweredCall {
+export class PlacedCall implements CallRequest, FinishedCall {
   readonly #placer: Placer
   readonly route: FnRoute
-  readonly asker: CallAsker
+  readonly request: CallRequest
   readonly callId: string
   readonly arrivedMs: number
-  answeredMs = 0
+  respondedMs = 0
   /** Nodes that refused it. */
   readonly tried: number[] = []
   decision: Decision | undefined
@@ -86,28 +86,28 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   isWaiting = false
   isWatched = false
   hasMoved = false
-  /** See `Loads.hasOtherRoom`. */
+  /** See `ClusterLoad.hasOtherRoom`. */
   hasOtherRoom = false
-  /** A node that is not overloaded refused it in this round, and may be asked again. */
+  /** A node that is not overloaded refused it in this round, and may be tried again. */
   #wasDeclined = false
   #rounds = 0
-  #hasLeft = false
-  #hasBegunHere = false
+  #isCallerGone = false
+  #hasStartedLocally = false
   #isOver = false
-  #sent: Sent | undefined
+  #sent: ForwardedRequest | undefined
   #local: ActiveCall | undefined
   #next: Decision | undefined
-  /** When it went to the node that has it now. */
+  /** When the call was assigned to its current node. */
   #placedMs = 0
-  /** As that node measured them. */
+  /** The phases as measured by the node that ran the call. */
   #phases: Phases | undefined
   #free: number | undefined
 
-  constructor(placer: Placer, id: string, route: FnRoute, asker: CallAsker) {
+  constructor(placer: Placer, id: string, route: FnRoute, request: CallRequest) {
     this.#placer = placer
     this.callId = id
     this.route = route
-    this.asker = asker
+    this.request = request
     this.arrivedMs = placer.nowMs()
   }
 
@@ -116,19 +116,23 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   }
 
   get headers(): string {
-    return this.asker.headers
+    return this.request.headers
   }
 
-  get body(): CallAsker['body'] {
-    return this.asker.body
+  get body(): CallRequest['body'] {
+    return this.request.body
   }
 
   get length(): number | undefined {
-    return this.asker.length
+    return this.request.length
   }
 
   get caller(): Caller {
-    return this.asker.caller
+    return this.request.caller
+  }
+
+  get pin(): CallRequest['pin'] {
+    return this.request.pin
   }
 
   phases(nowMs: number): Phases {
@@ -144,18 +148,18 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     return this.#placer.nowMs() - this.arrivedMs >= this.#placer.waitMs
   }
 
-  /** Goes to the next node, or fails with what the last one said. */
-  place(last?: FndError): void {
+  /** Sends the call to the next node, or fails it with the previous node's error. */
+  place(lastError?: FndError): void {
     const placer = this.#placer
     this.isWaiting = false
     for (;;) {
       const decision = this.#next ?? placer.decide(this)
       this.#next = undefined
-      if (decision === undefined) return this.#again(last ?? new FndError('busy'))
+      if (decision === undefined) return this.#retryOrFail(lastError ?? new FndError('busy'))
       this.decision = decision
       this.at = decision.to
       this.#placedMs = placer.nowMs()
-      if (decision.to === placer.selfId) return placer.runHere(this)
+      if (decision.to === placer.selfId) return placer.runLocally(this)
       this.#sent = placer.send(this, decision.to)
       if (this.#sent !== undefined) return
       this.#settle()
@@ -164,21 +168,21 @@ export class PlacedCall implements CallAsker, AnsweredCall {
   }
 
   /** All nodes refused. Overload is final; a restart or a missing version may pass in a moment. */
-  #again(last: FndError): void {
+  #retryOrFail(lastError: FndError): void {
     this.#rounds += 1
     const isLate = this.#rounds > roundsMax || this.isOverdue
-    const isFull = last.code === 'busy' || last.code === 'node-too-small'
-    if (isLate || (isFull && !this.#wasDeclined)) return this.#fail(last)
+    const isFull = lastError.code === 'busy' || lastError.code === 'node-too-small'
+    if (isLate || (isFull && !this.#wasDeclined)) return this.#fail(lastError)
     this.#wasDeclined = false
     this.at = 0
     setTimeout(() => {
       this.tried.length = 0
-      if (this.#hasLeft) this.#fail(new FndError('client-gone'))
-      else this.place(last)
-    }, againAfterMs)
+      if (this.#isCallerGone) this.#fail(new FndError('client-gone'))
+      else this.place(lastError)
+    }, retryAfterMs)
   }
 
-  /** Takes it back if it still waits: to go to `to`, or to fail when it is overdue. */
+  /** Recalls the call if it still waits, to move it to `to` or to fail it when it is overdue. */
   recall(to?: Decision): void {
     this.#next = to
     this.hasMoved = true
@@ -188,14 +192,14 @@ export class PlacedCall implements CallAsker, AnsweredCall {
     else if (!this.#placer.withdraw(this.#local)) this.#next = undefined
   }
 
-  /** The caller left. On this node the runner looks after that itself. */
-  leave(): void {
-    this.#hasLeft = true
+  /** Cancels a forwarded call. For a local call, the runner watches the caller itself. */
+  onCallerGone(): void {
+    this.#isCallerGone = true
     this.#sent?.cancel()
   }
 
   #settle(): void {
-    this.#placer.settled(this, this.at, this.#free)
+    this.#placer.onAttemptFinished(this, this.at, this.#free)
     this.#free = undefined
     this.#sent = undefined
     this.#local = undefined
@@ -203,25 +207,25 @@ export class PlacedCall implements CallAsker, AnsweredCall {
 
   #finish(): void {
     this.#isOver = true
-    this.answeredMs = this.#placer.nowMs()
-    this.#placer.over(this)
+    this.respondedMs = this.#placer.nowMs()
+    this.#placer.onCallFinished(this)
   }
 
   #fail(error: FndError): void {
     if (this.#isOver) return
     this.#finish()
-    this.asker.failed(this, error)
+    this.request.onFailure(this, error)
   }
 
-  /** `error` came before the call began. */
-  #refused(error: FndError): void {
+  /** Handles an error that came before the call started. */
+  #onRefused(error: FndError): void {
     const { at } = this
-    if (this.#hasLeft || !elsewhere.has(error.code)) return this.#fail(error)
+    if (this.#isCallerGone || !retryableElsewhere.has(error.code)) return this.#fail(error)
     const refusal = error.code === 'call-moved' ? new FndError('busy') : error
     if (this.isOverdue) return this.#fail(refusal)
     // A call that was recalled to move does not count as refused.
     if (this.#next === undefined) {
-      this.#placer.refused(this, at, refusals[error.code] ?? 'busy')
+      this.#placer.onRefused(this, at, refusals[error.code] ?? 'busy')
       this.tried.push(at)
       this.#wasDeclined ||= error.code === 'call-moved'
     }
@@ -230,80 +234,83 @@ export class PlacedCall implements CallAsker, AnsweredCall {
 
   // Callbacks of this node's runner.
 
-  waits(call: ActiveCall): void {
+  onQueued(call: ActiveCall): void {
     this.#local = call
     this.isWaiting = true
   }
 
-  begins(): boolean {
+  tryStart(): boolean {
     this.isWaiting = false
-    this.#hasBegunHere = true
+    this.#hasStartedLocally = true
     this.#local = undefined
     return true
   }
 
-  answered(call: AnsweredCall, reply: Reply): void {
-    this.#phases = call.phases(call.answeredMs)
+  onResponse(call: FinishedCall, response: FnResponse): void {
+    this.#phases = call.phases(call.respondedMs)
     this.#settle()
     this.#finish()
-    this.asker.answered(this, reply)
+    this.request.onResponse(this, response)
   }
 
-  failed(call: AnsweredCall, error: FndError): void {
+  onFailure(call: FinishedCall, error: FndError): void {
     this.#settle()
-    if (!this.#hasBegunHere && elsewhere.has(error.code)) return this.#refused(error)
-    this.#phases = call.phases(call.answeredMs)
+    if (!this.#hasStartedLocally && retryableElsewhere.has(error.code))
+      return this.#onRefused(error)
+    this.#phases = call.phases(call.respondedMs)
     this.#fail(error)
   }
 
   // Callbacks of the connection to another node.
 
   get requestHead(): string {
-    const { callId, route, length, headers, hasOtherRoom } = this
+    const { callId, route, length, headers, hasOtherRoom, pin } = this
     const fnId = routeId(route)
-    return callText({ callId, fnId, stamp: stampOf(route), hasOtherRoom, length, headers })
+    // A session stays on its instance, so its node need not know the newest version.
+    const stamp = pin?.kind === 'session' ? 0 : stampOf(route)
+    return encodeCallHead({ callId, fnId, stamp, hasOtherRoom, length, headers, pin })
   }
 
-  get requestBody(): Uint8Array | Pieces | null {
-    const { body } = this.asker
-    return body instanceof ReadableStream ? piecesOf(body) : body
+  get requestBody(): Uint8Array | BodyChunks | null {
+    const { body } = this.request
+    return body instanceof ReadableStream ? chunksOf(body) : body
   }
 
-  waitsThere(): void {
+  onPeerQueued(): void {
     this.isWaiting = true
   }
 
-  replied(head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void {
+  onPeerResponse(head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void {
     this.isWaiting = false
-    const read = this.#placer.readReply(head.toString('latin1'), this.at)
-    if (read === undefined) {
-      this.#fail(new FndError('node-lost', { detail: 'its answer cannot be read' }))
+    const parsed = this.#placer.parseResponseHead(head.toString('latin1'), this.at)
+    if (parsed === undefined) {
+      this.#fail(new FndError('node-lost', { detail: 'its response is malformed' }))
       return this.#sent?.cancel()
     }
-    this.#phases = read.phases
-    this.#free = read.free
+    this.#phases = parsed.phases
+    this.#free = parsed.free
     this.#finish()
-    const { headers, length } = read
-    this.asker.answered(this, { status: 200, headers, length, body })
+    const { headers, length } = parsed
+    this.request.onResponse(this, { status: 200, headers, length, body })
   }
 
-  ended(error: FndError | undefined, hasBegun: boolean): void {
+  onPeerFinished(error: FndError | undefined, hasBegun: boolean): void {
     this.#settle()
     if (this.#isOver || error === undefined) return
-    if (!hasBegun) return this.#refused(error)
+    if (!hasBegun) return this.#onRefused(error)
     const isLost = error.code === 'peer-outcome-unknown' || error.code === 'peer-unreachable'
     this.#fail(isLost ? new FndError('node-lost', { detail: error.detail ?? '' }) : error)
   }
 }
 
 /** Reads the body lazily, so that a node that refuses leaves it intact for the next. */
-function piecesOf(body: ReadableStream<Uint8Array>): Pieces {
+function chunksOf(body: ReadableStream<Uint8Array>): BodyChunks {
   let reader: ReadableStreamDefaultReader<Uint8Array> | undefined
   return {
     next: () => {
       reader ??= body.getReader() as ReadableStreamDefaultReader<Uint8Array>
       return reader.read()
     },
-    leave: () => void reader?.cancel().then(undefined, () => undefined),
+    cancel: () => void reader?.cancel().then(undefined, () => undefined),
   }
 }

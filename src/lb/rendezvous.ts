@@ -1,7 +1,7 @@
 /**
- * Weighted rendezvous hashing: each function has an order of its own over the nodes, and a node
- * comes first for as many of them as its weight is worth. When a node goes or comes, the others
- * keep their order among each other, so only functions of that node move.
+ * Weighted rendezvous hashing: each function has its own order of the nodes, and a node comes first
+ * for a share of the functions that is proportional to its weight. When a node joins or leaves, the
+ * others keep their relative order, so only the functions of that node move.
  */
 
 /** FNV-1a over the text, then mixed so that ids which differ in one character share nothing. */
@@ -22,9 +22,9 @@ function mix(value: number): number {
 }
 
 /**
- * Where a node stands in a function's order: the least comes first. This is a draw from an
- * exponential distribution with the weight as its rate, and of several such draws each is the least
- * with a probability that is its share of all weights. Without a weight it comes last.
+ * Returns a node's sort key in a function's order; the smallest comes first. It is a draw from an
+ * exponential distribution with the weight as its rate, so each node has the smallest with a
+ * probability equal to its share of all weights. A node of weight 0 comes last.
  */
 export function distanceOf(fnHash: number, nodeId: number, weight: number): number {
   const uniform = (mix(fnHash ^ mix(nodeId + 0x9e3779b9)) + 0.5) / 2 ** 32

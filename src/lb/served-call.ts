@@ -1,57 +1,59 @@
-/** A call that another node sent here. It runs here or is refused, and goes no further. */
-import type { FndError } from '../errors.ts'
-import type { ActiveCall, AnsweredCall, CallAsker, Caller } from '../exec/active-call.ts'
-import type { Reply } from '../http/exchange.ts'
-import { type CallHead, replyText } from './call-wire.ts'
+/** A call that another node forwarded. It runs locally or is refused, never forwarded again. */
+import type { FndError } from '../base/errors.ts'
+import type { ActiveCall, Caller, CallRequest, FinishedCall } from '../exec/active-call.ts'
+import type { FnResponse } from '../http/client/exchange.ts'
+import { type CallHead, encodeResponseHead } from './call-wire.ts'
 
-/** The request, as the connection between nodes has it. */
+/** The part of the peer link's incoming request that a served call uses. */
 export interface ServedRequest {
   readonly from: number
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
-  left: () => void
-  ended: () => void
-  recalled: () => void
-  waits(): void
+  onCancelled: () => void
+  onFinished: () => void
+  onRecalled: () => void
+  notifyQueued(): void
   confirm(then: () => void): void
-  begins(): boolean
-  reply(head: string, body: Uint8Array | Pieces): void
+  tryStart(): boolean
+  respond(head: string, body: Uint8Array | BodyChunks): void
   fail(error: FndError, hasBegun: boolean): void
 }
 
-export interface Pieces {
+export interface BodyChunks {
   next(): Promise<{ readonly done?: boolean | undefined; readonly value?: Uint8Array | undefined }>
-  leave(): void
+  cancel(): void
 }
 
-export interface ServedCallParts {
+export interface ServedCallDeps {
   /** The function's free slots. */
   readonly free: () => number
   readonly withdraw: (call: ActiveCall) => boolean
 }
 
-export class ServedCall implements CallAsker, Caller {
+export class ServedCall implements CallRequest, Caller {
   readonly #request: ServedRequest
-  readonly #parts: ServedCallParts
+  readonly #deps: ServedCallDeps
   readonly callId: string
   readonly headers: string
   readonly length: number | undefined
+  readonly pin: CallRequest['pin']
   #hasBegun = false
-  #hasLeft = false
-  #leaving: AbortController | undefined
+  #isCallerGone = false
+  #abort: AbortController | undefined
 
-  constructor(request: ServedRequest, head: CallHead, parts: ServedCallParts) {
+  constructor(request: ServedRequest, head: CallHead, deps: ServedCallDeps) {
     this.#request = request
-    this.#parts = parts
+    this.#deps = deps
     this.callId = head.callId
     this.headers = head.headers
     this.length = head.length
-    request.left = () => {
-      this.#hasLeft = true
-      this.#leaving?.abort()
+    this.pin = head.pin
+    request.onCancelled = () => {
+      this.#isCallerGone = true
+      this.#abort?.abort()
     }
   }
 
-  get body(): CallAsker['body'] {
+  get body(): CallRequest['body'] {
     return this.#request.body
   }
 
@@ -60,46 +62,46 @@ export class ServedCall implements CallAsker, Caller {
   }
 
   get signal(): AbortSignal {
-    this.#leaving ??= new AbortController()
-    if (this.#hasLeft) this.#leaving.abort()
-    return this.#leaving.signal
+    this.#abort ??= new AbortController()
+    if (this.#isCallerGone) this.#abort.abort()
+    return this.#abort.signal
   }
 
-  waits(call: ActiveCall): void {
-    this.#request.recalled = () => this.#parts.withdraw(call)
-    this.#request.waits()
+  onQueued(call: ActiveCall): void {
+    this.#request.onRecalled = () => this.#deps.withdraw(call)
+    this.#request.notifyQueued()
   }
 
   confirm(then: () => void): void {
     this.#request.confirm(then)
   }
 
-  begins(): boolean {
-    this.#hasBegun = this.#request.begins()
+  tryStart(): boolean {
+    this.#hasBegun = this.#request.tryStart()
     return this.#hasBegun
   }
 
-  answered(call: AnsweredCall, { headers, length, body }: Reply): void {
+  onResponse(call: FinishedCall, { headers, length, body }: FnResponse): void {
     const isWhole = body instanceof Uint8Array
-    // A call whose answer is whole gives its place back right after this.
-    const free = this.#parts.free() + (isWhole ? 1 : 0)
-    const phases = call.phases(call.answeredMs)
-    this.#request.reply(
-      replyText({ phases, free, length, headers }),
-      isWhole ? body : piecesOf(body),
+    // A call with a buffered response frees its slot right after this.
+    const free = this.#deps.free() + (isWhole ? 1 : 0)
+    const phases = call.phases(call.respondedMs)
+    this.#request.respond(
+      encodeResponseHead({ phases, free, length, headers }),
+      isWhole ? body : chunksOf(body),
     )
   }
 
-  failed(_call: AnsweredCall, error: FndError): void {
+  onFailure(_call: FinishedCall, error: FndError): void {
     this.#request.fail(error, this.#hasBegun)
   }
 }
 
-function piecesOf(body: ReadableStream<Uint8Array>): Pieces {
+function chunksOf(body: ReadableStream<Uint8Array>): BodyChunks {
   const reader = body.getReader()
   return {
     next: () => reader.read(),
     // The rest is cancelled, so an error no longer matters.
-    leave: () => void reader.cancel().then(undefined, () => undefined),
+    cancel: () => void reader.cancel().then(undefined, () => undefined),
   }
 }

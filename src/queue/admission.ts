@@ -1,16 +1,17 @@
 /**
- * Lets attempts into this node's pool, as far as their share of the memory goes. They wait there,
- * so that the pool starts instances for them, and step back when a caller waits behind them. Those
- * of a function that makes no progress go back to the leader, which tries other nodes.
+ * Admits attempts to this node's pool, up to the queue's share of the memory. They wait in the
+ * pool, so that it starts instances for them, and are withdrawn when a synchronous call waits
+ * behind them. Attempts of a function that makes no progress return to the leader, which tries
+ * other nodes.
  */
-import { FndError } from '../errors.ts'
-import type { Here } from '../lb/balancer.ts'
-import { routeId } from '../store/state/objects.ts'
+import { FndError } from '../base/errors.ts'
+import type { LocalExecutor } from '../lb/balancer.ts'
+import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Attempt } from './attempt.ts'
 
-export interface AdmissionParts {
-  readonly here: Here
+export interface AdmissionDeps {
+  readonly local: LocalExecutor
   /** Memory for all instances of this node. */
   readonly memoryMb: number
 }
@@ -20,10 +21,10 @@ interface Lane {
   route: FnRoute
   readonly backlog: Attempt[]
   readonly admitted: Set<Attempt>
-  /** Admitted attempts that have no place yet. */
+  /** Admitted attempts that have no slot yet. */
   readonly pending: Set<Attempt>
   /** When one of its attempts last began, or its instance was starting. */
-  movedMs: number
+  progressMs: number
   /** When it last had no attempts waiting, or gave half of them back for other nodes to share. */
   sharedMs: number
   /** Since when it has had attempts in the pool without a break. */
@@ -37,15 +38,15 @@ const turnMs = 2000
 const stuckMs = 1500
 
 export class Admission {
-  readonly #parts: AdmissionParts
+  readonly #deps: AdmissionDeps
   readonly #lanes = new Map<string, Lane>()
   readonly #laneOf = new Map<Attempt, Lane>()
-  /** The lane that found no memory for one instance. Others end their turns to let it in. */
+  /** The lane that found no memory for one instance. Others give up their turns to let it in. */
   #next: { readonly id: string; readonly neededMb: number; readonly untilMs: number } | undefined
   #isDue = false
 
-  constructor(parts: AdmissionParts) {
-    this.#parts = parts
+  constructor(deps: AdmissionDeps) {
+    this.#deps = deps
   }
 
   add(attempt: Attempt, route: FnRoute): void {
@@ -55,7 +56,7 @@ export class Admission {
       backlog: [],
       admitted: new Set(),
       pending: new Set(),
-      movedMs: 0,
+      progressMs: 0,
       sharedMs: performance.now(),
       turnFromMs: 0,
     }
@@ -63,42 +64,42 @@ export class Admission {
     this.#laneOf.set(attempt, lane)
     lane.route = route
     if (lane.backlog.push(attempt) === 1 && lane.pending.size === 0)
-      lane.movedMs = performance.now()
+      lane.progressMs = performance.now()
     this.#admit(lane)
   }
 
-  began(attempt: Attempt): void {
+  onStarted(attempt: Attempt): void {
     const lane = this.#laneOf.get(attempt)
     if (lane === undefined) return
-    if (lane.pending.delete(attempt) && attempt.startedMs > 0) lane.movedMs = performance.now()
+    if (lane.pending.delete(attempt) && attempt.startedMs > 0) lane.progressMs = performance.now()
     if (lane.backlog.length + lane.pending.size > 0) this.#admitSoon()
   }
 
-  finished(attempt: Attempt): void {
+  onFinished(attempt: Attempt): void {
     this.#laneOf.get(attempt)?.admitted.delete(attempt)
-    this.began(attempt)
+    this.onStarted(attempt)
     this.#laneOf.delete(attempt)
   }
 
   tick(): void {
-    const { here } = this.#parts
+    const { local } = this.#deps
     for (const [id, lane] of this.#lanes) {
       this.#admit(lane)
-      const load = here.loadOf(lane.route)
+      const load = local.loadOf(lane.route)
       // A start is progress: calls that left now would start the function on other nodes too.
       const nowMs = performance.now()
       const count = lane.pending.size + lane.backlog.length
-      if (count === 0 || (load?.starting ?? 0) > 0) lane.movedMs = lane.sharedMs = nowMs
-      if (nowMs - lane.movedMs > stuckMs) this.#giveBack(lane, 0)
+      if (count === 0 || (load?.starting ?? 0) > 0) lane.progressMs = lane.sharedMs = nowMs
+      if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, 0)
       else if (nowMs - lane.sharedMs > stuckMs) {
         lane.sharedMs = nowMs
-        this.#giveBack(lane, Math.ceil(count / 2))
+        this.#returnToLeader(lane, Math.ceil(count / 2))
       }
       if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(id)
     }
   }
 
-  /** In a later turn, because the pool tells of places in the middle of its own work. */
+  /** Deferred, because the pool reports free slots in the middle of its own work. */
   #admitSoon(): void {
     if (this.#isDue) return
     this.#isDue = true
@@ -109,27 +110,27 @@ export class Admission {
   }
 
   #admit(lane: Lane): void {
-    const { here } = this.#parts
-    const load = here.loadOf(lane.route)
-    if (load !== undefined && load.waiting > lane.pending.size) return this.#giveBack(lane, 0)
+    const { local } = this.#deps
+    const load = local.loadOf(lane.route)
+    if (load !== undefined && load.waiting > lane.pending.size) return this.#returnToLeader(lane, 0)
     while (lane.backlog.length > 0 && this.#hasRoom(lane)) {
       const attempt = lane.backlog.shift() as Attempt
       lane.admitted.add(attempt)
       lane.pending.add(attempt)
-      attempt.open(() => here.call(lane.route, attempt))
+      attempt.open(() => local.call(lane.route, attempt))
     }
   }
 
-  /** Returns the attempts that have not begun, but for the `kept` oldest. */
-  #giveBack({ pending, backlog }: Lane, kept: number): void {
+  /** Returns the attempts that have not begun, except the `kept` oldest. */
+  #returnToLeader({ pending, backlog }: Lane, kept: number): void {
     const unadmitted = backlog.splice(Math.max(0, kept - pending.size))
     for (const { waiting } of [...pending].slice(kept))
-      if (waiting) this.#parts.here.withdraw(waiting)
+      if (waiting) this.#deps.local.withdraw(waiting)
     for (const attempt of unadmitted) attempt.fail(new FndError('busy'))
   }
 
   #hasRoom(lane: Lane): boolean {
-    const shareMb = this.#parts.memoryMb * queueShare
+    const shareMb = this.#deps.memoryMb * queueShare
     const { size } = lane.admitted
     const nowMs = performance.now()
     const next = this.#next !== undefined && this.#next.untilMs > nowMs ? this.#next : undefined
@@ -151,7 +152,7 @@ export class Admission {
   }
 
   #memoryMbOf({ route }: Lane, calls: number): number {
-    const { memoryMb, concurrency } = this.#parts.here.sizeOf(route)
+    const { memoryMb, concurrency } = this.#deps.local.sizeOf(route)
     return Math.ceil(calls / concurrency) * memoryMb
   }
 }

@@ -1,36 +1,36 @@
-/** One attempt on this node: it calls the function, or posts a delivery, and takes the answer. */
-import { AssertionError, type ErrorCode, FndError } from '../errors.ts'
-import type { ActiveCall, AnsweredCall, CallAsker } from '../exec/active-call.ts'
-import type { Reply } from '../http/exchange.ts'
+/** One attempt on this node: it calls the function or posts a delivery, and stores the response. */
+import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
+import type { ActiveCall, CallRequest, FinishedCall } from '../exec/active-call.ts'
+import type { FnResponse } from '../http/client/exchange.ts'
+import type { Policy } from '../model/retry-policy.ts'
 import type { Content } from '../store/queue/commands.ts'
 import type { CallRow } from '../store/queue/rows.ts'
 import { type Contents, noBytes } from './contents.ts'
 import type { Grant } from './dispatch.ts'
-import { answerHead, decodeHead, type Envelope, headerPairs } from './envelope.ts'
-import type { Policy } from './policy.ts'
+import { decodeHead, type Envelope, headerPairs, storedResponseHead } from './envelope.ts'
 
 export interface AttemptResult {
-  /** The function's own status; 0 when there was no answer. */
+  /** The function's own status; 0 when there was no response. */
   readonly status: number
   readonly error: string
   readonly retryAfter?: string | undefined
-  readonly answer?: Content | undefined
+  readonly response?: Content | undefined
 }
 
-export interface AttemptParts {
+export interface AttemptDeps {
   readonly contents: Contents
-  /** Called once. Without a result the attempt did not begin, which is no failure. */
-  readonly finished: (attempt: Attempt, result: AttemptResult | undefined) => void
-  /** Whether this node would know it, had the call ended elsewhere. */
+  /** Called once. Without a result the attempt did not begin, which is not a failure. */
+  readonly onFinished: (attempt: Attempt, result: AttemptResult | undefined) => void
+  /** Whether this node is up to date enough to know if the call has finished elsewhere. */
   readonly isCurrent: () => boolean
-  readonly hindered: (attempt: Attempt, reason: FndError) => void
-  readonly began: (attempt: Attempt) => void
+  readonly onBlocked: (attempt: Attempt, reason: FndError) => void
+  readonly onStarted: (attempt: Attempt) => void
 }
 
-const ordinary: readonly ErrorCode[] = ['busy', 'call-moved', 'shutting-down']
+const routineRefusals: readonly ErrorCode[] = ['busy', 'call-moved', 'shutting-down']
 /** Refusals that say nothing about the call: it may run later, or elsewhere. */
-const passing: ReadonlySet<ErrorCode> = new Set([
-  ...ordinary,
+const transientRefusals: ReadonlySet<ErrorCode> = new Set([
+  ...routineRefusals,
   'bundle-unreachable',
   'peer-unreachable',
   'docker-unavailable',
@@ -39,23 +39,23 @@ const passing: ReadonlySet<ErrorCode> = new Set([
 ])
 const deliveryTimeoutMs = 30_000
 
-export class Attempt implements CallAsker {
-  readonly #parts: AttemptParts
+export class Attempt implements CallRequest {
+  readonly #deps: AttemptDeps
   readonly grant: Grant
   readonly row: CallRow
   readonly request: Content
   readonly envelope: Envelope
   readonly policy: Policy
   body: Uint8Array | ReadableStream<Uint8Array> = noBytes
-  /** 0 until it has a place. */
+  /** 0 until it has a slot. */
   startedMs = 0
   isOver = false
   /** Set while it waits in the pool. */
   waiting: ActiveCall | undefined
-  #stop: AbortController | undefined
+  #abort: AbortController | undefined
 
-  constructor(parts: AttemptParts, grant: Grant, row: CallRow, request: Content, policy: Policy) {
-    this.#parts = parts
+  constructor(deps: AttemptDeps, grant: Grant, row: CallRow, request: Content, policy: Policy) {
+    this.#deps = deps
     this.grant = grant
     this.row = row
     this.request = request
@@ -81,17 +81,17 @@ export class Attempt implements CallAsker {
     return this.policy.timeoutMs
   }
 
-  /** Made on demand: short calls end before anybody listens. */
+  /** Created on demand, since short calls finish before anything listens. */
   get caller(): AbortController {
-    this.#stop ??= new AbortController()
-    return this.#stop
+    this.#abort ??= new AbortController()
+    return this.#abort
   }
 
-  /** Calls `send` when the body is at hand; for an inline body, at once. */
+  /** Calls `send` when the body is available; for an inline body, at once. */
   open(send: () => void): void {
     this.body = this.request.body
     if (this.request.file === undefined) return send()
-    this.#parts.contents.open(this.request).then(
+    this.#deps.contents.open(this.request).then(
       body => {
         this.body = body
         send()
@@ -100,47 +100,48 @@ export class Attempt implements CallAsker {
     )
   }
 
-  waits(call: ActiveCall): void {
+  onQueued(call: ActiveCall): void {
     this.waiting = call
   }
 
-  begins(): boolean {
+  tryStart(): boolean {
     this.waiting = undefined
-    if (this.#stop?.signal.aborted === true || !this.#parts.isCurrent()) return false
+    if (this.#abort?.signal.aborted === true || !this.#deps.isCurrent()) return false
     this.startedMs = Date.now()
-    this.#parts.began(this)
+    this.#deps.onStarted(this)
     return true
   }
 
-  answered(_call: AnsweredCall, reply: Reply): void {
-    const { status, retryAfter, head } = answerHead(reply.headers)
-    const error = status < 400 ? '' : `The function answered with status ${status}`
-    this.#parts.contents.store(head, reply.body).then(
-      answer => this.#parts.finished(this, { status, error, retryAfter, answer }),
+  onResponse(_call: FinishedCall, result: FnResponse): void {
+    const { status, retryAfter, head } = storedResponseHead(result.headers)
+    const error = status < 400 ? '' : `The function responded with status ${status}`
+    this.#deps.contents.store(head, result.body).then(
+      response => this.#deps.onFinished(this, { status, error, retryAfter, response }),
       cause => {
         if (cause.fault === 'timed-out') return this.fail(new FndError('call-timeout'))
         if (cause.code !== 'request-body-too-large') return this.fail(cause)
         // The work is done, and running it again would not make the response fit.
         const reason = `The response was not kept: ${cause.detail}`
-        this.#parts.finished(this, { status, error: reason, retryAfter })
+        this.#deps.onFinished(this, { status, error: reason, retryAfter })
       },
     )
   }
 
-  failed(_call: AnsweredCall, error: FndError): void {
+  onFailure(_call: FinishedCall, error: FndError): void {
     this.fail(error)
   }
 
   fail(error: Error): void {
     if (error instanceof AssertionError) throw error
-    const isPassing = this.startedMs === 0 && error instanceof FndError && passing.has(error.code)
-    if (isPassing && !ordinary.includes(error.code)) this.#parts.hindered(this, error)
-    this.#parts.finished(this, isPassing ? undefined : { status: 0, error: error.message })
+    const isTransient =
+      this.startedMs === 0 && error instanceof FndError && transientRefusals.has(error.code)
+    if (isTransient && !routineRefusals.includes(error.code)) this.#deps.onBlocked(this, error)
+    this.#deps.onFinished(this, isTransient ? undefined : { status: 0, error: error.message })
   }
 
   /** Redirects are not followed: they could lead past the hosts that the operator allowed. */
   async deliver(url: string): Promise<void> {
-    if (!this.begins()) return this.#parts.finished(this, undefined)
+    if (!this.tryStart()) return this.#deps.onFinished(this, undefined)
     const { body, length } = this
     const headers = new Headers(headerPairs(this.request.head))
     headers.set('fn-call-id', this.callId)
@@ -154,8 +155,8 @@ export class Attempt implements CallAsker {
       return this.fail(cause as Error)
     }
     const { status } = response
-    const error = status < 400 ? '' : `The receiver answered with status ${status}`
+    const error = status < 400 ? '' : `The receiver responded with status ${status}`
     const retryAfter = response.headers.get('retry-after') ?? undefined
-    this.#parts.finished(this, { status, error, retryAfter })
+    this.#deps.onFinished(this, { status, error, retryAfter })
   }
 }

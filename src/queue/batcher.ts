@@ -1,4 +1,4 @@
-/** Group commit: what comes in one turn, or while a batch is out, is one batch. */
+/** Group commit: items added in one turn, or while a batch is in flight, form one batch. */
 import type { Content } from '../store/queue/commands.ts'
 
 const itemsMax = 256
@@ -10,7 +10,7 @@ export class Batcher<Item> {
   readonly #items: Item[] = []
   #isBusy = false
 
-  /** `send` rejects only at a bug. */
+  /** `send` rejects only on a bug. */
   constructor(send: (items: Item[]) => Promise<void>, bytesOf: (item: Item) => number) {
     this.#send = send
     this.#bytesOf = bytesOf

@@ -1,22 +1,26 @@
-/** Looking after queued calls, on any node. Reads are linear: a 202 from one node shows on all. */
-import { FndError } from '../errors.ts'
+/**
+ * Reads and manages queued calls, on any node. Reads are linearizable, so a call that one node
+ * accepted is visible on all.
+ */
+import { FndError } from '../base/errors.ts'
+import type { Policy } from '../model/retry-policy.ts'
 import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
 import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
-import { type CallRow, isEnded } from '../store/queue/rows.ts'
+import { type CallRow, isFinished } from '../store/queue/rows.ts'
 import type { Contents } from './contents.ts'
 import { decodeHead, deliveryLane, fnIdOf, headerPairs, isDelivery } from './envelope.ts'
-import { refusal } from './intake.ts'
-import type { Policy } from './policy.ts'
+import { queueRefusal } from './intake.ts'
 import type { LeaderPort, WorkerPort } from './ports.ts'
 import { unstamped } from './remote.ts'
 
-export interface CallsParts {
+export interface QueuedCallsDeps {
   readonly queue: Queue
   readonly contents: Contents
   readonly leader: Pick<LeaderPort, 'commit'>
-  readonly linear: () => Promise<void>
-  /** The nodes that can be asked just now. */
+  /** Resolves when local reads are linearizable. */
+  readonly linearize: () => Promise<void>
+  /** The nodes that are currently reachable. */
   readonly reachable: () => readonly number[]
   readonly worker: (node: number) => WorkerPort
   readonly policyOf: (fnId: string) => Policy
@@ -44,28 +48,28 @@ export interface StoredMessage {
   readonly body: Uint8Array | ReadableStream<Uint8Array>
 }
 
-/** Requests that wait for the end of a call. */
+/** Limit of the requests that wait for a call to finish. */
 const waitersMax = 10_000
-/** Rows that one page looks at; with a filter it may be short, and still have a cursor. */
+/** Limit of the rows scanned for one page. A filtered page may be short and still have a cursor. */
 const scannedMax = 5000
 
 export class QueuedCalls {
-  readonly #parts: CallsParts
+  readonly #deps: QueuedCallsDeps
   readonly #waiters = new Map<string, Set<() => void>>()
   #waiting = 0
 
-  constructor(parts: CallsParts) {
-    this.#parts = parts
-    parts.queue.onChange(({ endedIds, isReset }) =>
+  constructor(deps: QueuedCallsDeps) {
+    this.#deps = deps
+    deps.queue.onChange(({ endedIds, isReset }) =>
       this.#wake(isReset ? this.#waiters.keys() : endedIds),
     )
   }
 
-  /** Waits up to `waitMs` for the call's end. Rejects with `FndError` `call-not-found`. */
+  /** Waits up to `waitMs` for the call to finish. Rejects with `FndError` `call-not-found`. */
   async get(id: string, waitMs = 0): Promise<CallView> {
-    await this.#parts.linear()
-    if (waitMs > 0 && !isEnded(this.#row(id))) await this.#endOf(id, waitMs)
-    const [view] = await this.#views([{ id, row: this.#row(id) }])
+    await this.#deps.linearize()
+    if (waitMs > 0 && !isFinished(this.#requireRow(id))) await this.#waitUntilFinished(id, waitMs)
+    const [view] = await this.#views([{ id, row: this.#requireRow(id) }])
     return view as CallView
   }
 
@@ -75,43 +79,45 @@ export class QueuedCalls {
     max: number,
     after = '',
   ): Promise<{ views: CallView[]; next: string | undefined }> {
-    const { queue, linear } = this.#parts
+    const { queue, linearize } = this.#deps
     const { which, accepts } = filter
-    await linear()
+    await linearize()
     const lanes = this.#lanesOf(filter)
     const wanted = accepts === undefined ? max : scannedMax
     const count = Math.min(wanted, Math.ceil(scannedMax / lanes.length))
     const pages = lanes.map(lane => queue.list(lane, which, count, after))
-    // Behind the end of a full page that lane may have calls which were not read.
-    let [next] = pages.flatMap(page => page[count - 1]?.place ?? []).sort()
+    // After a full page, that lane may have more calls that were not read.
+    let [next] = pages.flatMap(page => page[count - 1]?.position ?? []).sort()
     const found: { id: string; row: CallRow }[] = []
-    for (const { id, place } of pages.flat().sort((a, b) => (a.place < b.place ? -1 : 1))) {
-      if (next !== undefined && place > next) break
-      const row = this.#row(id)
-      if (accepts?.(row) !== false && found.push({ id, row }) === max) next = place
+    for (const { id, position } of pages
+      .flat()
+      .sort((a, b) => (a.position < b.position ? -1 : 1))) {
+      if (next !== undefined && position > next) break
+      const row = this.#requireRow(id)
+      if (accepts?.(row) !== false && found.push({ id, row }) === max) next = position
     }
     return { views: await this.#views(found), next }
   }
 
   request({ id }: CallView): Promise<StoredMessage> {
-    return this.#open(this.#parts.queue.request(id), new FndError('call-not-found'))
+    return this.#open(this.#deps.queue.request(id), new FndError('call-not-found'))
   }
 
   response({ id, row, state }: CallView): Promise<StoredMessage> {
     const detail = state === 'cancelled' ? 'it was cancelled' : (row.attempts.at(-1)?.error ?? '')
-    const absent = isEnded(row)
+    const absent = isFinished(row)
       ? new FndError('call-without-response', { detail })
       : new FndError('call-not-ended', { detail: `it is ${state}` })
-    return this.#open(isEnded(row) ? this.#parts.queue.answer(id) : undefined, absent)
+    return this.#open(isFinished(row) ? this.#deps.queue.response(id) : undefined, absent)
   }
 
   async change(type: 'cancel' | 'redrive' | 'drop', { id, row }: CallView): Promise<CallView> {
-    const { leader, policyOf } = this.#parts
+    const { leader, policyOf } = this.#deps
     const keepMs = policyOf(row.fnId).keepResultsMs
     const { result } = await leader.commit({ type, ...unstamped, keepMs, ids: [id] })
-    const [came = 'unknown'] = result as ChangeResults
-    if (came !== 'ok') throw errorOf(came)
-    await this.#parts.linear()
+    const [outcome = 'unknown'] = result as ChangeResults
+    if (outcome !== 'ok') throw errorOf(outcome)
+    await this.#deps.linearize()
     // A call that is kept for no time may be gone already.
     const last: CallRow = type === 'cancel' ? { ...row, state: 'cancelled' } : row
     const [view] = await this.#views([{ id, row: last }])
@@ -120,21 +126,22 @@ export class QueuedCalls {
 
   /** Changes all calls that have failed by now, and returns how many. */
   async changeFailed(type: 'redrive' | 'drop', fnIds: CallFilter['fnIds']): Promise<number> {
-    const { queue, leader, linear } = this.#parts
-    await linear()
+    const { queue, leader, linearize } = this.#deps
+    await linearize()
     let count = 0
     for (const lane of this.#lanesOf({ fnIds, which: 'failed' })) {
       const pages: string[][] = []
       for (let after: string | undefined = ''; after !== undefined; await Bun.sleep(0)) {
         const page = queue.list(lane, 'failed', callsMax, after)
         if (page.length > 0) pages.push(page.map(({ id }) => id).reverse())
-        after = page[callsMax - 1]?.place
+        after = page[callsMax - 1]?.position
       }
       // The oldest first, so that calls with one key run in their order again.
       for (const ids of pages.reverse()) {
         const results = (await leader.commit({ type, ...unstamped, ids })).result as ChangeResults
-        count += results.filter(came => came === 'ok').length
-        if (results.includes('queue-full')) throw refusal('queue-full', `after ${count} calls, `)
+        count += results.filter(outcome => outcome === 'ok').length
+        if (results.includes('queue-full'))
+          throw queueRefusal('queue-full', `after ${count} calls, `)
       }
     }
     return count
@@ -142,36 +149,36 @@ export class QueuedCalls {
 
   #lanesOf({ fnIds, which }: CallFilter): readonly string[] {
     if (fnIds !== undefined) return fnIds.flatMap(fnId => [fnId, deliveryLane(fnId)])
-    const lanes = this.#parts.queue.functions()
+    const lanes = this.#deps.queue.functions()
     return lanes.filter(({ failed }) => which === 'all' || failed > 0).map(({ fnId }) => fnId)
   }
 
-  #row(id: string): CallRow {
-    const row = /^[\dA-Z]{26}$/.test(id) ? this.#parts.queue.call(id) : undefined
+  #requireRow(id: string): CallRow {
+    const row = /^[\dA-Z]{26}$/.test(id) ? this.#deps.queue.call(id) : undefined
     if (row === undefined) throw new FndError('call-not-found')
     return row
   }
 
   async #open(content: Content | undefined, absent: FndError): Promise<StoredMessage> {
     if (content === undefined) throw absent
-    return { headers: headerPairs(content.head), body: await this.#parts.contents.open(content) }
+    return { headers: headerPairs(content.head), body: await this.#deps.contents.open(content) }
   }
 
   /** Only the node that runs a call knows that it has begun. */
   async #views(calls: readonly { id: string; row: CallRow }[]): Promise<CallView[]> {
-    const { queue, reachable, worker } = this.#parts
+    const { queue, reachable, worker } = this.#deps
     const nowMs = Math.max(Date.now(), queue.totals.nowMs)
     const due = calls.filter(({ row }) => row.state === 'waiting' && row.dueMs <= nowMs)
     const runs = new Map<string, CallView['running']>()
-    const ask = async (node: number) => {
+    const queryNode = async (node: number) => {
       const starts = await worker(node).running(due.map(({ id }) => id))
       for (const [id, sinceMs] of Object.entries(starts)) runs.set(id, { node, sinceMs })
     }
-    // A call on a node that does not answer counts as waiting, which it is about to be.
-    if (due.length > 0) await Promise.allSettled(reachable().map(ask))
+    // A call on a node that does not respond counts as waiting, which it is about to be.
+    if (due.length > 0) await Promise.allSettled(reachable().map(queryNode))
     return calls.map(({ id, row: before }) => {
       const row = queue.call(id) ?? before
-      const running = isEnded(row) ? undefined : runs.get(id)
+      const running = isFinished(row) ? undefined : runs.get(id)
       const open = running ? 'running' : row.dueMs > nowMs ? 'delayed' : 'waiting'
       const state = row.state === 'waiting' || row.state === 'held' ? open : row.state
       const head = isDelivery(row.fnId) ? queue.request(id)?.head : undefined
@@ -179,9 +186,11 @@ export class QueuedCalls {
     })
   }
 
-  async #endOf(id: string, waitMs: number): Promise<void> {
+  async #waitUntilFinished(id: string, waitMs: number): Promise<void> {
     if (this.#waiting >= waitersMax) {
-      throw new FndError('busy', { detail: 'too many requests wait for the end of a call' })
+      throw new FndError('busy', {
+        detail: 'too many requests are waiting for queued calls to finish',
+      })
     }
     const { promise, resolve } = Promise.withResolvers<void>()
     const waiters = this.#waiters.get(id) ?? new Set()
@@ -201,8 +210,10 @@ export class QueuedCalls {
   }
 }
 
-function errorOf(came: Exclude<ChangeResult, 'ok'>): FndError {
-  if (came === 'unknown') return new FndError('call-not-found')
-  if (came === 'waiting') return new FndError('call-not-ended')
-  return came === 'ended' || came === 'stale' ? new FndError('call-ended') : refusal(came)
+function errorOf(outcome: Exclude<ChangeResult, 'ok'>): FndError {
+  if (outcome === 'unknown') return new FndError('call-not-found')
+  if (outcome === 'waiting') return new FndError('call-not-ended')
+  return outcome === 'ended' || outcome === 'stale'
+    ? new FndError('call-ended')
+    : queueRefusal(outcome)
 }

@@ -1,29 +1,30 @@
 /** Bodies of requests and responses: inline when they are short, else replicated files. */
-import type { BodyReplicator } from '../cluster/bodies.ts'
-import { FndError } from '../errors.ts'
+
+import { FndError } from '../base/errors.ts'
+import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
 import type { Content, FileRef } from '../store/queue/commands.ts'
 import { inlineBytesMax } from '../store/queue/entry.ts'
 
 export const noBytes = new Uint8Array()
 
-/** More than the log's own reserve, so that ends of calls can still be recorded. */
+/** More than the log's own reserve, so that call results can still be recorded. */
 const freeBytesMin = 128 * 2 ** 20
 
 export class Contents {
-  readonly #files: BodyReplicator
+  readonly #files: ReplicatedBodies
   readonly #bytesMax: number
   readonly #freeBytes: () => number
 
-  constructor(files: BodyReplicator, bytesMax: number, freeBytes: () => number) {
+  constructor(files: ReplicatedBodies, bytesMax: number, freeBytes: () => number) {
     this.#files = files
     this.#bytesMax = bytesMax
     this.#freeBytes = freeBytes
   }
 
   /** Throws `FndError` `request-body-too-large` or `disk-full`. */
-  mustFit(bytes: number): void {
+  checkFits(bytes: number): void {
     if (bytes > this.#bytesMax) {
-      const detail = `a queued body has at most ${this.#bytesMax} bytes (FND_QUEUE_MAX_BODY)`
+      const detail = `the limit for a queued body is ${this.#bytesMax} bytes (FND_QUEUE_MAX_BODY)`
       throw new FndError('request-body-too-large', { detail })
     }
     if (this.#freeBytes() < freeBytesMin + bytes) throw new FndError('disk-full')
@@ -37,7 +38,7 @@ export class Contents {
   ): Promise<Content> {
     const isWhole = body instanceof Uint8Array
     if (isWhole && body.length <= Math.min(inlineBytesMax, this.#bytesMax)) return { head, body }
-    const rest = this.#bounded(isWhole ? [body] : body)
+    const rest = this.#limitSize(isWhole ? [body] : body)
     const first: Uint8Array[] = []
     for (let bytes = 0; bytes <= inlineBytesMax; ) {
       const { done, value } = await rest.next()
@@ -46,7 +47,7 @@ export class Contents {
       bytes += value.length
     }
     try {
-      return { head, body: noBytes, file: await this.#files.put(joined(first, rest), check) }
+      return { head, body: noBytes, file: await this.#files.put(concatChunks(first, rest), check) }
     } finally {
       await rest.return()
     }
@@ -57,19 +58,19 @@ export class Contents {
     return file === undefined ? body : this.#files.read(file.hash)
   }
 
-  async *#bounded(
+  async *#limitSize(
     chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array, void> {
     let bytes = 0
     for await (const chunk of chunks) {
       bytes += chunk.length
-      this.mustFit(bytes)
+      this.checkFits(bytes)
       yield chunk
     }
   }
 }
 
-async function* joined(first: readonly Uint8Array[], rest: AsyncIterable<Uint8Array>) {
+async function* concatChunks(first: readonly Uint8Array[], rest: AsyncIterable<Uint8Array>) {
   yield* first
   yield* rest
 }

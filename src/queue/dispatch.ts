@@ -1,12 +1,12 @@
 /**
- * Which node runs which call, as one leader has it in memory during its term. Pure.
+ * Assigns queued calls to nodes. The state lives in the leader's memory for one term. Pure.
  *
  * A call has at most one lease, and only the lease's token can end its attempt. Each function is a
  * lane with its own limit, and lanes take turns, so that a slow function holds up no other.
  */
 import type { QueueReads } from '../store/queue/reads.ts'
 
-/** All that a node is told: it has the call itself in its own replica. */
+/** All that is sent to a node, which has the call itself in its own replica. */
 export interface Grant {
   readonly id: string
   readonly attempt: number
@@ -17,13 +17,13 @@ export interface Lease extends Grant {
   readonly fnId: string
   readonly node: number
   readonly grantedMs: number
-  /** Its token is void. The lease stays until the log says so, lest the attempt is given twice. */
+  /** The token is void. The lease stays until the log records that, to prevent a second grant. */
   isLost: boolean
 }
 
 export interface Placement {
   runningMax(fnId: string): number
-  /** Undefined when no node but those to `avoid` could run it. */
+  /** Returns undefined if only the nodes in `avoid` could run it. */
   place(fnId: string, avoid: readonly number[]): number | undefined
   leased(lease: Lease): void
   released(lease: Lease): void
@@ -31,7 +31,7 @@ export interface Placement {
 
 interface Lane {
   leases: number
-  /** The place of the last call that was looked at. */
+  /** The queue position of the last call that was considered. */
   cursor: string
   /** Nodes that had no room for its calls. */
   avoid: number[]
@@ -72,7 +72,7 @@ export class Dispatch {
     return [...this.#leases.values()]
   }
 
-  /** Now, or at `dueMs`. */
+  /** Marks a lane as ready now, or at `dueMs`. */
   wake(fnId: string, dueMs = 0): void {
     if (dueMs === 0) this.#ready.add(fnId)
     else this.#sleeping.set(fnId, Math.min(dueMs, this.#sleeping.get(fnId) ?? never))
@@ -102,12 +102,12 @@ export class Dispatch {
       if (turns-- === 0 || granted.length >= max) break
       this.#ready.delete(fnId)
       this.#sleeping.delete(fnId)
-      this.#grantOf(fnId, nowMs, Math.min(max, granted.length + share), granted)
+      this.#grantFromLane(fnId, nowMs, Math.min(max, granted.length + share), granted)
     }
     return granted
   }
 
-  #grantOf(fnId: string, nowMs: number, until: number, granted: Lease[]): void {
+  #grantFromLane(fnId: string, nowMs: number, until: number, granted: Lease[]): void {
     const queue = this.#queue
     const lane = this.#laneOf(fnId)
     const wanted = Math.min(this.#placement.runningMax(fnId), queue.function(fnId).waiting)
@@ -116,7 +116,7 @@ export class Dispatch {
       if (granted.length >= until) return this.wake(fnId)
       const count = Math.min(wanted - lane.leases, until - granted.length)
       const due = queue.due(fnId, nowMs, count + (isRewound ? lane.leases : 0), lane.cursor)
-      for (const { id, place } of due) {
+      for (const { id, position } of due) {
         if (lane.leases >= wanted || granted.length >= until) break
         if (!this.#leases.has(id)) {
           const node = this.#placement.place(fnId, lane.avoid)
@@ -125,7 +125,7 @@ export class Dispatch {
           const grant = { id, attempt: queue.call(id)?.attempt ?? 0, token: this.#nextToken() }
           granted.push(this.#lease(grant, fnId, node, nowMs))
         }
-        lane.cursor = place
+        lane.cursor = position
       }
       if (due.length > 0) continue
       if (isRewound) {
@@ -151,13 +151,13 @@ export class Dispatch {
     return this.#lease(grant, row.fnId, node, nowMs)
   }
 
-  /** The call ended, by its attempt or because it was cancelled. */
+  /** The call finished, by its attempt or because it was cancelled. */
   ended(id: string): void {
     const lease = this.#leases.get(id)
     if (lease !== undefined) this.release(lease, 'recorded')
   }
 
-  /** `returned`: the attempt did not begin, and the call keeps its place. */
+  /** `returned`: the attempt did not begin, and the call keeps its position. */
   release(lease: Lease, how: 'recorded' | 'returned'): void {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)

@@ -31,13 +31,6 @@ export function decodeHead(head: Uint8Array): Envelope {
   return end <= 0 ? { lines } : { ...JSON.parse(text.slice(0, end)), lines }
 }
 
-const queueHeaders = /^(fn-http-h-)?fnd-(attempt|schedule|scheduled-at|source-[\w-]+): .*\r\n/gm
-
-/** A caller's header lines, without those by which the queue speaks to the function. */
-export function withoutQueueHeaders(lines: string): string {
-  return lines.replace(queueHeaders, '')
-}
-
 export function headerPairs(head: Uint8Array): [string, string][] {
   const { lines } = decodeHead(head)
   return Array.from(lines.matchAll(/([^:]+): ([^\r]*)\r\n/gy), ([, name = '', value = '']) => [
@@ -61,19 +54,19 @@ export function fnIdOf(lane: string): string {
   return isDelivery(lane) ? lane.slice(0, -1) : lane
 }
 
-export interface AnswerHead {
+export interface StoredResponseHead {
   readonly status: number
   readonly retryAfter: string | undefined
   readonly head: Uint8Array
 }
 
-const ofTransport = new RegExp(`^(content-length|date|fn-call-id|fn-fdk-.*|${untypedHeader})$`)
-/** Replies of a function mostly share one array of headers. */
-const answerHeads = new WeakMap<readonly string[], AnswerHead>()
+const transportHeader = new RegExp(`^(content-length|date|fn-call-id|fn-fdk-.*|${untypedHeader})$`)
+/** Responses of a function mostly share one array of headers. */
+const responseHeads = new WeakMap<readonly string[], StoredResponseHead>()
 
 /** Status and headers as the function meant them, without the wrapping of http-stream. */
-export function answerHead(headers: readonly string[]): AnswerHead {
-  const known = answerHeads.get(headers)
+export function storedResponseHead(headers: readonly string[]): StoredResponseHead {
+  const known = responseHeads.get(headers)
   if (known !== undefined) return known
   let status = 200
   let retryAfter: string | undefined
@@ -85,12 +78,12 @@ export function answerHead(headers: readonly string[]): AnswerHead {
     if (name === 'retry-after') retryAfter = value
     if (name === 'fn-http-status') status = Number(value) || 200
     else if (name === 'content-type') type = `content-type: ${value}\r\n`
-    else if (!ofTransport.test(name) && !isHopByHop(name)) lines += `${name}: ${value}\r\n`
+    else if (!transportHeader.test(name) && !isHopByHop(name)) lines += `${name}: ${value}\r\n`
   }
   const isValid = Number.isInteger(status) && status >= 200 && status <= 599
-  const made = { status: isValid ? status : 502, retryAfter, head: encodeHead(type + lines) }
-  answerHeads.set(headers, made)
-  return made
+  const result = { status: isValid ? status : 502, retryAfter, head: encodeHead(type + lines) }
+  responseHeads.set(headers, result)
+  return result
 }
 
 /** A body given as a JSON value: a string is sent as it is, anything else as JSON. */

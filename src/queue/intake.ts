@@ -1,16 +1,24 @@
-/** Takes calls into the queue, on any node. Single calls that come together share an entry. */
+/** Accepts calls into the queue, on any node. Calls that arrive together share a log entry. */
 
-import { type ErrorCode, FndError } from '../errors.ts'
-import type { Content, FileRef, KeepResult, NewCall, QueueLimit } from '../store/queue/commands.ts'
-import type { Fn } from '../store/state/objects.ts'
-import type { QueueMetrics } from '../watch/queue-metrics.ts'
+import { type ErrorCode, FndError } from '../base/errors.ts'
+import type { QueueMetrics } from '../metrics/queue-metrics.ts'
+import type { Fn } from '../model/objects.ts'
+import { policyOf } from '../model/retry-policy.ts'
+import type { Schedule } from '../model/schedule.ts'
+import type {
+  Content,
+  EnqueueResult,
+  FileRef,
+  NewCall,
+  QueueLimit,
+} from '../store/queue/commands.ts'
+import { queueVersion } from '../store/queue/entry.ts'
+import type { Feature } from '../store/state/features.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import { type Contents, noBytes } from './contents.ts'
 import { encodeHead, payloadOf } from './envelope.ts'
-import { policyOf } from './policy.ts'
 import type { LeaderPort, Receipt } from './ports.ts'
 import { unstamped } from './remote.ts'
-import type { Schedule } from './schedule.ts'
 
 export interface CallOptions {
   readonly dueMs?: number | undefined
@@ -33,11 +41,13 @@ export interface Accepted {
   readonly receipt: Omit<Receipt, 'result'>
 }
 
-export interface IntakeParts {
+export interface IntakeDeps {
+  /** Refuses what a member with an older fnd does not support. */
+  readonly gate: { readonly isOpen: boolean; require(features: readonly Feature[]): Promise<void> }
   readonly leader: Pick<LeaderPort, 'commit'>
   readonly contents: Contents
   readonly newId: () => string
-  readonly preview: (call: NewCall) => KeepResult
+  readonly preview: (call: NewCall) => EnqueueResult
   readonly metrics: QueueMetrics
 }
 
@@ -45,35 +55,36 @@ interface Pending extends PromiseWithResolvers<Accepted> {
   readonly call: NewCall
 }
 
-/** Calls that wait for the leader, in bytes; each counts for some more than its request. */
+/** Limit of the bytes of calls waiting for the leader, and the overhead counted for each call. */
 const pendingBytesMax = 64 * 2 ** 20
 const pendingCallBytes = 4096
-/** Long enough for an election, and for a new cluster to agree on its version. */
-const patienceMs = 5000
+/** Long enough for an election. */
+const commitTimeoutMs = 5000
 const retryMs = 50
-const unsent: readonly ErrorCode[] = [
+const queuedCalls: Feature = { name: 'queued calls', since: queueVersion }
+const notSentCodes: readonly ErrorCode[] = [
   'no-leader',
   'peer-unreachable',
   'cluster-busy',
-  'upgrade-pending',
+  'files-copying',
 ]
-const unanswered: readonly ErrorCode[] = ['outcome-unknown', 'peer-outcome-unknown']
+const unknownOutcomeCodes: readonly ErrorCode[] = ['outcome-unknown', 'peer-outcome-unknown']
 
 export class Intake {
-  readonly #parts: IntakeParts
+  readonly #deps: IntakeDeps
   readonly #singles = new Batcher<Pending>(
-    batch => this.#keepSingles(batch),
+    batch => this.#commitSingles(batch),
     ({ call }) => inlineBytes(call.request),
   )
   #pendingBytes = 0
 
-  constructor(parts: IntakeParts) {
-    this.#parts = parts
+  constructor(deps: IntakeDeps) {
+    this.#deps = deps
   }
 
   /** Resolves when the call is on the disks of a majority. Rejects with `FndError`. */
   async submit(submission: Submission): Promise<Accepted> {
-    const call = await this.#callOf(submission)
+    const call = await this.#buildCall(submission)
     const bytes = this.#reserve([call])
     const { promise, resolve, reject } = Promise.withResolvers<Accepted>()
     this.#singles.add({ call, promise, resolve, reject })
@@ -84,14 +95,14 @@ export class Intake {
     }
   }
 
-  /** All or none. */
+  /** Enqueues all of the calls, or none. */
   async submitAll(submissions: readonly Submission[]): Promise<readonly Accepted[]> {
     const calls: NewCall[] = []
-    for (const submission of submissions) calls.push(await this.#callOf(submission))
+    for (const submission of submissions) calls.push(await this.#buildCall(submission))
     const bytes = this.#reserve(calls)
     try {
-      const receipt = await this.#keep(calls)
-      const result = receipt.result as KeepResult
+      const receipt = await this.#commit(calls)
+      const result = receipt.result as EnqueueResult
       if (!result.ok) throw this.#refusal(result.reason, `call ${result.call + 1}: `)
       return result.calls.map(({ id }) => ({ id, receipt }))
     } finally {
@@ -99,8 +110,8 @@ export class Intake {
     }
   }
 
-  /** The start of a schedule at `atMs` is kept once, however often it is asked for. */
-  start(fn: Fn, { name, body: given }: Schedule, atMs?: number): Promise<Accepted> {
+  /** Enqueues a schedule's run. With `atMs`, repeating the request enqueues it only once. */
+  submitScheduled(fn: Fn, { name, body: given }: Schedule, atMs?: number): Promise<Accepted> {
     const { type, body } = payloadOf(given)
     const time = new Date(atMs ?? Date.now()).toISOString()
     const lines = `content-type: ${type}\r\nfnd-schedule: ${name}\r\nfnd-scheduled-at: ${time}\r\n`
@@ -109,9 +120,9 @@ export class Intake {
     return this.submit({ fn, lines, body, options: { idempotencyKey } })
   }
 
-  #refusal(reason: QueueLimit | 'key-reused', where: string): FndError {
-    this.#parts.metrics.refused(reason)
-    return refusal(reason, where)
+  #refusal(reason: QueueLimit | 'key-reused', prefix: string): FndError {
+    this.#deps.metrics.recordRefusal(reason)
+    return queueRefusal(reason, prefix)
   }
 
   #reserve(calls: readonly NewCall[]): number {
@@ -122,10 +133,11 @@ export class Intake {
     return bytes
   }
 
-  async #callOf({ fn, routeId, lines, body, options }: Submission): Promise<NewCall> {
-    const { contents, newId, preview } = this.#parts
+  async #buildCall({ fn, routeId, lines, body, options }: Submission): Promise<NewCall> {
+    const { contents, newId, preview, gate } = this.#deps
+    if (!gate.isOpen) await gate.require([queuedCalls])
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
-    contents.mustFit(0)
+    contents.checkFits(0)
     const head = encodeHead(lines, { callback, routeId })
     const callOf = (request: Content): NewCall => ({
       id: newId(),
@@ -144,41 +156,45 @@ export class Intake {
     return callOf(await contents.store(head, body, check))
   }
 
-  async #keepSingles(batch: readonly Pending[]): Promise<void> {
+  async #commitSingles(batch: readonly Pending[]): Promise<void> {
     try {
-      const receipt = await this.#keep(batch.map(({ call }) => call))
-      const result = receipt.result as KeepResult
+      const receipt = await this.#commit(batch.map(({ call }) => call))
+      const result = receipt.result as EnqueueResult
       if (result.ok)
         for (const [at, { id }] of result.calls.entries()) batch[at]?.resolve({ id, receipt })
       else if (batch.length === 1) throw this.#refusal(result.reason, '')
-      // An entry is kept whole or not at all, and one caller's refusal is not another's.
-      else await Promise.all(batch.map(one => this.#keepSingles([one])))
+      // An entry is committed whole or not at all, and one caller's refusal is not another's.
+      else await Promise.all(batch.map(one => this.#commitSingles([one])))
     } catch (error) {
       for (const { reject } of batch) reject(error)
     }
   }
 
   /** Safe to repeat while leaders change, because the queue knows a call by its id. */
-  async #keep(calls: readonly NewCall[]): Promise<Receipt> {
-    const endMs = performance.now() + patienceMs
-    for (let mayBeKept = false; ; await Bun.sleep(retryMs)) {
+  async #commit(calls: readonly NewCall[]): Promise<Receipt> {
+    const deadlineMs = performance.now() + commitTimeoutMs
+    for (let mayBeCommitted = false; ; await Bun.sleep(retryMs)) {
       try {
-        const receipt = await this.#parts.leader.commit({ type: 'keep', ...unstamped, calls })
-        if ((receipt.result as KeepResult).ok) this.#parts.metrics.accepted += calls.length
+        const receipt = await this.#deps.leader.commit({ type: 'keep', ...unstamped, calls })
+        if ((receipt.result as EnqueueResult).ok) this.#deps.metrics.accepted += calls.length
         return receipt
       } catch (cause) {
         if (!(cause instanceof FndError)) throw cause
-        const isUnanswered = unanswered.includes(cause.code)
-        mayBeKept ||= isUnanswered
-        if ((isUnanswered || unsent.includes(cause.code)) && performance.now() < endMs) continue
+        const isOutcomeUnknown = unknownOutcomeCodes.includes(cause.code)
+        mayBeCommitted ||= isOutcomeUnknown
+        if (
+          (isOutcomeUnknown || notSentCodes.includes(cause.code)) &&
+          performance.now() < deadlineMs
+        )
+          continue
         const detail = 'send it again with the same Idempotency-Key'
-        throw mayBeKept ? new FndError('outcome-unknown', { detail, cause }) : cause
+        throw mayBeCommitted ? new FndError('outcome-unknown', { detail, cause }) : cause
       }
     }
   }
 }
 
-/** Method, path and body make a request the same; the host is that of whichever node it came to. */
+/** Requests are equal if method, path and body are. The host varies with the receiving node. */
 function idempotencyOf(fn: Fn, key: string, lines: string, { body, file }: Content) {
   const target = /fn-http-method: (.*)\r\nfn-http-request-url: \w+:\/\/[^/]*(.*)/.exec(lines)
   const request = digest(`${target?.[1]} ${target?.[2]} ${file?.hash ?? digest(body)}`)
@@ -190,15 +206,15 @@ function digest(value: string | Uint8Array): string {
 }
 
 const limitTexts: Readonly<Record<QueueLimit, string>> = {
-  'function-full': 'too many calls of this function wait (fnd.io/max-waiting)',
-  'queue-full': 'too many calls wait (FND_QUEUE_MAX_CALLS)',
+  'function-full': 'too many calls of this function are waiting (fnd.io/max-waiting)',
+  'queue-full': 'too many calls are waiting (FND_QUEUE_MAX_CALLS)',
   'bytes-full': 'waiting and failed calls take too many bytes (FND_QUEUE_MAX_BYTES)',
   'idempotency-full': 'too many idempotency keys are in use (FND_QUEUE_MAX_KEYS)',
 }
 
-export function refusal(reason: QueueLimit | 'key-reused', where = ''): FndError {
+export function queueRefusal(reason: QueueLimit | 'key-reused', prefix = ''): FndError {
   if (reason !== 'key-reused')
-    return new FndError('queue-full', { detail: where + limitTexts[reason] })
-  const detail = `${where}method, path or body differ`
+    return new FndError('queue-full', { detail: prefix + limitTexts[reason] })
+  const detail = `${prefix}method, path or body differ`
   return new FndError('idempotency-key-reused', { field: 'Idempotency-Key', detail })
 }

@@ -1,13 +1,13 @@
-/** Carries out one term's `Dispatch`: sends grants, records ends, and notices lost nodes. */
-import { FndError } from '../errors.ts'
-import type { Logger } from '../log.ts'
+/** Runs one term's `Dispatch`: sends grants, records results, and detects lost nodes. */
+import { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
-import { lostAfterMs, type Report, type WorkerPort } from './ports.ts'
+import { type AttemptReport, lostAfterMs, type WorkerPort } from './ports.ts'
 
-export interface LeaderParts {
+export interface QueueLeaderDeps {
   readonly term: number
   readonly queue: Queue
   readonly placement: Placement
@@ -22,11 +22,11 @@ export interface LeaderParts {
 }
 
 interface Peer {
-  /** `unasked` holds up all grants: the node may be running calls for an earlier leader. */
-  state: 'unasked' | 'alive' | 'lost'
-  isAsked: boolean
-  /** Time of the first question that went unanswered. */
-  silentSinceMs: number | undefined
+  /** `unsurveyed` blocks all grants: the node may be running calls for an earlier leader. */
+  state: 'unsurveyed' | 'alive' | 'lost'
+  isSurveying: boolean
+  /** When the first survey without a response was sent. */
+  unresponsiveSinceMs: number | undefined
   revoked: readonly Grant[]
   hasCallers: boolean
 }
@@ -37,32 +37,33 @@ const grantsMax = 256
 /** While callers wait for synchronous calls, the queue gets short turns with pauses between. */
 const yielding = { grantsMax: 8, pauseMs: 20 }
 
-export class Leader implements Disposable {
-  readonly #parts: LeaderParts
+export class QueueLeader implements Disposable {
+  readonly #deps: QueueLeaderDeps
   readonly #dispatch: Dispatch
   readonly #peers = new Map<number, Peer>()
   readonly #stopListening: () => void
   #surveyedMs = 0
   #isGrantDue = false
-  #isTidying = false
-  #isOver = false
+  #isCleaningUp = false
+  #isDisposed = false
 
   /** All entries of earlier terms must be applied. */
-  constructor(parts: LeaderParts) {
-    const { term, queue, placement, nodes } = parts
-    this.#parts = parts
+  constructor(deps: QueueLeaderDeps) {
+    const { term, queue, placement, nodes } = deps
+    this.#deps = deps
     this.#dispatch = new Dispatch(term, queue, placement)
     this.#stopListening = queue.onChange(({ offered, endedIds }) => {
       for (const id of endedIds) this.#dispatch.ended(id)
       for (const [fnId, dueMs] of offered) this.#dispatch.wake(fnId, dueMs)
       this.#grantSoon()
     })
-    if (queue.totals.waiting > 0) for (const node of nodes()) this.#peerOf(node).state = 'unasked'
+    if (queue.totals.waiting > 0)
+      for (const node of nodes()) this.#peerOf(node).state = 'unsurveyed'
     this.#surveyAll()
   }
 
   [Symbol.dispose](): void {
-    this.#isOver = true
+    this.#isDisposed = true
     this.#stopListening()
     for (const lease of this.#dispatch.leases) this.#dispatch.release(lease, 'returned')
   }
@@ -71,13 +72,13 @@ export class Leader implements Disposable {
     if (performance.now() - this.#surveyedMs >= surveyEveryMs) {
       this.#surveyAll()
       this.#dispatch.rewind()
-      if (!this.#isTidying) void this.#tidy()
+      if (!this.#isCleaningUp) void this.#cleanUp()
     }
     this.#dispatch.wakeDue(Date.now())
     this.#grantSoon()
   }
 
-  async report(node: number, reports: readonly Report[]): Promise<void> {
+  async report(node: number, reports: readonly AttemptReport[]): Promise<void> {
     const ended = new Map<Lease, AttemptEnd>()
     const nowMs = Date.now()
     for (const { grant, end } of reports) {
@@ -90,16 +91,16 @@ export class Leader implements Disposable {
   }
 
   async #record(ended: ReadonlyMap<Lease, AttemptEnd>): Promise<void> {
-    if (ended.size > 0) await this.#parts.record([...ended.values()])
+    if (ended.size > 0) await this.#deps.record([...ended.values()])
     for (const lease of ended.keys()) this.#dispatch.release(lease, 'recorded')
     this.#grantSoon()
   }
 
   #grantSoon(): void {
     if (this.#isGrantDue || !this.#dispatch.isReady) return
-    let hasCallers = this.#parts.hasCallers()
+    let hasCallers = this.#deps.hasCallers()
     for (const peer of this.#peers.values()) {
-      if (peer.state === 'unasked') return
+      if (peer.state === 'unsurveyed') return
       hasCallers ||= peer.hasCallers
     }
     this.#isGrantDue = true
@@ -109,14 +110,14 @@ export class Leader implements Disposable {
 
   readonly #grant = (max: number): void => {
     this.#isGrantDue = false
-    if (this.#isOver) return
+    if (this.#isDisposed) return
     const byNode = Map.groupBy(this.#dispatch.grant(Date.now(), max), lease => lease.node)
     for (const [node, leases] of byNode) void this.#send(node, leases)
     this.#grantSoon()
   }
 
   async #send(node: number, leases: readonly Lease[]): Promise<void> {
-    const { term, worker, appliedIndex } = this.#parts
+    const { term, worker, appliedIndex } = this.#deps
     const grants = leases.map(({ id, attempt, token }) => ({ id, attempt, token }))
     try {
       await worker(node).run({ term, index: appliedIndex(), grants })
@@ -130,7 +131,7 @@ export class Leader implements Disposable {
   }
 
   #surveyAll(): void {
-    const { queue, nodes } = this.#parts
+    const { queue, nodes } = this.#deps
     this.#surveyedMs = performance.now()
     const byNode = Map.groupBy(this.#dispatch.leases, lease => lease.node)
     const all = new Set([...nodes(), ...byNode.keys()])
@@ -138,59 +139,62 @@ export class Leader implements Disposable {
     for (const node of all) {
       const peer = this.#peerOf(node)
       if (queue.totals.waiting === 0) this.#peers.delete(node)
-      else if (!peer.isAsked) void this.#survey(node, peer, byNode.get(node) ?? [])
+      else if (!peer.isSurveying) void this.#survey(node, peer, byNode.get(node) ?? [])
     }
   }
 
-  /** `leases` were sent before this question, so a node that does not name one has lost it. */
+  /** `leases` were sent before this survey, so a node that does not name one has lost it. */
   async #survey(node: number, peer: Peer, leases: readonly Lease[]): Promise<void> {
-    const { term, worker, log } = this.#parts
-    peer.isAsked = true
-    const askedMs = performance.now()
+    const { term, worker, log } = this.#deps
+    peer.isSurveying = true
+    const sentMs = performance.now()
     try {
       const { grants, hasCallers } = await worker(node).survey({ term, revoked: peer.revoked })
-      if (this.#isOver) return
+      if (this.#isDisposed) return
       const tokens = new Set(grants.map(grant => grant.token))
       for (const lease of leases) lease.isLost ||= !tokens.has(lease.token)
       const revoked = grants.filter(one => !this.#dispatch.claim(node, one, Date.now()))
-      Object.assign(peer, { state: 'alive', silentSinceMs: undefined, revoked, hasCallers })
+      peer.state = 'alive'
+      peer.unresponsiveSinceMs = undefined
+      peer.revoked = revoked
+      peer.hasCallers = hasCallers
     } catch (error) {
       if (!(error instanceof FndError)) throw error
-      // One question that timed out may only show that this node itself was paused.
-      const isLost = performance.now() - (peer.silentSinceMs ?? Number.NaN) >= lostAfterMs
-      peer.silentSinceMs ??= askedMs
+      // One survey that timed out may only show that this node itself was paused.
+      const isLost = performance.now() - (peer.unresponsiveSinceMs ?? Number.NaN) >= lostAfterMs
+      peer.unresponsiveSinceMs ??= sentMs
       peer.hasCallers = false
       if (!isLost) return
-      if (peer.state !== 'lost') log.warn({ node }, 'a node is silent: its queued calls run again')
+      if (peer.state !== 'lost') log.warn({ node }, 'node unresponsive; retrying its queued calls')
       peer.state = 'lost'
       for (const lease of leases) lease.isLost = true
     } finally {
-      peer.isAsked = false
+      peer.isSurveying = false
       this.#grantSoon()
     }
   }
 
-  /** Records lost attempts and forgets what has expired. What fails is found again next time. */
-  async #tidy(): Promise<void> {
-    const { queue, sweep, log } = this.#parts
-    this.#isTidying = true
+  /** Records lost attempts and deletes expired calls. The next run retries what fails. */
+  async #cleanUp(): Promise<void> {
+    const { queue, sweep, log } = this.#deps
+    this.#isCleaningUp = true
     try {
       const lost = this.#dispatch.leases.filter(lease => lease.isLost).slice(0, callsMax)
       await this.#record(new Map(lost.map(lease => [lease, lostEnd(lease, Date.now())])))
       if (queue.totals.sweepMs <= Date.now()) await sweep()
     } catch (error) {
       if (!(error instanceof FndError)) throw error
-      log.debug({ reason: error.message }, 'the queue could not be tidied')
+      log.debug({ reason: error.message }, 'queue cleanup failed')
     } finally {
-      this.#isTidying = false
+      this.#isCleaningUp = false
     }
   }
 
   #peerOf(node: number): Peer {
     const peer = this.#peers.get(node) ?? {
       state: 'alive',
-      isAsked: false,
-      silentSinceMs: undefined,
+      isSurveying: false,
+      unresponsiveSinceMs: undefined,
       revoked: [],
       hasCallers: false,
     }

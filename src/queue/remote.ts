@@ -1,31 +1,33 @@
-/** The ports of the queue across the peer link. Commands travel as they stand in the log. */
+/** Implements the queue's ports over the peer link. Commands are encoded as in the log. */
+
+import { FndError, StartError } from '../base/errors.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
-import { FndError, StartError } from '../errors.ts'
 import type { QueueCommand } from '../store/queue/commands.ts'
 import { decodeEntry, encodeEntry } from '../store/queue/entry.ts'
 import type { Grant } from './dispatch.ts'
 import type { LeaderPort, Receipt, WorkerPort } from './ports.ts'
 
-/** Stands in a command until the leader puts in its own time and limits. */
+/** Placeholders in a command, which the leader replaces with its own time and limits. */
 export const unstamped = {
   atMs: 0,
   limits: { waitingMax: 0, bytesMax: 0, idempotencyMax: 0, doneMax: 0 },
 } as const
 
-const asking = { timeoutMs: 1500 }
+const workerCallOptions = { timeoutMs: 1500 }
 const commitTimeoutMs = 4000
 
 export function remoteWorker(peers: Pick<Peers, 'call'>, node: number): WorkerPort {
   return {
-    async run(order) {
-      await peers.call(node, 'queue.run', order, asking)
+    async run(request) {
+      await peers.call(node, 'queue.run', request, workerCallOptions)
     },
-    async survey(question) {
-      const { head } = await peers.call(node, 'queue.survey', question, asking)
+    async survey(request) {
+      const { head } = await peers.call(node, 'queue.survey', request, workerCallOptions)
       const { grants, hasCallers } = Object(head)
-      return { grants: mustGrants(grants), hasCallers: hasCallers === true }
+      return { grants: parseGrants(grants), hasCallers: hasCallers === true }
     },
-    running: async ids => Object((await peers.call(node, 'queue.running', ids, asking)).head),
+    running: async ids =>
+      Object((await peers.call(node, 'queue.running', ids, workerCallOptions)).head),
   }
 }
 
@@ -49,35 +51,37 @@ export function queueHandlers(worker: WorkerPort, leader: LeaderPort): PeerHandl
     async 'queue.run'({ head }) {
       const { term, index, grants } = Object(head)
       await worker.run({
-        term: mustCount(term),
-        index: mustCount(index),
-        grants: mustGrants(grants),
+        term: parseCount(term),
+        index: parseCount(index),
+        grants: parseGrants(grants),
       })
       return { head: null }
     },
     async 'queue.survey'({ head }) {
       const { term, revoked } = Object(head)
-      return { head: await worker.survey({ term: mustCount(term), revoked: mustGrants(revoked) }) }
+      return {
+        head: await worker.survey({ term: parseCount(term), revoked: parseGrants(revoked) }),
+      }
     },
     async 'queue.running'({ head }) {
       return { head: await worker.running(Array.isArray(head) ? head : invalid('ids')) }
     },
     async 'queue.commit'(_call, body) {
-      return { head: await leader.commit(mustCommand(body)) }
+      return { head: await leader.commit(parseCommand(body)) }
     },
     async 'queue.report'({ from, head }, body) {
-      const command = mustCommand(body)
+      const command = parseCommand(body)
       const ends = command.type === 'end' ? command.ends : invalid('command')
       await leader.report(
         from,
-        mustGrants(head).map((grant, at) => ({ grant, end: ends[at] })),
+        parseGrants(head).map((grant, at) => ({ grant, end: ends[at] })),
       )
       return { head: null }
     },
   }
 }
 
-function mustCommand(bytes: Uint8Array): QueueCommand {
+function parseCommand(bytes: Uint8Array): QueueCommand {
   try {
     return decodeEntry(bytes)
   } catch (cause) {
@@ -86,13 +90,13 @@ function mustCommand(bytes: Uint8Array): QueueCommand {
   }
 }
 
-function mustGrants(value: unknown): readonly Grant[] {
+function parseGrants(value: unknown): readonly Grant[] {
   const isGrant = (one: Partial<Grant> | null) =>
     one?.id?.length === 26 && Number.isInteger(one.attempt) && Number.isInteger(one.token)
   return Array.isArray(value) && value.every(isGrant) ? value : invalid('grants')
 }
 
-function mustCount(value: unknown): number {
+function parseCount(value: unknown): number {
   return Number.isSafeInteger(value) ? (value as number) : invalid('term or index')
 }
 

@@ -1,17 +1,17 @@
 /**
- * Enqueues the starts of schedules while this node leads. Nothing records the last start: each has
- * an idempotency key made of its time, so a new leader that makes it again changes nothing.
+ * Enqueues scheduled calls while this node is the leader. The last run is not recorded: each run
+ * has an idempotency key derived from its time, so a new leader that repeats it changes nothing.
  */
-import { FndError } from '../errors.ts'
-import type { Logger } from '../log.ts'
-import type { Fn } from '../store/state/objects.ts'
-import { dueStart, nextStart, type Schedule, schedulesOf } from './schedule.ts'
+import { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import type { Fn } from '../model/objects.ts'
+import { dueStart, nextStart, type Schedule, schedulesOf } from '../model/schedule.ts'
 
 interface Timetable {
   readonly schedule: Schedule
-  /** Starts up to this time are dealt with. */
+  /** Runs up to this time have been handled. */
   doneMs: number
-  /** When to look again; infinite while a start is being enqueued. */
+  /** When to check again; infinite while a run is being enqueued. */
   nextMs: number
 }
 
@@ -45,12 +45,12 @@ export class Scheduler {
   }
 
   tick(nowMs: number): void {
-    const endMs = performance.now() + sliceMs
+    const deadlineMs = performance.now() + sliceMs
     for (const { fn, timetables } of this.#byFn.values()) {
       for (const timetable of timetables) {
         if (timetable.nextMs > nowMs) continue
         void this.#advance(fn, timetable, nowMs)
-        if (performance.now() > endMs) return
+        if (performance.now() > deadlineMs) return
       }
     }
   }
@@ -66,7 +66,7 @@ export class Scheduler {
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       const fields = { fn: fn.name, schedule: schedule.name, reason: error.message }
-      this.#log.warn(fields, 'a scheduled call was not enqueued; it is tried again')
+      this.#log.warn(fields, 'failed to enqueue a scheduled call; retrying')
       timetable.nextMs = nowMs + retryMs
     }
   }

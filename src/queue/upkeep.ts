@@ -1,18 +1,18 @@
-/** What every node does for the queue once a minute: it tends body files and watches backlogs. */
-import type { BodyReplicator } from '../cluster/bodies.ts'
+/** Once a minute, every node removes unused bodies and watches backlogs. */
+
+import { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
 import type { Warning } from '../cluster/members/control.ts'
-import { FndError } from '../errors.ts'
-import type { Logger } from '../log.ts'
+import type { Backlog } from '../metrics/queue-metrics.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import type { Backlog } from '../watch/queue-metrics.ts'
 import { deliveryLane, fnIdOf } from './envelope.ts'
 import { Growth, sampleEveryMs } from './growth.ts'
 
-export interface UpkeepParts {
+export interface UpkeepDeps {
   readonly queue: Queue
-  readonly files: Pick<BodyReplicator, 'repair'>
-  readonly linear: () => Promise<void>
+  /** Resolves when local reads are linearizable. */
+  readonly linearize: () => Promise<void>
   readonly routeOf: (fnId: string) => FnRoute | undefined
   readonly log: Logger
 }
@@ -25,24 +25,24 @@ const overdueMsMin = 10_000
 const retryMs = 2000
 
 export class Upkeep implements Disposable {
-  readonly #parts: UpkeepParts
+  readonly #deps: UpkeepDeps
   readonly #growth = new Growth()
-  readonly #sampling = setInterval(() => this.sample(), sampleEveryMs)
-  #tending: Timer | undefined = setTimeout(() => void this.#tend(), 0)
+  readonly #sampleTimer = setInterval(() => this.sample(), sampleEveryMs)
+  #collectTimer: Timer | undefined = setTimeout(() => void this.#collectBodies(), 0)
 
-  constructor(parts: UpkeepParts) {
-    this.#parts = parts
+  constructor(deps: UpkeepDeps) {
+    this.#deps = deps
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#sampling)
-    clearTimeout(this.#tending)
-    this.#tending = undefined
+    clearInterval(this.#sampleTimer)
+    clearTimeout(this.#collectTimer)
+    this.#collectTimer = undefined
   }
 
   /** The longest queues; a function's deliveries count as its calls. */
   backlogs(max: number): readonly Backlog[] {
-    const { queue } = this.#parts
+    const { queue } = this.#deps
     if (!queue.isReadable) return []
     const nowMs = Date.now()
     const byFn = Map.groupBy(queue.functions(), lane => fnIdOf(lane.fnId))
@@ -64,19 +64,19 @@ export class Upkeep implements Disposable {
   }
 
   warnings(): readonly Warning[] {
-    const { queue } = this.#parts
+    const { queue } = this.#deps
     const queueMs = queue.isReadable ? queue.totals.nowMs : 0
     const ahead = {
       code: 'queue-clock-ahead',
       message: `A leader's clock was ahead, at ${new Date(queueMs).toISOString()}`,
-      hint: 'set all clocks by NTP; until that time, delays of queued calls are cut short',
+      hint: 'run an NTP client on every node; until that time, delays of queued calls are shortened',
     }
     return [...this.#growing(), ...(queueMs > Date.now() + sampleEveryMs ? [ahead] : [])]
   }
 
   #growing(): readonly Warning[] {
     return this.#growth.growing().map(({ fnId, from, to }) => {
-      const route = this.#parts.routeOf(fnId)
+      const route = this.#deps.routeOf(fnId)
       const name = route === undefined ? fnId : `${route.app.name}/${route.fn.name}`
       return {
         code: 'queue-growing',
@@ -86,21 +86,17 @@ export class Upkeep implements Disposable {
     })
   }
 
-  async #tend(): Promise<void> {
-    const { queue, files, linear, log } = this.#parts
-    let pauseMs = sampleEveryMs
+  async #collectBodies(): Promise<void> {
+    const { queue, linearize, log } = this.#deps
+    let delayMs = sampleEveryMs
     try {
       // A node that lags does not know all calls, and others count on its copies.
-      await linear()
-      if (this.#tending === undefined) return
-      const failures = await files.repair(queue.files())
-      const fields = { count: failures.length, reason: failures[0]?.message }
-      if (failures.length > 0) log.warn(fields, 'bodies of queued calls could not be fetched')
-      if (this.#tending !== undefined) await queue.bodies.collect(fileGraceMs)
+      await linearize()
+      if (this.#collectTimer !== undefined) await queue.bodies.collect(fileGraceMs)
     } catch (error) {
-      if (error instanceof FndError) pauseMs = retryMs
-      else log.error({ err: error }, 'the files of queued calls could not be tended')
+      if (error instanceof FndError) delayMs = retryMs
+      else log.error({ err: error }, 'failed to remove unused bodies of queued calls')
     }
-    this.#tending &&= setTimeout(() => void this.#tend(), pauseMs)
+    this.#collectTimer &&= setTimeout(() => void this.#collectBodies(), delayMs)
   }
 }

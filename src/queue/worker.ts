@@ -3,25 +3,25 @@
  * taken its report, so an attempt outlives the leader that gave it out.
  */
 
-import type { Freshness } from '../cluster/fresh.ts'
-import { FndError } from '../errors.ts'
-import type { Logger } from '../log.ts'
+import { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import type { ReadConsistency } from '../cluster/read-consistency.ts'
+import type { Policy } from '../model/retry-policy.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { Admission, type AdmissionParts } from './admission.ts'
-import { Attempt, type AttemptParts, type AttemptResult } from './attempt.ts'
+import { Admission, type AdmissionDeps } from './admission.ts'
+import { Attempt, type AttemptDeps, type AttemptResult } from './attempt.ts'
+import { type AttemptResultDeps, recordOfAttempt } from './attempt-result.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import type { Contents } from './contents.ts'
 import type { Grant } from './dispatch.ts'
-import { type EndingParts, endOf } from './ending.ts'
-import type { Policy } from './policy.ts'
-import { type LeaderPort, lostAfterMs, type Report, type WorkerPort } from './ports.ts'
+import { type AttemptReport, type LeaderPort, lostAfterMs, type WorkerPort } from './ports.ts'
 
-export interface WorkerParts extends AdmissionParts, EndingParts {
+export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly queue: Queue
   readonly contents: Contents
-  readonly fresh: Pick<Freshness, 'linear' | 'atLeast' | 'appliedIndex'>
+  readonly consistency: Pick<ReadConsistency, 'linearize' | 'atLeast' | 'appliedIndex'>
   readonly leader: Pick<LeaderPort, 'report'>
   readonly routeOf: (fnId: string) => FnRoute | undefined
   readonly policyOf: (fnId: string) => Policy
@@ -30,7 +30,7 @@ export interface WorkerParts extends AdmissionParts, EndingParts {
   readonly isStopping: () => boolean
 }
 
-interface Held {
+interface HeldGrant {
   readonly grant: Grant
   attempt?: Attempt
 }
@@ -41,41 +41,41 @@ const warnEveryMs = 60_000
 const reportRetryMs = 100
 const lastReportsMs = 2000
 
-export class Worker implements WorkerPort, AsyncDisposable {
-  readonly #parts: WorkerParts
-  readonly #held = new Map<string, Held>()
+export class QueueWorker implements WorkerPort, AsyncDisposable {
+  readonly #deps: QueueWorkerDeps
+  readonly #held = new Map<string, HeldGrant>()
   readonly #admission: Admission
-  readonly #attemptParts: AttemptParts
-  readonly #reports = new Batcher<Report>(reports => this.#report(reports), reportBytes)
+  readonly #attemptDeps: AttemptDeps
+  readonly #reports = new Batcher<AttemptReport>(reports => this.#report(reports), reportBytes)
   #term = 0
   #confirmedMs = Number.NEGATIVE_INFINITY
   #confirming: Promise<void> | undefined
-  #quietUntilMs = 0
+  #nextWarningMs = 0
   #isClosed = false
 
-  constructor(parts: WorkerParts) {
-    this.#parts = parts
-    this.#admission = new Admission(parts)
-    this.#attemptParts = {
-      contents: parts.contents,
-      finished: (attempt, result) => this.#finished(attempt, result),
+  constructor(deps: QueueWorkerDeps) {
+    this.#deps = deps
+    this.#admission = new Admission(deps)
+    this.#attemptDeps = {
+      contents: deps.contents,
+      onFinished: (attempt, result) => this.#onFinished(attempt, result),
       isCurrent: () => this.#confirmedAgoMs <= confirmedMsMax,
-      hindered: ({ row }, { message: reason }) => {
-        if (performance.now() < this.#quietUntilMs) return
-        this.#quietUntilMs = performance.now() + warnEveryMs
-        parts.log.warn({ fn: row.fnId, reason }, 'queued calls cannot start on this node, and wait')
+      onBlocked: ({ row }, { message: reason }) => {
+        if (performance.now() < this.#nextWarningMs) return
+        this.#nextWarningMs = performance.now() + warnEveryMs
+        deps.log.warn({ fn: row.fnId, reason }, 'queued calls cannot start on this node')
       },
-      began: attempt => this.#admission.began(attempt),
+      onStarted: attempt => this.#admission.onStarted(attempt),
     }
-    parts.queue.onChange(({ endedIds, isReset }) => {
-      // A snapshot does not say which calls have ended in it.
-      const hasEnded = (id: string) => parts.queue.call(id)?.state !== 'waiting'
+    deps.queue.onChange(({ endedIds, isReset }) => {
+      // A snapshot does not say which calls have finished in it.
+      const hasEnded = (id: string) => deps.queue.call(id)?.state !== 'waiting'
       for (const id of isReset ? [...this.#held.keys()].filter(hasEnded) : endedIds) this.#stop(id)
     })
   }
 
   readonly run: WorkerPort['run'] = async ({ term, index, grants }) => {
-    this.#follow(term)
+    this.#acceptTerm(term)
     for (const grant of grants) {
       this.#stop(grant.id)
       this.#held.set(grant.id, { grant })
@@ -84,10 +84,10 @@ export class Worker implements WorkerPort, AsyncDisposable {
   }
 
   readonly survey: WorkerPort['survey'] = async ({ term, revoked }) => {
-    this.#follow(term)
+    this.#acceptTerm(term)
     for (const grant of revoked) if (this.#holds(grant)) this.#stop(grant.id)
     const grants = Array.from(this.#held.values(), held => held.grant)
-    return { grants, hasCallers: this.#parts.hasCallers() }
+    return { grants, hasCallers: this.#deps.hasCallers() }
   }
 
   readonly running: WorkerPort['running'] = async ids => {
@@ -98,7 +98,7 @@ export class Worker implements WorkerPort, AsyncDisposable {
   tick(): void {
     this.#admission.tick()
     const isDue = this.#held.size > 0 && this.#confirmedAgoMs > confirmedMsMax / 2
-    // Without a leader it fails, and attempts go back instead of beginning.
+    // Without a leader this fails, and attempts are returned instead of started.
     if (isDue && this.#confirming === undefined) void Promise.allSettled([this.#confirm()])
   }
 
@@ -106,13 +106,13 @@ export class Worker implements WorkerPort, AsyncDisposable {
     return performance.now() - this.#confirmedMs
   }
 
-  /** A node that was paused or cut off must not begin calls that have ended meanwhile. */
+  /** A node that was paused or cut off must not begin calls that have finished meanwhile. */
   #confirm(): Promise<void> {
-    const askedMs = performance.now()
-    this.#confirming ??= this.#parts.fresh
-      .linear()
+    const startedMs = performance.now()
+    this.#confirming ??= this.#deps.consistency
+      .linearize()
       .then(() => {
-        this.#confirmedMs = askedMs
+        this.#confirmedMs = startedMs
       })
       .finally(() => {
         this.#confirming = undefined
@@ -122,23 +122,23 @@ export class Worker implements WorkerPort, AsyncDisposable {
 
   /** Gives the last reports time to reach a leader, so that those calls do not run again. */
   async [Symbol.asyncDispose](): Promise<void> {
-    const endMs = performance.now() + lastReportsMs
-    while (this.#held.size > 0 && performance.now() < endMs) await Bun.sleep(10)
+    const deadlineMs = performance.now() + lastReportsMs
+    while (this.#held.size > 0 && performance.now() < deadlineMs) await Bun.sleep(10)
     this.#isClosed = true
     for (const id of this.#held.keys()) this.#stop(id)
   }
 
-  #follow(term: number): void {
+  #acceptTerm(term: number): void {
     if (this.#isClosed) throw new FndError('shutting-down')
     if (term < this.#term) throw new FndError('no-leader', { detail: `term ${term} is over` })
     this.#term = term
   }
 
   async #start(index: number, grants: readonly Grant[]): Promise<void> {
-    const { fresh } = this.#parts
+    const { consistency } = this.#deps
     let started = 0
     try {
-      if (fresh.appliedIndex < index) await fresh.atLeast(index)
+      if (consistency.appliedIndex < index) await consistency.atLeast(index)
       while (this.#confirmedAgoMs > confirmedMsMax) await this.#confirm()
       for (const grant of grants) {
         if (this.#holds(grant)) this.#startOne(grant)
@@ -151,41 +151,42 @@ export class Worker implements WorkerPort, AsyncDisposable {
   }
 
   #startOne(grant: Grant): void {
-    const { queue, routeOf, policyOf, isStopping } = this.#parts
+    const { queue, routeOf, policyOf, isStopping } = this.#deps
     const row = queue.call(grant.id)
     const request = queue.request(grant.id)
     const isDue = row?.state === 'waiting' && row.attempt === grant.attempt
     if (!isDue || request === undefined || isStopping()) {
       return this.#reports.add({ grant, end: undefined })
     }
-    const attempt = new Attempt(this.#attemptParts, grant, row, request, policyOf(row.fnId))
+    const attempt = new Attempt(this.#attemptDeps, grant, row, request, policyOf(row.fnId))
     this.#held.set(grant.id, { grant, attempt })
     const { url, routeId } = attempt.envelope
     const route = routeOf(routeId ?? row.fnId)
     if (url !== undefined) attempt.open(() => void attempt.deliver(url))
     else if (route !== undefined) this.#admission.add(attempt, route)
     else
-      this.#finished(attempt, {
+      this.#onFinished(attempt, {
         status: 0,
         error: `The ${routeId ? 'version' : 'function'} was deleted`,
       })
   }
 
-  #finished(attempt: Attempt, result: AttemptResult | undefined): void {
+  #onFinished(attempt: Attempt, result: AttemptResult | undefined): void {
     const { grant } = attempt
     attempt.isOver = true
-    this.#admission.finished(attempt)
-    if (this.#holds(grant)) this.#reports.add({ grant, end: result && this.#end(attempt, result) })
+    this.#admission.onFinished(attempt)
+    if (this.#holds(grant))
+      this.#reports.add({ grant, end: result && this.#recordOf(attempt, result) })
   }
 
-  #end(attempt: Attempt, result: AttemptResult): AttemptEnd {
-    const end = endOf(this.#parts, attempt, result)
-    if (result.status !== 0 || !this.#parts.isStopping()) return end
+  #recordOf(attempt: Attempt, result: AttemptResult): AttemptEnd {
+    const end = recordOfAttempt(this.#deps, attempt, result)
+    if (result.status !== 0 || !this.#deps.isStopping()) return end
     return { ...end, outcome: 'lost', dueMs: 0, error: 'The node stopped', followUps: [] }
   }
 
-  async #report(reports: readonly Report[]): Promise<void> {
-    const { leader, nodeId } = this.#parts
+  async #report(reports: readonly AttemptReport[]): Promise<void> {
+    const { leader, nodeId } = this.#deps
     while (!this.#isClosed) {
       try {
         await leader.report(nodeId, reports)
@@ -209,7 +210,7 @@ export class Worker implements WorkerPort, AsyncDisposable {
   }
 }
 
-function reportBytes({ end }: Report): number {
+function reportBytes({ end }: AttemptReport): number {
   let bytes = inlineBytes(end?.answer)
   for (const { request } of end?.followUps ?? []) bytes += inlineBytes(request)
   return bytes

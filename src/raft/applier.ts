@@ -1,10 +1,10 @@
-import { assert } from '../errors.ts'
-import { decodeConfChange } from './confchange.ts'
-import type { RaftCore } from './core.ts'
+import { assert } from '../base/errors.ts'
+import { decodeConfChange } from './core/confchange.ts'
+import type { RaftCore } from './core/core.ts'
+import type { Entry } from './core/types.ts'
 import type { MemberLimits } from './member-options.ts'
 import type { DriverObserver } from './observer.ts'
 import type { CommittedEntry, Scheduler, StateMachine } from './ports.ts'
-import type { Entry } from './types.ts'
 
 export interface ApplierOptions {
   readonly core: RaftCore
@@ -13,23 +13,23 @@ export interface ApplierOptions {
   readonly scheduler: Scheduler
   readonly limits: MemberLimits
   readonly onApplied: (entry: Entry, result: unknown) => void
-  /** The state machine cannot apply or settle just now, and is asked again. */
+  /** The state machine cannot apply or settle right now; the operation will be retried. */
   readonly onStall: (code: 'disk-full' | 'write-overload') => void
   /** The state machine works again after a stall. */
   readonly onResume: () => void
-  /** The state machine failed for good. */
+  /** The state machine failed permanently. */
   readonly onFail: (error: Error) => void
 }
 
 /** Retry delay while another writer holds the state machine's lock. */
-const heldRetryMs = 2
+const lockRetryMs = 2
 
 /**
  * Hands committed entries to the state machine, in order. On a full disk it retries until they are
  * applied, since committed entries cannot be undone.
  *
- * The state machine's transaction is committed (`settle`) a little later, for many batches at once.
- * Configuration changes are settled immediately, so that a restart knows the newest.
+ * The state machine's transaction is committed ("settled") a little later, for many batches at
+ * once. Configuration changes are settled immediately, so that a restart sees the latest one.
  */
 export class Applier {
   readonly #options: ApplierOptions
@@ -39,10 +39,9 @@ export class Applier {
   #isSettlingDue = false
   #cancelSettle: (() => void) | undefined
   #isStalled = false
-  /** A retry is scheduled. */
-  #isWaiting = false
+  #isRetryScheduled = false
   /** When the current run of failed attempts began. */
-  #heldMs: number | undefined
+  #failingSinceMs: number | undefined
   #onDrained: (() => void) | undefined
   #isClosed = false
 
@@ -55,14 +54,14 @@ export class Applier {
   }
 
   /** Whether earlier entries are still waiting to be applied. */
-  get isHeldUp(): boolean {
+  get hasBacklog(): boolean {
     return this.#queue.length > 0
   }
 
   /** Also applies configuration changes to the core; the state machine stores the result. */
   add(entries: readonly Entry[]): void {
     this.#enqueue(entries)
-    if (!this.#isWaiting && entries.length > 0) this.#run()
+    if (!this.#isRetryScheduled && entries.length > 0) this.#run()
   }
 
   /** Applies the entries in a later turn, or with the next `add`; then calls `done`. */
@@ -75,7 +74,7 @@ export class Applier {
   #runSoon(done: () => void): void {
     this.#options.scheduler.soon(() => {
       if (this.#isClosed) return
-      if (!this.#isWaiting && this.#queue.length > 0) this.#run()
+      if (!this.#isRetryScheduled && this.#queue.length > 0) this.#run()
       done()
     })
   }
@@ -92,12 +91,12 @@ export class Applier {
 
   /** Calls `run` once no entries are waiting, which may be immediately. */
   whenDrained(run: () => void): void {
-    assert(this.#onDrained === undefined, 'one Ready at a time is applied')
+    assert(this.#onDrained === undefined, 'only one Ready is applied at a time')
     if (this.#queue.length === 0) run()
     else this.#onDrained = run
   }
 
-  /** Nothing is applied or settled any more. */
+  /** Stops applying and settling. */
   close(): void {
     this.#isClosed = true
     this.#cancelSettle?.()
@@ -113,10 +112,10 @@ export class Applier {
       if (this.#isSettlingDue) this.#settle()
       results = entries.length === 0 ? [] : machine.apply(entries)
     } catch (error) {
-      return this.#failed(error as Error & { code?: unknown }, startedMs)
+      return this.#handleFailure(error as Error & { code?: unknown }, startedMs)
     }
     assert(results.length === entries.length, 'one result for each entry')
-    this.#heldMs = undefined
+    this.#failingSinceMs = undefined
     this.#queue = []
     if (this.#isStalled) {
       this.#isStalled = false
@@ -124,14 +123,14 @@ export class Applier {
     }
     if (entries.length === 0) return
     observer.applied(entries.length, scheduler.monotonicMs() - startedMs)
-    this.#told(entries, results)
+    this.#notifyApplied(entries, results)
     this.#settleLater(entries)
     const onDrained = this.#onDrained
     this.#onDrained = undefined
     onDrained?.()
   }
 
-  #told(entries: readonly CommittedEntry[], results: readonly unknown[]): void {
+  #notifyApplied(entries: readonly CommittedEntry[], results: readonly unknown[]): void {
     const { onApplied } = this.#options
     let at = 0
     for (const entry of entries) onApplied(entry, results[at++])
@@ -145,11 +144,11 @@ export class Applier {
       isConf ||= kind !== 'normal'
     }
     this.#unsettledCount += entries.length
-    const isMuch =
+    const isOverLimit =
       this.#unsettledCount >= limits.settleMax || this.#unsettledBytes >= limits.settleBytes
-    if (isConf || isMuch) {
+    if (isConf || isOverLimit) {
       this.#isSettlingDue = true
-      // Not before the answers are on their way.
+      // Ordinary entries are settled in a later turn, after their responses were sent.
       if (isConf) this.#run()
       else scheduler.soon(this.#settleNow)
     } else this.#cancelSettle ??= scheduler.after(limits.settleMs, this.#settleNow)
@@ -158,7 +157,7 @@ export class Applier {
   readonly #settleNow = (): void => {
     if (this.#unsettledCount === 0) return
     this.#isSettlingDue = true
-    if (!this.#isWaiting) this.#run()
+    if (!this.#isRetryScheduled) this.#run()
   }
 
   #settle(): void {
@@ -171,15 +170,15 @@ export class Applier {
   }
 
   /** Another writer usually finishes within milliseconds; only a lasting lock is reported. */
-  #failed(error: Error & { code?: unknown }, nowMs: number): void {
+  #handleFailure(error: Error & { code?: unknown }, nowMs: number): void {
     const { scheduler, onStall, onFail, limits } = this.#options
     const { code } = error
     if (code !== 'disk-full' && code !== 'write-overload') return onFail(error)
-    this.#heldMs ??= nowMs
-    const isBrief = code === 'write-overload' && nowMs - this.#heldMs < limits.retryMs
-    this.#isWaiting = true
-    scheduler.after(isBrief ? heldRetryMs : limits.retryMs, () => {
-      this.#isWaiting = false
+    this.#failingSinceMs ??= nowMs
+    const isBrief = code === 'write-overload' && nowMs - this.#failingSinceMs < limits.retryMs
+    this.#isRetryScheduled = true
+    scheduler.after(isBrief ? lockRetryMs : limits.retryMs, () => {
+      this.#isRetryScheduled = false
       this.#run()
     })
     if (isBrief) return

@@ -1,10 +1,10 @@
-import { assert } from '../errors.ts'
+import { assert } from '../base/errors.ts'
+import type { Entry, LogReader, Snapshot } from './core/types.ts'
 import type { LogStore } from './ports.ts'
-import type { Entry, LogReader, Snapshot } from './types.ts'
 
 /**
- * The stable log as the core reads it: the newest entries in memory, since those are what followers
- * ask for, and the rest from the disk. It learns of entries only when they are on the disk.
+ * The stable log as the core reads it. The newest entries, which followers usually need, come from
+ * memory and the rest from disk. Entries are added only once they are durable.
  */
 export class LogCache implements LogReader {
   readonly #log: LogStore
@@ -55,8 +55,8 @@ export class LogCache implements LogReader {
     return this.#newestSnapshot()
   }
 
-  /** Takes entries that are now durable. They replace everything from the first one's index on. */
-  appended(entries: readonly Entry[]): void {
+  /** Adds entries that are now durable. They replace everything from the first one's index on. */
+  append(entries: readonly Entry[]): void {
     const [first] = entries
     if (first === undefined) return
     this.#dropFrom(first.index)
@@ -68,7 +68,7 @@ export class LogCache implements LogReader {
     if (this.#bytes > this.#bytesMax) this.#dropOldest(this.#bytesMax / 2)
   }
 
-  /** A snapshot took the place of the log. */
+  /** Empties the cache, for example when a snapshot replaces the log. */
   reset(): void {
     this.#entries = []
     this.#bytes = 0

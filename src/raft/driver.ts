@@ -3,30 +3,31 @@
  *
  * - Votes, acknowledgements and rejections are sent only after the state behind them is durable; a
  *   leader's appends may be sent earlier (thesis 10.2.1). One write at a time, one fsync each.
- * - An entry is applied once it is committed and on this disk, in order, and only then answered.
+ * - An entry is applied in order once it is committed and durable locally; its response follows.
  * - Heartbeats wait neither for the disk nor for the state machine.
  * - Proposals that arrive during a write are batched into the next, up to a limit. There is no
- *   batching timer, so an idle member answers after one round.
+ *   batching timer, so an idle member responds after one round.
  * - After a failed write the member stops and the process must exit, because a later fsync may
  *   falsely succeed. A full disk is the exception: the member then does not campaign, and gives up
  *   leadership if another voter can take it.
  *
  * It uses callbacks rather than promises, so that the simulation can run it (test/sim).
  */
-import { assert, FndError } from '../errors.ts'
+import { assert, FndError } from '../base/errors.ts'
 import { Applier } from './applier.ts'
 import { LogCache } from './cache.ts'
-import type { RaftCore } from './core.ts'
+import { LogCompactor } from './compaction.ts'
+import type { RaftCore } from './core/core.ts'
+import type { ConfChange, CoreStatus, Entry, Message, NodeId, Ready } from './core/types.ts'
+import { isOnlyVoter, successorOf } from './core/voters.ts'
 import { LeaderWatch } from './leader-watch.ts'
 import { type MemberLimits, type MemberOptions, memberLimits, newCore } from './member-options.ts'
 import { Outbox } from './outbox.ts'
+import type { Network } from './ports.ts'
 import { type ProposalDone, Proposals, type Refusal } from './proposals.ts'
-import { type ReadDone, Reads } from './reads.ts'
+import { PendingReads, type ReadDone } from './reads.ts'
 import { splitAt } from './split.ts'
-import { LogTail } from './tail.ts'
 import { Ticker } from './ticker.ts'
-import type { ConfChange, CoreStatus, Entry, Message, NodeId, Ready } from './types.ts'
-import { isOnlyVoter, successorOf } from './voters.ts'
 import { Writer } from './writer.ts'
 
 /** Readys without a write that are handled in one turn. */
@@ -40,39 +41,41 @@ export class Member {
   readonly #core: RaftCore
   readonly #cache: LogCache
   readonly #applier: Applier
-  readonly #outbox: Outbox
   readonly #ticker: Ticker
-  readonly #tail: LogTail
+  readonly #compactor: LogCompactor
   readonly #proposals: Proposals
   readonly #writer: Writer
   readonly #leadership: LeaderWatch
-  readonly #reads = new Reads()
+  readonly #reads = new PendingReads()
   #inbox: Message[] = []
+  /** Exists from `start` on. */
+  #outbox: Outbox | undefined
   #state: 'new' | 'open' | 'closing' | 'failed' | 'closed' = 'new'
-  /** A `Ready` is out: its write is under way, or what it commits could not be applied yet. */
+  /** A `Ready` is outstanding: it is being written, or its entries are not applied yet. */
   #isBusy = false
   /** During a write, the last entry that was already durable and so may be applied; otherwise 0. */
   #stableIndex = 0
   /** The applied index that waiters were last notified of. */
-  #toldIndex: number
+  #notifiedIndex: number
   /** The disk is full. Cleared when a write or an apply succeeds. */
-  #isStarved = false
+  #isDiskFull = false
   #isTurnDue = false
-  #onQuiet: (() => void) | undefined
+  #onIdle: (() => void) | undefined
   readonly #listeners = new Set<() => void>()
 
-  /** Throws `StartError` when log and state machine do not fit together, or a record is damaged. */
+  /** Throws `StartError` if the log and state machine are inconsistent, or a record is corrupt. */
   constructor(options: MemberOptions) {
     const { log, machine, observer, scheduler } = options
     this.#options = options
     this.#limits = { ...memberLimits, ...options.limits }
     const limits = this.#limits
-    this.#toldIndex = machine.appliedIndex
+    this.#notifiedIndex = machine.appliedIndex
     this.#proposals = new Proposals(observer)
-    this.#outbox = new Outbox(options, limits.holdMs)
-    this.#leadership = new LeaderWatch(options, () => this.#outbox.endBeats())
+    this.#leadership = new LeaderWatch(options, () => this.#outbox?.resetHeartbeatGap())
     this.#ticker = new Ticker({
-      ...{ scheduler, observer, tickMs: limits.tickMs },
+      scheduler,
+      observer,
+      tickMs: limits.tickMs,
       isNeeded: () => !this.#isAlone(),
       onTicks: count => this.#tick(count),
     })
@@ -81,8 +84,8 @@ export class Member {
       return index === 0 ? undefined : { index, term, confState, data: '' }
     })
     const onFail = (error: Error) => this.#fail(error)
-    this.#tail = new LogTail({ log, machine, scheduler, limits, onFail })
-    this.#tail.open(this.#cache)
+    this.#compactor = new LogCompactor({ log, machine, scheduler, limits, onFail })
+    this.#compactor.open(this.#cache)
     this.#writer = this.#newWriter()
     this.#core = newCore(options, limits, this.#cache)
     this.#applier = new Applier({
@@ -91,49 +94,55 @@ export class Member {
       observer,
       scheduler,
       limits,
-      onApplied: (entry, result) => this.#proposals.applied(entry.index, entry.term, result),
+      onApplied: (entry, result) => this.#proposals.resolveApplied(entry.index, entry.term, result),
       onStall: () => {
-        this.#starve()
+        this.#handleDiskFull()
         // The next start replays unapplied entries from the log.
-        if (this.#state === 'closing') this.#onQuiet?.()
+        if (this.#state === 'closing') this.#onIdle?.()
       },
       onResume: () => {
-        this.#isStarved = false
+        this.#isDiskFull = false
       },
       onFail,
     })
   }
 
   #newWriter(): Writer {
+    const { log, machine, scheduler, observer } = this.#options
     return new Writer({
-      ...this.#options,
+      log,
+      machine,
+      scheduler,
+      observer,
       cache: this.#cache,
-      tail: this.#tail,
+      compactor: this.#compactor,
       retryMs: this.#limits.retryMs,
-      onRoom: () => {
-        this.#isStarved = this.#applier.isStalled
+      onWritten: () => {
+        this.#isDiskFull = this.#applier.isStalled
       },
-      onFull: () => {
-        this.#starve()
-        this.#onQuiet?.()
+      onDiskFull: () => {
+        this.#handleDiskFull()
+        this.#onIdle?.()
       },
-      onDurable: (ready, late) => this.#logged(ready, late),
+      onDurable: (ready, late) => this.#handleDurable(ready, late),
       onFail: error => this.#fail(error),
     })
   }
 
-  /** Begins to take part. The only voter of its group stands for election at once. */
-  start(): void {
+  /** Starts the member. The sole voter of a group campaigns at once. */
+  start(network: Network): void {
     assert(this.#state === 'new', 'a member is started once')
+    const { scheduler, observer } = this.#options
+    this.#outbox = new Outbox({ network, scheduler, observer }, this.#limits.holdMs)
     this.#state = 'open'
     this.#leadership.start()
-    this.#tellSoft()
+    this.#notifySoftState()
     if (this.#isOnlyVoter()) this.#core.campaign()
     this.#ticker.arm()
     this.#turnSoon()
   }
 
-  /** Takes messages from the network, in the order of arrival. */
+  /** Queues messages from the network, in order of arrival. */
   receive(messages: readonly Message[]): void {
     if (!this.#isRunning()) return
     for (const message of messages) {
@@ -143,32 +152,32 @@ export class Member {
     this.#turnSoon()
   }
 
-  /** `done` with the result of applying it here, once it is durable on a majority. */
+  /** Calls `done` with the result once the entry is committed and applied locally. */
   propose(bytes: Uint8Array, done: ProposalDone): void {
     this.#submit(bytes, undefined, done)
   }
 
-  /** One change of the configuration; `done` when it is applied here. */
+  /** Proposes a configuration change; calls `done` once it is applied locally. */
   proposeConf(change: ConfChange, done: ProposalDone): void {
     this.#submit(new Uint8Array(), change, done)
   }
 
-  /** `done(true)` when what is applied here includes all that was acknowledged before this call. */
+  /** Calls `done(true)` once the local state includes every write acknowledged before this call. */
   read(done: ReadDone): void {
     if (this.#state !== 'open') return done(false)
     this.#reads.add(done)
     this.#turnSoon()
   }
 
-  /** `done(true)` once `index` is applied here, `done(false)` when that cannot come any more. */
+  /** Calls `done(true)` once `index` is applied locally, or `done(false)` if the member stops. */
   whenApplied(index: number, done: ReadDone): void {
     if (!this.#isRunning()) return done(false)
     this.#reads.waitFor(index, this.#options.machine.appliedIndex, done)
   }
 
   /** Sends the commit index without delay, because a read on another member waits for it. */
-  tellCommit(): void {
-    if (this.#isRunning()) this.#outbox.release()
+  sendCommitIndex(): void {
+    if (this.#isRunning()) this.#outbox?.release()
   }
 
   /** Begins a leadership transfer. The outcome shows in `status`. */
@@ -204,9 +213,9 @@ export class Member {
     return this.#options.machine.appliedIndex
   }
 
-  /** There is no room on the disk, for the log or for the state. */
-  get isStarved(): boolean {
-    return this.#isStarved
+  /** Whether the disk is too full for the log or for the state machine. */
+  get isDiskFull(): boolean {
+    return this.#isDiskFull
   }
 
   /** Subscribes to changes of role, leader, term and applied index. Returns an unsubscriber. */
@@ -215,24 +224,24 @@ export class Member {
     return () => this.#listeners.delete(listener)
   }
 
-  /** Takes no more proposals, and waits for what is under way on the disk. */
+  /** Refuses further proposals and waits for pending disk writes. */
   close(done: () => void): void {
     if (this.#state === 'failed' || this.#state === 'closed') return done()
     this.#state = 'closing'
     this.#proposals.refuseWaiting('shutting-down')
-    this.#onQuiet = () => {
+    this.#onIdle = () => {
       this.#state = 'closed'
-      this.#endParts()
-      this.#proposals.endLogged('outcome-unknown')
-      this.#reads.endAll()
+      this.#closeComponents()
+      this.#proposals.rejectAppended('outcome-unknown')
+      this.#reads.failAll()
       done()
     }
     // The next start replays unapplied entries from the log.
-    if (this.#applier.isStalled) this.#onQuiet()
+    if (this.#applier.isStalled) this.#onIdle()
     else this.#turnSoon()
   }
 
-  // Turns.
+  // Turns: one pass over the inbox, the proposals and the core's Readys.
 
   #isRunning(): boolean {
     return this.#state === 'open' || this.#state === 'closing'
@@ -251,18 +260,18 @@ export class Member {
     if (this.#state === 'failed') return new FndError('store-failed')
     if (this.#state !== 'open') return 'shutting-down'
     if (this.#core.role !== 'leader') return 'no-leader'
-    if (this.#isStarved) return 'disk-full'
+    if (this.#isDiskFull) return 'disk-full'
     if (bytes > this.#limits.entryBytesMax) return new FndError('request-too-large')
-    return this.#proposals.hasRoom(bytes, this.#limits) ? undefined : 'write-overload'
+    return this.#proposals.hasCapacity(bytes, this.#limits) ? undefined : 'write-overload'
   }
 
   #turnSoon(): void {
     if (this.#isTurnDue) return
     this.#isTurnDue = true
-    this.#options.scheduler.soon(this.#dueTurn)
+    this.#options.scheduler.soon(this.#runScheduledTurn)
   }
 
-  readonly #dueTurn = (): void => {
+  readonly #runScheduledTurn = (): void => {
     this.#isTurnDue = false
     this.#turn()
   }
@@ -276,35 +285,42 @@ export class Member {
     for (const message of inbox) this.#step(message)
     for (let count = 0; count < readysPerTurn && this.#isRunning(); count++) {
       if (count > 0 && scheduler.monotonicMs() > untilMs) break
-      if (!this.#isBusy) this.#logProposals()
-      if (this.#reads.hasFresh) this.#reads.asked(this.#core.readIndex())
+      if (!this.#isBusy) this.#appendProposals()
+      if (this.#reads.hasUnsent) this.#reads.markRequested(this.#core.readIndex())
       this.#route(this.#core.takeMessages())
-      if (this.#stableIndex > 0) this.#applyMeanwhile(this.#stableIndex)
+      if (this.#stableIndex > 0) this.#applyDuringWrite(this.#stableIndex)
       const ready = this.#isBusy ? undefined : this.#core.ready()
       if (ready === undefined) break
       this.#handle(ready)
     }
     if (this.#isBusy || !this.#isRunning()) return
     if (this.#core.hasReady()) this.#turnSoon()
-    else this.#onQuiet?.()
+    else this.#onIdle?.()
   }
 
   #step(message: Message): void {
     const { type } = message
-    const isOfLeader = type === 'MsgApp' || type === 'MsgHeartbeat' || type === 'MsgSnap'
-    // Changes reach a leader as calls, which it checks (cluster/forward.ts), and never this way.
+    const isFromLeader = type === 'MsgApp' || type === 'MsgHeartbeat' || type === 'MsgSnap'
+    // Proposals reach the leader as validated RPCs (cluster/forward.ts), never as `MsgProp`.
     if (type === 'MsgProp') return
-    // A member that cannot write must not be elected, nor pile up answers that it cannot send.
-    if (this.#isStarved && (type === 'MsgTimeoutNow' || type === 'MsgApp')) return
+    // A member that cannot write must not be elected, nor pile up responses that it cannot send.
+    if (this.#isDiskFull && (type === 'MsgTimeoutNow' || type === 'MsgApp')) return
     this.#core.step(message)
-    if (isOfLeader && message.from === this.#core.lead) this.#leadership.heard()
+    if (isFromLeader && message.from === this.#core.lead) this.#leadership.recordContact()
   }
 
-  #logProposals(): void {
+  #appendProposals(): void {
     if (this.#proposals.waitingCount === 0) return
     if (this.#core.role !== 'leader') return this.#proposals.refuseWaiting('no-leader')
-    // Checked before logging, since a logged proposal cannot be taken back.
-    if (!this.#options.log.hasRoom()) return this.#proposals.refuseWaiting('disk-full')
+    // Checked before appending, since an appended proposal cannot be withdrawn.
+    const { log } = this.#options
+    if (!log.hasRoom()) {
+      this.#proposals.refuseWaiting(
+        'disk-full',
+        ({ change, bytes }) => !change && log.hasRoom(bytes),
+      )
+      if (this.#proposals.waitingCount === 0) return
+    }
     const taken = this.#proposals.take(this.#limits.batchMax, this.#limits.batchBytesMax)
     const change = taken[0]?.change
     const proposed =
@@ -312,8 +328,8 @@ export class Member {
         ? this.#core.propose(taken.map(({ bytes }) => bytes))
         : this.#core.proposeConf('conf-v2', change)
     if (!proposed.ok) return this.#proposals.refuseTaken(taken, proposed.reason)
-    assert(proposed.index > 0, 'a leader logs what it is asked to')
-    this.#proposals.logged(taken, proposed.index, proposed.term)
+    assert(proposed.index > 0, 'a leader appends proposals and does not forward them')
+    this.#proposals.markAppended(taken, proposed.index, proposed.term)
   }
 
   // Handling of a Ready.
@@ -321,12 +337,14 @@ export class Member {
   #handle(ready: Ready): void {
     this.#isBusy = true
     if (ready.hard !== undefined) this.#writer.hardState = ready.hard
-    if (ready.soft !== undefined || this.#core.term !== this.#leadership.term) this.#tellSoft()
+    if (ready.soft !== undefined || this.#core.term !== this.#leadership.term)
+      this.#notifySoftState()
     this.#route(ready.messages)
     const { appliedIndex } = this.#options.machine
-    for (const { read, index } of ready.reads) this.#reads.answered(read, index, appliedIndex)
+    for (const { read, index } of ready.reads)
+      this.#reads.handleReadState(read, index, appliedIndex)
     if (!ready.mustSync && ready.snapshot === undefined) {
-      this.#route(ready.answers)
+      this.#route(ready.responses)
       this.#apply(ready.committed)
       return
     }
@@ -337,21 +355,21 @@ export class Member {
     // The snapshot supersedes any committed entries.
     if (ready.snapshot !== undefined) return this.#applier.add(early)
     this.#stableIndex = stableIndex
-    // The log gives the write to the disk in a later turn, which must not wait for this.
-    this.#applier.addSoon(early, this.#tellApplied)
+    // The log starts its disk write in a later turn, and applying must not delay that.
+    this.#applier.addSoon(early, this.#notifyApplied)
   }
 
   /** Applies entries that were committed during the current write and do not depend on it. */
-  #applyMeanwhile(stableIndex: number): void {
-    if (this.#applier.isHeldUp) return
+  #applyDuringWrite(stableIndex: number): void {
+    if (this.#applier.hasBacklog) return
     this.#applier.add(this.#core.takeCommitted(stableIndex))
-    this.#tellApplied()
+    this.#notifyApplied()
   }
 
   /** Continues with a Ready once its write is durable. */
-  #logged(ready: Ready, late: readonly Entry[]): void {
+  #handleDurable(ready: Ready, late: readonly Entry[]): void {
     this.#stableIndex = 0
-    this.#route(ready.answers)
+    this.#route(ready.responses)
     this.#apply(late)
     // Proposals that arrived during the write go to the disk before any other work.
     this.#turn()
@@ -359,55 +377,58 @@ export class Member {
 
   #apply(entries: readonly Entry[]): void {
     this.#applier.add(entries)
-    this.#applier.whenDrained(this.#drained)
+    this.#applier.whenDrained(this.#finishReady)
   }
 
-  readonly #drained = (): void => {
+  readonly #finishReady = (): void => {
     if (!this.#isRunning()) return
     this.#core.advance()
     this.#isBusy = false
-    this.#tellApplied()
+    this.#notifyApplied()
     this.#turnSoon()
   }
 
   /** Notifies waiters of the applied index, also for entries whose apply was delayed. */
-  readonly #tellApplied = (): void => {
+  readonly #notifyApplied = (): void => {
     const { appliedIndex } = this.#options.machine
-    if (appliedIndex === this.#toldIndex) return
-    this.#toldIndex = appliedIndex
-    this.#reads.applied(appliedIndex)
-    for (const peer of this.#tail.heldPeers()) {
-      if (this.#core.status().progress.get(peer)?.state !== 'snapshot') this.#tail.release(peer)
+    if (appliedIndex === this.#notifiedIndex) return
+    this.#notifiedIndex = appliedIndex
+    this.#reads.handleApplied(appliedIndex)
+    for (const peer of this.#compactor.heldPeers()) {
+      if (this.#core.status().progress.get(peer)?.state !== 'snapshot')
+        this.#compactor.release(peer)
     }
-    this.#tail.maybeFlush()
+    this.#compactor.maybeFlush()
     for (const listener of this.#listeners) listener()
     this.#ticker.arm()
   }
 
   #route(messages: readonly Message[]): void {
     if (messages.length === 0) return
-    for (const message of this.#outbox.send(messages)) this.#sendSnapshot(message)
+    const outbox = this.#outbox
+    assert(outbox !== undefined, 'only a started member sends')
+    for (const message of outbox.send(messages)) this.#sendSnapshot(outbox.network, message)
   }
 
-  #sendSnapshot(message: Message): void {
+  #sendSnapshot(network: Network, message: Message): void {
     const peer = message.to
-    this.#tail.hold(peer, message.snapshot?.index ?? 0)
-    this.#options.network.sendSnapshot(message, isOk => {
+    this.#compactor.hold(peer, message.snapshot?.index ?? 0)
+    network.sendSnapshot(message, isOk => {
       if (!this.#isRunning()) return
-      if (!isOk) this.#tail.release(peer)
+      if (!isOk) this.#compactor.release(peer)
       this.#core.reportSnapshot(peer, isOk)
       this.#turnSoon()
     })
   }
 
-  #tellSoft(): void {
-    if (!this.#leadership.note(this.#core, this.#isOnlyVoter())) return
+  #notifySoftState(): void {
+    if (!this.#leadership.update(this.#core, this.#isOnlyVoter())) return
     for (const listener of this.#listeners) listener()
   }
 
   // Time.
 
-  /** The only voter of its group: its heartbeats would go to nobody. */
+  /** Whether this is the leader of a single-member group, which needs no heartbeats. */
   #isAlone(): boolean {
     const { learners } = this.#options.machine.confState
     return this.#core.role === 'leader' && learners.length === 0 && this.#isOnlyVoter()
@@ -421,29 +442,29 @@ export class Member {
   #tick(count: number): void {
     if (!this.#isRunning()) return
     for (let each = 0; each < count; each++) {
-      if (!this.#isStarved || this.#core.role === 'leader') this.#core.tick()
+      if (!this.#isDiskFull || this.#core.role === 'leader') this.#core.tick()
     }
     this.#route(this.#core.takeMessages())
-    const isDeposed = this.#core.role !== 'leader' && this.#proposals.loggedCount > 0
+    const isDeposed = this.#core.role !== 'leader' && this.#proposals.appendedCount > 0
     if (isDeposed && this.#leadership.deposedForMs > this.#limits.unknownAfterMs) {
-      this.#proposals.endLogged('outcome-unknown')
+      this.#proposals.rejectAppended('outcome-unknown')
     }
     this.#turnSoon()
   }
 
-  #endParts(): void {
+  #closeComponents(): void {
     this.#ticker.stop()
     this.#writer.close()
-    this.#tail.close()
+    this.#compactor.close()
     this.#applier.close()
-    this.#outbox.close()
+    this.#outbox?.close()
   }
 
-  // Faults.
+  // Failures.
 
-  #starve(): void {
-    if (!this.#isStarved) this.#options.observer.diskFull()
-    this.#isStarved = true
+  #handleDiskFull(): void {
+    if (!this.#isDiskFull) this.#options.observer.diskFull()
+    this.#isDiskFull = true
     this.#proposals.refuseWaiting('disk-full')
     if (this.#core.role !== 'leader') return
     const successor = successorOf(this.#core.status())
@@ -455,9 +476,9 @@ export class Member {
   #fail(error: Error): void {
     if (this.#state === 'failed' || this.#state === 'closed') return
     this.#state = 'failed'
-    this.#endParts()
+    this.#closeComponents()
     this.#proposals.fail(new FndError('store-failed', { cause: error }))
-    this.#reads.endAll()
+    this.#reads.failAll()
     this.#options.onFatal(error)
   }
 }

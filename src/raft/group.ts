@@ -1,7 +1,7 @@
-/** A member of a group as the rest of fnd uses it: promises in place of callbacks. */
-import { FndError } from '../errors.ts'
+/** A promise-based interface to a Raft member, used by the rest of fnd. */
+import { FndError } from '../base/errors.ts'
+import type { ConfChange, CoreStatus } from './core/types.ts'
 import type { Member } from './driver.ts'
-import type { ConfChange, CoreStatus } from './types.ts'
 
 export interface Applied {
   /** Log index of the change. */
@@ -22,9 +22,8 @@ export class Group {
   }
 
   /**
-   * Resolves once the entry is durable on a majority and applied here. Rejects with `FndError`:
-   * `outcome-unknown` when it may still come to be applied; with any other code it has no effect,
-   * now or later.
+   * Resolves once the entry is committed and applied locally. Rejects with `FndError`. With the
+   * code `outcome-unknown` the entry may still be applied; with any other code it never will be.
    */
   propose(bytes: Uint8Array): Promise<Applied> {
     return new Promise((resolve, reject) => {
@@ -35,7 +34,7 @@ export class Group {
     })
   }
 
-  /** Resolves when it is applied here; that it had an effect shows in `status`. */
+  /** Resolves once the entry is applied locally. Check `status` to see whether it took effect. */
   proposeConf(change: ConfChange): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#member.proposeConf(change, error => {
@@ -46,31 +45,31 @@ export class Group {
   }
 
   /**
-   * Resolves when reading here sees everything that was acknowledged before the call, anywhere.
+   * Resolves once local reads see every write acknowledged on any node before the call.
    * Rejects with `no-leader` when that cannot be confirmed in time.
    */
   async read(timeoutMs: number): Promise<void> {
-    const endMs = performance.now() + timeoutMs
+    const deadlineMs = performance.now() + timeoutMs
     for (;;) {
-      const leftMs = endMs - performance.now()
+      const leftMs = deadlineMs - performance.now()
       if (leftMs <= 0) throw new FndError('no-leader')
       if (await withTimeout(leftMs, done => this.#member.read(done))) return
-      await this.#change(Math.min(50, leftMs))
+      await this.#waitForChange(Math.min(50, leftMs))
     }
   }
 
-  /** Waits for what is under way on the disk. The log is still to be closed. */
+  /** Waits for pending disk writes. The caller closes the log afterwards. */
   close(): Promise<void> {
     return new Promise(resolve => this.#member.close(resolve))
   }
 
-  #change(timeoutMs: number): Promise<boolean> {
+  #waitForChange(timeoutMs: number): Promise<boolean> {
     return withTimeout(timeoutMs, done => {
-      const end = this.#member.onChange(() => {
-        end()
+      const unsubscribe = this.#member.onChange(() => {
+        unsubscribe()
         done(true)
       })
-      return end
+      return unsubscribe
     })
   }
 }

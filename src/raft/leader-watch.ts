@@ -1,19 +1,20 @@
-/** Follows a member's role, leader and term, and reports changes and heartbeat gaps. */
+/** Tracks a member's role, leader and term, and reports changes and heartbeat gaps. */
+
+import type { CoreStatus } from './core/types.ts'
 import type { MemberOptions } from './member-options.ts'
-import type { CoreStatus } from './types.ts'
 
 type Leadership = Pick<CoreStatus, 'role' | 'lead' | 'term'>
-type WatchParts = Pick<MemberOptions, 'scheduler' | 'observer'>
+type LeaderWatchDeps = Pick<MemberOptions, 'scheduler' | 'observer'>
 
 export class LeaderWatch {
-  readonly #parts: WatchParts
+  readonly #deps: LeaderWatchDeps
   readonly #onDeposed: () => void
   #last: Leadership = { role: 'follower', lead: 0, term: 0 }
   #deposedMs = 0
-  #heardMs = 0
+  #lastContactMs = 0
 
-  constructor(parts: WatchParts, onDeposed: () => void) {
-    this.#parts = parts
+  constructor(deps: LeaderWatchDeps, onDeposed: () => void) {
+    this.#deps = deps
     this.#onDeposed = onDeposed
   }
 
@@ -23,27 +24,27 @@ export class LeaderWatch {
 
   /** The time since this member last lost leadership. */
   get deposedForMs(): number {
-    return this.#parts.scheduler.monotonicMs() - this.#deposedMs
+    return this.#deps.scheduler.monotonicMs() - this.#deposedMs
   }
 
   /** Begins to measure the gap to the leader's next message. */
   start(): void {
-    this.#heardMs = this.#parts.scheduler.monotonicMs()
+    this.#lastContactMs = this.#deps.scheduler.monotonicMs()
   }
 
-  /** A message of the leader has arrived. */
-  heard(): void {
-    const sinceMs = this.#heardMs
+  /** Records a message from the leader. */
+  recordContact(): void {
+    const sinceMs = this.#lastContactMs
     this.start()
-    this.#parts.observer.heartbeatGap(this.#heardMs - sinceMs)
+    this.#deps.observer.heartbeatGap(this.#lastContactMs - sinceMs)
   }
 
   /** Returns whether anything has changed. */
-  note({ role, lead, term }: Leadership, isOnlyVoter: boolean): boolean {
+  update({ role, lead, term }: Leadership, isOnlyVoter: boolean): boolean {
     const before = this.#last
     if (role === before.role && lead === before.lead && term === before.term) return false
     this.#last = { role, lead, term }
-    const { observer, scheduler } = this.#parts
+    const { observer, scheduler } = this.#deps
     if (lead !== before.lead) this.start()
     if (before.role === 'leader' && role !== 'leader') {
       this.#deposedMs = scheduler.monotonicMs()

@@ -1,17 +1,16 @@
-import { RaftCore } from './core.ts'
+import { RaftCore } from './core/core.ts'
+import type { LogReader } from './core/types.ts'
 import type { DriverObserver } from './observer.ts'
-import type { LogStore, Network, Scheduler, StateMachine } from './ports.ts'
-import type { LogReader } from './types.ts'
+import type { LogStore, Scheduler, StateMachine } from './ports.ts'
 
 export interface MemberOptions {
   readonly log: LogStore
   readonly machine: StateMachine
-  readonly network: Network
   readonly scheduler: Scheduler
   readonly observer: DriverObserver
   /** Uniform in [0, n). */
   readonly random: (n: number) => number
-  /** The log or the state machine failed for good: the process must end. Called once. */
+  /** Called once if the log or the state machine fails permanently. The process must exit. */
   readonly onFatal: (error: Error) => void
   readonly limits?: Partial<MemberLimits>
 }
@@ -20,7 +19,7 @@ export interface MemberLimits {
   readonly tickMs: number
   readonly electionTick: number
   readonly heartbeatTick: number
-  /** Proposals that wait or are under way: more get `write-overload`. */
+  /** Limits on queued and uncommitted proposals; further ones get `write-overload`. */
   readonly pendingMax: number
   readonly pendingBytesMax: number
   /** A single proposal larger than this gets `request-too-large`. */
@@ -36,25 +35,25 @@ export interface MemberLimits {
   readonly settleMs: number
   readonly settleMax: number
   readonly settleBytes: number
-  /** Appends in flight to one follower. A follower that was away gets them all in one turn. */
+  /** Appends in flight to one follower. A lagging follower receives them all in one turn. */
   readonly inflightMax: number
   readonly inflightBytesMax: number
-  /** Messages that wait to be read; more are dropped, as a network may. */
+  /** Limit on unprocessed messages; further ones are dropped, which Raft tolerates. */
   readonly inboxMax: number
   /** Entries kept in memory for followers. */
   readonly cacheBytesMax: number
-  /** The log kept behind the applied index: whichever of the two is smaller. */
+  /** How much log is retained behind the applied index; the smaller limit applies. */
   readonly trailingMax: number
   readonly trailingBytesMax: number
-  /** How far the log may outgrow that before the state machine is flushed for it. */
+  /** How far the log may exceed that before the state machine is flushed to allow compaction. */
   readonly flushEveryMax: number
   readonly flushEveryBytes: number
-  /** Applied entries whose checksums are looked at before the start is over; the rest follow. */
+  /** How many entries are verified during startup; older ones are verified in the background. */
   readonly checkedAtStart: number
   readonly checkedPieceBytes: number
   /** Retry delay for a write or an apply that found the disk full. */
   readonly retryMs: number
-  /** A proposal logged by a leader that was deposed is unknown after this time. */
+  /** A deposed leader fails its uncommitted proposals with `outcome-unknown` after this time. */
   readonly unknownAfterMs: number
 }
 

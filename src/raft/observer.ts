@@ -2,18 +2,18 @@
  * Driver events for metrics and logs. They are called on the write path, so every method must
  * return at once, allocate nothing, and not throw.
  */
-import type { NodeId, ProposalRefusal, Role } from './types.ts'
+import type { NodeId, ProposalRefusal, Role } from './core/types.ts'
 
-/** How a proposal of this node's own clients ended. */
+/** The outcome of a proposal submitted on this node. */
 export type ProposalOutcome =
-  /** Durable on a majority, and applied here. */
+  /** Durable on a majority, and applied locally. */
   | 'committed'
   | ProposalRefusal
-  /** Refused before it was logged: too many wait, or the disk has no room. */
+  /** Refused before it was appended: too many are pending, or the disk is full. */
   | 'write-overload'
   | 'disk-full'
   | 'shutting-down'
-  /** Logged, then overwritten by another leader's entry. */
+  /** Appended, then overwritten by another leader's entry. */
   | 'lost'
   /** May or may not be committed. */
   | 'outcome-unknown'
@@ -21,17 +21,17 @@ export type ProposalOutcome =
 export type SnapshotEvent = 'built' | 'sent' | 'send-failed' | 'installed' | 'install-failed'
 
 export interface DriverObserver {
-  /** A write of the log is on the disk; from the call of `LogStore.write` to its `done`. */
+  /** A log write became durable; `ms` runs from the call of `LogStore.write` to its `done`. */
   fsync(ms: number): void
   /** One batch went through `StateMachine.apply`. */
   applied(count: number, ms: number): void
-  /** `count` proposals of this node's own clients wait for their outcome from here on. */
+  /** `count` proposals were submitted on this node. */
   proposed(count: number): void
-  /** `count` proposals ended. Those refused immediately were reported as `proposed` too. */
+  /** `count` proposals finished. Those refused immediately were reported as `proposed` too. */
   proposal(outcome: ProposalOutcome, count: number): void
   /**
-   * Leader: time between two rounds of heartbeats that it sent. Follower: time between two signs of
-   * life of the same leader.
+   * Leader: the time between two rounds of heartbeats. Follower: the time between two messages
+   * from the same leader.
    */
   heartbeatGap(ms: number): void
   /** Event loop lag: how late a tick fired. Called for each tick. */
@@ -41,32 +41,32 @@ export interface DriverObserver {
    * event, 0 where they are not known.
    */
   snapshot(event: SnapshotEvent, peer: NodeId, bytes: number, ms: number): void
-  /** Role, leader (0: none is known) or term changed. Also told once at the start. */
+  /** The role, leader (0 if unknown) or term changed. Also called once at startup. */
   leaderChanged(role: Role, lead: NodeId, term: number): void
-  /** This node campaigns, because the leader was silent or an election had no winner. */
+  /** This node campaigns, because the leader was unresponsive or an election had no winner. */
   electionTimeout(term: number): void
-  /** A write of the log was refused for want of room, with nothing kept. */
+  /** A write failed because the disk is full; none of it was stored. */
   diskFull(): void
 }
 
-const nothing = (): void => undefined
+const noop = (): void => undefined
 
-/** For a member that nobody watches. */
+/** An observer that ignores all events. */
 export const noObserver: DriverObserver = {
-  fsync: nothing,
-  applied: nothing,
-  proposed: nothing,
-  proposal: nothing,
-  heartbeatGap: nothing,
-  stall: nothing,
-  snapshot: nothing,
-  leaderChanged: nothing,
-  electionTimeout: nothing,
-  diskFull: nothing,
+  fsync: noop,
+  applied: noop,
+  proposed: noop,
+  proposal: noop,
+  heartbeatGap: noop,
+  stall: noop,
+  snapshot: noop,
+  leaderChanged: noop,
+  electionTimeout: noop,
+  diskFull: noop,
 }
 
 /** An observer that calls `first`, then `second`. */
-export function tellBoth(first: DriverObserver, second: DriverObserver): DriverObserver {
+export function combineObservers(first: DriverObserver, second: DriverObserver): DriverObserver {
   return {
     fsync(ms) {
       first.fsync(ms)

@@ -1,14 +1,17 @@
+import type { Message, NodeId } from './core/types.ts'
 import type { MemberOptions } from './member-options.ts'
-import type { Message, NodeId } from './types.ts'
+import type { Network } from './ports.ts'
 
-interface Held {
+interface HeldMessage {
   readonly message: Message
   readonly untilMs: number
 }
 
 const none: readonly Message[] = []
 
-type OutboxParts = Pick<MemberOptions, 'network' | 'scheduler' | 'observer'>
+interface OutboxDeps extends Pick<MemberOptions, 'scheduler' | 'observer'> {
+  readonly network: Network
+}
 
 /**
  * Outgoing messages. An empty append only carries the commit index, as the next real append will.
@@ -17,37 +20,41 @@ type OutboxParts = Pick<MemberOptions, 'network' | 'scheduler' | 'observer'>
  * retransmits.
  */
 export class Outbox {
-  readonly #parts: OutboxParts
+  readonly #deps: OutboxDeps
   readonly #holdMs: number
-  readonly #held = new Map<NodeId, Held>()
+  readonly #held = new Map<NodeId, HeldMessage>()
   #cancel: (() => void) | undefined
   /** When heartbeats were last sent, 0 for never. */
-  #beatMs = 0
+  #lastHeartbeatMs = 0
 
-  constructor(parts: OutboxParts, holdMs: number) {
-    this.#parts = parts
+  constructor(deps: OutboxDeps, holdMs: number) {
+    this.#deps = deps
     this.#holdMs = holdMs
+  }
+
+  get network(): Network {
+    return this.#deps.network
   }
 
   /** Returns the snapshot messages, which the caller sends separately. */
   send(messages: readonly Message[]): readonly Message[] {
     const due: Message[] = []
     let snapshots = none
-    let isBeat = false
+    let hasHeartbeat = false
     for (const message of messages) {
       const { type, to, entries } = message
       const held = this.#held.get(to)
       if (held !== undefined) {
         this.#held.delete(to)
-        if (!says(message, held.message)) due.push(held.message)
+        if (!supersedes(message, held.message)) due.push(held.message)
       }
-      if (type === 'MsgHeartbeat') isBeat = true
+      if (type === 'MsgHeartbeat') hasHeartbeat = true
       if (type === 'MsgSnap') snapshots = [...snapshots, message]
       else if (type === 'MsgApp' && entries.length === 0) this.#hold(message, held)
       else due.push(message)
     }
-    if (isBeat) this.#beat()
-    if (due.length > 0) this.#parts.network.send(due)
+    if (hasHeartbeat) this.#recordHeartbeat()
+    if (due.length > 0) this.#deps.network.send(due)
     return snapshots
   }
 
@@ -63,12 +70,12 @@ export class Outbox {
       this.#held.delete(to)
       due.push(message)
     }
-    if (due.length > 0) this.#parts.network.send(due)
+    if (due.length > 0) this.#deps.network.send(due)
   }
 
   /** Restarts the measurement of heartbeat gaps, for a new term. */
-  endBeats(): void {
-    this.#beatMs = 0
+  resetHeartbeatGap(): void {
+    this.#lastHeartbeatMs = 0
   }
 
   /** Stops the timer for held messages. */
@@ -77,25 +84,25 @@ export class Outbox {
     this.#held.clear()
   }
 
-  #beat(): void {
-    const { observer, scheduler } = this.#parts
+  #recordHeartbeat(): void {
+    const { observer, scheduler } = this.#deps
     const nowMs = scheduler.monotonicMs()
-    if (this.#beatMs > 0) observer.heartbeatGap(nowMs - this.#beatMs)
-    this.#beatMs = nowMs
+    if (this.#lastHeartbeatMs > 0) observer.heartbeatGap(nowMs - this.#lastHeartbeatMs)
+    this.#lastHeartbeatMs = nowMs
   }
 
   /** Holds a message. If it replaces `before`, it inherits that one's deadline. */
-  #hold(message: Message, before: Held | undefined): void {
-    const untilMs = before?.untilMs ?? this.#parts.scheduler.monotonicMs() + this.#holdMs
+  #hold(message: Message, before: HeldMessage | undefined): void {
+    const untilMs = before?.untilMs ?? this.#deps.scheduler.monotonicMs() + this.#holdMs
     this.#held.set(message.to, { message, untilMs })
     this.#cancel ??= this.#releaseAfter(this.#holdMs)
   }
 
   /** One timer serves all held messages, so some may not be due when it fires. */
   #releaseAfter(delayMs: number): () => void {
-    return this.#parts.scheduler.after(delayMs, () => {
+    return this.#deps.scheduler.after(delayMs, () => {
       this.#cancel = undefined
-      const nowMs = this.#parts.scheduler.monotonicMs()
+      const nowMs = this.#deps.scheduler.monotonicMs()
       this.#releaseUntil(nowMs)
       if (this.#held.size === 0) return
       const nextMs = Math.min(...[...this.#held.values()].map(({ untilMs }) => untilMs))
@@ -105,6 +112,6 @@ export class Outbox {
 }
 
 /** Whether `message` makes `held` redundant. */
-function says(message: Message, held: Message): boolean {
+function supersedes(message: Message, held: Message): boolean {
   return message.type === 'MsgApp' && message.term === held.term && message.commit >= held.commit
 }

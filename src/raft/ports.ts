@@ -1,18 +1,18 @@
 /**
  * The driver's dependencies: a log, a state machine, a network, time. Everything is synchronous or
- * ends in a callback, so that a simulation can decide what happens when.
+ * takes a callback, so that a simulation can decide what happens when.
  */
-import type { ConfState, Entry, HardState, Message, NodeId } from './types.ts'
+import type { ConfState, Entry, HardState, Message, NodeId } from './core/types.ts'
 
 /** A member's identity; never changes within a data directory. */
 export interface Identity {
   readonly clusterId: string
   readonly nodeId: NodeId
-  /** Identifies the data directory, to tell a restarted node from a wiped one. */
+  /** Identifies the data directory, to distinguish a restarted node from a wiped one. */
   readonly uuid: string
 }
 
-/** One transaction on the log: all of it or nothing is on the disk. */
+/** One atomic write to the log. */
 export interface LogWrite {
   /** Consecutive; the first replaces everything at or after its index. */
   readonly entries: readonly Entry[]
@@ -21,14 +21,14 @@ export interface LogWrite {
   readonly dropThrough: number
   /** Empties the log before `entries` are appended, because a snapshot replaces it. */
   readonly reset?: LogReset | undefined
-  /** The snapshot of an earlier `reset` is installed: forget `installing`. */
+  /** The snapshot of an earlier `reset` is installed: clear `installing`. */
   readonly isInstalled?: boolean
 }
 
 export interface LogReset {
   readonly index: number
   readonly term: number
-  /** Name of the snapshot that lies ready; remembered as `installing` until `isInstalled`. */
+  /** Name of the staged snapshot; stored as `installing` until `isInstalled`. */
   readonly data: string
 }
 
@@ -36,8 +36,8 @@ export interface LogStore {
   readonly identity: Identity
   readonly hardState: HardState
   /**
-   * `lastIndex + 1` when the log is empty. The term of `firstIndex - 1` stays known. Rises in any
-   * turn, as far as a write that is done allowed with `dropThrough`.
+   * `lastIndex + 1` when the log is empty. The term of `firstIndex - 1` stays known. May rise in
+   * any turn, up to the `dropThrough` of a completed write.
    */
   readonly firstIndex: number
   readonly lastIndex: number
@@ -46,23 +46,23 @@ export interface LogStore {
   /** Defined for `firstIndex - 1` to `lastIndex`. */
   term(index: number): number | undefined
   /**
-   * Entries from `fromIndex` on, at most `bytesMax` of them but at least one. Throws `StartError`
-   * at a record that is missing or does not have its checksum.
+   * Entries from `fromIndex` on, up to `bytesMax` but at least one. Throws `StartError` if a
+   * record is missing or fails its checksum.
    */
   read(fromIndex: number, bytesMax: number): Entry[]
   /**
-   * `done` is called in a later turn, when all of it is on the disk; until then the log is read as
-   * it was. With `FndError` `disk-full`:
-   * nothing of it was kept, now or later. With any other error the outcome is unknown and the log
-   * is closed for good, since after a failed fsync a later one may falsely succeed. One write at a
-   * time.
+   * Calls `done` in a later turn, once the write is durable; until then reads see the old log.
+   * After `FndError` `disk-full`, none of the write is stored, now or later. After any other error
+   * the outcome is unknown and the log is closed permanently, since after a failed fsync a later
+   * one may falsely succeed. Only one write may be in progress.
    */
   write(write: LogWrite, done: (error: Error | undefined) => void): void
   /**
-   * Whether the disk has free space beyond the reserve. A leader checks before it logs a proposal;
-   * followers may write into the reserve.
+   * Whether the disk has free space beyond the reserve. A leader checks before it appends an entry;
+   * followers may write into the reserve. Given the `bytes` of an entry, it is also true if that
+   * entry may use the reserve and some is left.
    */
-  hasRoom(): boolean
+  hasRoom(bytes?: Uint8Array): boolean
   close(): Promise<void>
 }
 
@@ -74,8 +74,8 @@ export interface CommittedEntry extends Entry {
 /**
  * The state machine under the log. `apply` is synchronous and deterministic. Its effect, the index
  * and the configuration are kept in one transaction, so that no entry is applied twice. Readers in
- * this process see the effect at once; `settle` ends the transaction. A process that is killed
- * loses what it applied since, and its next start applies that from the log.
+ * this process see the effect at once; `settle` commits the transaction. A killed process loses
+ * what it applied since then, and replays it from the log at its next start.
  */
 export interface StateMachine {
   /** Index and term of the last entry that was applied. Zero when nothing was. */
@@ -86,15 +86,15 @@ export interface StateMachine {
   /**
    * Applies consecutive committed entries; returns one opaque result for each, in order. Entries
    * that are empty or `conf*` have the result undefined. Throws `FndError` when nothing was applied
-   * and the same call may succeed later: `write-overload` when somebody else writes, mostly for
-   * some milliseconds, `disk-full`. Throws anything else only for faults of the disk or bugs: then
-   * the process must end.
+   * and the same call may succeed later: `write-overload` if another writer holds the lock, usually
+   * for milliseconds, or `disk-full`. Any other exception is a disk error or a bug, and the process
+   * must exit.
    */
   apply(entries: readonly CommittedEntry[]): readonly unknown[]
   /**
-   * Makes what was applied survive the end of the process. Throws `FndError` `disk-full` or
-   * `write-overload` when that cannot be done just now: nothing applied is undone, and the call may
-   * be repeated. Throws anything else when the process must end.
+   * Commits the applied entries so that they survive a process crash. Throws `FndError` `disk-full`
+   * or `write-overload` if that is not possible right now; nothing is undone, and the call may be
+   * retried. After any other exception the process must exit.
    */
   settle(): void
   /**
@@ -104,20 +104,20 @@ export interface StateMachine {
    */
   flush(done: (error: Error | undefined, durableIndex: number) => void): void
   /**
-   * Takes the place of the current state with the received snapshot of this name; `done` in a later
-   * turn, and until then nothing is applied. Idempotent: a start repeats it when it does not know
-   * whether it was done. With an error the process must end.
+   * Replaces the current state with the received snapshot of this name. Calls `done` in a later
+   * turn; nothing is applied until then. Idempotent, because startup repeats an install that may
+   * not have finished. After an error the process must exit.
    */
   install(data: string, done: (error: Error | undefined) => void): void
 }
 
 export interface Network {
-  /** Sends what it can and drops the rest: raft repeats what matters. Never `MsgSnap`. */
+  /** Sends on a best-effort basis, since Raft retransmits. Never given `MsgSnap`. */
   send(messages: readonly Message[]): void
   /**
-   * Builds a snapshot of the state machine at `message.snapshot.index` or later, and brings it to
-   * `message.to`, which then steps its `MsgSnap`. `done` tells whether that worked. One at a time
-   * for each node; a second is refused by `done(false)`.
+   * Builds a snapshot of the state machine at `message.snapshot.index` or later, and transfers it
+   * to `message.to`, which then steps its `MsgSnap`. `done` reports success. One transfer at a time
+   * per node; a second is refused with `done(false)`.
    */
   sendSnapshot(message: Message, done: (isOk: boolean) => void): void
 }

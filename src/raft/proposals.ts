@@ -1,25 +1,25 @@
 /**
- * Proposals of this node's own clients: first they wait for a turn, then they have an index and a
- * term, then the entry at that index is applied: theirs, or another leader's in its place.
+ * Tracks the proposals submitted on this node. A proposal waits for a turn, is appended with an
+ * index and term, and finishes when that index is applied, with its own entry or another leader's.
  */
-import { FndError } from '../errors.ts'
+import { FndError } from '../base/errors.ts'
+import type { ConfChange } from './core/types.ts'
 import type { MemberLimits } from './member-options.ts'
 import type { DriverObserver, ProposalOutcome } from './observer.ts'
-import type { ConfChange } from './types.ts'
 
-/** `index` is where the entry stands; its result is the state machine's. */
+/** `index` is the entry's log index, and `result` comes from the state machine. */
 export type ProposalDone = (
   error: FndError | undefined,
   applied: { readonly index: number; readonly result: unknown } | undefined,
 ) => void
 
-export interface Waiting {
+export interface WaitingProposal {
   readonly bytes: Uint8Array
   readonly change: ConfChange | undefined
   readonly done: ProposalDone
 }
 
-interface Logged {
+interface AppendedProposal {
   readonly index: number
   readonly term: number
   readonly done: ProposalDone
@@ -44,11 +44,11 @@ export type Refusal = keyof typeof errorCodes
 
 export class Proposals {
   readonly #observer: DriverObserver
-  #waiting: Waiting[] = []
+  #waiting: WaitingProposal[] = []
   #waitingBytes = 0
   /** Indices ascending. */
-  #logged: Logged[] = []
-  #loggedHead = 0
+  #appended: AppendedProposal[] = []
+  #appendedHead = 0
 
   constructor(observer: DriverObserver) {
     this.#observer = observer
@@ -58,38 +58,38 @@ export class Proposals {
     return this.#waiting.length
   }
 
-  get loggedCount(): number {
-    return this.#logged.length - this.#loggedHead
+  get appendedCount(): number {
+    return this.#appended.length - this.#appendedHead
   }
 
-  /** Whether one more of so many bytes may wait or be under way. */
-  hasRoom(bytes: number, { pendingMax, pendingBytesMax }: PendingLimits): boolean {
-    const count = this.waitingCount + this.loggedCount
+  /** Whether another proposal of this size fits within the limits. */
+  hasCapacity(bytes: number, { pendingMax, pendingBytesMax }: PendingLimits): boolean {
+    const count = this.waitingCount + this.appendedCount
     return count < pendingMax && this.#waitingBytes + bytes <= pendingBytesMax
   }
 
-  add(waiting: Waiting): void {
+  add(waiting: WaitingProposal): void {
     this.#observer.proposed(1)
     this.#waiting.push(waiting)
     this.#waitingBytes += waiting.bytes.length
   }
 
   /** Refuses a proposal that was never queued. */
-  refuse(done: ProposalDone, why: Refusal): void {
+  refuse(done: ProposalDone, reason: Refusal): void {
     this.#observer.proposed(1)
-    this.#end(done, why)
+    this.#reject(done, reason)
   }
 
   /** Takes the next batch: one configuration change, or as many entries as fit, at least one. */
-  take(countMax: number, bytesMax: number): Waiting[] {
+  take(countMax: number, bytesMax: number): WaitingProposal[] {
     let count = 0
     let bytes = 0
-    for (const one of this.#waiting) {
-      const isFull = count >= countMax || bytes + one.bytes.length > bytesMax
-      if (count > 0 && (isFull || one.change !== undefined)) break
-      bytes += one.bytes.length
+    for (const proposal of this.#waiting) {
+      const isFull = count >= countMax || bytes + proposal.bytes.length > bytesMax
+      if (count > 0 && (isFull || proposal.change !== undefined)) break
+      bytes += proposal.bytes.length
       count += 1
-      if (one.change !== undefined) break
+      if (proposal.change !== undefined) break
     }
     this.#waitingBytes -= bytes
     if (count < this.#waiting.length) return this.#waiting.splice(0, count)
@@ -98,38 +98,43 @@ export class Proposals {
     return all
   }
 
-  /** The log gave `taken` the indices from `index` on. */
-  logged(taken: readonly Waiting[], index: number, term: number): void {
-    // Proposals at these indexes from an earlier term were overwritten here. Another member may
+  /** Records that `taken` were appended at the indexes from `index` on. */
+  markAppended(taken: readonly WaitingProposal[], index: number, term: number): void {
+    // Proposals at these indexes from an earlier term were overwritten locally. Another member may
     // still hold them, and can be elected until an entry of this term is committed.
-    this.#endFrom(index, 'outcome-unknown')
+    this.#rejectFrom(index, 'outcome-unknown')
     let next = index
-    for (const { done } of taken) this.#logged.push({ index: next++, term, done })
+    for (const { done } of taken) this.#appended.push({ index: next++, term, done })
   }
 
-  refuseTaken(taken: readonly Waiting[], why: Refusal): void {
-    for (const { done } of taken) this.#end(done, why)
+  refuseTaken(taken: readonly WaitingProposal[], reason: Refusal): void {
+    for (const { done } of taken) this.#reject(done, reason)
   }
 
-  refuseWaiting(why: Refusal): void {
-    const all = this.#waiting
-    this.#waiting = []
-    this.#waitingBytes = 0
-    this.refuseTaken(all, why)
+  refuseWaiting(
+    reason: Refusal,
+    isExempt: (proposal: WaitingProposal) => boolean = () => false,
+  ): void {
+    const { kept = [], refused = [] } = Object.groupBy(this.#waiting, proposal =>
+      isExempt(proposal) ? 'kept' : 'refused',
+    )
+    this.#waiting = kept
+    this.#waitingBytes = kept.reduce((sum, { bytes }) => sum + bytes.length, 0)
+    this.refuseTaken(refused, reason)
   }
 
-  /** The entry at `index` is applied, and came to `result`. */
-  applied(index: number, term: number, result: unknown): void {
+  /** Completes the proposals up to `index`, whose entry was applied with `result`. */
+  resolveApplied(index: number, term: number, result: unknown): void {
     for (;;) {
-      const first = this.#logged[this.#loggedHead]
+      const first = this.#appended[this.#appendedHead]
       if (first === undefined || first.index > index) return
-      this.#loggedHead += 1
-      if (this.#loggedHead === this.#logged.length) {
-        this.#logged.length = 0
-        this.#loggedHead = 0
+      this.#appendedHead += 1
+      if (this.#appendedHead === this.#appended.length) {
+        this.#appended.length = 0
+        this.#appendedHead = 0
       }
-      if (first.index < index) this.#end(first.done, 'outcome-unknown')
-      else if (first.term !== term) this.#end(first.done, 'lost')
+      if (first.index < index) this.#reject(first.done, 'outcome-unknown')
+      else if (first.term !== term) this.#reject(first.done, 'lost')
       else {
         this.#observer.proposal('committed', 1)
         first.done(undefined, { index, result })
@@ -137,30 +142,30 @@ export class Proposals {
     }
   }
 
-  endLogged(why: Refusal): void {
-    this.#endFrom(0, why)
+  rejectAppended(reason: Refusal): void {
+    this.#rejectFrom(0, reason)
   }
 
   /** Fails all proposals, because the member is stopping on a fatal error. */
   fail(error: FndError): void {
-    const all = [...this.#waiting, ...this.#logged.slice(this.#loggedHead)]
+    const all = [...this.#waiting, ...this.#appended.slice(this.#appendedHead)]
     this.#waiting = []
     this.#waitingBytes = 0
-    this.#logged = []
-    this.#loggedHead = 0
+    this.#appended = []
+    this.#appendedHead = 0
     this.#observer.proposal('outcome-unknown', all.length)
     for (const { done } of all) done(error, undefined)
   }
 
-  #endFrom(index: number, why: Refusal): void {
-    let keep = this.#logged.length
-    while (keep > this.#loggedHead && (this.#logged[keep - 1]?.index ?? 0) >= index) keep -= 1
-    if (keep === this.#logged.length) return
-    for (const { done } of this.#logged.splice(keep)) this.#end(done, why)
+  #rejectFrom(index: number, reason: Refusal): void {
+    let keep = this.#appended.length
+    while (keep > this.#appendedHead && (this.#appended[keep - 1]?.index ?? 0) >= index) keep -= 1
+    if (keep === this.#appended.length) return
+    for (const { done } of this.#appended.splice(keep)) this.#reject(done, reason)
   }
 
-  #end(done: ProposalDone, why: Refusal): void {
-    this.#observer.proposal(why satisfies ProposalOutcome, 1)
-    done(new FndError(errorCodes[why]), undefined)
+  #reject(done: ProposalDone, reason: Refusal): void {
+    this.#observer.proposal(reason satisfies ProposalOutcome, 1)
+    done(new FndError(errorCodes[reason]), undefined)
   }
 }

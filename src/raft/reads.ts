@@ -1,42 +1,42 @@
 /**
- * Linearizable reads (thesis 6.4): get a confirmed read index, then wait until it is applied here.
+ * Linearizable reads (thesis 6.4): get a confirmed read index, then wait until it is applied.
  * All reads of a turn share one request to the core.
  */
 export type ReadDone = (isConfirmed: boolean) => void
 
-interface Waiting {
+interface WaitingRead {
   readonly index: number
   readonly done: ReadDone
 }
 
-export class Reads {
+export class PendingReads {
   /** Reads that were not passed to the core yet. */
-  #fresh: ReadDone[] = []
-  readonly #asked = new Map<number, readonly ReadDone[]>()
+  #unsent: ReadDone[] = []
+  readonly #requested = new Map<number, readonly ReadDone[]>()
   /** Reads that wait for an index to be applied. */
-  #waiting: Waiting[] = []
+  #waiting: WaitingRead[] = []
 
-  get hasFresh(): boolean {
-    return this.#fresh.length > 0
+  get hasUnsent(): boolean {
+    return this.#unsent.length > 0
   }
 
   add(done: ReadDone): void {
-    this.#fresh.push(done)
+    this.#unsent.push(done)
   }
 
-  /** `read`: the core's number for them, or undefined when it knows no leader. */
-  asked(read: number | undefined): void {
-    const dones = this.#fresh
-    this.#fresh = []
-    if (read === undefined) for (const done of dones) done(false)
-    else this.#asked.set(read, dones)
+  /** `read` is the core's id for the unsent reads, or undefined if no leader is known. */
+  markRequested(read: number | undefined): void {
+    const callbacks = this.#unsent
+    this.#unsent = []
+    if (read === undefined) for (const done of callbacks) done(false)
+    else this.#requested.set(read, callbacks)
   }
 
-  /** `index` undefined: leadership was lost before it was confirmed. */
-  answered(read: number, index: number | undefined, appliedIndex: number): void {
-    const dones = this.#asked.get(read) ?? []
-    this.#asked.delete(read)
-    for (const done of dones) {
+  /** `index` is undefined if the leader changed before the read was confirmed. */
+  handleReadState(read: number, index: number | undefined, appliedIndex: number): void {
+    const callbacks = this.#requested.get(read) ?? []
+    this.#requested.delete(read)
+    for (const done of callbacks) {
       if (index === undefined) done(false)
       else this.waitFor(index, appliedIndex, done)
     }
@@ -47,7 +47,7 @@ export class Reads {
     else this.#waiting.push({ index, done })
   }
 
-  applied(appliedIndex: number): void {
+  handleApplied(appliedIndex: number): void {
     if (this.#waiting.length > 0) this.#release(appliedIndex)
   }
 
@@ -58,13 +58,13 @@ export class Reads {
     for (const { done } of reached) done(true)
   }
 
-  endAll(): void {
-    const dones = [...this.#fresh, ...[...this.#asked.values()].flat()]
+  failAll(): void {
+    const callbacks = [...this.#unsent, ...[...this.#requested.values()].flat()]
     const waiting = this.#waiting
-    this.#fresh = []
-    this.#asked.clear()
+    this.#unsent = []
+    this.#requested.clear()
     this.#waiting = []
-    for (const done of dones) done(false)
+    for (const done of callbacks) done(false)
     for (const { done } of waiting) done(false)
   }
 }

@@ -1,4 +1,4 @@
-import type { Entry } from './types.ts'
+import type { Entry } from './core/types.ts'
 
 const none: readonly never[] = []
 

@@ -1,7 +1,7 @@
 import type { DriverObserver } from './observer.ts'
 import type { Scheduler } from './ports.ts'
 
-export interface TickerParts {
+export interface TickerOptions {
   readonly scheduler: Scheduler
   readonly observer: DriverObserver
   readonly tickMs: number
@@ -11,25 +11,25 @@ export interface TickerParts {
   readonly onTicks: (count: number) => void
 }
 
-/** After a pause longer than that many ticks, the rest of it does not count. */
-const ticksAtOnce = 3
+/** A pause counts as at most this many ticks. */
+const catchUpTicksMax = 3
 
-/** Counts the time in ticks, however late its timer is. */
+/** Converts elapsed time to ticks, compensating for a late timer. */
 export class Ticker {
-  readonly #parts: TickerParts
+  readonly #options: TickerOptions
   #sinceMs = 0
   #cancel: (() => void) | undefined
   #isStopped = false
 
-  constructor(parts: TickerParts) {
-    this.#parts = parts
+  constructor(options: TickerOptions) {
+    this.#options = options
   }
 
   /** Starts the timer, unless it is running or not needed. */
   arm(): void {
-    if (this.#cancel !== undefined || this.#isStopped || !this.#parts.isNeeded()) return
-    this.#sinceMs = this.#parts.scheduler.monotonicMs()
-    this.#next(this.#parts.tickMs)
+    if (this.#cancel !== undefined || this.#isStopped || !this.#options.isNeeded()) return
+    this.#sinceMs = this.#options.scheduler.monotonicMs()
+    this.#next(this.#options.tickMs)
   }
 
   stop(): void {
@@ -38,20 +38,20 @@ export class Ticker {
   }
 
   #next(delayMs: number): void {
-    this.#cancel = this.#parts.scheduler.after(delayMs, () => {
+    this.#cancel = this.#options.scheduler.after(delayMs, () => {
       this.#cancel = undefined
       this.#tick()
     })
   }
 
   #tick(): void {
-    const { scheduler, observer, tickMs, onTicks, isNeeded } = this.#parts
+    const { scheduler, observer, tickMs, onTicks, isNeeded } = this.#options
     const nowMs = scheduler.monotonicMs()
     const passedMs = nowMs - this.#sinceMs
     observer.stall(Math.max(0, passedMs - tickMs))
-    const count = Math.min(ticksAtOnce, Math.max(1, Math.floor(passedMs / tickMs)))
+    const count = Math.min(catchUpTicksMax, Math.max(1, Math.floor(passedMs / tickMs)))
     // A fraction of a tick carries over; the remainder of a long pause does not.
-    this.#sinceMs = passedMs < ticksAtOnce * tickMs ? this.#sinceMs + count * tickMs : nowMs
+    this.#sinceMs = passedMs < catchUpTicksMax * tickMs ? this.#sinceMs + count * tickMs : nowMs
     onTicks(count)
     if (!this.#isStopped && isNeeded()) this.#next(Math.max(1, this.#sinceMs + tickMs - nowMs))
   }

@@ -1,5 +1,5 @@
-/** Sizes of the entries in the log, oldest first: tells how far the log outgrew its window. */
-export class Window {
+/** Sizes of the entries in the log, oldest first, used to decide how much to compact. */
+export class SizeWindow {
   #firstIndex: number
   readonly #sizes: number[] = []
   #bytes = 0
@@ -20,20 +20,20 @@ export class Window {
     return this.#bytes
   }
 
-  /** Entries before the first, oldest first. */
+  /** Adds entries before the first, oldest first. */
   prepend(sizes: readonly number[]): void {
     this.#sizes.unshift(...sizes)
     this.#firstIndex -= sizes.length
     for (const bytes of sizes) this.#bytes += bytes
   }
 
-  /** The entry after the last. */
+  /** Adds an entry after the last. */
   push(bytes: number): void {
     this.#sizes.push(bytes)
     this.#bytes += bytes
   }
 
-  /** The entries below `index` left the log. */
+  /** Drops the entries below `index`, which were compacted. */
   dropBelow(index: number): void {
     if (index <= this.#firstIndex) return
     const dropped = this.#sizes.splice(0, index - this.#firstIndex)
@@ -41,7 +41,7 @@ export class Window {
     this.#firstIndex += dropped.length
   }
 
-  /** The entries from `index` on were replaced, or are to be. */
+  /** Drops the entries from `index` on, which are being replaced. */
   dropFrom(index: number): void {
     if (index >= this.#firstIndex + this.#sizes.length) return
     const dropped = this.#sizes.splice(Math.max(0, index - this.#firstIndex))
@@ -49,7 +49,7 @@ export class Window {
   }
 
   /** Index of the newest entry outside a window of the newest entries, or one below the first. */
-  outside(countMax: number, bytesMax: number): number {
+  lastIndexOutside(countMax: number, bytesMax: number): number {
     let kept = 0
     let bytes = 0
     for (let at = this.#sizes.length - 1; at >= 0; at--) {

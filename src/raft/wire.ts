@@ -1,12 +1,12 @@
 /**
- * The bytes of messages between members: a batch is one version byte, a CRC-32 of all that follows,
+ * The wire format of Raft messages. A batch is one version byte, a CRC-32 of all that follows,
  * a count, and the messages one after the other. Numbers are little-endian; those that may pass
  * 2^32 are doubles, which hold every integer of types.ts exactly. The decoder trusts no input: it
- * returns a fault, and allocates no more than it was sent. The checksum is the one that Bun
+ * returns an error, and allocates no more than it was sent. The checksum is the one that Bun
  * computes natively: CRC-32C took three quarters of the time of encoding.
  */
-import { assert } from '../errors.ts'
-import type { ConfState, Entry, EntryKind, Message, MessageType, Snapshot } from './types.ts'
+import { assert } from '../base/errors.ts'
+import type { ConfState, Entry, EntryKind, Message, MessageType, Snapshot } from './core/types.ts'
 
 const wireVersion = 1
 
@@ -61,8 +61,8 @@ export function messageBytes(message: Message): number {
 }
 
 /**
- * The first of `messages` from `start` on that fit a batch of `bytesMax`, and at least one.
- * Returns the index after the last.
+ * Returns the end index (exclusive) of the batch that begins at `start`: as many messages as fit
+ * in `bytesMax`, and at least one.
  */
 export function batchEnd(messages: readonly Message[], start: number, bytesMax: number): number {
   let bytes = batchHeadBytes
@@ -74,13 +74,13 @@ export function batchEnd(messages: readonly Message[], start: number, bytesMax: 
 }
 
 /**
- * One batch, with `headroom` bytes before it that are the caller's to fill. A snapshot goes
- * without its `data`, which means something only where it was made.
+ * Encodes one batch, preceded by `headroom` bytes for the caller to fill. A snapshot's `data` is
+ * omitted, because it is meaningful only on the node that created it.
  */
 export function encodeMessages(messages: readonly Message[], headroom = 0): Uint8Array {
   let size = batchHeadBytes
   for (const message of messages) size += messageBytes(message)
-  assert(size <= batchBytesMax, 'a batch of messages fits its bound')
+  assert(size <= batchBytesMax, 'a batch of messages is within the size limit')
   const writer = new Writer(size, headroom)
   writer.u8(wireVersion)
   writer.u32(0)
@@ -89,28 +89,28 @@ export function encodeMessages(messages: readonly Message[], headroom = 0): Uint
   return writer.finish()
 }
 
-export type Decoded =
+export type DecodeResult =
   | { readonly ok: true; readonly messages: Message[] }
-  | { readonly ok: false; readonly fault: string }
+  | { readonly ok: false; readonly error: string }
 
 /** The messages share no memory with `batch`. */
-export function decodeMessages(batch: Uint8Array): Decoded {
-  if (batch.length < batchHeadBytes) return { ok: false, fault: 'the batch is cut short' }
-  if (batch.length > batchBytesMax) return { ok: false, fault: 'the batch is too large' }
+export function decodeMessages(batch: Uint8Array): DecodeResult {
+  if (batch.length < batchHeadBytes) return { ok: false, error: 'the batch is truncated' }
+  if (batch.length > batchBytesMax) return { ok: false, error: 'the batch is too large' }
   const reader = new Reader(batch)
   const version = reader.u8()
-  if (version !== wireVersion) return { ok: false, fault: `version ${version} of messages` }
+  if (version !== wireVersion) return { ok: false, error: `unsupported message version ${version}` }
   if (reader.u32() !== Bun.hash.crc32(batch.subarray(5)))
-    return { ok: false, fault: 'wrong checksum' }
+    return { ok: false, error: 'checksum mismatch' }
   const count = reader.u32()
-  if (count * messageHeadBytes > batch.length) return { ok: false, fault: 'wrong count' }
+  if (count * messageHeadBytes > batch.length) return { ok: false, error: 'invalid message count' }
   const messages: Message[] = []
   for (let at = 0; at < count; at++) {
     const message = reader.message()
-    if (message === undefined) return { ok: false, fault: reader.fault }
+    if (message === undefined) return { ok: false, error: reader.error }
     messages.push(message)
   }
-  if (!reader.isAtEnd) return { ok: false, fault: 'bytes follow the last message' }
+  if (!reader.isAtEnd) return { ok: false, error: 'bytes follow the last message' }
   return { ok: true, messages }
 }
 
@@ -146,7 +146,7 @@ class Writer {
 
   message(message: Message): void {
     const type = typeNumbers.get(message.type)
-    assert(type !== undefined, 'local messages stay local')
+    assert(type !== undefined, 'local message types are never encoded')
     this.u8(type)
     this.u8(
       (message.reject ? rejectFlag : 0) |
@@ -191,20 +191,20 @@ class Writer {
   }
 
   finish(): Uint8Array {
-    assert(this.#at === this.#end, 'a batch has the size that was counted')
+    assert(this.#at === this.#end, 'a batch has the computed size')
     const sum = Bun.hash.crc32(this.#bytes.subarray(this.#start + 5, this.#end))
     this.#view.setUint32(this.#start + 1, sum, true)
     return this.#bytes
   }
 }
 
-/** A read past the end, or of an invalid value, sets `fault` and returns zeros. */
+/** A read past the end, or of an invalid value, sets `error` and returns zeros. */
 class Reader {
   readonly #bytes: Uint8Array
   readonly #view: DataView
   readonly #end: number
   #at = 0
-  fault = ''
+  error = ''
 
   constructor(bytes: Uint8Array) {
     this.#end = bytes.length
@@ -220,7 +220,7 @@ class Reader {
 
   #has(size: number): boolean {
     if (this.#at + size <= this.#end) return true
-    this.fault ||= 'a message is cut short'
+    this.error ||= 'a message is truncated'
     return false
   }
 
@@ -239,7 +239,7 @@ class Reader {
     this.#at += 8
     const value = this.#view.getFloat64(this.#at - 8, true)
     if (value >= 0 && Number.isSafeInteger(value)) return value
-    this.fault ||= 'a number is no whole number'
+    this.error ||= 'a number is not a non-negative integer'
     return 0
   }
 
@@ -252,7 +252,7 @@ class Reader {
   message(): Message | undefined {
     const type = messageTypes[this.u8()]
     const flags = this.u8()
-    if (type === undefined || flags >= 2 * snapshotFlag) this.fault ||= 'an unknown message'
+    if (type === undefined || flags >= 2 * snapshotFlag) this.error ||= 'unknown message type'
     const from = this.number()
     const to = this.number()
     const term = this.number()
@@ -264,7 +264,7 @@ class Reader {
     const count = this.#count(entryHeadBytes)
     const entries = count === 0 ? none : this.#entries(count)
     const snapshot = (flags & snapshotFlag) === 0 ? undefined : this.#snapshot()
-    if (this.fault !== '' || type === undefined) return undefined
+    if (this.error !== '' || type === undefined) return undefined
     return {
       type,
       from,
@@ -284,13 +284,13 @@ class Reader {
 
   #entries(count: number): Entry[] {
     const entries: Entry[] = []
-    for (let at = 0; at < count && this.fault === ''; at++) entries.push(this.#entry())
+    for (let at = 0; at < count && this.error === ''; at++) entries.push(this.#entry())
     return entries
   }
 
   #entry(): Entry {
     const kind = entryKinds[this.u8()]
-    if (kind === undefined) this.fault ||= 'an unknown kind of entry'
+    if (kind === undefined) this.error ||= 'unknown entry kind'
     const index = this.number()
     const term = this.number()
     const start = this.#at
@@ -305,7 +305,7 @@ class Reader {
     const index = this.number()
     const term = this.number()
     const autoLeave = this.u8()
-    if (autoLeave > 1) this.fault ||= 'a flag is neither 0 nor 1'
+    if (autoLeave > 1) this.error ||= 'a flag is neither 0 nor 1'
     const confState: ConfState = {
       voters: this.#ids(),
       votersOutgoing: this.#ids(),
@@ -319,7 +319,7 @@ class Reader {
   #ids(): number[] {
     const count = this.#count(8)
     const ids: number[] = []
-    for (let at = 0; at < count && this.fault === ''; at++) ids.push(this.number())
+    for (let at = 0; at < count && this.error === ''; at++) ids.push(this.number())
     return ids
   }
 }

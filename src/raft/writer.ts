@@ -1,17 +1,17 @@
 /** Makes a `Ready` durable: writes it to the log, then installs its snapshot if it has one. */
 import type { LogCache } from './cache.ts'
+import type { LogCompactor } from './compaction.ts'
+import type { Entry, HardState, Ready } from './core/types.ts'
 import type { MemberOptions } from './member-options.ts'
-import type { LogTail } from './tail.ts'
-import type { Entry, HardState, Ready } from './types.ts'
 
-interface WriterParts extends Pick<MemberOptions, 'log' | 'machine' | 'scheduler' | 'observer'> {
+interface WriterOptions extends Pick<MemberOptions, 'log' | 'machine' | 'scheduler' | 'observer'> {
   readonly cache: LogCache
-  readonly tail: LogTail
+  readonly compactor: LogCompactor
   readonly retryMs: number
-  /** The log took a write. */
-  readonly onRoom: () => void
-  /** The disk is full; the write is tried again until the writer is closed. */
-  readonly onFull: () => void
+  /** A write succeeded, so the disk is no longer full. */
+  readonly onWritten: () => void
+  /** The disk is full; the write is retried until the writer is closed. */
+  readonly onDiskFull: () => void
   readonly onDurable: (ready: Ready, late: readonly Entry[]) => void
   readonly onFail: (error: Error) => void
 }
@@ -19,37 +19,37 @@ interface WriterParts extends Pick<MemberOptions, 'log' | 'machine' | 'scheduler
 export class Writer {
   /** Goes to the disk with the next write. */
   hardState: HardState
-  readonly #parts: WriterParts
-  /** The log does not say yet that the last snapshot was installed. */
-  #isInstallOpen: boolean
+  readonly #options: WriterOptions
+  /** The log has not yet recorded that the last snapshot was installed. */
+  #isInstallUnrecorded: boolean
   #isClosed = false
 
-  constructor(parts: WriterParts) {
-    this.#parts = parts
-    this.hardState = parts.log.hardState
-    this.#isInstallOpen = parts.log.installing !== ''
+  constructor(options: WriterOptions) {
+    this.#options = options
+    this.hardState = options.log.hardState
+    this.#isInstallUnrecorded = options.log.installing !== ''
   }
 
   /** `late` are the committed entries that must wait for this write. */
   write(ready: Ready, late: readonly Entry[]): void {
     if (this.#isClosed) return
-    const { log, tail, scheduler, observer } = this.#parts
+    const { log, compactor, scheduler, observer } = this.#options
     const startedMs = scheduler.monotonicMs()
     const { entries, snapshot: reset } = ready
     const { hardState } = this
-    const isInstalled = this.#isInstallOpen && reset === undefined
-    const dropThrough = tail.droppableIndex
+    const isInstalled = this.#isInstallUnrecorded && reset === undefined
+    const dropThrough = compactor.droppableIndex
     log.write({ entries, hardState, dropThrough, reset, isInstalled }, error => {
       if (this.#isClosed) return
       if (error === undefined) {
         observer.fsync(scheduler.monotonicMs() - startedMs)
-        if (isInstalled) this.#isInstallOpen = false
-        this.#parts.onRoom()
+        if (isInstalled) this.#isInstallUnrecorded = false
+        this.#options.onWritten()
         this.#install(ready, late)
       } else if ((error as { code?: unknown }).code === 'disk-full') {
-        this.#parts.onFull()
-        if (!this.#isClosed) scheduler.after(this.#parts.retryMs, () => this.write(ready, late))
-      } else this.#parts.onFail(error)
+        this.#options.onDiskFull()
+        if (!this.#isClosed) scheduler.after(this.#options.retryMs, () => this.write(ready, late))
+      } else this.#options.onFail(error)
     })
   }
 
@@ -60,23 +60,23 @@ export class Writer {
   #install(ready: Ready, late: readonly Entry[]): void {
     const { snapshot } = ready
     if (snapshot === undefined) return this.#finish(ready, late)
-    const { cache, tail, machine, observer, scheduler } = this.#parts
-    this.#isInstallOpen = true
+    const { cache, compactor, machine, observer, scheduler } = this.#options
+    this.#isInstallUnrecorded = true
     cache.reset()
-    tail.reset(snapshot.index)
+    compactor.reset(snapshot.index)
     const startedMs = scheduler.monotonicMs()
     machine.install(snapshot.data, error => {
       if (this.#isClosed) return
       const event = error === undefined ? 'installed' : 'install-failed'
       observer.snapshot(event, 0, 0, scheduler.monotonicMs() - startedMs)
       if (error === undefined) this.#finish(ready, late)
-      else this.#parts.onFail(error)
+      else this.#options.onFail(error)
     })
   }
 
   #finish(ready: Ready, late: readonly Entry[]): void {
-    this.#parts.cache.appended(ready.entries)
-    this.#parts.tail.appended(ready.entries)
-    this.#parts.onDurable(ready, late)
+    this.#options.cache.append(ready.entries)
+    this.#options.compactor.append(ready.entries)
+    this.#options.onDurable(ready, late)
   }
 }

@@ -1,11 +1,11 @@
-/** Longest time that work in steps holds the event loop at a stretch, in ms. */
+/** How long one slice may block the event loop. */
 const sliceMs = 4
 
-/** Takes the steps one after the other, and lets everything else have its turn between slices. */
-export function inSlices(steps: Iterator<unknown, void>, done: () => void): void {
+/** Runs an iterator to completion, yielding to the event loop between slices. */
+export function runInSlices(steps: Iterator<unknown, void>, done: () => void): void {
   const untilMs = performance.now() + sliceMs
   while (performance.now() < untilMs) {
     if (steps.next().done === true) return done()
   }
-  setImmediate(() => inSlices(steps, done))
+  setImmediate(() => runInSlices(steps, done))
 }

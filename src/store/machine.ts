@@ -1,42 +1,43 @@
 /**
- * The log's two state machines: the state on SQLite, and the queue. Each tracks its applied index
- * and skips older entries, so that one may lag on disk. A start replays the queue up to the state's
- * index (`catchUp`), and from then on it is never behind.
+ * The log's state machines: the state on SQLite, the queue, and the Redis rows. Each tracks its
+ * applied index and skips older entries, so that one may lag on disk. A start replays the others up
+ * to the state's index (`catchUp`), and from then on they are never behind.
  */
 import { createHash } from 'node:crypto'
-import { StartError } from '../errors.ts'
+import { StartError } from '../base/errors.ts'
+import type { ConfState } from '../raft/core/types.ts'
 import type { CommittedEntry, LogStore, StateMachine } from '../raft/ports.ts'
-import type { ConfState } from '../raft/types.ts'
-import type { QueueResult } from './queue/commands.ts'
-import type { QueueDb } from './queue/db.ts'
 import type { Outcome } from './state/applied.ts'
 
-/** The state, as `StateDb`: it leads, since it knows the configuration. */
-export interface LeadingMachine extends StateMachine {
+/** The state, as `StateDb`. It is the primary because it stores the Raft configuration. */
+export interface PrimaryMachine extends StateMachine {
   readonly stateHash: string
   apply(entries: readonly CommittedEntry[]): readonly (Outcome | undefined)[]
 }
 
-/** The queue, as `QueueDb`. */
-export type FollowingMachine = Pick<
-  QueueDb,
-  'appliedIndex' | 'hash' | 'mustHaveRoom' | 'apply' | 'flush'
->
+/** `QueueDb` or `RedisDb`. */
+export interface SecondaryMachine extends Pick<StateMachine, 'appliedIndex' | 'apply' | 'flush'> {
+  /** `''` if it was never used. */
+  readonly hash: string
+  /** Throws what `StateMachine.apply` may throw. If it returns, `apply` accepts the entries. */
+  checkCapacity(entries: readonly CommittedEntry[]): void
+}
 
-/** Like `StateMachine.install`, for the queue's part of a snapshot. */
-export type Install = (data: string, done: (error: Error | undefined) => void) => void
+export interface Secondary {
+  readonly db: SecondaryMachine
+  /** Installs the machine's section of a snapshot. */
+  readonly install: StateMachine['install']
+}
 
 const readBytesMax = 1024 * 1024
 
 export class Machines implements StateMachine {
-  readonly #state: LeadingMachine
-  readonly #queue: FollowingMachine
-  readonly #installQueue: Install
+  readonly #state: PrimaryMachine
+  readonly #others: readonly Secondary[]
 
-  constructor(state: LeadingMachine, queue: FollowingMachine, installQueue: Install) {
+  constructor(state: PrimaryMachine, others: readonly Secondary[]) {
     this.#state = state
-    this.#queue = queue
-    this.#installQueue = installQueue
+    this.#others = others
   }
 
   get appliedIndex(): number {
@@ -51,60 +52,68 @@ export class Machines implements StateMachine {
     return this.#state.confState
   }
 
-  /** Hash over everything applied to both; equal on all nodes at the same index. */
+  /** Hash over everything applied; equal on all nodes at the same index. */
   get hash(): string {
     const { stateHash } = this.#state
-    const { hash } = this.#queue
-    if (hash === '') return stateHash
-    return createHash('sha256').update(stateHash).update(hash).digest('hex')
+    const hashes = this.#others.map(({ db }) => db.hash).join('')
+    if (hashes === '') return stateHash
+    return createHash('sha256').update(stateHash).update(hashes).digest('hex')
   }
 
-  apply(entries: readonly CommittedEntry[]): readonly (Outcome | QueueResult | undefined)[] {
+  apply(entries: readonly CommittedEntry[]): readonly unknown[] {
     // Checked first, since entries that the state has applied are not offered again.
-    this.#queue.mustHaveRoom()
-    const outcomes = this.#state.apply(entries)
-    const results = this.#queue.apply(entries)
-    return outcomes.map((outcome, at) => outcome ?? results[at])
+    for (const { db } of this.#others) db.checkCapacity(entries)
+    const results: unknown[] = [...this.#state.apply(entries)]
+    for (const { db } of this.#others) {
+      const own = db.apply(entries)
+      for (let at = 0; at < own.length; at++) results[at] ??= own[at]
+    }
+    return results
   }
 
-  /** Only the state is settled: after a crash the queue is replayed from the log. */
+  /** Only the state is settled: after a crash the others are replayed from the log. */
   settle(): void {
     this.#state.settle()
   }
 
   flush(done: (error: Error | undefined, durableIndex: number) => void): void {
-    this.#state.flush((stateError, stateIndex) => {
-      if (stateError !== undefined) return done(stateError, stateIndex)
-      this.#queue.flush((error, index) => done(error, Math.min(stateIndex, index)))
-    })
+    const next = (at: number, error: Error | undefined, durableIndex: number): void => {
+      const other = this.#others[at]
+      if (error !== undefined || other === undefined) return done(error, durableIndex)
+      other.db.flush((cause, index) => next(at + 1, cause, Math.min(durableIndex, index)))
+    }
+    this.#state.flush((error, index) => next(0, error, index))
   }
 
-  /** The state is installed last, so that its index shows whether both are done. */
+  /** The state is installed last, so that its index shows whether all are done. */
   install(data: string, done: (error: Error | undefined) => void): void {
-    this.#installQueue(data, error => {
-      if (error === undefined) this.#state.install(data, done)
-      else done(error)
-    })
+    const next = (at: number): void => {
+      const other = this.#others[at]
+      if (other === undefined) return this.#state.install(data, done)
+      other.install(data, error => (error === undefined ? next(at + 1) : done(error)))
+    }
+    next(0)
   }
 }
 
 /**
- * Applies to the queue what the state has already, which therefore was committed. That is no more
- * than a queue holds in memory. Throws `StartError` when the log does not reach back far enough.
+ * Replays into a machine the committed entries that the state has already applied, which is at most
+ * what the machine holds in memory. Throws `StartError` if the log does not reach back far enough.
  */
 export function catchUp(
   log: Pick<LogStore, 'firstIndex' | 'read'>,
-  queue: Pick<FollowingMachine, 'appliedIndex' | 'apply'>,
+  machine: Pick<SecondaryMachine, 'appliedIndex' | 'apply'>,
   toIndex: number,
+  name = 'queue',
 ): void {
-  while (queue.appliedIndex < toIndex) {
-    const index = queue.appliedIndex + 1
+  while (machine.appliedIndex < toIndex) {
+    const index = machine.appliedIndex + 1
     if (index < log.firstIndex) {
       throw new StartError(
-        `The queue is at entry ${index - 1}, but the log begins at ${log.firstIndex}: the ` +
-          'entries between are gone. Restore the data directory from a backup.',
+        `The ${name} is at entry ${index - 1}, but the log begins at ${log.firstIndex}: the ` +
+          'entries in between are missing. Restore the data directory from a backup.',
       )
     }
-    queue.apply(log.read(index, readBytesMax).filter(entry => entry.index <= toIndex))
+    machine.apply(log.read(index, readBytesMax).filter(entry => entry.index <= toIndex))
   }
 }

@@ -1,59 +1,61 @@
 /**
- * This node's copy of the replicated state: rows, routes, bundles, and the way to change them.
+ * Opens this node's replica: its rows, routes, bundles and queue, and the Raft member behind them.
  *
  * <data>/lock.db     one fnd per directory        <data>/store/state.db  SQLite
  * <data>/bundles/    code                         <data>/store/log.mdb   LMDB: log, hard state
  * <data>/bodies/     long bodies of calls         <data>/store/queue.mdb LMDB: calls
+ *                                                 <data>/store/redis.mdb LMDB: Redis rows
  */
 import { randomInt, randomUUID } from 'node:crypto'
 import { join, resolve } from 'node:path'
+import { makeDir } from '../base/fsync.ts'
+import type { ConfState } from '../raft/core/types.ts'
+import { isOnlyVoter } from '../raft/core/voters.ts'
 import { Member } from '../raft/driver.ts'
 import { Group } from '../raft/group.ts'
 import type { MemberLimits } from '../raft/member-options.ts'
 import { type DriverObserver, noObserver } from '../raft/observer.ts'
 import type { Identity, Network } from '../raft/ports.ts'
 import { systemScheduler } from '../raft/scheduler.ts'
-import { isOnlyVoter } from '../raft/voters.ts'
-import { Bundles } from './bundles.ts'
-import { DiskThread } from './disk-work.ts'
-import { makeDir } from './fsync.ts'
-import { inSlices } from './in-slices.ts'
-import { DataLock } from './lock.ts'
+import { Bundles } from './bundles/bundles.ts'
+import { isDeletion } from './deletions.ts'
+import { DataLock } from './disk/lock.ts'
+import { repairModes } from './disk/modes.ts'
+import { DiskThread } from './disk/thread-client.ts'
+import { runInSlices } from './in-slices.ts'
 import { JournaledLog } from './log/log.ts'
-import { catchUp, Machines } from './machine.ts'
+import { Machines } from './machine.ts'
 import { Bodies } from './queue/bodies.ts'
-import { queueVersion } from './queue/entry.ts'
 import { QueueFile } from './queue/file.ts'
 import { Queue } from './queue/queue.ts'
-import { finishInstall } from './snapshot/recover.ts'
-import { mustNotBeHalfRestored } from './snapshot/restore.ts'
+import { RedisFile } from './redis/file.ts'
+import { resumeMachines } from './snapshot/recover.ts'
+import { checkNoUnfinishedRestore } from './snapshot/restore.ts'
 import { Snapshots } from './snapshot/snapshots.ts'
 import { Staging } from './snapshot/staging.ts'
 import type { Change, Outcome } from './state/applied.ts'
 import { encodeCommand } from './state/codec.ts'
 import { StateDb } from './state/db.ts'
 import { queriesOf } from './state/kinds.ts'
-import { imagesSql, referencedBundles } from './state/references.ts'
+import { functionsOfBundle, imagesSql, referencedBundles } from './state/references.ts'
 import { RouteTable } from './state/routes.ts'
 import type { LocalState } from './state/state.ts'
 import { VersionRoutes } from './state/version-routes.ts'
 
 export interface StoreOptions {
   readonly dataDir: string
-  /** The disk failed or a bug showed: the process must end. Called once. */
+  /** Called once on a disk failure or a bug. The process must exit. */
   readonly onFatal: (error: Error) => void
-  /** Changes get `disk-full` while the filesystem has less room than this. */
+  /** Changes get `disk-full` while the filesystem has less free space than this. */
   readonly freeBytesMin?: number
   /** The size of each journal file, always the same for one directory; see JournaledLog. */
   readonly journalBytes?: number
   readonly limits?: Partial<MemberLimits>
   /**
-   * This node's identity, asked only when the directory holds no log: the first of a new cluster
-   * unless given. The directory is locked meanwhile.
+   * Provides this node's identity; called, under the directory lock, only if there is no log yet.
+   * Defaults to the first node of a new cluster.
    */
   readonly identity?: (dataDir: string) => Promise<Identity>
-  /** The way to the other members; absent in a group of one. */
-  readonly network?: Network
   readonly observer?: DriverObserver
 }
 
@@ -75,11 +77,16 @@ export interface Store extends AsyncDisposable {
   readonly identity: Identity
   readonly state: LocalState
   readonly queue: Queue
+  readonly redis: RedisFile
+  /** Whether the disk has free space beyond the reserve for deletions. */
+  hasRoom(): boolean
   readonly routes: RouteTable
   readonly versions: VersionRoutes
   readonly bundles: Bundles
   /** Hashes of the bundles that functions and their kept versions run. */
   referencedBundles(): ReadonlySet<string>
+  /** The functions, as `app/function`, whose calls go to this bundle. */
+  functionsOfBundle(hash: string): readonly string[]
   /** The state machines; only the member applies entries to them. */
   readonly machine: Machines
   readonly member: Member
@@ -87,21 +94,22 @@ export interface Store extends AsyncDisposable {
   readonly snapshots: Snapshots
   readonly staging: Staging
   /**
-   * Begins to take part. Resolves when everything is applied that this node knows to be committed,
-   * so that it does not show less than before it ended; but it does not wait for room on the disk.
+   * Starts the Raft member. Resolves once all entries known to be committed are applied, so that
+   * the node serves nothing older than before it stopped. It does not wait for a full disk. A
+   * group of one needs no network.
    */
-  start(): Promise<void>
+  start(network?: Network): Promise<void>
   status(): StoreStatus
-  /** Rows of nodes changed, in the turn in which that was applied. */
+  /** Subscribes to changes of node rows, reported in the turn in which they are applied. */
   onNodes(listener: () => void): void
-  /** A rule reported a change of this table, or a snapshot replaced all tables. */
+  /** Subscribes to changes of a table. The listener is also called after a snapshot install. */
   onTable(table: string, listener: () => void): void
 }
 
 const freeBytesMinDefault = 64 * 1024 * 1024
 const startMsMax = 1000
 
-/** Throws `StartError` when the directory is in use, damaged, or of a newer version. */
+/** Throws `StartError` if the directory is in use, corrupt, or from a newer version. */
 export async function openStore(options: StoreOptions): Promise<Store> {
   const dataDir = resolve(options.dataDir)
   const freeBytesMin = options.freeBytesMin ?? freeBytesMinDefault
@@ -109,13 +117,15 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   await makeDir(dataDir, 0o711)
   await using opening = new AsyncDisposableStack()
   opening.use(new DataLock(dataDir))
-  mustNotBeHalfRestored(dataDir)
+  checkNoUnfinishedRestore(dataDir)
+  repairModes(dataDir)
   const storeDir = join(dataDir, 'store')
   await makeDir(storeDir, 0o700)
   const log = await JournaledLog.open({
     dir: storeDir,
     identity: () => options.identity?.(dataDir) ?? firstIdentity(),
     freeBytesMin,
+    isDeletion,
     ...(options.journalBytes === undefined ? {} : { journalBytes: options.journalBytes }),
   })
   opening.defer(() => log.close())
@@ -123,20 +133,17 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const stagedDir = join(storeDir, 'staged')
   const thread = opening.use(new DiskThread())
   const queue = opening.use(new QueueFile({ dir: storeDir, stagedDir, thread }))
+  const redis = opening.use(new RedisFile({ dir: storeDir, stagedDir, thread }))
   const staging = new Staging({ dir: stagedDir, keep: log.installing, freeBytesMin, thread })
   const db = opening.use(new StateDb(database, { stagedDir, thread }))
-  const machine = new Machines(db, queue.db, queue.install)
-  await finishInstall(log, machine)
-  // A directory of a version without a queue.
-  if (db.clusterVersion < queueVersion) await queue.beginAt(db.appliedIndex)
-  catchUp(log, queue.db, db.appliedIndex)
+  const machine = new Machines(db, [queue, redis])
+  await resumeMachines(log, machine, { db, queue, redis })
   const dir = join(storeDir, 'snapshots')
   const settle = () => db.settle()
-  const snapshots = new Snapshots({ database, settle, queue, dir, freeBytesMin, thread })
+  const snapshots = new Snapshots({ database, settle, queue, redis, dir, freeBytesMin, thread })
   const member = new Member({
     log,
     machine,
-    network: options.network ?? nobody,
     scheduler: systemScheduler,
     observer: options.observer ?? noObserver,
     random: n => randomInt(n),
@@ -151,29 +158,31 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies })
   const bundles = opening.use(new Bundles(join(dataDir, 'bundles')))
   const views = viewsOf(db, group)
-  const parts = opening.move()
+  const resources = opening.move()
   return {
     identity: log.identity,
     ...views,
     queue: calls,
+    redis,
+    hasRoom: () => log.hasRoom(),
     bundles,
     machine,
     member,
     group,
     snapshots,
     staging,
-    start: () => started(member, log, db),
+    start: (network = noNetwork) => startMember(member, network, log, db.confState),
     status: () => statusOf(member, log, machine),
-    // In reverse order of opening: the lock goes last.
-    [Symbol.asyncDispose]: () => parts.disposeAsync(),
+    // Closes in reverse order of opening, so the lock is released last.
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
 }
 
-/** The ways in which the rest of fnd reads the rows and hears of their changes. */
+/** Builds the interfaces through which the rest of fnd reads rows and subscribes to changes. */
 function viewsOf(db: StateDb, group: Group) {
   const routes = new RouteTable(db.rows)
   const state = localState(db, routes, group)
-  const onTable = keepInMemory(db, routes)
+  const onTable = subscribeViews(db, routes)
   const versions = new VersionRoutes(routes, state)
   onTable('versions', () => versions.readShares())
   return {
@@ -183,6 +192,7 @@ function viewsOf(db: StateDb, group: Group) {
     onTable,
     onNodes: (listener: () => void) => onTable('nodes', listener),
     referencedBundles: () => new Set(referencedBundles(db.rows.all(imagesSql))),
+    functionsOfBundle: (hash: string) => functionsOfBundle(db.rows, hash),
   }
 }
 
@@ -191,16 +201,28 @@ function statusOf(member: Member, log: JournaledLog, machine: Machines): StoreSt
   const { clusterId, nodeId, uuid } = log.identity
   return {
     role: role === 'pre-candidate' ? 'candidate' : role,
-    ...{ term, lastIndex, firstIndex: log.firstIndex, commitIndex: commit },
-    ...{ appliedIndex: machine.appliedIndex, clusterId, nodeId, uuid, stateHash: machine.hash },
+    term,
+    lastIndex,
+    firstIndex: log.firstIndex,
+    commitIndex: commit,
+    appliedIndex: machine.appliedIndex,
+    clusterId,
+    nodeId,
+    uuid,
+    stateHash: machine.hash,
   }
 }
 
-function started(member: Member, log: JournaledLog, { confState }: StateDb): Promise<void> {
+function startMember(
+  member: Member,
+  network: Network,
+  log: JournaledLog,
+  confState: ConfState,
+): Promise<void> {
   // Every entry in a sole voter's log is committed, or is about to be.
-  const isAlone = isOnlyVoter(confState, log.identity.nodeId)
-  const index = isAlone ? log.lastIndex : member.commit
-  member.start()
+  const isSoleVoter = isOnlyVoter(confState, log.identity.nodeId)
+  const index = isSoleVoter ? log.lastIndex : member.commit
+  member.start(network)
   return new Promise(resolve => {
     const timer = setTimeout(resolve, startMsMax)
     member.whenApplied(index, () => {
@@ -211,7 +233,7 @@ function started(member: Member, log: JournaledLog, { confState }: StateDb): Pro
 }
 
 /** Keeps the route table and watchers of tables up to date, also after a snapshot. */
-function keepInMemory(db: StateDb, routes: RouteTable): Store['onTable'] {
+function subscribeViews(db: StateDb, routes: RouteTable): Store['onTable'] {
   const watchers: { readonly table: string; readonly listener: () => void }[] = []
   db.onChanges(changes => {
     routes.update(changes)
@@ -220,7 +242,7 @@ function keepInMemory(db: StateDb, routes: RouteTable): Store['onTable'] {
     }
   })
   db.onReset(done => {
-    inSlices(routes.reset(db.rows), () => {
+    runInSlices(routes.reset(db.rows), () => {
       for (const { listener } of watchers) listener()
       done()
     })
@@ -237,13 +259,13 @@ export function firstIdentity(): Identity {
   return { clusterId: randomUUID(), nodeId: 1, uuid: randomUUID() }
 }
 
-/** A group of one has nobody to send to. */
-const nobody: Network = {
+/** The network of a single-member group. */
+export const noNetwork: Network = {
   send: () => undefined,
   sendSnapshot: (_message, done) => done(false),
 }
 
-/** Lookups by id are answered from memory, because a query takes SQLite's locks. */
+/** Lookups by id are served from memory, because a query takes SQLite's locks. */
 function localState(db: StateDb, routes: RouteTable, group: Group): LocalState {
   return {
     ...queriesOf(db.rows),
@@ -251,9 +273,10 @@ function localState(db: StateDb, routes: RouteTable, group: Group): LocalState {
     fn: id => routes.fnById(id)?.fn,
     trigger: id => routes.triggerById(id),
     addressClash: (trigger, ignoredIds) => routes.addressClash(trigger, ignoredIds),
+    triggersAtHost: name => routes.triggersAtHost(name),
     clusterVersion: () => db.clusterVersion,
     nextNodeId: () => db.nextNodeId,
-    async proposeHere(command) {
+    async proposeLocally(command) {
       const { index, result } = await group.propose(encodeCommand(command, db.clusterVersion))
       // The state machine is `StateDb`, whose results are outcomes.
       return { index, outcome: result as Outcome }

@@ -1,55 +1,94 @@
 /** One order at an ACME directory (RFC 8555), validated by HTTP-01. Loaded for the first order. */
-import { Agent } from 'node:https'
-import acme from 'acme-client'
-import type { AcmeConfig } from '../config-tls.ts'
-import { rootCertificates } from '../exec/certificates.ts'
+import acme, { type Client, type Order } from 'acme-client'
+import type { AcmeConfig } from '../config/tls.ts'
+import { type AcmeHttp, configureHttp, waitMsMax } from './acme-http.ts'
+import { RetryLater } from './acme-plan.ts'
+import { certificateId, renewalInfoUrl } from './acme-renewal-info.ts'
 import { type Certificate, parseCertificate } from './certificate.ts'
+
+export interface OrderRequest {
+  readonly accountKey: string
+  readonly name: string
+  /** The chain that this order renews. */
+  readonly replaces: string | undefined
+  /** Resolves once every node can respond to the challenge. */
+  readonly publish: (challenge: string) => Promise<void>
+}
+
+const pollMsMax = 120_000
 
 export async function makeKey(): Promise<string> {
   return String(await acme.crypto.createPrivateEcdsaKey())
 }
 
-/** `publish` resolves when every node would answer the challenge. */
-export async function order(
-  config: AcmeConfig,
-  accountKey: string,
-  name: string,
-  publish: (challenge: string) => Promise<void>,
-): Promise<Certificate> {
-  await configureHttp(config)
+export async function order(config: AcmeConfig, request: OrderRequest): Promise<Certificate> {
+  const http = await configureHttp(config)
   const client = new acme.Client({
     directoryUrl: config.directory,
-    accountKey,
+    accountKey: request.accountKey,
     ...(config.binding === undefined ? {} : { externalAccountBinding: config.binding }),
-    ...{ backoffMin: 500, backoffMax: 10_000, backoffAttempts: 16 },
   })
   // For a known key the library sends this again as an update, which must name the contacts.
   const contact = config.email === '' ? [] : [`mailto:${config.email}`]
   await client.createAccount({ termsOfServiceAgreed: true, contact })
+  const created = await createOrder(client, config, request)
+  await authorize(client, http, created, request)
+  await poll(http, () => client.getOrder(created), 'pending')
   const key = await makeKey()
-  const [, csr] = await acme.crypto.createCsr({ altNames: [name] }, key)
-  const chain = await client.auto({
-    csr,
-    challengePriority: ['http-01'],
-    // Behind NAT a node often cannot reach its own public address.
-    skipChallengeVerification: true,
-    challengeCreateFn: (_, __, challenge) => publish(challenge),
-    // The change that records how the order ended removes it.
-    challengeRemoveFn: async () => undefined,
-  })
-  return parseCertificate(chain, key)
+  const [, csr] = await acme.crypto.createCsr({ altNames: [request.name] }, key)
+  await client.finalizeOrder(created, csr)
+  const finished = await poll(http, () => client.getOrder(created), 'processing')
+  return parseCertificate(await client.getCertificate(finished), key)
 }
 
-/**
- * Removes the library's retries: they sleep for as long as a rate limit says, which would hold up
- * all other names, and they lose the cause of a network error.
- */
-async function configureHttp({ ca }: AcmeConfig): Promise<void> {
-  acme.axios.interceptors.request.clear()
-  acme.axios.interceptors.response.clear()
-  Object.assign(acme.axios.defaults, {
-    timeout: 30_000,
-    maxContentLength: 1024 * 1024,
-    httpsAgent: new Agent({ ca: ca === '' ? [...(await rootCertificates())] : ca }),
-  })
+async function createOrder(client: Client, config: AcmeConfig, request: OrderRequest) {
+  const plain = { identifiers: [{ type: 'dns', value: request.name }] }
+  const replaces = request.replaces && certificateId(request.replaces)
+  if (replaces && (await renewalInfoUrl(config)) !== undefined) {
+    const renewal = { ...plain, replaces }
+    try {
+      return await client.createOrder(renewal)
+    } catch (cause) {
+      // Refused if an earlier attempt already replaced it, or another account or CA issued it.
+      if (cause instanceof RetryLater) throw cause
+    }
+  }
+  return await client.createOrder(plain)
+}
+
+/** fnd does not try the challenge itself: behind NAT a node often cannot reach its own address. */
+async function authorize(client: Client, http: AcmeHttp, created: Order, request: OrderRequest) {
+  const read = async () => {
+    const [authorization] = await client.getAuthorizations(created)
+    const challenge = authorization?.challenges?.find(({ type }) => type === 'http-01')
+    return { status: authorization?.status ?? 'valid', error: challenge?.error, challenge }
+  }
+  const { status, challenge } = await read()
+  if (status === 'valid') return
+  if (challenge === undefined) throw new Error('the CA offers no HTTP-01 challenge')
+  await request.publish(await client.getChallengeKeyAuthorization(challenge))
+  await client.completeChallenge(challenge)
+  await poll(http, read, 'pending')
+}
+
+/** Reads until the status is no longer `waiting`. Rejects unless the outcome is a success. */
+async function poll<T extends { readonly status: string; readonly error?: object | undefined }>(
+  http: AcmeHttp,
+  read: () => Promise<T>,
+  waiting: string,
+): Promise<T> {
+  const deadlineMs = performance.now() + pollMsMax
+  for (let pauseMs = 500; ; pauseMs = Math.min(2 * pauseMs, waitMsMax)) {
+    const found = await read()
+    if (found.status === 'valid' || found.status === 'ready') return found
+    if (found.status !== waiting) {
+      throw new Error(Object(found.error).detail ?? `the order is ${found.status}`)
+    }
+    const waitMs = Math.max(http.retryAfterMs ?? pauseMs, 500)
+    if (performance.now() + waitMs > deadlineMs) {
+      const reason = `the order is still ${waiting}`
+      throw waitMs > waitMsMax ? new RetryLater(reason, waitMs) : new Error(reason)
+    }
+    await Bun.sleep(waitMs)
+  }
 }

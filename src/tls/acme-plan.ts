@@ -1,19 +1,24 @@
 /** Which certificates to order, and when. Pure. */
+import { isWildcard, wildcardOf } from '../model/hosts.ts'
 import type { CertificateRow } from '../store/state/kinds/certificates.ts'
 import type { Certificate } from './certificate.ts'
+import { expiryMarginMs } from './health.ts'
 
-/** No public authority certifies single labels, addresses, or these reserved domains. */
+/** No public CA certifies single labels, addresses, or these reserved domains. */
 const privateName = /^[^.]*$|\.(\d+|localhost|local|internal)$/
 
-/** The operator's names and the public hosts of functions, less those that files cover. */
+/**
+ * The operator's names and the public hosts of functions, less those that files cover. A wildcard
+ * would need the DNS-01 challenge.
+ */
 export function wantedNames(
   given: readonly string[],
   hosts: readonly string[],
   inFiles: readonly string[],
 ): string[] {
-  const names = new Set([...given, ...hosts.filter(host => !privateName.test(host))])
-  const isCovered = (name: string) =>
-    inFiles.includes(name) || inFiles.includes(name.replace(/^[^.]+/, '*'))
+  const orderable = hosts.filter(host => !privateName.test(host) && !isWildcard(host))
+  const names = new Set([...given, ...orderable])
+  const isCovered = (name: string) => inFiles.includes(name) || inFiles.includes(wildcardOf(name))
   return [...names].filter(name => !isCovered(name))
 }
 
@@ -32,17 +37,76 @@ export function nextOrder(
   return due.sort((a, b) => failures(a) - failures(b))[0]
 }
 
+type Validity = Pick<Certificate, 'notBeforeMs' | 'notAfterMs'>
+
+const hourMs = 3_600_000
+const delayMsMax = 6 * hourMs
+const shortLifetimeMs = 240 * hourMs
+
 /**
- * After two thirds of what is left of its life. One that seems expired on arrival means a wrong
- * clock, which ordering again at once would not cure.
+ * When to renew: after two thirds of the remaining lifetime, or half for a short-lived certificate.
+ * One that seems expired on arrival means a wrong clock, which reordering at once would not fix.
  */
 export function renewalMs({ notAfterMs }: Pick<Certificate, 'notAfterMs'>, nowMs: number): number {
-  return nowMs + (notAfterMs > nowMs ? Math.ceil(((notAfterMs - nowMs) * 2) / 3) : delayMsMax)
+  const leftMs = notAfterMs - nowMs
+  if (leftMs <= 0) return nowMs + delayMsMax
+  return nowMs + Math.ceil(leftMs < shortLifetimeMs ? leftMs / 2 : (leftMs * 2) / 3)
 }
 
-const delayMsMax = 6 * 3_600_000
+export interface RenewalWindow {
+  readonly startMs: number
+  readonly endMs: number
+}
 
-/** At most five attempts in any hour: authorities limit failed validations. */
-export function retryDelayMs(failures: number): number {
-  return Math.min(180_000 * 2 ** (failures - 1), delayMsMax)
+export interface RenewalFacts extends Validity {
+  readonly dueMs: number
+  /** When this certificate replaced another, if that is known. */
+  readonly renewedMs: number | undefined
+  /** From 0 to 1. */
+  readonly random: number
+}
+
+/**
+ * A random time in the window that the CA suggests. A bad window neither lets the certificate
+ * come close to its expiry nor causes one renewal after another.
+ */
+export function renewalMsWithin({ startMs, endMs }: RenewalWindow, facts: RenewalFacts): number {
+  const { notBeforeMs, notAfterMs, dueMs, renewedMs, random } = facts
+  const lifetimeMs = notAfterMs - notBeforeMs
+  const isInside = dueMs >= startMs && dueMs <= endMs
+  const suggestedMs = isInside ? dueMs : startMs + random * (endMs - startMs)
+  const earliestMs = renewedMs === undefined ? 0 : renewedMs + Math.min(hourMs, lifetimeMs / 4)
+  const latestMs = notAfterMs - 1.25 * expiryMarginMs(lifetimeMs)
+  return Math.floor(Math.max(earliestMs, Math.min(suggestedMs, latestMs)))
+}
+
+/** Renewal information is read at least twice a day, and at most once a minute. */
+export function renewalInfoDelayMs(retryAfterMs = delayMsMax): number {
+  return Math.min(Math.max(retryAfterMs, 60_000), 12 * hourMs)
+}
+
+/** A refusal for which the CA specified when to retry. */
+export class RetryLater extends Error {
+  readonly afterMs: number
+
+  constructor(message: string, afterMs: number) {
+    super(message)
+    this.afterMs = afterMs
+  }
+}
+
+/** Parses `Retry-After`: seconds or a date. A wait beyond a week is taken for a mistake. */
+export function retryAfterMs(header: unknown, nowMs: number): number | undefined {
+  if (typeof header !== 'string') return undefined
+  const ms = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - nowMs
+  return Number.isNaN(ms) ? undefined : Math.min(Math.max(ms, 0), 168 * hourMs)
+}
+
+/**
+ * The delay that the CA requested, or else a backoff that allows at most five attempts in any hour,
+ * because CAs rate-limit failed validations.
+ */
+export function retryDelayMs(failures: number, requestedMs?: number): number {
+  const backoffMs = (firstMs: number) => Math.min(firstMs * 2 ** (failures - 1), delayMsMax)
+  return requestedMs === undefined ? backoffMs(180_000) : Math.max(requestedMs, backoffMs(5000))
 }

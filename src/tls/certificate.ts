@@ -8,30 +8,32 @@ export interface Certificate {
   readonly key: string
   /** DNS names, wildcards included. */
   readonly names: readonly string[]
+  readonly notBeforeMs: number
   readonly notAfterMs: number
 }
 
 /** Throws an error whose message says what is wrong with the pair. */
 export function parseCertificate(cert: string, key: string): Certificate {
-  const leaf = explained('the certificate is not in PEM format', () => new X509Certificate(cert))
-  const secret = explained('there is no unencrypted private key in PEM format', () =>
+  const leaf = parseOrThrow('the certificate is not in PEM format', () => new X509Certificate(cert))
+  const secret = parseOrThrow('there is no unencrypted private key in PEM format', () =>
     createPrivateKey(key),
   )
   if (!leaf.checkPrivateKey(secret)) throw new Error('the key does not match the certificate')
-  explained('the chain is damaged, or TLS does not support the type of its key', () =>
+  parseOrThrow('the chain is damaged, or TLS does not support the type of its key', () =>
     createSecureContext({ cert, key }),
   )
   const names = (leaf.subjectAltName ?? '')
     .split(', ')
     .filter(entry => entry.startsWith('DNS:'))
     .map(entry => entry.slice('DNS:'.length).toLowerCase())
-  return { cert, key, names, notAfterMs: Date.parse(leaf.validTo) }
+  const notBeforeMs = Date.parse(leaf.validFrom)
+  return { cert, key, names, notBeforeMs, notAfterMs: Date.parse(leaf.validTo) }
 }
 
-function explained<T>(fault: string, parse: () => T): T {
+function parseOrThrow<T>(message: string, parse: () => T): T {
   try {
     return parse()
   } catch (cause) {
-    throw new Error(fault, { cause })
+    throw new Error(message, { cause })
   }
 }

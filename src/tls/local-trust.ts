@@ -1,7 +1,7 @@
 /**
  * How the command line trusts a TLS node on its own machine, whose certificates name public hosts
- * or are not issued yet. The node also serves a certificate of its own making under a reserved
- * name, and leaves the authority of that one beside the admin token.
+ * or are not issued yet. The node also serves a self-issued certificate under a reserved name, and
+ * writes that certificate's CA beside the admin token.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

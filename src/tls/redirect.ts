@@ -1,6 +1,6 @@
 import type { HttpRequest } from '../http/server/request.ts'
 
-/** The answer on the plain port of a node that speaks TLS. 308 keeps the method and the body. */
+/** The response on the plain HTTP port of a TLS node. 308 preserves the method and the body. */
 export function redirectToHttps(request: HttpRequest, port: string): Response {
   const url = new URL(request.url)
   if (URL.parse(`http://${request.headers.get('host') ?? ''}`)?.host !== url.host) {

@@ -1,4 +1,4 @@
-/** The certificates of the replicated state, in memory with their keys unsealed. */
+/** The certificates of the replicated state, in memory with their keys decrypted. */
 import type { SecretBox } from '../store/secrets.ts'
 import type { CertificateRow } from '../store/state/kinds/certificates.ts'
 import { type Certificate, parseCertificate } from './certificate.ts'
@@ -39,7 +39,7 @@ export class StoredCertificates {
     if (known?.cert === row.chain) return { ...row, certificate: known }
     const key = this.#secrets.open(row.sealedKey, keyOwner(row.name))
     if (key !== undefined) return { ...row, certificate: parseCertificate(row.chain, key) }
-    const error = row.error || 'its key was sealed with another secrets.key; renew it'
+    const error = row.error || 'its key was encrypted with another secrets.key; renew it'
     return { ...row, certificate: undefined, error }
   }
 }

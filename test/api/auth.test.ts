@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { ensureAdminToken } from '../../src/api/auth.ts'
+import { Authorizer, ensureAdminToken } from '../../src/api/auth.ts'
 
 let dir: string
 beforeEach(() => {
@@ -10,7 +10,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(dir, { recursive: true, force: true }))
 
-test('the first start makes a token of 32 bytes that only its user may read', () => {
+test('the first start creates a 32-byte token that only its owner can read', () => {
   const token = ensureAdminToken(dir)
   expect(Buffer.from(token, 'base64url')).toHaveLength(32)
   expect(readFileSync(join(dir, 'admin.token'), 'utf8')).toBe(`${token}\n`)
@@ -18,7 +18,7 @@ test('the first start makes a token of 32 bytes that only its user may read', ()
   expect(readdirSync(dir)).toEqual(['admin.token'])
 })
 
-test('later starts keep it, whoever wrote it', () => {
+test('later starts keep the token, also one that the operator wrote', () => {
   const token = ensureAdminToken(dir)
   expect(ensureAdminToken(dir)).toBe(token)
   writeFileSync(join(dir, 'admin.token'), 'set by the operator\n'.replaceAll(' ', '-'))
@@ -30,4 +30,16 @@ test('an unusable token stops the start, and the message says what to do', () =>
     writeFileSync(join(dir, 'admin.token'), text)
     expect(() => ensureAdminToken(dir)).toThrow(/admin\.token holds no usable token.*Remove it/)
   }
+})
+
+test('the authorizer returns the identity of the caller', () => {
+  const options = { jwtKey: '', publicUrl: '', corsOrigins: [] }
+  const requestWith = (headers: Record<string, string>) => new Request('http://x/', { headers })
+  const withToken = new Authorizer({ ...options, adminToken: 'secret' })
+  const admin = requestWith({ authorization: 'Bearer secret' })
+  expect(withToken.authorize(admin)).toEqual({ kind: 'admin-token' })
+  expect(withToken.identify(requestWith({ authorization: 'Bearer wrong' }))).toBeUndefined()
+  const withoutToken = new Authorizer({ ...options, adminToken: undefined })
+  expect(withoutToken.authorize(requestWith({ host: 'localhost' }))).toEqual({ kind: 'local' })
+  expect(withoutToken.identify(requestWith({ host: 'example.com' }))).toBeUndefined()
 })

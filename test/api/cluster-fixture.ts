@@ -1,11 +1,12 @@
-/** Three nodes in memory, behind the interface that the API is given. */
+/** An in-memory cluster of three nodes, behind the interface that the API uses. */
+
+import { type ErrorCode, FndError } from '../../src/base/errors.ts'
 import type {
   ClusterControl,
   ClusterStatus,
   NodeReport,
 } from '../../src/cluster/members/control.ts'
-import { type ErrorCode, FndError } from '../../src/errors.ts'
-import type { NodeState } from '../../src/store/state/objects.ts'
+import type { NodeState } from '../../src/model/objects.ts'
 
 export class ClusterFixture implements ClusterControl {
   /** The operations that were requested, as text. */
@@ -13,7 +14,7 @@ export class ClusterFixture implements ClusterControl {
   readonly states = new Map<number, NodeState>()
   leaderId: number | undefined = 1
   readonly gone = new Set<number>()
-  /** A node that is to be taken out stays. */
+  /** If set, a removed node stays in the list. */
   isStuck = false
   /** The error of the next operation. */
   failure: ErrorCode | undefined
@@ -75,10 +76,11 @@ export class ClusterFixture implements ClusterControl {
     }
   }
 
-  async remove(id: number, isForced: boolean): Promise<void> {
+  async remove(id: number, isForced: boolean): Promise<readonly string[]> {
     this.#ask(`remove ${id}${isForced ? ' by force' : ''}`)
     this.states.set(id, 'leaving')
     if (!this.isStuck) this.gone.add(id)
+    return []
   }
 
   async drain(id: number): Promise<void> {

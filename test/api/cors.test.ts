@@ -1,11 +1,33 @@
-import { describe, expect, test } from 'bun:test'
-import { openApi } from './harness.ts'
+import { afterEach, describe, expect, test } from 'bun:test'
+import { withCors } from '../../src/api/cors.ts'
+import { withFastPaths } from '../../src/gateway/fast-path.ts'
+import { ServerRequest } from '../../src/http/server/request.ts'
+import { parseRequestHead, type RequestHead } from '../../src/http/server/request-head.ts'
+import { serve, stopServers } from '../http/serve.ts'
+import { type CallOptions, type HarnessOptions, openApi as openRouter, token } from './harness.ts'
+
+afterEach(stopServers)
+
+/** The router behind the CORS rules of its configuration, on a port. */
+async function openApi(options: HarnessOptions = {}) {
+  const router = await openRouter(options)
+  const handle = withCors(router.config.cors, request => router.app.handle(request.toWeb()))
+  const { port } = await serve({ handle })
+  const call = async (method: string, path: string, _body?: undefined, given: CallOptions = {}) => {
+    const authorization = given.isAnonymous ? '' : `Bearer ${token}`
+    const headers = { host: 'fnd.test:8080', authorization, ...given.headers }
+    const init = { method, headers, redirect: 'manual' } as const
+    const response = await fetch(`http://127.0.0.1:${port}${path}`, init)
+    return { status: response.status, headers: response.headers, text: await response.text() }
+  }
+  return { call, [Symbol.asyncDispose]: () => router[Symbol.asyncDispose]() }
+}
 
 const page = 'https://page.example'
 const anonymous = { isAnonymous: true } as const
 
 describe('CORS', () => {
-  test('an allowed origin is named on every answer, of errors and functions too', async () => {
+  test('an allowed origin is named in every response, including errors and calls', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: `${page}, https://b.example` } })
     for (const path of ['/v2/apps', '/v2/nope', '/t/app/x', '/fnd/openapi.json', '/v2/apps/']) {
       const answer = await api.call('GET', path, undefined, { headers: { origin: page } })
@@ -22,14 +44,14 @@ describe('CORS', () => {
     ])
   })
 
-  test('Vary keeps what a function put there, and needs no origin', async () => {
+  test('Vary keeps the values of the function, and is set without an Origin too', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: page } })
     const answer = await api.call('GET', '/t/app/x')
     expect(answer.headers.get('vary')).toBe('Accept, Origin')
     expect(answer.headers.get('access-control-allow-origin')).toBeNull()
   })
 
-  test('any other origin: 403 and nothing else', async () => {
+  test('any other origin gets an empty 403', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: page } })
     for (const origin of ['https://evil.example', `${page}.evil.example`, 'null', '']) {
       const answer = await api.call('GET', '/t/app/x', undefined, { headers: { origin } })
@@ -37,7 +59,7 @@ describe('CORS', () => {
     }
   })
 
-  test('the own origin is no other', async () => {
+  test('a same-origin request is not treated as cross-origin', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: page } })
     const headers = { origin: 'http://fnd.test:8080' }
     const answer = await api.call('GET', '/v2/apps', undefined, { headers })
@@ -58,7 +80,7 @@ describe('CORS', () => {
     expect(answer.headers.get('access-control-max-age')).toBe('43200')
   })
 
-  test('an OPTIONS that is no preflight reaches the function', async () => {
+  test('an OPTIONS request that is not a preflight reaches the function', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: '*' } })
     const answer = await api.call('OPTIONS', '/t/app/x', undefined, { headers: { origin: page } })
     expect([answer.text, answer.headers.get('access-control-allow-origin')]).toEqual([
@@ -67,7 +89,7 @@ describe('CORS', () => {
     ])
   })
 
-  test('a page may queue a call, and read where it is', async () => {
+  test('a page can queue a call and read its Location', async () => {
     await using api = await openApi({ env: { FN_API_CORS_ORIGINS: page } })
     const own = 'fn-invoke-type,fnd-delay,idempotency-key'
     const headers = {
@@ -79,6 +101,17 @@ describe('CORS', () => {
     expect(preflight.headers.get('access-control-allow-headers')).toEndWith(own)
     const answer = await api.call('POST', '/t/app/x', undefined, { headers: { origin: page } })
     expect(answer.headers.get('access-control-expose-headers')).toContain('Location')
+  })
+
+  test('a call on the fast path allocates no Request or Response', async () => {
+    const body = Buffer.from('direct')
+    const direct = () => Promise.resolve({ status: 200, lines: '', body, length: body.length })
+    const router = () => Promise.reject(new Error('the call went to the router'))
+    const options = { origins: [page], headers: [] }
+    const handle = withCors(options, withFastPaths(direct, direct, router))
+    const head = parseRequestHead(`GET /t/a/x HTTP/1.1\r\nhost: x\r\norigin: ${page}\r\n`, 'http')
+    const response = await handle(new ServerRequest(head as RequestHead, '127.0.0.1'))
+    expect(response).toMatchObject({ body, lines: expect.stringContaining(`Origin: ${page}`) })
   })
 
   test('off unless configured', async () => {

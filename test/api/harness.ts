@@ -1,30 +1,33 @@
 /** A whole API over a real store in a fresh directory, called without a socket. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type AnyElysia, Elysia } from 'elysia'
 import pino from 'pino'
+import { Authorizer } from '../../src/api/auth.ts'
+import type { ReadBarrier } from '../../src/api/consistency.ts'
 import type { Backups } from '../../src/api/fnd/backup.ts'
 import type { Images } from '../../src/api/fnd/images.ts'
-import type { Fresh } from '../../src/api/freshness.ts'
-import { type ApiParts, makeApi } from '../../src/api/server.ts'
-import { systemClock } from '../../src/clock.ts'
+import { type ApiDeps, makeApi } from '../../src/api/server.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { type AssertionError, FndError } from '../../src/base/errors.ts'
+import { IdSource } from '../../src/base/ids.ts'
 import type { ClusterControl } from '../../src/cluster/members/control.ts'
-import { type Config, readConfig } from '../../src/config.ts'
-import { type AssertionError, FndError } from '../../src/errors.ts'
-import { IdSource } from '../../src/ids.ts'
+import { type Config, readConfig } from '../../src/config/config.ts'
+import { Metrics } from '../../src/metrics/metrics.ts'
+import { v1Admin } from '../../src/node/compat.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
-import { Metrics } from '../../src/watch/metrics.ts'
 import { type LoneStore, openAlone } from '../store/sample.ts'
 import { loneCluster } from './lone.ts'
 
 export const token = 'a-token-for-tests-0123456789'
 
-export interface Answer {
+export interface ApiResponse {
   readonly status: number
   readonly headers: Headers
   readonly text: string
-  /** The body as JSON; reading a field of it is up to the test. */
+  /** The parsed body, which each test checks itself. */
   // biome-ignore lint/suspicious/noExplicitAny: bodies of many shapes, checked by each test
   readonly body: any
 }
@@ -41,7 +44,7 @@ export interface Harness extends AsyncDisposable {
   readonly config: Config
   readonly bugs: AssertionError[]
   readonly logLines: string[]
-  call(method: string, path: string, body?: unknown, options?: CallOptions): Promise<Answer>
+  call(method: string, path: string, body?: unknown, options?: CallOptions): Promise<ApiResponse>
 }
 
 const origin = 'http://fnd.test:8080'
@@ -50,7 +53,7 @@ function jsonOf(text: string): unknown {
   return text.startsWith('{') ? JSON.parse(text) : undefined
 }
 
-/** Stands for the routes of calls: public, and with headers of their own. */
+/** Stands in for the call routes, which are public and set their own headers. */
 export function openRoutes() {
   return new Elysia()
     .post('/invoke/:fn_id', () => new Response('called'), {
@@ -73,10 +76,10 @@ const noImages: Images = {
 export interface HarnessOptions {
   readonly env?: Record<string, string>
   readonly extra?: readonly AnyElysia[]
-  readonly tryStart?: ApiParts['tryStart']
+  readonly tryStart?: ApiDeps['tryStart']
   readonly images?: Images
   readonly cluster?: ClusterControl
-  readonly fresh?: Fresh
+  readonly readBarrier?: ReadBarrier
   readonly backups?: Backups
   readonly extraAdmin?: readonly AnyElysia[]
 }
@@ -85,7 +88,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
   const dataDir = mkdtempSync(join(tmpdir(), 'fnd-api-'))
   const env = { FND_DATA: dataDir, FND_LISTEN: '127.0.0.1:0', ...options.env }
   const read = readConfig({}, env)
-  if (!read.ok) throw new Error(read.faults.join('; '))
+  if (!read.ok) throw new Error(read.errors.join('; '))
   const store = await openAlone({
     dataDir,
     onFatal: error => {
@@ -99,8 +102,9 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
   const lone = loneCluster({ config: read.config, version: '0.0.0-test', status })
   const app = makeApi({
     config: read.config,
+    v1: v1Admin(read.config),
     cluster: options.cluster ?? lone.cluster,
-    fresh: options.fresh ?? lone.fresh,
+    readBarrier: options.readBarrier ?? lone.readBarrier,
     backups: options.backups ?? lone.backups,
     state: store.state,
     clock: systemClock,
@@ -109,15 +113,24 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     bundles: store.bundles,
     images: options.images ?? noImages,
     secrets: new SecretBox(dataDir),
+    redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
     reports: {
       describeFn: async fnId => ({
-        ...{ report: { instances: [], described: fnId }, nodes: [1], missing: [] },
+        report: { instances: [], described: fnId },
+        nodes: [1],
+        missing: [],
       }),
       status: () => ({ role: 'leader' }),
       doctor: () => ({ checks: [] }),
     },
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
-    token,
+    runReleases: () => Promise.resolve(),
+    authorizer: new Authorizer({
+      adminToken: read.config.isAuthOff ? undefined : token,
+      jwtKey: read.config.legacy.jwtKey,
+      publicUrl: read.config.publicUrl,
+      corsOrigins: read.config.cors.origins,
+    }),
     version: '0.0.0-test',
     counterOf: (method, path) => metrics.route(method, path),
     onBug: error => void bugs.push(error),
@@ -149,4 +162,8 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
       rmSync(dataDir, { recursive: true, force: true })
     },
   }
+}
+
+function noRedis(): never {
+  throw new Error('Redis is tested with a whole node, in test/redis')
 }

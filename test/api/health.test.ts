@@ -6,28 +6,28 @@ function ask(path: string, checks: readonly ReadyCheck[] = []): Promise<Response
   return api.handle(new Request(`http://localhost${path}`))
 }
 
-test('GET /healthz answers while the process lives, ready or not', async () => {
-  const answer = await ask('/healthz', [{ name: 'state', ok: false }])
-  expect(answer.status).toBe(200)
-  expect(await answer.json()).toEqual({ status: 'ok' })
+test('GET /healthz responds 200 whether or not the node is ready', async () => {
+  const response = await ask('/healthz', [{ name: 'state', ok: false }])
+  expect(response.status).toBe(200)
+  expect(await response.json()).toEqual({ status: 'ok' })
 })
 
 test('GET /readyz lists the checks', async () => {
-  const answer = await ask('/readyz', [{ name: 'state', ok: true }])
-  expect(answer.status).toBe(200)
-  expect(answer.headers.get('cache-control')).toBe('no-store')
-  expect(await answer.json()).toEqual({ ready: true, checks: [{ name: 'state', ok: true }] })
+  const response = await ask('/readyz', [{ name: 'state', ok: true }])
+  expect(response.status).toBe(200)
+  expect(response.headers.get('cache-control')).toBe('no-store')
+  expect(await response.json()).toEqual({ ready: true, checks: [{ name: 'state', ok: true }] })
 })
 
-test('GET /readyz answers 503 with the reasons and the longest Retry-After', async () => {
-  const answer = await ask('/readyz', [
+test('GET /readyz responds 503 with the reasons and the longest Retry-After', async () => {
+  const response = await ask('/readyz', [
     { name: 'state', ok: true },
     { name: 'drain', ok: false, reason: 'the node drains', retryAfterS: 5 },
     { name: 'disk', ok: false, reason: '12 MB are free', retryAfterS: 60 },
   ])
-  expect(answer.status).toBe(503)
-  expect(answer.headers.get('retry-after')).toBe('60')
-  expect(await answer.json()).toEqual({
+  expect(response.status).toBe(503)
+  expect(response.headers.get('retry-after')).toBe('60')
+  expect(await response.json()).toEqual({
     ready: false,
     message: 'the node drains; 12 MB are free',
     checks: [

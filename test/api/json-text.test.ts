@@ -38,7 +38,7 @@ describe(`JSON as Go reads it (FND_SEED=${seed})`, () => {
     test(`refuses ${JSON.stringify(text)}`, () => expect(parseFirstObject(text)).toBeUndefined())
   }
 
-  test('whatever follows the first object changes nothing', () => {
+  test('text after the first object is ignored', () => {
     const value = fc.dictionary(fc.string(), fc.jsonValue())
     const property = fc.property(value, fc.string(), (object, rest) => {
       const text = JSON.stringify(object)
@@ -56,7 +56,7 @@ describe(`JSON as Go reads it (FND_SEED=${seed})`, () => {
     fc.assert(property, { seed })
   })
 
-  test('the number of a body keeps its text too, at any depth', () => {
+  test('numbers in a body keep their text, at any depth', () => {
     const text = '{"a":"b","c":{"d":[true,1.0,12345678901234567890]}}'
     expect(stringifyExact(parseFirstObject(text))).toBe(text)
   })

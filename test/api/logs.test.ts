@@ -1,10 +1,11 @@
 import { afterAll, describe, expect, test } from 'bun:test'
 import { connect } from 'node:net'
 import { Elysia } from 'elysia'
-import { logsApi } from '../../src/api/logs.ts'
-import { systemClock } from '../../src/clock.ts'
-import { FndError } from '../../src/errors.ts'
-import { CallOutput } from '../../src/exec/output/output.ts'
+import { logsApi } from '../../src/api/fnd/logs.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { CallOutput } from '../../src/exec/logs/output.ts'
+import { until } from '../until.ts'
 import { loneLogs } from './lone.ts'
 
 const callId = '01TEST00000000000000000001'
@@ -30,11 +31,6 @@ function write(instanceId: string, text: string): void {
   void output.output(instanceId, 'stdout', encoder.encode(text))
 }
 
-async function until(holds: () => boolean): Promise<void> {
-  for (let tries = 0; tries < 1000 && !holds(); tries += 1) await Bun.sleep(5)
-  expect(holds()).toBe(true)
-}
-
 function parse(text: string): { text: string }[] {
   return text
     .split('\n')
@@ -45,11 +41,11 @@ function parse(text: string): { text: string }[] {
 output.begin('i1', 'f1', callId)
 for (let line = 0; line < 200; line += 1) write('i1', `line ${line} é\n`)
 
-describe('what is kept', () => {
+describe('stored output', () => {
   test('of a function: the newest lines, one object a line', async () => {
-    const answer = await fetch(`${url}/fns/f1/logs?lines=2`)
-    expect(answer.headers.get('content-type')).toBe('application/x-ndjson')
-    const lines = parse(await answer.text())
+    const response = await fetch(`${url}/fns/f1/logs?lines=2`)
+    expect(response.headers.get('content-type')).toBe('application/x-ndjson')
+    const lines = parse(await response.text())
     expect(lines).toEqual([
       {
         call_id: callId,
@@ -84,18 +80,18 @@ describe('what is kept', () => {
       'fns/f1/logs?follow=2',
     ]
     const answers = await Promise.all(statuses.map(path => fetch(`${url}/${path}`)))
-    expect(answers.map(answer => answer.status)).toEqual([404, 404, 400, 400])
+    expect(answers.map(response => response.status)).toEqual([404, 404, 400, 400])
   })
 })
 
 describe('following', () => {
-  test('begins with the past, goes on, beats, and ends with the client', async () => {
+  test('sends past lines, new lines and heartbeats until the client disconnects', async () => {
     const abort = new AbortController()
-    const answer = await fetch(`${url}/fns/f1/logs?follow=1&lines=1`, { signal: abort.signal })
+    const response = await fetch(`${url}/fns/f1/logs?follow=1&lines=1`, { signal: abort.signal })
     expect(output.stats.followers).toBe(1)
     let text = ''
     const reading = (async () => {
-      for await (const chunk of answer.body ?? []) text += new TextDecoder().decode(chunk)
+      for await (const chunk of response.body ?? []) text += new TextDecoder().decode(chunk)
     })()
     const ended = reading.then(
       () => 'ended',
@@ -136,10 +132,10 @@ describe('following', () => {
   })
 })
 
-test('HEAD of a followed log is answered, and follows nothing', async () => {
+test('HEAD with follow=1 responds without subscribing', async () => {
   const before = output.stats.followers
-  const answer = await fetch(`${url}/fns/f1/logs?follow=1`, { method: 'HEAD' })
-  expect(answer.status).toBe(200)
-  expect(answer.headers.get('content-type')).toBe('application/x-ndjson')
+  const response = await fetch(`${url}/fns/f1/logs?follow=1`, { method: 'HEAD' })
+  expect(response.status).toBe(200)
+  expect(response.headers.get('content-type')).toBe('application/x-ndjson')
   expect(output.stats.followers).toBe(before)
 })

@@ -1,10 +1,10 @@
-/** The cluster of a node that has no peers: it leads itself, and nothing can be handed over. */
+/** The cluster of a node without peers. It is the leader, and cannot transfer leadership. */
 
+import { FndError } from '../../src/base/errors.ts'
 import { ClusterLogs } from '../../src/cluster/logs/logs.ts'
 import type { ClusterControl, NodeReport } from '../../src/cluster/members/control.ts'
-import type { Config } from '../../src/config.ts'
-import { FndError } from '../../src/errors.ts'
-import type { CallOutput } from '../../src/exec/output/output.ts'
+import type { Config } from '../../src/config/config.ts'
+import type { CallOutput } from '../../src/exec/logs/output.ts'
 
 export interface LoneParts {
   readonly config: Config
@@ -79,8 +79,8 @@ export function loneCluster({ config, version, status }: LoneParts) {
     mintToken: refuse,
     leave: refuse,
   }
-  const fresh = {
-    linear: async () => undefined,
+  const readBarrier = {
+    linearize: async () => undefined,
     atLeast: async (index: number) => {
       if (index > status().appliedIndex) throw new FndError('not-fresh')
     },
@@ -90,10 +90,10 @@ export function loneCluster({ config, version, status }: LoneParts) {
   }
   const noBackup = () => new FndError('internal', { detail: 'this node makes no backups' })
   const backups = { open: () => Promise.reject(noBackup()) }
-  return { cluster, fresh, backups }
+  return { cluster, readBarrier, backups }
 }
 
-/** The output of a node that has no others to ask. */
+/** The output of a node without peers. */
 export function loneLogs(output: CallOutput): ClusterLogs {
   const peers = {
     call: () => Promise.reject(new FndError('peer-unreachable')),

@@ -1,15 +1,15 @@
 import { expect, test } from 'bun:test'
 import { metricsApi } from '../../src/api/metrics.ts'
-import { systemClock } from '../../src/clock.ts'
-import { Metrics } from '../../src/watch/metrics.ts'
-import { parseMetrics } from '../watch/exposition.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { Metrics } from '../../src/metrics/metrics.ts'
+import { parseMetrics } from '../metrics/exposition.ts'
 
-test('GET /metrics answers in the text format of Prometheus', async () => {
+test('GET /metrics responds in the Prometheus text format', async () => {
   const metrics = new Metrics({ clock: systemClock, version: '1.2.3', commit: 'abc' })
   metrics.fn({ appId: 'a', appName: 'shop', fnId: 'f', fnName: 'hello' }).queued()
-  const answer = await metricsApi(metrics).handle(new Request('http://localhost/metrics'))
-  expect(answer.status).toBe(200)
-  expect(answer.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8')
-  const parsed = parseMetrics(await answer.text())
+  const response = await metricsApi(metrics).handle(new Request('http://localhost/metrics'))
+  expect(response.status).toBe(200)
+  expect(response.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8')
+  const parsed = parseMetrics(await response.text())
   expect(parsed.value('fn_calls', { app_id: 'a', fn_id: 'f' })).toBe(1)
 })

@@ -1,19 +1,19 @@
 import { expect, test } from 'bun:test'
 import { Validator } from '@seriousme/openapi-schema-validator'
 import { certificatesApi } from '../../src/api/fnd/certificates.ts'
+import { logsApi } from '../../src/api/fnd/logs.ts'
 import { scaleApi } from '../../src/api/fnd/scale.ts'
-import { Callers } from '../../src/api/forwarded.ts'
-import { gatewayApi } from '../../src/api/gateway.ts'
 import { healthApi } from '../../src/api/health.ts'
-import { invokeApi } from '../../src/api/invoke.ts'
-import { logsApi } from '../../src/api/logs.ts'
 import { metricsApi } from '../../src/api/metrics.ts'
-import { systemClock } from '../../src/clock.ts'
-import { FndError } from '../../src/errors.ts'
-import { CallOutput } from '../../src/exec/output/output.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { CallOutput } from '../../src/exec/logs/output.ts'
+import { Callers } from '../../src/gateway/forwarded.ts'
+import { invokeApi } from '../../src/gateway/invoke.ts'
+import { triggerCallsApi } from '../../src/gateway/triggers.ts'
+import { Metrics } from '../../src/metrics/metrics.ts'
 import { RouteTable } from '../../src/store/state/routes.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
-import { Metrics } from '../../src/watch/metrics.ts'
 import { openApi } from './harness.ts'
 import { loneLogs } from './lone.ts'
 
@@ -33,7 +33,7 @@ interface Document {
   readonly components: { readonly schemas: Record<string, unknown> }
 }
 
-/** Every instance that a node serves; no call is made. */
+/** Every Elysia instance that a node serves. No function is called. */
 function allInstances() {
   const stamp = { version: '0.0.0-test', commit: 'none' }
   const parts = {
@@ -41,7 +41,10 @@ function allInstances() {
     versionAt: (route: FnRoute) => route,
     invoker: { call: () => Promise.reject(new FndError('busy')) },
     limits: { requestBytesMax: 0 },
-    callers: new Callers({ isProxy: undefined, publicUrl: '' }, () => '192.0.2.1'),
+    callers: new Callers(
+      { isProxy: undefined, proxyHeaders: [], publicUrl: '' },
+      () => '192.0.2.1',
+    ),
     enqueue: () => Promise.reject(new Error('no call is detached here')),
     newCallId: () => '',
     unexpected: () => new Response(null, { status: 500 }),
@@ -54,13 +57,13 @@ function allInstances() {
   return {
     extra: [
       invokeApi(parts),
-      gatewayApi(parts),
+      triggerCallsApi(parts),
       healthApi({ ...stamp, readyChecks: () => [] }),
       metricsApi(new Metrics({ clock: systemClock, ...stamp })),
     ],
     extraAdmin: [
       logsApi({ logs: loneLogs(output), hasFn: () => false }),
-      certificatesApi(() => undefined),
+      certificatesApi(undefined),
       scaleApi(() => Promise.reject(new FndError('busy'))),
     ],
   }
@@ -80,7 +83,7 @@ test('the document is valid OpenAPI 3.1', async () => {
   expect(result.valid).toBe(true)
 })
 
-test('it lists every route, described, with answers; the page itself aside', async () => {
+test('it lists every route except the docs page, with a description and responses', async () => {
   const { document, routes } = await documentOf()
   for (const [method, path] of routes) {
     if (path.startsWith('/fnd/docs/')) continue
@@ -97,7 +100,7 @@ test('it lists every route, described, with answers; the page itself aside', asy
   }
 })
 
-test('operation ids are unique, and every reference leads somewhere', async () => {
+test('operation ids are unique, and every reference resolves', async () => {
   const { document } = await documentOf()
   const ids = Object.values(document.paths).flatMap(item =>
     Object.values(item).map(operation => operation.operationId),
@@ -108,7 +111,7 @@ test('operation ids are unique, and every reference leads somewhere', async () =
   }
 })
 
-test('reads of what is replicated say how fresh they may be asked to be', async () => {
+test('reads of replicated state document the consistency parameters', async () => {
   const { document } = await documentOf()
   const names = (path: string, method = 'get') =>
     document.paths[path]?.[method]?.parameters?.map(parameter => parameter.name) ?? []
@@ -124,7 +127,7 @@ test('reads of what is replicated say how fresh they may be asked to be', async 
   }
 })
 
-test('public instances answer without the token, logs do not', async () => {
+test('public routes work without the token, and logs do not', async () => {
   await using api = await openApi(allInstances())
   const status = async (path: string) =>
     (await api.call('GET', path, undefined, { isAnonymous: true })).status
@@ -140,7 +143,7 @@ test('public instances answer without the token, logs do not', async () => {
   expect((await api.call('GET', '/fnd/v1/fns/f/logs')).status).toBe(404)
 })
 
-test('bodies are JSON by their name', async () => {
+test('request bodies refer to their named schemas', async () => {
   const { document } = await documentOf()
   const cases: readonly [string, string, string][] = [
     ['/v2/apps', 'post', 'App'],

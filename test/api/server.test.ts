@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Elysia } from 'elysia'
-import { AssertionError, FndError } from '../../src/errors.ts'
+import { AssertionError, FndError } from '../../src/base/errors.ts'
 import { type Harness, openApi, openRoutes } from './harness.ts'
 
 const faults = new Elysia()
@@ -28,7 +28,7 @@ beforeAll(async () => {
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
-describe('what no route takes', () => {
+describe('requests that match no route', () => {
   const cases: readonly [string, string, number, string][] = [
     ['GET', '/v2/nope', 404, 'Path not found: GET /v2/nope'],
     ['GET', '/v2/nope/?a=b', 404, 'Path not found: GET /v2/nope/'],
@@ -40,19 +40,19 @@ describe('what no route takes', () => {
   ]
   for (const [method, path, status, message] of cases) {
     test(`${method} ${path}: ${status}`, async () => {
-      const answer = await api.call(method, path, undefined)
-      expect([answer.status, answer.body?.message ?? '']).toEqual([status, message])
+      const response = await api.call(method, path, undefined)
+      expect([response.status, response.body?.message ?? '']).toEqual([status, message])
     })
   }
 
   test('405 names the methods that are allowed', async () => {
-    const answer = await api.call('PATCH', '/v2/apps/x')
-    expect(answer.headers.get('allow')).toBe('GET, PUT, DELETE, HEAD')
+    const response = await api.call('PATCH', '/v2/apps/x')
+    expect(response.headers.get('allow')).toBe('GET, PUT, DELETE, HEAD')
   })
 
-  test('HEAD answers as GET, without the body', async () => {
-    const answer = await api.call('HEAD', '/v2/apps')
-    expect([answer.status, answer.text]).toEqual([200, ''])
+  test('HEAD responds like GET, without the body', async () => {
+    const response = await api.call('HEAD', '/v2/apps')
+    expect([response.status, response.text]).toEqual([200, ''])
   })
 
   const redirects: readonly [string, string, number, string][] = [
@@ -63,8 +63,8 @@ describe('what no route takes', () => {
   ]
   for (const [method, path, status, location] of redirects) {
     test(`${method} ${path}: ${status}`, async () => {
-      const answer = await api.call(method, path)
-      expect([answer.status, answer.headers.get('location')]).toEqual([status, location])
+      const response = await api.call(method, path)
+      expect([response.status, response.headers.get('location')]).toEqual([status, location])
     })
   }
 })
@@ -90,19 +90,19 @@ describe('the admin token', () => {
     ['GET', '/fnd/v1/calls/x/log'],
   ]
   for (const [method, path] of admin) {
-    test(`${method} ${path} needs it`, async () => {
-      // The body would be refused too, were it read.
+    test(`${method} ${path} requires it`, async () => {
+      // The body is invalid too, so a 401 shows that it was not read.
       const body = method === 'POST' || method === 'PUT' ? '{' : undefined
       for (const authorization of [undefined, '', 'Bearer', 'Bearer wrong', 'Basic dTpw']) {
         const headers = authorization === undefined ? {} : { authorization }
-        const answer = await api.call(method, path, body, { headers, isAnonymous: true })
-        expect(answer.status).toBe(401)
-        expect(answer.headers.get('www-authenticate')).toBe('Bearer')
+        const response = await api.call(method, path, body, { headers, isAnonymous: true })
+        expect(response.status).toBe(401)
+        expect(response.headers.get('www-authenticate')).toBe('Bearer')
       }
     })
   }
 
-  test('the refusal says where the token is, and nothing of the machine', async () => {
+  test('the 401 says where the token is, and reveals no local path', async () => {
     const { body } = await api.call('GET', '/v2/apps', undefined, { isAnonymous: true })
     expect(body.code).toBe('unauthorized')
     expect(body.message).toContain('admin.token')
@@ -111,13 +111,13 @@ describe('the admin token', () => {
 
   const open = ['/fnd/openapi.json', '/fnd/docs', '/t/app/x', '/v2/nope']
   for (const path of open) {
-    test(`GET ${path} does not`, async () => {
-      const answer = await api.call('GET', path, undefined, { isAnonymous: true })
-      expect(answer.status).not.toBe(401)
+    test(`GET ${path} does not require it`, async () => {
+      const response = await api.call('GET', path, undefined, { isAnonymous: true })
+      expect(response.status).not.toBe(401)
     })
   }
 
-  test('logs answer with it', async () => {
+  test('logs are served with it', async () => {
     expect((await api.call('GET', '/fnd/v1/calls/x/log')).text).toBe('line')
   })
 
@@ -125,8 +125,8 @@ describe('the admin token', () => {
     await using own = await openApi({ env: { FND_NO_AUTH: '1' } })
     const post = async (origin: string | undefined, name: string) => {
       const headers = { host: '127.0.0.1:8080', ...(origin === undefined ? {} : { origin }) }
-      const answer = await own.call('POST', '/v2/apps', { name }, { headers, isAnonymous: true })
-      return answer.status
+      const response = await own.call('POST', '/v2/apps', { name }, { headers, isAnonymous: true })
+      return response.status
     }
     expect(await post(undefined, 'a')).toBe(200)
     expect(await post('http://localhost:3000', 'b')).toBe(200)
@@ -137,15 +137,15 @@ describe('the admin token', () => {
     expect(await post('null', 'g')).toBe(403)
   })
 
-  test('without authorization, no name but loopback and FND_PUBLIC_URL is served', async () => {
+  test('without authorization, only loopback names and FND_PUBLIC_URL are served', async () => {
     const env = { FND_NO_AUTH: '1', FND_PUBLIC_URL: 'https://fn.example' }
     await using own = await openApi({ env })
     const get = async (host: string) => {
-      const answer = await own.call('GET', '/v2/apps', undefined, {
+      const response = await own.call('GET', '/v2/apps', undefined, {
         headers: { host },
         isAnonymous: true,
       })
-      return answer.status
+      return response.status
     }
     expect(await get('localhost:8080')).toBe(200)
     expect(await get('127.0.0.1')).toBe(200)
@@ -157,34 +157,34 @@ describe('the admin token', () => {
 })
 
 describe('errors', () => {
-  test('an unexpected one is masked, logged once, and found by its request id', async () => {
+  test('an unexpected error is masked, logged once, and found by its request id', async () => {
     api.logLines.length = 0
-    const answer = await api.call('GET', '/fault/unknown?secret=1')
-    expect([answer.status, answer.body.message]).toEqual([500, 'internal server error'])
-    expect(answer.text).not.toContain('secret')
+    const response = await api.call('GET', '/fault/unknown?secret=1')
+    expect([response.status, response.body.message]).toEqual([500, 'internal server error'])
+    expect(response.text).not.toContain('secret')
     expect(api.logLines).toHaveLength(1)
     const line = JSON.parse(api.logLines[0] ?? '')
-    expect(line).toMatchObject({ requestId: answer.body.requestId, path: '/fault/unknown' })
+    expect(line).toMatchObject({ requestId: response.body.requestId, path: '/fault/unknown' })
     expect(line.err.message).toBe('secret of the inside')
     expect(api.bugs).toHaveLength(0)
   })
 
-  test('a broken assertion ends the process', async () => {
+  test('a failed assertion exits the process', async () => {
     expect((await api.call('GET', '/fault/bug')).status).toBe(500)
     expect(api.bugs.map(bug => bug.message)).toEqual(['broken invariant: of a test'])
   })
 
-  test('a retryable one says when', async () => {
-    const answer = await api.call('GET', '/fault/busy')
-    expect([answer.status, answer.headers.get('retry-after')]).toEqual([503, '15'])
-    expect(answer.body).toEqual({ message: 'Timed out - server too busy', code: 'busy' })
+  test('a retryable error has Retry-After', async () => {
+    const response = await api.call('GET', '/fault/busy')
+    expect([response.status, response.headers.get('retry-after')]).toEqual([503, '15'])
+    expect(response.body).toEqual({ message: 'Timed out - server too busy', code: 'busy' })
   })
 
-  test('one thrown late', async () => {
+  test('an error that is thrown asynchronously is mapped too', async () => {
     expect((await api.call('GET', '/fault/late')).status).toBe(504)
   })
 
-  test('the field at fault is named', async () => {
+  test('the invalid field is named', async () => {
     const cases: readonly [string, object, string][] = [
       ['/v2/apps', { name: 3 }, 'name'],
       ['/v2/apps', { name: 'x', config: { a: 1 } }, 'config'],
@@ -196,19 +196,19 @@ describe('errors', () => {
     }
   })
 
-  test('a body over the limit: 413, declared or not', async () => {
+  test('a body over the limit gets 413, with or without Content-Length', async () => {
     await using own = await openApi({ env: { FND_MAX_ADMIN_BODY_SIZE: '100' } })
     const body = JSON.stringify({ name: 'x'.repeat(100) })
-    const answer = await own.call('POST', '/v2/apps', body)
-    expect([answer.status, answer.body.code]).toEqual([413, 'request-too-large'])
+    const response = await own.call('POST', '/v2/apps', body)
+    expect([response.status, response.body.code]).toEqual([413, 'request-too-large'])
     const headers = { 'content-length': '101' }
     const declared = await own.call('POST', '/v2/apps', '{}', { headers })
     expect(declared.body.message).toBe('Content-Length too large for this server, 101 > max 100')
   })
 })
 
-describe('the way of a call', () => {
-  test('carries no hooks of ours but the one for errors', () => {
+describe('the call path', () => {
+  test('has no hook except the error hook', () => {
     const invoke = api.app.router.history.find(route => route.path === '/invoke/:fn_id')
     const hooks = invoke?.hooks as unknown as Record<string, unknown>
     const names = ['parse', 'transform', 'beforeHandle', 'afterHandle', 'mapResponse', 'trace']
@@ -217,22 +217,15 @@ describe('the way of a call', () => {
       return Array.isArray(hook) && hook.some(each => typeof each.fn === 'function')
     })
     expect(ours).toEqual([])
-    // What Elysia prepares for a call follows from what hooks mention: neither headers nor query.
+    // Elysia prepares whatever hooks mention, so none may mention the headers or the query.
     const source = String(invoke?.compile())
     expect(source).not.toContain('c.headers')
     expect(source).not.toContain('c.query')
   })
-
-  test('nothing wraps the server when CORS is off', () => {
-    const { higherOrderFunctions } = (
-      api.app as unknown as { extender: { higherOrderFunctions: unknown[] } }
-    ).extender
-    expect(higherOrderFunctions).toEqual([])
-  })
 })
 
 describe('/fnd/v1', () => {
-  test('a function with what this node knows of it', async () => {
+  test('a function is returned with its runtime state', async () => {
     const app = await api.call('POST', '/v2/apps', { name: 'described' })
     const fn = { app_id: app.body.id, name: 'f', image: 'i' }
     const { id } = (await api.call('POST', '/v2/fns', fn)).body

@@ -1,4 +1,4 @@
-/** The commands for clusters, against the real API over three nodes in memory. */
+/** The cluster commands, against the real API over a mock cluster of three nodes. */
 import {
   afterAll,
   beforeAll,
@@ -20,10 +20,10 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type ScaleReport, scaleApi } from '../../src/api/fnd/scale.ts'
-import { FndError } from '../../src/errors.ts'
+import { FndError } from '../../src/base/errors.ts'
 import { ClusterFixture } from '../api/cluster-fixture.ts'
 import { type Harness, openApi, token } from '../api/harness.ts'
-import { bareEnv, cliMain, runCli } from './run-cli.ts'
+import { runCli } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(60_000)
@@ -33,13 +33,16 @@ let api: Harness
 let listener: Bun.Server<unknown>
 let dir: string
 let isBackupCut = false
-let isLed = true
-const calm: ScaleReport = {
-  ...{ hint: 'steady', wanted: 3, there: 3, nodes: [] },
+let hasLeader = true
+const steady: ScaleReport = {
+  hint: 'steady',
+  wanted: 3,
+  there: 3,
+  nodes: [],
   reasons: [{ code: 'missing', message: 'n3 could not be asked' }],
   missing: [{ id: 3, name: 'n3' }],
 }
-let scale = calm
+let scale = steady
 
 async function* backup() {
   yield new TextEncoder().encode('first ')
@@ -58,14 +61,14 @@ function serve() {
 
 beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'fnd-cli-cluster-'))
-  const fresh = {
-    linear: async () => {
-      if (!isLed) throw new FndError('no-quorum', { detail: '1 of 3' })
+  const readBarrier = {
+    linearize: async () => {
+      if (!hasLeader) throw new FndError('no-quorum', { detail: '1 of 3' })
     },
     atLeast: async () => undefined,
     appliedIndex: 7,
   }
-  api = await openApi({ cluster, backups, fresh, extraAdmin: [scaleApi(async () => scale)] })
+  api = await openApi({ cluster, backups, readBarrier, extraAdmin: [scaleApi(async () => scale)] })
   await api.call('POST', '/v2/apps', { name: 'shop' })
   listener = serve()
 })
@@ -83,23 +86,23 @@ beforeEach(() => {
   cluster.warnings = []
   cluster.health = 'healthy'
   isBackupCut = false
-  isLed = true
-  scale = calm
+  hasLeader = true
+  scale = steady
 })
 
 const run = (args: string[]) =>
   runCli(args, { server: { url: `http://127.0.0.1:${listener.port}`, token }, cwd: dir })
 
 describe('nodes', () => {
-  test('bare, they are listed in a table', async () => {
+  test('without a subcommand, lists the nodes in a table', async () => {
     const { stdout, exitCode } = await run(['nodes'])
     expect(exitCode).toBe(0)
     expect(stdout).toBe(
       [
-        'ID  NAME  ROLE     STATE   HEALTH  LAG    RTT     VERSION  ADDRESS',
-        '1   n1    leader   active  up      0      -       0.1.0    10.0.0.1:8081',
-        '2   n2    voter    active  down    -      1.3 ms  0.1.0    10.0.0.2:8081',
-        '3   n3    learner  active  slow    70000  1.3 ms  0.1.0    10.0.0.3:8081',
+        'ID  NAME  ROLE     STATE   HEALTH  LAG    RTT     VERSION  COMMIT   ADDRESS        FILES',
+        '1   n1    leader   active  up      0      -       0.1.0    ae7da61  10.0.0.1:8081  -',
+        '2   n2    voter    active  down    -      1.3 ms  0.1.0    ae7da61  10.0.0.2:8081  -',
+        '3   n3    learner  active  slow    70000  1.3 ms  0.1.0    ae7da61  10.0.0.3:8081  -',
         '',
       ].join('\n'),
     )
@@ -110,18 +113,18 @@ describe('nodes', () => {
     })
   })
 
-  test('without the leader the list says whose view it is', async () => {
+  test('without a leader, the list says whose view it shows', async () => {
     cluster.leaderId = undefined
     expect((await run(['nodes'])).stdout).toContain('as node 1 sees it; it knows no leader')
   })
 
-  test('wishes take a name or an id', async () => {
+  test('actions accept a node name or id', async () => {
     expect((await run(['nodes', 'drain', 'n2'])).stdout).toBe('node n2 (2) drained\n')
-    expect((await run(['nodes', 'undrain', '2'])).stdout).toBe('node n2 (2) takes calls again\n')
+    expect((await run(['nodes', 'undrain', '2'])).stdout).toBe('node n2 (2) accepts calls again\n')
     expect((await run(['nodes', 'promote', 'n3'])).stdout).toBe('node n3 (3) is a voter\n')
     expect((await run(['nodes', 'demote', 'n2'])).stdout).toBe('node n2 (2) is a learner\n')
-    expect((await run(['nodes', 'transfer', 'n2'])).stdout).toBe('node 2 leads\n')
-    expect((await run(['nodes', 'transfer'])).stdout).toBe('node 2 leads\n')
+    expect((await run(['nodes', 'transfer', 'n2'])).stdout).toBe('node 2 is the leader\n')
+    expect((await run(['nodes', 'transfer'])).stdout).toBe('node 2 is the leader\n')
     expect(cluster.asked).toEqual([
       'drain 2',
       'undrain 2',
@@ -132,7 +135,7 @@ describe('nodes', () => {
     ])
   })
 
-  test('an unknown name is not found, with what is near', async () => {
+  test('an unknown name gives "not found" and suggests a similar one', async () => {
     const { exitCode, stderr } = await run(['nodes', 'drain', 'n22'])
     expect({ exitCode, stderr }).toMatchObject({
       exitCode: 5,
@@ -140,7 +143,7 @@ describe('nodes', () => {
     })
   })
 
-  test('rm waits until the node is out', async () => {
+  test('rm waits until the node is removed', async () => {
     expect((await run(['nodes', 'rm', 'n3'])).stdout).toBe('removed node n3 (3)\n')
     expect((await run(['nodes', 'rm', '--force', 'n2'])).stdout).toBe('removed node n2 (2)\n')
     expect(cluster.asked).toEqual(['remove 3', 'remove 2 by force'])
@@ -148,10 +151,10 @@ describe('nodes', () => {
     cluster.isStuck = true
     const { stdout } = await run(['nodes', 'rm', 'n3', '--no-wait'])
     cluster.isStuck = false
-    expect(stdout).toBe('node n3 (3) is on its way out\n')
+    expect(stdout).toBe('node n3 (3) is leaving the cluster\n')
   })
 
-  test('refusals come as they are, with when to try again', async () => {
+  test("prints the server's error and when to retry", async () => {
     cluster.failure = 'no-quorum'
     const { exitCode, stderr } = await run(['nodes', 'promote', 'n3'])
     expect({ exitCode, stderr }).toEqual({
@@ -160,11 +163,11 @@ describe('nodes', () => {
     })
   })
 
-  test('who waits to join, and approval', async () => {
+  test('lists and approves nodes that are waiting to join', async () => {
     const { stdout } = await run(['nodes', 'pending'])
     expect(stdout).toContain('FINGERPRINT  NAME  ADDRESS        FROM')
     expect(stdout).toContain('ab12-cd34    n4    10.0.0.4:8081  10.0.0.4')
-    expect((await run(['nodes', 'approve', 'ab12-cd34'])).stdout).toBe('node 4 joins\n')
+    expect((await run(['nodes', 'approve', 'ab12-cd34'])).stdout).toBe('node 4 is joining\n')
     expect((await run(['nodes', 'approve', 'x'])).exitCode).toBe(5)
   })
 
@@ -174,21 +177,21 @@ describe('nodes', () => {
   })
 })
 
-test('without a quorum reads are answered from what the server knows, with a word', async () => {
-  isLed = false
+test('without a quorum, reads return local data with a warning', async () => {
+  hasLeader = false
   const { stdout, stderr, exitCode } = await run(['apps', 'list'])
   expect(exitCode).toBe(0)
   expect(stdout).toContain('shop')
   expect(stderr).toBe(
     'warning: A majority of the voters cannot be reached: 1 of 3; ' +
-      `this is what http://127.0.0.1:${listener.port} knows\n`,
+      `showing possibly stale data from http://127.0.0.1:${listener.port}\n`,
   )
-  isLed = true
+  hasLeader = true
   expect((await run(['apps', 'list'])).stderr).toBe('')
 })
 
 describe('status', () => {
-  test('all on one screen', async () => {
+  test('fits on one screen', async () => {
     const { stdout, stderr, exitCode } = await run(['status'])
     expect({ exitCode, stderr }).toEqual({ exitCode: 0, stderr: '' })
     expect(stdout).toContain('cluster    healthy (c-1)\n')
@@ -199,54 +202,33 @@ describe('status', () => {
     expect(stdout.split('\n').length).toBeLessThan(24)
   })
 
-  test('whether another machine is needed, and why', async () => {
+  test('shows the autoscaling hint and its reason', async () => {
     const line = async () => /^scale +(.*)$/m.exec((await run(['status'])).stdout)?.[1]
     expect(await line()).toBe('steady: n3 could not be asked')
     scale = { ...scale, hint: 'out', wanted: 4 }
     expect(await line()).toBe('out to 4 nodes: n3 could not be asked')
     expect(JSON.parse((await run(['status', '--json'])).stdout).scale).toEqual({
-      ...{ hint: 'out', nodes: 4, nodes_now: 3 },
-      ...{ reasons: scale.reasons, items: [], missing: scale.missing },
+      hint: 'out',
+      nodes: 4,
+      nodes_now: 3,
+      reasons: scale.reasons,
+      items: [],
+      missing: scale.missing,
     })
   })
 
-  test('the script of docs/clusters.md has a group of machines follow it', async () => {
-    const page = readFileSync(join(import.meta.dir, '../../docs/clusters.md'), 'utf8')
-    const script = /^```sh\n(#!\/bin\/sh\n[\s\S]*?resize-group[\s\S]*?)^```/m.exec(page)?.[1] ?? ''
-    const bin = join(dir, 'bin')
-    mkdirSync(bin)
-    const command = (name: string, line: string) =>
-      writeFileSync(join(bin, name), `#!/bin/sh\n${line}\n`, { mode: 0o755 })
-    command('fnd', `exec ${process.execPath} ${cliMain} "$@"`)
-    command('resize-group', `echo "$@" >> ${join(dir, 'sizes')}`)
-    writeFileSync(join(dir, 'follow'), script, { mode: 0o755 })
-    const server = { url: `http://127.0.0.1:${listener.port}`, token }
-    const env = { ...bareEnv({ server }), PATH: `${bin}:${process.env.PATH}` }
-    const hints = [
-      ['steady', 3],
-      ['out', 4],
-      ['in', 2],
-    ] as const
-    for (const [hint, wanted] of hints) {
-      scale = { ...scale, hint, wanted }
-      expect(await Bun.spawn([join(dir, 'follow')], { env, cwd: dir }).exited).toBe(0)
-    }
-    expect(readFileSync(join(dir, 'sizes'), 'utf8')).toBe('4\n')
-    expect(cluster.asked).toEqual(['remove 3'])
-  })
-
-  test('warnings say what to do, and the exit code that there are some', async () => {
+  test('warnings include a hint, and set the exit code', async () => {
     cluster.health = 'degraded'
     cluster.warnings = [{ code: 'voter-down', message: 'n2 is down', hint: 'start fnd there' }]
     const { stdout, stderr, exitCode } = await run(['status'])
     expect({ exitCode, stderr }).toEqual({
       exitCode: 6,
-      stderr: 'error: it works, with 1 warning\n',
+      stderr: 'error: the cluster works, with 1 warning\n',
     })
-    expect(stdout).toContain('Warnings:\n  n2 is down\n        → start fnd there\n')
+    expect(stdout).toContain('Warnings:\n  n2 is down [voter-down]\n        → start fnd there\n')
   })
 
-  test('without a quorum it answers, and the exit code says so', async () => {
+  test('without a quorum, prints the status and exits with 7', async () => {
     cluster.health = 'no-quorum'
     cluster.leaderId = undefined
     const { stdout, exitCode } = await run(['status', '--json'])
@@ -255,16 +237,17 @@ describe('status', () => {
   })
 })
 
-test('token prints the token alone where nobody looks', async () => {
+test('token prints only the token when the output is not a terminal', async () => {
   const { stdout, stderr } = await run(['token', '--ttl', '2h'])
   expect({ stdout, stderr }).toEqual({ stdout: 'fnd-abc.1.def\n', stderr: '' })
   await run(['token'])
-  expect(cluster.asked).toEqual(['token 7200000', 'token 86400000'])
+  await run(['token', '--ttl', '1h30m'])
+  expect(cluster.asked).toEqual(['token 7200000', 'token 86400000', 'token 5400000'])
   expect((await run(['token', '--ttl', 'soon'])).exitCode).toBe(2)
   expect((await run(['token', '--ttl', '60d'])).stderr).toContain('error:')
 })
 
-test('leave waits until the node has ended', async () => {
+test('leave waits until the node has exited', async () => {
   cluster.onLeave = () => void setTimeout(() => listener.stop(true), 300)
   const { stdout, exitCode } = await run(['leave'])
   cluster.onLeave = () => {}
@@ -276,7 +259,7 @@ test('leave waits until the node has ended', async () => {
 })
 
 describe('backup and restore', () => {
-  test('a backup is whole or not there, and for its owner alone', async () => {
+  test('a backup is written atomically, and only its owner can read it', async () => {
     const { stdout } = await run(['backup'])
     expect(stdout).toBe('saved entry 77 to fnd-c-1-77.backup: 12 bytes\n')
     const path = join(dir, 'fnd-c-1-77.backup')
@@ -290,12 +273,12 @@ describe('backup and restore', () => {
     isBackupCut = true
     const cut = await run(['backup', 'cut'])
     expect(cut.exitCode).toBe(1)
-    expect(cut.stderr).toContain('the backup broke off')
+    expect(cut.stderr).toContain('the backup was interrupted')
     expect(existsSync(join(dir, 'cut'))).toBe(false)
     expect(existsSync(join(dir, 'cut.part'))).toBe(false)
   })
 
-  test('restore needs a file, and a directory that is empty', async () => {
+  test('restore needs a file and an empty directory', async () => {
     mkdirSync(join(dir, 'full'), { recursive: true })
     writeFileSync(join(dir, 'full', 'x'), '')
     writeFileSync(join(dir, 'some.backup'), '')

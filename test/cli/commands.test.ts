@@ -2,12 +2,18 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from '
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { doctorChecks, type FixtureServer, startFixtureServer } from './fixture-server.ts'
+import {
+  doctorChecks,
+  type FixtureServer,
+  startFixtureServer,
+  startUnreachableServer,
+} from './fixture-server.ts'
 import { runCli, spawnCli } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(60_000)
 
+const unreachable = startUnreachableServer()
 let server: FixtureServer
 let dir: string
 const run = (args: string[], stdin?: string) =>
@@ -28,6 +34,7 @@ beforeAll(async () => {
 
 afterAll(() => {
   server[Symbol.dispose]()
+  unreachable[Symbol.dispose]()
   rmSync(dir, { recursive: true })
 })
 
@@ -37,17 +44,17 @@ describe('lists', () => {
     expect(exitCode).toBe(0)
     expect(stdout).toBe(
       [
-        'FUNCTION     MEMORY  TIMEOUT  IMAGE  UPDATED',
-        'shop/cart    128 MB  30 s     x/y:1',
-        'shop/pay     128 MB  30 s     x/y:1',
-        'shop/refund  128 MB  30 s     x/y:1',
-        'shop/ship    128 MB  30 s     x/y:1',
+        'FUNCTION     MEMORY   TIMEOUT  IMAGE  UPDATED',
+        'shop/cart    128 MiB  30 s     x/y:1',
+        'shop/pay     128 MiB  30 s     x/y:1',
+        'shop/refund  128 MiB  30 s     x/y:1',
+        'shop/ship    128 MiB  30 s     x/y:1',
         '',
       ].join('\n'),
     )
   })
 
-  test('--json prints one document, wherever it stands on the line', async () => {
+  test('--json prints one document, wherever the flag is placed', async () => {
     for (const args of [
       ['--json', 'apps', 'list'],
       ['apps', 'list', '--json'],
@@ -102,14 +109,14 @@ describe('changes', () => {
 })
 
 describe('call', () => {
-  test('sends text, a file or standard input and prints the answer', async () => {
+  test('sends text, a file or standard input, and prints the response', async () => {
     writeFileSync(join(dir, 'in.txt'), 'from a file')
     expect((await run(['call', 'shop/pay', '-d', 'hi'])).stdout).toBe('hi')
     expect((await run(['call', 'shop/pay', '-d', '@in.txt'])).stdout).toBe('from a file')
     expect((await run(['call', 'shop/pay', '-d', '-'], 'piped')).stdout).toBe('piped')
   })
 
-  test('sends the type of a file, and that of JSON from a pipe', async () => {
+  test('detects the content type of a file or a pipe', async () => {
     writeFileSync(join(dir, 'order.json'), '{"id":7}')
     const typeOf = async (data: string, input?: string) => {
       const { stdout } = await run(['call', 'shop/pay', '-d', data, '--json'], input)
@@ -137,12 +144,12 @@ describe('call', () => {
     })
   })
 
-  test('a failed call says why, which call it was and where to look', async () => {
+  test('a failed call prints the error, the call id and how to see its output', async () => {
     const { stdout, stderr, exitCode } = await run(['call', 'shop/pay', '-d', 'fail'])
     expect({ stdout, exitCode }).toEqual({ stdout: '', exitCode: 1 })
     expect(stderr).toBe(
       'error: 502 function failed (call 01KAB3D5Y00000000000000012)\n' +
-        'hint: see what it printed: fnd logs 01KAB3D5Y00000000000000012\n',
+        'hint: see its output with: fnd logs 01KAB3D5Y00000000000000012\n',
     )
     const asJson = await run(['call', 'shop/pay', '-d', 'fail', '--json'])
     expect(JSON.parse(asJson.stdout)).toMatchObject({ status: 502 })
@@ -151,7 +158,7 @@ describe('call', () => {
 })
 
 describe('logs', () => {
-  test('of a call, control characters of the function taken out', async () => {
+  test("prints a call's output, with control characters replaced", async () => {
     const { stdout } = await run(['logs', '01KAB3D5Y00000000000000012'])
     expect(stdout).toBe(
       '2026-11-20T10:14:50.102Z 01KAB3D5Y00000000000000012 stdout first\n' +
@@ -159,7 +166,7 @@ describe('logs', () => {
     )
   })
 
-  test('-f shows lines as they come, and --json one document a line', async () => {
+  test('-f streams lines, and --json prints one document per line', async () => {
     const child = spawnCli(['logs', '-f', 'shop/pay', '--json'], { server })
     const reader = child.stdout.getReader()
     let text = ''
@@ -172,7 +179,7 @@ describe('logs', () => {
 })
 
 describe('doctor and version', () => {
-  test('the server is asked', async () => {
+  test("doctor prints the server's checks", async () => {
     const { stdout, exitCode } = await run(['doctor'])
     expect(exitCode).toBe(0)
     expect(stdout).toContain('ok    storage: syncs in 2 ms')
@@ -181,16 +188,16 @@ describe('doctor and version', () => {
     expect(json).toEqual({ server: server.url, checks: doctorChecks })
   })
 
-  test('without a server the machine is looked at', async () => {
-    const { stdout } = await runCli(['doctor', '--json', '--url', 'http://127.0.0.1:1'])
+  test('without a server, doctor checks this machine', async () => {
+    const { stdout } = await runCli(['doctor', '--json', '--url', unreachable.url])
     const report = JSON.parse(stdout)
     expect(report.server).toBeNull()
     expect(report.checks[0]).toMatchObject({ name: 'server', status: 'warn' })
   })
 
-  test('version names both sides', async () => {
+  test('version prints the client and server versions', async () => {
     expect((await run(['version'])).stdout).toContain(`server 9.9.9 at ${server.url}`)
-    const alone = await runCli(['version', '--url', 'http://127.0.0.1:1'])
+    const alone = await runCli(['version', '--url', unreachable.url])
     expect(alone).toMatchObject({ exitCode: 0 })
     expect(alone.stdout).toContain('no server at')
   })
@@ -203,7 +210,7 @@ describe('exit codes', () => {
     [['fns', 'show', 'shop'], 2, 'write app/function'],
     [['triggers', 'show', 'shop/pay/none'], 5, 'there are: pay'],
     [['apps', 'list', '--token', 'wrong'], 4, 'admin.token'],
-    [['apps', 'list', '--url', 'http://127.0.0.1:1'], 3, 'start one with: fnd'],
+    [['apps', 'list', '--url', unreachable.url], 3, 'start one with: fnd'],
     [['apps', 'list', '--url', 'ftp://x'], 2, 'is not a URL'],
     [['apps', 'lst'], 2, 'Did you mean'],
     [['deplyo', 'x.ts'], 2, 'did you mean deploy?'],
@@ -235,7 +242,7 @@ describe('exit codes', () => {
     expect(JSON.parse(wrong.stderr).error).toMatchObject({ reason: 'usage' })
   })
 
-  test('a closed pipe ends a list in peace', async () => {
+  test('a closed pipe stops the command without an error', async () => {
     const child = spawnCli(['logs', '-f', 'shop/pay'], { server })
     await child.stdout.cancel()
     expect(await child.exited).toBe(0)
@@ -251,7 +258,7 @@ describe('token', () => {
     expect((await runCli(['apps', 'list'], { env: fn })).exitCode).toBe(0)
   })
 
-  test('a data directory of this machine gives it, FND_DATA first', async () => {
+  test('is read from a local data directory, with FND_DATA first', async () => {
     const data = join(dir, 'fnd-data')
     mkdirSync(data, { recursive: true })
     writeFileSync(join(data, 'admin.token'), `${server.token}\n`)

@@ -24,8 +24,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { extract } from 'tar-stream'
+import { until } from '../until.ts'
 import { type FixtureServer, startFixtureServer } from './fixture-server.ts'
-import { bareEnv, cliMain, lineReader, runCli, spawnCli } from './run-cli.ts'
+import { bareEnv, cliBinary, lineReader, runCli, spawnCli } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(60_000)
@@ -89,7 +90,7 @@ async function manifest(): Promise<unknown> {
 }
 
 describe('deploy of a file', () => {
-  test('makes bundle, app, function and trigger, and prints the address', async () => {
+  test('creates the bundle, app, function and trigger, and prints the URL', async () => {
     const root = tree({ 'hello.ts': hello })
     const { stdout, exitCode } = await run(['hello.ts'], root)
     expect(exitCode).toBe(0)
@@ -120,7 +121,7 @@ describe('deploy of a file', () => {
     })
   })
 
-  test('a second deploy uploads nothing and leaves what was not given', async () => {
+  test('a second deploy uploads nothing and keeps omitted settings', async () => {
     const root = tree({ 'hello.ts': hello })
     await run(['hello.ts', '--memory', '256', '--path', 'greet'], root)
     await run(['hello.ts', '--config', 'A=1'], root)
@@ -143,7 +144,7 @@ describe('deploy of a file', () => {
     expect(clash.stderr).toContain('choose another with --path')
   })
 
-  test('another file of the same name is no new version, unless somebody says so', async () => {
+  test('another file of the same name replaces the function only with --name', async () => {
     const root = tree({ 'users/get.ts': hello, 'orders/get.ts': hello })
     await run(['users/get.ts'], root)
     expect((await run(['get.ts'], join(root, 'users'))).exitCode).toBe(0)
@@ -153,7 +154,7 @@ describe('deploy of a file', () => {
     expect((await run(['orders/get.ts', '--name', 'get'], root)).exitCode).toBe(0)
   })
 
-  test.each(['.git', 'package.json'])('nor from its own directory, below a %s', async mark => {
+  test.each(['.git', 'package.json'])('files are identified by their path from %s', async mark => {
     const root = tree({ [mark]: '{}', 'users/get.ts': hello, 'orders/get.ts': hello })
     await run(['get.ts'], join(root, 'users'))
     const other = await run(['get.ts'], join(root, 'orders'))
@@ -162,13 +163,13 @@ describe('deploy of a file', () => {
     expect((await run([join(clone, 'users/get.ts')], root)).exitCode).toBe(0)
   })
 
-  test('nor one whose path ends like that of the first', async () => {
+  test("a file whose path ends with the first file's path is a different file", async () => {
     const root = tree({ 'get.ts': hello, 'orders/get.ts': hello })
     await run(['get.ts'], root)
     expect((await run(['orders/get.ts'], root)).exitCode).toBe(1)
   })
 
-  test('a path that another function has leaves everything as it was', async () => {
+  test("a deploy to another function's path changes nothing", async () => {
     const root = tree({ 'a.ts': hello, 'b.ts': hello })
     await run(['a.ts'], root)
     await run(['b.ts'], root)
@@ -221,7 +222,7 @@ describe('bundles', () => {
     }
   })
 
-  test('npm dependencies come along, and the fdk is noticed', async () => {
+  test('includes npm dependencies, and detects the FDK', async () => {
     const root = tree({
       'node_modules/@fnproject/fdk/package.json': '{"name":"@fnproject/fdk","main":"i.js"}',
       'node_modules/@fnproject/fdk/i.js': 'exports.handle = fn => globalThis.handled = fn',
@@ -240,24 +241,24 @@ describe('bundles', () => {
     expect(sdk?.text).toContain('globalThis.handled')
   })
 
-  test('a module that opens its socket itself takes one call at a time', async () => {
+  test('a module that opens its own socket handles one call at a time', async () => {
     await run(['x.ts'], tree({ 'x.ts': 'console.log(process.env.FN_LISTENER)' }))
     expect(await manifest()).toMatchObject({ form: 'fdk' })
   })
 
-  test('CommonJS with module.exports is a module like others', async () => {
+  test('CommonJS with module.exports gets the default concurrency of modules', async () => {
     await run(['x.cjs'], tree({ 'x.cjs': 'module.exports = input => input' }))
     expect(await manifest()).toMatchObject({ concurrency: 100 })
   })
 
-  test('files imported as files come along', async () => {
+  test('includes files imported with type "file"', async () => {
     const source = `import path from './logo.txt' with { type: 'file' }\nexport default () => path\n`
     await run(['x.ts'], tree({ 'x.ts': source, 'logo.txt': 'LOGO' }))
     const entries = await onlyBundle()
     expect(entries.get('logo.txt')?.text).toBe('LOGO')
   })
 
-  test('a directory begins where package.json says, else at index.ts', async () => {
+  test("a directory's entry point comes from package.json, or is index.ts", async () => {
     const named = tree({
       'package.json': '{"main":"lib/start.js"}',
       'lib/start.js': hello.slice(0, 0),
@@ -272,7 +273,7 @@ describe('bundles', () => {
     expect(JSON.parse(stdout)).toMatchObject({ app: 'my-shop', fn: 'my-shop' })
   })
 
-  test('faults of the source are shown with file and line', async () => {
+  test('source errors are shown with file and line', async () => {
     const root = tree({
       'bad.ts': 'export default () => {\n  return 1 +\n}\n',
       'lost.ts':
@@ -289,7 +290,7 @@ describe('bundles', () => {
 })
 
 describe('deploy --exec', () => {
-  test('a file alone', async () => {
+  test('a single file', async () => {
     const root = tree({ program: '#!/bin/sh\n' })
     await run(['--exec', './program'], root)
     expect(await manifest()).toEqual({ version: 1, kind: 'program', entry: 'program' })
@@ -317,7 +318,7 @@ describe('deploy --exec', () => {
     expect(await manifest()).toMatchObject({ entry: 'helper' })
   })
 
-  test('what cannot be a bundle is refused', async () => {
+  test('refuses files that cannot form a bundle', async () => {
     const out = tree({ 'main.sh': '' })
     symlinkSync('/etc/passwd', join(out, 'link'))
     expect((await run(['--exec', out], '/')).stderr).toContain('outside of the directory')
@@ -350,7 +351,7 @@ describe('a directory deployed by mistake', () => {
 })
 
 describe('deploy --watch', () => {
-  test('deploys again on save, by rename too, and survives a broken source', async () => {
+  test('redeploys on save, including save by rename, and survives a broken source', async () => {
     const root = tree({
       'hello.ts': `import { word } from './lib/word.ts'\nexport default () => word\n`,
       'lib/word.ts': `export const word = 'one'\n`,
@@ -358,14 +359,14 @@ describe('deploy --watch', () => {
     const args = ['deploy', '--watch', '--json', 'hello.ts']
     await using child = spawnCli(args, { server, cwd: root })
     const lines = lineReader(child.stdout)
-    const faults = lineReader(child.stderr)
+    const errors = lineReader(child.stderr)
     expect(JSON.parse(await lines()).fn).toBe('hello')
     writeFileSync(join(root, 'lib/word.ts.tmp'), `export const word = 'two'\n`)
     renameSync(join(root, 'lib/word.ts.tmp'), join(root, 'lib/word.ts'))
     expect(JSON.parse(await lines()).fn).toBe('hello')
     expect(server.bundles.size).toBe(2)
     writeFileSync(join(root, 'lib/word.ts'), 'export const word =\n')
-    expect(await faults()).toContain('word.ts:')
+    expect(await errors()).toContain('word.ts:')
     writeFileSync(join(root, 'lib/word.ts'), `export const word = 'three'\n`)
     await lines()
     expect(server.bundles.size).toBe(3)
@@ -373,29 +374,29 @@ describe('deploy --watch', () => {
     await child.exited
   })
 
-  test('what it prints itself, into a file beside the source, is no change of it', async () => {
+  test('its own output, redirected to a file beside the source, is not a change', async () => {
     const root = tree({ 'a.ts': 'export default =\n', 'faults.log': '' })
     const script = 'exec "$0" "$@" 2>faults.log'
-    const command = ['/bin/sh', '-c', script, process.execPath, cliMain]
+    const command = ['/bin/sh', '-c', script, cliBinary]
     const child = Bun.spawn([...command, 'deploy', '--watch', '--json', 'a.ts'], {
       cwd: root,
       env: bareEnv({ server }),
       stdout: 'pipe',
     })
-    const faults = () => readFileSync(join(root, 'faults.log'), 'utf8').trim().split('\n')
+    const errors = () => readFileSync(join(root, 'faults.log'), 'utf8').trim().split('\n')
     const lines = lineReader(child.stdout)
-    while (faults()[0] === '') await Bun.sleep(20)
-    // Long enough for a loop to show itself, whose turns take a tenth of a second.
+    await until(() => errors()[0] !== '')
+    // Long enough to reveal a redeploy loop, which would repeat about every 100 ms.
     await Bun.sleep(1000)
     writeFileSync(join(root, 'a.ts'), 'export default () => 1\n')
     expect(JSON.parse(await lines()).fn).toBe('a')
     child.kill()
     await child.exited
-    expect(faults().length).toBeLessThan(4)
-    expect(JSON.parse(faults()[0] ?? '').error).toMatchObject({ reason: 'failed' })
+    expect(errors().length).toBeLessThan(4)
+    expect(JSON.parse(errors()[0] ?? '').error).toMatchObject({ reason: 'failed' })
   })
 
-  test('begins with a broken source, and a directory counts as a whole', async () => {
+  test('can start with a broken source, and watches a whole directory', async () => {
     const root = tree({ 'a.ts': "import './lib/b.ts'\nexport default () => 1\n", 'lib/b.ts': '=' })
     await using child = spawnCli(['deploy', '--watch', '--json', 'a.ts'], { server, cwd: root })
     expect(await lineReader(child.stderr)()).toContain('lib/b.ts:1:1')

@@ -1,7 +1,6 @@
 /**
- * A server with just what the command line asks for, in memory, its answers as Fn's API gives
- * them. It stands in for a server at the process boundary; the tests of the whole system use a
- * real one.
+ * An in-memory mock of the parts of the API that the CLI uses, with responses in Fn's format. The
+ * end-to-end tests use a real server instead.
  */
 interface Row {
   id: string
@@ -21,7 +20,7 @@ export interface FixtureServer extends Disposable {
   readonly rows: Record<'apps' | 'fns' | 'triggers', Row[]>
   /** Every request so far, as `METHOD path`. */
   readonly requests: string[]
-  /** Ends followed logs. */
+  /** Closes the streams of followed logs. */
   endLogs(): void
 }
 
@@ -37,13 +36,23 @@ const derived = {
   },
 }
 
+/** Listens on a free port and drops every connection, which the CLI reports as unreachable. */
+export function startUnreachableServer(): Disposable & { readonly url: string } {
+  const listener = Bun.listen({
+    hostname: '127.0.0.1',
+    port: 0,
+    socket: { data: socket => socket.terminate() },
+  })
+  return { url: `http://127.0.0.1:${listener.port}`, [Symbol.dispose]: () => listener.stop(true) }
+}
+
 export function startFixtureServer(): FixtureServer {
   const ends: (() => void)[] = []
   const bunServer = Bun.serve({
     port: 0,
     hostname: '127.0.0.1',
     idleTimeout: 0,
-    fetch: request => answer(request, fixture, ends),
+    fetch: request => respond(request, fixture, ends),
   })
   const fixture: FixtureServer = {
     url: `http://127.0.0.1:${bunServer.port}`,
@@ -59,7 +68,7 @@ export function startFixtureServer(): FixtureServer {
   return fixture
 }
 
-async function answer(
+async function respond(
   request: Request,
   server: FixtureServer,
   ends: (() => void)[],
@@ -69,7 +78,7 @@ async function answer(
   if (url.pathname === '/version') return Response.json({ version: '9.9.9' })
   if (url.pathname.startsWith('/invoke/')) return invoke(request)
   if (request.headers.get('authorization') !== `Bearer ${server.token}`) {
-    return fault(401, 'A valid bearer token is required')
+    return errorResponse(401, 'A valid bearer token is required')
   }
   const [, root, kind = '', id = '', last = ''] = url.pathname.split('/')
   if (root === 'v2') return rows(request, url, server, kind as keyof typeof derived, id)
@@ -82,7 +91,7 @@ async function answer(
   if (url.pathname === '/fnd/v1/status') return Response.json({ bundle_bytes_max: 256e6 })
   if (url.pathname === '/fnd/v1/doctor') return Response.json({ checks: doctorChecks })
   if (url.pathname.endsWith('/log') || url.pathname.endsWith('/logs')) return logs(url, ends)
-  return fault(404, `Path not found: ${request.method} ${url.pathname}`)
+  return errorResponse(404, `Path not found: ${request.method} ${url.pathname}`)
 }
 
 export const doctorChecks = [
@@ -90,7 +99,7 @@ export const doctorChecks = [
   { name: 'isolation', status: 'warn', note: 'no cgroups', hint: 'run as root' },
 ]
 
-function fault(status: number, message: string): Response {
+function errorResponse(status: number, message: string): Response {
   return Response.json({ message }, { status })
 }
 
@@ -109,7 +118,7 @@ async function rows(
   if (id === '' && request.method === 'GET') return list(url, table.map(shown))
   if (request.method === 'POST') return create(request, table, shown)
   const row = table.find(one => one.id === id)
-  if (row === undefined) return fault(404, 'not found')
+  if (row === undefined) return errorResponse(404, 'not found')
   if (request.method === 'GET') return Response.json(shown(row))
   if (request.method === 'DELETE') {
     table.splice(table.indexOf(row), 1)
@@ -131,7 +140,7 @@ async function create(
   const body = (await request.json()) as Row
   const same = table.find(one => one.source !== undefined && one.source === body.source)
   if (same !== undefined && same.app_id === body.app_id) {
-    return fault(409, 'Trigger with the same type and source exists on this app')
+    return errorResponse(409, 'Trigger with the same type and source exists on this app')
   }
   const id = `01K000000000000000000000${String(table.length + 10)}`
   const defaults = { memory: 128, timeout: 30, idle_timeout: 30 }
@@ -163,15 +172,15 @@ async function bundle(request: Request, server: FixtureServer, id: string): Prom
   }
   const bytes = await request.bytes()
   const hash = new Bun.CryptoHasher('sha256').update(bytes).digest('hex')
-  if (id !== `sha256-${hash}`) return fault(400, 'The content does not have the given hash')
+  if (id !== `sha256-${hash}`) return errorResponse(400, 'The content does not have the given hash')
   server.bundles.set(id, bytes)
   return new Response(null, { status: 201 })
 }
 
-/** Echoes; a body of `fail` gets what a failing function gets. */
+/** Echoes the body. A body of `fail` gets the response of a failing function. */
 async function invoke(request: Request): Promise<Response> {
   const headers = { 'fn-call-id': '01KAB3D5Y00000000000000012' }
-  if (request.headers.has('authorization')) return fault(500, 'the admin token was sent')
+  if (request.headers.has('authorization')) return errorResponse(500, 'the admin token was sent')
   const body = await request.bytes()
   if (Buffer.from(body).toString() === 'fail') {
     return Response.json({ message: 'function failed' }, { status: 502, headers })
@@ -198,7 +207,7 @@ function logs(url: URL, ends: (() => void)[]): Response {
         if (follow) ends.push(() => controller.close())
         else controller.close()
       },
-      // The reader is gone; there is nothing left to end.
+      // The client has disconnected, so there is no stream left to close.
       cancel: () => void ends.splice(0),
     }),
   )

@@ -1,6 +1,6 @@
 /**
- * docs/cli.md is what `--help` prints, for every command; the test keeps them the same.
- * FND_UPDATE_DOCS=1 writes it anew.
+ * Checks that docs/cli.md matches what `--help` prints for every command. FND_UPDATE_DOCS=1
+ * regenerates it.
  */
 import { describe, expect, test } from 'bun:test'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -56,18 +56,26 @@ describe('help', () => {
     })
   }
 
-  test('docs/cli.md says what the commands say', () => {
+  test('every top-level command is listed under a heading', () => {
+    const commands = program.createHelp().visibleCommands(program)
+    expect(commands.filter(one => one.helpGroup() === '').map(one => one.name())).toEqual([])
+  })
+
+  test('docs/cli.md matches the help texts', () => {
     const sections = all.map(({ words, command }) => {
       const title = ['fnd', ...words].join(' ')
       return `## ${title}\n\n\`\`\`text\n${helpOf(command)}\n\`\`\`\n`
     })
-    const head = '# The command line\n\nThis is what `fnd --help` prints, for every command.\n'
+    const head =
+      '# The command line\n\n' +
+      'This page is generated from the `--help` of every command. See also\n' +
+      '[function-settings.md](function-settings.md) and [configuration.md](configuration.md).\n'
     const text = [head, ...sections].join('\n')
     if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(page, text)
     expect(readFileSync(page, 'utf8')).toBe(text)
   })
 
-  test('--help goes to standard output and is no error', async () => {
+  test('--help prints to standard output and exits with 0', async () => {
     const result = await runCli(['deploy', '--help'])
     expect(result).toMatchObject({ exitCode: 0, stderr: '' })
     expect(result.stdout).toContain('Usage: fnd deploy [options] [file-or-dir]')

@@ -17,14 +17,14 @@ test('distance counts insertions, deletions, replacements and swaps', () => {
   }
 })
 
-test('near names come best first, far ones not at all', () => {
+test('similar names are sorted best first, and dissimilar ones are left out', () => {
   const names = ['deploy', 'doctor', 'logs', 'apps']
   expect(nearNames('Deplyo', names)).toEqual(['deploy'])
   expect(nearNames('log', names)).toEqual(['logs'])
   expect(nearNames('bogus', names)).toEqual([])
 })
 
-test('columns align by what the terminal shows, and text cannot steer it', () => {
+test('columns align by display width, and control characters are replaced', () => {
   const rows = [
     ['日本', 'x'],
     ['a\u001b[2J', 'y'],

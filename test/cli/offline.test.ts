@@ -1,4 +1,4 @@
-/** Backups, restoring and recovery, as an operator does them, on a real server process. */
+/** `fnd backup`, `restore` and `recover`, against a real server process. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import {
   cpSync,
@@ -11,7 +11,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { lineReader, runCli, spawnCli } from './run-cli.ts'
+import { runCli, type spawnCli, startServer } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(120_000)
@@ -25,17 +25,9 @@ const run = (args: string[], stdin?: string) =>
 
 /** Starts a server on a data directory of this test, and points the command line to it. */
 async function start(data: string): Promise<void> {
-  const args = ['--listen', '127.0.0.1:0', '--data', data, '--log-format', 'json']
-  server = spawnCli(args, { cwd: dir, env })
-  const next = lineReader(server.stderr)
-  for (;;) {
-    const line = await next()
-    if (line === '') throw new Error('the server ended')
-    const { url } = JSON.parse(line) as { url?: string }
-    if (url === undefined) continue
-    env = { ...env, FND_URL: url }
-    return
-  }
+  const started = await startServer(data, { cwd: dir, env })
+  server = started.process
+  env = { ...env, FND_URL: started.url }
 }
 
 async function stop(): Promise<void> {
@@ -61,7 +53,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true })
 })
 
-test('a backup of a running server becomes a new cluster that serves the same', async () => {
+test('a backup of a running server restores to a new cluster with the same functions', async () => {
   const old = await clusterOf()
   const saved = await run(['backup', 'fnd.backup', '--json'])
   expect(saved).toMatchObject({ exitCode: 0, stderr: '' })
@@ -71,19 +63,19 @@ test('a backup of a running server becomes a new cluster that serves the same', 
   expect(restored).toMatchObject({ exitCode: 0, stderr: '' })
   expect(restored.stdout).toContain('start it with: fnd --data second')
   await start('second')
-  const answer = await run(['call', 'shop/hello', '-d', '"again"'])
-  expect(answer.stdout).toContain('again')
+  const response = await run(['call', 'shop/hello', '-d', '"again"'])
+  expect(response.stdout).toContain('again')
   const found = await clusterOf()
   expect(found.health).toBe('healthy')
   expect(found.id).not.toBe(old.id)
-  // The token is the old one, so that clients need not be told of another.
+  // The admin token is kept, so that clients need no new one.
   const token = (data: string) => readFileSync(join(dir, data, 'admin.token'), 'utf8')
   expect(token('second')).toBe(token('first'))
   // The node accepts changes too.
   expect((await run(['apps', 'create', 'more'])).exitCode).toBe(0)
 })
 
-test('a damaged backup is refused, and leaves nothing', async () => {
+test('a damaged backup is refused, and leaves no files', async () => {
   const bytes = readFileSync(join(dir, 'fnd.backup'))
   bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1
   writeFileSync(join(dir, 'bad.backup'), bytes)
@@ -91,25 +83,25 @@ test('a damaged backup is refused, and leaves nothing', async () => {
   expect(refused.exitCode).toBe(1)
   expect(refused.stderr).toContain('Invalid backup')
   expect(existsSync(join(dir, 'third', 'store'))).toBe(false)
-  // And so the same directory can be used once more.
+  // The same directory can therefore be used again.
   expect((await run(['restore', 'fnd.backup', '--data', 'third'])).exitCode).toBe(0)
 })
 
-test('recover refuses while the server runs, and without a word of consent', async () => {
+test('recover refuses while the server runs, and without confirmation', async () => {
   const running = await run(['recover', '--data', 'second', '--yes'])
   expect(running.exitCode).toBe(1)
   expect(running.stderr).toContain('in use by another fnd')
   await stop()
-  const mute = await run(['recover', '--data', 'second'])
-  expect(mute.exitCode).toBe(2)
-  expect(mute.stderr).toContain('is lost for good')
-  expect(mute.stderr).toContain('say --yes')
+  const unconfirmed = await run(['recover', '--data', 'second'])
+  expect(unconfirmed.exitCode).toBe(2)
+  expect(unconfirmed.stderr).toContain('are lost permanently')
+  expect(unconfirmed.stderr).toContain('pass --yes')
   const nothing = await run(['recover', '--data', 'nowhere', '--yes'])
-  expect(nothing.stderr).toContain('is no data directory of fnd')
+  expect(nothing.stderr).toContain('is not an fnd data directory')
   expect(existsSync(join(dir, 'nowhere'))).toBe(false)
 })
 
-test('recover makes a new cluster of what is there, as often as it is asked to', async () => {
+test('recover creates a new cluster from the existing data, and can be repeated', async () => {
   await start('second')
   const before = await clusterOf()
   await stop()

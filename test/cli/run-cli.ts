@@ -1,7 +1,8 @@
+/** Runs the compiled CLI. `npm test` builds it; otherwise run `npm run build` first. */
 import { join } from 'node:path'
 import type { FixtureServer } from './fixture-server.ts'
 
-export const cliMain = join(import.meta.dir, '..', '..', 'src', 'main.ts')
+export const cliBinary = process.env.FND_BINARY ?? join(import.meta.dir, '..', '..', 'dist', 'fnd')
 
 export interface CliResult {
   readonly exitCode: number
@@ -16,7 +17,7 @@ export interface CliOptions {
   readonly stdin?: string
 }
 
-/** The environment of a person who has set nothing: no settings of this machine leak in. */
+/** A minimal environment, so that no settings of this machine leak into a test. */
 export function bareEnv(options: CliOptions): Record<string, string> {
   return {
     PATH: process.env.PATH ?? '',
@@ -29,7 +30,7 @@ export function bareEnv(options: CliOptions): Record<string, string> {
 }
 
 export function spawnCli(args: readonly string[], options: CliOptions = {}) {
-  return Bun.spawn([process.execPath, cliMain, ...args], {
+  return Bun.spawn([cliBinary, ...args], {
     env: bareEnv(options),
     cwd: options.cwd ?? '/tmp',
     stdin: options.stdin === undefined ? 'ignore' : new Blob([options.stdin]),
@@ -38,7 +39,7 @@ export function spawnCli(args: readonly string[], options: CliOptions = {}) {
   })
 }
 
-/** Runs the command line as a process of its own, to its end. */
+/** Runs the CLI in its own process until it exits. */
 export async function runCli(
   args: readonly string[],
   options: CliOptions = {},
@@ -52,7 +53,7 @@ export async function runCli(
   return { exitCode, stdout, stderr }
 }
 
-/** Reads one line at a time. */
+/** Returns a function that reads the next line of the stream. */
 export function lineReader(stream: ReadableStream<Uint8Array>): () => Promise<string> {
   const reader = stream.getReader()
   const decoder = new TextDecoder()
@@ -70,4 +71,16 @@ export function lineReader(stream: ReadableStream<Uint8Array>): () => Promise<st
       rest += decoder.decode(value, { stream: true })
     }
   }
+}
+
+/** Starts a server without Docker on a free port, and resolves when it listens. */
+export async function startServer(dataDir: string, options: CliOptions) {
+  const args = ['--listen', '127.0.0.1:0', '--data', dataDir, '--log-format', 'json']
+  const child = spawnCli(args, { ...options, env: { ...options.env, DOCKER_HOST: 'none' } })
+  const nextLine = lineReader(child.stderr)
+  for (let line = await nextLine(); line !== ''; line = await nextLine()) {
+    const { url } = JSON.parse(line) as { url?: string }
+    if (url !== undefined) return { process: child, url }
+  }
+  throw new Error('the server exited before it listened')
 }

@@ -1,9 +1,9 @@
-/** The command line against a real server process: what a newcomer does first. */
+/** The commands that a new user runs first, against a real server process. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { lineReader, runCli, spawnCli } from './run-cli.ts'
+import { lineReader, runCli, spawnCli, startServer } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(60_000)
@@ -31,11 +31,10 @@ beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
   for (const [name, text] of Object.entries(sources)) writeFileSync(join(dir, name), text)
   mkdirSync(join(dir, 'tmp'))
-  env = { XDG_STATE_HOME: join(dir, 'state'), TMPDIR: join(dir, 'tmp') }
-  const args = ['--listen', '127.0.0.1:0', '--data', join(dir, 'data'), '--log-format', 'json']
-  server = spawnCli(args, { cwd: dir, env })
-  const lines = lineReader(server.stderr)
-  while (url === undefined) url = JSON.parse(await lines()).url
+  env = { XDG_STATE_HOME: join(dir, 'state'), TMPDIR: join(dir, 'tmp'), DOCKER_HOST: 'none' }
+  const started = await startServer(join(dir, 'data'), { cwd: dir, env })
+  server = started.process
+  url = started.url
   expect(url).toStartWith('http://127.0.0.1:')
 })
 
@@ -58,9 +57,9 @@ describe('a server of the same user', () => {
     const deployed = await run(['deploy', 'hello.ts', '--json'])
     expect(deployed).toMatchObject({ exitCode: 0, stderr: '' })
     const { url: address } = JSON.parse(deployed.stdout)
-    const answer = await fetch(address, { method: 'POST', body: '{"a":1}' })
-    expect(answer.status).toBe(200)
-    expect(await answer.text()).toContain('hello')
+    const response = await fetch(address, { method: 'POST', body: '{"a":1}' })
+    expect(response.status).toBe(200)
+    expect(await response.text()).toContain('hello')
     const called = await run(['call', 'default/hello', '--json', '-d', '{"b":2}'])
     expect(called.exitCode).toBe(0)
     const { call_id: callId, status } = JSON.parse(called.stdout)
@@ -69,7 +68,7 @@ describe('a server of the same user', () => {
     expect((await run(['logs', 'default/hello'])).stdout).toContain('greeting')
   })
 
-  test('deploys at the same time share what the first of them makes', async () => {
+  test('concurrent deploys share the objects that the first one creates', async () => {
     const deploys = ['hello.ts', 'web.ts', 'hello.ts', 'web.ts'].map(file =>
       run(['deploy', file, '--app', 'herd', '--json']),
     )
@@ -81,14 +80,14 @@ describe('a server of the same user', () => {
     expect(new Set(ids).size).toBe(2)
   })
 
-  test('the web form behind its address', async () => {
+  test('a fetch handler is served at its URL', async () => {
     const { stdout } = await run(['deploy', 'web.ts', '--path', '/a/b', '--json'])
-    const answer = await fetch(JSON.parse(stdout).url)
-    expect(answer.status).toBe(201)
-    expect(await answer.text()).toStartWith('GET /')
+    const response = await fetch(JSON.parse(stdout).url)
+    expect(response.status).toBe(201)
+    expect(await response.text()).toStartWith('GET /')
   })
 
-  test('a function that fails: why, and what to look at', async () => {
+  test("a failed call's id leads to its error output", async () => {
     await run(['deploy', 'fails.ts'])
     const { exitCode, stderr } = await run(['call', 'default/fails', '-d', 'x'])
     expect(exitCode).toBe(1)
@@ -96,14 +95,14 @@ describe('a server of the same user', () => {
     expect((await run(['logs', callId])).stdout).toContain('on purpose')
   })
 
-  test('changes of every kind of object', async () => {
+  test('creates, changes and deletes every kind of object', async () => {
     const steps: [string[], string][] = [
       [['apps', 'create', 'shop', '--config', 'A=1'], 'created app shop'],
       [['config', 'set', 'shop', 'B=2'], 'set B'],
       [['config', 'list', 'shop'], 'KEY  VALUE\nA    1\nB    2'],
       [['deploy', 'hello.ts', '--app', 'shop', '--memory', '64'], 'deployed shop/hello'],
       [['fns', 'update', 'shop/hello', '--timeout', '9'], 'updated function shop/hello'],
-      [['fns', 'list', 'shop'], '64 MB   9 s'],
+      [['fns', 'list', 'shop'], '64 MiB  9 s'],
       [['fns', 'show', 'shop/hello'], 'not enforced  network: '],
       [['fns', 'show', 'shop/hello', '--json'], '"isolation": {'],
       [['triggers', 'create', 'shop/hello', 'two', '--path', '/two'], '/t/shop/two'],
@@ -154,7 +153,7 @@ test('a deploy that is interrupted leaves no function and no copy of the code', 
 })
 
 describe('fnd run', () => {
-  test('calls once with what is piped, output of the function on standard error', async () => {
+  test("calls once with piped input, and prints the function's output to stderr", async () => {
     const { exitCode, stdout, stderr } = await run(['run', 'hello.ts'], '{"name":"Ada"}')
     expect(exitCode).toBe(0)
     expect(stdout).toContain('Ada')
@@ -166,7 +165,7 @@ describe('fnd run', () => {
     expect(leftovers).toEqual([])
   })
 
-  test('serves until it is told to stop', async () => {
+  test('serves until SIGTERM', async () => {
     await using child = spawnCli(['run', 'web.ts', '--json'], { cwd: dir, env })
     const { url: address } = JSON.parse(await firstObject(child.stdout))
     expect((await fetch(address)).status).toBe(201)
@@ -190,7 +189,7 @@ describe('fnd run', () => {
   })
 })
 
-/** A JSON document spread over lines, up to the brace that closes it. */
+/** Reads a multi-line JSON document, up to its closing brace. */
 async function firstObject(stream: ReadableStream<Uint8Array>): Promise<string> {
   const lines = lineReader(stream)
   let text = ''
@@ -202,7 +201,7 @@ async function firstObject(stream: ReadableStream<Uint8Array>): Promise<string> 
 }
 
 describe('programs', () => {
-  test('deploy --exec runs any executable that speaks the contract', async () => {
+  test('deploy --exec runs any executable that implements the contract', async () => {
     const program = join(dir, 'program')
     mkdirSync(program)
     writeFileSync(
@@ -214,7 +213,7 @@ Bun.serve({ unix: path + '.own', fetch })
 symlinkSync(path.split('/').at(-1) + '.own', path)
 `,
     )
-    // An executable that needs nothing else, and large enough to be worth streaming.
+    // A self-contained executable, large enough to exercise the streaming upload.
     const built = await Bun.build({
       entrypoints: [join(dir, 'program.ts')],
       compile: { outfile: join(program, 'run') },
@@ -227,24 +226,24 @@ symlinkSync(path.split('/').at(-1) + '.own', path)
   })
 })
 
-test('a drained node tells load balancers, until it is taken back', async () => {
+test('a drained node fails its readiness check until it is undrained', async () => {
   const ready = async () => {
-    const answer = await fetch(`${url}/readyz`)
-    return { status: answer.status, text: await answer.text() }
+    const response = await fetch(`${url}/readyz`)
+    return { status: response.status, text: await response.text() }
   }
   expect((await ready()).status).toBe(200)
   expect((await run(['nodes', 'drain', '1'])).exitCode).toBe(0)
   const drained = await ready()
   expect(drained.status).toBe(503)
   expect(drained.text).toContain('the node is drained')
-  // The server still answers.
+  // The admin API still works.
   expect((await run(['apps', 'list'])).exitCode).toBe(0)
   expect((await run(['nodes', 'undrain', '1'])).exitCode).toBe(0)
   expect((await ready()).status).toBe(200)
 })
 
 describe('signals', () => {
-  test('SIGTERM stops in order, and the record of the server goes', async () => {
+  test("SIGTERM stops gracefully, and removes the server's record", async () => {
     const records = join(dir, 'state', 'fnd', 'servers')
     expect(readdirSync(records)).toHaveLength(1)
     server.kill('SIGTERM')

@@ -1,11 +1,13 @@
-/** Several fnds of one machine as one cluster: processes on loopback, each on its own data. */
+/** A cluster of fnd processes on loopback, each with its own data directory. */
+
 import { createServer } from 'node:net'
-import { binary, Fnd, until } from '../e2e/fnd.ts'
+import { binary, Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
 
-/** Long: three nodes and the build of a fourth may share two cores with other tests. */
-export const patienceMs = 60_000
+/** Generous, because three nodes and a build may share two cores with other tests. */
+export const clusterTimeoutMs = 60_000
 
-/** Below those that the kernel gives to connections: one of these may take a port at any time. */
+/** Below the ephemeral range, where an outgoing connection may take a port at any time. */
 const portMin = 20_000
 const portMax = 32_000
 
@@ -17,7 +19,7 @@ function isFree(port: number): Promise<boolean> {
   })
 }
 
-/** Ports that were free just now. */
+/** Returns ports that were free a moment ago. */
 async function freePorts(count: number): Promise<number[]> {
   const ports = new Set<number>()
   while (ports.size < count) {
@@ -30,7 +32,9 @@ async function freePorts(count: number): Promise<number[]> {
 export async function cli(node: Fnd, ...args: string[]) {
   const child = Bun.spawn([binary, ...args, '--url', node.url, '--token', node.token], {
     env: node.environment,
-    ...{ stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' },
+    stdin: 'ignore',
+    stdout: 'pipe',
+    stderr: 'pipe',
   })
   const [stdout, stderr] = await Promise.all([
     new Response(child.stdout).text(),
@@ -46,8 +50,8 @@ export class LocalCluster implements AsyncDisposable {
     this.nodes = nodes
   }
 
-  /** Resolves when all are voters. `count` is odd. */
-  static async start(count: number, env: Record<string, string> = {}): Promise<LocalCluster> {
+  /** Creates the nodes without starting them. All but the first join when they start. */
+  static async prepare(count: number, env: Record<string, string> = {}): Promise<LocalCluster> {
     const ports = await freePorts(count)
     const addresses = ports.map(port => `127.0.0.1:${port}`)
     const nodes = addresses.map((address, at) => {
@@ -55,10 +59,19 @@ export class LocalCluster implements AsyncDisposable {
       const own = at === 0 ? {} : { FND_JOIN: join }
       return new Fnd({ FND_PEER_LISTEN: address, FND_ADVERTISE: address, ...own, ...env })
     })
-    const cluster = new LocalCluster(nodes)
-    // One after the other: nodes that join begin with what the first has.
-    for (const node of nodes) await node.start()
-    await cluster.isWhole()
+    return new LocalCluster(nodes)
+  }
+
+  /** Resolves when all are voters. `count` is odd. */
+  static async start(
+    count: number,
+    env: Record<string, string> = {},
+    program = binary,
+  ): Promise<LocalCluster> {
+    const cluster = await LocalCluster.prepare(count, env)
+    // Start them in sequence, because joining nodes copy the state of the first.
+    for (const node of cluster.nodes) await node.start(program)
+    await cluster.waitUntilHealthy()
     return cluster
   }
 
@@ -68,12 +81,12 @@ export class LocalCluster implements AsyncDisposable {
     return node
   }
 
-  /** Every node is a voter and knows a leader. */
-  async isWhole(): Promise<void> {
+  /** Waits until every node is a voter and knows a leader. */
+  async waitUntilHealthy(): Promise<void> {
     for (const node of this.nodes) {
-      const sees = async () =>
+      const isHealthy = async () =>
         (await node.metric('fnd_raft_is_voter')) + (await node.metric('fnd_raft_has_leader')) === 2
-      await until(sees, 'a node is a voter and knows a leader', patienceMs)
+      await until(isHealthy, 'a node is a voter and knows a leader', clusterTimeoutMs)
     }
   }
 
@@ -81,19 +94,19 @@ export class LocalCluster implements AsyncDisposable {
     const node = this.node(at)
     await node.stop()
     await node.start(program)
-    await this.isWhole()
+    await this.waitUntilHealthy()
   }
 
-  /** Each node has applied what the others have, to the same state. */
-  async agrees(): Promise<void> {
+  /** Waits until all nodes have the same applied index and state hash. */
+  async waitUntilConverged(): Promise<void> {
     const isSame = async () => {
       const seen = await Promise.all(this.nodes.map(node => node.api('GET', '/fnd/v1/status')))
       return new Set(seen.map(one => `${one.applied_index} ${one.state_hash}`)).size === 1
     }
-    await until(isSame, 'all nodes have the same state', patienceMs)
+    await until(isSame, 'all nodes have the same state', clusterTimeoutMs)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const node of this.nodes) await node[Symbol.asyncDispose]()
+    await Promise.all(this.nodes.map(node => node[Symbol.asyncDispose]()))
   }
 }

@@ -1,25 +1,12 @@
 /** The durable queue on three real nodes. */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Deployed, Fnd, until } from '../e2e/fnd.ts'
-import { cli, detach, endOf, enqueue, Observer, stateOf } from '../e2e/queued.ts'
-import { seed } from '../watch/seed.ts'
-import { runQueueRounds } from './calls/queued.ts'
-import { startCluster } from './calls/rounds.ts'
+import { type Deployed, Fnd } from '../e2e/fnd.ts'
+import { cli, detach, enqueue, Observer, stateOf, waitForResult } from '../e2e/queued.ts'
+import { until } from '../until.ts'
 import { LocalCluster } from './local-cluster.ts'
-
-test('every accepted call runs while nodes are killed, cut off and paused', async () => {
-  await using cluster = await startCluster(3, seed)
-  const { faults } = await runQueueRounds(cluster, {
-    calls: 1000,
-    rounds: 5,
-    rate: 300,
-    seed,
-    say: console.log,
-  })
-  expect(faults).toEqual({ neverRan: 0, ranUnderAnotherId: 0, failed: 0 })
-}, 400_000)
 
 describe('on loopback', () => {
   const observer = new Observer()
@@ -29,7 +16,7 @@ describe('on loopback', () => {
   beforeAll(async () => {
     cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
     fn = await observer.deploy(cluster.node(0), 'job', { attempts: 1 })
-    await cluster.agrees()
+    await cluster.waitUntilConverged()
   })
 
   afterAll(async () => {
@@ -41,7 +28,7 @@ describe('on loopback', () => {
   const transfer = () =>
     until(
       async () => (await cli(cluster.node(0), 'nodes', 'transfer')).exitCode === 0,
-      'a transfer',
+      'leadership is transferred',
       30_000,
     )
   const filesAt = (at: number) => {
@@ -49,7 +36,7 @@ describe('on loopback', () => {
     return readdirSync(dir).flatMap(name => (name === 'drafts' ? [] : join(dir, name)))
   }
 
-  test('any node takes a call, and any other answers at its address', async () => {
+  test('any node accepts a call, and any other serves its status URL', async () => {
     for (const at of [0, 1, 2]) {
       const { body, location } = await enqueue(urlAt(at), `via ${at}`)
       expect(body.acked_by.length).toBeGreaterThanOrEqual(2)
@@ -58,25 +45,28 @@ describe('on loopback', () => {
     }
   })
 
-  test('new leaders repeat neither a running call nor the start of a schedule', async () => {
+  test('a new leader repeats neither a running call nor a scheduled start', async () => {
     const call = await enqueue(urlAt(1), { hold: true })
-    await observer.hears(1, call.id)
+    await observer.waitForEvents(1, call.id)
     const starts = () =>
       observer.of('1', 'fnd-schedule').map(one => one.headers['fnd-scheduled-at'])
     await cli(cluster.node(0), 'schedules', 'add', 'e2e/job', '* * * * * *')
     for (let round = 0; round < 3; round++) {
       await transfer()
-      await observer.hears(starts().length + 1, '1', 'fnd-schedule')
+      await observer.waitForEvents(starts().length + 1, '1', 'fnd-schedule')
     }
     await cli(cluster.node(0), 'schedules', 'rm', 'e2e/job')
     expect(starts()).toEqual([...new Set(starts())])
     for (const node of cluster.nodes) expect((await stateOf(node, call)).state).toBe('running')
     observer.release(call.id)
-    expect(await endOf(cluster.node(2), call)).toMatchObject({ state: 'done', attempts: [{}] })
+    expect(await waitForResult(cluster.node(2), call)).toMatchObject({
+      state: 'done',
+      attempts: [{}],
+    })
     expect(observer.of(call.id)).toHaveLength(1)
   })
 
-  test('calls of a function that is full on one node go to the others', async () => {
+  test('calls go to other nodes when the function is at capacity on one', async () => {
     const one = await observer.deploy(cluster.node(0), 'one', {
       concurrency: 1,
       'max-instances': 1,
@@ -84,12 +74,13 @@ describe('on loopback', () => {
     const calls = await Promise.all(
       Array.from({ length: 3 }, () => enqueue(one.url, { hold: true })),
     )
-    for (const { id } of calls) await observer.hears(1, id)
+    for (const { id } of calls) await observer.waitForEvents(1, id)
     for (const { id } of calls) observer.release(id)
-    for (const call of calls) expect((await endOf(cluster.node(0), call)).attempts).toHaveLength(1)
+    for (const call of calls)
+      expect((await waitForResult(cluster.node(0), call)).attempts).toHaveLength(1)
   })
 
-  test('a backlog that one node works off slowly is shared', async () => {
+  test('a backlog that one node processes slowly is shared with the others', async () => {
     const slow = await observer.deploy(cluster.node(0), 'slow', {
       concurrency: 1,
       'max-instances': 1,
@@ -98,38 +89,38 @@ describe('on loopback', () => {
     const { items } = await cluster.node(0).api('GET', `/fnd/v1/calls?fn_id=${slow.id}&per_page=40`)
     const nodes = new Set()
     for (const { call_id: id } of items)
-      nodes.add((await endOf(cluster.node(0), { id })).attempts[0]?.node)
+      nodes.add((await waitForResult(cluster.node(0), { id })).attempts[0]?.node)
     expect(nodes.size).toBeGreaterThan(1)
   })
 
-  test('the call of a paused node runs elsewhere, and its late end does not count', async () => {
+  test("a paused node's call runs elsewhere, and its late result is ignored", async () => {
     const call = await enqueue(urlAt(0), { hold: true, statuses: [400] })
-    await observer.hears(1, call.id)
+    await observer.waitForEvents(1, call.id)
     const running = await Promise.all(cluster.nodes.map(node => node.api('GET', '/fnd/v1/status')))
     const at = running.findIndex(status => status.calls_running > 0)
-    // A paused leader would take its leases along, and the attempt's number would not change.
+    // A paused leader would lose its leases, and the attempt number would not change.
     if (running[at].role === 'leader') {
       await transfer()
-      await endOf(cluster.node(0), await enqueue(urlAt(0)))
+      await waitForResult(cluster.node(0), await enqueue(urlAt(0)))
     }
     cluster.node(at).process.kill('SIGSTOP')
     observer.release(call.id)
-    await observer.hears(2, call.id).finally(() => cluster.node(at).process.kill('SIGCONT'))
+    await observer.waitForEvents(2, call.id).finally(() => cluster.node(at).process.kill('SIGCONT'))
     expect((await stateOf(cluster.node(at), call, 1)).state).toBe('running')
     observer.release(call.id)
-    expect(await endOf(cluster.node(at), call)).toMatchObject({
+    expect(await waitForResult(cluster.node(at), call)).toMatchObject({
       state: 'done',
       attempts: [{ error: 'The node was lost' }, { status: 200 }],
     })
   })
 
-  test('a long body is fetched by a node that missed it, and is in its backup', async () => {
+  test('a node that missed a large body fetches it and includes it in its backup', async () => {
     const text = 'long'.repeat(50_000)
     await cluster.node(2).stop()
     const call = await enqueue(urlAt(0), text, { 'fnd-delay': '1h' })
     expect([0, 1, 2].map(at => filesAt(at).length)).toEqual([1, 1, 0])
     await cluster.node(2).start()
-    await until(() => filesAt(2).length === 1, 'the repair', 30_000)
+    await until(() => filesAt(2).length === 1, 'the missing copy is repaired', 30_000)
     for (const path of filesAt(2)) rmSync(path)
     await using restored = new Fnd()
     const file = join(restored.dir, 'backup')
@@ -142,7 +133,7 @@ describe('on loopback', () => {
     expect((await cli(restored, 'calls', 'result', call.id)).out === text).toBe(true)
   })
 
-  test('without a majority nothing is accepted', async () => {
+  test('no call is accepted without a majority', async () => {
     for (const at of [1, 2]) await cluster.node(at).stop('SIGKILL')
     const response = await detach(urlAt(0))
     expect([response.status, response.headers.has('retry-after')]).toEqual([503, true])

@@ -1,7 +1,9 @@
-/** What callers and operators see of the balancer, on three nodes of the compiled binary. */
+/** The load balancer as callers and operators see it, on three nodes of the compiled binary. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { type Deployed, Fnd, until } from '../e2e/fnd.ts'
-import { cli, LocalCluster, patienceMs } from './local-cluster.ts'
+import { type Deployed, Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { cli, clusterTimeoutMs, LocalCluster } from './local-cluster.ts'
 
 setDefaultTimeout(120_000)
 
@@ -14,10 +16,9 @@ const source = `export default { async fetch(request) {
 
 let cluster: LocalCluster
 let fn: Deployed
-/** The function is warm on `home`; calls come to `front`, which is drained and so forwards them. */
+/** The function is warm on `home`. Calls go to `front`, which is drained and so forwards them. */
 let home: Fnd
 let front: Fnd
-let restMs = 1000
 
 const routeOf = (node: Fnd, { id } = fn) => node.api('GET', `/fnd/v1/fns/${id}/route`)
 const explained = () => ({ 'fnd-explain': '1', authorization: `Bearer ${cluster.node(0).token}` })
@@ -26,14 +27,7 @@ function call(node: Fnd, body: string, headers = {}, { id } = fn): Promise<Respo
   return fetch(`${node.url}/invoke/${id}`, { method: 'POST', body, headers })
 }
 
-async function servedByHome(): Promise<number> {
-  // /metrics serves the same text again for some multiple of the time that it took to make.
-  await Bun.sleep(restMs)
-  const startMs = performance.now()
-  const served = await home.metric('fnd_lb_served_total')
-  restMs = 20 * (performance.now() - startMs)
-  return served
-}
+const servedByHome = () => home.currentMetric('fnd_lb_served_total')
 
 async function drain(id: number): Promise<void> {
   await home.api('POST', `/fnd/v1/nodes/${id}/drain`)
@@ -46,43 +40,49 @@ beforeAll(async () => {
   await drain(2)
   await drain(3)
   fn = await home.deploy('pay', { source }, { app: 'shop', timeout: 300, idle_timeout: 600 })
-  await cluster.agrees()
+  await cluster.waitUntilConverged()
   for (const node of [home, front]) {
     const isSettled = async () => {
       const { items }: { items: { standing: string }[] } = await routeOf(node)
       return items.filter(({ standing }) => standing === 'takes no calls').length === 2
     }
-    await until(isSettled, 'two nodes are drained', patienceMs)
+    await until(isSettled, 'two nodes are drained', clusterTimeoutMs)
   }
   await call(home, '')
-  await until(async () => (await routeOf(front)).why === 'warm', 'a load report', patienceMs)
-}, 3 * patienceMs)
+  await until(
+    async () => (await routeOf(front)).why === 'warm',
+    'a load report arrives',
+    clusterTimeoutMs,
+  )
+}, 3 * clusterTimeoutMs)
 afterAll(() => cluster?.[Symbol.asyncDispose]())
 
-test('fnd route names the node of the next call, why, and the state of each node', async () => {
+test("fnd route shows the node for the next call, the reason and each node's state", async () => {
   const { code, stdout } = await cli(front, 'route', 'shop/pay')
   expect(code).toBe(0)
   expect(stdout).toContain(`runs on ${(await routeOf(home)).seen_by.name}: it is warm there.`)
   expect(stdout.match(/takes no calls/g)).toHaveLength(2)
 })
 
-test('Fnd-Explain is answered for administrators only, also when the call fails', async () => {
-  const said = async (...given: Parameters<typeof call>) =>
+test('Fnd-Explain works for administrators only, also when the call fails', async () => {
+  const explain = async (...given: Parameters<typeof call>) =>
     (await call(...given)).headers.get('fnd-route')
-  expect(await said(front, '', { 'fnd-explain': '1' })).toBeNull()
-  expect(await said(front, '', explained())).toEndWith('; why=warm')
-  expect(await said(home, '', explained())).toEndWith('; why=warm-here')
+  expect(await explain(front, '', { 'fnd-explain': '1' })).toBeNull()
+  expect(await explain(front, '', explained())).toEndWith('; why=warm')
+  expect(await explain(home, '', explained())).toEndWith('; why=warm-here')
   const cold = await home.deploy('cold', { source })
-  expect(await said(home, '', explained(), cold)).toEndWith('; why=home')
-  expect(await said(front, 'throw', explained())).toEndWith('; why=warm')
+  expect(await explain(home, '', explained(), cold)).toEndWith('; why=home')
+  expect(await explain(front, 'throw', explained())).toEndWith('; why=warm')
 })
 
 test("a forwarded call keeps its caller's address, and is counted on both nodes", async () => {
   const served = await servedByHome()
-  const answer = await fetch(`${front.url}/t/shop/pay`)
-  expect(await answer.text()).toBe('127.0.0.1')
+  const response = await fetch(`${front.url}/t/shop/pay`)
+  expect(await response.text()).toBe('127.0.0.1')
   expect(await servedByHome()).toBe(served + 1)
-  expect(await front.metric('fnd_lb_calls_total{where="other",why="warm"}')).toBeGreaterThan(0)
+  expect(await front.currentMetric('fnd_lb_calls_total{where="other",why="warm"}')).toBeGreaterThan(
+    0,
+  )
   expect(await front.metric('fnd_lb_way_seconds_total')).toBeGreaterThan(0)
 })
 
@@ -93,16 +93,16 @@ test('an unknown function and a body over the limit are refused by the first nod
   expect(await servedByHome()).toBe(served)
 })
 
-test('a forwarded call that overruns its timeout gets 504', async () => {
+test('a forwarded call that exceeds its timeout gets 504', async () => {
   const short = await home.deploy('short', { source }, { timeout: 1 })
-  await cluster.agrees()
+  await cluster.waitUntilConverged()
   expect((await call(front, 'hang', {}, short)).status).toBe(504)
 })
 
-test('a call that has begun on a node that freezes gets 502, and the next one runs', async () => {
+test('a call running on a node that freezes gets 502, and the next call succeeds', async () => {
   const served = await servedByHome()
   const begun = call(front, 'hang')
-  await until(async () => (await servedByHome()) > served, 'the call to begin')
+  await until(async () => (await servedByHome()) > served, 'the call starts')
   home.process.kill('SIGSTOP')
   try {
     expect((await call(front, '')).status).toBe(200)

@@ -1,15 +1,16 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { Forwarder, type ForwardParts, restamped } from '../../src/cluster/forward.ts'
-import { Freshness } from '../../src/cluster/fresh.ts'
-import { FndError } from '../../src/errors.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { type ForwardDeps, Forwarder, restampCommand } from '../../src/cluster/forward.ts'
+import { ReadConsistency } from '../../src/cluster/read-consistency.ts'
 import { seeded } from '../seed.ts'
 import { allCommands } from '../store/sample.ts'
-import { eventually, World } from './members/members-world.ts'
+import { until } from '../until.ts'
+import { World } from './members/members-world.ts'
 
 const command = { type: 'app.update', id: 'a', atMs: 5, patch: { config: { atMs: '1' } } } as const
 
-test('a change at a follower is made by the leader, with its time', async () => {
+test("a change sent to a follower is made by the leader, with the leader's time", async () => {
   await using world = new World()
   world.add(1)
   world.add(2)
@@ -19,7 +20,7 @@ test('a change at a follower is made by the leader, with its time', async () => 
   expect(world.commands[1]).toEqual({ by: 1, command })
 })
 
-test('times are those of the command and its object, and no others', () => {
+test('only the timestamps of the command and its object are set', () => {
   const app = {
     id: 'a',
     name: 'a',
@@ -30,17 +31,20 @@ test('times are those of the command and its object, and no others', () => {
     createdMs: 1,
     updatedMs: 2,
   }
-  expect(restamped({ type: 'app.create', app }, 9)).toEqual({
+  expect(restampCommand({ type: 'app.create', app }, 9)).toEqual({
     type: 'app.create',
     app: { ...app, createdMs: 9, updatedMs: 9 },
   })
-  expect(restamped({ type: 'app.delete', id: 'a' }, 9)).toEqual({ type: 'app.delete', id: 'a' })
-  expect(restamped(command, 9)).toEqual({ ...command, atMs: 9 })
+  expect(restampCommand({ type: 'app.delete', id: 'a' }, 9)).toEqual({
+    type: 'app.delete',
+    id: 'a',
+  })
+  expect(restampCommand(command, 9)).toEqual({ ...command, atMs: 9 })
 })
 
 const stamps = ['atMs', 'createdMs', 'updatedMs']
 
-/** Stamps of the command and of what it carries. */
+/** Returns the timestamps of the command and of the objects in it. */
 function stampsOf(command: object): unknown[] {
   const carried = Object.entries(command).filter(([key]) => key !== 'patch')
   const objects = [command, ...carried.map(([, value]) => value)]
@@ -49,11 +53,11 @@ function stampsOf(command: object): unknown[] {
   )
 }
 
-test('of a command of any kind nothing changes but the times, whatever else it holds', () => {
+test('stamping a command of any kind changes nothing but its timestamps', () => {
   const anything = fc.jsonValue({ maxDepth: 3 })
   const property = fc.property(fc.constantFrom(...allCommands), anything, (known, more) => {
     const sent = { ...known, more, list: [more, { atMs: 1 }] }
-    const stamped = restamped(sent, 77) as typeof sent
+    const stamped = restampCommand(sent, 77) as typeof sent
     const { more: _more, list, ...own } = stamped
     const times = stampsOf(own)
     expect(times.every(time => time === 77)).toBe(true)
@@ -70,11 +74,11 @@ const quiet = {
   lead: 2,
   appliedIndex: 7,
   propose: () => Promise.reject(new FndError('no-leader')),
-  tellCommit: () => undefined,
+  sendCommitIndex: () => undefined,
   onChange: () => () => undefined,
 }
 
-function forwarderOf(parts: Partial<ForwardParts>): Forwarder {
+function forwarderOf(parts: Partial<ForwardDeps>): Forwarder {
   return new Forwarder({
     nodeId: 1,
     member: quiet,
@@ -93,7 +97,7 @@ async function codeOf(work: Promise<unknown>): Promise<string> {
   )
 }
 
-test('errors say whether asking again is safe', async () => {
+test('errors say whether a retry is safe', async () => {
   expect(await codeOf(forwarderOf({}).propose(command))).toBe('no-leader')
   const failing = (code: 'peer-outcome-unknown' | 'app-not-found' | 'write-overload') => ({
     peers: { call: () => Promise.reject(new FndError(code)) },
@@ -106,7 +110,7 @@ test('errors say whether asking again is safe', async () => {
   )
 })
 
-test('an election is waited for, a lost quorum is not', async () => {
+test('a change waits for an election, but not for a lost quorum', async () => {
   const listeners = new Set<() => void>()
   const member = {
     ...quiet,
@@ -116,11 +120,11 @@ test('an election is waited for, a lost quorum is not', async () => {
       return () => void listeners.delete(listener)
     },
   }
-  const answer = new TextEncoder().encode('{"ok":true,"object":null}')
-  const peers = { call: async () => ({ head: { index: 3 }, body: answer }) }
+  const response = new TextEncoder().encode('{"ok":true,"object":null}')
+  const peers = { call: async () => ({ head: { index: 3 }, body: response }) }
   const forwarder = forwarderOf({ member, peers, electionTimeoutMs: 60_000 })
   const proposed = forwarder.propose(command)
-  await eventually(() => listeners.size === 1)
+  await until(() => listeners.size === 1)
   member.lead = 2
   for (const listener of [...listeners]) listener()
   expect(await proposed).toEqual({ ok: true, object: null })
@@ -133,7 +137,7 @@ test('an election is waited for, a lost quorum is not', async () => {
   expect(await codeOf(lost.propose(command))).toBe('no-quorum')
 })
 
-test('a node that does not lead does not pass a change on a second time', async () => {
+test('a non-leader does not forward a change a second time', async () => {
   const call = forwarderOf({}).calls.propose
   const body = new TextEncoder().encode(JSON.stringify(command))
   expect(
@@ -141,39 +145,39 @@ test('a node that does not lead does not pass a change on a second time', async 
   ).toBe('no-leader')
 })
 
-test('what is no command is refused before it is logged', async () => {
+test('an invalid command is refused before it is logged', async () => {
   const call = forwarderOf({ nodeId: 2 }).calls.propose
   const version = { type: 'cluster.version', version: 99 }
   const wrong = ['', '{', 'null', '[]', '{"type":"app.create"}', JSON.stringify(version)]
   for (const text of wrong) {
     const body = new TextEncoder().encode(text)
-    const answer = call?.({ from: 3, method: 'propose', head: {} }, body) ?? Promise.resolve()
-    expect([text, await codeOf(answer)]).toEqual([text, 'invalid-field'])
+    const response = call?.({ from: 3, method: 'propose', head: {} }, body) ?? Promise.resolve()
+    expect([text, await codeOf(response)]).toEqual([text, 'invalid-field'])
   }
 })
 
-test('a linear read asks again until it is confirmed, or no majority can be reached', async () => {
-  let asked = 0
+test('a linearizable read is retried until it is confirmed or quorum is lost', async () => {
+  let requestCount = 0
   const member = {
     appliedIndex: 7,
     onChange: () => () => undefined,
     read: (done: (isConfirmed: boolean) => void) => {
-      asked += 1
-      // The first question is lost, the second is refused by a leader that was deposed.
-      if (asked > 1) done(asked > 2)
+      requestCount += 1
+      // The first request is lost, and a deposed leader refuses the second.
+      if (requestCount > 1) done(requestCount > 2)
     },
   }
   const parts = { member, electionTimeoutMs: 20, whyLeaderless: () => new FndError('no-leader') }
-  await new Freshness(parts).linear()
-  expect(asked).toBe(3)
+  await new ReadConsistency(parts).linearize()
+  expect(requestCount).toBe(3)
   const never = { ...member, read: (done: (isConfirmed: boolean) => void) => done(false) }
   const whyLeaderless = () => new FndError('no-quorum')
-  expect(await codeOf(new Freshness({ ...parts, member: never, whyLeaderless }).linear())).toBe(
-    'no-quorum',
-  )
+  expect(
+    await codeOf(new ReadConsistency({ ...parts, member: never, whyLeaderless }).linearize()),
+  ).toBe('no-quorum')
 })
 
-test('a read of at least an index waits for it', async () => {
+test('a read with a minimum index waits for that index', async () => {
   await using world = new World()
   world.add(1)
   const member = {
@@ -187,17 +191,17 @@ test('a read of at least an index waits for it', async () => {
     read: () => undefined,
   }
   const waiting = new Set<() => void>()
-  const fresh = new Freshness({
+  const readBarrier = new ReadConsistency({
     member,
     electionTimeoutMs: 100,
     whyLeaderless: () => new FndError('no-leader'),
   })
-  await fresh.atLeast(world.index)
-  const later = fresh.atLeast(world.index + 2)
+  await readBarrier.atLeast(world.index)
+  const later = readBarrier.atLeast(world.index + 2)
   world.index += 2
   for (const listener of [...waiting]) listener()
   await later
   expect(waiting.size).toBe(0)
-  expect(await codeOf(fresh.atLeast(Number.MAX_SAFE_INTEGER))).toBe('not-fresh')
+  expect(await codeOf(readBarrier.atLeast(Number.MAX_SAFE_INTEGER))).toBe('not-fresh')
   expect(waiting.size).toBe(0)
 }, 60_000)

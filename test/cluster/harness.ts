@@ -1,28 +1,30 @@
-/** Real peers of one cluster in this process, each with sockets and certificates of its own. */
+/** Runs real peers of one cluster in this process, each with its own sockets and certificates. */
+
 import {
-  type AuthorityPair,
-  issueNode,
-  makeAuthority,
+  type CaKeyPair,
+  createCa,
+  issueNodeCertificate,
   makeKeyPair,
 } from '../../src/cluster/join/certificates.ts'
 import type { Hello, Refusal } from '../../src/cluster/link/hello.ts'
 import { ClusterPeers, type PeerEvents, type PeersOptions } from '../../src/cluster/link/peers.ts'
 import type { Credentials } from '../../src/cluster/link/transport.ts'
 import type { PeerHandlers } from '../../src/cluster/link/types.ts'
-import type { Message, NodeId } from '../../src/raft/types.ts'
+import type { Message, NodeId } from '../../src/raft/core/types.ts'
+import { until } from '../until.ts'
 
 export const hourMs = 60 * 60 * 1000
 
 export async function credentialsOf(
-  authority: AuthorityPair,
+  ca: CaKeyPair,
   clusterId: string,
   nodeId: NodeId,
   lifeMs = hourMs,
 ): Promise<Credentials> {
   const { publicKey, privateKey } = makeKeyPair()
-  const request = { clusterId, nodeId, publicKey, nowMs: Date.now(), lifeMs }
-  const certificate = await issueNode(authority, request)
-  return { authority: authority.certificate, certificate, key: privateKey }
+  const request = { clusterId, nodeId, publicKey, nowMs: Date.now(), lifetimeMs: lifeMs }
+  const certificate = await issueNodeCertificate(ca, request)
+  return { ca: ca.certificate, certificate, key: privateKey }
 }
 
 export interface TestPeer {
@@ -34,30 +36,44 @@ export interface TestPeer {
   readonly skews: number[]
   readonly hellos: Hello[]
   readonly bugs: unknown[]
-  readonly nonsense: { readonly nodeId: NodeId; readonly what: string }[]
+  readonly protocolErrors: { readonly nodeId: NodeId; readonly what: string }[]
 }
 
 export interface PeerSettings extends Partial<Omit<PeersOptions, 'handlers' | 'events'>> {
-  readonly authority: AuthorityPair
+  readonly authority: CaKeyPair
   readonly nodeId: NodeId
   readonly handlers?: Partial<PeerHandlers>
   readonly events?: Partial<PeerEvents>
 }
 
 export async function startPeer(settings: PeerSettings): Promise<TestPeer> {
-  const { authority, nodeId, handlers, events, ...rest } = settings
+  const { authority: ca, nodeId, handlers, events, ...rest } = settings
   const clusterId = rest.clusterId ?? 'test'
-  const credentials = rest.credentials ?? (await credentialsOf(authority, clusterId, nodeId))
+  const credentials = rest.credentials ?? (await credentialsOf(ca, clusterId, nodeId))
   const seen: Omit<TestPeer, 'peers'> = {
-    ...{ received: [], unreachable: [], problems: [], refused: [], skews: [], hellos: [] },
-    ...{ bugs: [], nonsense: [] },
+    received: [],
+    unreachable: [],
+    problems: [],
+    refused: [],
+    skews: [],
+    hellos: [],
+    bugs: [],
+    protocolErrors: [],
   }
   const peers = new ClusterPeers({
-    ...{ groupId: 1, incarnation: `i${nodeId}`, commandVersion: 2, version: '0.1.0' },
-    ...{ host: '127.0.0.1', port: 0, advertise: port => `127.0.0.1:${port}` },
-    ...{ wallMs: () => Date.now(), random: Math.random },
+    groupId: 1,
+    incarnation: `i${nodeId}`,
+    commandVersion: 2,
+    version: '0.1.0',
+    host: '127.0.0.1',
+    port: 0,
+    advertise: port => `127.0.0.1:${port}`,
+    wallMs: () => Date.now(),
+    random: Math.random,
     ...rest,
-    ...{ clusterId, nodeId, credentials },
+    clusterId,
+    nodeId,
+    credentials,
     handlers: { calls: {}, uploads: {}, downloads: {}, ...handlers },
     events: {
       messages: (from, messages) => {
@@ -71,7 +87,7 @@ export async function startPeer(settings: PeerSettings): Promise<TestPeer> {
       refused: refusal => seen.refused.push(refusal),
       skew: (_id, skewMs) => seen.skews.push(skewMs),
       takesCalls: () => undefined,
-      nonsense: (nodeId, what) => seen.nonsense.push({ nodeId, what }),
+      protocolError: (nodeId, what) => seen.protocolErrors.push({ nodeId, what }),
       joiner: link => link.destroy(),
       bug: error => seen.bugs.push(error),
       ...events,
@@ -80,18 +96,20 @@ export async function startPeer(settings: PeerSettings): Promise<TestPeer> {
   return { peers, ...seen }
 }
 
-/** Peers that know each other, connected. Ids from 1. */
+/** Starts connected peers with ids from 1. */
 export async function startCluster(
   count: number,
   settings: Omit<PeerSettings, 'authority' | 'nodeId'> = {},
-): Promise<{ readonly authority: AuthorityPair; readonly all: TestPeer[] }> {
-  const authority = await makeAuthority('test', Date.now())
+): Promise<{ readonly ca: CaKeyPair; readonly all: TestPeer[] }> {
+  const ca = await createCa('test', Date.now())
   const all = await Promise.all(
-    Array.from({ length: count }, (_, at) => startPeer({ ...settings, authority, nodeId: at + 1 })),
+    Array.from({ length: count }, (_, at) =>
+      startPeer({ ...settings, authority: ca, nodeId: at + 1 }),
+    ),
   )
   introduce(all)
   await until(() => all.every(isConnectedToAll))
-  return { authority, all }
+  return { ca, all }
 }
 
 export function introduce(all: readonly TestPeer[]): void {
@@ -107,19 +125,20 @@ export function stopAll(all: readonly TestPeer[]): void {
   for (const { peers } of all) peers.stop()
 }
 
-/** Waits long: the machine may be busy. */
-export async function until(condition: () => boolean, what = 'the condition'): Promise<void> {
-  const deadlineMs = performance.now() + 20_000
-  while (!condition()) {
-    if (performance.now() > deadlineMs) throw new Error(`in vain waited for ${what}`)
-    await Bun.sleep(5)
-  }
-}
-
 export function messageTo(to: NodeId, index: number, bytes = 256): Message {
   return {
-    ...{ type: 'MsgApp', from: 1, to, term: 1, logTerm: 1, index, commit: index },
-    ...{ reject: false, rejectHint: 0, snapshot: undefined, context: 0, isTransfer: false },
+    type: 'MsgApp',
+    from: 1,
+    to,
+    term: 1,
+    logTerm: 1,
+    index,
+    commit: index,
+    reject: false,
+    rejectHint: 0,
+    snapshot: undefined,
+    context: 0,
+    isTransfer: false,
     entries: [{ index, term: 1, kind: 'normal', bytes: new Uint8Array(bytes).fill(index & 255) }],
   }
 }

@@ -1,18 +1,18 @@
-/** Nodes of one process that reach each other through memory, over links that a test can break. */
+/** Connects nodes of one process in memory, over links that a test can break. */
 
+import { FndError } from '../../src/base/errors.ts'
 import type { PeerHandlers, PeerState, Peers } from '../../src/cluster/link/types.ts'
-import { FndError } from '../../src/errors.ts'
 
-/** What a link does to what passes; `bytes` counts those of one body. */
+/** The fault that a link injects; `bytes` counts within one body. */
 export type Link =
   | { readonly kind: 'good' }
   /** Nothing is sent. */
   | { readonly kind: 'down' }
-  /** Bodies break off after so many bytes. */
+  /** Bodies fail after this many bytes. */
   | { readonly kind: 'cuts'; readonly afterBytes: number }
-  /** Bodies stop after so many bytes, without an end. */
+  /** Bodies hang after this many bytes. */
   | { readonly kind: 'hangs'; readonly afterBytes: number }
-  /** The byte at this place of every body is another. */
+  /** The byte at this offset of every body is corrupted. */
   | { readonly kind: 'spoils'; readonly at: number }
 
 const good: Link = { kind: 'good' }
@@ -30,12 +30,12 @@ export class MemoryNet {
     this.#nodes.set(id, handlers)
   }
 
-  /** Sets the link from one node to another, for requests and answers alike. */
+  /** Sets the link from one node to another, for both requests and responses. */
   link(from: number, to: number, link: Link): void {
     this.#links.set(`${from}>${to}`, link)
   }
 
-  /** Both ways. */
+  /** Sets all links of a node, in both directions. */
   isolate(id: number, link: Link = { kind: 'down' }): void {
     for (const other of this.#nodes.keys()) {
       this.link(id, other, link)
@@ -53,21 +53,26 @@ export class MemoryNet {
         const { calls } = this.#reach(self, to, method, head)
         const handler = calls[method]
         if (handler === undefined) throw new FndError('peer-method-unknown')
-        const asked = { from: self, method, head: copied(head) }
-        const answer = await handler(asked, options?.body ?? new Uint8Array())
+        const request = { from: self, method, head: copyAsJson(head) }
+        const response = await handler(request, options?.body ?? new Uint8Array())
         this.#linkOf(to, self)
-        return { head: copied(answer.head), body: answer.body ?? new Uint8Array() }
+        return { head: copyAsJson(response.head), body: response.body ?? new Uint8Array() }
       },
       upload: async (to, method, head, body) => {
         const { uploads } = this.#reach(self, to, method, head)
         const passed = through(body, this.#linkOf(self, to))
-        return copied(await uploads[method]?.({ from: self, method, head: copied(head) }, passed))
+        return copyAsJson(
+          await uploads[method]?.({ from: self, method, head: copyAsJson(head) }, passed),
+        )
       },
       download: async (to, method, head) => {
         const { downloads } = this.#reach(self, to, method, head)
-        const answer = await downloads[method]?.({ from: self, method, head: copied(head) })
-        if (answer === undefined) throw new FndError('internal')
-        return { head: copied(answer.head), body: through(answer.body, this.#linkOf(to, self)) }
+        const response = await downloads[method]?.({ from: self, method, head: copyAsJson(head) })
+        if (response === undefined) throw new FndError('internal')
+        return {
+          head: copyAsJson(response.head),
+          body: through(response.body, this.#linkOf(to, self)),
+        }
       },
       states: () =>
         [...this.#nodes.keys()].filter(id => id !== self).map(id => this.#state(self, id)),
@@ -80,7 +85,7 @@ export class MemoryNet {
       address: `node-${id}`,
       isConnected: (this.#links.get(`${self}>${id}`) ?? good).kind !== 'down',
       rttMs: this.#rtts.get(`${self}>${id}`),
-      lastHeardMs: undefined,
+      lastReceivedMs: undefined,
       skewMs: undefined,
     }
   }
@@ -105,8 +110,8 @@ function unreachable(id: number): FndError {
   return new FndError('internal', { message: `node ${id} cannot be reached` })
 }
 
-/** A copy as it would arrive over the network. */
-function copied(head: unknown): unknown {
+/** Copies a value as the network would. */
+function copyAsJson(head: unknown): unknown {
   return head === undefined ? undefined : JSON.parse(JSON.stringify(head))
 }
 

@@ -21,7 +21,7 @@ function makeRaftLog() {
   return { ...parts, raft: new RaftLogger({ ...parts, heartbeatGapMs: 130 }) }
 }
 
-test('who leads is told once for each change', () => {
+test('each change of leader is logged once', () => {
   const { raft, taken } = makeRaftLog()
   raft.leaderChanged('follower', 0, 0)
   expect(taken()).toEqual([])
@@ -33,27 +33,27 @@ test('who leads is told once for each change', () => {
   raft.leaderChanged('leader', 1, 2)
   raft.leaderChanged('follower', 3, 4)
   expect(taken()).toEqual([
-    { level: 'info', term: 1, leader: 2, msg: 'follows a leader' },
+    { level: 'info', term: 1, leader: 2, msg: 'following a new leader' },
     { level: 'warn', term: 1, leader: 2, msg: 'lost the leader' },
     { level: 'info', term: 2, msg: 'became leader' },
-    { level: 'warn', term: 4, leader: 3, msg: 'is not leader any more' },
+    { level: 'warn', term: 4, leader: 3, msg: 'stepped down as leader' },
   ])
 })
 
-test('what repeats is told every ten seconds, with the worst and how often', () => {
+test('repeated events are logged every ten seconds, with the worst and a count', () => {
   const { raft, time, taken } = makeRaftLog()
   raft.fsync(99)
   expect(taken()).toEqual([])
   raft.fsync(150.4)
   for (let at = 0; at < 5; at += 1) raft.fsync(200 + at)
-  const msg = 'the disk is slow: a write of the log took long'
+  const msg = 'slow disk: Raft log fsync took too long'
   expect(taken()).toEqual([{ level: 'warn', ms: 150, msg }])
   time.ms = 10_000
   raft.fsync(101)
-  expect(taken()).toEqual([{ level: 'warn', ms: 204, untold: 5, msg }])
+  expect(taken()).toEqual([{ level: 'warn', ms: 204, suppressed: 5, msg }])
 })
 
-test('each kind of trouble has its line, and good days have none', () => {
+test('each kind of problem is logged, and normal operation is not', () => {
   const { raft, taken } = makeRaftLog()
   raft.applied(3, 10)
   raft.heartbeatGap(60)
@@ -69,17 +69,17 @@ test('each kind of trouble has its line, and good days have none', () => {
   raft.electionTimeout(7)
   raft.diskFull()
   expect(taken().map(({ level, ms, msg }) => [level, ms, msg])).toEqual([
-    ['warn', 500, 'applying changes took long'],
-    ['warn', 200, 'the leader was silent for long'],
+    ['warn', 500, 'applying committed entries is slow'],
+    ['warn', 200, 'heartbeats from the leader arrived late'],
     ['info', undefined, 'became leader'],
-    ['warn', 300, 'heartbeats left late: this node or its disk is overloaded'],
-    ['warn', 400, 'fnd stood still: the machine is overloaded'],
-    ['warn', undefined, 'there is no word from a leader: stands for election'],
-    ['error', undefined, 'the data directory is out of space: changes are refused'],
+    ['warn', 300, 'heartbeats sent late; this node or its disk is overloaded'],
+    ['warn', 400, 'event loop stalled; the machine is overloaded'],
+    ['warn', undefined, 'election timeout; starting an election'],
+    ['error', undefined, 'disk full in the data directory; changes are refused'],
   ])
 })
 
-test('snapshots are told with their size', () => {
+test('snapshots are logged with their size', () => {
   const { raft, taken } = makeRaftLog()
   raft.snapshot('built', 0, 1000, 20.2)
   raft.snapshot('sent', 2, 1000, 30)
@@ -89,13 +89,13 @@ test('snapshots are told with their size', () => {
   expect(taken()).toMatchObject([
     { level: 'info', bytes: 1000, ms: 20, msg: 'built a snapshot' },
     { level: 'info', node: 2, bytes: 1000, msg: 'sent a snapshot' },
-    { level: 'warn', node: 3, msg: 'a snapshot was not taken; it is sent again' },
+    { level: 'warn', node: 3, msg: 'snapshot transfer failed; retrying' },
     { level: 'info', msg: 'installed a snapshot' },
-    { level: 'error', msg: 'a snapshot could not be installed' },
+    { level: 'error', msg: 'snapshot installation failed' },
   ])
 })
 
-test('connections are told when they come and go, round trips once each', () => {
+test('connects and disconnects are logged, and each round-trip time once', () => {
   const { log, taken } = makeLog()
   const rtts: [number, number][] = []
   const forgotten: number[] = []
@@ -107,7 +107,7 @@ test('connections are told when they come and go, round trips once each', () => 
     forget: peer => void forgotten.push(peer),
   })
   const state = (isConnected: boolean, rttMs?: number) =>
-    ({ id: 2, address: 'b:1', isConnected, rttMs, lastHeardMs: 0, skewMs: 0 }) as const
+    ({ id: 2, address: 'b:1', isConnected, rttMs, lastReceivedMs: 0, skewMs: 0 }) as const
   for (const [isConnected, rttMs] of [
     [false, undefined],
     [true, undefined],
@@ -116,22 +116,25 @@ test('connections are told when they come and go, round trips once each', () => 
     [true, 2.5],
   ] as const) {
     states = [state(isConnected, rttMs)]
-    watch.look()
+    watch.poll()
   }
-  states = [{ ...state(false, 2.5), problem: 'it has gone silent' }]
-  watch.look()
+  states = [{ ...state(false, 2.5), problem: 'it stopped responding' }]
+  watch.poll()
   states = []
-  watch.look()
+  watch.poll()
   expect(rtts).toEqual([
     [2, 1.5],
     [2, 2.5],
   ])
   expect(forgotten).toEqual([2])
   expect(taken()).toEqual([
-    { level: 'info', node: 2, address: 'b:1', msg: 'connected to a node' },
+    { level: 'info', node: 2, address: 'b:1', msg: 'connected to peer' },
     {
-      ...{ level: 'warn', node: 2, address: 'b:1', why: 'it has gone silent' },
-      msg: 'lost the connection to a node',
+      level: 'warn',
+      node: 2,
+      address: 'b:1',
+      why: 'it stopped responding',
+      msg: 'lost connection to peer',
     },
   ])
 })

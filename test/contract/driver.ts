@@ -1,11 +1,14 @@
 /**
- * What every driver promises (src/exec/driver.ts), with a function that speaks http-stream by
- * itself: `test/exec/fixtures/contract-fn.js`, in whatever form the driver runs.
+ * Tests the contract of every driver (src/exec/driver.ts). The function is
+ * `test/exec/fixtures/contract-fn.js`, which implements http-stream itself, packaged for the
+ * driver.
  */
+
 import { afterEach, describe, expect, test } from 'bun:test'
-import { existsSync } from 'node:fs'
 import type { Driver, FnSpec, Instance, OutputSink } from '../../src/exec/driver.ts'
-import type { Exchanger, Reply } from '../../src/http/exchange.ts'
+import type { Exchanger, FnResponse } from '../../src/http/client/exchange.ts'
+import { commandOf, isAlive, processIds } from '../processes.ts'
+import { until } from '../until.ts'
 
 export interface DriverUnderTest {
   readonly name: string
@@ -15,15 +18,15 @@ export interface DriverUnderTest {
   readonly image: string
   /** An image of the driver's kind that does not exist. */
   readonly missingImage: string
-  /** Memory in which the function runs, and beyond which it must not get. */
+  /** A memory limit that is enough for the function, and that it must not exceed. */
   readonly memoryMb: number
 }
 
-/** Collects the start of what instances write, and counts the rest. */
+/** Collects the beginning of the instances' output, and counts the rest. */
 export class Collector implements OutputSink {
   readonly text = new Map<string, string>()
   readonly #decoder = new TextDecoder()
-  /** Awaited before each chunk is taken. */
+  /** Awaited before each chunk is accepted. */
   gate: Promise<void> = Promise.resolve()
   bytes = 0
 
@@ -85,7 +88,7 @@ function exchangerOf(instance: Instance): Exchanger {
   return exchanger
 }
 
-/** One exchange with an instance, in the shape of `fetch`. */
+/** Makes one exchange with an instance, with an interface like `fetch`. */
 export async function call(
   instance: Instance,
   headers: Record<string, string> = {},
@@ -94,37 +97,20 @@ export async function call(
   const all = { host: 'localhost', 'fn-call-id': '01HZXW5RZZ0000000000000000', ...headers }
   const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
   const request = { body: body instanceof ReadableStream ? body : await new Response(body).bytes() }
-  const replied = Promise.withResolvers<Reply>()
+  const responded = Promise.withResolvers<FnResponse>()
   const head = `${method} ${path} HTTP/1.1\r\n${lines.join('')}`
   const exchange = exchangerOf(instance).exchange(head, request, {
-    replied: replied.resolve,
-    exchangeEnded: (_, fault) => replied.reject(new Error(`the exchange ended: ${fault}`)),
+    onResponse: responded.resolve,
+    onExchangeFinished: (_, failure) =>
+      responded.reject(new Error(`the exchange ended: ${failure}`)),
   })
   signal?.addEventListener('abort', () => exchange.abort('aborted'))
-  const reply = await replied.promise
-  const response = new Response(reply.body, { status: reply.status })
-  for (let i = 0; i < reply.headers.length; i += 2) {
-    response.headers.append(reply.headers[i] ?? '', reply.headers[i + 1] ?? '')
+  const fnResponse = await responded.promise
+  const response = new Response(fnResponse.body, { status: fnResponse.status })
+  for (let i = 0; i < fnResponse.headers.length; i += 2) {
+    response.headers.append(fnResponse.headers[i] ?? '', fnResponse.headers[i + 1] ?? '')
   }
   return response
-}
-
-export async function eventually(
-  holds: () => boolean | Promise<boolean>,
-  what: string,
-): Promise<void> {
-  for (let i = 0; i < 2000; i++) {
-    if (await holds()) return
-    await Bun.sleep(5)
-  }
-  throw new Error(`never became true: ${what}`)
-}
-
-/** A zombie is dead: whether init has reaped an orphan yet is no business of a driver. */
-export function isAlive(pid: number): boolean {
-  if (!existsSync(`/proc/${pid}`)) return false
-  const { stdout } = Bun.spawnSync(['ps', '-o', 'stat=', '-p', String(pid)])
-  return !/^(Z.*)?$/.test(stdout.toString().trim())
 }
 
 export const noSignal = new AbortController().signal
@@ -150,7 +136,7 @@ export function testDriver(under: DriverUnderTest): void {
   }
   const spec = (env: Record<string, string> = {}, rest: Partial<FnSpec> = {}) =>
     specOf(under.image, { memoryMb: under.memoryMb, ...rest, env })
-  const started = async (env: Record<string, string> = {}, rest: Partial<FnSpec> = {}) => {
+  const startInstance = async (env: Record<string, string> = {}, rest: Partial<FnSpec> = {}) => {
     count += 1
     const id = `instance-${count}`
     const driver = await (open.driver ?? driverWith())
@@ -163,27 +149,27 @@ export function testDriver(under: DriverUnderTest): void {
   })
 
   describe(`driver contract: ${under.name}`, () => {
-    testCalls(started)
-    testStarts({ driverWith, started, spec, under })
-    testEnds({ started, driver: () => open.driver, output: () => output })
-    testOutput(started, () => output)
+    testCalls(startInstance)
+    testStarts({ driverWith, started: startInstance, spec, under })
+    testEnds({ started: startInstance, driver: () => open.driver, output: () => output })
+    testOutput(startInstance, () => output)
   })
 }
 
-type Started = (env?: Record<string, string>, rest?: Partial<FnSpec>) => Promise<Instance>
+type StartInstance = (env?: Record<string, string>, rest?: Partial<FnSpec>) => Promise<Instance>
 
-function testCalls(started: Started): void {
-  test('an instance answers, with the body it was sent', async () => {
-    const instance = await started()
+function testCalls(startInstance: StartInstance): void {
+  test('an instance echoes the request body', async () => {
+    const instance = await startInstance()
     const response = await call(instance, {}, { body: 'hello' })
     expect(response.status).toBe(200)
     expect(await response.text()).toBe('hello')
   })
 
-  test('the environment is that of the spec, and FN_LISTENER the one that works', async () => {
-    const instance = await started({ COLOUR: 'grün', EMPTY: '', MULTI: 'a\nb=c' })
-    const answer = await call(instance, { 'x-do': 'env' })
-    const env = (await answer.json()) as Record<string, string>
+  test('the environment is that of the spec, with a working FN_LISTENER', async () => {
+    const instance = await startInstance({ COLOUR: 'grün', EMPTY: '', MULTI: 'a\nb=c' })
+    const response = await call(instance, { 'x-do': 'env' })
+    const env = (await response.json()) as Record<string, string>
     expect(env).toMatchObject({
       COLOUR: 'grün',
       EMPTY: '',
@@ -199,31 +185,31 @@ function testCalls(started: Started): void {
   })
 
   test('headers arrive as they were sent', async () => {
-    const instance = await started()
+    const instance = await startInstance()
     const response = await call(instance, { 'x-do': 'headers', 'fn-deadline': 'soon', 'x-a': 'b' })
     expect(await response.json()).toMatchObject({ 'fn-deadline': 'soon', 'x-a': 'b' })
   })
 
   test('a failed call leaves the instance usable', async () => {
-    const instance = await started()
+    const instance = await startInstance()
     expect((await call(instance, { 'x-do': 'fail' })).status).toBe(502)
     expect((await call(instance)).status).toBe(200)
   })
 
-  test('a request body streams: its start is there before its end is sent', async () => {
-    const instance = await started()
+  test('a request body streams: its start arrives before its end is sent', async () => {
+    const instance = await startInstance()
     const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>()
     const writer = writable.getWriter()
-    const answer = call(instance, { 'x-do': 'first-chunk' }, { body: readable as never })
+    const response = call(instance, { 'x-do': 'first-chunk' }, { body: readable as never })
     await writer.write(Buffer.from('one'))
-    const reader = (await answer).body?.getReader()
+    const reader = (await response).body?.getReader()
     expect(Buffer.from((await reader?.read())?.value ?? []).toString()).toBe('got one\n')
     await writer.close()
     expect(Buffer.from((await reader?.read())?.value ?? []).toString()).toBe('end\n')
   })
 
-  test('a response body streams: each piece arrives before the next is made', async () => {
-    const instance = await started()
+  test('a response body streams: each chunk arrives before the next is made', async () => {
+    const instance = await startInstance()
     const reader = (await call(instance, { 'x-do': 'drip' })).body?.getReader()
     const seen: string[] = []
     for (;;) {
@@ -236,28 +222,30 @@ function testCalls(started: Started): void {
   })
 
   test('connections are kept alive', async () => {
-    const instance = await started()
+    const instance = await startInstance()
     const once = async () => (await call(instance, { 'x-do': 'connections' })).text()
     const [first, second, third] = [await once(), await once(), await once()]
     expect([second, third]).toEqual([first, first])
   })
 
-  test('an instance takes many calls at a time', async () => {
-    const instance = await started()
-    const answers = Array.from({ length: 20 }, (_, i) => call(instance, {}, { body: `call ${i}` }))
-    const texts = await Promise.all(answers.map(async answer => (await answer).text()))
+  test('an instance handles many calls concurrently', async () => {
+    const instance = await startInstance()
+    const responses = Array.from({ length: 20 }, (_, i) =>
+      call(instance, {}, { body: `call ${i}` }),
+    )
+    const texts = await Promise.all(responses.map(async response => (await response).text()))
     expect(texts).toEqual(Array.from({ length: 20 }, (_, i) => `call ${i}`))
   })
 
   test('instances of one spec are separate', async () => {
-    const [a, b] = await Promise.all([started(), started()])
+    const [a, b] = await Promise.all([startInstance(), startInstance()])
     expect(a.pid).not.toBe(b.pid)
     await a.stop(0)
     expect((await call(b)).status).toBe(200)
   })
 
-  test('a large body passes whole, both ways', async () => {
-    const instance = await started()
+  test('a large body passes intact in both directions', async () => {
+    const instance = await startInstance()
     const body = Buffer.alloc(20 << 20, 'abcdefg')
     const back = Buffer.from(await (await call(instance, {}, { body })).arrayBuffer())
     expect(back.equals(body)).toBe(true)
@@ -266,13 +254,13 @@ function testCalls(started: Started): void {
 
 interface StartTests {
   readonly driverWith: (startTimeoutMs?: number) => Promise<Driver>
-  readonly started: Started
+  readonly started: StartInstance
   readonly spec: (env?: Record<string, string>, rest?: Partial<FnSpec>) => FnSpec
   readonly under: DriverUnderTest
 }
 
-function testStarts({ driverWith, started, spec, under }: StartTests): void {
-  test('takes its own images, and no others', async () => {
+function testStarts({ driverWith, started: startInstance, spec, under }: StartTests): void {
+  test('the driver accepts only its own kind of image', async () => {
     const driver = await driverWith()
     expect(driver.takes(under.image)).toBe(true)
     expect(driver.takes('no-such-scheme://thing')).toBe(false)
@@ -285,28 +273,28 @@ function testStarts({ driverWith, started, spec, under }: StartTests): void {
     expect(code).not.toBe('internal')
   })
 
-  test('a function that is not ready in time: init-timeout', async () => {
+  test('a function that is not ready in time fails with init-timeout', async () => {
     await driverWith(500)
-    const { code } = await refusal(started({ MODE: 'never' }))
+    const { code } = await refusal(startInstance({ MODE: 'never' }))
     expect(code).toBe('init-timeout')
   })
 
-  test('a function that exits before it is ready: init-failed, with its last words', async () => {
-    const { code, text } = await refusal(started({ MODE: 'exit' }))
+  test('an exit before readiness fails with init-failed and the last output', async () => {
+    const { code, text } = await refusal(startInstance({ MODE: 'exit' }))
     expect(code).toBe('init-failed')
     expect(text).toContain('cannot start today')
     expect(text).toContain('exit code 3')
   })
 
   for (const mode of ['link-absolute', 'link-up', 'link-slash', 'link-file', 'link-chain']) {
-    test(`a socket shown in a way that is not allowed: init-failed (${mode})`, async () => {
-      const { code } = await refusal(started({ MODE: mode }))
+    test(`an invalid socket fails with init-failed (${mode})`, async () => {
+      const { code } = await refusal(startInstance({ MODE: mode }))
       expect(code).toBe('init-failed')
     })
   }
 
-  test('a link that points to nothing: init-failed', async () => {
-    const { code } = await refusal(started({ MODE: 'link-nothing' }))
+  test('a dangling link fails with init-failed', async () => {
+    const { code } = await refusal(startInstance({ MODE: 'link-nothing' }))
     expect(code).toBe('init-failed')
   })
 
@@ -318,13 +306,13 @@ function testStarts({ driverWith, started, spec, under }: StartTests): void {
     expect((await refusal(starting)).code).toBe('init-failed')
   })
 
-  test('the socket stays the one that was checked, whatever the link says later', async () => {
-    const instance = await started()
+  test('the validated socket stays in use, even if the link changes later', async () => {
+    const instance = await startInstance()
     expect(await (await call(instance, { 'x-do': 'relink' })).text()).toBe('relinked')
     expect((await call(instance)).status).toBe(200)
   })
 
-  test('isolation names its measures', async () => {
+  test('isolation lists its measures', async () => {
     const driver = await driverWith()
     const { measures } = driver.isolation(spec())
     expect(measures.length).toBeGreaterThan(3)
@@ -333,79 +321,79 @@ function testStarts({ driverWith, started, spec, under }: StartTests): void {
 }
 
 interface EndTests {
-  readonly started: Started
+  readonly started: StartInstance
   readonly driver: () => Promise<Driver> | undefined
   readonly output: () => Collector
 }
 
-function testEnds({ started, driver, output }: EndTests): void {
-  test('stop ends the process, and exited settles', async () => {
-    const instance = await started()
+function testEnds({ started: startInstance, driver, output }: EndTests): void {
+  test('stop terminates the process, and exited resolves', async () => {
+    const instance = await startInstance()
     await instance.stop(0)
     await instance.exited
     expect(isAlive(instance.pid)).toBe(false)
     await expect(call(instance)).rejects.toThrow()
   })
 
-  test('stop may be asked for twice, and after the end', async () => {
-    const instance = await started()
+  test('stop may be called twice, and after the exit', async () => {
+    const instance = await startInstance()
     await Promise.all([instance.stop(0), instance.stop(0)])
     await instance.stop(1000)
     expect(isAlive(instance.pid)).toBe(false)
   })
 
-  test('a function gets SIGTERM and time to end by itself', async () => {
-    const instance = await started({ MODE: 'polite' })
+  test('a function gets SIGTERM and a grace period', async () => {
+    const instance = await startInstance({ MODE: 'polite' })
     await instance.stop(10_000)
     expect(await instance.exited).toMatchObject({ code: 5, signal: null })
     expect(output().of(instance.id, 'stdout')).toContain('goodbye')
   })
 
-  test('a function that ignores SIGTERM is killed after its time', async () => {
-    const instance = await started({ MODE: 'stubborn' })
+  test('a function that ignores SIGTERM is killed after the grace period', async () => {
+    const instance = await startInstance({ MODE: 'stubborn' })
     await instance.stop(50)
     expect(await instance.exited).toMatchObject({ signal: 'SIGKILL', outOfMemory: false })
     expect(isAlive(instance.pid)).toBe(false)
   })
 
-  test('what a function left running ends with it', async () => {
-    const instance = await started()
-    const before = sleepers()
-    await call(instance, { 'x-do': 'children' })
-    await eventually(() => sleepers().length > before.length, 'the child runs')
-    const mine = sleepers().filter(pid => !before.includes(pid))
+  test('child processes of a function are killed with it', async () => {
+    const instance = await startInstance()
+    // The duration distinguishes this child from those of concurrent tests.
+    const seconds = String(1_000_000 + process.pid)
+    await call(instance, { 'x-do': 'children', 'x-seconds': seconds })
+    await until(() => sleepers(seconds).length > 0, 'the child runs')
     await instance.stop(0)
-    expect(mine.filter(isAlive)).toEqual([])
+    expect(sleepers(seconds)).toEqual([])
   })
 
-  test('a crash in a call: the connection breaks, and the exit code is told', async () => {
-    const instance = await started()
+  test('a crash in a call breaks the connection and reports the exit code', async () => {
+    const instance = await startInstance()
     await expect(call(instance, { 'x-do': 'crash' })).rejects.toThrow()
     expect(await instance.exited).toMatchObject({ code: 7, outOfMemory: false })
   })
 
-  test('a crash in half an answer', async () => {
-    const instance = await started()
+  test('a crash in the middle of a response fails the body', async () => {
+    const instance = await startInstance()
     const response = await call(instance, { 'x-do': 'half' }).catch(cause => cause)
     if (response instanceof Response) await expect(response.text()).rejects.toThrow()
     expect((await instance.exited).code).toBe(8)
   })
 
-  test('memory beyond the limit ends the instance, and is told apart from a crash', async () => {
-    const instance = await started()
+  test('exceeding the memory limit kills the instance, and is reported as such', async () => {
+    const instance = await startInstance()
     await expect(call(instance, { 'x-do': 'allocate' })).rejects.toThrow()
     expect(await instance.exited).toMatchObject({ outOfMemory: true })
   })
 
-  test('memory in use is known while it runs', async () => {
-    const instance = await started()
+  test('memory usage is reported while the instance runs', async () => {
+    const instance = await startInstance()
     expect(instance.memoryBytes()).toBeGreaterThan(0)
     await instance.stop(0)
     expect(instance.memoryBytes()).toBeUndefined()
   })
 
-  test('CPU time, where it is told, grows with work and ends with the instance', async () => {
-    const instance = await started()
+  test('CPU time, if reported, grows with work and is unknown after the exit', async () => {
+    const instance = await startInstance()
     const { cpuMs = () => undefined } = instance
     const before = cpuMs()
     const hasGrown = () => before === undefined || (cpuMs() ?? 0) > before
@@ -415,34 +403,30 @@ function testEnds({ started, driver, output }: EndTests): void {
   })
 
   test('closing the driver leaves no instance', async () => {
-    const instances = await Promise.all([started(), started({ MODE: 'stubborn' })])
+    const instances = await Promise.all([startInstance(), startInstance({ MODE: 'stubborn' })])
     await (await driver())?.[Symbol.asyncDispose]()
     expect(instances.map(instance => isAlive(instance.pid))).toEqual([false, false])
     for (const instance of instances) await instance.exited
   })
 }
 
-/** Processes that `children` starts. */
-function sleepers(): number[] {
-  const { stdout } = Bun.spawnSync(['ps', '-eo', 'pid,args'])
-  const lines = stdout.toString().split('\n')
-  return lines
-    .filter(line => line.includes('/bin/sleep 1000'))
-    .map(line => Number.parseInt(line, 10))
+/** Finds the `sleep` processes that were started with this argument. */
+function sleepers(seconds: string): number[] {
+  return processIds().filter(pid => commandOf(pid).join(' ') === `/bin/sleep ${seconds}`)
 }
 
-function testOutput(started: Started, output: () => Collector): void {
+function testOutput(startInstance: StartInstance, output: () => Collector): void {
   test('both output streams arrive, with the id of the instance', async () => {
-    const instance = await started()
+    const instance = await startInstance()
     await call(instance, { 'x-do': 'log' })
-    await eventually(() => output().of(instance.id, 'stderr') !== '', 'stderr arrives')
-    await eventually(() => output().of(instance.id, 'stdout') !== '', 'stdout arrives')
+    await until(() => output().of(instance.id, 'stderr') !== '', 'stderr arrives')
+    await until(() => output().of(instance.id, 'stdout') !== '', 'stdout arrives')
     expect(output().of(instance.id, 'stdout')).toContain('to stdout\n')
     expect(output().of(instance.id, 'stderr')).toContain('to stderr\n')
   })
 
-  test('a receiver that takes its time holds the function back, and gets everything', async () => {
-    const instance = await started()
+  test('a slow receiver applies backpressure to the function, and loses nothing', async () => {
+    const instance = await startInstance()
     const { promise, resolve } = Promise.withResolvers<void>()
     output().gate = promise
     let isDone = false
@@ -455,11 +439,11 @@ function testOutput(started: Started, output: () => Collector): void {
     expect(output().bytes).toBe(0)
     resolve()
     expect(await done).toBe('8192')
-    await eventually(() => output().bytes === 8192 * 1024, 'all output arrives')
+    await until(() => output().bytes === 8192 * 1024, 'all output arrives')
   })
 
-  test('output written just before the end arrives before exited settles', async () => {
-    const instance = await started({ MODE: 'polite' })
+  test('output written just before the exit arrives before exited resolves', async () => {
+    const instance = await startInstance({ MODE: 'polite' })
     await instance.stop(10_000)
     expect(output().of(instance.id, 'stdout')).toContain('goodbye\n')
   })

@@ -1,17 +1,18 @@
+/** Secrets and env files, through the compiled command line. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseEnv } from '../../src/cli/env-file.ts'
 import { Fnd } from '../e2e/fnd.ts'
-import { says, utf16, Workspace } from './workspace.ts'
+import { respondsWith, utf16, Workspace } from './workspace.ts'
 
 const fnd = new Fnd({ FND_LOG_LEVEL: 'debug' })
 beforeAll(() => fnd.start())
 afterAll(() => fnd[Symbol.asyncDispose]())
 
-test('a secret reaches the function, and no answer, file or log', async () => {
+test('a secret reaches the function, but appears in no response, file or log', async () => {
   using work = new Workspace(fnd, {
-    'f.ts': says('f', 'A', 'B'),
+    'f.ts': respondsWith('f', 'A', 'B'),
     '.env': utf16('A=hush-ä\nB=hush-b\n'),
   })
   const { url } = await work.json('deploy f.ts --app vault --config A=open')
@@ -55,7 +56,7 @@ test('a secret reaches the function, and no answer, file or log', async () => {
   })
 })
 
-test('secrets are bounded', async () => {
+test('secrets are limited', async () => {
   const path = `/fnd/v1/apps/${await fnd.appId('bounds')}/secrets`
   const many = (count: number, value: string) =>
     Object.fromEntries(Array.from({ length: count }, (_, at) => [`K${at}`, value]))
@@ -73,9 +74,9 @@ test('secrets are bounded', async () => {
   expect(await fnd.api('GET', path)).toEqual({ items: [] })
 })
 
-test('--env-file sets config, and stays out of the bundle', async () => {
+test('--env-file sets config, and the file stays out of the bundle', async () => {
   using work = new Workspace(fnd, {
-    'site/index.ts': says('f'),
+    'site/index.ts': respondsWith('f'),
     'site/live.env': '\ufeffA=1\r\nB=2\r\nC=\r\n',
   })
   await work.ok('deploy site --config C=old')
@@ -94,7 +95,7 @@ test.each([
   ['A= # note', ''],
   ['A="x\\ny \\"z\\" # \\d" # note', 'x\ny "z" # \\d'],
   ["A='x\r\n\\n'\r\n", 'x\n\\n'],
-])('an env file with %j', (text, value) => {
+])('an env file with %j is parsed', (text, value) => {
   expect(parseEnv('f', text)).toEqual([['A', value]])
 })
 

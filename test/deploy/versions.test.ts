@@ -1,9 +1,11 @@
+/** Function versions: rollbacks, canaries, retention and backups. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { LocalCluster, patienceMs } from '../cluster-e2e/local-cluster.ts'
-import { Fnd, until } from '../e2e/fnd.ts'
-import { says, Workspace } from './workspace.ts'
+import { clusterTimeoutMs, LocalCluster } from '../cluster-e2e/local-cluster.ts'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { respondsWith, Workspace } from './workspace.ts'
 
 const fnd = new Fnd()
 beforeAll(() => fnd.start())
@@ -14,18 +16,18 @@ const post = { method: 'POST' }
 async function tally(work: Workspace, url: string, calls: number) {
   const counts: Record<string, number> = {}
   for (let count = 0; count < calls; count++) {
-    const answer = await work.get(url)
-    counts[answer] = (counts[answer] ?? 0) + 1
+    const response = await work.get(url)
+    counts[response] = (counts[response] ?? 0) + 1
   }
   return counts
 }
 
 function deploy(work: Workspace, name: string, word: string, flags = '') {
-  work.write({ [`${name}.ts`]: says(word, 'K') })
+  work.write({ [`${name}.ts`]: respondsWith(word, 'K') })
   return work.json(`deploy ${name}.ts ${flags}`.trim())
 }
 
-test('a rollback brings back code and config, and skips what was rolled back before', async () => {
+test('a rollback restores code and config, and skips versions rolled back earlier', async () => {
   using work = new Workspace(fnd)
   const { url } = await deploy(work, 'back', 'good', '--config K=1')
   expect(await work.fails('rollback back')).toContain('no version before v1')
@@ -42,7 +44,7 @@ test('a rollback brings back code and config, and skips what was rolled back bef
   expect(await work.fails('rollback back v9')).toMatch(/^5 .*no version v9.*v3, v2, v1/s)
 })
 
-test('a version is tried at its own address, gets a share, and then all', async () => {
+test('a version is tested at its own URL, gets a canary share, then all calls', async () => {
   using work = new Workspace(fnd)
   const { url } = await deploy(work, 'try', 'old', '--config K=1')
   const { staged } = await deploy(work, 'try', 'new', '--no-traffic --config K=2')
@@ -74,7 +76,7 @@ test('a version is tried at its own address, gets a share, and then all', async 
   expect(await tally(work, url, 30)).toEqual({ 'new 2': 30 })
 })
 
-test("Fn's updates of the image are versions, and ten are kept", async () => {
+test("image updates through Fn's API create versions, and ten are kept", async () => {
   const { id } = await fnd.create('many', 'image:1')
   for (let tag = 2; tag <= 14; tag++)
     await fnd.api('PUT', `/v2/fns/${id}`, { image: `image:${tag}` })
@@ -86,7 +88,7 @@ test("Fn's updates of the image are versions, and ten are kept", async () => {
   ).toBe(404)
 })
 
-test('a backup holds the code of kept versions', async () => {
+test('a backup contains the code of retained versions', async () => {
   using work = new Workspace(fnd)
   await deploy(work, 'saved', 'first', '--config K=1')
   await deploy(work, 'saved', 'second')
@@ -98,7 +100,7 @@ test('a backup holds the code of kept versions', async () => {
   expect(await work.get(`${server.url}/t/default/saved`)).toBe('first 1')
 })
 
-test('forwarded calls keep their version, and shares count once', async () => {
+test('forwarded calls keep their version, and the canary share is applied once', async () => {
   await using cluster = await LocalCluster.start(3)
   const [front, other] = [cluster.node(1), cluster.node(2)]
   using work = new Workspace(front)
@@ -106,17 +108,17 @@ test('forwarded calls keep their version, and shares count once', async () => {
   await work.ok('secrets set default K=s')
   const { staged } = await deploy(work, 'far', 'new', '--traffic 40%')
   await work.ok('nodes drain 2')
-  const ranHere = () => front.metric('fn_calls')
+  const ranHere = () => front.currentMetric('fn_calls')
   const forwards = async () => {
     const before = await ranHere()
     await tally(work, url, 30)
     return (await ranHere()) === before
   }
-  await until(forwards, 'the drained node forwards all calls', patienceMs)
+  await until(forwards, 'the drained node forwards all calls', clusterTimeoutMs)
   expect(await tally(work, staged.url, 30)).toEqual({ 'new s': 30 })
   const { 'new s': fresh = 0, 'old s': old = 0 } = await tally(work, url, 1000)
   expect(fresh + old).toBe(1000)
-  // Six standard deviations; choosing on both nodes would give 640.
+  // The margin is six standard deviations. Choosing on both nodes would give 640.
   expect(Math.abs(fresh - 400)).toBeLessThan(95)
 
   const [{ image }] = await work.json('versions far')
@@ -124,13 +126,13 @@ test('forwarded calls keep their version, and shares count once', async () => {
   rmSync(join(other.dataDir, 'bundles'), { recursive: true })
   await other.start()
   const bundle = join(other.dataDir, 'bundles', image.slice('bundle:'.length))
-  await until(() => existsSync(bundle), "the version's code is fetched unasked", patienceMs)
+  await until(() => existsSync(bundle), "the version's code is prefetched", clusterTimeoutMs)
   const again = await tally(work, url.replace(front.url, other.url), 50)
   expect(Object.keys(again).sort()).toEqual(['new s', 'old s'])
-  await cluster.agrees()
+  await cluster.waitUntilConverged()
 }, 180_000)
 
-test('an empty variable stays one when it is deployed again', async () => {
+test('an empty variable stays empty after a redeploy', async () => {
   using work = new Workspace(fnd)
   const { url } = await deploy(work, 'empty', 'is', '--config K=')
   expect((await deploy(work, 'empty', 'is', '--config K=')).version).toBe(1)
@@ -139,7 +141,7 @@ test('an empty variable stays one when it is deployed again', async () => {
   expect(await work.get(url)).toBe('is undefined')
 })
 
-test('the short hash of earlier code leads back to it', async () => {
+test('the short hash of earlier code selects that code again', async () => {
   using work = new Workspace(fnd)
   const { url } = await deploy(work, 'hash', 'old')
   const [hash] = / [0-9a-f]{12} /.exec(await work.ok('versions hash')) ?? ['']

@@ -1,4 +1,4 @@
-/** A user's directory, and the compiled command line run in it against a server. */
+/** A user's directory, in which the compiled command line runs against a server. */
 import { expect } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -56,11 +56,11 @@ export class Workspace implements Disposable {
     return `${code} ${stderr}`
   }
 
-  /** The body of a successful answer, or the status of another. */
+  /** Returns the body of a successful response, or else the status. */
   async get(url: string, init?: RequestInit): Promise<string> {
-    const answer = await fetch(new URL(url, this.#server.url), init)
-    const text = await answer.text()
-    return answer.ok ? text : String(answer.status)
+    const response = await fetch(new URL(url, this.#server.url), init)
+    const text = await response.text()
+    return response.ok ? text : String(response.status)
   }
 
   [Symbol.dispose](): void {
@@ -68,13 +68,13 @@ export class Workspace implements Disposable {
   }
 }
 
-/** A function that answers a word and the values of some variables. */
-export function says(word: string, ...names: string[]): string {
+/** Returns the source of a function that responds with a word and some environment variables. */
+export function respondsWith(word: string, ...names: string[]): string {
   const values = names.map(name => `String(process.env.${name})`)
   return `export default () => ['${word}', ${values}].join(' ')`
 }
 
-/** Text as Notepad and PowerShell save it. */
+/** Encodes text as Notepad and PowerShell save it. */
 export function utf16(text: string): Uint8Array {
   return Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')
 }

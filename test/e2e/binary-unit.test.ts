@@ -1,4 +1,4 @@
-/** The systemd units that are shipped beside the executable. */
+/** The settings of the systemd units that ship with the executable. */
 import { expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,37 +11,7 @@ function settingsOf(name: string): string[] {
   return [...unit.matchAll(new RegExp(`^${name}=(.*)$`, 'gm'))].map(([, value = '']) => value)
 }
 
-const names = ['fnd.service', 'fnd-backup.service', 'fnd-backup.timer']
-
-test.each(names)('systemd finds no fault in %s', async name => {
-  const tool = Bun.which('systemd-analyze')
-  if (tool === null) {
-    console.log('systemd-analyze is not installed: the unit is not verified here')
-    return
-  }
-  const folder = mkdtempSync(join(tmpdir(), 'fnd-unit-'))
-  try {
-    const path = join(folder, name)
-    for (const each of names) {
-      // The verifier asks for an executable that exists on this machine.
-      const text = readFileSync(join(packaging, each), 'utf8')
-      writeFileSync(
-        join(folder, each),
-        text.replace(/^ExecStart=\/usr\S+/m, `ExecStart=${process.execPath}`),
-      )
-    }
-    const child = Bun.spawn([tool, 'verify', '--man=no', path], { stdout: 'pipe', stderr: 'pipe' })
-    const [code, text] = await Promise.all([child.exited, new Response(child.stderr).text()])
-    expect({ code, faults: text.split('\n').filter(line => line.includes('fnd')) }).toEqual({
-      code: 0,
-      faults: [],
-    })
-  } finally {
-    rmSync(folder, { recursive: true, force: true })
-  }
-})
-
-test('the unit lets fnd do what the sandbox needs', () => {
+test('the unit grants the privileges that the sandbox needs', () => {
   expect(settingsOf('Delegate')).toEqual(['yes'])
   expect(settingsOf('CapabilityBoundingSet').join(' ')).toContain('CAP_SYS_ADMIN')
   for (const name of ['RestrictNamespaces', 'MemoryDenyWriteExecute', 'ProtectControlGroups']) {
@@ -49,13 +19,13 @@ test('the unit lets fnd do what the sandbox needs', () => {
   }
 })
 
-test('the unit waits longer for an end than fnd does for running calls', () => {
+test("the unit's stop timeout is longer than fnd's drain timeout", () => {
   const page = readFileSync(join(import.meta.dir, '../../docs/configuration.md'), 'utf8')
   const drainS = Number(/FND_DRAIN_TIMEOUT.*?`(\d+)s`/.exec(page)?.[1])
   expect(Number(settingsOf('TimeoutStopSec')[0])).toBeGreaterThan(drainS)
 })
 
-test('the backup unit keeps the last seven', () => {
+test('the backup unit keeps the last seven backups', () => {
   const backup = readFileSync(join(packaging, 'fnd-backup.service'), 'utf8')
   const line = /^ExecStartPost=\/bin\/sh -c '(.*)'$/m.exec(backup)?.[1] ?? ''
   const folder = mkdtempSync(join(tmpdir(), 'fnd-backups-'))

@@ -1,6 +1,8 @@
-/** Fn's statuses for failed calls, with functions in processes, on the real executable. */
+/** Fn's status codes for failed calls, with process functions on the compiled binary. */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Deployed, Fnd, header, type RawReply, raw, until } from './fnd.ts'
+import { until } from '../until.ts'
+import { type Deployed, Fnd, header, type RawResponse, raw } from './fnd.ts'
 
 let fnd: Fnd
 let fn: Deployed
@@ -12,48 +14,48 @@ beforeAll(async () => {
 
 afterAll(() => fnd[Symbol.asyncDispose]())
 
-function call(action: string, lines = '', path = '/t/e2e/contract'): Promise<RawReply> {
+function call(action: string, lines = '', path = '/t/e2e/contract'): Promise<RawResponse> {
   const head = `POST ${path} HTTP/1.1\r\nhost: f\r\nconnection: close\r\nx-do: ${action}\r\n`
   return raw(fnd.port, `${head}${lines}\r\n`)
 }
 
-/** A call whose function answers exactly these bytes, and then does `then`. */
-function answered(bytes: string, then: string, path?: string): Promise<RawReply> {
+/** Makes a call to which the function responds with exactly these bytes, and then does `then`. */
+function callWithResponse(bytes: string, then: string, path?: string): Promise<RawResponse> {
   const send = Buffer.from(bytes, 'latin1').toString('base64')
   return call('send', `x-send: ${send}\r\nx-then: ${then}\r\n`, path)
 }
 
-function expectFailure(reply: RawReply, status: number, message: string): void {
-  expect({ status: reply.status, body: reply.body }).toMatchObject({ status })
-  expect(JSON.parse(reply.body)).toMatchObject({ message })
-  expect(header(reply, 'fn-call-id')).toMatch(/^[0-9A-Z]{26}$/)
-  expect(header(reply, 'server-timing')).toContain('run;dur=')
-  expect(header(reply, 'content-type')).toBe('application/json; charset=utf-8')
+function expectFailure(rawResponse: RawResponse, status: number, message: string): void {
+  expect({ status: rawResponse.status, body: rawResponse.body }).toMatchObject({ status })
+  expect(JSON.parse(rawResponse.body)).toMatchObject({ message })
+  expect(header(rawResponse, 'fn-call-id')).toMatch(/^[0-9A-Z]{26}$/)
+  expect(header(rawResponse, 'server-timing')).toContain('run;dur=')
+  expect(header(rawResponse, 'content-type')).toBe('application/json; charset=utf-8')
 }
 
 async function instance(): Promise<string> {
-  const reply = await call('instance')
-  expect(reply.status).toBe(200)
-  return reply.body
+  const rawResponse = await call('instance')
+  expect(rawResponse.status).toBe(200)
+  return rawResponse.body
 }
 
 const died = 'error receiving function response'
 const invalid = 'invalid function response'
 
-describe('a function that answers wrongly', () => {
-  test('502 is its failure; its body is not shown and the instance stays', async () => {
+describe('a function with a failed or invalid response', () => {
+  test('502 means failure: the body is hidden and the instance is kept', async () => {
     const before = await instance()
     const bytes = 'HTTP/1.1 502 X\r\ncontent-length: 6\r\n\r\nsecret'
-    const reply = await answered(bytes, '')
-    expectFailure(reply, 502, 'function failed')
-    expect(reply.body).not.toContain('secret')
+    const rawResponse = await callWithResponse(bytes, '')
+    expectFailure(rawResponse, 502, 'function failed')
+    expect(rawResponse.body).not.toContain('secret')
     expect(await instance()).toBe(before)
   })
 
-  test('504 is its own timeout and the instance stays', async () => {
+  test('504 means that it timed out itself: the instance is kept', async () => {
     const before = await instance()
     expectFailure(
-      await answered('HTTP/1.1 504 X\r\ncontent-length: 0\r\n\r\n', ''),
+      await callWithResponse('HTTP/1.1 504 X\r\ncontent-length: 0\r\n\r\n', ''),
       504,
       'Timed out',
     )
@@ -86,27 +88,27 @@ describe('a function that answers wrongly', () => {
     ['half a head, then exiting', 'HTTP/1.1 200 OK\r\nx: ', 'exit', died],
   ]
   for (const [name, bytes, then, message] of broken) {
-    test(`${name} is a 502, and the next call is served by another`, async () => {
+    test(`${name} gives 502, and another instance serves the next call`, async () => {
       const before = await instance()
-      expectFailure(await answered(bytes, then), 502, message)
+      expectFailure(await callWithResponse(bytes, then), 502, message)
       expect(await instance()).not.toBe(before)
     })
   }
 
-  test('by id as by trigger', async () => {
+  test('fails the same way by id as by trigger', async () => {
     const path = `/invoke/${fn.id}`
-    expectFailure(await answered('garbage\r\n\r\n', '', path), 502, invalid)
-    expectFailure(await answered('', 'close', path), 502, died)
+    expectFailure(await callWithResponse('garbage\r\n\r\n', '', path), 502, invalid)
+    expectFailure(await callWithResponse('', 'close', path), 502, died)
     expectFailure(await call('exit', '', path), 502, died)
     expectFailure(await call('silent', '', path), 504, 'Timed out')
   })
 
-  test('a bad non-ASCII Fn-Fdk-Version does no harm', async () => {
+  test('an invalid non-ASCII Fn-Fdk-Version is harmless', async () => {
     const bytes = 'HTTP/1.1 200 OK\r\nfn-fdk-version: \xe4\xff\r\ncontent-length: 0\r\n\r\n'
-    expect((await answered(bytes, '')).status).toBe(200)
+    expect((await callWithResponse(bytes, '')).status).toBe(200)
   })
 
-  test('exiting or being killed in a call is a 502', async () => {
+  test('exiting or being killed during a call gives 502', async () => {
     for (const action of ['exit', 'close']) {
       expectFailure(await call(action), 502, died)
       await instance()
@@ -130,20 +132,20 @@ describe('a function that answers wrongly', () => {
     ['half a body, then silence', 'HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nhalf', ''],
   ] as const
   for (const [name, bytes, then] of torn) {
-    test(`${name} never looks whole to the caller`, async () => {
+    test(`${name} never looks complete to the caller`, async () => {
       for (const path of ['/t/e2e/contract', `/invoke/${fn.id}`]) {
-        const reply = await answered(bytes, then, path)
-        if (reply.status === 200) {
-          const length = header(reply, 'content-length')
-          const isWhole =
+        const rawResponse = await callWithResponse(bytes, then, path)
+        if (rawResponse.status === 200) {
+          const length = header(rawResponse, 'content-length')
+          const isComplete =
             length === undefined
-              ? /(^|\r\n)0\r\n\r\n$/.test(reply.body)
-              : reply.body.length === Number(length)
-          expect({ text: reply.text, isWhole }).toMatchObject({ isWhole: false })
-        } else expectFailure(reply, 502, then === '' ? invalid : died)
+              ? /(^|\r\n)0\r\n\r\n$/.test(rawResponse.body)
+              : rawResponse.body.length === Number(length)
+          expect({ text: rawResponse.text, isWhole: isComplete }).toMatchObject({ isWhole: false })
+        } else expectFailure(rawResponse, 502, then === '' ? invalid : died)
       }
       expect((await call('instance')).status).toBe(200)
-      // Answers and metrics say whose fault it is; the log is not a function's to fill.
+      // Responses and metrics report the failure. A function must not be able to flood the log.
       expect(
         fnd
           .logText()
@@ -153,14 +155,14 @@ describe('a function that answers wrongly', () => {
     })
   }
 
-  test('an answer that ends with the connection is whole', async () => {
-    const reply = await answered('HTTP/1.1 200 OK\r\n\r\nall of it', 'end')
-    expect(reply.status).toBe(200)
-    expect(reply.body).toContain('all of it')
-    expect(reply.body).toEndWith('0\r\n\r\n')
+  test('a response delimited by closing the connection is complete', async () => {
+    const rawResponse = await callWithResponse('HTTP/1.1 200 OK\r\n\r\nall of it', 'end')
+    expect(rawResponse.status).toBe(200)
+    expect(rawResponse.body).toContain('all of it')
+    expect(rawResponse.body).toEndWith('0\r\n\r\n')
   })
 
-  test('too late is a 504, the instance goes, and the next call is served', async () => {
+  test('a timeout gives 504 and stops the instance, and the next call succeeds', async () => {
     const before = await instance()
     const startedMs = performance.now()
     expectFailure(await call('silent'), 504, 'Timed out')
@@ -168,18 +170,18 @@ describe('a function that answers wrongly', () => {
     expect(await instance()).not.toBe(before)
   })
 
-  test('more memory than it has is said', async () => {
+  test('exceeding the memory limit is reported as out of memory', async () => {
     const greedy = { memory: 64, timeout: 30 }
     await fnd.deploy('greedy', { fixture: 'contract.js', form: 'fdk' }, greedy)
-    const reply = await call('allocate', '', '/t/e2e/greedy')
-    expect(reply.status).toBe(502)
-    expect(JSON.parse(reply.body).message).toContain('out of memory, you may want to raise')
+    const rawResponse = await call('allocate', '', '/t/e2e/greedy')
+    expect(rawResponse.status).toBe(502)
+    expect(JSON.parse(rawResponse.body).message).toContain('out of memory, you may want to raise')
     expect((await call('instance', '', '/t/e2e/greedy')).status).toBe(200)
   }, 30_000)
 })
 
 describe('a function that throws', () => {
-  test('is a 502 and stays', async () => {
+  test('gives 502 and keeps its instance', async () => {
     const source = `export default { fetch(request) {
       if (request.headers.has('x-throw')) throw new Error('secret')
       return new Response(String(process.pid))
@@ -195,13 +197,13 @@ describe('a function that throws', () => {
   })
 })
 
-describe('a function that does not start', () => {
-  test('is a 502 with the last line of its stderr', async () => {
+describe('a function that fails to start', () => {
+  test('gives 502 with the last line of its stderr', async () => {
     const source = 'console.error("no database here"); process.exit(3)'
     await fnd.deploy('exits', { source })
-    const reply = await call('instance', '', '/t/e2e/exits')
-    expect(reply.status).toBe(502)
-    const { message } = JSON.parse(reply.body)
+    const rawResponse = await call('instance', '', '/t/e2e/exits')
+    expect(rawResponse.status).toBe(502)
+    const { message } = JSON.parse(rawResponse.body)
     expect(message).toStartWith(
       'Container failed to initialize, please ensure you are using the latest fdk',
     )
@@ -209,41 +211,41 @@ describe('a function that does not start', () => {
     expect(message).toContain('no database here')
   })
 
-  test('or throws at import, is a 502 that names the error', async () => {
+  test('gives 502 that names the error if it throws on import', async () => {
     await fnd.deploy('throws', { source: 'throw new Error("bad import")' })
-    const reply = await call('instance', '', '/t/e2e/throws')
-    expect(reply.status).toBe(502)
-    expect(JSON.parse(reply.body).message).toContain('Container failed to initialize')
+    const rawResponse = await call('instance', '', '/t/e2e/throws')
+    expect(rawResponse.status).toBe(502)
+    expect(JSON.parse(rawResponse.body).message).toContain('Container failed to initialize')
   })
 
-  test('in time is a 504', async () => {
+  test('gives 504 if the start times out', async () => {
     await fnd.deploy('never', { source: 'await new Promise(() => setInterval(() => {}, 1000))' })
-    const reply = await call('instance', '', '/t/e2e/never')
-    expect(reply.status).toBe(504)
-    expect(JSON.parse(reply.body).message).toBe(
+    const rawResponse = await call('instance', '', '/t/e2e/never')
+    expect(rawResponse.status).toBe(504)
+    expect(JSON.parse(rawResponse.body).message).toBe(
       'Container initialization timed out, ' +
         'please ensure you are using the latest fdk / format and check the logs',
     )
   })
 
-  test('for want of a Docker daemon is a 503 that says so', async () => {
+  test('gives 503 with the reason if there is no Docker daemon', async () => {
     await fnd.create('docker', 'example/hello:0.0.1')
-    const reply = await call('instance', '', '/t/e2e/docker')
-    expect(reply.status).toBe(503)
-    expect(JSON.parse(reply.body)).toMatchObject({ code: 'docker-unavailable' })
-    expect(JSON.parse(reply.body).message).toContain('DOCKER_HOST is none')
+    const rawResponse = await call('instance', '', '/t/e2e/docker')
+    expect(rawResponse.status).toBe(503)
+    expect(JSON.parse(rawResponse.body)).toMatchObject({ code: 'docker-unavailable' })
+    expect(JSON.parse(rawResponse.body).message).toContain('DOCKER_HOST is none')
   })
 
-  test('and a program that is none is a 502', async () => {
+  test('gives 502 if its program is not a valid executable', async () => {
     await fnd.deploy('noprogram', { program: '\x7fELFnot really' })
-    const reply = await call('instance', '', '/t/e2e/noprogram')
-    expect(reply.status).toBe(502)
-    expect(JSON.parse(reply.body).message).toContain('Container failed to initialize')
+    const rawResponse = await call('instance', '', '/t/e2e/noprogram')
+    expect(rawResponse.status).toBe(502)
+    expect(JSON.parse(rawResponse.body).message).toContain('Container failed to initialize')
   })
 })
 
 describe('a full node', () => {
-  test('says 400 for what never fits, 503 with Retry-After for what does not fit now', async () => {
+  test('returns 400 if a call can never fit, else 503 with Retry-After', async () => {
     await using small = await Fnd.start({
       FND_MAX_TOTAL_MEMORY_BYTES: String(300 * 1024 * 1024),
       FND_WAIT_TIMEOUT: '400ms',
@@ -265,11 +267,11 @@ describe('a full node', () => {
     expect(refused.status).toBe(503)
     expect(refused.headers.get('retry-after')).toBe('15')
     expect(await refused.json()).toMatchObject({ message: 'Timed out - server too busy' })
-    // Two wait in vain, the third may not even wait.
-    const answers = await Promise.all([1, 2, 3].map(() => fetch(busy.url)))
-    expect(answers.map(one => one.status)).toEqual([503, 503, 503])
-    for (const answer of answers) expect(answer.headers.get('retry-after')).toBe('15')
-    expect(answers.every(one => one.headers.has('fn-call-id'))).toBe(true)
+    // Two calls time out waiting, and the third is rejected at once.
+    const responses = await Promise.all([1, 2, 3].map(() => fetch(busy.url)))
+    expect(responses.map(one => one.status)).toEqual([503, 503, 503])
+    for (const response of responses) expect(response.headers.get('retry-after')).toBe('15')
+    expect(responses.every(one => one.headers.has('fn-call-id'))).toBe(true)
     expect(await (await running).text()).toBe('late')
     expect((await fetch(other.url)).status).toBe(200)
   })

@@ -1,21 +1,31 @@
-/** The compiled fnd as a process of its own, functions deployed through its API, raw HTTP. */
+/**
+ * End-to-end helpers: run the compiled fnd, deploy through its API, inspect its processes, and send
+ * raw HTTP.
+ */
+
 import { createHash } from 'node:crypto'
 import { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { BundleContent } from '../../src/cli/bundle.ts'
-import { packBundle } from '../../src/cli/pack.ts'
-import { binary as builtBinary } from './bare-machine.ts'
+import type { BundleContent } from '../../src/bundler/bundle.ts'
+import { packBundle } from '../../src/bundler/pack.ts'
+import { isAlive } from '../processes.ts'
+import { until } from '../until.ts'
 
-/** `FND_BINARY` tests another build than that of `npm test`. */
-export const binary = process.env.FND_BINARY ?? builtBinary
+/** `FND_BINARY` selects a build other than that of `npm test`. */
+export const binary = process.env.FND_BINARY ?? join(import.meta.dir, '../../dist/fnd')
 
 const fixtures = join(import.meta.dir, 'fixtures')
 
-/** Runs a script as a program of its own, with the one JavaScript runtime that is there. */
+/** Wraps a script as a standalone program, using fnd's embedded JavaScript runtime. */
 export function programOf(script: string): Code {
-  const shell = '#!/bin/sh\nexport BUN_BE_BUN=1\nexec /.fnd/fnd ./server.js\n'
+  // The sandbox mounts the executable at a different path.
+  const shell = `#!/bin/sh
+runtime=/.fnd/fnd
+[ -e $runtime ] || runtime='${binary}'
+BUN_BE_BUN=1 exec "$runtime" ./server.js
+`
   return { program: shell, files: { 'server.js': script } }
 }
 
@@ -38,7 +48,7 @@ export interface FnFields {
   readonly settings?: Readonly<Record<string, unknown>>
 }
 
-export interface Described {
+export interface FnStatus {
   readonly id: string
   readonly waiting: number
   readonly starting: number
@@ -117,7 +127,7 @@ export class Fnd implements AsyncDisposable {
       FND_DATA: this.dataDir,
       FND_LISTEN: '127.0.0.1:0',
       FND_LOG_FORMAT: 'json',
-      // Whether this machine has a daemon must not matter to tests that need none.
+      // Tests that need no Docker daemon must not depend on whether this machine has one.
       DOCKER_HOST: 'none',
       XDG_STATE_HOME: join(this.dir, 'state'),
       ...this.#env,
@@ -133,8 +143,8 @@ export class Fnd implements AsyncDisposable {
   }
 
   /**
-   * Resolves when it listens; rejects with its output when it ends instead. `program` is one that
-   * becomes the binary.
+   * Resolves when fnd listens, and rejects with its output if it exits first. `program` is the
+   * binary, or a wrapper that executes it.
    */
   async start(program = binary, flags: readonly string[] = []): Promise<void> {
     this.#starts += 1
@@ -146,16 +156,12 @@ export class Fnd implements AsyncDisposable {
       stderr: Bun.file(this.logPath),
     })
     this.#process = started
-    for (;;) {
-      const isOver = started.exitCode !== null || started.signalCode !== null
+    this.url = await until(() => {
+      const hasExited = started.exitCode !== null || started.signalCode !== null
       const url = /"url":"(http[^"]+)"/.exec(this.logText())?.[1]
-      if (url !== undefined) {
-        this.url = url
-        return
-      }
-      if (isOver) throw new Error(`fnd ended instead of starting:\n${this.logText()}`)
-      await Bun.sleep(5)
-    }
+      if (url !== undefined || !hasExited) return url
+      throw new Error(`fnd exited during startup:\n${this.logText()}`)
+    }, 'fnd listens')
   }
 
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
@@ -180,7 +186,7 @@ export class Fnd implements AsyncDisposable {
     return text === '' ? undefined : JSON.parse(text)
   }
 
-  /** Uploads a bundle; its image. */
+  /** Uploads a bundle and returns its image name. */
   async upload(code: Code): Promise<string> {
     await using packed = await packBundle(content(code))
     const response = await fetch(`${this.url}/fnd/v1/bundles/${packed.id}`, {
@@ -218,13 +224,24 @@ export class Fnd implements AsyncDisposable {
     }
   }
 
-  describe(fnId: string): Promise<Described> {
+  describe(fnId: string): Promise<FnStatus> {
     return this.api('GET', `/fnd/v1/fns/${fnId}`)
   }
 
-  /** One sample of /metrics, the sum over its labels. */
+  async #scrape(): Promise<string> {
+    return (await fetch(`${this.url}/metrics`)).text()
+  }
+
+  /** Like `metric`, but collected after this call began: /metrics is cached for a moment. */
+  async currentMetric(name: string): Promise<number> {
+    const cached = await this.#scrape()
+    await until(async () => (await this.#scrape()) !== cached, 'the metrics are collected again')
+    return this.metric(name)
+  }
+
+  /** Returns a metric from /metrics, summed over its labels. */
   async metric(name: string): Promise<number> {
-    const text = await (await fetch(`${this.url}/metrics`)).text()
+    const text = await this.#scrape()
     let sum = 0
     for (const line of text.split('\n')) {
       if (line.startsWith(`${name} `) || line.startsWith(`${name}{`)) {
@@ -237,15 +254,15 @@ export class Fnd implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#process?.kill('SIGKILL')
     await this.#process?.exited
-    // Functions end with fnd, and hold mounts below the directory until they have.
+    // Functions exit with fnd, and hold mounts below the directory until then.
     await until(() => processesOf(this.dataDir).length === 0)
-    // The next start would remove them, but there is none.
+    // fnd removes stale cgroups at its next start, but this one never starts again.
     for (const group of cgroupsOf(this.dataDir)) removeCgroup(group)
     rmSync(this.dir, { recursive: true, force: true })
   }
 }
 
-/** The control groups that a fnd on this data directory makes, in every hierarchy. */
+/** Returns the cgroups that fnd created for this data directory, in every hierarchy. */
 export function cgroupsOf(dataDir: string): string[] {
   const name = `fnd-${createHash('sha256').update(dataDir).digest('hex').slice(0, 12)}`
   const found: string[] = []
@@ -259,13 +276,14 @@ export function cgroupsOf(dataDir: string): string[] {
   return found
 }
 
-/** Other groups come and go meanwhile. */
+/** Other cgroups are created and removed concurrently, and other users' may be unreadable. */
 function foldersOf(dir: string): string[] {
   try {
     const entries = readdirSync(dir, { withFileTypes: true })
     return entries.filter(entry => entry.isDirectory()).map(entry => entry.name)
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return []
+    const { code } = cause as NodeJS.ErrnoException
+    if (code === 'ENOENT' || code === 'EACCES') return []
     throw cause
   }
 }
@@ -291,32 +309,7 @@ export function annotationsFrom(settings: Readonly<Record<string, unknown>>) {
   )
 }
 
-/** Polls until it holds; fails after ten seconds. */
-export async function until(
-  holds: () => boolean | Promise<boolean>,
-  what = 'the condition',
-  timeoutMs = 10_000,
-): Promise<void> {
-  const endMs = performance.now() + timeoutMs
-  while (!(await holds())) {
-    if (performance.now() > endMs) throw new Error(`${what} does not come to hold`)
-    await Bun.sleep(20)
-  }
-}
-
-export function isAlive(pid: number): boolean {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    if (stat.slice(stat.lastIndexOf(')') + 2)[0] === 'Z') return false
-    // An init that has exited turns into a zombie only when the host has reaped its program.
-    const isInit = stat.includes('(memfd:init)') || /^\d+ \(\d+\)/.test(stat)
-    return !isInit || readFileSync(`/proc/${pid}/cmdline`).length > 0
-  } catch {
-    return false
-  }
-}
-
-/** Every living process below `pid`, from the outside of all namespaces. */
+/** Returns every live descendant of `pid`, as seen from outside all namespaces. */
 export function descendants(pid: number): number[] {
   const children = new Map<number, number[]>()
   for (const name of readdirSync('/proc')) {
@@ -326,7 +319,7 @@ export function descendants(pid: number): number[] {
       const parent = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1])
       children.set(parent, [...(children.get(parent) ?? []), Number(name)])
     } catch {
-      // The process ended while the list was read.
+      // The process exited while the list was read.
     }
   }
   const found: number[] = []
@@ -340,7 +333,7 @@ export function descendants(pid: number): number[] {
   return found
 }
 
-/** Living processes that have a mount or an environment of this data directory. */
+/** Returns the live processes whose mounts or environment mention this data directory. */
 export function processesOf(dataDir: string): number[] {
   const found: number[] = []
   for (const name of readdirSync('/proc')) {
@@ -350,7 +343,7 @@ export function processesOf(dataDir: string): number[] {
       const environment = readFileSync(`/proc/${name}/environ`, 'utf8')
       if (mounts.includes(dataDir) || environment.includes(dataDir)) found.push(Number(name))
     } catch {
-      // The process ended while the list was read.
+      // The process exited while the list was read.
     }
   }
   return found
@@ -362,7 +355,7 @@ export function openFiles(pid: number): string[] {
     try {
       names.push(readlinkSync(`/proc/${pid}/fd/${fd}`))
     } catch {
-      // Closed while the list was read.
+      // The descriptor was closed while the list was read.
     }
   }
   return names
@@ -377,16 +370,16 @@ export function rssBytes(pid: number): number {
   return Number(/VmRSS:\s+(\d+)/.exec(text)?.[1]) * 1024
 }
 
-export interface RawReply {
+export interface RawResponse {
   readonly status: number
   /** Lower-case names, in order. */
   readonly headers: readonly (readonly [string, string])[]
   readonly body: string
-  /** The raw reply, as Latin-1. */
+  /** The raw response, as Latin-1. */
   readonly text: string
 }
 
-/** One connection over which bytes go as they are given; strings are latin1. */
+/** A connection that sends bytes unmodified. Strings are Latin-1. */
 export class RawConnection implements Disposable {
   readonly socket: Socket
   #bytes = Buffer.alloc(0)
@@ -427,12 +420,13 @@ export class RawConnection implements Disposable {
     return this
   }
 
-  /** Everything up to `pattern` or the end of the connection; at most `timeoutMs`. */
+  /** Reads until `pattern` matches or the connection closes. Throws after `timeoutMs`. */
   async read(pattern: RegExp | undefined, timeoutMs = 10_000): Promise<string> {
     const timer = setTimeout(() => this.#wake?.(), timeoutMs)
     const endMs = performance.now() + timeoutMs
     while (!this.#isEnded && !(pattern?.test(this.text) ?? false)) {
-      if (performance.now() >= endMs) throw new Error(`no end after ${this.text.slice(0, 500)}`)
+      if (performance.now() >= endMs)
+        throw new Error(`read timed out after receiving: ${this.text.slice(0, 500)}`)
       await new Promise<void>(resolve => {
         this.#wake = resolve
       })
@@ -446,13 +440,13 @@ export class RawConnection implements Disposable {
   }
 }
 
-/** Sends a request that says `Connection: close`, and reads all. */
-export async function raw(port: number, request: string): Promise<RawReply> {
+/** Sends a request, which must have `Connection: close`, and reads the whole response. */
+export async function raw(port: number, request: string): Promise<RawResponse> {
   using connection = new RawConnection(port)
-  return parseReply(await connection.send(request).read(undefined))
+  return parseRawResponse(await connection.send(request).read(undefined))
 }
 
-export function parseReply(text: string): RawReply {
+export function parseRawResponse(text: string): RawResponse {
   const end = text.indexOf('\r\n\r\n')
   const [first = '', ...lines] = text.slice(0, end).split('\r\n')
   const headers = lines.map(line => {
@@ -462,11 +456,11 @@ export function parseReply(text: string): RawReply {
   return { status: Number(first.split(' ')[1]), headers, body: text.slice(end + 4), text }
 }
 
-export function header(reply: RawReply, name: string): string | undefined {
-  return reply.headers.find(([own]) => own === name)?.[1]
+export function header(rawResponse: RawResponse, name: string): string | undefined {
+  return rawResponse.headers.find(([own]) => own === name)?.[1]
 }
 
-/** Numbers below 1 that `FND_SEED` replays (mulberry32). */
+/** Returns a seeded generator of numbers in [0, 1) (mulberry32), which `FND_SEED` can replay. */
 export function randomFrom(seed: number): () => number {
   let state = seed
   return () => {

@@ -1,6 +1,6 @@
-/** Calls by id and by trigger on the real executable: what passes in, and what comes out. */
+/** Calls by id and by trigger on the compiled binary: request and response headers, and routing. */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Deployed, Fnd, header, parseReply, RawConnection, raw } from './fnd.ts'
+import { type Deployed, Fnd, header, parseRawResponse, RawConnection, raw } from './fnd.ts'
 
 let fnd: Fnd
 let fn: Deployed
@@ -29,16 +29,16 @@ afterAll(() => fnd[Symbol.asyncDispose]())
 
 const close = 'connection: close\r\n'
 
-/** The head that the function got, when `lines` went to its trigger or its id. */
+/** Sends `lines` by trigger or by id, and returns the request head that the function received. */
 async function headFor(path: string, lines: string, method = 'POST'): Promise<string> {
   const request = `${method} ${path} HTTP/1.1\r\nhost: fnd.test\r\n${close}${lines}\r\n`
-  const reply = await raw(fnd.port, request)
-  expect(reply.status).toBe(200)
-  return reply.body
+  const rawResponse = await raw(fnd.port, request)
+  expect(rawResponse.status).toBe(200)
+  return rawResponse.body
 }
 
-/** A call whose function answers exactly these bytes. */
-function answered(bytes: string, path = '/t/e2e/contract', then = '', method = 'POST') {
+/** Makes a call to which the function responds with exactly these bytes. */
+function callWithResponse(bytes: string, path = '/t/e2e/contract', then = '', method = 'POST') {
   const send = Buffer.from(bytes, 'latin1').toString('base64')
   const lines = `x-do: send\r\nx-send: ${send}\r\nx-then: ${then}\r\n${close}`
   return raw(fnd.port, `${method} ${path} HTTP/1.1\r\nhost: fnd.test\r\n${lines}\r\n`)
@@ -47,8 +47,8 @@ function answered(bytes: string, path = '/t/e2e/contract', then = '', method = '
 const ok = (headers: string, body = '') =>
   `HTTP/1.1 200 OK\r\n${headers}content-length: ${body.length}\r\n\r\n${body}`
 
-describe('headers to the function', () => {
-  test('pass untouched by id, less those of the connection', async () => {
+describe('request headers', () => {
+  test('pass unchanged by id, except hop-by-hop headers', async () => {
     const lines =
       'X-One: 1\r\nConnection: x-mine, close\r\nx-mine: secret\r\nKeep-Alive: 5\r\n' +
       'TE: trailers\r\nTrailer: x\r\nUpgrade: h2c\r\nProxy-Connection: x\r\n' +
@@ -70,7 +70,7 @@ describe('headers to the function', () => {
     expect(head).not.toContain('fnd.test')
   })
 
-  test('are renamed by trigger, with method and URL beside them', async () => {
+  test('are prefixed by trigger, and the method and URL are added', async () => {
     const path = '/t/e2e/contract?a=1&b=%20%0d%0a'
     const head = await headFor(path, 'X-One: 1\r\nContent-Type: a/b\r\nFn-Http-H-X: y\r\n', 'PUT')
     const lower = head.toLowerCase()
@@ -84,7 +84,7 @@ describe('headers to the function', () => {
     expect(lower).toContain('\r\nfn-http-h-host: fnd.test')
   })
 
-  test('keep bytes that are not ASCII', async () => {
+  test('keep non-ASCII bytes', async () => {
     const value = '\xe4\xff caf\xc3\xa9'
     const head = await headFor(`/invoke/${fn.id}`, `x-bytes: ${value}\r\n`)
     expect(head).toContain(`x-bytes: ${value}`)
@@ -92,7 +92,7 @@ describe('headers to the function', () => {
     expect(renamed).toContain(`fn-http-h-x-bytes: ${value}`)
   })
 
-  test('cannot smuggle a line into its request', async () => {
+  test("cannot inject a line into the function's request", async () => {
     const evils = [
       'x-a: 1\rsmuggled: 1\r\n',
       'x-a: 1\nsmuggled: 1\r\n',
@@ -104,9 +104,11 @@ describe('headers to the function', () => {
     for (const evil of evils) {
       for (const path of [`/invoke/${fn.id}`, '/t/e2e/contract']) {
         const request = `POST ${path} HTTP/1.1\r\nhost: f\r\n${evil}${close}\r\n`
-        const reply = await raw(fnd.port, request)
-        expect(reply.status === 400 || !/\r\n(fn-http-h-)?smuggled/i.test(reply.body)).toBe(true)
-        expect(reply.body).not.toMatch(/[^\r]\n|\r[^\n]/)
+        const rawResponse = await raw(fnd.port, request)
+        expect(
+          rawResponse.status === 400 || !/\r\n(fn-http-h-)?smuggled/i.test(rawResponse.body),
+        ).toBe(true)
+        expect(rawResponse.body).not.toMatch(/[^\r]\n|\r[^\n]/)
       }
     }
     for (const target of [
@@ -114,40 +116,41 @@ describe('headers to the function', () => {
       '/t/e2e/contract?\x0bx',
       '/t/e2e/con tract',
     ]) {
-      const reply = await raw(fnd.port, `GET ${target} HTTP/1.1\r\nhost: f\r\n${close}\r\n`)
-      expect(reply.body).not.toMatch(/\r\nsmuggled/)
+      const rawResponse = await raw(fnd.port, `GET ${target} HTTP/1.1\r\nhost: f\r\n${close}\r\n`)
+      expect(rawResponse.body).not.toMatch(/\r\nsmuggled/)
     }
     for (const host of ['', 'a b', 'x\ty', 'a/b?c', '[', '\xff', 'a\rsmuggled: 1']) {
-      const reply = await raw(
+      const rawResponse = await raw(
         fnd.port,
         `GET /t/e2e/contract HTTP/1.1\r\nhost: ${host}\r\n${close}\r\n`,
       )
-      expect(reply.status).toBeLessThan(500)
-      expect(reply.body).not.toMatch(/[^\r]\n|\r[^\n]/)
-      if (reply.status === 200) expect(reply.body).toContain('fn-http-request-url: http://')
+      expect(rawResponse.status).toBeLessThan(500)
+      expect(rawResponse.body).not.toMatch(/[^\r]\n|\r[^\n]/)
+      if (rawResponse.status === 200)
+        expect(rawResponse.body).toContain('fn-http-request-url: http://')
     }
   })
 })
 
 describe('targets and methods', () => {
-  test('no Host makes a function fail', async () => {
+  test('no Host header makes a function fail', async () => {
     for (const host of ['', '.1', '[', 'x:99999', '999.1.1.1', 'xn--a', '\xff', 'A-b.C_d:80']) {
       const request = `GET /t/e2e/worker?q HTTP/1.1\r\nhost: ${host}\r\n${close}\r\n`
-      const reply = await raw(fnd.port, request)
-      if (reply.status === 400) continue
-      expect({ host, status: reply.status }).toEqual({ host, status: 200 })
-      expect(header(reply, 'x-url')).toMatch(/^http:\/\/[^/]+\/t\/e2e\/worker\?q$/)
+      const rawResponse = await raw(fnd.port, request)
+      if (rawResponse.status === 400) continue
+      expect({ host, status: rawResponse.status }).toEqual({ host, status: 200 })
+      expect(header(rawResponse, 'x-url')).toMatch(/^http:\/\/[^/]+\/t\/e2e\/worker\?q$/)
     }
   })
 
   test('a trigger is found by its decoded path, whatever the query', async () => {
     for (const target of ['/t/e2e/contract?x=/y', '/t/e2e/%63ontract', '/t/%652e/contract']) {
-      const reply = await raw(fnd.port, `GET ${target} HTTP/1.1\r\nhost: f\r\n${close}\r\n`)
-      expect({ target, status: reply.status }).toEqual({ target, status: 200 })
+      const rawResponse = await raw(fnd.port, `GET ${target} HTTP/1.1\r\nhost: f\r\n${close}\r\n`)
+      expect({ target, status: rawResponse.status }).toEqual({ target, status: 200 })
     }
   })
 
-  test('what is not there is a 404 in Fn’s words', async () => {
+  test("an unknown target gives 404 with Fn's message", async () => {
     const cases = [
       ['POST', '/invoke/nope', 'Fn not found'],
       ['POST', `/invoke/${'x'.repeat(300)}`, 'Fn not found'],
@@ -160,9 +163,9 @@ describe('targets and methods', () => {
     ] as const
     for (const [method, target, message] of cases) {
       const request = `${method} ${target} HTTP/1.1\r\nhost: f\r\n${close}\r\n`
-      const reply = await raw(fnd.port, request)
-      expect({ target, status: reply.status }).toEqual({ target, status: 404 })
-      expect(JSON.parse(reply.body)).toMatchObject({ message })
+      const rawResponse = await raw(fnd.port, request)
+      expect({ target, status: rawResponse.status }).toEqual({ target, status: 404 })
+      expect(JSON.parse(rawResponse.body)).toMatchObject({ message })
     }
     for (const target of ['/invoke/%ff', '/t/%ff/x']) {
       const odd = `POST ${target} HTTP/1.1\r\nhost: f\r\n${close}\r\n`
@@ -170,7 +173,7 @@ describe('targets and methods', () => {
     }
   })
 
-  test('every method reaches a trigger; /invoke takes POST alone', async () => {
+  test('a trigger accepts every method, and /invoke only POST', async () => {
     for (const method of ['GET', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS', 'HEAD']) {
       const response = await fetch(worker.url, { method })
       expect({ method, status: response.status }).toEqual({ method, status: 200 })
@@ -209,124 +212,132 @@ describe('targets and methods', () => {
   })
 })
 
-describe('answers', () => {
-  test('carry the call id and where the time went, failures too', async () => {
-    const answers = [
-      await answered(ok('')),
-      await answered(ok(''), `/invoke/${fn.id}`),
-      await answered('HTTP/1.1 502 X\r\ncontent-length: 0\r\n\r\n'),
-      await answered('garbage\r\n\r\n'),
-      await answered(ok(''), '/invoke/nobody'),
-      await answered(ok(''), '/t/nobody/knows'),
+describe('responses', () => {
+  test('carry the call id and timings, also on failure', async () => {
+    const responses = [
+      await callWithResponse(ok('')),
+      await callWithResponse(ok(''), `/invoke/${fn.id}`),
+      await callWithResponse('HTTP/1.1 502 X\r\ncontent-length: 0\r\n\r\n'),
+      await callWithResponse('garbage\r\n\r\n'),
+      await callWithResponse(ok(''), '/invoke/nobody'),
+      await callWithResponse(ok(''), '/t/nobody/knows'),
     ]
-    for (const reply of answers) {
-      expect(header(reply, 'fn-call-id')).toMatch(/^[0-9A-Z]{26}$/)
-      expect(header(reply, 'server-timing')).toMatch(
+    for (const rawResponse of responses) {
+      expect(header(rawResponse, 'fn-call-id')).toMatch(/^[0-9A-Z]{26}$/)
+      expect(header(rawResponse, 'server-timing')).toMatch(
         /^queue;dur=[\d.]+, start;dur=[\d.]+, run;dur=[\d.]+$/,
       )
     }
-    expect(new Set(answers.map(reply => header(reply, 'fn-call-id'))).size).toBe(6)
+    expect(new Set(responses.map(rawResponse => header(rawResponse, 'fn-call-id'))).size).toBe(6)
   })
 
-  test('by id keep what the function said, and 200', async () => {
-    const said =
+  test("by id keep the function's headers and have status 200", async () => {
+    const fnHeaders =
       'Fn-Http-Status: 404\r\nFn-Http-H-X: 1\r\nX-Own: 2\r\nKeep-Alive: 9\r\n' +
       'Fn-Call-Id: forged\r\nset-cookie: a=1\r\nset-cookie: b=2\r\nx-bytes: \xe4\xff\r\n' +
       'Connection: keep-alive, X-Mine\r\nX-Mine: 1\r\n'
-    const reply = await answered(ok(said, 'body'), `/invoke/${fn.id}`)
-    expect(reply.status).toBe(200)
-    expect(header(reply, 'fn-http-status')).toBe('404')
-    expect(header(reply, 'fn-http-h-x')).toBe('1')
-    expect(header(reply, 'x-own')).toBe('2')
-    expect(header(reply, 'x-bytes')).toBe('\xe4\xff')
-    expect(header(reply, 'keep-alive')).toBeUndefined()
-    expect(header(reply, 'x-mine')).toBeUndefined()
-    expect(reply.text).not.toContain('forged')
-    const cookies = reply.headers.filter(([name]) => name === 'set-cookie')
+    const rawResponse = await callWithResponse(ok(fnHeaders, 'body'), `/invoke/${fn.id}`)
+    expect(rawResponse.status).toBe(200)
+    expect(header(rawResponse, 'fn-http-status')).toBe('404')
+    expect(header(rawResponse, 'fn-http-h-x')).toBe('1')
+    expect(header(rawResponse, 'x-own')).toBe('2')
+    expect(header(rawResponse, 'x-bytes')).toBe('\xe4\xff')
+    expect(header(rawResponse, 'keep-alive')).toBeUndefined()
+    expect(header(rawResponse, 'x-mine')).toBeUndefined()
+    expect(rawResponse.text).not.toContain('forged')
+    const cookies = rawResponse.headers.filter(([name]) => name === 'set-cookie')
     expect(cookies.map(([, value]) => value)).toEqual(['a=1', 'b=2'])
-    expect(header(reply, 'content-length')).toBe('4')
-    expect(reply.headers.filter(([name]) => name === 'date')).toHaveLength(1)
-    expect(reply.body).toBe('body')
+    expect(header(rawResponse, 'content-length')).toBe('4')
+    expect(rawResponse.headers.filter(([name]) => name === 'date')).toHaveLength(1)
+    expect(rawResponse.body).toBe('body')
   })
 
-  test('by trigger keep what was meant for the caller', async () => {
-    const said =
+  test('by trigger keep the headers meant for the caller', async () => {
+    const fnHeaders =
       'Fn-Http-Status: 202\r\nFn-Http-H-X: 1\r\nX-Own: 2\r\nContent-Type: a/b\r\n' +
       'Fn-Http-H-: 3\r\nFn-Http-H-Set-Cookie: a=1\r\nFn-Http-H-Set-Cookie: b=2\r\n' +
       'Fn-Http-H-Bytes: \xe4\xff\r\n' +
       'Fn-Http-H-Connection: upgrade\r\nFn-Http-H-Content-Length: 99\r\n' +
       'Fn-Http-H-Transfer-Encoding: chunked\r\nFn-Http-H-Content-Type: evil/evil\r\n' +
       'Fn-Http-H-Fn-Call-Id: forged\r\nFn-Http-H-Keep-Alive: 1\r\n'
-    const reply = await answered(ok(said, 'body'))
-    expect(reply.status).toBe(202)
-    expect(header(reply, 'x')).toBe('1')
-    expect(header(reply, 'x-own')).toBeUndefined()
-    expect(header(reply, 'bytes')).toBe('\xe4\xff')
+    const rawResponse = await callWithResponse(ok(fnHeaders, 'body'))
+    expect(rawResponse.status).toBe(202)
+    expect(header(rawResponse, 'x')).toBe('1')
+    expect(header(rawResponse, 'x-own')).toBeUndefined()
+    expect(header(rawResponse, 'bytes')).toBe('\xe4\xff')
     const valuesOf = (wanted: string) =>
-      reply.headers.filter(([name]) => name === wanted).map(([, value]) => value)
+      rawResponse.headers.filter(([name]) => name === wanted).map(([, value]) => value)
     expect(valuesOf('set-cookie')).toEqual(['a=1', 'b=2'])
     expect(valuesOf('content-type')).toEqual(['a/b'])
     expect(valuesOf('content-length')).toEqual(['4'])
     expect(valuesOf('transfer-encoding')).toEqual([])
     expect(valuesOf('fn-call-id')).toHaveLength(1)
-    expect(reply.text).not.toContain('forged')
+    expect(rawResponse.text).not.toContain('forged')
     expect(valuesOf('keep-alive')).toEqual([])
     expect(valuesOf('connection').join()).not.toContain('upgrade')
-    expect(reply.body).toBe('body')
+    expect(rawResponse.body).toBe('body')
   })
 
-  test('by trigger take their status from the function, if it is one', async () => {
+  test("by trigger take the function's status, if it is valid", async () => {
     for (const status of [200, 202, 301, 404, 418, 500, 599]) {
-      const reply = await answered(ok(`Fn-Http-Status: ${status}\r\n`, 'x'))
-      expect({ status: reply.status, body: reply.body }).toEqual({ status, body: 'x' })
+      const rawResponse = await callWithResponse(ok(`Fn-Http-Status: ${status}\r\n`, 'x'))
+      expect({ status: rawResponse.status, body: rawResponse.body }).toEqual({ status, body: 'x' })
     }
     for (const status of ['', '0', '-5', 'abc']) {
-      expect((await answered(ok(`Fn-Http-Status: ${status}\r\n`))).status).toBe(200)
+      expect((await callWithResponse(ok(`Fn-Http-Status: ${status}\r\n`))).status).toBe(200)
     }
     for (const status of ['99', '100', '101', '999', '200.5', '1e3']) {
-      const reply = await answered(ok(`Fn-Http-Status: ${status}\r\n`))
-      expect({ status, code: reply.status }).toEqual({ status, code: 502 })
-      expect(JSON.parse(reply.body)).toMatchObject({ message: 'invalid function response' })
+      const rawResponse = await callWithResponse(ok(`Fn-Http-Status: ${status}\r\n`))
+      expect({ status, code: rawResponse.status }).toEqual({ status, code: 502 })
+      expect(JSON.parse(rawResponse.body)).toMatchObject({ message: 'invalid function response' })
     }
   })
 
-  test('have no body where none may be', async () => {
+  test('have no body where HTTP forbids one', async () => {
     for (const status of [204, 304]) {
       using connection = new RawConnection(fnd.port)
       const headers = `x-status: ${status}\r\nhost: f\r\ncontent-length: 0\r\n`
       connection.send(`POST /t/e2e/worker HTTP/1.1\r\n${headers}\r\n`)
-      const reply = parseReply(await connection.read(/\r\n\r\n/))
-      expect(reply.status).toBe(status)
-      // The connection goes on: nothing of a body is in the way.
+      const rawResponse = parseRawResponse(await connection.read(/\r\n\r\n/))
+      expect(rawResponse.status).toBe(status)
+      // The connection stays usable, so no body bytes were sent.
       connection.send(`GET /healthz HTTP/1.1\r\nhost: f\r\n${close}\r\n`)
-      const rest = parseReply((await connection.read(undefined)).slice(reply.text.length))
+      const rest = parseRawResponse(
+        (await connection.read(undefined)).slice(rawResponse.text.length),
+      )
       expect(rest.status).toBe(200)
     }
     using connection = new RawConnection(fnd.port)
     const send = Buffer.from(ok('Content-Type: a/b\r\n', 'body')).toString('base64')
     const lines = `x-do: send\r\nx-send: ${send}\r\nhost: f\r\n`
     connection.send(`HEAD /t/e2e/contract HTTP/1.1\r\n${lines}\r\n`)
-    const reply = parseReply(await connection.read(/\r\n\r\n/))
-    expect({ status: reply.status, body: reply.body }).toEqual({ status: 200, body: '' })
+    const rawResponse = parseRawResponse(await connection.read(/\r\n\r\n/))
+    expect({ status: rawResponse.status, body: rawResponse.body }).toEqual({
+      status: 200,
+      body: '',
+    })
     connection.send(`GET /healthz HTTP/1.1\r\nhost: f\r\n${close}\r\n`)
-    const rest = (await connection.read(undefined)).slice(reply.text.length)
+    const rest = (await connection.read(undefined)).slice(rawResponse.text.length)
     expect(rest).toStartWith('HTTP/1.1 200')
   })
 
-  test('go to HTTP/1.0 clients too, as proxies often are, streams without chunks', async () => {
+  test('reach HTTP/1.0 clients such as proxies, and stream without chunks', async () => {
     const length = 300_000
     const calls = [
       ['POST /t/e2e/worker HTTP/1.0\r\nhost: f\r\ncontent-length: 2\r\n\r\nhi', 2],
       [`GET /t/e2e/contract HTTP/1.0\r\nx-do: download\r\nx-bytes: ${length}\r\n\r\n`, length],
     ] as const
     for (const [request, bytes] of calls) {
-      const reply = await raw(fnd.port, request)
-      expect({ status: reply.status, bytes: reply.body.length }).toEqual({ status: 200, bytes })
-      expect(header(reply, 'transfer-encoding')).toBeUndefined()
+      const rawResponse = await raw(fnd.port, request)
+      expect({ status: rawResponse.status, bytes: rawResponse.body.length }).toEqual({
+        status: 200,
+        bytes,
+      })
+      expect(header(rawResponse, 'transfer-encoding')).toBeUndefined()
     }
   })
 
-  test('of forms: cookies, empty bodies, echoes', async () => {
+  test('of handler forms keep cookies, empty bodies and echoed bodies', async () => {
     const cookies = await fetch(worker.url, { headers: { 'x-cookies': 'a=1|b=2; Path=/' } })
     expect(cookies.headers.getSetCookie()).toEqual(['a=1', 'b=2; Path=/'])
     const one = await fetch(worker.url, { headers: { 'x-cookies': 'a=1' } })

@@ -1,6 +1,8 @@
-/** Every limit of docs/configuration.md that a caller can meet, and the answer at it. */
+/** Every limit of docs/configuration.md that a caller can reach, and the response at that limit. */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Deployed, Fnd, parseReply, RawConnection, raw, until } from './fnd.ts'
+import { until } from '../until.ts'
+import { type Deployed, Fnd, parseRawResponse, RawConnection, raw } from './fnd.ts'
 import { upload } from './transfer.ts'
 
 let fnd: Fnd
@@ -12,7 +14,7 @@ beforeAll(async () => {
     FN_MAX_RESPONSE_SIZE: '200000',
     FN_MAX_HDR_RESPONSE_SIZE: '4096',
     FN_MAX_REQUEST_HEADER_SIZE: '65536',
-    FND_WAIT_TIMEOUT: '300ms',
+    FND_WAIT_TIMEOUT: '2s',
     FND_MAX_WAITING_PER_FN: '3',
   })
   const settings = { 'max-instances': 1 }
@@ -28,7 +30,7 @@ function call(lines: string, path = '/t/e2e/contract') {
   return raw(fnd.port, request)
 }
 
-function answered(bytes: string) {
+function callWithResponse(bytes: string) {
   return call(`x-do: send\r\nx-send: ${Buffer.from(bytes).toString('base64')}\r\n`)
 }
 
@@ -39,32 +41,34 @@ async function expectServed(): Promise<void> {
 }
 
 describe('a request', () => {
-  test('of a length over the limit is a 413 that says both', async () => {
+  test('with a length over the limit gets 413, naming length and limit', async () => {
     for (const path of ['/t/e2e/contract', `/invoke/${fn.id}`]) {
-      const reply = await call('content-length: 100001\r\n', path)
-      expect(reply.status).toBe(413)
-      expect(JSON.parse(reply.body)).toMatchObject({
+      const rawResponse = await call('content-length: 100001\r\n', path)
+      expect(rawResponse.status).toBe(413)
+      expect(JSON.parse(rawResponse.body)).toMatchObject({
         message: 'Content-Length too large for this server, 100001 > max 100000',
       })
     }
     await expectServed()
   })
 
-  test('in chunks that come to more is a 413', async () => {
+  test('with chunks that exceed the limit gets 413', async () => {
     const lines = 'x-do: count\r\n'
-    const reply = await upload(fnd.port, head(lines), 1 << 20, { isChunked: true })
-    expect(reply.status).toBe(413)
-    expect(reply.tail).toContain('Request content too large')
+    const rawResponse = await upload(fnd.port, head(lines), 1 << 20, { isChunked: true })
+    expect(rawResponse.status).toBe(413)
+    expect(rawResponse.tail).toContain('Request content too large')
     await expectServed()
   })
 
-  test('in chunks that come to less is served', async () => {
-    const reply = await upload(fnd.port, head('x-do: count\r\n'), 64 * 1024, { isChunked: true })
-    expect(reply.status).toBe(200)
-    expect(reply.tail).toEndWith('65536')
+  test('with chunks within the limit is served', async () => {
+    const rawResponse = await upload(fnd.port, head('x-do: count\r\n'), 64 * 1024, {
+      isChunked: true,
+    })
+    expect(rawResponse.status).toBe(200)
+    expect(rawResponse.tail).toEndWith('65536')
   })
 
-  test('with two lengths, or a length beside chunks, does not reach a function', async () => {
+  test('with two lengths, or a length and chunks, never reaches a function', async () => {
     const before = (await (await fetch(fn.url, { headers: { 'x-do': 'seen' } })).json()) as {
       calls: number
     }
@@ -78,15 +82,18 @@ describe('a request', () => {
     ]) {
       using connection = new RawConnection(fnd.port)
       connection.send(head(`connection: close\r\n${framing}\r\nhello0\r\n\r\n`))
-      const reply = parseReply(await connection.read(undefined))
-      expect({ framing, isRefused: !(reply.status < 400) }).toEqual({ framing, isRefused: true })
-      expect(reply.status === 502 || reply.status === 500).toBe(false)
+      const rawResponse = parseRawResponse(await connection.read(undefined))
+      expect({ framing, isRefused: !(rawResponse.status < 400) }).toEqual({
+        framing,
+        isRefused: true,
+      })
+      expect(rawResponse.status === 502 || rawResponse.status === 500).toBe(false)
     }
     const after = await (await fetch(fn.url, { headers: { 'x-do': 'seen' } })).json()
     expect(after).toMatchObject({ calls: before.calls + 1 })
   })
 
-  test('with longer headers than the limit is refused with 431', async () => {
+  test('with headers over the limit gets 431', async () => {
     expect((await call(`x-big: ${'x'.repeat(60_000)}\r\n`)).status).toBe(200)
     expect((await call(`x-big: ${'x'.repeat(66_000)}\r\n`)).status).toBe(431)
     expect((await call(`x-big: ${'x'.repeat(2_000_000)}\r\n`)).status).toBe(431)
@@ -95,7 +102,7 @@ describe('a request', () => {
     await expectServed()
   })
 
-  test('has 16 KiB for its head where nothing else is said', async () => {
+  test('may have 16 KiB of headers by default', async () => {
     await using plain = await Fnd.start()
     const sized = (bytes: number) =>
       raw(
@@ -107,37 +114,41 @@ describe('a request', () => {
   })
 })
 
-describe('an answer', () => {
-  test('of a length over the limit is a 502', async () => {
-    const reply = await answered('HTTP/1.1 200 OK\r\ncontent-length: 200001\r\n\r\n')
-    expect(reply.status).toBe(502)
-    expect(JSON.parse(reply.body)).toMatchObject({ message: 'function response body too large' })
+describe('a response', () => {
+  test('with a length over the limit gives 502', async () => {
+    const rawResponse = await callWithResponse('HTTP/1.1 200 OK\r\ncontent-length: 200001\r\n\r\n')
+    expect(rawResponse.status).toBe(502)
+    expect(JSON.parse(rawResponse.body)).toMatchObject({
+      message: 'function response body too large',
+    })
     await expectServed()
   })
 
-  test('in chunks that come to more is a 502, or is cut where it has begun', async () => {
+  test('with chunks over the limit gives 502, or is cut off once started', async () => {
     const lines = 'x-do: download\r\nx-bytes: 1000000\r\nx-framing: chunked\r\n'
-    const reply = await call(lines)
-    if (reply.status === 200) expect(reply.body).not.toEndWith('0\r\n\r\n')
+    const rawResponse = await call(lines)
+    if (rawResponse.status === 200) expect(rawResponse.body).not.toEndWith('0\r\n\r\n')
     else
-      expect(JSON.parse(reply.body)).toMatchObject({ message: 'function response body too large' })
+      expect(JSON.parse(rawResponse.body)).toMatchObject({
+        message: 'function response body too large',
+      })
     await expectServed()
   })
 
   test('at the limit passes', async () => {
-    const reply = await call('x-do: download\r\nx-bytes: 200000\r\n')
-    expect(reply.status).toBe(200)
+    const rawResponse = await call('x-do: download\r\nx-bytes: 200000\r\n')
+    expect(rawResponse.status).toBe(200)
   })
 
-  test('with headers over the limit is a 502', async () => {
+  test('with headers over the limit gives 502', async () => {
     const big = `x-big: ${'x'.repeat(5000)}\r\n`
     for (const bytes of [
       `HTTP/1.1 200 OK\r\n${big}content-length: 0\r\n\r\n`,
       `HTTP/1.1 200 OK\r\n${big}`,
     ]) {
-      const reply = await answered(bytes)
-      expect(reply.status).toBe(502)
-      expect(JSON.parse(reply.body)).toMatchObject({
+      const rawResponse = await callWithResponse(bytes)
+      expect(rawResponse.status).toBe(502)
+      expect(JSON.parse(rawResponse.body)).toMatchObject({
         message: 'function response header too large',
       })
     }
@@ -145,27 +156,27 @@ describe('an answer', () => {
   })
 })
 
-describe('a wait', () => {
-  test('ends after FND_WAIT_TIMEOUT with 503, and only so many may', async () => {
-    const running = fetch(fn.url, { headers: { 'x-do': 'late', 'x-ms': '1500' } })
+describe('waiting calls', () => {
+  test('get 503 after FND_WAIT_TIMEOUT, and their number is limited', async () => {
+    const running = fetch(fn.url, { headers: { 'x-do': 'late', 'x-ms': '4000' } })
     await until(async () => (await fnd.describe(fn.id)).busy === 1, 'the call runs')
     const startedMs = performance.now()
-    const ends = await Promise.all(
+    const outcomes = await Promise.all(
       Array.from({ length: 6 }, async () => {
         const response = await fetch(fn.url)
         const ms = performance.now() - startedMs
         return { status: response.status, retry: response.headers.get('retry-after'), ms }
       }),
     )
-    expect(ends.map(({ status }) => status)).toEqual(Array(6).fill(503))
-    expect(ends.map(({ retry }) => retry)).toEqual(Array(6).fill('15'))
-    expect(ends.filter(({ ms }) => ms >= 290)).toHaveLength(3)
+    expect(outcomes.map(({ status }) => status)).toEqual(Array(6).fill(503))
+    expect(outcomes.map(({ retry }) => retry)).toEqual(Array(6).fill('15'))
+    expect(outcomes.filter(({ ms }) => ms >= 1990)).toHaveLength(3)
     expect(await (await running).text()).toBe('late')
     await expectServed()
   })
 })
 
-describe('a silent connection', () => {
+describe('an idle connection', () => {
   test('is closed after FND_HTTP_IDLE_TIMEOUT, but not while its call runs', async () => {
     await using own = await Fnd.start({ FN_HTTP_IDLE_TIMEOUT: '1s' })
     await own.deploy('contract', { fixture: 'contract.js', form: 'fdk' })
@@ -173,7 +184,7 @@ describe('a silent connection', () => {
     connection.send(head('x-do: late\r\nx-ms: 6000\r\n\r\n'))
     expect(await connection.read(/late$/, 20_000)).toStartWith('HTTP/1.1 200')
     expect(connection.isEnded).toBe(false)
-    // Nothing more comes, and the connection ends.
+    // No more data arrives, and the connection closes.
     await connection.read(undefined, 20_000)
     expect(connection.isEnded).toBe(true)
   }, 60_000)

@@ -1,7 +1,8 @@
+/** Unusual but valid HTTP clients, and the response details that such clients rely on. */
 import { expect, test } from 'bun:test'
 import { Fnd, RawConnection, raw } from './fnd.ts'
 
-test('a client that closes its sending side is answered', async () => {
+test('a client that half-closes its connection gets a response', async () => {
   await using fnd = await Fnd.start()
   await fnd.deploy('slow', { source: 'export default () => Bun.sleep(300).then(() => "all")' })
   using connection = new RawConnection(fnd.port)
@@ -9,7 +10,7 @@ test('a client that closes its sending side is answered', async () => {
   expect(await connection.read(undefined)).toMatch(/^HTTP\/1\.1 200 .*all$/s)
 })
 
-test('the first value of a repeated query parameter counts', async () => {
+test('the first value of a repeated query parameter is used', async () => {
   await using fnd = await Fnd.start()
   await fnd.appId('shop')
   const { items } = await fnd.api('GET', '/v2/apps?name=shop&name=other')
@@ -37,7 +38,7 @@ test.each([
   }
 })
 
-test.each([{}, { FND_CORS_ORIGINS: '*' }])('a large answer says its length: %j', async env => {
+test.each([{}, { FND_CORS_ORIGINS: '*' }])('a large response states its length: %j', async env => {
   await using fnd = await Fnd.start(env)
   const source = `export default { fetch: request =>
     new Response(new Uint8Array(50e6), { status: Number(request.url.slice(-3)) }) }`

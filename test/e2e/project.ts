@@ -1,4 +1,4 @@
-/** Source files beside this repository's packages, deployed by the compiled command line. */
+/** Deploys source files with the compiled command line; they may use this repository's packages. */
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { binary, type Fnd } from './fnd.ts'
@@ -7,14 +7,14 @@ const root = join(import.meta.dir, '../..')
 
 export type Files = Readonly<Record<string, string | Uint8Array>>
 
-/** The code blocks of a page, by the file name in their first line. */
+/** Returns the code blocks of a page, keyed by the file name in their first line. */
 export function examplesOf(page: string): Map<string, string> {
   const text = readFileSync(join(root, page), 'utf8')
   const blocks = text.matchAll(/^```\w+\n(?:\/\/|#) (\S+)\n([\s\S]*?)^```/gm)
   return new Map([...blocks].map(([, name = '', code = '']) => [name, code]))
 }
 
-/** Writes the files and runs `fnd deploy`. Resolves to the URL, or rejects with what it said. */
+/** Writes the files and runs `fnd deploy`. Resolves to the URL, or rejects with the output. */
 export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Promise<string> {
   const cwd = join(fnd.dir, 'project')
   for (const [path, content] of Object.entries(files)) {
@@ -27,11 +27,11 @@ export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Pr
   return fnd.url + new URL(url).pathname
 }
 
-/** Runs a command in the project. Resolves to its output, or rejects with what it said. */
+/** Runs a command in the project. Resolves to its output, or rejects with it. */
 export async function command(fnd: Fnd, ...args: string[]): Promise<string> {
   const options = { cwd: join(fnd.dir, 'project'), env: fnd.environment, stderr: 'pipe' } as const
   const child = Bun.spawn([binary, ...args, '--url', fnd.url], options)
-  const [out, said] = await Promise.all([child.stdout.text(), child.stderr.text()])
-  if ((await child.exited) !== 0) throw new Error(out + said)
+  const [out, output] = await Promise.all([child.stdout.text(), child.stderr.text()])
+  if ((await child.exited) !== 0) throw new Error(out + output)
   return out
 }

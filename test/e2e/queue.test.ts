@@ -1,7 +1,9 @@
 /** The durable queue of one node, as callers and owners use it. */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Deployed, Fnd, until } from './fnd.ts'
-import { cli, detach, endOf, enqueue, Observer, stateOf } from './queued.ts'
+import { until } from '../until.ts'
+import { type Deployed, Fnd } from './fnd.ts'
+import { cli, detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
 const observer = new Observer()
 const later = { 'fnd-delay': '1h' }
@@ -18,7 +20,8 @@ afterAll(async () => {
   observer[Symbol.dispose]()
 })
 
-const run = async (...args: Parameters<typeof enqueue>) => endOf(fnd, await enqueue(...args))
+const run = async (...args: Parameters<typeof enqueue>) =>
+  waitForResult(fnd, await enqueue(...args))
 const statusOf = async (url: string, method = 'GET') => (await fetch(url, { method })).status
 const listOf = async ({ id }: Deployed) => (await fnd.api('GET', `/fnd/v1/calls?fn_id=${id}`)).items
 const refusalOf = async (response: Response) => ({
@@ -55,7 +58,7 @@ describe('a caller', () => {
     expect(observer.of(id)).toMatchObject([{ headers: { 'x-given': 'ä', 'fnd-attempt': '1' } }])
   })
 
-  test('need not ask when the function is async', async () => {
+  test('needs no header to queue a call of an async function', async () => {
     const { url, invokeUrl } = await observer.deploy(fnd, 'always', { async: true })
     expect([await statusOf(url), await statusOf(invokeUrl, 'POST')]).toEqual([202, 200])
     const headers = { 'access-control-request-method': 'POST' }
@@ -78,9 +81,9 @@ describe('a caller', () => {
     for (const url of closed) expect([url, await statusOf(url)]).toEqual([url, 401])
   })
 
-  test('sees it run, cancels it, and runs it again', async () => {
+  test('sees its call run, cancels it, and retries it', async () => {
     const call = await enqueue(fn.url, { hold: true })
-    await observer.hears(1, call.id)
+    await observer.waitForEvents(1, call.id)
     expect(await stateOf(fnd, call)).toMatchObject({
       state: 'running',
       running: { node: call.body.acked_by[0] },
@@ -89,47 +92,47 @@ describe('a caller', () => {
     expect(await statusOf(`${call.location}/redrive`, 'POST')).toBe(409)
     const cancelled = await fetch(call.location, { method: 'DELETE' })
     expect(await cancelled.json()).toMatchObject({ state: 'cancelled' })
-    expect((await observer.hears(2, call.id))[1]?.event).toBe('left')
+    expect((await observer.waitForEvents(2, call.id))[1]?.event).toBe('left')
     expect(await statusOf(`${call.location}/redrive`, 'POST')).toBe(202)
-    await observer.hears(3, call.id)
+    await observer.waitForEvents(3, call.id)
     observer.release(call.id)
-    expect((await endOf(fnd, call)).state).toBe('done')
+    expect((await waitForResult(fnd, call)).state).toBe('done')
     expect(await statusOf(call.location, 'DELETE')).toBe(409)
   })
 
-  test('makes one call of many with one idempotency key', async () => {
+  test('gets one call for many requests with one idempotency key', async () => {
     const key = { 'idempotency-key': 'order 7' }
     const { id } = await enqueue(fn.url, 'a', key)
     const all = await Promise.all([...'ababa'].map(body => detach(fn.url, body, key)))
     expect(all.map(one => one.status)).toEqual([202, 409, 202, 409, 202])
     expect(all[4]?.headers.get('fn-call-id')).toBe(id)
-    await endOf(fnd, { id })
+    await waitForResult(fnd, { id })
     expect(observer.of(id)).toHaveLength(1)
   })
 
   test('delays calls', async () => {
     expect((await stateOf(fnd, await enqueue(fn.url, '', later))).state).toBe('delayed')
     const time = new Date(Date.now() + 400).toISOString()
-    const ends = await Promise.all(
+    const results = await Promise.all(
       [{ 'fnd-delay': '400ms' }, { 'fnd-not-before': time }].map(one => run(fn.url, '', one)),
     )
-    expect(ends.map(({ attempts }) => (attempts[0]?.started_at ?? '') >= time)).toEqual([
+    expect(results.map(({ attempts }) => (attempts[0]?.started_at ?? '') >= time)).toEqual([
       true,
       true,
     ])
   })
 
-  test('orders calls by a key, through retries too', async () => {
+  test('orders calls by a key, also across retries', async () => {
     const key = { 'fnd-key': 'ada' }
     const first = await enqueue(fn.url, { statuses: [500], sleep: 100 }, key)
     const rest = [await enqueue(fn.url, '', key), await enqueue(fn.url, '', key)]
-    const heard = await observer.hears(4, 'ada', 'fnd-key')
-    expect(heard.map(one => one.headers['fn-call-id'])).toEqual(
+    const events = await observer.waitForEvents(4, 'ada', 'fnd-key')
+    expect(events.map(one => one.headers['fn-call-id'])).toEqual(
       [first, first, ...rest].map(one => one.id),
     )
   })
 
-  test('sends and gets long bodies, also in chunks', async () => {
+  test('sends and receives large bodies, also chunked', async () => {
     const text = 'long '.repeat(150_000)
     const headers = { 'fn-invoke-type': 'detached' }
     const chunked = (body: string) =>
@@ -160,14 +163,14 @@ describe('a caller', () => {
     ['Fnd-Key', 'k'.repeat(257), 400],
     ['Fnd-Callback', 'file:///etc', 400],
     ['Fnd-Callback', 'http://127.0.0.1:1/', 403],
-  ])('is told what is wrong with %s', async (field, value, status) => {
+  ])('gets an error that explains %s', async (field, value, status) => {
     expect(await refusalOf(await detach(fn.url, '', { [field]: value }))).toMatchObject({
       status,
       field,
     })
   })
 
-  test('is refused by an unknown function and by a full one', async () => {
+  test('is refused if the function is unknown or its queue is full', async () => {
     expect((await detach(`${fnd.url}/invoke/none`)).status).toBe(404)
     const small = await observer.deploy(fnd, 'small', { 'max-waiting': 2 })
     const all = await Promise.all([1, 2, 3, 4].map(() => detach(small.url, '', later)))
@@ -180,7 +183,7 @@ describe('a caller', () => {
     expect(await listOf(small)).toHaveLength(2)
   })
 
-  test('has JSON of a batch passed on as it was written', async () => {
+  test('has the JSON of a batch passed on verbatim', async () => {
     for (const body of [
       '[12345678901234567890, {"body": "\\"},"}]',
       '['.repeat(50_000) + ']'.repeat(50_000),
@@ -194,7 +197,7 @@ describe('a caller', () => {
     }
   })
 
-  test('hands over a batch, all or none', async () => {
+  test('submits a batch atomically', async () => {
     const many = await observer.deploy(fnd, 'many', { 'max-waiting': 3 })
     const send = (text: string, headers = {}) => detach(`${many.invokeUrl}/batch`, text, headers)
     expect(await refusalOf(await send('{}\n{"delay":"x"}'))).toMatchObject({
@@ -237,7 +240,7 @@ describe('attempts', () => {
     [[500, 500, 500], 'failed', [500, 500, 500]],
     [[404], 'failed', [404]],
     [['exit'], 'done', [0, 200]],
-  ] as const)('%j ends as %s', async (statuses, state, seen) => {
+  ] as const)('with statuses %j leave the call %s', async (statuses, state, seen) => {
     const end = await run(fn.url, { statuses })
     expect([end.state, end.attempts.map(one => one.status ?? 0)]).toEqual([state, [...seen]])
     expect(observer.of(end.call_id)).toHaveLength(seen.length)
@@ -250,7 +253,7 @@ describe('attempts', () => {
     expect(Date.parse(not_before) - Date.parse(attempts[0]?.ended_at ?? '')).toBe(3_600_000)
   })
 
-  test('have a time limit of their own', async () => {
+  test('have their own timeout', async () => {
     const long = await observer.deploy(fnd, 'long', { 'async-timeout': '6h' }, { timeout: 1 })
     const short = await observer.deploy(fnd, 'short', { attempts: 2 }, { timeout: 1 })
     const [done, late] = await Promise.all([
@@ -269,11 +272,11 @@ describe('attempts', () => {
   test.each([
     ['limited', { 'max-running': 1 }],
     ['busy', { concurrency: 1, 'max-instances': 1 }],
-  ])('of a %s function wait, behind callers and beside other functions', async (name, settings) => {
+  ])('of a %s function yield to callers, and block no other function', async (name, settings) => {
     const slow = await observer.deploy(fnd, name, settings)
     const tag = { 'x-tag': name }
     const first = await enqueue(slow.url, { hold: true })
-    await observer.hears(1, first.id)
+    await observer.waitForEvents(1, first.id)
     const rest = await Promise.all([1, 2, 3].map(() => enqueue(slow.url, 'queued', tag)))
     expect((await run(fn.url)).state).toBe('done')
     const caller = fetch(slow.url, { method: 'POST', body: 'caller', headers: tag })
@@ -281,11 +284,11 @@ describe('attempts', () => {
     observer.release(first.id)
     expect((await caller).status).toBe(200)
     for (const call of rest)
-      expect(await endOf(fnd, call)).toMatchObject({ state: 'done', attempts: [{}] })
+      expect(await waitForResult(fnd, call)).toMatchObject({ state: 'done', attempts: [{}] })
     expect(observer.of(name, 'x-tag')[0]?.body).toBe('caller')
   })
 
-  test('wait in the pool, which starts instances by the length of its queue', async () => {
+  test('wait in the pool, which scales by the length of its queue', async () => {
     const single = await observer.deploy(fnd, 'single', { concurrency: 1 })
     await detach(`${single.invokeUrl}/batch`, '{"body":{"sleep":20}}\n'.repeat(500))
     await until(async () => (await fnd.describe(single.id)).waiting >= 3)
@@ -295,9 +298,9 @@ describe('attempts', () => {
   test('of a deleted function fail', async () => {
     const gone = await observer.deploy(fnd, 'gone', { 'max-running': 1 })
     const [first, second] = [await enqueue(gone.url, { hold: true }), await enqueue(gone.url)]
-    await observer.hears(1, first.id)
+    await observer.waitForEvents(1, first.id)
     await fnd.api('DELETE', `/v2/fns/${gone.id}`)
-    expect(await endOf(fnd, second)).toMatchObject({
+    expect(await waitForResult(fnd, second)).toMatchObject({
       state: 'failed',
       attempts: [{ error: 'The function was deleted' }],
     })
@@ -305,10 +308,10 @@ describe('attempts', () => {
   })
 })
 
-describe('the end of a call', () => {
+describe('the result of a call', () => {
   const source = 'fnd-source-call-id'
 
-  test('goes to the functions that the owner named', async () => {
+  test('goes to the on-success and on-failure functions', async () => {
     const { url } = await observer.deploy(fnd, 'chained', {
       'on-success': 'job',
       'on-failure': 'e2e/job',
@@ -316,46 +319,49 @@ describe('the end of a call', () => {
     expect((await run(url, { repeat: 100_000 })).state).toBe('failed')
     const good = await enqueue(url, 'well')
     const bad = await enqueue(url, { statuses: [400], repeat: 0 })
-    expect(await observer.hears(1, good.id, source)).toMatchObject([
+    expect(await observer.waitForEvents(1, good.id, source)).toMatchObject([
       { body: 'well', headers: { 'fnd-source-state': 'done' } },
     ])
-    expect(await observer.hears(1, bad.id, source)).toMatchObject([
+    expect(await observer.waitForEvents(1, bad.id, source)).toMatchObject([
       { body: '{"statuses":[400],"repeat":0}', headers: { 'fnd-source-status': '400' } },
     ])
   })
 
-  test('is posted to a URL until it arrives', async () => {
+  test('is posted to a URL until it is delivered', async () => {
     observer.hookStatuses.push(500)
     const { id } = await enqueue(fn.url, 'result', { 'fnd-callback': observer.hook })
-    expect((await observer.hears(2, id, source)).map(one => one.body)).toEqual(['result', 'result'])
+    expect((await observer.waitForEvents(2, id, source)).map(one => one.body)).toEqual([
+      'result',
+      'result',
+    ])
     observer.hookStatuses.push(410)
     const hooked = await observer.deploy(fnd, 'hooked', { 'on-success': observer.hook })
     const long = await enqueue(hooked.url, 'x'.repeat(200_000))
-    expect((await observer.hears(1, long.id, source))[0]?.body.length).toBe(200_000)
+    expect((await observer.waitForEvents(1, long.id, source))[0]?.body.length).toBe(200_000)
     await until(async () => (await listOf(hooked))[0].state === 'failed')
     expect((await listOf(hooked))[0].delivery_to).toBe(observer.hook)
   })
 
-  test('fails when its destination is missing, or a circle', async () => {
-    const astray = await observer.deploy(fnd, 'astray', { 'on-success': 'nobody' })
-    expect(await run(astray.url)).toMatchObject({
+  test('fails when its destination is missing or forms a cycle', async () => {
+    const misrouted = await observer.deploy(fnd, 'astray', { 'on-success': 'nobody' })
+    expect(await run(misrouted.url)).toMatchObject({
       state: 'failed',
       attempts: [{ error: expect.stringContaining('nobody') }],
     })
-    const circle = await observer.deploy(fnd, 'circle', { 'on-success': 'circle' })
-    await enqueue(circle.url)
-    await until(async () => (await listOf(circle))[0].state === 'failed')
-    expect(await listOf(circle)).toHaveLength(17)
+    const cycle = await observer.deploy(fnd, 'circle', { 'on-success': 'circle' })
+    await enqueue(cycle.url)
+    await until(async () => (await listOf(cycle))[0].state === 'failed')
+    expect(await listOf(cycle)).toHaveLength(17)
   })
 
-  test('is forgotten in time', async () => {
+  test('is deleted after its retention time', async () => {
     const brief = await observer.deploy(fnd, 'brief', { 'keep-results': '100ms', 'keep-failed': 0 })
     await enqueue(brief.url)
     await enqueue(brief.url, { statuses: [400] })
     await until(async () => (await listOf(brief)).length === 0)
   })
 
-  test("is a call record in Fn's old shape", async () => {
+  test("is served as a call record in Fn's legacy format", async () => {
     const old = await fnd.deploy('old', { source: 'export default () => console.log("said")' })
     const ids = []
     for (let count = 0; count < 3; count++) ids.unshift((await run(old.url)).call_id)
@@ -390,7 +396,7 @@ describe('the command line', () => {
     return result.out.trim()
   }
 
-  test('looks after failures', async () => {
+  test('inspects and manages failed calls', async () => {
     const mail = await observer.deploy(fnd, 'mail')
     await out('fns', 'update', 'e2e/mail', '--attempts', '1', '--keep-failed', '2d')
     expect((await cli(fnd, 'fns', 'update', 'e2e/mail', '--async-timeout', '7h')).err).toContain(
@@ -415,7 +421,7 @@ describe('the command line', () => {
     )
   })
 
-  test('keeps schedules', async () => {
+  test('manages schedules', async () => {
     const add = ['schedules', 'add', 'e2e/job']
     for (const _ of [1, 2]) await out(...add, '0 7 * * 1-5', '--zone', 'Europe/Berlin', '-d', '[7]')
     expect(await out('schedules')).toMatch(
@@ -425,17 +431,17 @@ describe('the command line', () => {
     expect((await cli(fnd, ...add, '61 * * * *')).err).toContain('invalid cron')
     expect((await cli(fnd, ...add, '@daily', '--zone', 'Berlin')).err).toContain('unknown zone')
     await out(...add, '* * * * * *', '--name', 'often')
-    await observer.hears(2, 'often', 'fnd-schedule')
+    await observer.waitForEvents(2, 'often', 'fnd-schedule')
     await out('schedules', 'rm', 'e2e/job', 'often')
     await out('schedules', 'rm', 'e2e/job')
     expect(await out('schedules', 'ls', 'e2e/job')).toBe('no schedules')
   })
 })
 
-test('after SIGKILL a running call runs again, and an ended one does not', async () => {
+test('after SIGKILL a running call is retried, and a finished one is not', async () => {
   const ended = await run(fn.url)
   const call = await enqueue(fn.url, { hold: true })
-  await observer.hears(1, call.id)
+  await observer.waitForEvents(1, call.id)
   await fnd.stop('SIGKILL')
   await fnd.start()
   await until(() => observer.of(call.id).filter(one => one.event === 'held').length === 2)

@@ -1,7 +1,12 @@
-/** A function that does what its body says, and a server that hears of each of its attempts. */
+/**
+ * Queue test helpers: a function that its request body controls, and a server that records each of
+ * its attempts.
+ */
+
 import { expect } from 'bun:test'
-import type { WireCall } from '../../src/api/calls/wire.ts'
-import { binary, type Deployed, type Fnd, type FnFields, until } from './fnd.ts'
+import type { WireCall } from '../../src/api/queue/wire.ts'
+import { until } from '../until.ts'
+import { binary, type Deployed, type Fnd, type FnFields } from './fnd.ts'
 
 const source = `export default {
   async fetch(request) {
@@ -20,49 +25,53 @@ const source = `export default {
   }
 }`
 
-export interface Heard {
+export interface ObservedEvent {
   readonly event: string
   readonly headers: Record<string, string>
   readonly body: string
 }
 
 export class Observer implements Disposable {
-  readonly heard: Heard[] = []
-  /** Statuses with which `/hook` answers next. */
+  readonly events: ObservedEvent[] = []
+  /** The statuses of the next responses of `/hook`. */
   readonly hookStatuses: number[] = []
   readonly #held = new Map<string, () => void>()
   readonly #server = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
     idleTimeout: 0,
-    fetch: request => this.#hear(request),
+    fetch: request => this.#record(request),
   })
   readonly host = `127.0.0.1:${this.#server.port}`
   readonly hook = `http://${this.host}/hook`
 
-  async #hear(request: Request): Promise<Response> {
+  async #record(request: Request): Promise<Response> {
     const event = new URL(request.url).pathname.slice(1)
     if (event === 'hook') {
-      this.heard.push({
+      this.events.push({
         event,
         headers: Object.fromEntries(request.headers),
         body: await request.text(),
       })
       return new Response(null, { status: this.hookStatuses.shift() ?? 200 })
     }
-    const heard = { ...((await request.json()) as Heard), event }
-    this.heard.push(heard)
-    const id = heard.headers['fn-call-id'] ?? ''
+    const observed = { ...((await request.json()) as ObservedEvent), event }
+    this.events.push(observed)
+    const id = observed.headers['fn-call-id'] ?? ''
     if (event === 'held') await new Promise<void>(resolve => this.#held.set(id, resolve))
     return new Response()
   }
 
-  of(value: string, header = 'fn-call-id'): Heard[] {
-    return this.heard.filter(({ headers }) => headers[header] === value)
+  of(value: string, header = 'fn-call-id'): ObservedEvent[] {
+    return this.events.filter(({ headers }) => headers[header] === value)
   }
 
-  async hears(count: number, value: string, header?: string): Promise<Heard[]> {
-    await until(() => this.of(value, header).length >= count, `event ${count} of ${value}`, 40_000)
+  async waitForEvents(count: number, value: string, header?: string): Promise<ObservedEvent[]> {
+    await until(
+      () => this.of(value, header).length >= count,
+      `event ${count} of ${value} arrives`,
+      40_000,
+    )
     return this.of(value, header)
   }
 
@@ -89,8 +98,12 @@ export class Observer implements Disposable {
   }
 }
 
-export function detach(url: string, order: object | string = '', headers = {}): Promise<Response> {
-  const body = typeof order === 'string' ? order : JSON.stringify(order)
+export function detach(
+  url: string,
+  instructions: object | string = '',
+  headers = {},
+): Promise<Response> {
+  const body = typeof instructions === 'string' ? instructions : JSON.stringify(instructions)
   return fetch(url, { method: 'POST', body, headers: { 'fn-invoke-type': 'detached', ...headers } })
 }
 
@@ -105,7 +118,7 @@ export function stateOf(fnd: Fnd, { id }: { id: string }, waitS = 0): Promise<Wi
   return fnd.api('GET', `/fnd/v1/calls/${id}?wait=${waitS}`)
 }
 
-export const endOf = (fnd: Fnd, call: { id: string }) => stateOf(fnd, call, 40)
+export const waitForResult = (fnd: Fnd, call: { id: string }) => stateOf(fnd, call, 40)
 
 export async function cli(fnd: Fnd, ...args: string[]) {
   const env = { FND_URL: fnd.url, FND_TOKEN: fnd.token }

@@ -1,13 +1,15 @@
-/** The event loop has a short slice while changes are written; functions never have. */
+/** The event loop gets a short scheduler time slice during writes. Functions never do. */
+
 import { expect, test } from 'bun:test'
 import { sliceOf } from '../exec/slice-of.ts'
-import { descendants, Fnd, until } from './fnd.ts'
+import { until } from '../until.ts'
+import { descendants, Fnd } from './fnd.ts'
 
-test('changes shorten the slice for their time only, and for the server only', async () => {
+test('writes shorten the time slice temporarily, and only for the server', async () => {
   await using fnd = new Fnd()
   await fnd.start()
   const shortNs = 100_000
-  await until(() => sliceOf(fnd.pid) > shortNs, 'the slice is the usual one')
+  await until(() => sliceOf(fnd.pid) > shortNs, 'the time slice is the default')
   const seen: number[] = []
   for (let round = 0; round < 20 && !seen.includes(shortNs); round++) {
     await fnd.deploy(`hello${round}`, { source: 'export default { fetch: () => new Response() }' })
@@ -15,5 +17,5 @@ test('changes shorten the slice for their time only, and for the server only', a
   }
   expect(seen).toContain(shortNs)
   for (const pid of descendants(fnd.pid)) expect(sliceOf(pid)).toBeGreaterThan(shortNs)
-  await until(() => sliceOf(fnd.pid) > shortNs, 'the slice is as it was')
+  await until(() => sliceOf(fnd.pid) > shortNs, 'the time slice is restored')
 })

@@ -1,158 +1,30 @@
-/** Bodies pass through as they are sent, in flat memory, and end when either side ends them. */
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Deployed, Fnd, header, openSockets, parseReply, RawConnection, until } from './fnd.ts'
-import {
-  type DownloadOptions,
-  download,
-  growthBytes,
-  type UploadOptions,
-  upload,
-} from './transfer.ts'
+/** Bodies are streamed in both directions, and a stream stops when either side disconnects. */
 
-const gib = 1 << 30
-const mib = 1 << 20
-
-let fnd: Fnd
-let fn: Deployed
-let worker: Deployed
-
-beforeAll(async () => {
-  fnd = await Fnd.start()
-  fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { timeout: 60 })
-  worker = await fnd.deploy(
-    'worker',
-    {
-      source: `
-        const seen = { aborted: 0, cancelled: 0 }
-        const text = piece => new TextEncoder().encode(piece)
-        export default {
-          async fetch(request) {
-            request.signal.addEventListener('abort', () => { seen.aborted += 1 })
-            switch (request.headers.get('x-do')) {
-              case 'seen': return Response.json(seen)
-              case 'echo': return new Response(request.body)
-              case 'events': {
-                let count = 0
-                return new Response(new ReadableStream({
-                  async pull(controller) {
-                    if (count === 3) return controller.close()
-                    controller.enqueue(text('data: ' + count + '\\n\\n'))
-                    count += 1
-                    await Bun.sleep(150)
-                  },
-                  cancel() { seen.cancelled += 1 },
-                }), { headers: { 'content-type': 'text/event-stream' } })
-              }
-              case 'endless': return new Response(new ReadableStream({
-                async pull(controller) {
-                  controller.enqueue(text('x'.repeat(1000)))
-                  await Bun.sleep(10)
-                },
-                cancel() { seen.cancelled += 1 },
-              }))
-              case 'sleep': await Bun.sleep(5000); return new Response('slept')
-              default: return new Response(String((await request.bytes()).length))
-            }
-          },
-        }`,
-    },
-    { timeout: 60, settings: { concurrency: 10 } },
-  )
-})
-
-afterAll(() => fnd[Symbol.asyncDispose]())
-
-const head = (lines: string, name = 'contract', method = 'POST') =>
-  `${method} /t/e2e/${name} HTTP/1.1\r\nhost: f\r\n${lines}`
+import { describe, expect, test } from 'bun:test'
+import { until } from '../until.ts'
+import { header, openSockets, parseRawResponse, RawConnection } from './fnd.ts'
+import { fn, fnd, gib, head, mib, worker } from './stream-setup.ts'
 
 async function seen(): Promise<{ calls: number; open: number; closedEarly: number }> {
   return (await fetch(fn.url, { headers: { 'x-do': 'seen' } })).json() as never
 }
 
-describe('a gigabyte', () => {
-  /** Allowed growth of fnd's memory; the figures are printed. */
-  const growthBytesMax = 32 * mib
-
-  async function measured<T>(name: string, work: (port: number) => Promise<T>): Promise<T> {
-    await using own = await Fnd.start()
-    const code = { fixture: 'contract.js', form: 'fdk' } as const
-    const target = await own.deploy('contract', code, { timeout: 60 })
-    for (let i = 0; i < 20; i++) await (await fetch(target.url, { method: 'POST' })).text()
-    const { growth, result } = await growthBytes(own.pid, () => work(own.port))
-    console.log(`${name}: fnd grew by ${(growth / mib).toFixed(1)} MiB`)
-    expect(growth).toBeLessThan(growthBytesMax * 1.5)
-    return result
-  }
-
-  const uploads: [string, number, UploadOptions][] = [
-    ['1 GiB up with its length', gib, { isChunked: false }],
-    ['1 GiB up in chunks', gib, { isChunked: true }],
-    ['128 MiB up from a slow client', 128 * mib, { isChunked: false, pauseMs: 10 }],
-  ]
-  for (const [name, bytes, options] of uploads) {
-    test(`${name} leaves memory flat`, async () => {
-      const { status, tail } = await measured(name, port =>
-        upload(port, head('x-do: count\r\n'), bytes, options),
-      )
-      expect(status).toBe(200)
-      expect(tail).toEndWith(`\r\n\r\n${bytes}`)
-    })
-  }
-
-  const downloads: [string, number, string, DownloadOptions][] = [
-    ['1 GiB down with its length', gib, '', {}],
-    ['1 GiB down in chunks', gib, 'x-framing: chunked\r\n', {}],
-    ['128 MiB down to a slow client', 128 * mib, '', { pauseMs: 10 }],
-  ]
-  for (const [name, bytes, lines, options] of downloads) {
-    test(`${name} leaves memory flat`, async () => {
-      const request = head(`x-do: download\r\nx-bytes: ${bytes}\r\n${lines}`)
-      const result = await measured(name, port => download(port, request, options))
-      expect(result.status).toBe(200)
-      if (lines === '') return expect(result.bytes).toBe(bytes)
-      // Framing of chunks comes on top.
-      expect(result.bytes).toBeGreaterThanOrEqual(bytes)
-      expect(result.bytes).toBeLessThan(bytes * 1.01)
-      expect(result.tail).toEndWith('0\r\n\r\n')
-    })
-  }
-
-  test('up to a function that does not read is held back at the sender', async () => {
-    // A separate function: fnd cannot see a blocked sender leave, so the call stays.
-    await fnd.deploy('stall', { fixture: 'contract.js', form: 'fdk' }, { timeout: 2 })
-    using connection = new RawConnection(fnd.port)
-    const { growth } = await growthBytes(fnd.pid, async () => {
-      connection.send(head(`x-do: stall\r\ncontent-length: ${gib}\r\n\r\n`, 'stall'))
-      const piece = Buffer.alloc(mib)
-      await until(() => connection.socket.writableLength === 0, 'the head is sent')
-      for (let i = 0; i < 64 && connection.socket.writableLength === 0; i++) {
-        connection.send(piece)
-        await Bun.sleep(20)
-      }
-      await Bun.sleep(300)
-    })
-    expect(connection.socket.writableLength).toBeGreaterThan(0)
-    expect(growth).toBeLessThan(growthBytesMax)
-  })
-})
-
 describe('streams', () => {
-  test('events come one by one, as they are sent', async () => {
+  test('events arrive one by one, as they are sent', async () => {
     for (const url of [worker.url, worker.invokeUrl]) {
       const response = await fetch(url, { method: 'POST', headers: { 'x-do': 'events' } })
       expect(response.headers.get('content-type')).toBe('text/event-stream')
-      const arrivals: [string, number][] = []
-      const decoder = new TextDecoder()
+      // The function sends an event only after the client has acknowledged the one before.
+      const events: string[] = []
       for await (const piece of response.body as ReadableStream<Uint8Array>) {
-        arrivals.push([decoder.decode(piece), performance.now()])
+        events.push(new TextDecoder().decode(piece))
+        await fetch(url, { method: 'POST', headers: { 'x-do': 'acknowledge' } })
       }
-      expect(arrivals.map(([text]) => text)).toEqual(['data: 0\n\n', 'data: 1\n\n', 'data: 2\n\n'])
-      const [first = 0, , last = 0] = arrivals.map(([, atMs]) => atMs)
-      expect(last - first).toBeGreaterThan(150)
+      expect(events).toEqual(['data: 0\n\n', 'data: 1\n\n', 'data: 2\n\n'])
     }
   })
 
-  test('what goes up comes back while it goes up', async () => {
+  test('an echo arrives while the upload is still in progress', async () => {
     for (const name of ['contract', 'worker']) {
       using connection = new RawConnection(fnd.port)
       connection.send(head('x-do: echo\r\ntransfer-encoding: chunked\r\n\r\n', name))
@@ -164,11 +36,11 @@ describe('streams', () => {
       }
       connection.send('0\r\n\r\n')
       const text = await connection.read(/\r\n0\r\n\r\n$/)
-      expect(parseReply(text).body.replaceAll(/\d+\r\n|\r\n/g, '')).toBe(expected)
+      expect(parseRawResponse(text).body.replaceAll(/\d+\r\n|\r\n/g, '')).toBe(expected)
     }
   })
 
-  test('large echoes are the same bytes', async () => {
+  test('large echoes are byte-identical', async () => {
     const bytes = new Uint8Array(8 * mib)
     for (let i = 0; i < bytes.length; i += 1) bytes[i] = (i * 31 + (i >> 11)) & 255
     for (const url of [fn.url, worker.url]) {
@@ -190,14 +62,17 @@ describe('streams', () => {
     }
   })
 
-  test('a function may answer before the body is read', async () => {
+  test('a function may respond before reading the body', async () => {
     using connection = new RawConnection(fnd.port)
     connection.send(head(`x-do: early\r\ncontent-length: ${100_000}\r\n\r\n`))
-    const reply = parseReply(await connection.read(/early$/))
-    expect({ status: reply.status, body: reply.body }).toEqual({ status: 200, body: 'early' })
+    const rawResponse = parseRawResponse(await connection.read(/early$/))
+    expect({ status: rawResponse.status, body: rawResponse.body }).toEqual({
+      status: 200,
+      body: 'early',
+    })
     connection.send('x'.repeat(100_000))
     connection.send(head('connection: close\r\n\r\n', 'nope', 'GET'))
-    const rest = (await connection.read(undefined)).slice(reply.text.length)
+    const rest = (await connection.read(undefined)).slice(rawResponse.text.length)
     expect(rest).toStartWith('HTTP/1.1 404')
   })
 
@@ -209,11 +84,14 @@ describe('streams', () => {
     await connection.read(/^HTTP\/1\.1 100 /)
     connection.send('hello')
     const text = await connection.read(undefined)
-    const reply = parseReply(text.slice(text.indexOf('\r\n\r\n') + 4))
-    expect({ status: reply.status, body: reply.body }).toEqual({ status: 200, body: '5' })
+    const rawResponse = parseRawResponse(text.slice(text.indexOf('\r\n\r\n') + 4))
+    expect({ status: rawResponse.status, body: rawResponse.body }).toEqual({
+      status: 200,
+      body: '5',
+    })
   })
 
-  test('a body that its sender cuts short does not reach the function as whole', async () => {
+  test('a truncated request body does not reach the function as complete', async () => {
     const before = await seen()
     for (const framing of [`content-length: ${mib}`, 'transfer-encoding: chunked']) {
       const connection = new RawConnection(fnd.port)
@@ -223,18 +101,18 @@ describe('streams', () => {
       connection.socket.destroy()
     }
     await until(async () => (await fnd.describe(fn.id)).busy === 0, 'the slots are free')
-    // Their instances went with them: nobody knows what they were at. The next call is served.
+    // Their instances were stopped, because their state is unknown. The next call is served.
     expect((await seen()).open).toBe(1)
     expect(before.open).toBe(1)
   })
 })
 
-describe('a caller that leaves', () => {
+describe('a caller that disconnects', () => {
   async function workerSeen(): Promise<{ aborted: number; cancelled: number }> {
     return (await fetch(worker.url, { headers: { 'x-do': 'seen' } })).json() as never
   }
 
-  test('while its call waits takes it out of the queue', async () => {
+  test('while its call waits removes it from the queue', async () => {
     const settings = { 'max-instances': 1 }
     const code = { fixture: 'contract.js', form: 'fdk' } as const
     const one = await fnd.deploy('one', code, { settings, timeout: 60 })
@@ -244,27 +122,30 @@ describe('a caller that leaves', () => {
     waiting.send(head('\r\n', 'one', 'GET'))
     await until(async () => (await fnd.describe(one.id)).waiting === 1, 'the call waits')
     waiting.socket.destroy()
-    await until(async () => (await fnd.describe(one.id)).waiting === 0, 'the call is gone')
+    await until(
+      async () => (await fnd.describe(one.id)).waiting === 0,
+      'the call has left the queue',
+    )
     expect((await fnd.describe(one.id)).busy).toBe(1)
     expect(await (await running).text()).toBe('late')
     const after = await fetch(one.url, { headers: { 'x-do': 'seen' } })
     expect(await after.json()).toMatchObject({ calls: 2 })
   })
 
-  test('while it runs aborts it and frees its slot', async () => {
+  test('while its call runs aborts it and frees its slot', async () => {
     const before = await workerSeen()
     const leaver = new RawConnection(fnd.port)
     leaver.send(head('x-do: sleep\r\n\r\n', 'worker', 'GET'))
     await until(async () => (await fnd.describe(worker.id)).busy === 1, 'the call runs')
     leaver.socket.destroy()
-    await until(async () => (await fnd.describe(worker.id)).busy === 0, 'the slot is free', 4000)
+    await until(async () => (await fnd.describe(worker.id)).busy === 0, 'the slot is free')
     await until(
       async () => (await workerSeen()).aborted > before.aborted,
-      'the function heard of it',
+      'the function sees the abort',
     )
   })
 
-  test('while an answer streams ends the stream in the function', async () => {
+  test('during a streamed response cancels the stream in the function', async () => {
     const settings = { concurrency: 10 }
     const streams = await fnd.deploy('streams', { source: streamSource }, { settings, timeout: 60 })
     const count = async () => Number(await (await fetch(`${streams.url}?count`)).text())
@@ -275,11 +156,11 @@ describe('a caller that leaves', () => {
     })
     for (const leaver of leavers) await leaver.read(/xxx/)
     for (const leaver of leavers) leaver.socket.destroy()
-    await until(async () => (await count()) === 5, 'the function heard of it')
+    await until(async () => (await count()) === 5, 'the function sees the cancellation')
     await until(async () => (await fnd.describe(streams.id)).busy === 0, 'the slots are free')
   })
 
-  test('with an answer to half an upload leaves nothing once the instance is gone', async () => {
+  test('mid-upload after an early response leaks nothing once the instance stops', async () => {
     const code = { fixture: 'contract.js', form: 'fdk' } as const
     const own = await fnd.deploy('early', code, { idle_timeout: 1, timeout: 60 })
     await (await fetch(own.url)).text()
@@ -291,7 +172,10 @@ describe('a caller that leaves', () => {
       await leaver.read(/early/)
       leaver.socket.destroy()
     }
-    await until(async () => (await fnd.describe(own.id)).instances.length === 0, 'it is gone')
+    await until(
+      async () => (await fnd.describe(own.id)).instances.length === 0,
+      'the instance has stopped',
+    )
     await until(() => openSockets(fnd.pid) <= before, 'connections are closed')
   })
 
@@ -321,7 +205,7 @@ describe('a caller that leaves', () => {
     await until(isQuiet, 'all slots are free')
     await until(() => openSockets(fnd.pid) <= before + 8, 'connections are closed')
     expect((await fetch(fn.url)).status).toBe(200)
-    // Callers leave all the time; the log is not theirs to fill.
+    // Disconnects are routine, so callers must not be able to flood the log with them.
     expect(
       fnd
         .logText()
@@ -346,24 +230,27 @@ const streamSource = `
     },
   }`
 
-test('an answer that only its head is asked for leaves its instance in use', async () => {
+test('a HEAD request leaves the instance reusable', async () => {
   const instance = async () => (await fetch(fn.url, { headers: { 'x-do': 'instance' } })).text()
   const before = await instance()
   const lines = `x-do: download\r\nx-bytes: ${mib / 2}\r\n`
   for (let i = 0; i < 3; i++) {
     using connection = new RawConnection(fnd.port)
     connection.send(head(`${lines}connection: close\r\n\r\n`, 'contract', 'HEAD'))
-    const reply = parseReply(await connection.read(undefined))
-    expect({ status: reply.status, body: reply.body }).toEqual({ status: 200, body: '' })
+    const rawResponse = parseRawResponse(await connection.read(undefined))
+    expect({ status: rawResponse.status, body: rawResponse.body }).toEqual({
+      status: 200,
+      body: '',
+    })
     await until(async () => (await fnd.describe(fn.id)).busy === 0, 'the body is read')
   }
   expect(await instance()).toBe(before)
 })
 
-test('the answer of a streamed call carries its headers at once', async () => {
+test('a streamed response sends its headers immediately', async () => {
   using connection = new RawConnection(fnd.port)
   connection.send(head('x-do: endless\r\n\r\n', 'worker', 'GET'))
-  const reply = parseReply(await connection.read(/\r\n\r\n/))
-  expect(header(reply, 'fn-call-id')).toMatch(/^[0-9A-Z]{26}$/)
-  expect(header(reply, 'transfer-encoding')).toBe('chunked')
+  const rawResponse = parseRawResponse(await connection.read(/\r\n\r\n/))
+  expect(header(rawResponse, 'fn-call-id')).toMatch(/^[0-9A-Z]{26}$/)
+  expect(header(rawResponse, 'transfer-encoding')).toBe('chunked')
 })

@@ -1,7 +1,9 @@
-/** What a function prints arrives at the syslog receiver of its app, with its call. */
+/** A function's output reaches its app's syslog receiver, tagged with its call. */
+
 import { expect, test } from 'bun:test'
-import { authorityPath, StreamReceiver, UdpReceiver, until } from '../exec/syslog-receiver.ts'
-import { Fnd, until as holds } from './fnd.ts'
+import { caPath, StreamReceiver, UdpReceiver } from '../exec/syslog-receiver.ts'
+import { until } from '../until.ts'
+import { Fnd } from './fnd.ts'
 
 const source = `
 console.log('loaded')
@@ -18,16 +20,16 @@ async function call(url: string, body: string): Promise<string> {
   return response.headers.get('fn-call-id') ?? ''
 }
 
-test('a line arrives over TLS with its call; what came last is sent before the end', async () => {
+test('a line arrives over TLS with its call, and is flushed before shutdown', async () => {
   await using receiver = await StreamReceiver.listen({ port: 0 }, { isTls: true })
-  await using fnd = await Fnd.start({ NODE_EXTRA_CA_CERTS: authorityPath })
+  await using fnd = await Fnd.start({ NODE_EXTRA_CA_CERTS: caPath })
   const syslog_url = `tcp+tls://localhost:${receiver.port}`
   const app = await fnd.api('POST', '/v2/apps', { name: 'shop', syslog_url })
   const settings = { 'min-instances': 1 }
   const fn = await fnd.deploy('pay', { source }, { app: 'shop', settings })
-  await until(() => receiver.messages.length === 1, 'a message before the first call')
+  await until(() => receiver.messages.length === 1, 'a message arrives before the first call')
   const callId = await call(fn.url, 'one')
-  await until(() => receiver.messages.length === 2, 'two messages')
+  await until(() => receiver.messages.length === 2, 'two messages have arrived')
   const [instance] = (await fnd.describe(fn.id)).instances
   const ids = `app_id="${app.id}" fn_id="${fn.id}" app="shop" fn="pay"`
   const [started = '', called = ''] = receiver.messages
@@ -37,26 +39,32 @@ test('a line arrives over TLS with its call; what came last is sent before the e
   expect(called).toEndWith(
     ` ${instance?.id} ${callId} [fnd@32473 ${ids} call_id="${callId}"] called with one`,
   )
-  await until(() => receiver.connections === 1, 'one connection')
+  await until(() => receiver.connections === 1, 'there is one connection')
   const last = await call(fn.url, 'two')
   expect(await fnd.stop()).toBe(0)
-  await until(() => receiver.messages.length === 3, 'the last message')
+  await until(() => receiver.messages.length === 3, 'the last message arrives')
   expect(receiver.messages[2]).toContain(`call_id="${last}"] called with two`)
-  expect(receiver.faults).toEqual([])
+  expect(receiver.parseErrors).toEqual([])
 }, 60_000)
 
-test('calls are served without a receiver; another URL counts from the next call on', async () => {
+test('calls are served without a receiver, and a new URL applies to the next call', async () => {
   await using receiver = await UdpReceiver.listen(0)
   await using fnd = await Fnd.start()
   const app = await fnd.api('POST', '/v2/apps', { name: 'shop', syslog_url: 'tcp://127.0.0.1:1' })
   const fn = await fnd.deploy('pay', { source }, { app: 'shop' })
   await call(fn.url, 'one')
-  await until(() => fnd.logText().includes('syslog receiver unavailable'), 'a warning')
+  await until(() => fnd.logText().includes('syslog receiver unavailable'), 'a warning is logged')
   await fnd.api('PUT', `/v2/apps/${app.id}`, { syslog_url: `udp://127.0.0.1:${receiver.port}` })
   const callId = await call(fn.url, 'two')
   const text = `call_id="${callId}"] called with two`
-  await until(() => receiver.messages.some(message => message.endsWith(text)), 'the message')
-  // A scrape may be of a moment ago.
-  await holds(async () => (await fnd.metric('fnd_syslog_sent_total')) === 2, 'the count')
+  await until(
+    () => receiver.messages.some(message => message.endsWith(text)),
+    'the message arrives',
+  )
+  // A scrape may return slightly stale values.
+  await until(
+    async () => (await fnd.metric('fnd_syslog_sent_total')) === 2,
+    'the metric is updated',
+  )
   expect(await fnd.metric('fnd_syslog_failures_total')).toBeGreaterThan(0)
 }, 60_000)

@@ -1,4 +1,4 @@
-/** Bodies of any size over one connection, made and counted without being kept. */
+/** Sends and receives bodies of any size over one connection, without holding them in memory. */
 import { connect, type Socket } from 'node:net'
 import { rssBytes } from './fnd.ts'
 
@@ -21,7 +21,7 @@ export interface UploadOptions {
   readonly pauseMs?: number
 }
 
-/** Sends no faster than the other side takes it, and no more once `ended` resolves. */
+/** Sends with backpressure, and stops once `ended` resolves. */
 async function send(
   socket: Socket,
   head: string,
@@ -50,7 +50,7 @@ async function send(
   if (options.isChunked && !hasEnded) socket.write('0\r\n\r\n')
 }
 
-/** Sends a body of `bytes` zeros, and reads a short answer. */
+/** Sends a body of `bytes` zeros, and reads a short response. */
 export async function upload(
   port: number,
   head: string,
@@ -63,7 +63,7 @@ export async function upload(
     socket.on('data', chunk => {
       text += chunk.toString('latin1')
     })
-    // A server that refuses the rest answers and closes; what is written after that fails.
+    // A server that rejects the rest responds and closes, so later writes fail.
     socket.on('error', () => undefined)
     socket.on('close', () => resolve())
   })
@@ -72,7 +72,7 @@ export async function upload(
   return { status: Number(text.split(' ')[1]), bytes: 0, tail: text.slice(-200) }
 }
 
-/** Sends a body of `bytes` zeros, and counts what comes back meanwhile. */
+/** Sends a body of `bytes` zeros, and counts the bytes received meanwhile. */
 export async function echo(port: number, head: string, bytes: number): Promise<TransferResult> {
   const socket = open(port)
   const counted = count(socket, {})
@@ -85,11 +85,11 @@ export async function echo(port: number, head: string, bytes: number): Promise<T
 }
 
 export interface DownloadOptions {
-  /** Reads no more than a MiB in this time. */
+  /** Reads at most one MiB per interval of this length. */
   readonly pauseMs?: number
 }
 
-/** Reads an answer to its end and counts it. */
+/** Reads a whole response and counts its bytes. */
 export async function download(
   port: number,
   head: string,
@@ -127,7 +127,7 @@ async function count(socket: Socket, options: DownloadOptions): Promise<Transfer
   return { status, bytes: total, tail }
 }
 
-/** The growth of a process's RSS above what it was, at its highest while `work` ran. */
+/** Measures the peak growth of a process's RSS while `work` runs. */
 export async function growthBytes<T>(
   pid: number,
   work: () => Promise<T>,

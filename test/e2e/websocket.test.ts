@@ -1,7 +1,11 @@
-/** The life of a WebSocket: handshake, limits, and its end by either side, a deploy or a node. */
+/**
+ * The lifecycle of a WebSocket: handshake, limits, and closing by either side, a deploy or a node.
+ */
+
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
-import { type Deployed, Fnd, header, parseReply, RawConnection, until } from './fnd.ts'
+import { until } from '../until.ts'
+import { type Deployed, Fnd, header, parseRawResponse, RawConnection } from './fnd.ts'
 
 setDefaultTimeout(120_000)
 
@@ -24,7 +28,7 @@ const source = `
   } }`
 const fields = { memory: 512, settings: { concurrency: 100 } }
 
-/** Resolves when the function's greeting is here. */
+/** Resolves when the function's greeting has arrived. */
 async function connect(url: string) {
   const socket = new WebSocket(url.replace('http', 'ws'))
   const closed = new Promise<string>(resolve => {
@@ -35,11 +39,11 @@ async function connect(url: string) {
       socket.onmessage = ({ data }) => resolve(data)
       void closed.then(resolve)
     })
-  const ask = (data: string | Uint8Array<ArrayBuffer>) => {
+  const roundTrip = (data: string | Uint8Array<ArrayBuffer>) => {
     socket.send(data)
     return next()
   }
-  return { socket, closed, ask, greeting: await next() }
+  return { socket, closed, roundTrip, greeting: await next() }
 }
 
 const restart = '1012 service restart'
@@ -67,7 +71,7 @@ describe.each([
         `Sec-WebSocket-Version: ${version}\r\nSec-WebSocket-Key: ${'A'.repeat(22)}==\r\n` +
         'Sec-WebSocket-Protocol: first, second\r\n\r\n',
     )
-    return parseReply(await connection.read(/\r\n\r\n./s))
+    return parseRawResponse(await connection.read(/\r\n\r\n./s))
   }
 
   test('the function decides on the handshake, its subprotocol and its cookies', async () => {
@@ -82,32 +86,33 @@ describe.each([
     expect([old.status, header(old, 'sec-websocket-version')]).toEqual([400, '13'])
   })
 
-  test('a function that has no WebSockets answers a handshake like a GET', async () => {
+  test('a function without WebSockets treats a handshake as a GET', async () => {
     const fdk = `Bun.serve({ unix: process.env.FN_LISTENER.slice(5), fetch: async request =>
       new Response(request.headers.get('fn-http-method') + await request.text()) })`
     await fnd.deploy('fdk', { source: fdk })
     expect(await handshake('fdk')).toMatchObject({ status: 200, body: 'GET' })
   })
 
-  test('messages pass up to 16 MiB', async () => {
-    const { ask } = await connect(fn.url)
+  test('messages of up to 16 MiB pass', async () => {
+    const { roundTrip } = await connect(fn.url)
     for (const size of [0, 126, 65_536, 2 ** 24]) {
       const bytes = Buffer.alloc(size, 'abcdefg')
-      expect(bytes.equals((await ask(bytes)) as Buffer)).toBe(true)
+      expect(bytes.equals((await roundTrip(bytes)) as Buffer)).toBe(true)
     }
-    expect(await ask('too much')).toStartWith('1009')
+    expect(await roundTrip('too much')).toStartWith('1009')
   })
 
-  test('each side learns how the other has ended, and the slot is given back', async () => {
-    const hears = (text: string) => until(async () => (await (await fetch(fn.url)).text()) === text)
-    expect(await (await connect(fn.url)).ask('crash')).toStartWith('1011')
+  test('each side learns how the other closed, and the slot is released', async () => {
+    const waitForText = (text: string) =>
+      until(async () => (await (await fetch(fn.url)).text()) === text)
+    expect(await (await connect(fn.url)).roundTrip('crash')).toStartWith('1011')
     await fnd.api('PUT', `/v2/fns/${fn.id}`, { annotations: { 'fnd.io/max-instances': 1 } })
-    expect(await (await connect(fn.url)).ask('close')).toBe('4001 as asked')
+    expect(await (await connect(fn.url)).roundTrip('close')).toBe('4001 as asked')
     const [polite, lost] = [await connect(fn.url), await connect(fn.url)]
     polite.socket.close(4002, 'bye')
-    await hears('4002 bye')
+    await waitForText('4002 bye')
     lost.socket.terminate()
-    await hears('1001 ')
+    await waitForText('1001 ')
     await until(async () => (await fnd.describe(fn.id)).busy === 0)
   })
 
@@ -116,14 +121,14 @@ describe.each([
     const change = { config: { VERSION: '2' }, timeout: 2, idle_timeout: 1 }
     await fnd.api('PUT', `/v2/fns/${fn.id}`, change)
     expect(await old.closed).toBe(restart)
-    const { greeting, ask, closed } = await connect(fn.url)
+    const { greeting, roundTrip, closed } = await connect(fn.url)
     await Bun.sleep(2200)
-    expect([greeting, await ask('still')]).toEqual(['version 2', 'still'])
+    expect([greeting, await roundTrip('still')]).toEqual(['version 2', 'still'])
     expect([await fnd.stop(), await closed]).toEqual([0, restart])
   })
 })
 
-test('a function that does not read holds its caller back, and loses nothing', async () => {
+test('a function that does not read applies backpressure and loses nothing', async () => {
   await using fnd = await Fnd.start()
   const fn = await fnd.deploy('live', { source }, fields)
   const { socket } = await connect(fn.url)
@@ -137,13 +142,13 @@ test('a function that does not read holds its caller back, and loses nothing', a
   await Bun.sleep(1000)
   expect(socket.bufferedAmount).toBeGreaterThan(50 * 2 ** 20)
   process.kill(pid, 'SIGCONT')
-  await until(() => echoes === 100, 'all echoes', 60_000)
+  await until(() => echoes === 100, 'all echoes have arrived', 60_000)
 })
 
-test('any node relays, and callers reconnect when the node of the function goes', async () => {
+test("any node relays, and callers reconnect when the function's node stops", async () => {
   await using cluster = await LocalCluster.start(3)
   const fn = await cluster.node(0).deploy('live', { source }, fields)
-  await cluster.agrees()
+  await cluster.waitUntilConverged()
   const urlAt = (node: Fnd) => `${node.url}/t/e2e/live`
   const runningOn = async (node: Fnd): Promise<number> => {
     const { items, seen_by } = await node.api('GET', `/fnd/v1/fns/${fn.id}/route`)
@@ -159,11 +164,11 @@ test('any node relays, and callers reconnect when the node of the function goes'
   await drained.api('POST', `/fnd/v1/nodes/${id}/drain`)
   expect(await first.closed).toBe(restart)
 
-  expect(await (await connect(urlAt(drained))).ask('close')).toBe('4001 as asked')
+  expect(await (await connect(urlAt(drained))).roundTrip('close')).toBe('4001 as asked')
   await until(async () => (await hosts()).length === 0)
   const relayed = await connect(urlAt(drained))
   const long = 'abcdefg'.repeat(500_000)
-  expect((await relayed.ask(long)) === long).toBe(true)
+  expect((await relayed.roundTrip(long)) === long).toBe(true)
   const [host = drained] = await hosts()
   expect(host.url).not.toBe(drained.url)
   await host.stop('SIGKILL')

@@ -1,19 +1,25 @@
 import { describe, expect, test } from 'bun:test'
-import { AssertionError, type ErrorCode } from '../../src/errors.ts'
-import { type CallEnd, CallLife, type CallState, codeOf, verdictOf } from '../../src/exec/call.ts'
+import { AssertionError, type ErrorCode } from '../../src/base/errors.ts'
+import {
+  type CallOutcome,
+  type CallState,
+  CallTimeline,
+  codeOf,
+  verdictOf,
+} from '../../src/exec/call.ts'
 
-/** A call that has come as far as `state`: queued at 10, running at 25, done at 30. */
-function lifeIn(state: CallState): CallLife {
-  const life = new CallLife(10)
-  if (state !== 'queued') life.run(25, 0, 1)
-  if (state === 'done') life.end(30)
-  return life
+/** Returns a call that has reached `state`: queued at 10, running at 25, done at 30. */
+function timelineIn(state: CallState): CallTimeline {
+  const timeline = new CallTimeline(10)
+  if (state !== 'queued') timeline.run(25, 0, 1)
+  if (state === 'done') timeline.finish(30)
+  return timeline
 }
 
 describe('transitions', () => {
   const steps = {
-    run: (life: CallLife) => life.run(40, 0, 1),
-    end: (life: CallLife) => life.end(40),
+    run: (timeline: CallTimeline) => timeline.run(40, 0, 1),
+    end: (timeline: CallTimeline) => timeline.finish(40),
   }
   const allowed: Record<CallState, Partial<Record<keyof typeof steps, CallState>>> = {
     queued: { run: 'running' },
@@ -24,22 +30,22 @@ describe('transitions', () => {
     for (const step of Object.keys(steps) as (keyof typeof steps)[]) {
       const to = allowed[state][step]
       test(`${state}: ${step} → ${to ?? 'a bug'}`, () => {
-        const life = lifeIn(state)
-        expect(life.state).toBe(state)
-        if (to === undefined) expect(() => steps[step](life)).toThrow(AssertionError)
+        const timeline = timelineIn(state)
+        expect(timeline.state).toBe(state)
+        if (to === undefined) expect(() => steps[step](timeline)).toThrow(AssertionError)
         else {
-          steps[step](life)
-          expect(life.state).toBe(to)
+          steps[step](timeline)
+          expect(timeline.state).toBe(to)
         }
       })
     }
   }
 })
 
-describe('what an end comes to', () => {
+describe('outcomes', () => {
   type Verdict = 'keep' | 'unfit'
-  /** What happened, the code, the instance with one call at a time, with several. */
-  const rows: [CallEnd, ErrorCode | undefined, Verdict, Verdict][] = [
+  /** Columns: outcome, error code, and the verdict for concurrency 1 and for more. */
+  const rows: [CallOutcome, ErrorCode | undefined, Verdict, Verdict][] = [
     [200, undefined, 'keep', 'keep'],
     [502, 'function-failed', 'keep', 'keep'],
     [504, 'call-timeout', 'keep', 'keep'],
@@ -54,7 +60,7 @@ describe('what an end comes to', () => {
     ['body-too-large', 'function-body-too-large', 'unfit', 'unfit'],
   ]
   for (const [end, code, alone, shared] of rows) {
-    test(`${end} → ${code ?? 'the answer'}, ${alone}/${shared}`, () => {
+    test(`${end} → ${code ?? 'the response'}, ${alone}/${shared}`, () => {
       expect(codeOf(end)).toBe(code)
       expect(verdictOf(end, 1)).toBe(alone)
       expect(verdictOf(end, 8)).toBe(shared)
@@ -63,7 +69,10 @@ describe('what an end comes to', () => {
 })
 
 describe('phases', () => {
-  /** Queued at 10 and placed at 60, on an instance started and ready at these times. */
+  /**
+   * The call is queued at 10 and gets a slot at 60; its instance starts and is ready at these
+   * times.
+   */
   const rows: [string, number, number, { queueMs: number; startMs: number }][] = [
     ['a warm instance that was busy', 0, 5, { queueMs: 50, startMs: 0 }],
     ['an instance started for the call', 10, 60, { queueMs: 0, startMs: 50 }],
@@ -72,16 +81,16 @@ describe('phases', () => {
   ]
   for (const [title, startedMs, readyMs, expected] of rows) {
     test(title, () => {
-      const life = new CallLife(10)
-      life.run(60, startedMs, readyMs)
-      expect(life.phases(80)).toEqual({ ...expected, runMs: 20 })
-      life.end(100)
-      expect(life.phases(999)).toEqual({ ...expected, runMs: 40 })
+      const timeline = new CallTimeline(10)
+      timeline.run(60, startedMs, readyMs)
+      expect(timeline.phases(80)).toEqual({ ...expected, runMs: 20 })
+      timeline.finish(100)
+      expect(timeline.phases(999)).toEqual({ ...expected, runMs: 40 })
     })
   }
 
-  test('of a call that never got a slot: it only queued', () => {
-    const life = new CallLife(10)
-    expect(life.phases(30)).toEqual({ queueMs: 20, startMs: 0, runMs: 0 })
+  test('a call that never got a slot has only queueing time', () => {
+    const timeline = new CallTimeline(10)
+    expect(timeline.phases(30)).toEqual({ queueMs: 20, startMs: 0, runMs: 0 })
   })
 })

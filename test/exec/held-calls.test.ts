@@ -1,24 +1,25 @@
-/** Calls of functions whose code is on another node: held back until it is here. */
+/** Tests calls whose function's code is on another node: they are held until it is fetched. */
 import { expect, test } from 'bun:test'
-import { FndError } from '../../src/errors.ts'
-import type { CallAsker } from '../../src/exec/active-call.ts'
+import { FndError } from '../../src/base/errors.ts'
+import type { CallRequest } from '../../src/exec/active-call.ts'
 import type { FnSpec } from '../../src/exec/driver.ts'
 import { Invocations } from '../../src/exec/invocations.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
+import { until } from '../until.ts'
 
-/** How many instances it always has, the spec says. */
+/** The minimum number of instances comes from the spec. */
 const annotations = { 'fnd.io/min-instances': '0' }
 const routeOf = (id: string, image: string) =>
   ({ app: {}, fn: { id, image, annotations } }) as unknown as FnRoute
 
-function asker(signal = new AbortController().signal): CallAsker {
+function callRequest(signal = new AbortController().signal): CallRequest {
   return {
     headers: '',
     body: null,
     length: undefined,
     caller: { signal },
-    answered: () => undefined,
-    failed: () => undefined,
+    onResponse: () => undefined,
+    onFailure: () => undefined,
   }
 }
 
@@ -28,28 +29,28 @@ interface Limits {
   readonly instancesMin?: number
 }
 
-/** Invocations over a runner that writes down what it is told, and code that comes when asked. */
+/** Builds `Invocations` over a runner that records its calls, with code that arrives on demand. */
 function world({ heldMax = 10, waitMs = 60_000, instancesMin = 0 }: Limits = {}) {
-  const told: string[] = []
-  const here = new Set<string>()
+  const runnerCalls: string[] = []
+  const localImages = new Set<string>()
   const fetches = new Map<string, ReturnType<typeof Promise.withResolvers<void>>>()
   const specOf = ({ fn }: FnRoute): FnSpec => {
-    const width = here.has(fn.image) ? 100 : 1
+    const width = localImages.has(fn.image) ? 100 : 1
     return { key: `${fn.image}x${width}`, fnId: fn.id, instancesMin } as FnSpec
   }
   const invocations = new Invocations({
     specOf,
     runner: {
-      call: spec => void told.push(`call ${spec.key}`),
-      refuse: (_spec, _asker, error) => void told.push(`refuse ${error.code}`),
-      define: spec => void told.push(`define ${spec.key}`),
+      call: spec => void runnerCalls.push(`call ${spec.key}`),
+      refuse: (_spec, _request, error) => void runnerCalls.push(`refuse ${error.code}`),
+      define: spec => void runnerCalls.push(`define ${spec.key}`),
       loadOf: () => undefined,
-      warm: () => true,
-      retire: key => void told.push(`retire ${key}`),
+      prewarm: () => true,
+      retire: key => void runnerCalls.push(`retire ${key}`),
     },
     code: {
-      isHere: ({ fn }) => here.has(fn.image),
-      bring: ({ fn }) => {
+      isLocal: ({ fn }) => localImages.has(fn.image),
+      fetch: ({ fn }) => {
         const known = fetches.get(fn.image) ?? Promise.withResolvers<void>()
         fetches.set(fn.image, known)
         return known.promise
@@ -59,87 +60,87 @@ function world({ heldMax = 10, waitMs = 60_000, instancesMin = 0 }: Limits = {})
     },
   })
   const arrive = async (image: string) => {
-    here.add(image)
+    localImages.add(image)
     invocations.codeArrived()
     fetches.get(image)?.resolve()
     await Bun.sleep(0)
   }
-  return { told, here, fetches, invocations, arrive }
+  return { runnerCalls, localImages, fetches, invocations, arrive }
 }
 
-test('calls wait for the code, and run as the code says', async () => {
-  const { told, invocations, arrive } = world()
+test('calls wait for the code, and run with its settings', async () => {
+  const { runnerCalls, invocations, arrive } = world()
   const route = routeOf('f', 'a')
-  invocations.call(route, asker())
-  invocations.call(route, asker())
-  expect(told).toEqual([])
+  invocations.call(route, callRequest())
+  invocations.call(route, callRequest())
+  expect(runnerCalls).toEqual([])
   expect(invocations.held).toBe(2)
   await arrive('a')
-  expect(told).toEqual(['define ax100', 'call ax100', 'call ax100'])
+  expect(runnerCalls).toEqual(['define ax100', 'call ax100', 'call ax100'])
   expect(invocations.held).toBe(0)
-  invocations.call(route, asker())
-  expect(told.at(-1)).toBe('call ax100')
+  invocations.call(route, callRequest())
+  expect(runnerCalls.at(-1)).toBe('call ax100')
 })
 
-test('a new version retires the old one at once, though its own code is not here', async () => {
-  const { told, here, invocations, arrive } = world()
-  here.add('a')
-  invocations.call(routeOf('f', 'a'), asker())
+test('a new version retires the old one at once, before its code is fetched', async () => {
+  const { runnerCalls, localImages, invocations, arrive } = world()
+  localImages.add('a')
+  invocations.call(routeOf('f', 'a'), callRequest())
   invocations.routeChanged('f', routeOf('f', 'b'))
-  expect(told).toEqual(['define ax100', 'call ax100', 'retire ax100'])
+  expect(runnerCalls).toEqual(['define ax100', 'call ax100', 'retire ax100'])
   await arrive('b')
-  expect(told.at(-1)).toBe('define bx100')
+  expect(runnerCalls.at(-1)).toBe('define bx100')
 })
 
-test('what is asked of a function without its code leaves no trace in the pool', () => {
-  const { told, invocations } = world()
+test('queries about a function without its code leave no state in the pool', () => {
+  const { runnerCalls, invocations } = world()
   expect(invocations.specOf(routeOf('f', 'a')).key).toBe('ax1')
   invocations.routeChanged('f', routeOf('f', 'a'))
-  expect(told).toEqual([])
+  expect(runnerCalls).toEqual([])
 })
 
-test('instances that are always to be there start when the code comes', async () => {
-  const { told, invocations, arrive } = world({ instancesMin: 1 })
+test('minimum instances start when the code arrives', async () => {
+  const { runnerCalls, invocations, arrive } = world({ instancesMin: 1 })
   invocations.routeChanged('f', routeOf('f', 'a'))
   invocations.routeChanged('g', routeOf('g', 'a'))
   invocations.routeChanged('g', undefined)
-  expect(told).toEqual([])
+  expect(runnerCalls).toEqual([])
   await arrive('a')
-  expect(told).toEqual(['define ax100'])
+  expect(runnerCalls).toEqual(['define ax100'])
 })
 
-test('a function that changed meanwhile is not taken back by a call that waited', async () => {
-  const { told, invocations, arrive } = world()
-  invocations.call(routeOf('f', 'a'), asker())
+test('a held call does not restore the old version of a changed function', async () => {
+  const { runnerCalls, invocations, arrive } = world()
+  invocations.call(routeOf('f', 'a'), callRequest())
   invocations.routeChanged('f', routeOf('f', 'b'))
   await arrive('b')
   await arrive('a')
-  expect(told).toEqual(['define bx100', 'call ax100'])
+  expect(runnerCalls).toEqual(['define bx100', 'call ax100'])
 })
 
-test('calls end with the reason why the code cannot be had', async () => {
-  const { told, fetches, invocations } = world()
-  invocations.call(routeOf('f', 'a'), asker())
+test('calls fail with the reason why the code cannot be fetched', async () => {
+  const { runnerCalls, fetches, invocations } = world()
+  invocations.call(routeOf('f', 'a'), callRequest())
   fetches.get('a')?.reject(new FndError('bundle-unreachable'))
   await Bun.sleep(0)
-  expect(told).toEqual(['refuse bundle-unreachable'])
+  expect(runnerCalls).toEqual(['refuse bundle-unreachable'])
 })
 
-test('they are bounded in number and in time, and end when their caller leaves', async () => {
+test('held calls are bounded in number and time, and can be aborted', async () => {
   const many = world({ heldMax: 1 })
-  many.invocations.call(routeOf('f', 'a'), asker())
-  many.invocations.call(routeOf('f', 'a'), asker())
-  expect(many.told).toEqual(['refuse busy'])
+  many.invocations.call(routeOf('f', 'a'), callRequest())
+  many.invocations.call(routeOf('f', 'a'), callRequest())
+  expect(many.runnerCalls).toEqual(['refuse busy'])
 
   const slow = world({ waitMs: 1 })
-  slow.invocations.call(routeOf('f', 'a'), asker())
-  while (slow.invocations.held > 0) await Bun.sleep(1)
-  expect(slow.told).toEqual(['refuse busy'])
+  slow.invocations.call(routeOf('f', 'a'), callRequest())
+  await until(() => slow.invocations.held === 0)
+  expect(slow.runnerCalls).toEqual(['refuse busy'])
 
   const left = world()
   const caller = new AbortController()
-  left.invocations.call(routeOf('f', 'a'), asker(caller.signal))
+  left.invocations.call(routeOf('f', 'a'), callRequest(caller.signal))
   caller.abort()
   await left.arrive('a')
-  expect(left.told).toEqual(['define ax100', 'refuse client-gone'])
+  expect(left.runnerCalls).toEqual(['define ax100', 'refuse client-gone'])
 })

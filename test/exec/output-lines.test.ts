@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { LineSplitter } from '../../src/exec/output/lines.ts'
-import { seed } from '../watch/seed.ts'
+import { LineSplitter } from '../../src/exec/logs/lines.ts'
+import { seed } from '../seed.ts'
 
 const text = new TextDecoder('utf-8', { ignoreBOM: true })
 const encoder = new TextEncoder()
@@ -29,7 +29,7 @@ function split(bytes: Uint8Array, cuts: readonly number[], bytesMax: number): Pi
   return pieces
 }
 
-/** The same rules, over a whole buffer, one byte at a time. */
+/** Applies the same rules to a whole buffer, one byte at a time. */
 function naive(bytes: Uint8Array, bytesMax: number): Piece[] {
   const pieces: Piece[] = []
   let line: number[] = []
@@ -83,7 +83,7 @@ test('any chunking gives the lines of a naive splitter', () => {
   )
 })
 
-test('no piece of valid UTF-8 ends inside a character', () => {
+test('no piece of valid UTF-8 is split inside a character', () => {
   const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   const strings = fc.string({ unit: fc.constantFrom('x', 'é', '語', '🙂'), maxLength: 300 })
   fc.assert(

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'bun:test'
-import type { Clock } from '../../src/clock.ts'
-import type { LogLine } from '../../src/exec/output/call-log.ts'
-import { CallOutput } from '../../src/exec/output/output.ts'
-import { seed } from '../watch/seed.ts'
+import type { Clock } from '../../src/base/clock.ts'
+import type { LogLine } from '../../src/exec/logs/call-log.ts'
+import { CallOutput } from '../../src/exec/logs/output.ts'
+import { seed } from '../seed.ts'
 
 const encoder = new TextEncoder()
 
@@ -43,7 +43,7 @@ function texts(lines: readonly LogLine[] | undefined): string[] | undefined {
 const a = callId(1)
 const b = callId(2)
 
-/** mulberry32: small, seeded, good enough to choose what a noisy function does. */
+/** Seeded PRNG (mulberry32) that chooses what a noisy function does. */
 function randomFrom(start: number): () => number {
   let state = start >>> 0
   return () => {
@@ -54,8 +54,8 @@ function randomFrom(start: number): () => number {
   }
 }
 
-describe('which call a line belongs to', () => {
-  test('the running call, then the last one; start-up output belongs to none', () => {
+describe('attribution of lines to calls', () => {
+  test('is to the running call, else the last one; startup output has none', () => {
     const { output, write } = capture()
     output.open('i1', 'f1')
     write('i1', 'starting\n', 'stderr')
@@ -91,7 +91,7 @@ describe('which call a line belongs to', () => {
     expect(texts(output.ofCall(b))).toEqual(['of b', 'unnamed'])
   })
 
-  test('a prefix that names a call of another instance is not believed', () => {
+  test("a prefix that names another instance's call is ignored", () => {
     const { output, write } = capture()
     output.begin('i1', 'f1', a)
     output.begin('i2', 'f2', b)
@@ -110,7 +110,7 @@ describe('which call a line belongs to', () => {
     expect(output.ofFn('f1', 10)).toEqual([])
   })
 
-  test('a copy gets the lines of its instance that are kept, as they are kept', () => {
+  test('a copy receives exactly the stored lines of its instance', () => {
     const { output, write } = capture({ callLogBytesMax: 100 })
     const copied: string[] = []
     output.open('i1', 'f1', ({ callId, stream, bytes }) => {
@@ -136,7 +136,7 @@ describe('which call a line belongs to', () => {
     ])
   })
 
-  test('an unfinished line is seen, and never joined to the next call', () => {
+  test('an unfinished line is visible, and never joined to the next call', () => {
     const { output, write } = capture()
     output.begin('i1', 'f1', a)
     write('i1', 'no newline')
@@ -151,7 +151,7 @@ describe('which call a line belongs to', () => {
     expect(texts(output.ofCall(b))).toEqual(['b here'])
   })
 
-  test('tail tells what an instance said before it failed', () => {
+  test("tail returns an instance's output before it failed", () => {
     const { output, write } = capture()
     output.open('i1', 'f1')
     for (let line = 0; line < 50; line += 1) write('i1', `line ${line}\n`)
@@ -164,7 +164,7 @@ describe('which call a line belongs to', () => {
     expect(output.tail('unknown')).toEqual([])
   })
 
-  test('start-up output of an instance that is opened late is kept under its function', () => {
+  test('startup output of an instance opened late is kept under its function', () => {
     const { output, write } = capture()
     write('i1', 'early\n')
     output.begin('i1', 'f1', a)
@@ -172,7 +172,7 @@ describe('which call a line belongs to', () => {
     expect(output.tail('i1')).toEqual([])
   })
 
-  test('instances that nobody opened are forgotten', () => {
+  test('instances that were never opened are forgotten', () => {
     const { output, write } = capture()
     for (let at = 0; at < 2000; at += 1) write(`stray ${at}`, 'x\n')
     expect(output.tail('stray 0')).toEqual([])
@@ -181,8 +181,8 @@ describe('which call a line belongs to', () => {
   })
 })
 
-describe('bounds', () => {
-  test('a call is cut at its limit, and says so once', () => {
+describe('limits', () => {
+  test("a call's log is truncated at its limit, with one notice", () => {
     const { output, write } = capture({ callLogBytesMax: 4096 })
     output.begin('i1', 'f1', a)
     for (let line = 0; line < 1000; line += 1) write('i1', `${'x'.repeat(88)}\n`)
@@ -196,7 +196,7 @@ describe('bounds', () => {
     expect(texts(output.ofCall(b))).toEqual(['fresh'])
   })
 
-  test('start-up output of a function is a window over the newest', () => {
+  test('a function keeps only its newest startup output', () => {
     const { output, write } = capture({ callLogBytesMax: 4096 })
     output.open('i1', 'f1')
     for (let line = 0; line < 1000; line += 1) write('i1', `${line}\n`)
@@ -204,7 +204,7 @@ describe('bounds', () => {
     expect(texts(output.ofFn('f1', 1))).toEqual(['999'])
   })
 
-  test('memory stays under the limit, and noisy functions do not push out a quiet one', () => {
+  test('memory stays under the limit, and noisy functions evict no quiet one', () => {
     const logBytesMax = 1 << 20
     const { output, write } = capture({ logBytesMax, callLogBytesMax: 1 << 16 })
     const random = randomFrom(seed)
@@ -237,7 +237,7 @@ describe('bounds', () => {
     expect(output.stats.heldBytes).toBe(0)
   })
 
-  test('the newest lines of many interleaved calls come in their order', () => {
+  test('the newest lines of many interleaved calls are returned in order', () => {
     const { output, write } = capture()
     const random = randomFrom(seed)
     for (let call = 0; call < 20; call += 1) output.begin('i1', 'f1', callId(call))
@@ -253,7 +253,7 @@ describe('bounds', () => {
 })
 
 describe('a flood', () => {
-  test('the reader is held to 10 MB/s after a burst', async () => {
+  test('reading is throttled to 10 MB/s after a burst', async () => {
     const { clock, output } = capture()
     output.begin('i1', 'f1', a)
     const chunk = encoder.encode(`${'x'.repeat(65_535)}\n`)
@@ -286,7 +286,7 @@ describe('a flood', () => {
 })
 
 describe('following', () => {
-  test('lines come in batches until the end', async () => {
+  test('lines arrive in batches until following stops', async () => {
     const { output, write } = capture()
     const batches: string[][] = []
     const end = output.follow('f1', lines => {
@@ -307,7 +307,7 @@ describe('following', () => {
     expect(output.stats.followers).toBe(0)
   })
 
-  test('a slow reader loses lines, is told how many, and holds back nobody', async () => {
+  test('a slow reader loses lines, gets their count, and blocks nobody', async () => {
     const { output, write } = capture({ callLogBytesMax: 1 << 20 })
     const seen: LogLine[] = []
     let release = Promise.withResolvers<void>()
@@ -334,9 +334,11 @@ describe('following', () => {
 
   test('the number of readers is bounded', () => {
     const { output } = capture()
-    const ends = Array.from({ length: 64 }, () => output.follow('f1', () => undefined))
-    expect(() => output.follow('f1', () => undefined)).toThrow('Too many clients follow logs')
-    for (const end of ends) end()
+    const unsubscribers = Array.from({ length: 64 }, () => output.follow('f1', () => undefined))
+    expect(() => output.follow('f1', () => undefined)).toThrow(
+      'Too many clients are following logs',
+    )
+    for (const end of unsubscribers) end()
     output.follow('f1', () => undefined)()
   })
 })

@@ -1,26 +1,28 @@
-/** Opens process drivers for tests: bundles are directories made on the spot. */
+/** Opens process drivers for tests, with bundles that are temporary directories. */
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { readConfig } from '../../src/config.ts'
-import { assert } from '../../src/errors.ts'
+import { assert } from '../../src/base/errors.ts'
+import { readConfig } from '../../src/config/config.ts'
 import type { OutputSink } from '../../src/exec/driver.ts'
 import { ProcessDriver, type RunnableBundle } from '../../src/exec/process/driver.ts'
+import type { Manifest } from '../../src/model/manifest.ts'
 
 export const fixtures = join(import.meta.dir, 'fixtures')
 
 /** A data directory with bundles by name. */
-export class Place {
+export class TestDataDir {
   readonly dataDir = mkdtempSync(join(tmpdir(), 'fnd-driver-'))
   readonly #bundles = new Map<string, RunnableBundle>()
 
-  /** A bundle of files (name → text); the image that names it. */
+  /** Creates a bundle from files (name → text), and returns its image name. */
   bundle(
     name: string,
     entry: string,
     files: Record<string, string>,
     kind = 'module',
-    more: Partial<RunnableBundle['manifest']> = {},
+    more: Partial<Omit<Manifest, 'version'>> = {},
   ): string {
     const dir = join(this.dataDir, 'bundles', name)
     for (const [file, text] of Object.entries(files)) {
@@ -44,7 +46,7 @@ export class Place {
     readonly output: OutputSink
     readonly env?: Record<string, string>
     readonly levelMax?: 'namespaces' | 'process'
-    /** Brings bundles that are not there yet. */
+    /** Fetches bundles that are missing locally. */
     readonly ensure?: (name: string) => Promise<unknown>
   }): Promise<ProcessDriver> {
     const read = readConfig({}, options.env ?? {})
@@ -55,6 +57,8 @@ export class Place {
       version: '0.0.1',
       bundles: {
         get: hash => this.#bundles.get(hash),
+        copy: (hash, target) =>
+          cp(join(this.dataDir, 'bundles', hash), target, { recursive: true }),
         ...(options.ensure === undefined ? {} : { ensure: options.ensure }),
       },
       output: options.output,

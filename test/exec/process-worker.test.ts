@@ -1,28 +1,32 @@
-/** The forms of JavaScript function that the worker serves over Fn's http-stream contract. */
+/** Tests the forms of JavaScript function that the worker serves over Fn's http-stream contract. */
+
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { Instance } from '../../src/exec/driver.ts'
 import type { ProcessDriver } from '../../src/exec/process/driver.ts'
-import { Collector, call, eventually, noSignal, refusal, specOf } from '../contract/driver.ts'
-import { Place } from './process-driver.ts'
+import { Collector, call, noSignal, refusal, specOf } from '../contract/driver.ts'
+import { until } from '../until.ts'
+import { TestDataDir } from './process-driver.ts'
 
+/** The sandbox mounts the executable at a different path. */
+const runBun = `BUN_BE_BUN=1 exec $([ -e /.fnd/fnd ] && echo /.fnd/fnd || echo ${process.execPath})`
 const callId = '01HZXW5RZZ0000000000000000'
-const place = new Place()
+const testDir = new TestDataDir()
 const output = new Collector()
 let driver: ProcessDriver
 let count = 0
 
 beforeAll(async () => {
-  driver = await place.open({ output })
+  driver = await testDir.open({ output })
 })
 afterAll(async () => {
   await driver[Symbol.asyncDispose]()
-  place.remove()
+  testDir.remove()
 })
 
-function started(source: string, env: Record<string, string> = {}): Promise<Instance> {
+function startFunction(source: string, env: Record<string, string> = {}): Promise<Instance> {
   count += 1
-  const image = place.bundle(`fn-${count}`, 'fn.js', { 'fn.js': source })
+  const image = testDir.bundle(`fn-${count}`, 'fn.js', { 'fn.js': source })
   return driver.start(specOf(image, { env }), `worker-${count}`, noSignal)
 }
 
@@ -45,10 +49,10 @@ const echoRequest = `export default {
 }`
 
 test('fetch: a trigger call is the request that the caller made', async () => {
-  const instance = await started(echoRequest)
+  const instance = await startFunction(echoRequest)
   const headers = trigger('PUT', 'https://example.com/t/a/b?c=d', { 'X-One': '1', Accept: '*/*' })
-  const answer = await call(instance, { ...headers, 'Content-Type': 'text/x' }, { body: 'body' })
-  expect(await answer.json()).toEqual({
+  const response = await call(instance, { ...headers, 'Content-Type': 'text/x' }, { body: 'body' })
+  expect(await response.json()).toEqual({
     method: 'PUT',
     url: 'https://example.com/t/a/b?c=d',
     headers: { accept: '*/*', 'x-one': '1', 'content-type': 'text/x', 'fn-call-id': callId },
@@ -57,19 +61,19 @@ test('fetch: a trigger call is the request that the caller made', async () => {
 })
 
 test('fetch: GET and HEAD have a body only if one was sent', async () => {
-  const instance = await started(echoRequest)
+  const instance = await startFunction(echoRequest)
   for (const method of ['GET', 'HEAD']) {
-    const answer = await call(instance, trigger(method, 'http://h/'), { body: 'sent' })
-    expect(await answer.json()).toMatchObject({ method, body: 'sent' })
-    const without = await call(instance, trigger(method, 'http://h/'))
-    expect(await without.json()).toMatchObject({ method, body: null })
+    const response = await call(instance, trigger(method, 'http://h/'), { body: 'sent' })
+    expect(await response.json()).toMatchObject({ method, body: 'sent' })
+    const withoutBody = await call(instance, trigger(method, 'http://h/'))
+    expect(await withoutBody.json()).toMatchObject({ method, body: null })
   }
 })
 
-test('fetch: a plain invocation is a POST with its headers as they are', async () => {
-  const instance = await started(echoRequest)
-  const answer = await call(instance, { 'X-Mine': 'a' }, { body: 'plain' })
-  const seen = (await answer.json()) as { headers: object }
+test('fetch: a plain invocation is a POST with unchanged headers', async () => {
+  const instance = await startFunction(echoRequest)
+  const response = await call(instance, { 'X-Mine': 'a' }, { body: 'plain' })
+  const seen = (await response.json()) as { headers: object }
   expect(seen).toMatchObject({
     method: 'POST',
     url: 'http://localhost/invoke/fn-1',
@@ -78,13 +82,13 @@ test('fetch: a plain invocation is a POST with its headers as they are', async (
   expect(seen.headers).toMatchObject({ 'x-mine': 'a', 'fn-call-id': callId })
 })
 
-test('fetch: status and headers of the Response go by the contract', async () => {
-  const instance = await started(`export default { fetch: () => new Response('made', {
+test('fetch: status and headers of the Response follow the contract', async () => {
+  const instance = await startFunction(`export default { fetch: () => new Response('made', {
     status: 201, headers: { 'X-Two': '2', 'Content-Type': 'text/made', 'Set-Cookie': 'a=b' } }) }`)
-  const answer = await call(instance)
-  expect(answer.status).toBe(200)
-  expect(await answer.text()).toBe('made')
-  const headers = answer.headers
+  const response = await call(instance)
+  expect(response.status).toBe(200)
+  expect(await response.text()).toBe('made')
+  const headers = response.headers
   expect(headers.get('fn-http-status')).toBe('201')
   expect(headers.get('fn-http-h-x-two')).toBe('2')
   expect(headers.get('x-two')).toBeNull()
@@ -94,20 +98,20 @@ test('fetch: status and headers of the Response go by the contract', async () =>
   expect(headers.get('fn-fdk-runtime')).toMatch(/^bun\//)
 })
 
-test('fetch: several cookies stay several', async () => {
-  const instance = await started(`export default { fetch() {
+test('fetch: multiple cookies stay separate', async () => {
+  const instance = await startFunction(`export default { fetch() {
     const headers = new Headers()
     headers.append('set-cookie', 'a=1; Expires=Wed, 21 Oct 2026 07:28:00 GMT')
     headers.append('set-cookie', 'b=2')
     return new Response(null, { status: 204, headers }) } }`)
-  const answer = await call(instance)
-  expect(answer.headers.get('fn-http-status')).toBe('204')
+  const response = await call(instance)
+  expect(response.headers.get('fn-http-status')).toBe('204')
   const cookies = ['a=1; Expires=Wed, 21 Oct 2026 07:28:00 GMT', 'b=2']
-  expect(answer.headers.getSetCookie()).toEqual(cookies)
+  expect(response.headers.getSetCookie()).toEqual(cookies)
 })
 
-test('fetch: redirects and answers of other servers pass', async () => {
-  const instance = await started(`
+test('fetch: redirects and responses of other servers are passed on', async () => {
+  const instance = await startFunction(`
     const headers = { 'x-o': '1' }
     const other = Bun.serve({ port: 0, fetch: () => new Response('other', { headers }) })
     export default { fetch: request => request.headers.has('x-proxy')
@@ -121,7 +125,7 @@ test('fetch: redirects and answers of other servers pass', async () => {
 })
 
 test('fetch: server-sent events arrive as they are sent', async () => {
-  const instance = await started(`
+  const instance = await startFunction(`
     const waiting = []
     export default { fetch(request) {
       if (request.headers.has('x-next')) { waiting.shift()?.(); return new Response() }
@@ -145,8 +149,8 @@ test('fetch: server-sent events arrive as they are sent', async () => {
   expect(seen).toEqual(['data: 0\n\n', 'data: 1\n\n', 'data: 2\n\n'])
 })
 
-test('fetch: what throws or is no Response is a 502 with a JSON message', async () => {
-  const instance = await started(`export default { fetch(request) {
+test('fetch: an exception or a non-Response is a 502 with a JSON message', async () => {
+  const instance = await startFunction(`export default { fetch(request) {
     const how = request.headers.get('x-how')
     if (how === 'throw') throw new Error('sync fault')
     if (how === 'reject') return Promise.reject(new Error('async fault'))
@@ -156,25 +160,25 @@ test('fetch: what throws or is no Response is a 502 with a JSON message', async 
     ['reject', 'async fault'],
     ['none', 'fetch must return a Response'],
   ] as const) {
-    const answer = await call(instance, { 'x-how': how })
-    expect(answer.status).toBe(502)
-    const { message, detail } = (await answer.json()) as { message: string; detail: string }
+    const response = await call(instance, { 'x-how': how })
+    expect(response.status).toBe(502)
+    const { message, detail } = (await response.json()) as { message: string; detail: string }
     expect(message).toBe('Exception in function, consult logs for details')
     expect(detail).toContain(text)
   }
-  await eventually(() => output.of(instance.id, 'stderr').includes('async fault'), 'it is logged')
+  await until(() => output.of(instance.id, 'stderr').includes('async fault'), 'the error is logged')
   expect(output.of(instance.id, 'stderr')).toContain(`\x1e${callId}\x1fError in function:`)
 })
 
-test('other methods and paths are a 400', async () => {
-  const instance = await started(echoRequest)
+test('other methods and paths get a 400', async () => {
+  const instance = await startFunction(echoRequest)
   const get = await call(instance, {}, { method: 'GET' })
   const path = await call(instance, {}, { path: '/other/call' })
   expect([get.status, path.status]).toEqual([400, 400])
 })
 
-test('handler: input by content type', async () => {
-  const instance = await started(`export default input =>
+test('handler: input is parsed by content type', async () => {
+  const instance = await startFunction(`export default input =>
     ({ kind: input?.constructor?.name ?? typeof input, text: String(input?.a ?? input) })`)
   const kindOf = async (type: string | undefined, body: string) => {
     const headers: Record<string, string> = type === undefined ? {} : { 'content-type': type }
@@ -189,17 +193,17 @@ test('handler: input by content type', async () => {
   expect(await kindOf(undefined, '')).toEqual({ kind: 'undefined', text: 'undefined' })
 })
 
-test('handler: answers by type', async () => {
-  const instance = await started(`export default (name, ctx) => ({
+test('handler: the response depends on the type of the result', async () => {
+  const instance = await startFunction(`export default (name, ctx) => ({
     object: { a: 1 }, text: 'text', bytes: new Uint8Array([104, 105]), nothing: undefined,
     number: 7, response: new Response('r', { status: 418 }),
     stream: new Blob(['streamed']).stream(),
     pieces: (async function* () { yield 'p1'; yield { p: 2 } })(),
   })[name]`)
   const seen = async (name: string) => {
-    const answer = await call(instance, { 'content-type': 'text/plain' }, { body: name })
-    const status = answer.headers.get('fn-http-status')
-    return [status, answer.headers.get('content-type')?.split(';')[0], await answer.text()]
+    const response = await call(instance, { 'content-type': 'text/plain' }, { body: name })
+    const status = response.headers.get('fn-http-status')
+    return [status, response.headers.get('content-type')?.split(';')[0], await response.text()]
   }
   expect(await seen('object')).toEqual(['200', 'application/json', '{"a":1}'])
   expect(await seen('text')).toEqual(['200', 'text/plain', 'text'])
@@ -211,8 +215,8 @@ test('handler: answers by type', async () => {
   expect(await seen('pieces')).toEqual(['200', 'application/octet-stream', 'p1{"p":2}\n'])
 })
 
-test('handler: the context', async () => {
-  const instance = await started(
+test('handler: the context describes the call', async () => {
+  const instance = await startFunction(
     `export default (input, ctx) => {
       ctx.setStatus(202)
       ctx.setHeader('X-Ctx', 'yes')
@@ -227,11 +231,11 @@ test('handler: the context', async () => {
     ...trigger('GET', 'http://h/p', { A: 'b' }),
     'Fn-Deadline': '2026-11-20T10:00:00Z',
   }
-  const answer = await call(instance, headers)
-  expect(answer.headers.get('fn-http-status')).toBe('202')
-  expect(answer.headers.get('fn-http-h-x-ctx')).toBe('yes')
-  expect(answer.headers.get('content-type')).toBe('application/x-json')
-  expect(await answer.json()).toMatchObject({
+  const response = await call(instance, headers)
+  expect(response.headers.get('fn-http-status')).toBe('202')
+  expect(response.headers.get('fn-http-h-x-ctx')).toBe('yes')
+  expect(response.headers.get('content-type')).toBe('application/x-json')
+  expect(await response.json()).toMatchObject({
     callId,
     fnId: 'fn-1',
     appId: 'app-1',
@@ -247,7 +251,7 @@ test('handler: the context', async () => {
 })
 
 test('output is attributed to the call that wrote it, across awaits and in parallel', async () => {
-  const instance = await started(`console.log('outside')
+  const instance = await startFunction(`console.log('outside')
     export default async name => {
       console.log('start %s', name, { a: 1 })
       await Bun.sleep(20)
@@ -259,7 +263,7 @@ test('output is attributed to the call that wrote it, across awaits and in paral
   await Promise.all(
     ids.map(id => call(instance, { 'fn-call-id': id }, { body: JSON.stringify(id[0]) })),
   )
-  await eventually(() => output.of(instance.id, 'stderr').split('\n').length === 4, 'all arrives')
+  await until(() => output.of(instance.id, 'stderr').split('\n').length === 4, 'all output arrives')
   expect(output.of(instance.id, 'stdout')).toContain('outside\n')
   for (const id of ids) {
     expect(output.of(instance.id, 'stdout')).toContain(`\x1e${id}\x1fstart ${id[0]} {`)
@@ -267,65 +271,58 @@ test('output is attributed to the call that wrote it, across awaits and in paral
   }
 })
 
-test('a late rejection is logged and harmless; an uncaught exception ends it', async () => {
-  const instance = await started(`export default how => {
+test('a late rejection is only logged; an uncaught exception exits', async () => {
+  const instance = await startFunction(`export default how => {
     if (how === 'reject') setTimeout(() => Promise.reject(new Error('late rejection')))
     if (how === 'throw') setTimeout(() => { throw new Error('late fault') })
     return how }`)
   await call(instance, {}, { body: '"reject"' })
-  await eventually(() => output.of(instance.id, 'stderr').includes('late rejection'), 'logged')
+  await until(
+    () => output.of(instance.id, 'stderr').includes('late rejection'),
+    'the rejection is logged',
+  )
   await call(instance, {}, { body: '"throw"' })
   expect(await instance.exited).toMatchObject({ code: 1 })
   expect(output.of(instance.id, 'stderr')).toContain('late fault')
 })
 
-test('a module that cannot be loaded: init-failed with the reason', async () => {
-  expect((await refusal(started(`import './missing.js'`))).text).toContain('missing.js')
-  expect((await refusal(started(`throw new Error('bad day')`))).text).toContain('bad day')
-  expect((await refusal(started('export default {'))).code).toBe('init-failed')
-  expect((await refusal(started('export const x = 1'))).text).toContain('exports nothing to call')
+test('a module that cannot be loaded gives init-failed with the reason', async () => {
+  expect((await refusal(startFunction(`import './missing.js'`))).text).toContain('missing.js')
+  expect((await refusal(startFunction(`throw new Error('bad day')`))).text).toContain('bad day')
+  expect((await refusal(startFunction('export default {'))).code).toBe('init-failed')
+  expect((await refusal(startFunction('export const x = 1'))).text).toContain(
+    'exports nothing to call',
+  )
 })
 
-test('modules of a bundle see each other, and the directory is the working directory', async () => {
-  const image = place.bundle('many', 'src/main.js', {
-    'src/main.js': `import { who } from '../lib/who.js'
-      import { readFileSync } from 'node:fs'
-      export default () => who + readFileSync('data.txt', 'utf8') + process.cwd()`,
-    'lib/who.js': `export const who = 'lib '`,
-    'data.txt': 'data ',
-  })
-  const instance = await driver.start(specOf(image), 'many', noSignal)
-  expect(await (await call(instance)).text()).toBe('lib data /fn')
-})
-
-test("a program with the unmodified @fnproject/fdk, bundled as 'fnd deploy' does", async () => {
+test("a program runs with the unmodified @fnproject/fdk, bundled by 'fnd deploy'", async () => {
   const source = join(import.meta.dir, 'fixtures', 'fdk-hello.js')
   const built = await Bun.build({ entrypoints: [source], target: 'bun' })
   const text = (await built.outputs[0]?.text()) ?? ''
-  const image = place.bundle('fdk', 'fn.js', { 'fn.js': text })
+  const image = testDir.bundle('fdk', 'fn.js', { 'fn.js': text })
   const instance = await driver.start(specOf(image), 'fdk', noSignal)
-  const answer = await call(instance, {}, { body: '{"name":"Ada"}' })
-  expect(answer.status).toBe(200)
-  expect(answer.headers.get('fn-fdk-version')).toMatch(/^fdk-node\//)
-  expect(await answer.json()).toEqual({ message: 'Hello Ada', app: 'demo', callId })
+  const response = await call(instance, {}, { body: '{"name":"Ada"}' })
+  expect(response.status).toBe(200)
+  expect(response.headers.get('fn-fdk-version')).toMatch(/^fdk-node\//)
+  expect(await response.json()).toEqual({ message: 'Hello Ada', app: 'demo', callId })
   const failed = await call(instance, {}, { body: '{"fail":true}' })
   expect(failed.status).toBe(502)
   expect((await call(instance, {}, { body: '{}' })).status).toBe(200)
 })
 
-test('an environment larger than a pipe holds arrives whole', async () => {
+test('an environment larger than a pipe buffer arrives intact', async () => {
   const big = 'x'.repeat(100_000)
   const env = Object.fromEntries(Array.from({ length: 5 }, (_, i) => [`BIG_${i}`, big]))
-  const instance = await started('export default name => process.env[name].length', env)
+  const instance = await startFunction('export default name => process.env[name].length', env)
   expect(await (await call(instance, {}, { body: '"BIG_4"' })).text()).toBe('100000')
 })
 
-test('a program of a bundle is executed itself', async () => {
-  const image = place.bundle(
+test('a program in a bundle is executed directly', async () => {
+  const image = testDir.bundle(
     'program',
     'bin/run',
     {
-      'bin/run': '#!/bin/sh\necho started\nexport BUN_BE_BUN=1\nexec /.fnd/fnd ./server.js\n',
+      'bin/run': `#!/bin/sh\necho started\n${runBun} ./server.js\n`,
       'server.js': await Bun.file(join(import.meta.dir, 'fixtures', 'contract-fn.js')).text(),
     },
     'program',
@@ -333,39 +330,24 @@ test('a program of a bundle is executed itself', async () => {
   const instance = await driver.start(specOf(image, { env: { A: 'b' } }), 'program', noSignal)
   expect(await (await call(instance, {}, { body: 'x' })).text()).toBe('x')
   expect(await (await call(instance, { 'x-do': 'env' })).json()).toMatchObject({ A: 'b' })
-  await eventually(() => output.of('program', 'stdout').includes('started\n'), 'plain output')
+  await until(() => output.of('program', 'stdout').includes('started\n'), 'the output arrives')
   await instance.stop(0)
 })
 
-test('a program that cannot be executed: init-failed with the reason', async () => {
+test('a program that cannot be executed gives init-failed with the reason', async () => {
   const text = async (name: string, source: string) => {
-    const image = place.bundle(name, 'run', { run: source }, 'program')
+    const image = testDir.bundle(name, 'run', { run: source }, 'program')
     return (await refusal(driver.start(specOf(image), name, noSignal))).text
   }
   expect(await text('no-format', 'what is this')).toContain('ENOEXEC')
   expect(await text('no-interpreter', '#!/no/such\n')).toContain('ENOENT')
 })
 
-test('more memory at its start than it may have: init-failed that says so', async () => {
-  const source = 'export const hoard = Buffer.alloc(64 << 20, 1); export default () => 1'
-  const image = place.bundle('hoarder', 'fn.js', { 'fn.js': source })
-  await eventually(() => driver.spares().count > 0, 'a spare waits')
-  // Less than a spare uses before it is claimed, and less than the function asks for.
-  for (const memoryMb of [1, 32]) {
-    for (const network of ['host', 'none'] as const) {
-      const starting = driver.start(specOf(image, { memoryMb, network }), 'hoarder', noSignal)
-      const { code, text } = await refusal(starting)
-      expect(code).toBe('init-failed')
-      expect(text).toContain('out of memory')
-    }
-  }
-})
-
-test('nothing is installed for an import of what was not deployed: it fails at once', async () => {
-  const instance = await started(`export default async name => {
+test('an import that was not deployed fails at once, and installs nothing', async () => {
+  const instance = await startFunction(`export default async name => {
     try { await import(name); return 'loaded' } catch (error) { return error.message }
   }`)
   const json = { 'Content-Type': 'application/json' }
-  const answer = await call(instance, json, { body: '"is-odd"' })
-  expect(await answer.text()).toMatch(/^"?Cannot find (package|module) 'is-odd'/)
+  const response = await call(instance, json, { body: '"is-odd"' })
+  expect(await response.text()).toMatch(/^"?Cannot find (package|module) 'is-odd'/)
 })

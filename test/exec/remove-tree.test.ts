@@ -6,8 +6,8 @@ import { join } from 'node:path'
 const isRoot = process.getuid?.() === 0
 const source = join(import.meta.dir, '..', '..', 'src', 'exec', 'remove-tree.ts')
 
-/** Closed directories keep nobody out who is root, so another user tries. */
-test('directories that were closed to everybody are removed, what links point to is not', () => {
+/** Root ignores directory permissions, so another user does the removal. */
+test('inaccessible directories are removed, and link targets are not', () => {
   const dir = mkdtempSync(join(tmpdir(), 'fnd-tree-'))
   const script = `
     import { chmodSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'

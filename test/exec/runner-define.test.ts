@@ -1,19 +1,19 @@
-/** A change of a function that is taken back while the version before it still runs calls. */
+/** Tests a change of a function that is reverted while the previous version still runs calls. */
 import { afterAll, expect, test } from 'bun:test'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { IdSource } from '../../src/base/ids.ts'
 import { Runner } from '../../src/exec/runner.ts'
-import { IdSource } from '../../src/ids.ts'
 import { specOf } from '../contract/driver.ts'
-import { Place } from './process-driver.ts'
+import { TestDataDir } from './process-driver.ts'
 
-const place = new Place()
-afterAll(() => place.remove())
-const image = place.bundle('slow', 'main.js', {
+const testDir = new TestDataDir()
+afterAll(() => testDir.remove())
+const image = testDir.bundle('slow', 'main.js', {
   'main.js': 'export default { fetch: async () => (await Bun.sleep(500), new Response("hi")) }',
 })
 
-test('it is in use again, and its instance stays', async () => {
-  const processes = await place.open({
+test('a reverted version is used again, and keeps its instance', async () => {
+  const processes = await testDir.open({
     output: { output: () => {} },
     env: { FND_SPARE_WORKERS: '0' },
   })
@@ -51,8 +51,8 @@ test('it is in use again, and its instance stays', async () => {
         body: null,
         length: undefined,
         caller: new AbortController(),
-        answered: (_, { status }) => resolve(status),
-        failed: (_, { code }) => resolve(code),
+        onResponse: (_, { status }) => resolve(status),
+        onFailure: (_, { code }) => resolve(code),
       })
     })
   const first = call()

@@ -1,18 +1,20 @@
-/** Pauses carried out on real processes: SIGSTOP and SIGCONT are what a container's freezer is. */
+/** Tests pausing on real processes, with SIGSTOP and SIGCONT in place of a container's freezer. */
+
 import { afterAll, describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
-import { systemClock } from '../../src/clock.ts'
-import { FndError } from '../../src/errors.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { IdSource } from '../../src/base/ids.ts'
 import type { Driver, FnSpec, Instance } from '../../src/exec/driver.ts'
 import { Runner } from '../../src/exec/runner.ts'
-import type { Reply } from '../../src/http/exchange.ts'
-import { IdSource } from '../../src/ids.ts'
-import { eventually, specOf } from '../contract/driver.ts'
-import { Place } from './process-driver.ts'
+import type { FnResponse } from '../../src/http/client/exchange.ts'
+import { specOf } from '../contract/driver.ts'
+import { until } from '../until.ts'
+import { TestDataDir } from './process-driver.ts'
 
-const place = new Place()
-afterAll(() => place.remove())
-const image = place.bundle('hello', 'main.js', {
+const testDir = new TestDataDir()
+afterAll(() => testDir.remove())
+const image = testDir.bundle('hello', 'main.js', {
   'main.js': "export default { fetch: () => new Response('hello') }",
 })
 
@@ -23,10 +25,10 @@ interface Freezer {
 }
 
 type CallResult =
-  | { readonly ok: true; readonly reply: Reply }
+  | { readonly ok: true; readonly response: FnResponse }
   | { readonly ok: false; readonly error: FndError }
 
-/** The process driver, whose instances can be paused. */
+/** Wraps the process driver so that its instances can be paused. */
 class FreezingDriver implements Driver {
   readonly name = 'freezing'
   readonly #driver: Driver
@@ -63,7 +65,7 @@ class FreezingDriver implements Driver {
 async function open(changes: Partial<FnSpec> = {}) {
   const freezer: Freezer = { until: Promise.resolve(), fails: undefined }
   const output = { output: () => {} }
-  const processes = await place.open({ output, env: { FND_SPARE_WORKERS: '0' } })
+  const processes = await testDir.open({ output, env: { FND_SPARE_WORKERS: '0' } })
   const events: string[] = []
   const pids: number[] = []
   const runner = new Runner({
@@ -100,8 +102,8 @@ async function open(changes: Partial<FnSpec> = {}) {
         body: null,
         length: undefined,
         caller: new AbortController(),
-        answered: (_, reply) => resolve({ ok: true, reply }),
-        failed: (_, error) => resolve({ ok: false, error }),
+        onResponse: (_, response) => resolve({ ok: true, response }),
+        onFailure: (_, error) => resolve({ ok: false, error }),
       })
     })
   const isAsleep = () => pids.some(pid => /^\d+ \(.*\) T/s.test(statOf(pid)))
@@ -124,11 +126,14 @@ function statOf(pid: number): string {
 }
 
 describe('a paused process', () => {
-  test('takes no processor, and the next call gets it back', async () => {
+  test('uses no CPU, and is resumed by the next call', async () => {
     await using world = await open()
     expect((await world.call()).ok).toBe(true)
     for (let round = 1; round <= 3; round += 1) {
-      await eventually(() => world.count('paused') === round && world.isAsleep(), 'the pause')
+      await until(
+        () => world.count('paused') === round && world.isAsleep(),
+        'the instance is paused',
+      )
       expect(world.runner.stats().fns[0]).toMatchObject({ idle: 0, paused: 1 })
       expect((await world.call()).ok).toBe(true)
       expect(world.isAsleep()).toBe(false)
@@ -136,57 +141,57 @@ describe('a paused process', () => {
     expect([world.count('starting'), world.count('resumed')]).toEqual([1, 3])
   })
 
-  test('that cannot be had back is ended, and the call gets another one', async () => {
+  test('that cannot be resumed is stopped, and the call gets another', async () => {
     await using world = await open()
     await world.call()
-    await eventually(() => world.count('paused') === 1, 'the pause')
+    await until(() => world.count('paused') === 1, 'the instance is paused')
     world.freezer.fails = 'resume'
     expect((await world.call()).ok).toBe(true)
     expect([world.count('resume-failed'), world.count('ready')]).toEqual([1, 2])
-    await eventually(() => statOf(world.pids[0] ?? 0) === '', 'the end of the first')
+    await until(() => statOf(world.pids[0] ?? 0) === '', 'the first instance has exited')
   })
 
-  test('ends like every other: retired, told to drain, or by itself', async () => {
+  test('stops like any other: when retired, when drained, or by itself', async () => {
     await using world = await open({ instancesMin: 1 })
-    await eventually(() => world.count('paused') === 1, 'the pause')
+    await until(() => world.count('paused') === 1, 'the instance is paused')
     process.kill(world.pids[0] ?? 0, 'SIGKILL')
-    await eventually(() => world.count('paused') === 2, 'the pause of the one after it')
+    await until(() => world.count('paused') === 2, 'the second instance is paused')
     world.runner.retire(world.spec.key)
-    await eventually(() => world.count('gone') === 2, 'the end of both')
+    await until(() => world.count('gone') === 2, 'both instances have exited')
     world.runner.define(world.spec)
-    await eventually(() => world.count('paused') === 3, 'the pause of the third')
+    await until(() => world.count('paused') === 3, 'the third instance is paused')
     await world.runner.drain(0)
     expect(world.pids.map(statOf)).toEqual(['', '', ''])
   })
 })
 
-describe('a pause under way', () => {
-  test('is over before the resume that a call asks for', async () => {
+describe('a pause in progress', () => {
+  test('finishes before the resume that a call requests', async () => {
     await using world = await open()
     await world.call()
     const { promise, resolve } = Promise.withResolvers<void>()
     world.freezer.until = promise
-    await eventually(() => world.runner.stats().fns[0]?.paused === 1, 'the pause to begin')
-    const answer = world.call()
+    await until(() => world.runner.stats().fns[0]?.paused === 1, 'the pause has started')
+    const response = world.call()
     expect(world.isAsleep()).toBe(false)
     resolve()
-    expect((await answer).ok).toBe(true)
+    expect((await response).ok).toBe(true)
     expect([world.count('paused'), world.count('resumed')]).toEqual([1, 1])
   })
 
-  test('that fails leaves the instance to the call that came meanwhile', async () => {
+  test('that fails leaves the instance to a call that arrived meanwhile', async () => {
     await using world = await open()
     await world.call()
     const { promise, resolve } = Promise.withResolvers<void>()
     world.freezer.until = promise
     world.freezer.fails = 'pause'
-    await eventually(() => world.runner.stats().fns[0]?.paused === 1, 'the pause to begin')
-    const answer = world.call()
+    await until(() => world.runner.stats().fns[0]?.paused === 1, 'the pause has started')
+    const response = world.call()
     resolve()
-    expect((await answer).ok).toBe(true)
+    expect((await response).ok).toBe(true)
     expect([world.count('pause-failed'), world.count('starting')]).toEqual([1, 1])
     world.freezer.fails = undefined
-    await eventually(() => world.count('paused') === 1, 'the next try')
+    await until(() => world.count('paused') === 1, 'the pause is retried')
   })
 
   test('does not outlive its instance', async () => {
@@ -194,10 +199,10 @@ describe('a pause under way', () => {
     await world.call()
     const { promise, resolve } = Promise.withResolvers<void>()
     world.freezer.until = promise
-    await eventually(() => world.runner.stats().fns[0]?.paused === 1, 'the pause to begin')
+    await until(() => world.runner.stats().fns[0]?.paused === 1, 'the pause has started')
     world.runner.retire(world.spec.key)
     resolve()
-    await eventually(() => world.count('gone') === 1, 'the end')
+    await until(() => world.count('gone') === 1, 'the instance has exited')
     expect(world.runner.stats().fns).toEqual([])
   })
 })

@@ -1,8 +1,8 @@
 import { syscall } from '../../src/exec/process/libc.ts'
 
 /**
- * The slice of a thread, in ns; a process's id is that of its main thread. Says loudly when this
- * kernel has none: Linux has them since 6.12.
+ * Returns a thread's time slice in ns; a pid is the id of the main thread. Fails clearly on a
+ * kernel without slices, which Linux has had since 6.12.
  */
 export function sliceOf(id: number): number {
   const attr = new Uint8Array(56)

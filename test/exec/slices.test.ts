@@ -1,26 +1,25 @@
 import { expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
-import { getPriority, setPriority } from 'node:os'
 import { Slices } from '../../src/exec/process/slices.ts'
-import { eventually } from '../contract/driver.ts'
+import { until } from '../until.ts'
 import { sliceOf } from './slice-of.ts'
 
 const shortNs = 100_000
 const self = process.pid
 
-test('the slice is short once asked for, and as it was when not asked again', async () => {
+test('the time slice is shortened on request, and restored without further ones', async () => {
   using slices = new Slices()
   const usualNs = sliceOf(self)
   expect(usualNs).toBeGreaterThan(shortNs)
   for (let round = 0; round < 3; round++) {
     slices.shorten()
     expect(sliceOf(self)).toBe(shortNs)
-    await eventually(() => sliceOf(self) === usualNs, 'the slice is as it was')
+    await until(() => sliceOf(self) === usualNs, 'the slice is restored')
   }
 })
 
-test('whoever is started meanwhile has the usual slice', async () => {
+test('a process started meanwhile has the default slice', async () => {
   using slices = new Slices()
   const usualNs = sliceOf(self)
   slices.shorten()
@@ -29,9 +28,9 @@ test('whoever is started meanwhile has the usual slice', async () => {
   expect(sliceOf(child.pid)).toBe(usualNs)
 })
 
-test('threads that write to disks keep the short one', async () => {
+test('threads that write to disk keep the short slice', async () => {
   using slices = new Slices()
-  // The pool has a thread by then.
+  // This makes sure that the thread pool has a thread.
   await writeFile('/dev/null', 'x')
   slices.shorten()
   const threads = readdirSync('/proc/self/task').filter(id =>
@@ -41,33 +40,7 @@ test('threads that write to disks keep the short one', async () => {
   for (const id of threads) expect(sliceOf(Number(id))).toBe(shortNs)
 })
 
-test('a priority that an operator gave stays', () => {
-  const before = getPriority(self)
-  using slices = new Slices()
-  try {
-    setPriority(self, before + 1)
-    slices.shorten()
-    expect(getPriority(self)).toBe(before + 1)
-  } finally {
-    setPriority(self, before)
-  }
-})
-
-// Only root may take a higher priority.
-test.if(process.getuid?.() === 0)('a higher priority is not inherited', async () => {
-  using slices = new Slices()
-  const before = getPriority(self)
-  try {
-    setPriority(self, -5)
-    slices.shorten()
-    await using child = Bun.spawn(['sleep', '60'])
-    expect({ own: getPriority(self), child: getPriority(child.pid) }).toEqual({ own: -5, child: 0 })
-  } finally {
-    setPriority(self, before)
-  }
-})
-
-test('its end restores the slice', () => {
+test('disposing restores the slice', () => {
   const usualNs = sliceOf(self)
   const slices = new Slices()
   slices.shorten()

@@ -1,22 +1,22 @@
 import { expect, test } from 'bun:test'
 import { SyscallError } from '../../src/exec/process/libc.ts'
 import { Spares } from '../../src/exec/process/spare.ts'
-import { until } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
 
-test('a host that refuses processes costs spares, not the server', async () => {
+test('a host that refuses new processes disables spare workers without a crash', async () => {
   let tries = 0
-  const told: string[] = []
+  const reports: string[] = []
   const spares = new Spares({
     count: 2,
     start: () => {
       tries += 1
       throw new SyscallError('clone', -11)
     },
-    onGivenUp: detail => told.push(detail),
+    onGivenUp: detail => reports.push(detail),
   })
-  await until(() => told.length > 0, 'giving up')
+  await until(() => reports.length > 0, 'spare workers are given up')
   expect(tries).toBe(3)
-  expect(told).toEqual(['clone: EAGAIN'])
+  expect(reports).toEqual(['clone: EAGAIN'])
   expect(spares.claim()).toBeUndefined()
   await spares.close()
 })

@@ -1,4 +1,4 @@
-/** Receivers of syslog messages on real sockets, one for each of Fn's schemes. */
+/** Syslog receivers on real sockets, one for each of Fn's URL schemes. */
 import { dlopen, FFIType } from 'bun:ffi'
 import { closeSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { createServer, type Server, type Socket } from 'node:net'
@@ -6,28 +6,19 @@ import { join } from 'node:path'
 import { createServer as createTlsServer } from 'node:tls'
 
 const fixtures = join(import.meta.dir, 'fixtures/tls')
-/** Signed the certificate of `localhost` that `StreamReceiver` shows. */
-export const authorityPath = join(fixtures, 'authority.pem')
-export const authority = readFileSync(authorityPath, 'utf8')
+/** The CA that signed the `localhost` certificate of `StreamReceiver`. */
+export const caPath = join(fixtures, 'authority.pem')
+export const ca = readFileSync(caPath, 'utf8')
 
 export interface Receiver extends AsyncDisposable {
   readonly messages: string[]
-}
-
-/** Waits for what must come; a machine under load may take its time. */
-export async function until(isSo: () => boolean, what: string): Promise<void> {
-  const untilMs = performance.now() + 30_000
-  while (!isSo()) {
-    if (performance.now() > untilMs) throw new Error(`in vain: ${what}`)
-    await Bun.sleep(5)
-  }
 }
 
 /** TCP, TLS or a unix stream, with octet counting. */
 export class StreamReceiver implements Receiver {
   readonly messages: string[] = []
   /** Input that could not be parsed as a message. */
-  readonly faults: string[] = []
+  readonly parseErrors: string[] = []
   connections = 0
   readonly #sockets = new Set<Socket>()
   readonly #server: Server
@@ -61,7 +52,7 @@ export class StreamReceiver implements Receiver {
     return address.port
   }
 
-  /** Reads from here on. */
+  /** Starts reading. */
   resume(): void {
     this.#isPaused = false
     for (const socket of this.#sockets) socket.resume()
@@ -77,7 +68,7 @@ export class StreamReceiver implements Receiver {
     this.connections += 1
     this.#sockets.add(socket)
     let held = Buffer.alloc(0)
-    socket.on('error', error => this.faults.push(error.message))
+    socket.on('error', error => this.parseErrors.push(error.message))
     socket.on('close', () => this.#sockets.delete(socket))
     socket.on('data', (chunk: Buffer) => {
       held = this.#read(Buffer.concat([held, chunk]))
@@ -90,7 +81,7 @@ export class StreamReceiver implements Receiver {
     for (;;) {
       const head = /^(\d{1,6}) /.exec(rest.subarray(0, 8).toString('latin1'))
       if (head === null) {
-        if (rest.length >= 8) this.faults.push(`no length: ${rest.subarray(0, 40)}`)
+        if (rest.length >= 8) this.parseErrors.push(`no length: ${rest.subarray(0, 40)}`)
         return rest
       }
       const start = head[0].length
@@ -130,7 +121,7 @@ export class UdpReceiver implements Receiver {
   }
 }
 
-/** A unix datagram socket, as `/dev/log` is one. */
+/** A unix datagram socket, like `/dev/log`. */
 export class UnixgramReceiver implements Receiver {
   readonly messages: string[] = []
   readonly #path: string

@@ -27,10 +27,10 @@ test('each ticket is taken once, also when there are more calls than slots', () 
   expect(second.filter(ticket => server.take(ticket))).toEqual([])
 })
 
-test('the size of the memory cannot be changed', () => {
+test('the shared memory cannot be resized', () => {
   for (const bytes of [0, 2 * ticketsBytes]) expect(() => ftruncateSync(fd, bytes)).toThrow('EPERM')
 })
 
-test.each([1, 99, 100, 105, 7, 2 ** 31 - 1])('the header line of ticket %d reads as it', ticket => {
+test.each([1, 99, 100, 105, 7, 2 ** 31 - 1])('ticket %d has a valid header line', ticket => {
   expect(Number(/^fnd-ticket: (\d+)\r\n$/.exec(ticketLine(ticket))?.[1])).toBe(ticket)
 })

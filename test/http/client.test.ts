@@ -2,9 +2,10 @@ import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Client } from '../../src/http/client.ts'
-import type { OutgoingBody, Reply } from '../../src/http/exchange.ts'
-import { ExchangeError, type ExchangeFault } from '../../src/http/exchange-error.ts'
+import { Client } from '../../src/http/client/client.ts'
+import type { FnResponse, OutgoingBody } from '../../src/http/client/exchange.ts'
+import { ExchangeError, type ExchangeFailure } from '../../src/http/client/exchange-error.ts'
+import { until } from '../until.ts'
 
 let dir = ''
 let path = ''
@@ -26,7 +27,7 @@ function clientFor(own: Partial<typeof limits> = {}): Client {
   return client
 }
 
-/** A server at the level of bytes: answers each connection's first data with `parts`. */
+/** Starts a raw server that responds to each connection's first data with `parts`. */
 function rawServer(parts: (string | 'close')[]): { connections: () => number } {
   let connections = 0
   const server = Bun.listen({
@@ -62,88 +63,92 @@ const head = 'POST /call HTTP/1.1\r\nhost: localhost\r\n'
 const get: OutgoingBody = { body: null }
 
 function send(client: Client, request: OutgoingBody = get) {
-  const ends: [number, ExchangeFault | null][] = []
-  const { promise, resolve, reject } = Promise.withResolvers<Reply>()
-  // Some tests look at the end alone.
+  const outcomes: [number, ExchangeFailure | null][] = []
+  const { promise, resolve, reject } = Promise.withResolvers<FnResponse>()
+  // Some tests check only how the exchange finished.
   promise.catch(() => undefined)
   const exchange = client.exchange(head, request, {
-    replied: resolve,
-    exchangeEnded: (status, fault) => {
-      ends.push([status, fault])
-      // Without effect where there was a reply.
-      reject(new ExchangeError(fault ?? 'closed'))
+    onResponse: resolve,
+    onExchangeFinished: (status, failure) => {
+      outcomes.push([status, failure])
+      // This has no effect if there was a response.
+      reject(new ExchangeError(failure ?? 'closed'))
     },
   })
-  return { reply: promise, abort: (fault: ExchangeFault) => exchange.abort(fault), ends }
+  return {
+    pending: promise,
+    abort: (failure: ExchangeFailure) => exchange.abort(failure),
+    ends: outcomes,
+  }
 }
 
-async function textOf(reply: Reply): Promise<string> {
-  if (reply.body instanceof Uint8Array) return Buffer.from(reply.body).toString()
-  return new Response(reply.body).text()
+async function textOf(response: FnResponse): Promise<string> {
+  if (response.body instanceof Uint8Array) return Buffer.from(response.body).toString()
+  return new Response(response.body).text()
 }
 
-async function faultOf(reply: Promise<Reply>): Promise<string> {
-  return reply.then(
+async function failureOf(pending: Promise<FnResponse>): Promise<string> {
+  return pending.then(
     () => 'none',
-    (error: ExchangeError) => error.fault,
+    (error: ExchangeError) => error.failure,
   )
 }
 
 describe('an exchange', () => {
-  test('carries a short body there and back on one kept connection', async () => {
+  test('sends and receives short bodies on one kept-alive connection', async () => {
     const { connections } = rawServer(['HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-A: b\r\n\r\nhi'])
     const client = clientFor()
     for (let i = 0; i < 3; i += 1) {
-      const { reply, ends } = send(client, { ...get, body: Buffer.from('body') })
-      const answer = await reply
-      expect(answer).toMatchObject({ status: 200, headers: ['Content-Length', '2', 'X-A', 'b'] })
-      expect(await textOf(answer)).toBe('hi')
-      expect(ends).toEqual([[200, null]])
+      const { pending, ends: outcomes } = send(client, { ...get, body: Buffer.from('body') })
+      const response = await pending
+      expect(response).toMatchObject({ status: 200, headers: ['Content-Length', '2', 'X-A', 'b'] })
+      expect(await textOf(response)).toBe('hi')
+      expect(outcomes).toEqual([[200, null]])
     }
     expect(connections()).toBe(1)
   })
 
-  test('reads each head anew when it is not that of the reply before', async () => {
+  test('parses a head again when it differs from the previous one', async () => {
     httpServer(async request => {
       const text = await request.text()
       return new Response(text, { headers: { 'x-length': String(text.length) } })
     })
     const client = clientFor()
-    // Sizes around those up to which requests and replies are copied.
+    // Sizes around the thresholds up to which requests and responses are copied.
     for (const size of [3, 3, 30, 3, 0, 4096, 4097, 4097, 16_200, 16_384, 40_000, 3]) {
       const body = Buffer.alloc(size, size % 251)
-      const answer = await send(client, { ...get, body }).reply
-      const at = answer.headers.indexOf('x-length')
-      expect(answer.headers[at + 1]).toBe(String(body.toString().length))
-      expect(await textOf(answer)).toBe(body.toString())
+      const response = await send(client, { ...get, body }).pending
+      const at = response.headers.indexOf('x-length')
+      expect(response.headers[at + 1]).toBe(String(body.toString().length))
+      expect(await textOf(response)).toBe(body.toString())
     }
   })
 
-  test('reads a reply that comes in small pieces', async () => {
+  test('reads a response that arrives in small pieces', async () => {
     rawServer(['HTTP/1.1 20', '0 OK\r\ncontent-length: 6\r', '\n\r\nab', 'cd', 'ef'])
-    const { reply, ends } = send(clientFor())
-    expect(await textOf(await reply)).toBe('abcdef')
-    expect(ends).toEqual([[200, null]])
+    const { pending, ends: outcomes } = send(clientFor())
+    expect(await textOf(await pending)).toBe('abcdef')
+    expect(outcomes).toEqual([[200, null]])
   })
 
   test('skips 100 Continue', async () => {
     rawServer(['HTTP/1.1 100 Continue\r\n\r\n', 'HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\na'])
-    expect(await textOf(await send(clientFor()).reply)).toBe('a')
+    expect(await textOf(await send(clientFor()).pending)).toBe('a')
   })
 
-  test('gives up a reply of 100 Continue without end', async () => {
+  test('fails on endless 100 Continue responses', async () => {
     rawServer(['HTTP/1.1 100 Continue\r\n\r\n'.repeat(100_000)])
-    const { reply, ends } = send(clientFor())
-    await expect(reply).rejects.toThrow()
-    expect(ends).toEqual([[0, 'head-too-large']])
+    const { pending, ends: outcomes } = send(clientFor())
+    await expect(pending).rejects.toThrow()
+    expect(outcomes).toEqual([[0, 'head-too-large']])
   })
 
-  test('reads a body that ends with the connection', async () => {
+  test('reads a body that is delimited by the connection closing', async () => {
     rawServer(['HTTP/1.1 200 OK\r\n\r\nab', 'cd', 'close'])
-    expect(await textOf(await send(clientFor()).reply)).toBe('abcd')
+    expect(await textOf(await send(clientFor()).pending)).toBe('abcd')
   })
 
-  test('streams chunks as they come', async () => {
+  test('streams chunks as they arrive', async () => {
     httpServer(
       () =>
         new Response(
@@ -158,14 +163,14 @@ describe('an exchange', () => {
           }),
         ),
     )
-    const { reply, ends } = send(clientFor())
-    const { body } = await reply
+    const { pending, ends: outcomes } = send(clientFor())
+    const { body } = await pending
     const pieces: string[] = []
     for await (const piece of body as ReadableStream<Uint8Array>) {
       pieces.push(Buffer.from(piece).toString())
     }
     expect(pieces).toEqual(['one', 'two', 'three'])
-    expect(ends).toEqual([[200, null]])
+    expect(outcomes).toEqual([[200, null]])
   })
 
   test('sends a stream of known and of unknown length', async () => {
@@ -176,9 +181,9 @@ describe('an exchange', () => {
     })
     const client = clientFor()
     const body = () => new Response(Buffer.alloc(3_000_000)).body
-    const known = await send(client, { ...get, body: body(), length: 3_000_000 }).reply
+    const known = await send(client, { ...get, body: body(), length: 3_000_000 }).pending
     expect(await textOf(known)).toBe('3000000 3000000')
-    const unknown = await send(client, { ...get, body: body() }).reply
+    const unknown = await send(client, { ...get, body: body() }).pending
     expect(await textOf(unknown)).toBe('null 3000000')
   })
 
@@ -186,7 +191,7 @@ describe('an exchange', () => {
     httpServer(
       () => new Response(Buffer.alloc(20_000_000, 'x'), { headers: { connection: 'close' } }),
     )
-    const { body } = await send(clientFor()).reply
+    const { body } = await send(clientFor()).pending
     let bytes = 0
     for await (const piece of body as ReadableStream<Uint8Array>) {
       bytes += piece.length
@@ -196,12 +201,12 @@ describe('an exchange', () => {
   })
 })
 
-describe('a broken reply', () => {
+describe('a broken response', () => {
   const cases: [string, (string | 'close')[], string][] = [
-    ['is not HTTP', ['garbage\r\n\r\n'], 'bad-reply'],
-    ['has no end of headers', [`HTTP/1.1 200 OK\r\n${'a: b\r\n'.repeat(2000)}`], 'head-too-large'],
-    ['switches protocols', ['HTTP/1.1 101 Switching\r\n\r\n'], 'bad-reply'],
-    ['ends before its head', ['HTTP/1.1 200 OK\r\nconte', 'close'], 'closed'],
+    ['is not HTTP', ['garbage\r\n\r\n'], 'bad-response'],
+    ['has endless headers', [`HTTP/1.1 200 OK\r\n${'a: b\r\n'.repeat(2000)}`], 'head-too-large'],
+    ['switches protocols', ['HTTP/1.1 101 Switching\r\n\r\n'], 'bad-response'],
+    ['is truncated in its head', ['HTTP/1.1 200 OK\r\nconte', 'close'], 'closed'],
     ['never comes', ['close'], 'closed'],
     [
       'has a body over the limit',
@@ -209,32 +214,34 @@ describe('a broken reply', () => {
       'body-too-large',
     ],
   ]
-  for (const [name, parts, fault] of cases) {
+  for (const [name, parts, failure] of cases) {
     test(name, async () => {
       rawServer(parts)
-      const { reply, ends } = send(clientFor({ bodyBytesMax: 1000 }))
-      expect(await faultOf(reply)).toBe(fault)
-      expect(ends.map(([, end]) => end)).toEqual([fault as ExchangeFault])
+      const { pending, ends: outcomes } = send(clientFor({ bodyBytesMax: 1000 }))
+      expect(await failureOf(pending)).toBe(failure)
+      expect(outcomes.map(([, end]) => end)).toEqual([failure as ExchangeFailure])
     })
   }
 
-  test('that ends in its body errors the stream', async () => {
+  test('that is truncated in its body errors the stream', async () => {
     rawServer(['HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabc', 'close'])
-    const { reply, ends } = send(clientFor())
-    expect(await textOf(await reply).catch((error: ExchangeError) => error.fault)).toBe('closed')
-    expect(ends).toEqual([[200, 'closed']])
+    const { pending, ends: outcomes } = send(clientFor())
+    expect(await textOf(await pending).catch((error: ExchangeError) => error.failure)).toBe(
+      'closed',
+    )
+    expect(outcomes).toEqual([[200, 'closed']])
   })
 
-  test('with too many bytes costs the connection, not the answer', async () => {
+  test('with extra bytes is delivered, and closes the connection', async () => {
     const { connections } = rawServer(['HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\naHTTP/1.1 200'])
     const client = clientFor()
-    expect(await textOf(await send(client).reply)).toBe('a')
-    expect(await textOf(await send(client).reply)).toBe('a')
+    expect(await textOf(await send(client).pending)).toBe('a')
+    expect(await textOf(await send(client).pending)).toBe('a')
     expect(connections()).toBe(2)
   })
 
   test('from a socket that nobody listens on is refused', async () => {
-    expect(await faultOf(send(clientFor()).reply)).toBe('refused')
+    expect(await failureOf(send(clientFor()).pending)).toBe('refused')
   })
 })
 
@@ -246,24 +253,24 @@ describe('an abort', () => {
       await Bun.sleep(5000)
       return new Response('late')
     })
-    const { reply, abort, ends } = send(clientFor())
+    const { pending, abort, ends: outcomes } = send(clientFor())
     await Bun.sleep(30)
     abort('timed-out')
-    expect(await faultOf(reply)).toBe('timed-out')
+    expect(await failureOf(pending)).toBe('timed-out')
     await gone.promise
-    expect(ends).toEqual([[0, 'timed-out']])
+    expect(outcomes).toEqual([[0, 'timed-out']])
   })
 
-  test('comes from a reader that cancels the stream', async () => {
+  test('is caused by a reader that cancels the stream', async () => {
     httpServer(
       () => new Response(new ReadableStream({ pull: c => c.enqueue(new Uint8Array(65_536)) })),
     )
-    const { reply, ends } = send(clientFor())
-    await ((await reply).body as ReadableStream<Uint8Array>).cancel()
-    expect(ends).toEqual([[200, 'aborted']])
+    const { pending, ends: outcomes } = send(clientFor())
+    await ((await pending).body as ReadableStream<Uint8Array>).cancel()
+    expect(outcomes).toEqual([[200, 'aborted']])
   })
 
-  test('comes from a request stream that fails', async () => {
+  test('is caused by a request stream that fails', async () => {
     httpServer(async request => new Response(await request.text()))
     const body = new ReadableStream<Uint8Array>({
       start(controller) {
@@ -271,19 +278,19 @@ describe('an abort', () => {
         setTimeout(() => controller.error(new Error('the sender left')), 10)
       },
     })
-    const { reply } = send(clientFor(), { ...get, body })
-    expect(await faultOf(reply)).toBe('aborted')
+    const { pending } = send(clientFor(), { ...get, body })
+    expect(await failureOf(pending)).toBe('aborted')
   })
 })
 
-test('to cancel a reply that has ended leaves the next exchange alone', async () => {
+test('of a finished response does not affect the next exchange', async () => {
   const { connections } = rawServer(['HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n', 'hi'])
   const client = clientFor()
   const first = send(client)
-  const { body } = await first.reply
-  while (first.ends.length === 0) await Bun.sleep(5)
+  const { body } = await first.pending
+  await until(() => first.ends.length > 0)
   const second = send(client)
   if (body instanceof ReadableStream) await body.cancel()
-  expect(await textOf(await second.reply)).toBe('hi')
+  expect(await textOf(await second.pending)).toBe('hi')
   expect(connections()).toBe(1)
 })

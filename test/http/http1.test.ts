@@ -1,4 +1,4 @@
-/** One HTTP/1.x connection, with the time and the order of events set by the test. */
+/** Tests one HTTP/1.x connection, with the time and the order of events set by the test. */
 import { expect, test } from 'bun:test'
 import { type Connection, sweepMs } from '../../src/http/server/connections.ts'
 import { Http1Connection } from '../../src/http/server/http1.ts'
@@ -10,7 +10,10 @@ async function open(sent: string) {
   const client = new MemoryTransport()
   const requests: ServerRequest[] = []
   const server = {
-    ...{ headBytesMax: 16_384, idleMs: 5000, isStopping: false, onError: reportError },
+    headBytesMax: 16_384,
+    idleMs: 5000,
+    isStopping: false,
+    onError: reportError,
     connections: new Set<Connection>(),
     handle(request: ServerRequest) {
       requests.push(request)
@@ -24,7 +27,7 @@ async function open(sent: string) {
       connection.sweep()
     }
   }
-  // Scheduled first, so that it comes before any turn that the connection asks for.
+  // Scheduled first, so that it runs before any turn that the connection schedules.
   const turn = nextTurn()
   client.send(sent)
   await turn
@@ -38,8 +41,8 @@ const upload = (bytes: number) => `PUT / HTTP/1.1\r\nhost: x\r\ncontent-length: 
 test.each([
   ['a head that trickles in', 60_000, unfinished, 'y', 408],
   ['a head that stops', 5000, unfinished, undefined, 408],
-  ['a body that goes on after its answer', 60_000, upload(1000), 'y', 204],
-])('%s is given %d ms', async (_, ms, sent, trickle, status) => {
+  ['a body that continues after its response', 60_000, upload(1000), 'y', 204],
+])('%s times out after %d ms', async (_, ms, sent, trickle, status) => {
   const { client, pass, statuses } = await open(sent)
   pass(ms, trickle)
   expect(client.state).toBe('open')
@@ -63,7 +66,7 @@ test('a half-close between two pipelined requests loses neither', async () => {
   expect([client.state, statuses()]).toEqual(['ended', [204, 204]])
 })
 
-test('OPTIONS * is answered by the server itself', async () => {
+test('OPTIONS * is handled by the server itself', async () => {
   const { client, requests, statuses } = await open('OPTIONS * HTTP/1.1\r\nhost: x\r\n\r\n')
   expect([client.state, statuses(), requests]).toEqual(['open', [200], []])
 })

@@ -2,8 +2,16 @@ import { afterEach, expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { connect, type OutgoingHttpHeaders } from 'node:http2'
 import type { Handler } from '../../src/http/server/response.ts'
-import { until } from '../e2e/fnd.ts'
-import { echo, endless, makeTls, received, serve, slowly, stopServers } from './serve.ts'
+import { until } from '../until.ts'
+import {
+  echo,
+  endlessResponse,
+  makeTls,
+  readAll,
+  serve,
+  slowResponse,
+  stopServers,
+} from './serve.ts'
 
 afterEach(stopServers)
 
@@ -16,13 +24,13 @@ async function open(handle: Handler, headers: OutgoingHttpHeaders = {}) {
 
 test.each([{}, { 'content-length': 2e6 }])('the body of a GET arrives: %j', async headers => {
   const body = 'ab'.repeat(1e6)
-  const text = await received((await open(echo, headers)).end(body))
+  const text = await readAll((await open(echo, headers)).end(body))
   expect(text === JSON.stringify(['GET', body, '127.0.0.1'])).toBe(true)
 })
 
 test('a stream keeps its length, and repeated fields pass', async () => {
   const lines = 'Set-Cookie: a=1\r\nset-cookie: b=2\r\nETag: 1\r\nETag: 2\r\nx: \xe9\r\n'
-  const stream = (await open(() => ({ ...slowly(['ab', 'cd'], 4), lines }))).end()
+  const stream = (await open(() => ({ ...slowResponse(['ab', 'cd'], 4), lines }))).end()
   const [headers] = await once(stream, 'response')
   expect(headers).toMatchObject({
     'content-length': '4',
@@ -30,24 +38,24 @@ test('a stream keeps its length, and repeated fields pass', async () => {
     etag: '1, 2',
     x: '\xe9',
   })
-  expect(await received(stream)).toBe('abcd')
+  expect(await readAll(stream)).toBe('abcd')
 })
 
 test.each([
   [{ ':method': 'FROB' }, 501],
   [{ x: 'y'.repeat(20_000) }, 431],
-])('heads are held to the rules of HTTP/1.1: %#', async (headers, status) => {
+])('heads are validated by the rules of HTTP/1.1: %#', async (headers, status) => {
   expect(await once(await open(echo, headers), 'response')).toContainEqual(
     expect.objectContaining({ ':status': status }),
   )
 })
 
-test('an answer that is cut short resets its stream', async () => {
-  const stream = (await open(() => slowly(['ab'], 4))).end()
-  await expect(received(stream)).rejects.toThrow('INTERNAL_ERROR')
+test('a truncated response resets its stream', async () => {
+  const stream = (await open(() => slowResponse(['ab'], 4))).end()
+  await expect(readAll(stream)).rejects.toThrow('INTERNAL_ERROR')
 })
 
-test('an upload that is cut short does not look whole', async () => {
+test('a truncated upload is not treated as complete', async () => {
   const reads: Promise<unknown>[] = []
   const stream = await open(request => {
     reads.push(request.bytes().catch(error => error.name))
@@ -59,8 +67,8 @@ test('an upload that is cut short does not look whole', async () => {
   expect(await reads[0]).toBe('AbortError')
 })
 
-test('a client that does not read holds the answer back, and ends it by leaving', async () => {
-  const { seen, handle } = endless()
+test('a stalled client pauses the response, and cancels it by disconnecting', async () => {
+  const { seen, handle } = endlessResponse()
   const stream = (await open(handle)).end()
   await once(stream, 'response')
   await Bun.sleep(500)
@@ -72,17 +80,53 @@ test('a client that does not read holds the answer back, and ends it by leaving'
 test('a client that waits for 100 Continue gets it', async () => {
   const stream = await open(echo, { ':method': 'POST', expect: '100-continue' })
   stream.on('continue', () => stream.end('hi'))
-  expect(await received(stream)).toContain('"hi"')
+  expect(await readAll(stream)).toContain('"hi"')
 }, 5000)
+
+test('a client gets no 100 Continue for a body that is refused', async () => {
+  const refuse = () => new Response('no', { status: 401 })
+  const stream = await open(refuse, { ':method': 'POST', expect: '100-continue' })
+  let gotContinue = false
+  stream.on('continue', () => {
+    gotContinue = true
+  })
+  expect([await readAll(stream), gotContinue]).toEqual(['no', false])
+})
+
+test('early hints precede the response', async () => {
+  const stream = await open(request => {
+    request.sendEarlyHints('Link: </a.css>; rel=preload\r\n')
+    return new Response('page')
+  })
+  const [hints] = await once(stream.end(), 'headers')
+  expect(hints).toMatchObject({ ':status': 103, link: '</a.css>; rel=preload' })
+  expect(await readAll(stream)).toBe('page')
+})
+
+test('a connection without requests is closed, and one with a slow request is not', async () => {
+  const handle = () => Bun.sleep(2000).then(() => new Response('late'))
+  const { port } = await serve({ tls: await makeTls(), handle, keepAliveMs: 1000 })
+  const session = connect(`https://127.0.0.1:${port}`, { rejectUnauthorized: false })
+  expect(await readAll(session.request().end())).toBe('late')
+  await until(() => session.closed || session.destroyed, 'the session is closed')
+})
 
 test.each([
   [200, 'waits'],
   [401, 'no'],
-])('only a success waits for the end of an upload that nobody reads: %d', async (status, early) => {
+])('only a success waits for an unread upload to finish: %d', async (status, early) => {
   const stream = await open(() => new Response('no', { status }), { 'content-length': 2e6 })
-  const answer = received(stream)
+  const response = readAll(stream)
   stream.write(Buffer.alloc(1e6))
-  expect(await Promise.race([answer, Bun.sleep(1000).then(() => 'waits')])).toBe(early)
+  expect(await Promise.race([response, Bun.sleep(1000).then(() => 'waits')])).toBe(early)
   stream.end(Buffer.alloc(1e6))
-  expect(await answer).toBe('no')
+  expect(await response).toBe('no')
+})
+
+test('a server that sheds its connections sends the response and a GOAWAY', async () => {
+  const { port } = await serve({ tls: await makeTls(), handle: echo, isShedding: () => true })
+  const session = connect(`https://127.0.0.1:${port}`, { rejectUnauthorized: false })
+  const goAway = once(session, 'goaway')
+  expect(await readAll(session.request({}).end())).toContain('GET')
+  expect((await goAway)[0]).toBe(0)
 })

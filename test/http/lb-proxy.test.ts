@@ -1,8 +1,8 @@
-/** What `fnd lb` puts on the wire, in both directions. */
+/** Tests the bytes that `fnd lb` sends, in both directions. */
 import { afterEach, expect, test } from 'bun:test'
 import type { Handler } from '../../src/http/server/response.ts'
 import { binary, Fnd, header, raw } from '../e2e/fnd.ts'
-import { ask, echo, serve, slowly, stopServers } from './serve.ts'
+import { echo, rawRequest, serve, slowResponse, stopServers } from './serve.ts'
 
 afterEach(stopServers)
 
@@ -16,19 +16,19 @@ async function through(handle: Handler, sent: string) {
   return await raw(lb.port, sent)
 }
 
-test('a body stays a body when Connection names its length', async () => {
-  const body = ask('GET /second')
+test('a body stays framed when Connection names Content-Length', async () => {
+  const body = rawRequest('GET /second')
   const lines = `connection: content-length\r\ncontent-length: ${body.length}\r\n`
-  expect(JSON.parse((await through(echo, ask('GET /', lines, body))).body)[1]).toBe(body)
+  expect(JSON.parse((await through(echo, rawRequest('GET /', lines, body))).body)[1]).toBe(body)
 })
 
-test('CONNECT is answered', async () => {
-  expect((await through(echo, ask('CONNECT /'))).status).toBe(501)
+test('CONNECT gets a response', async () => {
+  expect((await through(echo, rawRequest('CONNECT /'))).status).toBe(501)
 })
 
-test('names keep their case, and HEAD gets no length that the server did not give', async () => {
+test('header names keep their case, and no length is invented for HEAD', async () => {
   const lines = 'ETag: 1\r\nx-own: 2\r\n'
-  const reply = await through(() => ({ ...slowly(['a']), lines }), ask('HEAD /'))
-  expect(reply.text).toContain(lines)
-  expect(header(reply, 'content-length')).toBeUndefined()
+  const response = await through(() => ({ ...slowResponse(['a']), lines }), rawRequest('HEAD /'))
+  expect(response.text).toContain(lines)
+  expect(header(response, 'content-length')).toBeUndefined()
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { plainHead } from '../../src/http/plain.ts'
+import { plainHead } from '../../src/http/client/plain.ts'
 import { contractLines, parseContractLines } from '../../src/http/trigger-request.ts'
 
 const own = 'fn-call-id: 1\r\nfn-deadline: d\r\n'
@@ -11,7 +11,7 @@ const trigger = {
   fields: ['host', 'h', 'content-type', 'text/csv', 'x-empty', '', 'x-time', '12: 30'],
 }
 
-test("an app gets the caller's request below its address", () => {
+test("an app gets the caller's request relative to its address", () => {
   expect(plainHead(own, trigger)).toBe(
     `PUT /x?q=1 HTTP/1.1\r\nhost: h\r\n${own}content-type: text/csv\r\nx-empty: \r\n` +
       'x-time: 12: 30\r\nx-forwarded-prefix: /t/a/7\r\nfnd-params: id=7\r\n',

@@ -1,7 +1,7 @@
-/** The HTTP server on a port of its own, with a handler that echoes. */
+/** Runs the HTTP server on its own port, with a handler that echoes. */
 import { expect } from 'bun:test'
 import type { Duplex } from 'node:stream'
-import { issueNode, makeAuthority, makeKeyPair } from '../../src/cluster/join/certificates.ts'
+import { createCa, issueNodeCertificate, makeKeyPair } from '../../src/cluster/join/certificates.ts'
 import type { Handler } from '../../src/http/server/response.ts'
 import { type HttpServer, listenHttp, type ServerOptions } from '../../src/http/server/server.ts'
 import { TlsTerminator } from '../../src/http/server/tls.ts'
@@ -26,13 +26,13 @@ export async function serve(options: Partial<ServerOptions> = {}): Promise<HttpS
 
 export async function makeTls(): Promise<TlsTerminator> {
   const { publicKey, privateKey: key } = makeKeyPair()
-  const node = { clusterId: 'test', nodeId: 1, publicKey, nowMs: Date.now(), lifeMs: 3_600_000 }
-  const cert = await issueNode(await makeAuthority('test', node.nowMs), node)
+  const node = { clusterId: 'test', nodeId: 1, publicKey, nowMs: Date.now(), lifetimeMs: 3_600_000 }
+  const cert = await issueNodeCertificate(await createCa('test', node.nowMs), node)
   return new TlsTerminator([{ cert, key, names: [] }], true)
 }
 
-/** All that comes until the server ends its side. */
-export function received(socket: Duplex): Promise<string> {
+/** Collects all data until the server closes its side. */
+export function readAll(socket: Duplex): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = ''
     socket.on('data', piece => {
@@ -45,11 +45,11 @@ export function received(socket: Duplex): Promise<string> {
   })
 }
 
-export const ask = (line: string, headers = '', body = '') =>
+export const rawRequest = (line: string, headers = '', body = '') =>
   `${line} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n${headers}\r\n${body}`
 
-/** A response whose pieces come 20 ms apart; `null` never comes, and an error is thrown. */
-export function slowly(pieces: (string | null | Error)[], length?: number) {
+/** Returns a response whose pieces are sent 20 ms apart; `null` hangs, and an error is thrown. */
+export function slowResponse(pieces: (string | null | Error)[], length?: number) {
   const body = new ReadableStream<Uint8Array>({
     async pull(sink) {
       const next = pieces.shift()
@@ -62,8 +62,8 @@ export function slowly(pieces: (string | null | Error)[], length?: number) {
   return { status: 200, lines: '', body, length }
 }
 
-/** A response without end, which counts the bytes that were taken from it. */
-export function endless() {
+/** Returns an endless response that counts the bytes read from it. */
+export function endlessResponse() {
   const seen = { bytes: 0, isCancelled: false }
   const body = new ReadableStream<Uint8Array>({
     pull(sink) {

@@ -1,4 +1,5 @@
-/** HTTP/1.x over real sockets, on each kind of port. */
+/** Tests HTTP/1.x over real sockets, on each kind of port. */
+
 import { afterEach, describe, expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -6,16 +7,16 @@ import { connect as connectTls } from 'node:tls'
 import fc from 'fast-check'
 import type { ServerRequest } from '../../src/http/server/request.ts'
 import type { ServerOptions } from '../../src/http/server/server.ts'
-import { until } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
 import {
-  ask,
   echo,
-  endless,
+  endlessResponse,
   errors,
   makeTls,
-  received,
+  rawRequest,
+  readAll,
   serve,
-  slowly,
+  slowResponse,
   stopServers,
 } from './serve.ts'
 
@@ -50,10 +51,9 @@ describe.each<[string, Partial<ServerOptions>]>([
     socket.on('error', () => {}).write(sent)
     return { socket, server }
   }
-  const exchange = async (...args: Parameters<typeof open>) =>
-    received((await open(...args)).socket)
+  const exchange = async (...args: Parameters<typeof open>) => readAll((await open(...args)).socket)
 
-  test('pipelined requests keep their bodies and their order, however they are cut', async () => {
+  test('pipelined requests keep their bodies and order, however they are split', async () => {
     const bodies = fc.array(fc.tuple(fc.stringMatching(/^[a-z]{1,40}$/), fc.boolean()))
     const property = fc.asyncProperty(
       bodies,
@@ -61,21 +61,21 @@ describe.each<[string, Partial<ServerOptions>]>([
       async (all, step) => {
         const requests = all.map(([body, isChunked]) =>
           isChunked
-            ? ask(
+            ? rawRequest(
                 'GET /',
                 chunked,
                 `${body.length.toString(16)};a=b\r\n${body}\r\n0\r\nsum: 1\r\n\r\n`,
               )
-            : ask('GET /', `content-length: ${body.length}\r\n`, `${body}\r\n`),
+            : rawRequest('GET /', `content-length: ${body.length}\r\n`, `${body}\r\n`),
         )
-        const text = requests.map(kept).join('') + ask('GET /')
+        const text = requests.map(kept).join('') + rawRequest('GET /')
         const { socket } = await open('')
-        const answers = received(socket)
+        const responses = readAll(socket)
         for (let at = 0; at < text.length; at += step) {
           socket.write(text.slice(at, at + step))
           await new Promise(setImmediate)
         }
-        expect((await answers).match(/(?<="GET",")\w*/g)?.slice()).toEqual([
+        expect((await responses).match(/(?<="GET",")\w*/g)?.slice()).toEqual([
           ...all.map(([body]) => body),
           '',
         ])
@@ -85,21 +85,21 @@ describe.each<[string, Partial<ServerOptions>]>([
   })
 
   test.each([
-    [ask('get /'), 501],
-    [ask('FROB /'), 501],
-    [ask('POST /', 'transfer-encoding: gzip, chunked\r\n'), 501],
-    [ask('POST /', 'transfer-encoding: chunked, gzip\r\n'), 400],
-    [ask('CONNECT /'), 501],
-    [ask('GET *'), 400],
-    [ask('GET http:///a'), 400],
-    [ask('GET http://user@x/'), 400],
-    [ask('GET /').replace('host: x', 'host: x/v2/apps?'), 400],
-    [ask('POST /', chunked, '0\r\n'), 400],
-    [ask(`GET /${'y'.repeat(100_000)}`), 414],
-    [ask('POST /', chunked + chunked), 501],
-    [ask('GET /').replace('1.1', '3.7'), 505],
-    [ask('GET /', `x: ${'y'.repeat(100_000)}\r\n`), 431],
-    [ask('GET /', 'x: y\r\n'.repeat(200)), 431],
+    [rawRequest('get /'), 501],
+    [rawRequest('FROB /'), 501],
+    [rawRequest('POST /', 'transfer-encoding: gzip, chunked\r\n'), 501],
+    [rawRequest('POST /', 'transfer-encoding: chunked, gzip\r\n'), 400],
+    [rawRequest('CONNECT /'), 501],
+    [rawRequest('GET *'), 400],
+    [rawRequest('GET http:///a'), 400],
+    [rawRequest('GET http://user@x/'), 400],
+    [rawRequest('GET /').replace('host: x', 'host: x/v2/apps?'), 400],
+    [rawRequest('POST /', chunked, '0\r\n'), 400],
+    [rawRequest(`GET /${'y'.repeat(100_000)}`), 414],
+    [rawRequest('POST /', chunked + chunked), 501],
+    [rawRequest('GET /').replace('1.1', '3.7'), 505],
+    [rawRequest('GET /', `x: ${'y'.repeat(100_000)}\r\n`), 431],
+    [rawRequest('GET /', 'x: y\r\n'.repeat(200)), 431],
     ...[
       'no header',
       'a : b',
@@ -111,13 +111,13 @@ describe.each<[string, Partial<ServerOptions>]>([
       'content-length: +1',
       'content-length: 1\r\ncontent-length: 2',
       `${chunked}content-length: 5`,
-    ].map((line): [string, number] => [ask('POST /', `${line}\r\n`), 400]),
+    ].map((line): [string, number] => [rawRequest('POST /', `${line}\r\n`), 400]),
     ...['x\r\n', '1\na\r\n', '1\r\nab\r\n', '0\r\na: b\rc\r\n\r\n'].map(
-      (body): [string, number] => [ask('POST /', chunked, body), 400],
+      (body): [string, number] => [rawRequest('POST /', chunked, body), 400],
     ),
     ['GET / HTTP/1.1\r\n\r\n', 400],
-  ])('what cannot be served gets one answer, and ends the connection: %#', async (sent, status) => {
-    expect(statusesOf(await exchange(kept(sent) + ask('GET /')))).toEqual([status])
+  ])('an invalid request gets one response and closes the connection: %#', async (sent, status) => {
+    expect(statusesOf(await exchange(kept(sent) + rawRequest('GET /')))).toEqual([status])
   })
 
   test.each(['GET / HTTP/1.1\nhost: x\n\n', '\x16\x03\x01'])(
@@ -134,76 +134,80 @@ describe.each<[string, Partial<ServerOptions>]>([
     ['x:99999', '/a', 'localhost/a'],
     ['[::1]:81', '/a', '[::1]:81/a'],
     ['', '//a/b', 'localhost//a/b'],
-  ])('Host %j and %s are the URL %s', async (host, target, url) => {
-    const sent = ask(`GET ${target}`).replace('host: x', `host: ${host}`)
-    const answer = await exchange(sent, { handle: request => new Response(request.url) })
-    expect(answer).toEndWith(`\n${layers.tls ? 'https' : 'http'}://${url}`)
+  ])('Host %j and %s give the URL %s', async (host, target, url) => {
+    const sent = rawRequest(`GET ${target}`).replace('host: x', `host: ${host}`)
+    const response = await exchange(sent, { handle: request => new Response(request.url) })
+    expect(response).toEndWith(`\n${layers.tls ? 'https' : 'http'}://${url}`)
   })
 
   test('a client that waits for 100 Continue gets it', async () => {
-    const { socket } = await open(ask('POST /', 'expect: 100-continue\r\ncontent-length: 2\r\n'))
+    const { socket } = await open(
+      rawRequest('POST /', 'expect: 100-continue\r\ncontent-length: 2\r\n'),
+    )
     socket.once('data', () => socket.write('hi'))
-    expect(statusesOf(await received(socket))).toEqual([100, 200])
+    expect(statusesOf(await readAll(socket))).toEqual([100, 200])
   })
 
   test.each([
-    [ask('GET /'), 4, /Content-Length: 4\r\n.*\r\nabcd$/s],
-    [ask('HEAD /'), 4, /Content-Length: 4\r\n.*\r\n\r\n$/s],
-    [ask('GET /'), undefined, /chunked.*\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n$/s],
+    [rawRequest('GET /'), 4, /Content-Length: 4\r\n.*\r\nabcd$/s],
+    [rawRequest('HEAD /'), 4, /Content-Length: 4\r\n.*\r\n\r\n$/s],
+    [rawRequest('GET /'), undefined, /chunked.*\r\n2\r\nab\r\n2\r\ncd\r\n0\r\n\r\n$/s],
     ['GET / HTTP/1.0\r\nconnection: keep-alive\r\n\r\n', undefined, /close\r\n\r\nabcd$/],
-    [kept(ask('GET /')), 3, /\r\nab$/],
-    [kept(ask('GET /')), 5, /\r\nabcd$/],
-  ])('a stream is framed by its length, which it must keep: %#', async (sent, length, form) => {
-    expect(await exchange(sent, { handle: () => slowly(['ab', '', 'cd'], length) })).toMatch(form)
+    [kept(rawRequest('GET /')), 3, /\r\nab$/],
+    [kept(rawRequest('GET /')), 5, /\r\nabcd$/],
+  ])('a stream is framed by its length, which is enforced: %#', async (sent, length, form) => {
+    expect(await exchange(sent, { handle: () => slowResponse(['ab', '', 'cd'], length) })).toMatch(
+      form,
+    )
   })
 
-  test('a failure is reported, and never looks like a whole answer', async () => {
+  test('a failure is reported, and never looks like a complete response', async () => {
     const error = new Error('failed')
-    expect(await exchange(ask('GET /'), { handle: () => slowly(['ab', error]) })).toEndWith(
-      'ab\r\n',
-    )
     expect(
-      statusesOf(await exchange(ask('GET /'), { handle: () => Promise.reject(error) })),
+      await exchange(rawRequest('GET /'), { handle: () => slowResponse(['ab', error]) }),
+    ).toEndWith('ab\r\n')
+    expect(
+      statusesOf(await exchange(rawRequest('GET /'), { handle: () => Promise.reject(error) })),
     ).toEqual([500])
     expect(errors.splice(0)).toEqual([error, error])
   })
 
-  test('a body that nobody reads is skipped, whatever it looks like', async () => {
-    const body = kept(ask('GET /')).repeat(100_000)
-    const sent = ask('POST /', `content-length: ${body.length}\r\n`, body)
+  test('an unread body is skipped, whatever it contains', async () => {
+    const body = kept(rawRequest('GET /')).repeat(100_000)
+    const sent = rawRequest('POST /', `content-length: ${body.length}\r\n`, body)
     const handle = () => Bun.sleep(50).then(() => new Response(null, { status: 413 }))
     expect(statusesOf(await exchange(kept(sent) + sent, { handle }))).toEqual([413, 413])
   })
 
-  test('a client that half-closes gets all its answers', async () => {
+  test('a client that half-closes gets all its responses', async () => {
     const handle = (request: ServerRequest) => Bun.sleep(100).then(() => echo(request))
-    const { socket } = await open(kept(ask('GET /')).repeat(2), { handle })
-    expect(await received(socket.end())).toMatch(/^(HTTP\/1\.1 200 OK\r\n[^\]]*\]){2}$/)
+    const { socket } = await open(kept(rawRequest('GET /')).repeat(2), { handle })
+    expect(await readAll(socket.end())).toMatch(/^(HTTP\/1\.1 200 OK\r\n[^\]]*\]){2}$/)
   })
 
   test.each([
-    ['before the answer', '', () => new Promise<Response>(() => {})],
+    ['before the response', '', () => new Promise<Response>(() => {})],
     ['within its body', 'content-length: 9\r\n', echo],
-    ['between chunks', '', () => slowly(['a', null])],
-    ['within an answer of known length', '', () => slowly(['a', null], 2)],
-  ])('a client that leaves %s is noticed', async (_, header, respond) => {
+    ['between chunks', '', () => slowResponse(['a', null])],
+    ['within a response of known length', '', () => slowResponse(['a', null], 2)],
+  ])('a client that disconnects %s is detected', async (_, header, respond) => {
     const signals: AbortSignal[] = []
     const handle = (request: ServerRequest) => {
       signals.push(request.signal)
       return respond(request)
     }
-    const { socket } = await open(ask('POST /', header), { handle })
+    const { socket } = await open(rawRequest('POST /', header), { handle })
     socket.resume()
     await until(() => signals.length === 1)
     await Bun.sleep(100)
     expect(signals[0]?.aborted).toBe(false)
     socket.destroy()
-    await until(() => signals[0]?.aborted === true, 'the abort', 4000)
+    await until(() => signals[0]?.aborted === true, 'the request is aborted', 4000)
   })
 
-  test('each side holds the other back', async () => {
-    const { seen, handle } = endless()
-    const { socket } = await open(ask('POST /', 'content-length: 999999999\r\n'), { handle })
+  test('backpressure applies in both directions', async () => {
+    const { seen, handle } = endlessResponse()
+    const { socket } = await open(rawRequest('POST /', 'content-length: 999999999\r\n'), { handle })
     let sentMb = 0
     const send = () => ++sentMb < 100 && socket.write(Buffer.alloc(1e6), send)
     send()
@@ -211,10 +215,10 @@ describe.each<[string, Partial<ServerOptions>]>([
     expect(sentMb).toBeWithin(1, 50)
     expect(seen.bytes).toBeWithin(1, 50e6)
     socket.destroy()
-    await until(() => seen.isCancelled, 'the end of the answer', 4000)
+    await until(() => seen.isCancelled, 'the response is finished', 4000)
   })
 
-  test.each([ask('GET /'), ask('POST /', 'content-length: 2\r\n', 'hi')])(
+  test.each([rawRequest('GET /'), rawRequest('POST /', 'content-length: 2\r\n', 'hi')])(
     'a pipeline is read no faster than it is served: %#',
     async request => {
       const { socket } = await open('', { handle: each => Bun.sleep(1).then(() => echo(each)) })
@@ -228,22 +232,27 @@ describe.each<[string, Partial<ServerOptions>]>([
     },
   )
 
-  test('a silent connection is closed after the idle time', async () => {
+  test('an idle connection is closed after the idle timeout', async () => {
     expect(await exchange('', { idleMs: 500 })).toBe('')
   })
 
-  test('a stop waits for running requests, and tells their clients to go', async () => {
-    const [begun, answer] = [Promise.withResolvers<void>(), Promise.withResolvers<Response>()]
+  test('a server that sheds connections closes each after its next response', async () => {
+    const text = await exchange(kept(rawRequest('GET /')), { isShedding: () => true })
+    expect(text).toMatch(/^HTTP\/1.1 200 .*Connection: close\r\n/s)
+  })
+
+  test('a stop waits for running requests, and closes their connections', async () => {
+    const [begun, response] = [Promise.withResolvers<void>(), Promise.withResolvers<Response>()]
     const handle = () => {
       begun.resolve()
-      return answer.promise
+      return response.promise
     }
-    const { socket, server } = await open(kept(ask('GET /')), { handle })
+    const { socket, server } = await open(kept(rawRequest('GET /')), { handle })
     await begun.promise
     const stopped = server.stop()
     expect(await Promise.race([stopped, Bun.sleep(200).then(() => 'waits')])).toBe('waits')
-    answer.resolve(new Response('last'))
-    expect(await received(socket)).toEndWith('Connection: close\r\n\r\nlast')
+    response.resolve(new Response('last'))
+    expect(await readAll(socket)).toEndWith('Connection: close\r\n\r\nlast')
     await stopped
   })
 })

@@ -14,7 +14,7 @@ function serverFrame(first: number, payload: Buffer): Buffer {
   return Buffer.concat([Uint8Array.of(first, ...size), payload])
 }
 
-test('fragments are joined, with pings between them, however the bytes are cut', () => {
+test('fragments with pings between them are joined, however the bytes are split', () => {
   const sizes = fc.array(fc.constantFrom(0, 1, 125, 126, 65_535, 65_536), { minLength: 1 })
   const property = fc.property(sizes, fc.integer({ min: 1, max: 5000 }), (lengths, step) => {
     const parts = lengths.map((length, at) => Buffer.alloc(length, `part ${at}`))
@@ -54,11 +54,11 @@ test.each([
   ['half a close code', '880103', 'malformed'],
   ['a close code that is never sent', '880203ee', 'malformed'],
   ['fragments that add up to too much', '020100807f0000000001000000', 'too-large'],
-] as const)('%s is refused', (_, hex, fault) => {
+] as const)('%s is refused', (_, hex, expectedError) => {
   const reader = new MessageReader('server')
   reader.push(Buffer.from(hex, 'hex'))
   const first = reader.next()
-  expect(first === 'fragment' ? reader.next() : first).toBe(fault)
+  expect(first === 'fragment' ? reader.next() : first).toBe(expectedError)
 })
 
 test("a client's frames are unmasked, and must have a mask", () => {

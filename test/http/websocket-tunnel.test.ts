@@ -21,26 +21,26 @@ async function turns(count: number): Promise<void> {
   for (let each = 0; each < count; each++) await nextTurn()
 }
 
-test('a silent caller is pinged, kept if it answers, and dropped if it does not', () => {
+test('an idle caller is pinged, and dropped unless it responds', () => {
   jest.useFakeTimers()
   const { caller } = open()
   const after = (ms: number) => {
     jest.advanceTimersByTime(ms)
     return [caller.written, caller.state]
   }
-  expect(after(119_999)).toEqual(['', 'open'])
+  expect(after(19_999)).toEqual(['', 'open'])
   expect(after(1)).toEqual([ping, 'open'])
   caller.send(empty(0x8a))
-  expect(after(179_999)).toEqual([ping + ping, 'open'])
-  expect(after(1)).toEqual([ping + ping, 'destroyed'])
+  expect(after(179_999)).toEqual([ping.repeat(9), 'open'])
+  expect(after(1)).toEqual([ping.repeat(9), 'destroyed'])
 })
 
-test('a caller that fnd holds back is not taken for silent', () => {
+test('a caller under backpressure is still pinged, and is not dropped', () => {
   jest.useFakeTimers()
   const { caller } = open()
   caller.send(`\x82\xfe\xff\xff\0\0\0\0${'x'.repeat(0xffff)}`.repeat(5))
   jest.advanceTimersByTime(600_000)
-  expect(caller).toMatchObject({ isPaused: true, written: '', state: 'open' })
+  expect(caller).toMatchObject({ isPaused: true, written: ping.repeat(30), state: 'open' })
 })
 
 test.each([
@@ -55,7 +55,7 @@ test.each([
   expect(caller).toMatchObject({ isPaused: false, written: pong })
 })
 
-test('frames that wait for their turn are handled before the end of the connection', async () => {
+test('deferred frames are handled before the connection closes', async () => {
   const { caller, tunnel } = open()
   caller.send(empty(0x89).repeat(2000))
   tunnel.ended()

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { ChunkedDecoder, headEnd, parseHead } from '../../src/http/wire.ts'
 import { seeded } from '../seed.ts'
 
-describe('the head of a reply', () => {
+describe('a response head', () => {
   const good: [string, string, object][] = [
     ['a length', 'HTTP/1.1 200 OK\r\nContent-Length: 5', { status: 200, framing: 5 }],
     ['no reason phrase', 'HTTP/1.1 200\r\ncontent-length: 0', { status: 200, framing: 0 }],
@@ -13,19 +13,19 @@ describe('the head of a reply', () => {
     ['close', 'HTTP/1.1 200 OK\r\nconnection: Close\r\ncontent-length: 1', { isKeepAlive: false }],
     ['HTTP/1.0', 'HTTP/1.0 200 OK\r\ncontent-length: 1', { isKeepAlive: false }],
     [
-      'one length said twice',
+      'a repeated length',
       'HTTP/1.1 200 OK\r\ncontent-length: 3\r\ncontent-length: 3',
       { framing: 3 },
     ],
   ]
   for (const [name, text, expected] of good) {
-    test(`is read: ${name}`, () => expect(parseHead(text)).toMatchObject(expected))
+    test(`is parsed: ${name}`, () => expect(parseHead(text)).toMatchObject(expected))
   }
 
   const bad: [string, string, string][] = [
     ['not HTTP', 'hello', 'bad-status-line'],
     ['HTTP/2', 'HTTP/2.0 200 OK', 'bad-status-line'],
-    ['a status that is no number', 'HTTP/1.1 abc OK', 'bad-status-line'],
+    ['a non-numeric status', 'HTTP/1.1 abc OK', 'bad-status-line'],
     ['a long status', 'HTTP/1.1 2000 OK', 'bad-status-line'],
     ['a bare line feed', 'HTTP/1.1 200 OK\nx: 1\r\ny: 2', 'bad-status-line'],
     ['a bare line feed alone', 'HTTP/1.1 200 OK\nx: 1', 'bad-status-line'],
@@ -53,7 +53,7 @@ describe('the head of a reply', () => {
     test(`is refused: ${name}`, () => expect(parseHead(text)).toBe(fault as never))
   }
 
-  test('any text gives a head or a fault, and never throws', () => {
+  test('parsing any text gives a head or an error, and never throws', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary-ascii' }), text => {
         parseHead(text)
@@ -65,7 +65,7 @@ describe('the head of a reply', () => {
 })
 
 describe('the end of a head', () => {
-  test('is found wherever it is', () => {
+  test('is found at any position', () => {
     fc.assert(
       fc.property(fc.stringMatching(/^[\r\na]{0,30}$/), text => {
         const at = text.indexOf('\r\n\r\n')
@@ -90,7 +90,7 @@ describe('a chunked body', () => {
     return { step, body, rest: decoder.rest }
   }
 
-  test('comes out the same however it is cut', () => {
+  test('is decoded the same however it is split', () => {
     fc.assert(
       fc.property(
         fc.array(fc.string({ minLength: 1, unit: 'binary-ascii' }), { maxLength: 6 }),
@@ -109,7 +109,7 @@ describe('a chunked body', () => {
     )
   })
 
-  test('is refused: trailers without end', () => {
+  test('is refused: endless trailers', () => {
     const pieces = ['0\r\n', ...new Array<string>(10_000).fill('trailer: 1\r\n')]
     expect(decode(pieces.map(text => Buffer.from(text))).step).toBe('bad')
   })
@@ -120,7 +120,7 @@ describe('a chunked body', () => {
     })
   }
 
-  test('tells how much follows it', () => {
+  test('reports how many bytes follow it', () => {
     expect(decode([Buffer.from('1\r\na\r\n0\r\n\r\nHTTP')]).rest).toBe(4)
   })
 })

@@ -1,5 +1,5 @@
 /** An event queue in simulated time: a heap, because there are millions of events. */
-export class Agenda {
+export class EventQueue {
   nowMs = 0
   readonly #at: number[] = []
   readonly #run: (() => void)[] = []
@@ -21,7 +21,7 @@ export class Agenda {
     this.add(this.nowMs + ms, run)
   }
 
-  /** Until nothing is left, or until a moment. */
+  /** Runs events until none is left, or until the given time. */
   run(untilMs = Number.POSITIVE_INFINITY): void {
     while (this.#at.length > 0 && (this.#at[0] ?? 0) <= untilMs) {
       this.nowMs = this.#at[0] ?? 0

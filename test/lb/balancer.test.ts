@@ -1,11 +1,11 @@
 import { expect, test } from 'bun:test'
 import type { FnRoute } from '../../src/store/state/state.ts'
-import { until } from '../cluster/harness.ts'
+import { until } from '../until.ts'
 import { type Handler, TestCluster, type TestNode } from './test-node.ts'
 
 const where: Handler = (_request, node) => new Response(`${node}`)
 
-/** Calls on every node in turn; says on which they ran. */
+/** Calls each node in turn, and returns the nodes on which the calls ran. */
 async function ranOn({ nodes }: TestCluster, fnId = 'f', rounds = 3): Promise<Set<string>> {
   const seen = new Set<string>()
   for (let round = 0; round < rounds; round += 1) {
@@ -18,7 +18,7 @@ function knowsWarm({ balancing, routes }: TestNode): boolean {
   return balancing.balancer.explain(routes.get('f') as FnRoute).decision?.why === 'warm'
 }
 
-/** Starts `f` on its home. */
+/** Starts `f` on its home node. */
 async function warmOne(cluster: TestCluster) {
   const home = cluster.node(Number((await cluster.node(1).call('f')).text))
   const other = cluster.node(home.id === 1 ? 2 : 1)
@@ -26,26 +26,26 @@ async function warmOne(cluster: TestCluster) {
   return { home, other }
 }
 
-test('whatever node it comes to, a call runs where the function is warm', async () => {
+test('a call runs where the function is warm, whichever node receives it', async () => {
   await using cluster = await TestCluster.start(3, { handler: where })
   for (let at = 0; at < 10; at += 1) cluster.define(`f${at}`)
   for (let at = 0; at < 10; at += 1) expect((await ranOn(cluster, `f${at}`)).size).toBe(1)
   expect(cluster.starts).toBe(10)
-  // And functions have their homes on all nodes.
+  // The home nodes of functions are spread over all nodes.
   expect(cluster.nodes.every(({ driver }) => driver.starts > 0)).toBe(true)
 })
 
-test('functions with one home that begin at once each get a node with memory', async () => {
+test('functions with the same home that start at once each get a node with memory', async () => {
   await using cluster = await TestCluster.start(3, { handler: where, memoryMbMax: 200 })
   const { balancing, routes } = cluster.node(1)
   for (let at = 0; at < 30; at += 1) cluster.define(`f${at}`)
   const homeOf = (id: string) => balancing.balancer.explain(routes.get(id) as FnRoute).decision?.to
   const ids = [...routes.keys()].filter(id => homeOf(id) === 1)
-  const answers = await Promise.all(cluster.nodes.map((node, at) => node.call(ids[at] ?? '')))
-  expect(answers.map(({ text }) => text).sort()).toEqual(['1', '2', '3'])
+  const responses = await Promise.all(cluster.nodes.map((node, at) => node.call(ids[at] ?? '')))
+  expect(responses.map(({ text }) => text).sort()).toEqual(['1', '2', '3'])
 })
 
-test('a call that goes to another node keeps its id, its headers and its body', async () => {
+test('a forwarded call keeps its id, its headers and its body', async () => {
   const handler: Handler = async (request, node) =>
     Response.json({
       node,
@@ -60,7 +60,7 @@ test('a call that goes to another node keeps its id, its headers and its body', 
   const body = Buffer.from('grüße')
   const { call, text } = await other.call('f', { headers: 'x-own: a\r\n', body })
   expect(JSON.parse(text)).toMatchObject({ id: call.id, own: 'a', body: 'grüße' })
-  const phases = call.phases(call.answeredMs)
+  const phases = call.phases(call.respondedMs)
   expect(phases.wayMs).toBeGreaterThan(0)
 })
 
@@ -84,7 +84,7 @@ test('bodies of any size pass both ways', async () => {
   }
 })
 
-test('a failure of the function is an answer: nothing is asked for twice', async () => {
+test("a function's failure is returned, and the call is not retried", async () => {
   let calls = 0
   const handler: Handler = () => {
     calls += 1
@@ -109,7 +109,7 @@ test('a node that does not know the version yet refuses, and another runs it', a
   expect((await home.call('f')).error).toBeUndefined()
 })
 
-test('of a node that is lost, what had begun fails and what waited runs elsewhere', async () => {
+test('when a node is lost, its started calls fail and waiting ones run elsewhere', async () => {
   let hasBegun = false
   const handler: Handler = async (request, node) => {
     if (request.headers.has('x-slow')) {
@@ -129,7 +129,7 @@ test('of a node that is lost, what had begun fails and what waited runs elsewher
   expect((await begun).error?.code).toBe('node-lost')
 })
 
-test('a function learns that its caller left another node', async () => {
+test('a function is notified when its caller disconnects from another node', async () => {
   let signal: AbortSignal | undefined
   const handler: Handler = async (request, node) => {
     if (request.headers.has('x-slow')) {
@@ -144,11 +144,11 @@ test('a function learns that its caller left another node', async () => {
   void other.call('f', { headers: 'x-slow: 1\r\n', signal: caller.signal })
   await until(() => signal !== undefined)
   caller.abort()
-  await until(() => signal?.aborted === true, 'the function to learn it')
+  await until(() => signal?.aborted === true, 'the function is notified')
   expect(other.driver.starts).toBe(0)
 })
 
-test('a call that waits goes to whoever is free first', async () => {
+test('a waiting call goes to the first node with a free slot', async () => {
   const gates: (() => void)[] = []
   const handler: Handler = async (request, node) => {
     if (request.headers.has('x-slow')) await new Promise<void>(resolve => gates.push(resolve))
@@ -157,17 +157,17 @@ test('a call that waits goes to whoever is free first', async () => {
   await using cluster = await TestCluster.start(2, { handler, memoryMbMax: 128 })
   const slow = { headers: 'x-slow: 1\r\n' }
   const held = [cluster.node(1).call('f', slow), cluster.node(2).call('f', slow)]
-  await until(() => gates.length === 2, 'both nodes to be full')
+  await until(() => gates.length === 2, 'both nodes are full')
   const waiting = Promise.all(cluster.nodes.map(node => node.call('f')))
   await Bun.sleep(200)
   gates[0]?.()
-  const answers = await waiting
-  expect(new Set(answers.map(({ text }) => text)).size).toBe(1)
+  const responses = await waiting
+  expect(new Set(responses.map(({ text }) => text)).size).toBe(1)
   gates[1]?.()
   await Promise.all(held)
 })
 
-test('a node that is drained has its functions warm elsewhere first', async () => {
+test('a draining node first prewarms its functions elsewhere', async () => {
   await using cluster = await TestCluster.start(3, { handler: where, concurrency: 10 })
   const [home = ''] = await ranOn(cluster)
   for (const { driver } of cluster.nodes) driver.startMs = 300
@@ -179,10 +179,10 @@ test('a node that is drained has its functions warm elsewhere first', async () =
   while (performance.now() < endMs) {
     for (const node of cluster.nodes) {
       const { call, text } = await node.call('f')
-      slowest.ms = Math.max(slowest.ms, call.phases(call.answeredMs).startMs)
+      slowest.ms = Math.max(slowest.ms, call.phases(call.respondedMs).startMs)
       seen.add(text)
     }
-    // Not so often that sending calls on would cost more than an instance.
+    // The rate is low enough that forwarding costs less than a local instance.
     await Bun.sleep(10)
   }
   expect(slowest.ms).toBe(0)
@@ -193,42 +193,44 @@ test('a node that is drained has its functions warm elsewhere first', async () =
   expect((await cluster.node(Number(home)).call('f')).error).toBeUndefined()
 })
 
-test('a function spreads to another node without a call that waits for the start', async () => {
+test('a function spreads to another node, and no call waits for the start', async () => {
   await using cluster = await TestCluster.start(2, { handler: where, concurrency: 100 })
   const { other } = await warmOne(cluster)
   other.driver.startMs = 200
-  for (let isHere = false; !isHere; ) {
-    const answers = await Promise.all(Array.from({ length: 20 }, () => other.call('f')))
-    for (const { call } of answers) expect(call.phases(call.answeredMs).startMs).toBe(0)
-    isHere = answers.some(({ text }) => text === `${other.id}`)
+  for (let isLocal = false; !isLocal; ) {
+    const responses = await Promise.all(Array.from({ length: 20 }, () => other.call('f')))
+    for (const { call } of responses) expect(call.phases(call.respondedMs).startMs).toBe(0)
+    isLocal = responses.some(({ text }) => text === `${other.id}`)
   }
 })
 
 test('a thousand first calls at once start no more instances than one node would', async () => {
   await using cluster = await TestCluster.start(3, { handler: where, concurrency: 100 })
   const calls = Array.from({ length: 1000 }, (_, at) => cluster.node((at % 3) + 1).call('f'))
-  const answers = await Promise.all(calls)
-  expect(answers.filter(({ error }) => error !== undefined)).toEqual([])
+  const responses = await Promise.all(calls)
+  expect(responses.filter(({ error }) => error !== undefined)).toEqual([])
   expect(cluster.starts).toBeLessThanOrEqual(10)
 })
 
-test('nonsense about its load is refused', async () => {
+test('an invalid load report is refused', async () => {
   await using cluster = await TestCluster.start(2, { handler: where })
   const { peers } = cluster.node(1).peer
   for (const head of [null, {}, { node: {}, fns: {} }, { fns: { f: { free: 'x' } } }]) {
     const error = await peers.call(2, 'load', head).catch(cause => cause)
     expect(error.code).toBe('invalid-field')
   }
-  expect(cluster.node(2).peer.nonsense[0]).toEqual({ nodeId: 1, what: 'a bad load report' })
+  expect(cluster.node(2).peer.protocolErrors[0]).toEqual({ nodeId: 1, what: 'invalid load report' })
   expect((await cluster.node(1).call('f')).error).toBeUndefined()
 })
 
-test('an unreadable answer is a 502, and its node is named', async () => {
+test('an invalid response is a 502 that names its node', async () => {
   await using cluster = await TestCluster.start(2, { handler: where })
   const { home, other } = await warmOne(cluster)
-  home.calls.handlers.invoke = request => request.reply('nonsense', new Uint8Array(0))
+  home.calls.handlers.invoke = request => request.respond('nonsense', new Uint8Array(0))
   expect((await other.call('f')).error?.code).toBe('node-lost')
-  expect(other.peer.nonsense).toEqual([{ nodeId: home.id, what: 'a bad answer to a call' }])
+  expect(other.peer.protocolErrors).toEqual([
+    { nodeId: home.id, what: 'a malformed call response' },
+  ])
 })
 
 test('a call has one wait timeout, not one on each node', async () => {
@@ -241,7 +243,7 @@ test('a call has one wait timeout, not one on each node', async () => {
   }
   await using cluster = await TestCluster.start(3, { handler, memoryMbMax: 128, waitMs: 4000 })
   const held = cluster.nodes.map(node => node.call('f'))
-  await until(() => running === 3, 'all nodes to be full')
+  await until(() => running === 3, 'all nodes are full')
   const { stats } = cluster.node(1).balancing.balancer
   const refused = stats.refused
   expect((await cluster.node(1).call('f')).error?.code).toBe('busy')
@@ -276,5 +278,5 @@ test('a node that learns of its peers late still learns what is warm on them', a
   other.setStates([])
   cluster.setStates({})
   expect(knowsWarm(other)).toBe(false)
-  await until(() => knowsWarm(other), 'a full load report')
+  await until(() => knowsWarm(other), 'a full load report arrives')
 })

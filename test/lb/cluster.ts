@@ -1,6 +1,6 @@
 /**
- * A cluster in simulated time: real pools, real placement, and between the nodes a way that takes
- * its time, so that all of them decide by what was true a while ago.
+ * Simulates a cluster with real pools and real placement. Messages between nodes are delayed, so
+ * every node decides on stale data.
  */
 import {
   type Demand,
@@ -9,16 +9,16 @@ import {
   Pool,
   sweepMs,
 } from '../../src/exec/pool/pool.ts'
-import { lacksRoom } from '../../src/lb/load.ts'
+import { ClusterLoad, type FnFootprint } from '../../src/lb/cluster-load.ts'
+import { lacksRoom } from '../../src/lb/load-report.ts'
 import { LoadReporter } from '../../src/lb/load-reporter.ts'
-import { Loads, type Placeable } from '../../src/lb/loads.ts'
-import { Agenda } from './agenda.ts'
+import { EventQueue } from './agenda.ts'
 import { Cores } from './cores.ts'
 
-export interface SimFn extends Placeable {
+export interface SimFn extends FnFootprint {
   readonly startMs: number
   readonly idleTimeoutMs: number
-  /** Its calls compute all the time that they run, so that they share the node's cores. */
+  /** Its calls are CPU-bound, so they share the node's cores. */
   readonly computes?: boolean
 }
 
@@ -26,7 +26,7 @@ export interface Call {
   readonly fn: SimFn
   readonly runMs: number
   readonly arrivedMs: number
-  /** The node that it came to. */
+  /** The node that received the call. */
   readonly from: number
   tried: number[]
   at: number
@@ -34,7 +34,7 @@ export interface Call {
   hasOtherRoom?: boolean
 }
 
-/** Which node gets a call that came to `from`; undefined: nobody may be asked. */
+/** Picks the node for a call that `from` received; undefined if no node is eligible. */
 export type Policy = (call: Call, cluster: Cluster) => number | undefined
 
 export interface ClusterOptions {
@@ -42,50 +42,50 @@ export interface ClusterOptions {
   readonly memoryMb: number
   readonly cpus?: number
   readonly waitingMax?: number
-  /** Left out: what the function says. */
+  /** Defaults to the function's own start time. */
   readonly startMs?: () => number
-  /** Left out: as fnd places calls. */
+  /** Defaults to fnd's placement. */
   readonly policy?: Policy | undefined
 }
 
-/** From one node to another. */
-const wayMs = 0.25
-const tellMs = 100
+/** One-way latency between nodes. */
+const latencyMs = 0.25
+const reportMs = 100
 /** Interval at which waiting calls of at least this age may move. */
-const lookMs = 50
-/** Weight of a new look at the cores, one with each round of telling. */
+const recheckMs = 50
+/** Weight of a new CPU sample; one is taken in each round of reports. */
 const smoothing = 0.3
 const never = Number.POSITIVE_INFINITY
 
 export class Cluster {
-  readonly agenda = new Agenda()
+  readonly agenda = new EventQueue()
   readonly nodes: readonly SimNode[]
   readonly options: ClusterOptions
-  /** For each call, the time until it began and until it ended. */
+  /** For each call, the time until it started and until it finished. */
   readonly waits: number[] = []
-  /** Times that a call was sent anywhere, and where it had been already. */
-  asked = 0
-  askedTwice = 0
+  /** How often a call was sent to any node, and how often to one that it had already tried. */
+  attempts = 0
+  repeatedAttempts = 0
   readonly times: number[] = []
   starts = 0
   failed = 0
   forwarded = 0
   moved = 0
   evicted = 0
-  #isTelling = false
+  #isReporting = false
 
   constructor(options: ClusterOptions) {
     this.options = options
     this.nodes = Array.from({ length: options.nodes }, (_, index) => new SimNode(index, this))
     const all = this.nodes.map(({ id }) => ({ id, takesCalls: true }))
     for (const node of this.nodes) node.loads.setNodes(all)
-    for (const node of this.nodes) node.tell(true)
-    this.agenda.run(wayMs)
+    for (const node of this.nodes) node.sendReport(true)
+    this.agenda.run(latencyMs)
   }
 
   arrive(fn: SimFn, runMs: number, from: number): void {
     const call = { ...callOf(fn), runMs, arrivedMs: this.agenda.nowMs, from }
-    this.#keepTelling()
+    this.#keepReporting()
     this.send(call)
   }
 
@@ -99,20 +99,20 @@ export class Cluster {
       return
     }
     call.at = node.id
-    this.asked += 1
-    if (call.tried.includes(node.id)) this.askedTwice += 1
+    this.attempts += 1
+    if (call.tried.includes(node.id)) this.repeatedAttempts += 1
     if (node === from || policy !== undefined) {
       node.take(call)
       return
     }
     this.forwarded += 1
-    from.loads.sent(node.id, call.fn.id)
-    this.agenda.after(wayMs, () => node.take(call))
+    from.loads.onSent(node.id, call.fn.id)
+    this.agenda.after(latencyMs, () => node.take(call))
   }
 
-  /** Nobody reaches a node any more, and it goes on. Nothing comes to it from outside either. */
+  /** Makes a node unreachable for peers and clients, while it keeps running. */
   cut(id: number): void {
-    for (const node of this.nodes) if (node.id !== id) node.loads.lost(id, this.agenda.nowMs)
+    for (const node of this.nodes) if (node.id !== id) node.loads.onLost(id, this.agenda.nowMs)
     const node = this.nodes[id]
     if (node !== undefined) node.isCut = true
   }
@@ -123,21 +123,22 @@ export class Cluster {
     node.isCut = false
     for (const other of this.nodes) {
       if (other === node) continue
-      other.loads.back(id)
-      for (const report of node.reporter.whole()) other.loads.report(id, report, this.agenda.nowMs)
+      other.loads.onReconnected(id)
+      for (const report of node.reporter.fullReports())
+        other.loads.report(id, report, this.agenda.nowMs)
     }
   }
 
-  /** A call left a node: it ended, or was refused. */
+  /** A call left a node: it finished, or was refused. */
   leave(call: Call, node: SimNode, isRefused: boolean): void {
     const from = this.nodes[call.from]
     if (from === undefined) return
     if (node !== from && this.options.policy === undefined) {
       const free = node.pool.loadOf(call.fn.id, this.agenda.nowMs)?.free ?? 0
-      this.agenda.after(wayMs, () => {
-        from.loads.settled(node.id, call.fn.id)
-        if (isRefused) from.loads.refused(node.id, call.fn.id, 'busy', this.agenda.nowMs)
-        else from.loads.answered(node.id, call.fn.id, free, this.agenda.nowMs)
+      this.agenda.after(latencyMs, () => {
+        from.loads.onFinished(node.id, call.fn.id)
+        if (isRefused) from.loads.onRefused(node.id, call.fn.id, 'busy', this.agenda.nowMs)
+        else from.loads.onResponse(node.id, call.fn.id, free, this.agenda.nowMs)
         if (isRefused) this.send(call)
       })
     }
@@ -146,36 +147,36 @@ export class Cluster {
     else if (isRefused && node === from) this.send(call)
   }
 
-  #keepTelling(): void {
-    if (this.#isTelling || this.options.policy !== undefined) return
-    this.#isTelling = true
-    const tell = () => {
-      for (const node of this.nodes) node.tell(false)
-      this.agenda.after(tellMs, tell)
+  #keepReporting(): void {
+    if (this.#isReporting || this.options.policy !== undefined) return
+    this.#isReporting = true
+    const sendReports = () => {
+      for (const node of this.nodes) node.sendReport(false)
+      this.agenda.after(reportMs, sendReports)
     }
-    const look = () => {
+    const recheck = () => {
       for (const node of this.nodes) node.moveWaiting()
-      this.agenda.after(lookMs, look)
+      this.agenda.after(recheckMs, recheck)
     }
-    this.agenda.after(tellMs, tell)
-    this.agenda.after(lookMs, look)
+    this.agenda.after(reportMs, sendReports)
+    this.agenda.after(recheckMs, recheck)
   }
 }
 
 export class SimNode {
   readonly id: number
   readonly pool: Pool<Call>
-  readonly loads: Loads
+  readonly loads: ClusterLoad
   readonly reporter = new LoadReporter()
   readonly cores: Cores
   busy = 0
   isCut = false
   readonly #cluster: Cluster
   readonly #fns = new Map<string, SimFn>()
-  /** Calls that came to this node and wait, wherever. */
+  /** Calls that this node received and that wait on any node. */
   readonly waiting = new Set<Call>()
   #isTickDue = false
-  #toldMs = 0
+  #reportedMs = 0
   #isChanged = true
 
   constructor(id: number, cluster: Cluster) {
@@ -184,7 +185,7 @@ export class SimNode {
     const { cpus = 2, memoryMb, waitingMax = 20_000 } = cluster.options
     const queue = { waitingPerFnMax: waitingMax, waitingMax, waitMs: 60_000 }
     this.pool = new Pool({ memoryMbMax: memoryMb, startsMax: 2 * cpus, cpus, ...queue })
-    this.loads = new Loads(id)
+    this.loads = new ClusterLoad(id)
     this.cores = new Cores(cluster.agenda, cpus)
   }
 
@@ -193,21 +194,22 @@ export class SimNode {
   }
 
   place(call: Call): number | undefined {
-    const ask = this.#ask(call)
-    const decision = this.loads.place(call.fn, ask)
-    call.hasOtherRoom = decision !== undefined && this.loads.hasOtherRoom(call.fn, decision, ask)
+    const request = this.#placementRequest(call)
+    const decision = this.loads.place(call.fn, request)
+    call.hasOtherRoom =
+      decision !== undefined && this.loads.hasOtherRoom(call.fn, decision, request)
     const cold = this.#cluster.nodes[decision?.prewarm ?? -1]
-    if (cold !== undefined) this.#cluster.agenda.after(wayMs, () => cold.#prewarm(call.fn))
+    if (cold !== undefined) this.#cluster.agenda.after(latencyMs, () => cold.#prewarm(call.fn))
     return decision?.to
   }
 
   #prewarm(fn: SimFn): void {
     this.#define(fn)
-    this.pool.warm(fn.id, 1, this.#nowMs)
+    this.pool.prewarm(fn.id, 1, this.#nowMs)
     this.#settle()
   }
 
-  #ask(call: Call) {
+  #placementRequest(call: Call) {
     const own = this.pool.loadOf(call.fn.id, this.#nowMs)
     return { own, tried: call.tried, random: chance(), nowMs: this.#nowMs }
   }
@@ -279,44 +281,49 @@ export class SimNode {
     })
   }
 
-  /** Tells all others what changed, and itself. */
-  tell(isFirst: boolean): void {
+  /** Sends a load report to every node, including this one. */
+  sendReport(isFirst: boolean): void {
     const nowMs = this.#nowMs
-    this.busy += (this.cores.look() - this.busy) * smoothing
+    this.busy += (this.cores.sample() - this.busy) * smoothing
     this.pool.isSaturated = this.busy > 0.85
-    const isDue = isFirst || nowMs - this.#toldMs >= 1000
+    const isDue = isFirst || nowMs - this.#reportedMs >= 1000
     if (!this.#isChanged && !isDue) return
     this.#isChanged = false
     const { fns, ...load } = this.pool.load(nowMs)
     const report = this.reporter.next({ ...load, busy: this.busy }, fns, isDue)
     if (report === undefined) return
-    this.#toldMs = nowMs
+    this.#reportedMs = nowMs
     this.loads.report(this.id, report, nowMs)
     if (this.isCut) return
-    this.#cluster.agenda.after(wayMs, () => {
+    this.#cluster.agenda.after(latencyMs, () => {
       for (const other of this.#cluster.nodes) {
         if (other !== this) other.loads.report(this.id, report, this.#nowMs)
       }
     })
   }
 
-  /** Takes calls back that wait while there is a better place. */
+  /** Recalls waiting calls for which there is a better node. */
   moveWaiting(): void {
     for (const call of this.waiting) {
-      if (this.#nowMs - call.arrivedMs < lookMs) continue
-      const better = this.loads.better(call.fn, call.at, this.#ask(call), call.hasMoved)
+      if (this.#nowMs - call.arrivedMs < recheckMs) continue
+      const better = this.loads.findBetterNode(
+        call.fn,
+        call.at,
+        this.#placementRequest(call),
+        call.hasMoved,
+      )
       const at = this.#cluster.nodes[call.at]
       if (better === undefined || at === undefined) continue
       if (!at.pool.cancel(call, this.#nowMs)) continue
       this.waiting.delete(call)
-      if (at !== this) this.loads.settled(at.id, call.fn.id)
+      if (at !== this) this.loads.onFinished(at.id, call.fn.id)
       const to = this.#cluster.nodes[better.to]
       this.#cluster.moved += 1
       call.at = better.to
       call.hasMoved = true
       call.hasOtherRoom = false
-      if (to !== this) this.loads.sent(better.to, call.fn.id)
-      this.#cluster.agenda.after(wayMs, () => to?.take(call))
+      if (to !== this) this.loads.onSent(better.to, call.fn.id)
+      this.#cluster.agenda.after(latencyMs, () => to?.take(call))
     }
   }
 }
@@ -328,10 +335,10 @@ export function callOf(fn: SimFn): Call {
 function demandOf(fn: SimFn): Demand {
   const { id: key, memoryMb, concurrency, idleTimeoutMs } = fn
   const rest = { instancesMin: 0, instancesMax: 1e6, pauseAfterMs: never }
-  return { key, memoryMb, concurrency, idleTimeoutMs, ...rest }
+  return { key, appId: 'app', memoryMb, concurrency, idleTimeoutMs, ...rest }
 }
 
-/** The same numbers in each run. */
+/** Fixed seed, so that runs are repeatable. */
 let seed = 1
 
 export function rewindChance(): void {

@@ -1,18 +1,18 @@
-/** Cores that all calls which compute share alike, in simulated time. */
-import type { Agenda } from './agenda.ts'
+/** Simulates cores that all CPU-bound calls share equally. */
+import type { EventQueue } from './agenda.ts'
 
 export class Cores {
-  readonly #agenda: Agenda
+  readonly #agenda: EventQueue
   readonly #cpus: number
   /** The CPU time that a call would have had if it had run since the beginning. */
   #servedMs = 0
   #atMs = 0
   #busyMs = 0
-  #lookedAtMs = 0
+  #sampledAtMs = 0
   #turn = 0
   readonly #calls: { untilMs: number; done: () => void }[] = []
 
-  constructor(agenda: Agenda, cpus: number) {
+  constructor(agenda: EventQueue, cpus: number) {
     this.#agenda = agenda
     this.#cpus = cpus
   }
@@ -23,13 +23,13 @@ export class Cores {
     this.#plan()
   }
 
-  /** Share that was busy since the last look. */
-  look(): number {
+  /** Returns the share of time that was busy since the last sample. */
+  sample(): number {
     this.#advance()
     const { nowMs } = this.#agenda
-    const share = this.#busyMs / (this.#cpus * Math.max(1e-9, nowMs - this.#lookedAtMs))
+    const share = this.#busyMs / (this.#cpus * Math.max(1e-9, nowMs - this.#sampledAtMs))
     this.#busyMs = 0
-    this.#lookedAtMs = nowMs
+    this.#sampledAtMs = nowMs
     return Math.min(1, share)
   }
 
@@ -48,13 +48,13 @@ export class Cores {
       untilMs: Number.POSITIVE_INFINITY,
       done: () => undefined,
     })
-    const place = this.#calls.indexOf(first)
-    if (place < 0) return
+    const position = this.#calls.indexOf(first)
+    if (position < 0) return
     const speed = Math.min(1, this.#cpus / this.#calls.length)
     this.#agenda.after(Math.max(0, (first.untilMs - this.#servedMs) / speed), () => {
       if (turn !== this.#turn) return
       this.#advance()
-      this.#calls.splice(place, 1)
+      this.#calls.splice(position, 1)
       this.#plan()
       first.done()
     })

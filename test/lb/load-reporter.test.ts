@@ -1,13 +1,13 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import type { FnLoad } from '../../src/exec/pool/fleet.ts'
-import { type LoadReport, nothing } from '../../src/lb/load.ts'
+import { ClusterLoad } from '../../src/lb/cluster-load.ts'
+import { emptyLoad, type LoadReport } from '../../src/lb/load-report.ts'
 import { LoadReporter, reportFnsMax } from '../../src/lb/load-reporter.ts'
-import { Loads } from '../../src/lb/loads.ts'
 import { seeded } from '../seed.ts'
 import { idle } from './nodes.ts'
 
-function hear(known: Map<string, FnLoad>, report: LoadReport): void {
+function applyReport(known: Map<string, FnLoad>, report: LoadReport): void {
   if (report.isWhole) known.clear()
   for (const [id, load] of Object.entries(report.fns)) {
     if (load.free + load.running === 0) known.delete(id)
@@ -20,22 +20,23 @@ const steps = fc.array(
   { maxLength: 20 },
 )
 
-test('whoever hears all of it, from the first or from later on, knows what matters', () => {
+test('a node that receives every report knows the load, whenever it joined', () => {
   fc.assert(
     fc.property(steps, fc.nat(20), (states, joinsAt) => {
       const reporter = new LoadReporter()
       const [first, later] = [new Map<string, FnLoad>(), new Map<string, FnLoad>()]
       states.forEach((state, index) => {
-        if (index === joinsAt) for (const report of reporter.whole()) hear(later, report)
+        if (index === joinsAt)
+          for (const report of reporter.fullReports()) applyReport(later, report)
         const fns = new Map(
           Object.entries(state).map(([id, running]) => [
             id,
-            { ...nothing, running, free: 100 - running },
+            { ...emptyLoad, running, free: 100 - running },
           ]),
         )
         const report = reporter.next(idle, fns, false)
-        if (report !== undefined) hear(first, report)
-        if (report !== undefined && index >= joinsAt) hear(later, report)
+        if (report !== undefined) applyReport(first, report)
+        if (report !== undefined && index >= joinsAt) applyReport(later, report)
         if (index >= joinsAt) expect(later).toEqual(first)
         expect([...first.keys()].sort()).toEqual([...fns.keys()].sort())
         for (const [id, { free, running }] of fns) {
@@ -49,21 +50,21 @@ test('whoever hears all of it, from the first or from later on, knows what matte
   )
 })
 
-test('says nothing when nothing changed that matters', () => {
+test('sends nothing when nothing significant changed', () => {
   const reporter = new LoadReporter()
-  const fns = (running: number) => new Map([['f', { ...nothing, running, free: 100 - running }]])
+  const fns = (running: number) => new Map([['f', { ...emptyLoad, running, free: 100 - running }]])
   expect(reporter.next(idle, fns(40), false)?.fns).toHaveProperty('f')
   expect(reporter.next({ ...idle, busy: 0.15 }, fns(41), false)).toBeUndefined()
   expect(reporter.next(idle, fns(41), true)).toEqual({ isWhole: false, node: idle, fns: {} })
   expect(reporter.next({ ...idle, busy: 0.5 }, fns(41), false)?.node.busy).toBe(0.5)
 })
 
-test('ten thousand functions on each of twenty nodes take little memory, in short reports', () => {
-  const loads = new Loads(1)
+test('10,000 functions on each of 20 nodes need little memory and short reports', () => {
+  const loads = new ClusterLoad(1)
   const ids = Array.from({ length: 20 }, (_, index) => index + 1)
   loads.setNodes(ids.map(id => ({ id, takesCalls: true })))
   const names = Array.from({ length: 10_000 }, (_, index) => `01KD000000NG8G${index}`)
-  const fns = new Map(names.map(name => [name, { ...nothing, free: 99, running: 1 }]))
+  const fns = new Map(names.map(name => [name, { ...emptyLoad, free: 99, running: 1 }]))
   const reporter = new LoadReporter()
   const rounds = names.length / reportFnsMax
   Bun.gc(true)
@@ -73,8 +74,8 @@ test('ten thousand functions on each of twenty nodes take little memory, in shor
     expect(text.length).toBeLessThan(150_000)
     for (const id of ids) loads.report(id, JSON.parse(text), 1000)
   }
-  const ask = { own: undefined, tried: [], random: 0.5, nowMs: 1001 }
-  for (const id of names) loads.place({ id, memoryMb: 128, concurrency: 100 }, ask)
+  const request = { own: undefined, tried: [], random: 0.5, nowMs: 1001 }
+  for (const id of names) loads.place({ id, memoryMb: 128, concurrency: 100 }, request)
   Bun.gc(true)
   const usedMb = (process.memoryUsage().heapUsed - before) / 2 ** 20
   expect(usedMb).toBeLessThan(80)

@@ -1,7 +1,12 @@
-/** A few nodes as one of them knows them, for tests that look at single decisions. */
+/** One node's view of a small cluster, for tests of single placement decisions. */
 import type { FnLoad } from '../../src/exec/pool/fleet.ts'
-import { type NodeLoad, nothing } from '../../src/lb/load.ts'
-import { type Ask, type Decision, Loads, type Placeable } from '../../src/lb/loads.ts'
+import {
+  ClusterLoad,
+  type Decision,
+  type FnFootprint,
+  type PlacementRequest,
+} from '../../src/lb/cluster-load.ts'
+import { emptyLoad, type NodeLoad } from '../../src/lb/load-report.ts'
 
 export const idle: NodeLoad = {
   memoryMbMax: 8000,
@@ -12,41 +17,45 @@ export const idle: NodeLoad = {
   waiting: 0,
 }
 
-export const fn: Placeable = { id: 'f', memoryMb: 128, concurrency: 100 }
+export const fn: FnFootprint = { id: 'f', memoryMb: 128, concurrency: 100 }
 
-type Given = Partial<Omit<Ask, 'own'>> & { readonly own?: Partial<FnLoad> }
+type RequestOverrides = Partial<Omit<PlacementRequest, 'own'>> & { readonly own?: Partial<FnLoad> }
 
 export class Nodes {
-  readonly loads: Loads
+  readonly loads: ClusterLoad
   readonly self: number
   nowMs = 1000
 
   constructor(count: number, self = 1) {
     this.self = self
-    this.loads = new Loads(self)
+    this.loads = new ClusterLoad(self)
     const ids = Array.from({ length: count }, (_, index) => index + 1)
     this.loads.setNodes(ids.map(id => ({ id, takesCalls: true })))
-    for (const id of ids) this.tell(id)
+    for (const id of ids) this.report(id)
   }
 
-  /** One node tells all that it has. */
-  tell(id: number, node: Partial<NodeLoad> = {}, fns: Record<string, Partial<FnLoad>> = {}): void {
-    const all = Object.entries(fns).map(([name, load]) => [name, { ...nothing, ...load }])
+  /** Delivers a node's full load report. */
+  report(
+    id: number,
+    node: Partial<NodeLoad> = {},
+    fns: Record<string, Partial<FnLoad>> = {},
+  ): void {
+    const all = Object.entries(fns).map(([name, load]) => [name, { ...emptyLoad, ...load }])
     const report = { isWhole: true, node: { ...idle, ...node }, fns: Object.fromEntries(all) }
     this.loads.report(id, report, this.nowMs)
   }
 
-  ask(given: Given = {}): Ask {
-    const own = given.own === undefined ? undefined : { ...nothing, ...given.own }
-    return { tried: [], random: 0.5, nowMs: this.nowMs, ...given, own }
+  request(overrides: RequestOverrides = {}): PlacementRequest {
+    const own = overrides.own === undefined ? undefined : { ...emptyLoad, ...overrides.own }
+    return { tried: [], random: 0.5, nowMs: this.nowMs, ...overrides, own }
   }
 
-  place(given: Given = {}, of: Placeable = fn): Decision | undefined {
-    return this.loads.place(of, this.ask(given))
+  place(overrides: RequestOverrides = {}, of: FnFootprint = fn): Decision | undefined {
+    return this.loads.place(of, this.request(overrides))
   }
 
-  /** The function's order. */
-  order(of: Placeable = fn): number[] {
-    return this.loads.explain(of, this.ask()).seen.map(each => each.node)
+  /** The function's rendezvous order. */
+  order(of: FnFootprint = fn): number[] {
+    return this.loads.explain(of, this.request()).seen.map(each => each.node)
   }
 }

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { distanceOf, hashOf } from '../../src/lb/rendezvous.ts'
 import { seeded } from '../seed.ts'
 
-/** The functions' orders over the nodes, by their weights. */
+/** Returns each function's rendezvous order over nodes with these weights. */
 function ordersOf(fns: readonly string[], weights: ReadonlyMap<number, number>): number[][] {
   return fns.map(fn => {
     const hash = hashOf(fn)
@@ -12,7 +12,7 @@ function ordersOf(fns: readonly string[], weights: ReadonlyMap<number, number>):
   })
 }
 
-/** Ids as fnd makes them: they differ in their last characters. */
+/** Ids like fnd's, which differ only in their last characters. */
 function fnIds(count: number, salt: number): string[] {
   const tail = (index: number) =>
     (salt * 100_000 + index).toString(32).toUpperCase().padStart(12, '0')
@@ -26,8 +26,8 @@ function deviation(counts: readonly number[], shares: readonly number[]): number
     const expected = all * (shares[index] ?? 0)
     return sum + (one - expected) ** 2 / expected
   }, 0)
-  const freedom = counts.length - 1
-  return (chi2 - freedom) / Math.sqrt(2 * freedom)
+  const degreesOfFreedom = counts.length - 1
+  return (chi2 - degreesOfFreedom) / Math.sqrt(2 * degreesOfFreedom)
 }
 
 const nodeIds = fc.uniqueArray(fc.integer({ min: 1, max: 100_000 }), {
@@ -50,12 +50,12 @@ test('first and second homes are spread by weight over 2 to 16 nodes', () => {
           [...weights.values()].map(one => one / sum),
         ),
       ).toBeLessThan(8)
-      // When a node is lost, what it had goes to all others alike.
+      // The functions of a lost node are spread evenly over the others.
       const [lost = 0] = ids
       const rest = ids.filter(id => id !== lost)
       if (!isEven || rest.length < 2) return
-      const heirs = orders.filter(order => order[0] === lost).map(order => order[1])
-      const counts = rest.map(id => heirs.filter(heir => heir === id).length)
+      const failoverNodes = orders.filter(order => order[0] === lost).map(order => order[1])
+      const counts = rest.map(id => failoverNodes.filter(heir => heir === id).length)
       expect(
         deviation(
           counts,
@@ -67,7 +67,7 @@ test('first and second homes are spread by weight over 2 to 16 nodes', () => {
   )
 })
 
-test('only functions of a node that goes or comes change their home', () => {
+test('only functions of an added or removed node change their home', () => {
   fc.assert(
     fc.property(nodeIds, fc.nat(10_000), fc.nat(15), (ids, salt, pick) => {
       const all = new Map(ids.map(id => [id, 8000]))

@@ -1,96 +1,99 @@
 import { describe, expect, test } from 'bun:test'
-import { type ScaleHint, scaleHint } from '../../src/lb/scale.ts'
-import { reasonOf } from '../../src/lb/scale-reasons.ts'
-import type { NodeUsage, Usage } from '../../src/lb/usage.ts'
-import { lasting, nodeOf, nodesOf, quiet, withoutCores, withoutMemory } from './usages.ts'
+import { describeScaleFinding, type ScaleHint, scaleHint } from '../../src/lb/autoscale/hint.ts'
 
-interface Around {
+import type { NodeUsage, Usage } from '../../src/lb/autoscale/usage.ts'
+import { nodeOf, nodesOf, quiet, repeatUsage, withoutCores, withoutMemory } from './usages.ts'
+
+interface HintContext {
   readonly missing?: readonly string[]
   readonly voters?: number
 }
 
-function hintFor(nodes: readonly NodeUsage[], around: Around = {}): ScaleHint {
-  return scaleHint({ nodes, missing: [], voters: Math.min(nodes.length, 3), ...around })
+function hintFor(nodes: readonly NodeUsage[], context: HintContext = {}): ScaleHint {
+  return scaleHint({ nodes, missing: [], voters: Math.min(nodes.length, 3), ...context })
 }
 
-/** `out 3→4`, then the reasons. */
-function told(nodes: readonly NodeUsage[], around: Around = {}): string[] {
-  const { hint, there, wanted, findings } = hintFor(nodes, around)
-  return [`${hint} ${there}→${wanted}`, ...findings.map(reasonOf)]
+/** Returns the hint, such as `out 3→4`, followed by its reasons. */
+function hintLines(nodes: readonly NodeUsage[], context: HintContext = {}): string[] {
+  const { hint, there, wanted, findings } = hintFor(nodes, context)
+  return [`${hint} ${there}→${wanted}`, ...findings.map(describeScaleFinding)]
 }
 
-describe('out', () => {
+describe('scale out', () => {
   test('when calls waited for memory for a minute, on most nodes', () => {
-    expect(told(nodesOf(3, lasting(20, quiet), lasting(6, withoutMemory)))).toEqual([
+    expect(hintLines(nodesOf(3, repeatUsage(20, quiet), repeatUsage(6, withoutMemory)))).toEqual([
       'out 3→4',
-      'calls waited up to 1.2 s for a place in the last 60 s on 3 of 3 nodes: ' +
+      'calls waited up to 1.2 s for a slot in the last 60 s on 3 of 3 nodes: ' +
         'memory for functions was full',
     ])
   })
 
   test('when functions find no memory for their first instance', () => {
     const refusing = { ...quiet, refused: 5 }
-    expect(told(nodesOf(1, lasting(30, refusing)))).toEqual([
+    expect(hintLines(nodesOf(1, repeatUsage(30, refusing)))).toEqual([
       'out 1→2',
-      '150 calls found no place in the last 5 minutes on 1 of 1 node: ' +
+      '150 calls found no slot in the last 5 minutes on 1 of 1 node: ' +
         'memory for functions was full',
     ])
   })
 
-  test('when cores are full, though no call waits for a place', () => {
-    expect(told(nodesOf(2, lasting(12, withoutCores)))).toEqual([
+  test('when cores are full, though no call waits for a slot', () => {
+    expect(hintLines(nodesOf(2, repeatUsage(12, withoutCores)))).toEqual([
       'out 2→3',
-      'calls took turns in the last 2 minutes on 2 of 2 nodes: the cores were full',
+      'calls competed for resources in the last 2 minutes on 2 of 2 nodes: the cores were saturated',
     ])
   })
 
-  test('when fnd itself has no time left, on machines with many cores', () => {
+  test("when fnd's own thread is saturated, on machines with many cores", () => {
     const own: Usage = { ...quiet, cores: 0.2, own: 0.97, calls: 60 }
-    expect(told(nodesOf(8, lasting(12, own)))).toEqual([
+    expect(hintLines(nodesOf(8, repeatUsage(12, own)))).toEqual([
       'out 8→10',
-      'calls took turns in the last 2 minutes on 8 of 8 nodes: fnd itself was busy all the time',
+      'calls competed for resources in the last 2 minutes on 8 of 8 nodes: fnd itself was saturated',
     ])
   })
 
-  test('for several reasons, that of most nodes first', () => {
-    const nodes = [...nodesOf(2, lasting(12, withoutMemory)), nodeOf(3, lasting(12, withoutCores))]
+  test('with several reasons, the one that affects most nodes first', () => {
+    const nodes = [
+      ...nodesOf(2, repeatUsage(12, withoutMemory)),
+      nodeOf(3, repeatUsage(12, withoutCores)),
+    ]
     expect(hintFor(nodes).findings.map(({ code }) => code)).toEqual(['memory', 'cores'])
   })
 
-  test('with some nodes out of reach, which are named', () => {
-    expect(told(nodesOf(2, lasting(12, withoutMemory)), { missing: ['n3'] })).toEqual([
+  test('with some nodes unreachable, which are named', () => {
+    expect(hintLines(nodesOf(2, repeatUsage(12, withoutMemory)), { missing: ['n3'] })).toEqual([
       'out 3→4',
       expect.stringContaining('on 2 of 2 nodes'),
-      'n3 could not be asked',
+      'n3 did not respond',
     ])
   })
 
-  test('until it has been well for three minutes, and not for longer', () => {
-    const past = lasting(6, withoutMemory)
-    expect(hintFor(nodesOf(3, past, lasting(17, quiet))).hint).toBe('out')
-    expect(told(nodesOf(3, past, lasting(18, quiet)))).toEqual([
+  test('until exactly three minutes have passed without a shortage', () => {
+    const history = repeatUsage(6, withoutMemory)
+    expect(hintFor(nodesOf(3, history, repeatUsage(17, quiet))).hint).toBe('out')
+    expect(hintLines(nodesOf(3, history, repeatUsage(18, quiet)))).toEqual([
       'steady 3→3',
       expect.stringContaining('calls waited up to 1.2 s'),
-      'not on most nodes at once for one of the last two minutes',
-      'with fewer than 3 nodes, fewer could be lost at the same time',
-      'nodes started, came or went 4 minutes ago: one may go after 10 minutes of quiet',
+      'the shortage did not affect most nodes for a full minute of the last two',
+      'with fewer than 3 nodes, the cluster would tolerate fewer failures',
+      'a node started, joined or left 4 minutes ago; scaling in needs 10 minutes of low load',
     ])
   })
 })
 
 describe('steady', () => {
-  test('while it lasts for less than a minute', () => {
-    const nodes = nodesOf(3, lasting(20, quiet), lasting(5, withoutMemory))
-    expect(told(nodes).slice(0, 3)).toEqual([
+  test('while a shortage has lasted less than a minute', () => {
+    const nodes = nodesOf(3, repeatUsage(20, quiet), repeatUsage(5, withoutMemory))
+    expect(hintLines(nodes).slice(0, 3)).toEqual([
       'steady 3→3',
       expect.stringContaining('on 3 of 3 nodes: memory for functions was full'),
-      'not on most nodes at once for one of the last two minutes',
+      'the shortage did not affect most nodes for a full minute of the last two',
     ])
   })
 
   test('when one of three is full and the others have room', () => {
-    const nodes = [...nodesOf(2, lasting(30, quiet)), nodeOf(3, lasting(30, withoutMemory))]
-    expect(told(nodes).slice(0, 3)).toEqual([
+    const nodes = [...nodesOf(2, repeatUsage(30, quiet)), nodeOf(3, repeatUsage(30, withoutMemory))]
+    expect(hintLines(nodes).slice(0, 3)).toEqual([
       'steady 3→3',
       expect.stringContaining('on 1 of 3 nodes: memory for functions was full'),
       'the other nodes had room',
@@ -99,66 +102,70 @@ describe('steady', () => {
 
   test('when one call computes on the only core', () => {
     const computing = { ...quiet, cores: 1, calls: 1 }
-    expect(hintFor(nodesOf(1, lasting(60, computing))).hint).toBe('steady')
+    expect(hintFor(nodesOf(1, repeatUsage(60, computing))).hint).toBe('steady')
   })
 
-  test('just after a node came: what was before does not count', () => {
-    const nodes = [...nodesOf(3, lasting(30, withoutMemory)), nodeOf(4, lasting(2, quiet))]
+  test('just after a node joined, because earlier usage does not count', () => {
+    const nodes = [...nodesOf(3, repeatUsage(30, withoutMemory)), nodeOf(4, repeatUsage(2, quiet))]
     expect(hintFor(nodes).hint).toBe('steady')
   })
 
   test('when fewer nodes would have too little memory, or too few cores', () => {
     const warm = { ...quiet, memoryMb: 650 }
-    expect(told(nodesOf(4, lasting(60, warm)))).toEqual([
+    expect(hintLines(nodesOf(4, repeatUsage(60, warm)))).toEqual([
       'steady 4→4',
-      '3 nodes would have had 87 % of their memory in use: too much',
+      '3 nodes would have had 87 % of their memory in use, which is too high',
     ])
     const busy = { ...quiet, cores: 0.5, calls: 5 }
-    expect(told(nodesOf(4, lasting(60, busy)))).toEqual([
+    expect(hintLines(nodesOf(4, repeatUsage(60, busy)))).toEqual([
       'steady 4→4',
-      '3 nodes would have had 67 % of their cores busy: too much',
+      '3 nodes would have had 67 % of their cores busy, which is too high',
     ])
     const hot = { ...quiet, own: 0.5, calls: 5 }
-    expect(told(nodesOf(4, lasting(60, hot)))).toEqual([
+    expect(hintLines(nodesOf(4, repeatUsage(60, hot)))).toEqual([
       'steady 4→4',
-      'fnd would have been busy for 67 % of the time on 3 nodes: too much',
+      'fnd would have been busy for 67 % of the time on 3 nodes, which is too high',
     ])
   })
 
   test('with as many nodes as there are voters', () => {
-    const reasons = (count: number) => told(nodesOf(count, lasting(60, quiet)), { voters: count })
+    const reasons = (count: number) =>
+      hintLines(nodesOf(count, repeatUsage(60, quiet)), { voters: count })
     expect(reasons(5)).toEqual([
       'steady 5→5',
-      'with fewer than 5 nodes, fewer could be lost at the same time',
+      'with fewer than 5 nodes, the cluster would tolerate fewer failures',
     ])
     expect(reasons(2)[1]).toBe('both nodes are voters: changes are kept on two disks')
-    expect(reasons(1)[1]).toBe('one node is the least there can be')
+    expect(reasons(1)[1]).toBe('a cluster needs at least one node')
+    expect(hintLines(nodesOf(2, repeatUsage(60, quiet)), { voters: 3 })[1]).toBe(
+      'only 2 nodes can accept calls, fewer than the 3 voters',
+    )
     expect(reasons(0)).toEqual(['steady 0→0', 'no node takes calls'])
   })
 
-  test('while a node cannot be asked', () => {
-    expect(told(nodesOf(4, lasting(60, quiet)), { missing: ['n5', 'n6'] })).toEqual([
+  test('while a node is unreachable', () => {
+    expect(hintLines(nodesOf(4, repeatUsage(60, quiet)), { missing: ['n5', 'n6'] })).toEqual([
       'steady 6→6',
-      'n5, n6 could not be asked',
+      'n5, n6 did not respond',
     ])
   })
 })
 
-describe('in', () => {
-  test('after ten quiet minutes, to as many nodes as can carry it all', () => {
-    expect(hintFor(nodesOf(6, lasting(59, quiet))).hint).toBe('steady')
-    expect(told(nodesOf(6, lasting(60, quiet)))).toEqual([
+describe('scale in', () => {
+  test('after ten quiet minutes, to the fewest nodes that can carry the load', () => {
+    expect(hintFor(nodesOf(6, repeatUsage(59, quiet))).hint).toBe('steady')
+    expect(hintLines(nodesOf(6, repeatUsage(60, quiet)))).toEqual([
       'in 6→3',
-      'no call lacked a place in the last 10 minutes, and 3 nodes would have had 20 % of their ' +
+      'no call lacked a slot in the last 10 minutes, and 3 nodes would have had 20 % of their ' +
         'memory in use',
     ])
     const warm = { ...quiet, memoryMb: 500 }
-    expect(told(nodesOf(6, lasting(60, warm)))[0]).toBe('in 6→4')
+    expect(hintLines(nodesOf(6, repeatUsage(60, warm)))[0]).toBe('in 6→4')
   })
 
-  test('not when the large machine may be the one that goes', () => {
-    const large = { ...nodeOf(1, lasting(60, { ...quiet, memoryMb: 3000 })), memoryMb: 8000 }
-    const small = nodesOf(4, lasting(60, quiet)).slice(1)
+  test('not if the large machine might be the one removed', () => {
+    const large = { ...nodeOf(1, repeatUsage(60, { ...quiet, memoryMb: 3000 })), memoryMb: 8000 }
+    const small = nodesOf(4, repeatUsage(60, quiet)).slice(1)
     expect(hintFor([large, ...small]).hint).toBe('steady')
   })
 })

@@ -1,29 +1,30 @@
 /**
- * Nodes in this process, with real connections between them, a real runner each, and functions that
- * are servers on unix sockets. The store is reduced to the rows that the balancer reads.
+ * Runs nodes in this process, with real connections and runners. Functions are servers on unix
+ * sockets, and the store is reduced to the rows that the balancer reads.
  */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { systemClock } from '../../src/clock.ts'
-import { makeAuthority } from '../../src/cluster/join/certificates.ts'
-import type { Served } from '../../src/cluster/link/requests-in.ts'
-import { FndError } from '../../src/errors.ts'
-import type { AnsweredCall, CallAsker } from '../../src/exec/active-call.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { IdSource } from '../../src/base/ids.ts'
+import { createCa } from '../../src/cluster/join/certificates.ts'
+import type { IncomingRequest } from '../../src/cluster/link/requests-in.ts'
+import type { CallRequest, FinishedCall } from '../../src/exec/active-call.ts'
 import type { Driver, FnSpec, Instance } from '../../src/exec/driver.ts'
 import type { Cores } from '../../src/exec/host.ts'
 import { Invocations } from '../../src/exec/invocations.ts'
 import { Runner } from '../../src/exec/runner.ts'
-import { Client } from '../../src/http/client.ts'
-import type { Reply } from '../../src/http/exchange.ts'
-import { IdSource } from '../../src/ids.ts'
+import { Client } from '../../src/http/client/client.ts'
+import type { FnResponse } from '../../src/http/client/exchange.ts'
+import { type BalancerNode, openBalancer, PeerCalls } from '../../src/node/balancer.ts'
+import type { ClusterNode } from '../../src/node/cluster/cluster.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
-import { type BalancerNode, openBalancer, PeerCalls } from '../../src/wiring/balancer.ts'
-import type { ClusterNode } from '../../src/wiring/cluster.ts'
-import { introduce, isConnectedToAll, startPeer, type TestPeer, until } from '../cluster/harness.ts'
+import { introduce, isConnectedToAll, startPeer, type TestPeer } from '../cluster/harness.ts'
 import { specOf } from '../contract/driver.ts'
 import { aFn, anApp } from '../store/sample.ts'
+import { until } from '../until.ts'
 
 export type Handler = (request: Request, node: number) => Response | Promise<Response>
 
@@ -68,7 +69,10 @@ class SocketDriver implements Driver {
     this.#ends.add(end)
     return {
       connect: limits => new Client(socketPath, limits),
-      ...{ id, pid: 1, exited: exited.promise, memoryBytes: () => undefined },
+      id,
+      pid: 1,
+      exited: exited.promise,
+      memoryBytes: () => undefined,
       stop: async () => end(),
     }
   }
@@ -84,15 +88,15 @@ class SocketDriver implements Driver {
   }
 }
 
-export interface Answer {
-  readonly call: AnsweredCall
+export interface TestResponse {
+  readonly call: FinishedCall
   readonly text: string
   readonly error: FndError | undefined
 }
 
 export interface CallOptions {
   readonly headers?: string
-  readonly body?: CallAsker['body']
+  readonly body?: CallRequest['body']
   readonly signal?: AbortSignal
 }
 
@@ -115,10 +119,18 @@ export class TestNode implements AsyncDisposable {
     const { concurrency = 1, memoryMbMax = 1024, waitMs = 10_000 } = settings
     const ids = new IdSource(systemClock, { machine: BigInt(id), counter: 0 })
     this.runner = new Runner({
-      ...{ clock: systemClock, ids, drivers: [this.driver], headBytesMax: 65_536, bodyBytesMax: 0 },
+      clock: systemClock,
+      ids,
+      drivers: [this.driver],
+      headBytesMax: 65_536,
+      bodyBytesMax: 0,
       pool: {
-        ...{ memoryMbMax, startsMax: 4, cpus: 2 },
-        ...{ waitingPerFnMax: 1000, waitingMax: 1000, waitMs },
+        memoryMbMax,
+        startsMax: 4,
+        cpus: 2,
+        waitingPerFnMax: 1000,
+        waitingMax: 1000,
+        waitMs,
       },
       isSaturated: () => false,
       calls: { queued() {}, placed() {}, refused() {}, released() {} },
@@ -138,7 +150,9 @@ export class TestNode implements AsyncDisposable {
       bundles: { onStored: () => undefined },
     }
     this.balancing = openBalancer({ store, peers: peer.peers } as unknown as ClusterNode, calls, {
-      ...{ invocations, runner: this.runner, ids },
+      invocations,
+      runner: this.runner,
+      ids,
       cores: { busy: 0 } as Cores,
     })
   }
@@ -148,19 +162,24 @@ export class TestNode implements AsyncDisposable {
     for (const listener of this.#onNodes) listener()
   }
 
-  call(fnId: string, { headers = '', body = null, signal }: CallOptions = {}): Promise<Answer> {
+  call(
+    fnId: string,
+    { headers = '', body = null, signal }: CallOptions = {},
+  ): Promise<TestResponse> {
     const route = this.routes.get(fnId)
     if (route === undefined) throw new Error(`no function ${fnId}`)
-    const { promise, resolve } = Promise.withResolvers<Answer>()
-    const answered = async (call: AnsweredCall, reply: Reply) => {
-      const text = await new Response(reply.body as Uint8Array<ArrayBuffer>).text()
+    const { promise, resolve } = Promise.withResolvers<TestResponse>()
+    const onResponse = async (call: FinishedCall, response: FnResponse) => {
+      const text = await new Response(response.body as Uint8Array<ArrayBuffer>).text()
       resolve({ call, text, error: undefined })
     }
     this.balancing.balancer.call(route, {
-      ...{ headers, body, length: undefined },
+      headers,
+      body,
+      length: undefined,
       caller: { signal: signal ?? new AbortController().signal },
-      answered: (call, reply) => void answered(call, reply),
-      failed: (call, error) => resolve({ call, text: '', error }),
+      onResponse: (call, response) => void onResponse(call, response),
+      onFailure: (call, error) => resolve({ call, text: '', error }),
     })
     return promise
   }
@@ -189,13 +208,15 @@ export class TestCluster implements AsyncDisposable {
 
   /** Resolves when all know each other's load. */
   static async start(count: number, settings: Settings): Promise<TestCluster> {
-    const authority = await makeAuthority('test', Date.now())
+    const ca = await createCa('test', Date.now())
     const nodes = await Promise.all(
       Array.from({ length: count }, async (_, at) => {
         const calls = new PeerCalls()
-        const invoke = (request: Served) => calls.handlers.invoke?.(request)
+        const invoke = (request: IncomingRequest) => calls.handlers.invoke?.(request)
         const peer = await startPeer({
-          ...{ authority, nodeId: at + 1, handlers: { ...calls.handlers, invoke } },
+          authority: ca,
+          nodeId: at + 1,
+          handlers: { ...calls.handlers, invoke },
           events: { takesCalls: (id, isReady) => calls.takesCalls(id, isReady) },
         })
         return new TestNode(at + 1, peer, calls, settings)
@@ -209,9 +230,9 @@ export class TestCluster implements AsyncDisposable {
     const knowsAll = ({ balancing, routes }: TestNode) => {
       const route = routes.get('f') as FnRoute
       const { seen } = balancing.balancer.explain(route)
-      return seen.length === count && seen.every(({ out }) => out === undefined)
+      return seen.length === count && seen.every(({ exclusion: out }) => out === undefined)
     }
-    await until(() => nodes.every(knowsAll), 'every node to know the load of all')
+    await until(() => nodes.every(knowsAll), 'every node knows the load of all others')
     return cluster
   }
 

@@ -1,5 +1,5 @@
-/** Nodes with a past, for tests of what is made of it. */
-import type { NodeUsage, Usage } from '../../src/lb/usage.ts'
+/** Usage histories of nodes, for tests of the scaling hint. */
+import type { NodeUsage, Usage } from '../../src/lb/autoscale/usage.ts'
 
 export const quiet: Usage = {
   cores: 0.05,
@@ -19,8 +19,8 @@ export const withoutMemory: Usage = {
 }
 export const withoutCores: Usage = { ...quiet, cores: 1, calls: 8 }
 
-/** `count` periods of the same. */
-export function lasting(count: number, usage: Usage): Usage[] {
+/** Returns `count` identical periods. */
+export function repeatUsage(count: number, usage: Usage): Usage[] {
   return Array.from({ length: count }, () => usage)
 }
 
@@ -28,7 +28,7 @@ export function nodeOf(id: number, ...periods: readonly (readonly Usage[])[]): N
   return { id, name: `n${id}`, cores: 2, memoryMb: 1000, periods: periods.flat() }
 }
 
-/** `count` nodes with the same past. */
+/** Returns `count` nodes with the same history. */
 export function nodesOf(count: number, ...periods: readonly (readonly Usage[])[]): NodeUsage[] {
   return Array.from({ length: count }, (_, at) => nodeOf(at + 1, ...periods))
 }

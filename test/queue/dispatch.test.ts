@@ -33,17 +33,17 @@ test('a returned call keeps its turn, and goes elsewhere under a new token', () 
   expect(dispatch.claim(1, first, 0)).toBeUndefined()
 })
 
-test('a new leader adopts a grant unless it has given the call out again', () => {
+test('a new leader adopts a grant unless it has dispatched the call again', () => {
   const queue = memoryQueue()
   queue.keep(2)
-  const [told, late] = new Dispatch(1, queue, placement).grant(0, 9) as [Lease, Lease]
+  const [reported, late] = new Dispatch(1, queue, placement).grant(0, 9) as [Lease, Lease]
   const dispatch = new Dispatch(2, queue, placement)
-  expect(dispatch.claim(1, told, 0)?.token).toBe(told.token)
+  expect(dispatch.claim(1, reported, 0)?.token).toBe(reported.token)
   expect(dispatch.grant(0, 9).map(({ id }) => id)).toEqual([late.id])
   expect(dispatch.claim(1, late, 0)).toBeUndefined()
 })
 
-test('no call is leased early or twice, and none that is due waits beside a free place', () => {
+test('no call is leased early or twice, and no due call waits while a slot is free', () => {
   const step = fc.record({
     kind: fc.constantFrom('keep', 'keep', 'done', 'retry'),
     delayMs: fc.constantFrom(0, 0, 3),

@@ -2,13 +2,13 @@
 
 import { applyToQueue } from '../../src/store/queue/apply.ts'
 import type { NewCall, QueueCommand } from '../../src/store/queue/commands.ts'
-import { Layers } from '../../src/store/queue/layers.ts'
 import { QueueReads } from '../../src/store/queue/reads.ts'
+import { WriteBackCache } from '../../src/store/queue/write-back-cache.ts'
 import { aCall, limits } from '../store/queue/calls.ts'
 import { MemoryRecords } from '../store/queue/memory-records.ts'
 
 export function memoryQueue() {
-  const rows = new Layers(new MemoryRecords())
+  const rows = new WriteBackCache(new MemoryRecords())
   const apply = (command: QueueCommand) => applyToQueue(rows, command)
   let count = 0
   const keep = (length: number, fields: Partial<NewCall> = {}) =>

@@ -1,20 +1,22 @@
 import { expect, test } from 'bun:test'
 import pino from 'pino'
-import { FndError } from '../../src/errors.ts'
-import { scheduleFault } from '../../src/queue/schedule.ts'
+import { FndError } from '../../src/base/errors.ts'
+import type { Fn } from '../../src/model/objects.ts'
+import { scheduleError } from '../../src/model/schedule.ts'
 import { Scheduler } from '../../src/queue/scheduler.ts'
-import type { Fn } from '../../src/store/state/objects.ts'
 
 const at = (time: string) => Date.parse(`2026-${time}Z`)
 
-/** Starts, in UTC, of a schedule in Berlin added at `since` and looked at on `ticks`. */
+/**
+ * Returns the starts, in UTC, of a Berlin schedule that is added at `since` and checked at `ticks`.
+ */
 async function starts(cron: string, since: string, ticks: readonly number[], refusals = 0) {
-  const made: string[] = []
-  let asked = 0
+  const created: string[] = []
+  let requestCount = 0
   const scheduler = new Scheduler(
     async (_fn, _schedule, atMs) => {
-      if (asked++ < refusals) throw new FndError('queue-full')
-      made.push(new Date(atMs).toISOString().slice(5, 16))
+      if (requestCount++ < refusals) throw new FndError('queue-full')
+      created.push(new Date(atMs).toISOString().slice(5, 16))
     },
     pino({ level: 'silent' }),
   )
@@ -26,7 +28,7 @@ async function starts(cron: string, since: string, ticks: readonly number[], ref
     scheduler.tick(nowMs)
     await Bun.sleep(0)
   }
-  return made
+  return created
 }
 
 test.each([
@@ -34,16 +36,16 @@ test.each([
   ['30 2 * * *', '10-24T23:01', ['10-25T00:30']],
   ['0 * * * *', '10-24T23:01', ['10-25T00:00', '10-25T01:00', '10-25T02:00']],
 ])(
-  '%s after %s, when clocks change, under one leader or ever new ones',
+  '%s after %s handles a clock change, with one leader or changing ones',
   async (cron, since, times) => {
     const ticks = Array.from({ length: 22 }, (_, step) => at(since) + step * 600_000)
     expect(await starts(cron, since, ticks)).toEqual(times)
-    const anew = await Promise.all(ticks.map(tick => starts(cron, since, [tick])))
-    expect([...new Set(anew.flat())]).toEqual(times)
+    const perLeader = await Promise.all(ticks.map(tick => starts(cron, since, [tick])))
+    expect([...new Set(perLeader.flat())]).toEqual(times)
   },
 )
 
-test('a missed start is made up for once, within an hour, if the schedule existed', async () => {
+test('a missed start is run once, within an hour, if the schedule existed', async () => {
   const ticks = [at('01-05T06:57'), at('01-05T06:58')]
   expect(await starts('*/5 * * * *', '01-01T00:00', ticks)).toEqual(['01-05T06:55'])
   expect(await starts('0 7 * * *', '01-01T00:00', ticks)).toEqual(['01-05T06:00'])
@@ -59,5 +61,5 @@ test.each([
   ['@daily'],
   [{ cron: '@daily', tz: 'UTC' }],
 ])('%j is refused', value => {
-  expect(scheduleFault('fnd.io/schedule.a', value)).toBeString()
+  expect(scheduleError('fnd.io/schedule.a', value)).toBeString()
 })

@@ -1,11 +1,11 @@
 import { expect, test } from 'bun:test'
-import { Upkeep, type UpkeepParts } from '../../src/queue/upkeep.ts'
+import { Upkeep, type UpkeepDeps } from '../../src/queue/upkeep.ts'
 import { memoryQueue } from './memory-queue.ts'
 
-test('a queue that grows for ten minutes is named; a burst and delayed calls are not', () => {
+test('a queue that grows for ten minutes is reported; bursts and delays are not', () => {
   const queue = memoryQueue()
   const routeOf = (name: string) => ({ app: { name: 'shop' }, fn: { name } })
-  using upkeep = new Upkeep({ queue, routeOf } as unknown as UpkeepParts)
+  using upkeep = new Upkeep({ queue, routeOf } as unknown as UpkeepDeps)
   for (let minute = 0; minute <= 10; minute++) {
     expect(upkeep.warnings()).toEqual([])
     queue.keep(2, { fnId: 'slow' })

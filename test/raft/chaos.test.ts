@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { isMember } from '../../src/raft/confchange.ts'
+import { isMember } from '../../src/raft/core/confchange.ts'
 import { seeded } from '../seed.ts'
 import { Chaos } from './chaos.ts'
 
@@ -16,7 +16,7 @@ function expectRecovered({ leader, hosts }: Chaos): void {
 }
 
 test(
-  `${runs} groups stay safe under faults, and recover when these end`,
+  `${runs} groups stay safe under faults, and recover when they stop`,
   () => {
     const totals: Record<string, number> = {}
     for (let seed = first; seed < first + runs; seed++) {

@@ -1,9 +1,9 @@
 /**
- * A group of cores under a driver that is slow, a network that loses, doubles and delays, and
- * crashes that lose what was not flushed. Checks safety after every step.
+ * Runs a group of cores with a slow driver, a network that loses, duplicates and delays messages,
+ * and crashes that lose unflushed data. Checks safety after every step.
  */
-import { decodeConfChange, emptyConf } from '../../src/raft/confchange.ts'
-import { RaftCore } from '../../src/raft/core.ts'
+import { decodeConfChange, emptyConf } from '../../src/raft/core/confchange.ts'
+import { RaftCore } from '../../src/raft/core/core.ts'
 import type {
   ConfChange,
   ConfState,
@@ -14,7 +14,7 @@ import type {
   NodeId,
   Ready,
   Snapshot,
-} from '../../src/raft/types.ts'
+} from '../../src/raft/core/types.ts'
 import { bytesOf, randomOf } from './members.ts'
 import { MemoryLog } from './memory-log.ts'
 
@@ -40,7 +40,7 @@ export class Chaos {
   readonly hosts: Host[] = []
   readonly #config: Omit<CoreConfig, 'id'>
   #net: Message[] = []
-  /** Index → term and bytes, of what somebody applied. */
+  /** Index → term and bytes of each entry that any member applied. */
   readonly #decided = new Map<number, string>()
   readonly #leaders = new Map<number, NodeId>()
   readonly #votes = new Map<string, NodeId>()
@@ -94,35 +94,35 @@ export class Chaos {
     return item
   }
 
-  fault(words: string): never {
-    throw new Error(`safety: ${words}`)
+  fail(text: string): never {
+    throw new Error(`safety: ${text}`)
   }
 
   step(): void {
     const { random } = this
     const host = this.#any(this.hosts)
-    const dice = random(100)
-    if (dice < 40) this.#deliver()
-    else if (dice < 65) this.#drive(host)
-    else if (dice < 83) host.core.tick()
-    else if (dice < 86) this.#send(host.core.takeMessages())
-    else if (dice < 92)
+    const roll = random(100)
+    if (roll < 40) this.#deliver()
+    else if (roll < 65) this.#drive(host)
+    else if (roll < 83) host.core.tick()
+    else if (roll < 86) this.#send(host.core.takeMessages())
+    else if (roll < 92)
       host.core.propose([bytesOf(`${this.#proposals++} ${'x'.repeat(random(60))}`)])
-    else if (dice < 95) this.#read(host)
-    else if (dice < 96) this.#compact(host)
-    else if (dice < 97) this.#reconfigure(host)
+    else if (roll < 95) this.#read(host)
+    else if (roll < 96) this.#compact(host)
+    else if (roll < 97) this.#reconfigure(host)
     else if (this.isFaulty) this.#fail(host)
     for (const each of this.hosts) this.#check(each)
   }
 
   #fail(host: Host): void {
     const { random } = this
-    const dice = random(7)
-    if (dice === 0 && random(3) === 0) this.#crash(host)
-    else if (dice === 1) host.core.transferLeader(1 + random(5))
-    else if (dice === 2) host.core.reportUnreachable(1 + random(5))
-    else if (dice === 3) host.core.campaign()
-    else if (dice === 4) this.#isolated = new Set([this.#any(this.hosts).id])
+    const roll = random(7)
+    if (roll === 0 && random(3) === 0) this.#crash(host)
+    else if (roll === 1) host.core.transferLeader(1 + random(5))
+    else if (roll === 2) host.core.reportUnreachable(1 + random(5))
+    else if (roll === 3) host.core.campaign()
+    else if (roll === 4) this.#isolated = new Set([this.#any(this.hosts).id])
     else this.#isolated.clear()
   }
 
@@ -133,12 +133,12 @@ export class Chaos {
 
   #send(messages: readonly Message[]): void {
     for (const message of messages) {
-      if (message.from === message.to) this.fault('a message to oneself')
+      if (message.from === message.to) this.fail('a message to oneself')
       this.#net.push(message)
     }
   }
 
-  /** The oldest mostly, so that links are almost in order. */
+  /** Usually delivers the oldest message, so that links are almost in order. */
   #deliver(): void {
     const { random } = this
     const net = this.#net
@@ -156,7 +156,7 @@ export class Chaos {
     if (host !== undefined) this.#check(host)
   }
 
-  /** The content of a snapshot is made when it is sent, so it may be of a later index. */
+  /** A snapshot's content is created when it is sent, so it may have a later index. */
   #transport(message: Message, isLost: boolean): void {
     const [sender, receiver] = [message.from, message.to].map(id =>
       this.hosts.find(host => host.id === id),
@@ -173,7 +173,7 @@ export class Chaos {
     return term === undefined ? undefined : { index: applied, term, confState: conf, data: '' }
   }
 
-  /** One duty of a Ready at a time. */
+  /** Performs one step of a Ready at a time. */
   #drive(host: Host): void {
     if (host.writing !== undefined) this.#write(host, host.writing)
     else if (host.applying !== undefined) this.#apply(host, host.applying)
@@ -190,13 +190,13 @@ export class Chaos {
       host.conf = snapshot.confState
     }
     host.log.persist(ready)
-    // A commit index alone may be lost.
+    // A write of only the commit index may be lost.
     if (hard !== undefined && (mustSync || this.random(2) === 0)) host.hard = hard
-    if (entries.length > 0 && !mustSync) this.fault('entries that are not flushed')
-    for (const { type, to, term, reject } of ready.answers) {
+    if (entries.length > 0 && !mustSync) this.fail('entries that are not flushed')
+    for (const { type, to, term, reject } of ready.responses) {
       if (type === 'MsgVoteResp' && !reject) this.#voted(host, term, to)
     }
-    this.#send(ready.answers)
+    this.#send(ready.responses)
     host.writing = undefined
     host.applying = ready
   }
@@ -204,14 +204,14 @@ export class Chaos {
   #voted(host: Host, term: number, candidate: NodeId): void {
     const key = `${host.id} in ${term}`
     const before = this.#votes.get(key) ?? candidate
-    if (before !== candidate) this.fault(`${key} votes for ${before} and ${candidate}`)
+    if (before !== candidate) this.fail(`${key} votes for ${before} and ${candidate}`)
     this.#votes.set(key, candidate)
   }
 
   #apply(host: Host, ready: Ready): void {
     for (const entry of ready.committed) {
-      if (entry.index !== host.applied + 1) this.fault('entries are applied in order, once')
-      if (host.log.term(entry.index) !== entry.term) this.fault('what is applied is persisted')
+      if (entry.index !== host.applied + 1) this.fail('entries are applied in order, once')
+      if (host.log.term(entry.index) !== entry.term) this.fail('what is applied is persisted')
       this.#decide(entry)
       if (entry.kind !== 'normal') {
         host.conf = host.core.applyConf(decodeConfChange(entry.bytes))
@@ -225,10 +225,10 @@ export class Chaos {
   }
 
   #decide({ index, term, kind, bytes }: Entry): void {
-    const words = `${term} ${kind} ${new TextDecoder('latin1').decode(bytes)}`
-    const before = this.#decided.get(index) ?? words
-    if (before !== words) this.fault(`entry ${index} is ${before} and ${words}`)
-    this.#decided.set(index, words)
+    const text = `${term} ${kind} ${new TextDecoder('latin1').decode(bytes)}`
+    const before = this.#decided.get(index) ?? text
+    if (before !== text) this.fail(`entry ${index} is ${before} and ${text}`)
+    this.#decided.set(index, text)
   }
 
   #read(host: Host): void {
@@ -238,12 +238,12 @@ export class Chaos {
 
   #served(host: Host, read: number, index: number | undefined): void {
     const needed = host.reads.get(read)
-    if (needed === undefined) this.fault('a read that nobody asked for')
+    if (needed === undefined) this.fail('a read that nobody asked for')
     host.reads.delete(read)
     if (index === undefined) this.counts.ended += 1
     else {
       this.counts.reads += 1
-      if (index < needed) this.fault(`a read at ${index}, asked when ${needed} was committed`)
+      if (index < needed) this.fail(`a read at ${index}, asked when ${needed} was committed`)
     }
   }
 
@@ -284,16 +284,16 @@ export class Chaos {
     if (core.role === 'leader') {
       const before = this.#leaders.get(core.term)
       if (before === undefined) this.counts.elections += 1
-      if ((before ?? host.id) !== host.id) this.fault(`two leaders in term ${core.term}`)
+      if ((before ?? host.id) !== host.id) this.fail(`two leaders in term ${core.term}`)
       this.#leaders.set(core.term, host.id)
       if (core.commit > host.commit) this.#checkDurable(host)
     }
-    if (core.commit < host.commit) this.fault('the commit index went back')
+    if (core.commit < host.commit) this.fail('the commit index went back')
     host.commit = core.commit
     this.#commitMax = Math.max(this.#commitMax, core.commit)
   }
 
-  /** What a leader commits is on the disks of a majority, of both halves. */
+  /** Checks that a committed entry is on the disks of a majority, in both halves. */
   #checkDurable({ core }: Host): void {
     const { confState, commit, term } = core.status()
     const holds = (id: NodeId) => {
@@ -303,11 +303,11 @@ export class Chaos {
     }
     for (const half of [confState.voters, confState.votersOutgoing]) {
       const count = half.filter(holds).length
-      if (half.length > 0 && count * 2 <= half.length) this.fault(`${commit} is not durable`)
+      if (half.length > 0 && count * 2 <= half.length) this.fail(`${commit} is not durable`)
     }
   }
 
-  /** Without faults, everybody gets there: a leader, equal logs, answered reads. */
+  /** Runs without faults until there is a leader, logs are equal and reads are served. */
   settle(): void {
     this.heal()
     for (let round = 0; round < 400; round++) {
@@ -326,7 +326,7 @@ export class Chaos {
     }
   }
 
-  /** A proposal and the end of a joint configuration, by who leads. */
+  /** Has the leader make a proposal and leave a joint configuration. */
   #renew(): void {
     const leader = this.leader
     if (leader === undefined) return
@@ -335,7 +335,7 @@ export class Chaos {
     leader.core.proposeConf('conf-v2', { transition: 'auto', changes: [] })
   }
 
-  /** Without these rules a member that was removed and does not know it may disturb for ever. */
+  /** Without these options, a member that does not know of its removal may disrupt forever. */
   get isLive(): boolean {
     return this.#config.preVote && this.#config.checkQuorum
   }

@@ -1,4 +1,4 @@
-/** Changes of the membership, at random, by the invariants that every configuration keeps. */
+/** Tests random membership changes against the invariants of a configuration. */
 import { expect, test } from 'bun:test'
 import {
   applyChange,
@@ -12,8 +12,8 @@ import {
   type Tracker,
   trackerOf,
   votersOf,
-} from '../../src/raft/confchange.ts'
-import type { ConfChange, SingleChange } from '../../src/raft/types.ts'
+} from '../../src/raft/core/confchange.ts'
+import type { ConfChange, SingleChange } from '../../src/raft/core/types.ts'
 import { seeded } from '../seed.ts'
 import { randomOf } from './members.ts'
 
@@ -29,11 +29,11 @@ function randomChange(random: (n: number) => number): ConfChange {
   return { transition: transitions[random(4)] ?? 'auto', changes }
 }
 
-function faultsOf({ conf, progress }: Tracker): string[] {
+function violationsOf({ conf, progress }: Tracker): string[] {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = conf
-  const faults: string[] = []
+  const violations: string[] = []
   const check = (isKept: boolean, fault: string) => {
-    if (!isKept) faults.push(fault)
+    if (!isKept) violations.push(fault)
   }
   for (const ids of [voters, votersOutgoing, learners, learnersNext, [...progress.keys()]]) {
     check(
@@ -51,10 +51,10 @@ function faultsOf({ conf, progress }: Tracker): string[] {
   check(isJoint(conf) || (learnersNext.length === 0 && !autoLeave), 'nothing waits for no joint')
   const members = [...votersOf(conf), ...learners].sort((a, b) => a - b)
   check(Bun.deepEquals(members, [...progress.keys()]), 'one progress for each member')
-  return faults
+  return violations
 }
 
-test('30,000 random changes keep every configuration whole', () => {
+test('30,000 random changes keep every configuration valid', () => {
   const random = randomOf(seed)
   let tracker = trackerOf({ ...emptyConf, voters: [1] }, 5, limits)
   const outcomes = { taken: 0, refused: 0, joint: 0 }
@@ -67,10 +67,10 @@ test('30,000 random changes keep every configuration whole', () => {
       const before = new Set(conf.voters)
       const after = new Set(changed.tracker.conf.voters)
       const isOverlapping = isJoint(conf) || isJoint(changed.tracker.conf)
-      // Any two majorities of these meet.
+      // Any two majorities of these intersect.
       if (!isOverlapping) expect(before.symmetricDifference(after).size).toBeLessThanOrEqual(1)
       tracker = changed.tracker
-      expect({ change, faults: faultsOf(tracker) }).toEqual({ change, faults: [] })
+      expect({ change, faults: violationsOf(tracker) }).toEqual({ change, faults: [] })
       outcomes.taken += 1
       if (isJoint(tracker.conf)) outcomes.joint += 1
     } else {
@@ -81,7 +81,7 @@ test('30,000 random changes keep every configuration whole', () => {
   for (const count of Object.values(outcomes)) expect(count).toBeGreaterThan(1000)
 })
 
-test('a configuration that was stored comes back whole', () => {
+test('a stored configuration is restored unchanged', () => {
   const random = randomOf(seed)
   let tracker = trackerOf({ ...emptyConf, voters: [1, 2, 3] }, 5, limits)
   for (let at = 0; at < 2000; at++) {
@@ -91,11 +91,11 @@ test('a configuration that was stored comes back whole', () => {
     const again = trackerOf(tracker.conf, 5, limits)
     expect(again.conf).toEqual(tracker.conf)
     expect([...again.progress.keys()]).toEqual([...tracker.progress.keys()])
-    expect(faultsOf(again)).toEqual([])
+    expect(violationsOf(again)).toEqual([])
   }
 })
 
-test('leaving joint ends in the incoming half', () => {
+test('leaving a joint configuration keeps the incoming half', () => {
   const random = randomOf(seed)
   let joints = 0
   for (let at = 0; at < 2000; at++) {
@@ -118,7 +118,7 @@ test('leaving joint ends in the incoming half', () => {
   expect(joints).toBeGreaterThan(500)
 })
 
-test('changes survive their encoding; other bytes are no change', () => {
+test('changes round-trip through their encoding, and other bytes are refused', () => {
   const random = randomOf(seed)
   for (let at = 0; at < 2000; at++) {
     const change = randomChange(random)

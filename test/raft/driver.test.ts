@@ -1,18 +1,20 @@
-/** The driver on a real log, in a group of one. Larger groups are the simulation's. */
+/** Tests the driver on a real log, in a group of one. The simulation covers larger groups. */
 import { afterEach, describe, expect, test } from 'bun:test'
-import { FndError } from '../../src/errors.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { message } from '../../src/raft/core/state.ts'
+import type { Entry } from '../../src/raft/core/types.ts'
 import { Member } from '../../src/raft/driver.ts'
 import { Group } from '../../src/raft/group.ts'
 import type { MemberLimits } from '../../src/raft/member-options.ts'
 import { noObserver } from '../../src/raft/observer.ts'
 import type { CommittedEntry, LogStore, LogWrite, StateMachine } from '../../src/raft/ports.ts'
-import { message } from '../../src/raft/role-state.ts'
 import { systemScheduler } from '../../src/raft/scheduler.ts'
-import type { Entry } from '../../src/raft/types.ts'
 import { JournaledLog } from '../../src/store/log/log.ts'
+import { noNetwork } from '../../src/store/replica.ts'
 import { temporaryDir } from '../store/sample.ts'
+import { until } from '../until.ts'
 
-/** Collects first bytes, in memory, as if on a disk of its own. */
+/** An in-memory state machine that collects the first byte of each entry. */
 class Collector implements StateMachine {
   appliedIndex = 0
   appliedTerm = 0
@@ -55,10 +57,10 @@ class Collector implements StateMachine {
   }
 }
 
-/** The real log, with its writes written down. */
-class Watched implements LogStore {
+/** Wraps the real log and records its writes. */
+class RecordingLog implements LogStore {
   readonly writes: LogWrite[] = []
-  /** Given instead of the next writes that hold entries of proposals. */
+  /** Errors returned for the next writes that contain proposed entries. */
   readonly faults: Error[] = []
   isFull = false
   readonly #log: JournaledLog
@@ -111,8 +113,8 @@ const code = (promise: Promise<unknown>) =>
     error => (error instanceof FndError ? error.code : String(error)),
   )
 
-async function settled(machine: Collector): Promise<void> {
-  while (machine.settled < machine.appliedIndex) await Bun.sleep(1)
+async function waitUntilSettled(machine: Collector): Promise<void> {
+  await until(() => machine.settled >= machine.appliedIndex)
 }
 
 let cleanups = new AsyncDisposableStack()
@@ -129,7 +131,7 @@ function newDir(): string {
 const journalBytes = 32 * 1024
 
 async function openMember(dir: string, machine: Collector, limits: Partial<MemberLimits> = {}) {
-  const log = new Watched(
+  const log = new RecordingLog(
     await JournaledLog.open({
       dir,
       identity: () => ({ clusterId: 'c', nodeId: 1, uuid: 'u' }),
@@ -141,7 +143,6 @@ async function openMember(dir: string, machine: Collector, limits: Partial<Membe
   const member = new Member({
     log,
     machine,
-    network: { send: () => undefined, sendSnapshot: () => undefined },
     scheduler: systemScheduler,
     observer: noObserver,
     random: n => Math.floor(Math.random() * n),
@@ -163,23 +164,23 @@ async function openGroup(
 ) {
   const { member, group, close, log, fatal } = await openMember(dir, machine, limits)
   cleanups.defer(close)
-  member.start()
+  member.start(noNetwork)
   await group.read(5000)
   const propose = async (value: Uint8Array) => (await group.propose(value)).result
   return { group, propose, close, log, machine, fatal }
 }
 
 describe('a group of one', () => {
-  test('answers with the result of the state machine, in order', async () => {
+  test('responds with the results of the state machine, in order', async () => {
     const { group, propose, machine } = await openGroup(newDir())
     const results = await Promise.all([1, 2, 3].map(value => propose(bytes(value))))
     expect(results).toEqual([1, 2, 3])
     expect(machine.applied).toEqual([1, 2, 3])
-    // Its first entry is the empty one with which its term began.
+    // The first entry is the empty one that starts its term.
     expect(group.status()).toMatchObject({ role: 'leader', term: 1, lastIndex: 4, applied: 4 })
   })
 
-  test('writes what came in one turn at once, and then what came meanwhile', async () => {
+  test('batches the proposals of one turn, then those that arrived meanwhile', async () => {
     const { propose, log } = await openGroup(newDir())
     const first = Array.from({ length: 50 }, (_, at) => propose(bytes(at)))
     while (log.writes.length === 0) await new Promise(setImmediate)
@@ -188,7 +189,7 @@ describe('a group of one', () => {
     expect(log.writes.map(write => write.entries.length)).toEqual([50, 70])
   })
 
-  test('bounds a write by count and by bytes, but takes one large entry', async () => {
+  test('limits a write by count and bytes, but accepts one large entry', async () => {
     const limits = { batchMax: 3, batchBytesMax: 10 }
     const { propose, log } = await openGroup(newDir(), new Collector(), limits)
     const sizes = [1, 1, 1, 1, 9, 5, 50, 1]
@@ -196,7 +197,7 @@ describe('a group of one', () => {
     expect(log.writes.map(write => write.entries.length)).toEqual([3, 2, 1, 1, 1])
   })
 
-  test('refuses what is over its bounds, and takes it later', async () => {
+  test('refuses proposals over its limits, and accepts them later', async () => {
     const limits = { pendingMax: 2, pendingBytesMax: 100, entryBytesMax: 80 }
     const { propose } = await openGroup(newDir(), new Collector(), limits)
     const proposals = [60, 60, 81, 1, 1].map(size => code(propose(bytes(1, size))))
@@ -210,7 +211,7 @@ describe('a group of one', () => {
     expect(await code(propose(bytes(1)))).toBe('ok')
   })
 
-  test('finishes what it took when it is closed, and takes no more', async () => {
+  test('finishes accepted proposals when closed, and accepts no more', async () => {
     const { group, propose, machine, log } = await openGroup(newDir())
     const taken = code(propose(bytes(7)))
     while (log.writes.length === 0) await new Promise(setImmediate)
@@ -232,7 +233,7 @@ describe('a group of one', () => {
     }
   })
 
-  test('a change of the configuration is applied and kept', async () => {
+  test('a configuration change is applied and persisted', async () => {
     const { group } = await openGroup(newDir())
     await group.proposeConf({
       transition: 'auto',
@@ -243,7 +244,7 @@ describe('a group of one', () => {
 })
 
 describe('recovery', () => {
-  test('applies what the state machine lacks', async () => {
+  test('applies the entries that the state machine lacks', async () => {
     const dir = newDir()
     const first = await openGroup(dir)
     for (const value of [1, 2, 3]) await first.propose(bytes(value))
@@ -259,15 +260,15 @@ describe('recovery', () => {
     expect(second.group.status()).toMatchObject({ lastIndex: 6, term: 2 })
   })
 
-  test('refuses a log that ends before the state', async () => {
+  test('refuses a log that is behind the state', async () => {
     const ahead = new Collector()
     ahead.appliedIndex = 1
     await expect(openGroup(newDir(), ahead)).rejects.toThrow(/the log lost entries/)
   })
 })
 
-describe('faults', () => {
-  test('without room proposals are refused, and nothing else', async () => {
+describe('failures', () => {
+  test('a full disk refuses proposals, and nothing else', async () => {
     const { propose, log, machine, fatal } = await openGroup(newDir())
     log.isFull = true
     expect(await code(propose(bytes(1)))).toBe('disk-full')
@@ -277,13 +278,13 @@ describe('faults', () => {
     expect(fatal).toEqual([])
   })
 
-  test('a write that found no room is tried again, as what it holds is promised', async () => {
+  test('a write that hit a full disk is retried, as its entries are promised', async () => {
     const { propose, log, machine, fatal } = await openGroup(newDir(), new Collector(), {
       retryMs: 20,
     })
     log.faults.push(new FndError('disk-full'), new FndError('disk-full'))
     const logged = code(propose(bytes(1)))
-    while (log.faults.length > 1) await Bun.sleep(1)
+    await until(() => log.faults.length <= 1)
     expect(await code(propose(bytes(2)))).toBe('disk-full')
     expect(await logged).toBe('ok')
     expect(await code(propose(bytes(3)))).toBe('ok')
@@ -291,7 +292,7 @@ describe('faults', () => {
     expect(fatal).toEqual([])
   })
 
-  test('a failed write is final', async () => {
+  test('a failed write is fatal', async () => {
     const { propose, log, machine, fatal } = await openGroup(newDir(), new Collector(), {
       batchMax: 1,
     })
@@ -303,18 +304,18 @@ describe('faults', () => {
     expect(machine.applied).toEqual([])
   })
 
-  test('a failed apply is final', async () => {
+  test('a failed apply is fatal', async () => {
     const { propose, machine, fatal } = await openGroup(newDir())
     machine.faults.push(new Error('bug'))
     expect(await code(propose(bytes(1)))).toBe('store-failed')
     expect(fatal.map(error => error.message)).toEqual(['bug'])
   })
 
-  test('a state machine without room is asked again, and new changes are refused', async () => {
+  test('an apply that hit a full disk is retried, and new changes are refused', async () => {
     const { propose, machine, fatal } = await openGroup(newDir(), new Collector(), { retryMs: 20 })
     machine.faults.push(new FndError('disk-full'), new FndError('disk-full'))
     const logged = code(propose(bytes(1)))
-    while (machine.faults.length > 1) await Bun.sleep(1)
+    await until(() => machine.faults.length <= 1)
     expect(await code(propose(bytes(2)))).toBe('disk-full')
     expect(await logged).toBe('ok')
     expect(await code(propose(bytes(3)))).toBe('ok')
@@ -322,27 +323,28 @@ describe('faults', () => {
     expect(fatal).toEqual([])
   })
 
-  test('a state machine that cannot settle is asked again, and changes are refused', async () => {
+  test('a settle that hit a full disk is retried, and changes are refused', async () => {
     const { propose, machine, fatal } = await openGroup(newDir(), new Collector(), {
-      ...{ retryMs: 20, settleMs: 1 },
+      retryMs: 20,
+      settleMs: 1,
     })
-    await settled(machine)
+    await waitUntilSettled(machine)
     machine.settleFaults.push(new FndError('disk-full'), new FndError('disk-full'))
     expect(await code(propose(bytes(1)))).toBe('ok')
-    while (machine.settleFaults.length > 1) await Bun.sleep(1)
+    await until(() => machine.settleFaults.length <= 1)
     expect(await code(propose(bytes(2)))).toBe('disk-full')
-    await settled(machine)
+    await waitUntilSettled(machine)
     expect(await code(propose(bytes(3)))).toBe('ok')
     expect(machine.applied).toEqual([1, 3])
     expect(fatal).toEqual([])
   })
 
-  test('a failed settling is final', async () => {
+  test('a failed settle is fatal', async () => {
     const { propose, machine, fatal } = await openGroup(newDir(), new Collector(), { settleMs: 1 })
-    await settled(machine)
+    await waitUntilSettled(machine)
     machine.settleFaults.push(new Error('EIO'))
     expect(await code(propose(bytes(1)))).toBe('ok')
-    while (fatal.length === 0) await Bun.sleep(1)
+    await until(() => fatal.length > 0)
     expect(fatal.map(error => error.message)).toEqual(['EIO'])
     expect(await code(propose(bytes(2)))).toBe('store-failed')
   })
@@ -352,32 +354,32 @@ describe('settling', () => {
   const late = { settleMs: 3_600_000 }
   const quiet = () => new Promise(resolve => setTimeout(resolve, 5))
 
-  test('is done for many batches at a time, and soon', async () => {
+  test('covers many batches at a time, and happens soon', async () => {
     const { propose, machine } = await openGroup(newDir(), new Collector(), { settleMs: 20 })
-    await settled(machine)
+    await waitUntilSettled(machine)
     const before = machine.settled
     await propose(bytes(1))
     expect(machine.settled).toBe(before)
-    await settled(machine)
+    await waitUntilSettled(machine)
   })
 
-  test('does not wait for its time once there is much of it', async () => {
+  test('happens early when many entries or bytes are pending', async () => {
     const limits = { ...late, settleMax: 10, settleBytes: 1000 }
     const { propose, machine } = await openGroup(newDir(), new Collector(), limits)
     for (let value = 1; value < 9; value++) await propose(bytes(value))
     await quiet()
     expect(machine.settled).toBe(0)
     await propose(bytes(9))
-    await settled(machine)
+    await waitUntilSettled(machine)
     const before = machine.settled
     await propose(bytes(10, 999))
     await quiet()
     expect(machine.settled).toBe(before)
     await propose(bytes(11))
-    await settled(machine)
+    await waitUntilSettled(machine)
   })
 
-  test('of a change of the configuration is done before that is told', async () => {
+  test('of a configuration change happens before the change is reported', async () => {
     const { group, machine } = await openGroup(newDir(), new Collector(), late)
     const changes = [{ type: 'add-learner', nodeId: 2 }] as const
     await group.proposeConf({ transition: 'auto', changes })
@@ -390,37 +392,37 @@ describe('a follower', () => {
     message('MsgApp', 2, 1, { term: 1, logTerm: index === 0 ? 0 : 1, index, commit, entries })
   const entry = (index: number): Entry => ({ index, term: 1, kind: 'normal', bytes: bytes(index) })
 
-  test('tells those who wait of what was held up while the log is being written', async () => {
+  test('notifies waiters of delayed entries while the log is being written', async () => {
     const machine = new Collector()
     machine.confState = { ...machine.confState, voters: [1, 2, 3] }
     const { member, log, close } = await openMember(newDir(), machine)
     cleanups.defer(close)
-    member.start()
+    member.start(noNetwork)
     member.receive([ofLeader(0, 0, [entry(1)])])
-    while (log.lastIndex < 1) await Bun.sleep(1)
-    // The second write does not end while this goes on.
+    await until(() => log.lastIndex >= 1)
+    // The second write stays pending during this.
     log.faults.push(...Array.from({ length: 1000 }, () => new FndError('disk-full')))
     member.receive([ofLeader(1, 0, [entry(2)])])
-    while (!member.isStarved) await Bun.sleep(1)
+    await until(() => member.isDiskFull)
     machine.faults.push(new FndError('write-overload'))
-    const told = new Promise(resolve => member.whenApplied(1, resolve))
+    const notified = new Promise(resolve => member.whenApplied(1, resolve))
     member.receive([message('MsgHeartbeat', 2, 1, { term: 1, commit: 1 })])
-    expect(await told).toBe(true)
+    expect(await notified).toBe(true)
     expect([machine.applied, machine.faults, log.lastIndex]).toEqual([[1], [], 1])
     log.faults.length = 0
-    while (log.lastIndex < 2) await Bun.sleep(1)
+    await until(() => log.lastIndex >= 2)
   })
 })
 
 describe('truncation', () => {
-  test('happens behind a flush, leaves the window, and survives a restart', async () => {
+  test('follows a flush, keeps the trailing window, and survives a restart', async () => {
     const dir = newDir()
     const limits = { trailingMax: 100 }
     const { propose, close, log, machine } = await openGroup(dir, new Collector(), limits)
     const round = () => Promise.all(Array.from({ length: 400 }, (_, at) => propose(bytes(at))))
     await round()
     expect(machine.flushes).toBe(0)
-    // Entries leave when a file of the journal is full, which takes nine rounds or ten.
+    // Entries are dropped when a journal file is full, which takes nine or ten rounds.
     for (let rounds = 0; log.firstIndex === 1; rounds++) {
       expect(rounds).toBeLessThan(100)
       await round()
@@ -432,17 +434,17 @@ describe('truncation', () => {
 
     const again = await openGroup(dir, machine, limits)
     expect(again.log.firstIndex).toBe(firstIndex)
-    // The restart began a term, with an empty entry.
+    // The restart began a new term with an empty entry.
     expect(again.log.lastIndex).toBe(lastIndex + 1)
     await again.close()
-    await expect(openGroup(dir, new Collector(), limits)).rejects.toThrow(/are gone/)
+    await expect(openGroup(dir, new Collector(), limits)).rejects.toThrow(/in between are missing/)
   })
 
-  test('goes on, wherever the log keeps entries together that leave together', async () => {
+  test("continues wherever the log's segment boundaries fall", async () => {
     const limits = { trailingMax: 100, flushEveryMax: 100 }
     const { propose, log } = await openGroup(newDir(), new Collector(), limits)
     const firsts = new Set<number>()
-    // A file of the journal holds some hundreds of these, which are one segment then.
+    // A journal file holds a few hundred of these, which then form one segment.
     for (let rounds = 0; firsts.size < 10; rounds++) {
       expect(rounds).toBeLessThan(2000)
       await Promise.all(Array.from({ length: 7 }, (_, at) => propose(bytes(at))))

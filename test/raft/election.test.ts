@@ -1,15 +1,15 @@
 /**
- * Pre-vote (thesis 9.6), check-quorum (6.2, 4.2.3), and elections of members that do not agree
+ * Tests pre-vote (thesis 9.6), check-quorum (6.2, 4.2.3), and elections among members that disagree
  * about the configuration. The scenarios are those of etcd's raft_test.go.
  */
 import { describe, expect, test } from 'bun:test'
-import { emptyConf, encodeConfChange } from '../../src/raft/confchange.ts'
-import type { Message, MessageType } from '../../src/raft/types.ts'
+import { emptyConf, encodeConfChange } from '../../src/raft/core/confchange.ts'
+import type { Message, MessageType } from '../../src/raft/core/types.ts'
 import { electionTick, entry, Group, Member, to } from './members.ts'
 
 const three = [1, 2, 3]
 
-/** Three voters whose log ends differently: 1 was cut off, 2 leads, 3 follows. */
+/** Three voters with different logs: 1 was cut off, 2 is the leader, 3 a follower. */
 function groupWithStraggler(options: { preVote: boolean; checkQuorum?: boolean }): Group {
   const group = Group.of(3, options)
   group.campaign(1)
@@ -22,7 +22,7 @@ function groupWithStraggler(options: { preVote: boolean; checkQuorum?: boolean }
 
 describe('pre-vote', () => {
   test.each(['follower', 'pre-candidate', 'candidate', 'leader'])(
-    'a %s answers a pre-vote and keeps its role, term and vote',
+    'a %s responds to a pre-vote and keeps its role, term and vote',
     role => {
       const member = new Member({ id: 1, voters: three, preVote: role === 'pre-candidate' })
       if (role === 'follower') member.step(to(1, 'MsgVote', { from: 3, term: 1 }))
@@ -34,8 +34,8 @@ describe('pre-vote', () => {
       expect<string>(member.role).toBe(role)
       const before = member.core.status()
       const request = { from: 2, term: before.term + 1, logTerm: before.term, index: 42 }
-      const [answer] = member.step(to(1, 'MsgPreVote', request))
-      expect([answer?.type, answer?.term, answer?.reject]).toEqual([
+      const [response] = member.step(to(1, 'MsgPreVote', request))
+      expect([response?.type, response?.term, response?.reject]).toEqual([
         'MsgPreVoteResp',
         before.term + 1,
         false,
@@ -44,7 +44,7 @@ describe('pre-vote', () => {
     },
   )
 
-  test('who cannot win raises no term', () => {
+  test('a node that cannot win does not raise the term', () => {
     const group = groupWithStraggler({ preVote: true })
     const before = group.terms
     group.tick(1, 5 * electionTick)
@@ -52,7 +52,7 @@ describe('pre-vote', () => {
     expect(group.at(1).core.term).toBeLessThanOrEqual(group.at(2).core.term)
   })
 
-  test('a rejection carries the real term, which the pre-candidate takes', () => {
+  test('a rejection carries the real term, which the pre-candidate adopts', () => {
     const member = new Member({
       id: 1,
       voters: three,
@@ -66,7 +66,7 @@ describe('pre-vote', () => {
     expect([member.role, member.core.term]).toEqual(['follower', 7])
   })
 
-  test('late pre-votes are no votes', () => {
+  test('late pre-votes do not count as votes', () => {
     const member = new Member({ id: 1, voters: [1, 2, 3, 4, 5], preVote: true })
     member.core.campaign()
     member.settle()
@@ -76,11 +76,11 @@ describe('pre-vote', () => {
     expect<string>(member.role).toBe('candidate')
   })
 
-  test('a split vote ends, and another election follows', () => {
+  test('a split vote is followed by another election', () => {
     const group = Group.of(3, { preVote: true })
     group.campaign(1)
     group.isolate(1)
-    // Both pre-votes are granted before either asks for votes.
+    // Both pre-votes are granted before either node requests votes.
     for (const id of [2, 3]) group.at(id).core.campaign()
     group.run()
     expect([...group.roles.slice(1)].sort()).toEqual(['candidate', 'candidate'])
@@ -89,8 +89,8 @@ describe('pre-vote', () => {
     expect(group.at(2).core.term).toBe(3)
   })
 
-  test('a node of a higher term that was cut off rejoins by the answer to the leader', () => {
-    // As after switching pre-vote on: 3 raised its term alone, and its log is behind.
+  test('a partitioned node with a higher term rejoins by responding to the leader', () => {
+    // As after enabling pre-vote: 3 raised its term alone, and its log is behind.
     const group = Group.of(3)
     group.campaign(1)
     group.isolate(3)
@@ -118,10 +118,10 @@ describe('pre-vote', () => {
     renewed.campaign(1)
     renewed.tick(1)
     expect(renewed.roles).toEqual(['leader', 'follower', 'follower'])
-    expect(renewed.at(3).words).toEqual(['some data'])
+    expect(renewed.at(3).appliedTexts).toEqual(['some data'])
   })
 
-  test('works with check-quorum: who hears a leader grants nothing', () => {
+  test('with check-quorum, a node in contact with a leader grants nothing', () => {
     const group = Group.of(3, { preVote: true, checkQuorum: true })
     group.campaign(1)
     group.isolate(1)
@@ -139,7 +139,7 @@ describe('pre-vote', () => {
 })
 
 describe('check-quorum', () => {
-  test('a leader that hears a quorum stays', () => {
+  test('a leader in contact with a quorum stays leader', () => {
     const leader = new Member({ id: 1, voters: three, checkQuorum: true })
     leader.lead()
     for (let at = 0; at < 3 * electionTick; at++) {
@@ -149,14 +149,14 @@ describe('check-quorum', () => {
     expect<string>(leader.role).toBe('leader')
   })
 
-  test('a leader that hears none steps down, in its term', () => {
+  test('a leader without a quorum steps down and keeps its term', () => {
     const leader = new Member({ id: 1, voters: three, checkQuorum: true })
     leader.lead()
     leader.tick(2 * electionTick)
     expect([leader.role, leader.core.term, leader.core.lead]).toEqual(['follower', 1, 0])
   })
 
-  test('learners are no quorum', () => {
+  test('learners do not count for the quorum', () => {
     const leader = new Member({ id: 1, voters: three, learners: [4, 5], checkQuorum: true })
     leader.lead()
     for (let at = 0; at < 2 * electionTick; at++) {
@@ -166,13 +166,13 @@ describe('check-quorum', () => {
     expect<string>(leader.role).toBe('follower')
   })
 
-  test('who hears a leader refuses to vote, until it has not for an election timeout', () => {
+  test('a node refuses to vote within an election timeout of leader contact', () => {
     const group = Group.of(3, { checkQuorum: true })
     for (const id of [1, 2, 3]) group.tick(id, electionTick - 1)
     group.campaign(1)
     group.campaign(3)
     expect(group.roles).toEqual(['leader', 'follower', 'candidate'])
-    // Follower 2 hears nothing more.
+    // Follower 2 receives nothing more.
     group.isolate(1)
     group.at(2).core.setElectionTimeout(2 * electionTick)
     group.tick(2, electionTick)
@@ -183,7 +183,7 @@ describe('check-quorum', () => {
     expect(group.roles).toEqual(['follower', 'follower', 'leader'])
   })
 
-  test('a candidate of a higher term is set free by its answer to the leader', () => {
+  test('a candidate with a higher term gets unstuck by responding to the leader', () => {
     const group = Group.of(3, { checkQuorum: true })
     group.campaign(1)
     group.isolate(1)
@@ -201,7 +201,7 @@ describe('check-quorum', () => {
     expect(group.at(3).role).toBe('leader')
   })
 
-  test('a voter that does not know yet that it is one follows and does not campaign', () => {
+  test('a voter that does not know of its promotion does not campaign', () => {
     const group = new Group([
       new Member({ id: 1, voters: [1, 2], checkQuorum: true }),
       new Member({ id: 2, voters: [1], checkQuorum: true }),
@@ -217,7 +217,7 @@ describe('check-quorum', () => {
     [false, ['follower', 'follower', 'candidate'], 2],
     [true, ['leader', 'follower', 'follower'], 1],
   ])(
-    'a follower that lost sight of the leader, with pre-vote %p, leads to %p',
+    'a follower cut off from the leader, with pre-vote %p, results in %p',
     (preVote, roles, term) => {
       const group = Group.of(3, { checkQuorum: true, preVote })
       group.campaign(1)
@@ -232,12 +232,12 @@ describe('check-quorum', () => {
   )
 })
 
-describe('who may campaign', () => {
-  test.each(['conf', 'conf-v2'] as const)('nobody with an unapplied change of kind %s', kind => {
+describe('campaigning', () => {
+  test.each(['conf', 'conf-v2'] as const)('is blocked by an unapplied change of kind %s', kind => {
     const group = Group.of(3)
     group.campaign(1)
     const change = { transition: 'auto', changes: [{ type: 'remove', nodeId: 2 }] } as const
-    // Follower 2 learns that the change is committed, and applies nothing meanwhile.
+    // Follower 2 learns that the change is committed, but does not apply it yet.
     group.filter(({ to: id }) => id !== 2)
     group.at(1).core.proposeConf(kind, change)
     group.run()
@@ -257,24 +257,24 @@ describe('who may campaign', () => {
     expect([held.role, held.core.term]).toEqual(['follower', 1])
     held.settle()
     held.core.campaign()
-    // It is no voter by now.
+    // It is no longer a voter.
     expect(held.role).toBe('follower')
   })
 
-  test('no learner, and nobody outside; but a learner votes, since it may be a voter', () => {
+  test('is not for learners or non-members, but a learner still votes', () => {
     const learner = new Member({ id: 2, voters: [1], learners: [2] })
     learner.core.campaign()
     learner.tick(3 * electionTick)
     learner.core.step(to(2, 'MsgTimeoutNow', { from: 1, term: 0 }))
     expect([learner.role, learner.core.term]).toEqual(['follower', 0])
-    const [answer] = learner.step(to(2, 'MsgVote', { from: 1, term: 2 }))
-    expect([answer?.type, answer?.reject]).toEqual(['MsgVoteResp', false])
+    const [response] = learner.step(to(2, 'MsgVote', { from: 1, term: 2 }))
+    expect([response?.type, response?.reject]).toEqual(['MsgVoteResp', false])
     const stranger = new Member({ id: 9, voters: [1] })
     stranger.tick(3 * electionTick)
     expect(stranger.role).toBe('follower')
   })
 
-  test('nobody that a snapshot is about to replace', () => {
+  test('is blocked by a pending snapshot', () => {
     const member = new Member({ id: 1, voters: three })
     const confState = { ...emptyConf, voters: three }
     const snapshot = { index: 11, term: 11, confState, data: '' }
@@ -286,7 +286,7 @@ describe('who may campaign', () => {
     expect(member.role).toBe('candidate')
   })
 
-  test('a new leader admits no change before everything earlier is applied', () => {
+  test('a new leader accepts no change until all earlier entries are applied', () => {
     const leader = new Member({
       id: 1,
       voters: three,
@@ -304,13 +304,13 @@ describe('who may campaign', () => {
     leader.core.proposeConf('conf', change)
     leader.settle()
     expect(kinds().at(-1)).toBe('conf')
-    // One at a time.
+    // Only one change is accepted at a time.
     leader.core.proposeConf('conf', change)
     leader.settle()
     expect(kinds().at(-1)).toBe('normal')
   })
 
-  test('a change that would fail everywhere when applied is not admitted', () => {
+  test('a change that would fail when applied is refused', () => {
     const leader = new Member({ id: 1, voters: [1] })
     leader.lead()
     leader.settle()
@@ -324,12 +324,12 @@ describe('who may campaign', () => {
   })
 })
 
-describe('a change of members that not all know to be committed', () => {
+describe('a membership change that not all members know is committed', () => {
   const change = (type: 'add-voter' | 'remove', nodeId: number) =>
     ({ transition: 'auto', changes: [{ type, nodeId }] }) as const
 
   test.each([true, false])(
-    'a leader that crashed after it is elected by who was added (pre-vote %p)',
+    'a leader that crashed after it is elected by the new member (pre-vote %p)',
     preVote => {
       const options = { voters: [1], learners: [2], preVote }
       const group = new Group([1, 2].map(id => new Member({ id, ...options })))
@@ -339,7 +339,7 @@ describe('a change of members that not all know to be committed', () => {
       leader.core.proposeConf('conf-v2', change('add-voter', 2))
       group.run()
       expect([leader.conf.voters, added.conf.voters]).toEqual([[1, 2], [1]])
-      // An entry on its way when the leader crashed, before it had that itself.
+      // An entry was in flight when the leader crashed, before the leader had persisted it.
       added.step(
         to(2, 'MsgApp', { from: 1, term: 1, index: 2, logTerm: 1, entries: [entry(3, 1)] }),
       )
@@ -351,18 +351,18 @@ describe('a change of members that not all know to be committed', () => {
       group.campaign(2)
       expect(added.role).toBe('leader')
       group.propose(2, 'some data')
-      expect([leader.words, added.words]).toEqual([['some data'], ['some data']])
+      expect([leader.appliedTexts, added.appliedTexts]).toEqual([['some data'], ['some data']])
     },
   )
 
-  test.each([true, false])('who stays learns of it from who left (pre-vote %p)', preVote => {
+  test.each([true, false])('is learned from the removed member (pre-vote %p)', preVote => {
     const group = Group.of(2, { preVote })
     group.campaign(1)
     const [left, stays] = [group.at(1), group.at(2)]
     const isLate = ({ commit, entries }: Message) => commit > 1 || (entries[0]?.index ?? 0) > 2
     group.filter(sent => sent.type !== 'MsgApp' || !isLate(sent))
     left.core.proposeConf('conf-v2', change('remove', 1))
-    // Its log is the longer one, so that it refuses its vote, which seems to be needed.
+    // Its log is longer, so it refuses its vote, which still appears to be needed.
     left.core.propose([new Uint8Array(1)])
     group.run()
     group.heal()
@@ -375,7 +375,7 @@ describe('a change of members that not all know to be committed', () => {
     expect(stays.role).toBe('leader')
   })
 
-  test('a candidate that learns of it does not go on under the old one', () => {
+  test('stops a campaign under the old configuration once it is learned', () => {
     const member = new Member({ id: 2, voters: three })
     const bytes = encodeConfChange(change('remove', 1))
     const entries = [entry(1, 1), { ...entry(2, 1), kind: 'conf-v2' as const, bytes }]
@@ -390,7 +390,7 @@ describe('a change of members that not all know to be committed', () => {
     expect(member.conf.voters).toEqual([2, 3])
   })
 
-  test('a log that differs teaches nothing', () => {
+  test('is not learned from a log that differs', () => {
     const member = new Member({ id: 1, voters: three, terms: [1, 2, 2] })
     const request = { from: 2, term: 4, index: 3, logTerm: 3, context: 3 }
     member.step(to(1, 'MsgVote', request))
@@ -400,14 +400,14 @@ describe('a change of members that not all know to be committed', () => {
   })
 })
 
-describe('messages that must not count', () => {
+describe('ignored messages', () => {
   const own: MessageType[] = ['MsgAppResp', 'MsgVoteResp', 'MsgHeartbeatResp', 'MsgApp', 'MsgVote']
-  test.each(own)('%s from oneself', type => {
+  test.each(own)('%s from the node itself', type => {
     const member = new Member({ id: 1, voters: three })
     expect(member.core.step(to(1, type, { from: 1, term: 1 }))).toBe('not-known-peer')
   })
 
-  test('answers of strangers, and what is local', () => {
+  test('responses from non-members, and local message types', () => {
     const member = new Member({ id: 1, voters: three })
     expect(member.core.step(to(1, 'MsgVoteResp', { from: 9, term: 5 }))).toBe('not-known-peer')
     expect(member.core.step(to(1, 'MsgHup', { from: 2, term: 5 }))).toBe('local-message')

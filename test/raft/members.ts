@@ -1,7 +1,7 @@
-/** Members of a group for tests of the core: a memory log each, and a network without delay. */
-import { decodeConfChange, emptyConf } from '../../src/raft/confchange.ts'
-import { RaftCore } from '../../src/raft/core.ts'
-import { message } from '../../src/raft/role-state.ts'
+/** Group members for tests of the core, each with a memory log, on a network without delay. */
+import { decodeConfChange, emptyConf } from '../../src/raft/core/confchange.ts'
+import { RaftCore } from '../../src/raft/core/core.ts'
+import { message } from '../../src/raft/core/state.ts'
 import type {
   ConfState,
   CoreConfig,
@@ -12,10 +12,10 @@ import type {
   NodeId,
   ReadState,
   Snapshot,
-} from '../../src/raft/types.ts'
+} from '../../src/raft/core/types.ts'
 import { MemoryLog } from './memory-log.ts'
 
-/** A small generator of our own (mulberry32), so that a seed decides everything. */
+/** Seeded PRNG (mulberry32), so that a seed determines the whole run. */
 export function randomOf(seed: number): (n: number) => number {
   let state = seed >>> 0
   return n => {
@@ -43,12 +43,12 @@ export const electionTick = 10
 
 const text = new TextEncoder()
 
-export function bytesOf(words: string): Uint8Array {
-  return text.encode(words)
+export function bytesOf(payload: string): Uint8Array {
+  return text.encode(payload)
 }
 
-export function entry(index: number, term: number, words = ''): Entry {
-  return { index, term, kind: 'normal', bytes: bytesOf(words) }
+export function entry(index: number, term: number, payload = ''): Entry {
+  return { index, term, kind: 'normal', bytes: bytesOf(payload) }
 }
 
 export function to(
@@ -108,7 +108,7 @@ export class Member {
     return new RaftCore(this.#config, this.log, initial)
   }
 
-  /** As after a crash: what was not persisted is gone. */
+  /** Restarts as after a crash: anything not persisted is lost. */
   restart(): void {
     this.core = this.#newCore()
   }
@@ -121,14 +121,14 @@ export class Member {
     return this.#appliedIndex
   }
 
-  /** Words of the applied entries that have any. */
-  get words(): string[] {
+  /** The payloads of the applied, non-empty entries, as text. */
+  get appliedTexts(): string[] {
     return this.applied
       .filter(({ kind, bytes }) => kind === 'normal' && bytes.length > 0)
       .map(({ bytes }) => new TextDecoder().decode(bytes))
   }
 
-  /** Handles one Ready; what it sends is returned. Undefined: there is none. */
+  /** Handles one Ready and returns its messages; undefined if there is no Ready. */
   handle(): Message[] | undefined {
     const ready = this.core.ready()
     if (ready === undefined) return undefined
@@ -147,7 +147,7 @@ export class Member {
     }
     this.reads.push(...ready.reads)
     this.core.advance()
-    return [...ready.messages, ...ready.answers]
+    return [...ready.messages, ...ready.responses]
   }
 
   /** Handles Readys until there is none. */
@@ -171,46 +171,46 @@ export class Member {
     return sent
   }
 
-  propose(words: string): Message[] {
-    this.core.propose([bytesOf(words)])
+  propose(payload: string): Message[] {
+    this.core.propose([bytesOf(payload)])
     return this.settle()
   }
 
-  /** Becomes leader with the votes of all other voters; returns what it sends as leader. */
+  /** Becomes leader with the votes of all other voters, and returns its first messages. */
   lead(): Message[] {
     this.core.campaign()
     const sent = this.settle()
     for (const { type, to: voter, term } of sent) {
-      const answer = type === 'MsgPreVote' ? 'MsgPreVoteResp' : 'MsgVoteResp'
-      sent.push(...this.step(to(this.id, answer, { from: voter, term })))
+      const responseType = type === 'MsgPreVote' ? 'MsgPreVoteResp' : 'MsgVoteResp'
+      sent.push(...this.step(to(this.id, responseType, { from: voter, term })))
       if (this.role === 'leader') break
     }
     return sent.filter(({ type }) => type === 'MsgApp')
   }
 
-  /** Makes everything in its log committed and applied, by the acknowledgement of these voters. */
+  /** Commits and applies the whole log with acknowledgements from these voters. */
   acknowledge(voters: readonly NodeId[], index = this.core.lastIndex): Message[] {
     const { term } = this.core
     return voters.flatMap(from => this.step(to(this.id, 'MsgAppResp', { from, term, index })))
   }
 
-  snapshotHere(): Snapshot {
+  currentSnapshot(): Snapshot {
     const index = this.#appliedIndex
     const term = this.log.term(index) ?? 0
     return { index, term, confState: this.conf, data: '' }
   }
 
-  /** Applied entries leave the log; a snapshot takes their place. */
+  /** Replaces the applied entries by a snapshot. */
   compact(): void {
-    this.log.newest = this.snapshotHere()
+    this.log.newest = this.currentSnapshot()
     this.log.compact(this.#appliedIndex)
   }
 }
 
-/** Members and what is between them. */
+/** Members and the network between them. */
 export class Group {
   readonly members = new Map<NodeId, Member>()
-  /** Everything that was delivered. */
+  /** Every message that was delivered. */
   readonly delivered: Message[] = []
   #passes: (sent: Message) => boolean = () => true
 
@@ -230,7 +230,7 @@ export class Group {
     return member
   }
 
-  /** Only what `passes` gets through from here on. */
+  /** From now on, delivers only messages for which `passes` is true. */
   filter(passes: (sent: Message) => boolean): void {
     this.#passes = passes
   }
@@ -250,7 +250,7 @@ export class Group {
     )
   }
 
-  /** Delivers these, and what follows from them, until all is quiet. */
+  /** Delivers these messages and all that result from them, until none is left. */
   run(sent: readonly Message[] = []): void {
     const queue = [...sent]
     for (const member of this.members.values()) queue.push(...member.settle())
@@ -267,12 +267,12 @@ export class Group {
     this.run()
   }
 
-  propose(id: NodeId, words: string): void {
-    this.at(id).core.propose([bytesOf(words)])
+  propose(id: NodeId, payload: string): void {
+    this.at(id).core.propose([bytesOf(payload)])
     this.run()
   }
 
-  /** Ticks of one member; what it sends is delivered after each. */
+  /** Ticks one member, and delivers its messages after each tick. */
   tick(id: NodeId, times = 1): void {
     for (let at = 0; at < times; at++) {
       this.at(id).core.tick()

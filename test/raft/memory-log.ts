@@ -1,16 +1,16 @@
-import { assert } from '../../src/errors.ts'
-import { entrySize } from '../../src/raft/log.ts'
-import type { Entry, LogReader, Ready, Snapshot } from '../../src/raft/types.ts'
+import { assert } from '../../src/base/errors.ts'
+import { entrySize } from '../../src/raft/core/log.ts'
+import type { Entry, LogReader, Ready, Snapshot } from '../../src/raft/core/types.ts'
 
 /** A stable log in memory, for tests of the core. */
 export class MemoryLog implements LogReader {
   #entries: Entry[] = []
   #baseIndex: number
   #baseTerm: number
-  /** What `snapshot` answers; a test sets it. */
+  /** The result of `snapshot`; set by the test. */
   newest: Snapshot | undefined
 
-  /** Empty, or empty behind a snapshot, which is then also the newest. */
+  /** Starts empty, optionally after a snapshot, which then is also the newest. */
   constructor(base?: Snapshot) {
     this.#baseIndex = base?.index ?? 0
     this.#baseTerm = base?.term ?? 0
@@ -48,7 +48,7 @@ export class MemoryLog implements LogReader {
     return this.newest
   }
 
-  /** What a driver writes for a Ready. */
+  /** Writes what a driver would write for a Ready. */
   persist({ snapshot, entries }: Pick<Ready, 'snapshot' | 'entries'>): void {
     if (snapshot !== undefined) {
       this.#entries = []

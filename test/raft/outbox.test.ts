@@ -1,14 +1,25 @@
 import { expect, test } from 'bun:test'
+import type { Entry, Message, MessageType } from '../../src/raft/core/types.ts'
 import { noObserver } from '../../src/raft/observer.ts'
 import { Outbox } from '../../src/raft/outbox.ts'
-import type { Entry, Message, MessageType } from '../../src/raft/types.ts'
 
 const entry: Entry = { index: 8, term: 2, kind: 'normal', bytes: new Uint8Array(1) }
 
 function message(type: MessageType, to: number, changes: Partial<Message> = {}): Message {
   return {
-    ...{ type, from: 1, to, term: 2, logTerm: 2, index: 7, commit: 0, entries: [] },
-    ...{ reject: false, rejectHint: 0, snapshot: undefined, context: 0, isTransfer: false },
+    type,
+    from: 1,
+    to,
+    term: 2,
+    logTerm: 2,
+    index: 7,
+    commit: 0,
+    entries: [],
+    reject: false,
+    rejectHint: 0,
+    snapshot: undefined,
+    context: 0,
+    isTransfer: false,
     ...changes,
   }
 }
@@ -17,7 +28,7 @@ const commit = (to: number, index: number) => message('MsgApp', to, { commit: in
 const append = (to: number, index: number) =>
   message('MsgApp', to, { commit: index, entries: [entry] })
 
-class Bench {
+class Harness {
   readonly sent: string[] = []
   readonly gaps: number[] = []
   nowMs = 100
@@ -51,103 +62,106 @@ class Bench {
     return this.sent.splice(0)
   }
 
-  /** After so many ms. */
+  /** Advances the time by `ms`, and fires the timer. */
   fire(afterMs = 2): void {
     this.nowMs += afterMs
     for (const run of this.timers.splice(0)) run()
   }
 }
 
-test('word of a commit waits, and leaves by itself', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7), commit(3, 7)])
-  expect([bench.taken(), bench.timers.length]).toEqual([[], 1])
-  bench.fire()
-  expect(bench.taken()).toEqual([
+test('a commit notification is delayed, and then sent on its own', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7), commit(3, 7)])
+  expect([harness.taken(), harness.timers.length]).toEqual([[], 1])
+  harness.fire()
+  expect(harness.taken()).toEqual([
     'MsgApp to 2: 0 entries, commit 7',
     'MsgApp to 3: 0 entries, commit 7',
   ])
-  bench.fire()
-  expect(bench.taken()).toEqual([])
+  harness.fire()
+  expect(harness.taken()).toEqual([])
 })
 
-test('the next append tells it as well', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7), commit(3, 7)])
-  bench.outbox.send([append(2, 7)])
-  expect(bench.taken()).toEqual(['MsgApp to 2: 1 entries, commit 7'])
-  bench.outbox.send([commit(3, 8)])
-  bench.fire()
-  expect(bench.taken()).toEqual(['MsgApp to 3: 0 entries, commit 8'])
+test('the next append carries the pending commit index', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7), commit(3, 7)])
+  harness.outbox.send([append(2, 7)])
+  expect(harness.taken()).toEqual(['MsgApp to 2: 1 entries, commit 7'])
+  harness.outbox.send([commit(3, 8)])
+  harness.fire()
+  expect(harness.taken()).toEqual(['MsgApp to 3: 0 entries, commit 8'])
 })
 
-test('each waits its own time, however long the timer runs', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7)])
-  bench.nowMs += 1
-  bench.outbox.send([append(2, 7), commit(2, 8)])
-  expect(bench.taken()).toEqual(['MsgApp to 2: 1 entries, commit 7'])
-  bench.fire(1)
-  expect([bench.taken(), bench.timers.length]).toEqual([[], 1])
-  bench.fire(1)
-  expect([bench.taken(), bench.timers.length]).toEqual([['MsgApp to 2: 0 entries, commit 8'], 0])
+test('each notification has its own delay, however long the timer runs', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7)])
+  harness.nowMs += 1
+  harness.outbox.send([append(2, 7), commit(2, 8)])
+  expect(harness.taken()).toEqual(['MsgApp to 2: 1 entries, commit 7'])
+  harness.fire(1)
+  expect([harness.taken(), harness.timers.length]).toEqual([[], 1])
+  harness.fire(1)
+  expect([harness.taken(), harness.timers.length]).toEqual([
+    ['MsgApp to 2: 0 entries, commit 8'],
+    0,
+  ])
 })
 
-test('commits that follow close on each other do not put it off', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7)])
-  bench.nowMs += 1
-  bench.outbox.send([commit(2, 8)])
-  expect(bench.taken()).toEqual([])
-  bench.fire(1)
-  expect(bench.taken()).toEqual(['MsgApp to 2: 0 entries, commit 8'])
+test('commits in quick succession do not postpone the notification', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7)])
+  harness.nowMs += 1
+  harness.outbox.send([commit(2, 8)])
+  expect(harness.taken()).toEqual([])
+  harness.fire(1)
+  expect(harness.taken()).toEqual(['MsgApp to 2: 0 entries, commit 8'])
 })
 
-test('an append that does not tell it, and all else, lets it go first', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7), append(2, 6)])
-  expect(bench.taken()).toEqual([
+test('a notification precedes any message that does not carry it', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7), append(2, 6)])
+  expect(harness.taken()).toEqual([
     'MsgApp to 2: 0 entries, commit 7',
     'MsgApp to 2: 1 entries, commit 6',
   ])
   const later = message('MsgApp', 2, { commit: 9, term: 3, entries: [entry] })
-  bench.outbox.send([commit(2, 7), later])
-  expect(bench.taken()).toHaveLength(2)
-  bench.outbox.send([commit(2, 7), message('MsgReadIndexResp', 2)])
-  expect(bench.taken().map(text => text.split(' ')[0])).toEqual(['MsgApp', 'MsgReadIndexResp'])
+  harness.outbox.send([commit(2, 7), later])
+  expect(harness.taken()).toHaveLength(2)
+  harness.outbox.send([commit(2, 7), message('MsgReadIndexResp', 2)])
+  expect(harness.taken().map(text => text.split(' ')[0])).toEqual(['MsgApp', 'MsgReadIndexResp'])
 })
 
-test('it leaves when somebody waits for it, and never after the end', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7)])
-  bench.outbox.release()
-  expect(bench.taken()).toHaveLength(1)
-  bench.outbox.send([commit(2, 8)])
-  bench.outbox.close()
-  bench.fire()
-  bench.outbox.release()
-  expect(bench.taken()).toEqual([])
+test('a notification is sent on release, and never after close', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7)])
+  harness.outbox.release()
+  expect(harness.taken()).toHaveLength(1)
+  harness.outbox.send([commit(2, 8)])
+  harness.outbox.close()
+  harness.fire()
+  harness.outbox.release()
+  expect(harness.taken()).toEqual([])
 })
 
-test('snapshots are given back, behind what was to go first', () => {
-  const bench = new Bench()
-  bench.outbox.send([commit(2, 7)])
+test('snapshots are returned to the caller, after pending notifications', () => {
+  const harness = new Harness()
+  harness.outbox.send([commit(2, 7)])
   const snap = message('MsgSnap', 2)
-  expect(bench.outbox.send([snap, append(3, 7)])).toEqual([snap])
-  expect(bench.taken()).toEqual([
+  expect(harness.outbox.send([snap, append(3, 7)])).toEqual([snap])
+  expect(harness.taken()).toEqual([
     'MsgApp to 2: 0 entries, commit 7',
     'MsgApp to 3: 1 entries, commit 7',
   ])
 })
 
-test('the time between heartbeats of one term is told', () => {
-  const bench = new Bench()
-  const beat = () => bench.outbox.send([message('MsgHeartbeat', 2), message('MsgHeartbeat', 3)])
+test('the gap between heartbeats within a term is reported', () => {
+  const harness = new Harness()
+  const beat = () => harness.outbox.send([message('MsgHeartbeat', 2), message('MsgHeartbeat', 3)])
   beat()
-  bench.nowMs += 40
+  harness.nowMs += 40
   beat()
-  bench.outbox.endBeats()
-  bench.nowMs += 1000
+  harness.outbox.resetHeartbeatGap()
+  harness.nowMs += 1000
   beat()
-  expect(bench.gaps).toEqual([40])
+  expect(harness.gaps).toEqual([40])
 })

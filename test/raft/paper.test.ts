@@ -1,16 +1,16 @@
 /**
- * The sentences of the Raft paper (Ongaro and Ousterhout, extended version), one test for each, on
- * single members. The choice of sentences is etcd's.
+ * Tests the statements of the Raft paper (Ongaro and Ousterhout, extended version) one by one, on
+ * single members. The choice of statements is etcd's.
  */
 import { describe, expect, test } from 'bun:test'
-import type { Message, NodeId } from '../../src/raft/types.ts'
+import type { Message, NodeId } from '../../src/raft/core/types.ts'
 import { electionTick, entry, Group, Member, randomOf, to } from './members.ts'
 
 const three = [1, 2, 3]
 
 type RoleName = 'follower' | 'candidate' | 'leader'
 
-/** Member 1 of three, in this role of term 1. */
+/** Returns member 1 of three, with this role in term 1. */
 function memberAs(role: RoleName): Member {
   const member = new Member({ id: 1, voters: three, random: () => 0 })
   if (role === 'follower') member.step(to(1, 'MsgHeartbeat', { from: 2, term: 1 }))
@@ -62,7 +62,7 @@ describe('5.2 Leader election', () => {
     expect(typesTo(member.tick())).toEqual(sent)
   })
 
-  test('a follower that hears nothing over the election timeout becomes candidate', () => {
+  test('a follower that receives nothing for an election timeout becomes candidate', () => {
     const member = memberAs('follower')
     const sent = member.tick(2 * electionTick - 1)
     expect([member.role, member.core.term, member.hard.vote]).toEqual(['candidate', 2, 1])
@@ -126,33 +126,33 @@ describe('5.2 Leader election', () => {
     },
   )
 
-  test('a vote is durable before its answer leaves, and survives a restart', () => {
+  test('a vote is durable before its response is sent, and survives a restart', () => {
     const member = new Member({ id: 1, voters: three })
     member.core.step(to(1, 'MsgVote', { from: 2, term: 1 }))
     expect(member.core.takeMessages()).toEqual([])
     const ready = member.core.ready()
     expect(ready?.messages).toEqual([])
-    expect(ready?.answers.map(({ type }) => type)).toEqual(['MsgVoteResp'])
+    expect(ready?.responses.map(({ type }) => type)).toEqual(['MsgVoteResp'])
     expect([ready?.hard, ready?.mustSync]).toEqual([{ term: 1, vote: 2, commit: 0 }, true])
     member.hard = ready?.hard ?? member.hard
     member.restart()
-    const [answer] = member.step(to(1, 'MsgVote', { from: 3, term: 1 }))
-    expect(answer?.reject).toBe(true)
+    const [response] = member.step(to(1, 'MsgVote', { from: 3, term: 1 }))
+    expect(response?.reject).toBe(true)
   })
 
-  test('a request for votes leaves after the term and the log that it claims', () => {
+  test('a vote request is sent after the term and log it claims are durable', () => {
     const member = new Member({ id: 1, voters: three })
     member.core.campaign()
     expect(member.core.takeMessages()).toEqual([])
     const ready = member.core.ready()
     expect(ready?.messages).toEqual([])
-    expect(ready?.answers.map(({ type, to: id }) => [type, id])).toEqual([
+    expect(ready?.responses.map(({ type, to: id }) => [type, id])).toEqual([
       ['MsgVote', 2],
       ['MsgVote', 3],
     ])
   })
 
-  test.each([1, 2])('a candidate of term 1 that hears a leader of term %p follows it', term => {
+  test.each([1, 2])('a candidate of term 1 follows a leader of term %p', term => {
     const member = memberAs('candidate')
     member.step(to(1, 'MsgApp', { from: 2, term }))
     expect([member.role, member.core.term, member.core.lead]).toEqual(['follower', term, 2])
@@ -238,13 +238,13 @@ describe('5.3 Log replication', () => {
     expect(carried).toEqual([[[2, 1]], [[2, 1]]])
   })
 
-  test('what is safely replicated is applied, and the followers are told', () => {
+  test('a safely replicated entry is applied, and the followers are notified', () => {
     const leader = committedLeader()
     leader.propose('some data')
     const sent = leader.acknowledge([2, 3])
-    expect([leader.core.commit, leader.words]).toEqual([2, ['some data']])
-    const told = sent.filter(({ type, commit }) => type === 'MsgApp' && commit === 2)
-    expect(told.map(({ to: id }) => id)).toEqual([2, 3])
+    expect([leader.core.commit, leader.appliedTexts]).toEqual([2, ['some data']])
+    const notifications = sent.filter(({ type, commit }) => type === 'MsgApp' && commit === 2)
+    expect(notifications.map(({ to: id }) => id)).toEqual([2, 3])
   })
 
   test.each<[number, NodeId[], boolean]>([
@@ -278,7 +278,7 @@ describe('5.3 Log replication', () => {
   })
 
   test.each([[[]], [[2]], [[1, 2]], [[1]]])(
-    'a committed entry commits all before it, of terms %p too',
+    'a committed entry commits all before it, including those of terms %p',
     terms => {
       const leader = new Member({
         id: 1,
@@ -308,7 +308,7 @@ describe('5.3 Log replication', () => {
       })
       const entries = [1, 2, 3, 4].map(index => entry(index, 1, `data ${index}`))
       member.step(to(1, 'MsgApp', { from: 2, term: 1, entries, commit }))
-      expect([member.core.commit, member.words]).toEqual([
+      expect([member.core.commit, member.appliedTexts]).toEqual([
         commit,
         entries.slice(0, commit).map((_, at) => `data ${at + 1}`),
       ])
@@ -322,17 +322,21 @@ describe('5.3 Log replication', () => {
     [1, 2, 1, true, 1],
     [3, 3, 3, true, 2],
   ])(
-    'an append behind (index %p, term %p) is answered with %p',
-    (index, logTerm, answered, reject, hint) => {
+    'an append after (index %p, term %p) gets the response %p',
+    (index, logTerm, responseIndex, reject, hint) => {
       const member = new Member({
         id: 1,
         voters: three,
         terms: [1, 2],
         hardState: { term: 2, vote: 0, commit: 1 },
       })
-      const [answer] = member.step(to(1, 'MsgApp', { from: 2, term: 2, index, logTerm }))
-      expect(answer?.type).toBe('MsgAppResp')
-      expect([answer?.index, answer?.reject, answer?.rejectHint]).toEqual([answered, reject, hint])
+      const [response] = member.step(to(1, 'MsgApp', { from: 2, term: 2, index, logTerm }))
+      expect(response?.type).toBe('MsgAppResp')
+      expect([response?.index, response?.reject, response?.rejectHint]).toEqual([
+        responseIndex,
+        reject,
+        hint,
+      ])
     },
   )
 
@@ -377,7 +381,7 @@ describe('5.3 Log replication', () => {
     ],
     [0, 0, [[1, 3]], [[1, 3]], [[1, 3]]],
   ])(
-    'a follower replaces what conflicts: behind (%p, %p) come %p',
+    'a follower replaces conflicting entries after (%p, %p) with %p',
     (index, logTerm, sent, log, fresh) => {
       const member = new Member({
         id: 1,
@@ -418,7 +422,7 @@ describe('5.3 Log replication', () => {
       const group = new Group([leader, follower])
       leader.core.campaign()
       group.run()
-      // The third server's vote; the second one's log may be the longer one.
+      // The third server votes, because the second one's log may be longer.
       group.run(leader.step(to(1, 'MsgVoteResp', { from: 3, term: 9 })))
       group.propose(1, 'some data')
       expect(persisted(follower)).toEqual(persisted(leader))
@@ -431,7 +435,7 @@ describe('5.4 Safety', () => {
   test.each<[number[], number]>([
     [[1], 2],
     [[1, 2], 3],
-  ])('a request for votes tells of the log of terms %p', (terms, term) => {
+  ])('a vote request describes a log with terms %p', (terms, term) => {
     const member = new Member({ id: 1, voters: three, terms })
     const sent = member.tick(2 * electionTick - 1)
     expect(sent.map(({ type, to: id }) => [type, id])).toEqual([
@@ -461,8 +465,8 @@ describe('5.4 Safety', () => {
     'a voter with the log %p denies one that ends at (%p, %p): %p',
     (terms, index, logTerm, reject) => {
       const member = new Member({ id: 1, voters: [1, 2], terms })
-      const [answer] = member.step(to(1, 'MsgVote', { from: 2, term: 3, index, logTerm }))
-      expect([answer?.type, answer?.reject]).toEqual(['MsgVoteResp', reject])
+      const [response] = member.step(to(1, 'MsgVote', { from: 2, term: 3, index, logTerm }))
+      expect([response?.type, response?.reject]).toEqual(['MsgVoteResp', reject])
     },
   )
 
@@ -471,7 +475,7 @@ describe('5.4 Safety', () => {
     [2, 0],
     [3, 3],
   ])(
-    'only an entry of the current term commits by counting copies: of index %p, up to %p',
+    'only current-term entries commit by counting: acknowledging %p commits %p',
     (index, commit) => {
       const hardState = { term: 2, vote: 0, commit: 0 }
       const leader = new Member({ id: 1, voters: [1, 2], terms: [1, 2], hardState })

@@ -1,7 +1,7 @@
-/** Majorities against a second implementation that only counts. */
+/** Tests quorums against a naive implementation that only counts. */
 import { expect, test } from 'bun:test'
-import { committedIndex, type VoteResult, voteResult } from '../../src/raft/quorum.ts'
-import type { NodeId } from '../../src/raft/types.ts'
+import { committedIndex, type VoteResult, voteResult } from '../../src/raft/core/quorum.ts'
+import type { NodeId } from '../../src/raft/core/types.ts'
 import { seeded } from '../seed.ts'
 import { randomOf } from './members.ts'
 
@@ -10,7 +10,7 @@ const cases = 50_000
 
 type Half = readonly NodeId[]
 
-/** The largest of all acknowledged indexes that more than half of each half reached. */
+/** The largest acknowledged index that a majority of each half has reached. */
 function countedIndex(halves: readonly Half[], acked: ReadonlyMap<NodeId, number>): number {
   const candidates = [Number.POSITIVE_INFINITY, 0, ...acked.values()].sort((a, b) => b - a)
   const isHeld = (half: Half, index: number) =>
@@ -32,7 +32,7 @@ function randomHalf(random: (n: number) => number): Half {
   return Array.from({ length: size }, () => all.splice(random(all.length), 1)[0] ?? 0)
 }
 
-test(`${cases} random configurations`, () => {
+test(`${cases} random configurations agree with the naive count`, () => {
   const random = randomOf(seed)
   for (let at = 0; at < cases; at++) {
     const incoming = randomHalf(random)
@@ -40,7 +40,7 @@ test(`${cases} random configurations`, () => {
     const acked = new Map<NodeId, number>()
     const votes = new Map<NodeId, boolean>()
     for (const id of [...incoming, ...outgoing]) {
-      // Up to 20, so that an order by strings shows.
+      // Up to 20, so that sorting as strings would be detected.
       if (random(4) > 0) acked.set(id, random(20))
       if (random(4) > 0) votes.set(id, random(2) === 0)
     }

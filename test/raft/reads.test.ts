@@ -1,6 +1,6 @@
-/** Linear reads by ReadIndex (thesis 6.4), and the ways in which others got them wrong. */
+/** Tests linearizable reads by ReadIndex (thesis 6.4), including bugs of other implementations. */
 import { describe, expect, test } from 'bun:test'
-import type { Message } from '../../src/raft/types.ts'
+import type { Message } from '../../src/raft/core/types.ts'
 import { electionTick, entry, Group, Member, to } from './members.ts'
 
 const three = [1, 2, 3]
@@ -22,11 +22,11 @@ function read(member: Member): number {
 const contexts = (sent: readonly Message[]) =>
   sent.filter(({ type }) => type === 'MsgHeartbeat').map(({ to: id, context }) => [id, context])
 
-const answerOf = (from: number, context: number, term = 1) =>
+const responseFrom = (from: number, context: number, term = 1) =>
   to(1, 'MsgHeartbeatResp', { from, term, context })
 
 describe('a leader', () => {
-  test('confirms a read by a round of heartbeats begun after it', () => {
+  test('confirms a read with a heartbeat round that starts after it', () => {
     const leader = readyLeader()
     const number = read(leader)
     expect(contexts(leader.settle())).toEqual([
@@ -34,11 +34,11 @@ describe('a leader', () => {
       [3, 1],
     ])
     expect(leader.reads).toEqual([])
-    leader.step(answerOf(3, 1))
+    leader.step(responseFrom(3, 1))
     expect(leader.reads).toEqual([{ read: number, index: 1 }])
   })
 
-  test('confirms all reads of a turn by one round, which may leave before the disk is done', () => {
+  test('confirms all reads of a turn with one round, without waiting for the disk', () => {
     const leader = readyLeader()
     leader.core.propose([new Uint8Array(1)])
     leader.core.ready()
@@ -48,35 +48,35 @@ describe('a leader', () => {
       [3, 1],
     ])
     expect(contexts(leader.core.takeMessages())).toEqual([])
-    leader.core.step(answerOf(2, 1))
+    leader.core.step(responseFrom(2, 1))
     leader.core.advance()
     leader.settle()
     expect(leader.reads).toEqual(numbers.map(number => ({ read: number, index: 1 })))
   })
 
-  test('does not confirm by answers to earlier rounds, late or doubled (etcd#20418)', () => {
+  test('ignores late or duplicate responses to earlier rounds (etcd#20418)', () => {
     const leader = readyLeader([1, 2, 3, 4, 5])
     const first = read(leader)
     leader.settle()
-    leader.step(answerOf(2, 1))
-    leader.step(answerOf(2, 1))
+    leader.step(responseFrom(2, 1))
+    leader.step(responseFrom(2, 1))
     expect(leader.reads).toEqual([])
-    leader.step(answerOf(3, 1))
+    leader.step(responseFrom(3, 1))
     expect(leader.reads).toEqual([{ read: first, index: 1 }])
     const second = read(leader)
     leader.settle()
-    // Answers to the first round, or to none.
-    for (const from of [2, 3, 4, 5]) leader.step(answerOf(from, 1))
-    for (const from of [2, 3, 4, 5]) leader.step(answerOf(from, 0))
+    // These respond to the first round, or to none.
+    for (const from of [2, 3, 4, 5]) leader.step(responseFrom(from, 1))
+    for (const from of [2, 3, 4, 5]) leader.step(responseFrom(from, 0))
     expect(leader.reads).toHaveLength(1)
-    // Nobody can follow into a round that has not begun.
-    for (const from of [2, 3, 4, 5]) leader.step(answerOf(from, 7))
+    // A response to a round that has not started is ignored.
+    for (const from of [2, 3, 4, 5]) leader.step(responseFrom(from, 7))
     expect(leader.reads).toHaveLength(1)
-    for (const from of [4, 5]) leader.step(answerOf(from, 2))
+    for (const from of [4, 5]) leader.step(responseFrom(from, 2))
     expect(leader.reads.at(-1)).toEqual({ read: second, index: 1 })
   })
 
-  test('confirms earlier rounds by answers to a later one', () => {
+  test('confirms earlier rounds with responses to a later one', () => {
     const leader = readyLeader()
     const first = read(leader)
     leader.settle()
@@ -84,14 +84,14 @@ describe('a leader', () => {
     leader.acknowledge([2, 3])
     const second = read(leader)
     leader.settle()
-    leader.step(answerOf(2, 2))
+    leader.step(responseFrom(2, 2))
     expect(leader.reads).toEqual([
       { read: first, index: 1 },
       { read: second, index: 2 },
     ])
   })
 
-  test('asks again by every heartbeat, since answers may be lost', () => {
+  test('repeats the round in every heartbeat, since responses may be lost', () => {
     const leader = readyLeader()
     const number = read(leader)
     leader.settle()
@@ -99,12 +99,12 @@ describe('a leader', () => {
       [2, 1],
       [3, 1],
     ])
-    leader.step(answerOf(2, 1))
+    leader.step(responseFrom(2, 1))
     expect(leader.reads).toEqual([{ read: number, index: 1 }])
     expect(contexts(leader.tick()).map(([, context]) => context)).toEqual([0, 0])
   })
 
-  test('lets reads wait until it committed in its term', () => {
+  test('holds reads until it has committed in its term', () => {
     const leader = new Member({
       id: 1,
       voters: three,
@@ -115,21 +115,21 @@ describe('a leader', () => {
     const number = read(leader)
     leader.core.step(to(1, 'MsgReadIndex', { from: 2, term: 2, context: 77 }))
     expect(contexts(leader.settle())).toEqual([])
-    for (const from of [2, 3]) leader.step(answerOf(from, 1, 2))
+    for (const from of [2, 3]) leader.step(responseFrom(from, 1, 2))
     expect(leader.reads).toEqual([])
     const sent = leader.acknowledge([2])
     expect(contexts(sent)).toEqual([
       [2, 1],
       [3, 1],
     ])
-    const [answer] = leader
-      .step(answerOf(3, 1, 2))
+    const [response] = leader
+      .step(responseFrom(3, 1, 2))
       .filter(({ type }) => type === 'MsgReadIndexResp')
-    expect([answer?.to, answer?.context, answer?.index]).toEqual([2, 77, 2])
+    expect([response?.to, response?.context, response?.index]).toEqual([2, 77, 2])
     expect(leader.reads).toEqual([{ read: number, index: 2 }])
   })
 
-  test('of one voter confirms at once, whatever learners there are', () => {
+  test('that is the only voter confirms at once, regardless of learners', () => {
     const leader = readyLeader([1], [2, 3])
     const number = read(leader)
     expect(contexts(leader.settle())).toEqual([])
@@ -140,9 +140,9 @@ describe('a leader', () => {
     const leader = readyLeader([1, 2], [3, 4])
     const number = read(leader)
     leader.settle()
-    for (const from of [3, 4]) leader.step(answerOf(from, 1))
+    for (const from of [3, 4]) leader.step(responseFrom(from, 1))
     expect(leader.reads).toEqual([])
-    leader.step(answerOf(2, 1))
+    leader.step(responseFrom(2, 1))
     expect(leader.reads).toEqual([{ read: number, index: 1 }])
   })
 
@@ -160,9 +160,9 @@ describe('a leader', () => {
     leader.acknowledge([2, 4])
     const number = read(leader)
     leader.settle()
-    for (const from of [2, 3]) leader.step(answerOf(from, 1))
+    for (const from of [2, 3]) leader.step(responseFrom(from, 1))
     expect(leader.reads).toEqual([])
-    leader.step(answerOf(5, 1))
+    leader.step(responseFrom(5, 1))
     expect(leader.reads).toEqual([{ read: number, index: 1 }])
   })
 
@@ -178,7 +178,7 @@ describe('a leader', () => {
         leader.step(to(1, 'MsgVote', { from: 2, term: 2, index: 1, logTerm: 1, isTransfer: true }))
       },
     ],
-  ])('that %s ends the reads that it has not confirmed', (_, stepDown) => {
+  ])('that %s fails its unconfirmed reads', (_, stepDown) => {
     const leader = readyLeader()
     const begun = read(leader)
     leader.settle()
@@ -189,7 +189,7 @@ describe('a leader', () => {
       { read: begun, index: undefined },
       { read: waiting, index: undefined },
     ])
-    leader.step(answerOf(2, 1))
+    leader.step(responseFrom(2, 1))
     expect(leader.reads).toHaveLength(2)
   })
 })
@@ -202,7 +202,7 @@ describe('a follower', () => {
     return member
   }
 
-  test('asks its leader, once for all reads of a turn', () => {
+  test('sends one request to its leader for all reads of a turn', () => {
     const group = Group.of(3)
     group.campaign(1)
     group.propose(1, 'x')
@@ -212,7 +212,7 @@ describe('a follower', () => {
     expect(group.at(2).reads).toEqual(numbers.map(number => ({ read: number, index: 2 })))
   })
 
-  test('that knows no leader reads nothing', () => {
+  test('without a leader starts no reads', () => {
     const member = new Member({ id: 2, voters: three })
     expect(member.core.readIndex()).toBeUndefined()
     member.core.campaign()
@@ -221,23 +221,23 @@ describe('a follower', () => {
     expect(member.reads).toEqual([])
   })
 
-  test('gets an answer only to what it asked, and once', () => {
+  test('accepts only responses to its own requests, once each', () => {
     const member = follower()
     const number = read(member)
-    const [question] = member.settle()
-    const context = question?.context ?? 0
-    const answer = { from: 1, term: 1, index: 5 }
-    member.step(to(2, 'MsgReadIndexResp', { ...answer, context: context + 1 }))
+    const [request] = member.settle()
+    const context = request?.context ?? 0
+    const response = { from: 1, term: 1, index: 5 }
+    member.step(to(2, 'MsgReadIndexResp', { ...response, context: context + 1 }))
     expect(member.reads).toEqual([])
-    member.step(to(2, 'MsgReadIndexResp', { ...answer, context }))
-    member.step(to(2, 'MsgReadIndexResp', { ...answer, context, index: 6 }))
+    member.step(to(2, 'MsgReadIndexResp', { ...response, context }))
+    member.step(to(2, 'MsgReadIndexResp', { ...response, context, index: 6 }))
     expect(member.reads).toEqual([{ read: number, index: 5 }])
   })
 
-  test('takes no answer to a question of before its restart', () => {
+  test('ignores a response to a request from before its restart', () => {
     const member = follower()
     read(member)
-    const [question] = member.settle()
+    const [request] = member.settle()
     const again = new Member({
       id: 2,
       voters: three,
@@ -249,7 +249,7 @@ describe('a follower', () => {
     read(again)
     again.settle()
     again.step(
-      to(2, 'MsgReadIndexResp', { from: 1, term: 1, index: 1, context: question?.context ?? 0 }),
+      to(2, 'MsgReadIndexResp', { from: 1, term: 1, index: 1, context: request?.context ?? 0 }),
     )
     expect(again.reads).toEqual([])
   })
@@ -264,7 +264,7 @@ describe('a follower', () => {
       },
     ],
     [
-      'an election timeout without an answer',
+      'an election timeout without a response',
       member => {
         for (let at = 0; at < electionTick; at++) {
           member.step(to(2, 'MsgHeartbeat', { from: 1, term: 1 }))
@@ -272,26 +272,26 @@ describe('a follower', () => {
         }
       },
     ],
-  ])('ends its reads by %s', (_, happen) => {
+  ])('fails its reads on %s', (_, happen) => {
     const member = follower()
     const number = read(member)
-    const [question] = member.settle()
-    expect(question?.type).toBe('MsgReadIndex')
+    const [request] = member.settle()
+    expect(request?.type).toBe('MsgReadIndex')
     happen(member)
     expect(member.reads).toEqual([{ read: number, index: undefined }])
     member.step(
-      to(2, 'MsgReadIndexResp', { from: 1, term: 2, index: 9, context: question?.context ?? 0 }),
+      to(2, 'MsgReadIndexResp', { from: 1, term: 2, index: 9, context: request?.context ?? 0 }),
     )
     expect(member.reads).toHaveLength(1)
   })
 
-  test('does not answer for its leader', () => {
+  test('does not serve reads on behalf of its leader', () => {
     const member = follower()
     expect(member.step(to(2, 'MsgReadIndex', { from: 3, term: 1, context: 4 }))).toEqual([])
   })
 })
 
-test('an index never lies behind what was committed before the read, in a cut-off group', () => {
+test('in a partitioned group, a read index covers all earlier commits', () => {
   const group = Group.of(3)
   group.campaign(1)
   group.isolate(1)

@@ -1,13 +1,13 @@
-/** Flow control, backtracking, limits, snapshots, and messages that come late or twice. */
+/** Tests flow control, backtracking, limits, snapshots, and late or duplicate messages. */
 import { describe, expect, test } from 'bun:test'
-import { emptyConf } from '../../src/raft/confchange.ts'
-import { entrySize } from '../../src/raft/log.ts'
-import type { Message } from '../../src/raft/types.ts'
+import { emptyConf } from '../../src/raft/core/confchange.ts'
+import { entrySize } from '../../src/raft/core/log.ts'
+import type { Message } from '../../src/raft/core/types.ts'
 import { bytesOf, entry, Group, Member, type MemberOptions, to } from './members.ts'
 
 const three = [1, 2, 3]
 
-/** A leader of two, of term 1, whose follower is in `replicate` and holds everything. */
+/** Returns the term-1 leader of two members, whose follower is up to date and in `replicate`. */
 function leaderOfTwo(options: Partial<MemberOptions> = {}): Member {
   const leader = new Member({ id: 1, voters: [1, 2], ...options })
   leader.lead()
@@ -20,7 +20,7 @@ const appends = (sent: readonly Message[]) => sent.filter(({ type }) => type ===
 const progressOf = (leader: Member, id: number) => leader.core.status().progress.get(id)
 
 describe('flow control', () => {
-  test('a full window stops entries, and opens by an acknowledgement', () => {
+  test('a full window blocks entries until an acknowledgement arrives', () => {
     const leader = leaderOfTwo({ inflightMax: 3 })
     for (const index of [2, 3, 4])
       expect(appends(leader.propose('x'))[0]?.entries[0]?.index).toBe(index)
@@ -30,13 +30,13 @@ describe('flow control', () => {
       isPaused: true,
     })
     expect(appends(leader.propose('x'))).toEqual([])
-    // What is older than the window opens nothing.
+    // An acknowledgement older than the window frees nothing.
     expect(appends(leader.acknowledge([2], 1))).toEqual([])
     const [sent] = appends(leader.acknowledge([2], 3)).filter(({ entries }) => entries.length > 0)
     expect(sent?.entries.map(({ index }) => index)).toEqual([5])
   })
 
-  test('a full window still lets the commit index through, by heartbeats (etcd#14633)', () => {
+  test('heartbeats carry the commit index while the window is full (etcd#14633)', () => {
     const leader = new Member({ id: 1, voters: three, inflightMax: 2 })
     leader.lead()
     leader.acknowledge([2, 3])
@@ -58,7 +58,7 @@ describe('flow control', () => {
     expect(progressOf(leader, 2)?.isInflightFull).toBe(true)
   })
 
-  test('a message holds entries up to its bound, at least one', () => {
+  test('a message holds entries up to its size limit, and at least one', () => {
     const size = entrySize(entry(1, 1, 'four'))
     const leader = leaderOfTwo({ messageBytesMax: size * 2 })
     leader.core.propose(['four', 'more', 'less', 'last'].map(bytesOf))
@@ -70,7 +70,7 @@ describe('flow control', () => {
     expect(sent?.entries).toHaveLength(1)
   })
 
-  test('while probing, one message waits for its answer', () => {
+  test('while probing, only one message is in flight', () => {
     const leader = leaderOfTwo()
     leader.core.reportUnreachable(2)
     expect(progressOf(leader, 2)?.state).toBe('probe')
@@ -81,7 +81,7 @@ describe('flow control', () => {
     expect(progressOf(leader, 2)?.state).toBe('replicate')
   })
 
-  test('committed entries come in parts of bounded bytes', () => {
+  test('committed entries are delivered in batches of bounded size', () => {
     const member = new Member({ id: 1, voters: three, committedBytesMax: 1 })
     const entries = [1, 2, 3].map(index => entry(index, 1, 'x'))
     member.core.step(to(1, 'MsgApp', { from: 2, term: 1, entries, commit: 3 }))
@@ -93,7 +93,7 @@ describe('flow control', () => {
     expect(counts).toEqual([1, 2, 3])
   })
 
-  test('proposals are refused beyond the bound of what is not committed', () => {
+  test('proposals are refused beyond the limit on uncommitted bytes', () => {
     const leader = leaderOfTwo({ uncommittedBytesMax: 10 })
     const refused = { ok: false, reason: 'too-much-uncommitted' } as const
     // The first may be of any size.
@@ -109,45 +109,45 @@ describe('flow control', () => {
   })
 })
 
-describe('late and doubled messages', () => {
-  test('appends that come in any order lead to the same log', () => {
+describe('late and duplicate messages', () => {
+  test('appends in any order lead to the same log', () => {
     const leader = leaderOfTwo()
     const sent: Message[] = []
     for (let at = 0; at < 4; at++) sent.push(...appends(leader.propose(`data ${at}`)))
     const follower = new Member({ id: 2, voters: [1, 2] })
     const start = { from: 1, term: 1, entries: [entry(1, 1)] }
     follower.step(to(2, 'MsgApp', start))
-    const answers: Message[] = []
+    const responses: Message[] = []
     for (const at of [1, 3, 0, 0, 1, 2, 3, 0, 2]) {
       const message = sent[at]
-      if (message !== undefined) answers.push(...follower.step(message))
+      if (message !== undefined) responses.push(...follower.step(message))
     }
     expect(follower.core.lastIndex).toBe(5)
-    for (const answer of answers) leader.step(answer)
+    for (const response of responses) leader.step(response)
     expect([leader.core.commit, progressOf(leader, 2)?.match]).toEqual([5, 5])
   })
 
-  test('an old append behind the commit index is answered by it, and truncates nothing', () => {
+  test('an append below the commit index gets that index, and truncates nothing', () => {
     const follower = new Member({ id: 2, voters: [1, 2] })
     const entries = [1, 2, 3].map(index => entry(index, 1))
     follower.step(to(2, 'MsgApp', { from: 1, term: 1, entries, commit: 2 }))
     const old = to(2, 'MsgApp', { from: 1, term: 1, entries: entries.slice(0, 1) })
     expect(follower.step(old).map(({ index, reject }) => [index, reject])).toEqual([[2, false]])
     expect(follower.core.lastIndex).toBe(3)
-    // At the commit index, an old one that ends earlier keeps what is behind it.
+    // A shorter, old append at the commit index keeps the entries after it.
     const atCommit = to(2, 'MsgApp', { from: 1, term: 1, index: 2, logTerm: 1 })
     expect(follower.step(atCommit).map(({ index }) => index)).toEqual([2])
     expect(follower.core.lastIndex).toBe(3)
   })
 
-  test('what is behind the entries of an append is not committed by it', () => {
+  test('an append commits nothing beyond its own entries', () => {
     const follower = new Member({ id: 2, voters: three, terms: [1, 1, 1] })
     const append = { from: 1, term: 2, index: 1, logTerm: 1, commit: 3 }
     follower.step(to(2, 'MsgApp', append))
     expect([follower.core.commit, follower.core.lastIndex]).toEqual([1, 3])
   })
 
-  test('a committed entry is never replaced: that ends the process', () => {
+  test('replacing a committed entry is a fatal error', () => {
     const follower = new Member({ id: 2, voters: [1, 2] })
     follower.step(
       to(2, 'MsgApp', { from: 1, term: 1, entries: [entry(1, 1), entry(2, 1)], commit: 2 }),
@@ -159,14 +159,14 @@ describe('late and doubled messages', () => {
     expect(follower.core.lastIndex).toBe(2)
   })
 
-  test('a stale rejection does not lower what is known to be durable', () => {
+  test('a stale rejection does not lower the match index', () => {
     const leader = leaderOfTwo()
     leader.propose('x')
     leader.acknowledge([2])
     const stale = { from: 2, term: 1, index: 1, reject: true, rejectHint: 0 }
     expect(leader.step(to(1, 'MsgAppResp', stale))).toEqual([])
     expect(progressOf(leader, 2)).toMatchObject({ state: 'replicate', match: 2, next: 3 })
-    // One that is not stale leads back to what is durable, not below it.
+    // A current rejection goes back to the match index, and not below it.
     leader.propose('y')
     leader.step(to(1, 'MsgAppResp', { ...stale, index: 3 }))
     expect(progressOf(leader, 2)).toMatchObject({ state: 'probe', match: 2, next: 3 })
@@ -201,7 +201,7 @@ describe('late and doubled messages', () => {
     expect(leader.core.commit).toBe(3)
   })
 
-  test('the acknowledgement of an earlier term does not count: the entries may be gone', () => {
+  test('an acknowledgement from an earlier term does not count', () => {
     const leader = new Member({ id: 1, voters: three, terms: [1, 1, 1] })
     leader.lead()
     const { term } = leader.core
@@ -232,14 +232,14 @@ describe('snapshots', () => {
   const snapshot = { index: 11, term: 11, confState, data: 'eleven' }
   const withSnapshot = { from: 1, term: 11, snapshot }
 
-  test('one takes the place of log and configuration, in the next Ready', () => {
+  test('a snapshot replaces the log and configuration in the next Ready', () => {
     const member = new Member({ id: 2, voters: [1], terms: [1, 1] })
     member.core.step(to(2, 'MsgSnap', withSnapshot))
     const ready = member.core.ready()
     expect(ready?.snapshot).toEqual(snapshot)
     expect(ready?.hard?.commit).toBe(11)
     expect(ready?.committed).toEqual([])
-    expect(ready?.answers.map(({ type, index }) => [type, index])).toEqual([['MsgAppResp', 11]])
+    expect(ready?.responses.map(({ type, index }) => [type, index])).toEqual([['MsgAppResp', 11]])
     expect(member.core.takeMessages()).toEqual([])
     member.log.persist(ready ?? { snapshot: undefined, entries: [] })
     member.core.advance()
@@ -261,7 +261,7 @@ describe('snapshots', () => {
     expect(member.applied.map(({ index }) => index)).toEqual([12])
   })
 
-  test('entries behind one that is not installed yet are kept for the same Ready', () => {
+  test('entries after a pending snapshot are kept for the same Ready', () => {
     const member = new Member({ id: 2, voters: three })
     member.core.step(to(2, 'MsgSnap', withSnapshot))
     const append = {
@@ -282,30 +282,30 @@ describe('snapshots', () => {
     expect(member.applied.map(({ index }) => index)).toEqual([12])
   })
 
-  test('one that is older than the commit index is ignored, and so is another group', () => {
+  test('a snapshot below the commit index, or of another group, is ignored', () => {
     const hardState = { term: 11, vote: 0, commit: 12 }
     const terms = Array.from({ length: 12 }, () => 11)
     const member = new Member({ id: 2, voters: three, terms, hardState })
     member.settle()
-    const [answer] = member.step(to(2, 'MsgSnap', withSnapshot))
-    expect([answer?.type, answer?.index, member.core.lastIndex]).toEqual(['MsgAppResp', 12, 12])
+    const [response] = member.step(to(2, 'MsgSnap', withSnapshot))
+    expect([response?.type, response?.index, member.core.lastIndex]).toEqual(['MsgAppResp', 12, 12])
     const foreign = { ...snapshot, index: 50, confState: { ...emptyConf, voters: [1, 3] } }
     member.step(to(2, 'MsgSnap', { ...withSnapshot, snapshot: foreign }))
     expect(member.core.lastIndex).toBe(12)
   })
 
-  test('one that is older than a log without entries is ignored', () => {
+  test('a snapshot older than an empty log is ignored', () => {
     const base = { ...snapshot, index: 12 }
     const member = new Member({ id: 2, base, hardState: { term: 11, vote: 0, commit: 12 } })
-    const [answer] = member.step(to(2, 'MsgSnap', withSnapshot))
-    expect([answer?.index, member.core.commit, member.core.lastIndex]).toEqual([12, 12, 12])
+    const [response] = member.step(to(2, 'MsgSnap', withSnapshot))
+    expect([response?.index, member.core.commit, member.core.lastIndex]).toEqual([12, 12, 12])
   })
 
-  test('one whose last entry is in the log only moves the commit index', () => {
+  test('a snapshot whose last entry is in the log only moves the commit index', () => {
     const terms = Array.from({ length: 12 }, () => 11)
     const member = new Member({ id: 2, voters: three, terms })
-    const [answer] = member.step(to(2, 'MsgSnap', withSnapshot))
-    expect([answer?.index, member.core.commit, member.core.lastIndex]).toEqual([11, 11, 12])
+    const [response] = member.step(to(2, 'MsgSnap', withSnapshot))
+    expect([response?.index, member.core.commit, member.core.lastIndex]).toEqual([11, 11, 12])
     expect(member.applied).toHaveLength(11)
   })
 
@@ -313,13 +313,13 @@ describe('snapshots', () => {
     ['learner', { ...emptyConf, voters: [1, 3], learners: [2] }],
     ['outgoing voter', { ...emptyConf, voters: [1, 3], votersOutgoing: [1, 2] }],
     ['voter', confState],
-  ])('a %s takes one', (_, conf) => {
+  ])('a %s accepts a snapshot', (_, conf) => {
     const member = new Member({ id: 2, voters: [1] })
     member.step(to(2, 'MsgSnap', { ...withSnapshot, snapshot: { ...snapshot, confState: conf } }))
     expect(member.core.status()).toMatchObject({ commit: 11, confState: conf })
   })
 
-  test('one that comes while a change of the configuration is being applied waits for it', () => {
+  test('a snapshot waits for a configuration change that is being applied', () => {
     const group = Group.of(3)
     group.campaign(1)
     group.isolate(3)
@@ -343,7 +343,7 @@ describe('snapshots', () => {
     expect(third.core.ready()?.snapshot).toEqual(later)
   })
 
-  test('a follower behind the beginning of the log gets one, if it is alive', () => {
+  test('a live follower that is behind the first log entry gets a snapshot', () => {
     const group = Group.of(3)
     group.campaign(1)
     group.isolate(3)
@@ -361,7 +361,7 @@ describe('snapshots', () => {
     expect(progressOf(leader, 3)?.state).toBe('replicate')
   })
 
-  test.each([true, false])('reports that it went there (%p) end the waiting', isOk => {
+  test.each([true, false])("a report of the transfer's outcome (%p) stops the wait", isOk => {
     const group = Group.of(3)
     group.campaign(1)
     group.isolate(3)
@@ -381,13 +381,13 @@ describe('snapshots', () => {
     })
     group.heal()
     group.tick(1, 2)
-    // The follower's rejection tells the leader when the snapshot never got there.
+    // If the snapshot never arrived, the follower's rejection informs the leader.
     group.tick(1, 2)
     expect(group.at(3).core.commit).toBe(6)
     expect(progressOf(leader, 3)?.state).toBe('replicate')
   })
 
-  test('none is sent while the state machine has none to give', () => {
+  test('no snapshot is sent while the state machine has none', () => {
     const group = Group.of(3)
     group.campaign(1)
     group.isolate(3)
@@ -398,14 +398,14 @@ describe('snapshots', () => {
     group.heal()
     group.tick(1, 3)
     expect(progressOf(leader, 3)?.state).toBe('probe')
-    leader.log.newest = leader.snapshotHere()
+    leader.log.newest = leader.currentSnapshot()
     group.tick(1, 2)
     expect(group.at(3).core.commit).toBe(2)
   })
 })
 
 describe('restarts', () => {
-  test('a member goes on with what it persisted', () => {
+  test('a member continues from its persisted state', () => {
     const group = Group.of(3)
     group.campaign(1)
     group.propose(1, 'one')
@@ -414,14 +414,14 @@ describe('restarts', () => {
     expect(group.roles).toEqual(['follower', 'follower', 'follower'])
     group.campaign(2)
     group.propose(2, 'two')
-    expect([...group.members.values()].map(({ words }) => words)).toEqual([
+    expect([...group.members.values()].map(({ appliedTexts: words }) => words)).toEqual([
       ['one', 'two'],
       ['one', 'two'],
       ['one', 'two'],
     ])
   })
 
-  test('a commit index that was not flushed may be behind what is applied', () => {
+  test('an unflushed commit index may be behind the applied index', () => {
     const terms = [1, 1, 1]
     const hardState = { term: 1, vote: 0, commit: 1 }
     const member = new Member({ id: 1, voters: [1], terms, hardState, applied: 3 })
@@ -431,9 +431,11 @@ describe('restarts', () => {
   })
 
   test.each([
-    [{ applied: 4 }, 'what is applied was persisted before'],
-    [{ hardState: { term: 1, vote: 0, commit: 9 } }, 'what is committed here was persisted'],
-  ])('a log that ends before %p is refused', (options, fault) => {
-    expect(() => new Member({ id: 1, voters: [1], terms: [1, 1, 1], ...options })).toThrow(fault)
+    [{ applied: 4 }, 'applied entries are in the stable log'],
+    [{ hardState: { term: 1, vote: 0, commit: 9 } }, 'the stored commit index is within'],
+  ])('a log that ends before %p is refused', (options, expectedError) => {
+    expect(() => new Member({ id: 1, voters: [1], terms: [1, 1, 1], ...options })).toThrow(
+      expectedError,
+    )
   })
 })

@@ -2,7 +2,9 @@ import { expect, test } from 'bun:test'
 import { splitAt } from '../../src/raft/split.ts'
 
 const entry = (index: number) => ({
-  ...{ index, term: 1, kind: 'normal' as const },
+  index,
+  term: 1,
+  kind: 'normal' as const,
   bytes: new Uint8Array(),
 })
 const four = [5, 6, 7, 8].map(entry)
@@ -18,6 +20,6 @@ test.each([
   expect(splitAt(four, index)).toEqual([four.slice(0, count), four.slice(count)])
 })
 
-test('no entries are split into none and none', () => {
+test('an empty list is split into two empty lists', () => {
   expect(splitAt([], 3)).toEqual([[], []])
 })

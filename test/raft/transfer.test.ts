@@ -1,4 +1,4 @@
-/** Leadership transfer (thesis 3.10). The scenarios are those of etcd's raft_test.go. */
+/** Tests leadership transfer (thesis 3.10). The scenarios are those of etcd's raft_test.go. */
 import { describe, expect, test } from 'bun:test'
 import { bytesOf, electionTick, Group, to } from './members.ts'
 
@@ -9,7 +9,7 @@ function ledGroup(options = {}): Group {
   return group
 }
 
-/** Asks `by` to hand leadership to `id`. */
+/** Sends `by` a request to transfer leadership to `id`. */
 function transfer(group: Group, by: number, id: number): void {
   group.at(by).core.transferLeader(id)
   group.run()
@@ -21,8 +21,8 @@ function expectLeader(group: Group, id: number): void {
   expect(group.at(id).core.status().transferee).toBe(0)
 }
 
-describe('goes', () => {
-  test.each([1, 2, 3])('to a node that is up to date and back, when member %p is asked', by => {
+describe('a transfer succeeds', () => {
+  test.each([1, 2, 3])('to an up-to-date node and back, when member %p gets the request', by => {
     const group = ledGroup()
     transfer(group, by, 2)
     expectLeader(group, 2)
@@ -31,7 +31,7 @@ describe('goes', () => {
     expectLeader(group, 1)
   })
 
-  test('also while the voters hear the leader, with check-quorum and pre-vote', () => {
+  test('with check-quorum and pre-vote, while the leader is reachable', () => {
     const group = ledGroup({ checkQuorum: true, preVote: true })
     for (const id of [1, 2, 3]) group.tick(id, electionTick - 1)
     transfer(group, 1, 2)
@@ -48,10 +48,10 @@ describe('goes', () => {
     expect(group.at(3).core.lastIndex).toBe(1)
     transfer(group, 1, 3)
     expectLeader(group, 3)
-    expect(group.at(3).words).toEqual(['one'])
+    expect(group.at(3).appliedTexts).toEqual(['one'])
   })
 
-  test('to a node that needs a snapshot, after it', () => {
+  test('to a node that needs a snapshot, after it is installed', () => {
     const group = ledGroup()
     group.isolate(3)
     group.propose(1, 'one')
@@ -59,12 +59,12 @@ describe('goes', () => {
     group.heal()
     expect(group.at(1).core.status().progress.get(3)?.match).toBe(1)
     transfer(group, 1, 3)
-    // The first append is behind the beginning of the log; the probe of a heartbeat goes on.
+    // The first append precedes the first log entry; a heartbeat continues the probe.
     group.tick(1)
     expectLeader(group, 3)
   })
 
-  test('to the second target, when another is asked for meanwhile', () => {
+  test('to the second target, when another is requested meanwhile', () => {
     const group = ledGroup()
     group.isolate(3)
     transfer(group, 1, 3)
@@ -74,7 +74,7 @@ describe('goes', () => {
   })
 })
 
-describe('goes nowhere', () => {
+describe('a transfer has no effect', () => {
   test.each([
     ['itself', 1],
     ['a node that does not exist', 9],
@@ -94,7 +94,7 @@ describe('goes nowhere', () => {
     expectLeader(group, 1)
   })
 
-  test('by a message to who is no voter', () => {
+  test('when the message goes to a non-voter', () => {
     const group = ledGroup()
     const outsider = Group.of(1, { voters: [2, 3] }).at(1)
     outsider.step(to(1, 'MsgTimeoutNow', { from: 2, term: 1 }))
@@ -104,7 +104,7 @@ describe('goes nowhere', () => {
     expectLeader(group, 1)
   })
 
-  test('after an election timeout; asking the same target again does not prolong it', () => {
+  test('after an election timeout, which a repeated request does not extend', () => {
     const group = ledGroup()
     group.isolate(3)
     transfer(group, 1, 3)
@@ -121,7 +121,7 @@ describe('goes nowhere', () => {
       const group = ledGroup()
       group.filter(({ type: sent }) => sent !== 'MsgTimeoutNow')
       const changes = [{ type, nodeId: 3 }]
-      // Only proposed, a change has no effect.
+      // A change that is only proposed has no effect.
       group.at(1).core.proposeConf('conf-v2', { transition: 'auto', changes })
       group.at(1).core.transferLeader(3)
       expect(group.at(1).core.status().transferee).toBe(3)
@@ -131,7 +131,7 @@ describe('goes nowhere', () => {
     }
   })
 
-  test('when a vote of a higher term ends the leadership', () => {
+  test('when a vote request of a higher term deposes the leader', () => {
     const group = ledGroup()
     group.isolate(3)
     transfer(group, 1, 3)
@@ -141,7 +141,7 @@ describe('goes nowhere', () => {
   })
 })
 
-test('proposals are refused while it is under way', () => {
+test('proposals are refused during a transfer', () => {
   const group = ledGroup()
   group.isolate(3)
   transfer(group, 1, 3)

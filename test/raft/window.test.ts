@@ -1,22 +1,22 @@
 import { expect, test } from 'bun:test'
-import { Window } from '../../src/raft/window.ts'
+import { SizeWindow } from '../../src/raft/window.ts'
 
-function windowOf(firstIndex: number, ...sizes: number[]): Window {
-  const window = new Window(firstIndex)
+function windowOf(firstIndex: number, ...sizes: number[]): SizeWindow {
+  const window = new SizeWindow(firstIndex)
   for (const bytes of sizes) window.push(bytes)
   return window
 }
 
-test('the newest entries within both bounds are inside', () => {
+test('the window holds the newest entries within both limits', () => {
   const window = windowOf(5, 10, 20, 30, 40)
-  expect(window.outside(10, 1000)).toBe(4)
-  expect(window.outside(2, 1000)).toBe(6)
-  expect(window.outside(10, 70)).toBe(6)
-  expect(window.outside(10, 69)).toBe(7)
-  expect(window.outside(0, 1000)).toBe(8)
+  expect(window.lastIndexOutside(10, 1000)).toBe(4)
+  expect(window.lastIndexOutside(2, 1000)).toBe(6)
+  expect(window.lastIndexOutside(10, 70)).toBe(6)
+  expect(window.lastIndexOutside(10, 69)).toBe(7)
+  expect(window.lastIndexOutside(0, 1000)).toBe(8)
 })
 
-test('entries leave below and come in at both ends', () => {
+test('entries are removed at the bottom and added at either end', () => {
   const window = windowOf(5, 10, 20, 30)
   window.dropBelow(6)
   expect([window.firstIndex, window.count, window.bytes]).toEqual([6, 2, 50])
@@ -24,5 +24,5 @@ test('entries leave below and come in at both ends', () => {
   expect([window.firstIndex, window.count, window.bytes]).toEqual([6, 2, 50])
   window.prepend([1, 2])
   expect([window.firstIndex, window.count, window.bytes]).toEqual([4, 4, 53])
-  expect(window.outside(2, 1000)).toBe(5)
+  expect(window.lastIndexOutside(2, 1000)).toBe(5)
 })

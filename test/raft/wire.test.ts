@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import type { Entry, Message, MessageType } from '../../src/raft/types.ts'
+import type { Entry, Message, MessageType } from '../../src/raft/core/types.ts'
 import {
   batchBytesMax,
   batchEnd,
@@ -52,8 +52,18 @@ const message: fc.Arbitrary<Message> = fc.record({
 })
 
 const heartbeat: Message = {
-  ...{ type: 'MsgHeartbeat', from: 1, to: 2, term: 3, logTerm: 0, index: 0, commit: 4 },
-  ...{ entries: [], reject: false, rejectHint: 0, snapshot: undefined, context: 5 },
+  type: 'MsgHeartbeat',
+  from: 1,
+  to: 2,
+  term: 3,
+  logTerm: 0,
+  index: 0,
+  commit: 4,
+  entries: [],
+  reject: false,
+  rejectHint: 0,
+  snapshot: undefined,
+  context: 5,
   isTransfer: false,
 }
 
@@ -63,7 +73,7 @@ function withChecksum(batch: Uint8Array): Uint8Array {
 }
 
 describe('batches of messages', () => {
-  test('come out as they went in', () => {
+  test('round-trip through their encoding', () => {
     fc.assert(
       fc.property(fc.array(message, { maxLength: 6 }), fc.nat(9), (messages, headroom) => {
         const bytes = encodeMessages(messages, headroom)
@@ -75,7 +85,7 @@ describe('batches of messages', () => {
     )
   })
 
-  test('a snapshot goes without its data', () => {
+  test('a snapshot is encoded without its data', () => {
     const state = { voters: [1], votersOutgoing: [], learners: [2], learnersNext: [] }
     const carried = { index: 7, term: 2, confState: { ...state, autoLeave: false }, data: 'file' }
     const sent: Message = { ...heartbeat, type: 'MsgSnap', snapshot: carried }
@@ -89,14 +99,14 @@ describe('batches of messages', () => {
   test.each([3, 16_384])('entries of %d bytes share no memory with the batch', length => {
     const bytes = new Uint8Array(length).fill(7)
     const sent = { ...heartbeat, entries: [{ index: 1, term: 1, kind: 'normal' as const, bytes }] }
-    // As from a socket.
+    // A buffer like one from a socket.
     const batch = Buffer.from(encodeMessages([sent]))
     const decoded = decodeMessages(batch)
     batch.fill(0)
     expect(decoded.ok && decoded.messages[0]?.entries[0]?.bytes).toEqual(bytes)
   })
 
-  test('share no memory with those before them', () => {
+  test('share no memory with earlier batches', () => {
     fc.assert(
       fc.property(fc.array(message), fc.array(message), (first, second) => {
         const bytes = encodeMessages(first)
@@ -110,7 +120,7 @@ describe('batches of messages', () => {
     )
   })
 
-  test('are cut at their bound, but hold at least one message', () => {
+  test('are split at their size limit, but hold at least one message', () => {
     const four = [heartbeat, heartbeat, heartbeat, heartbeat]
     const size = messageBytes(heartbeat)
     expect(batchEnd(four, 0, 9 + 2 * size)).toBe(2)
@@ -120,11 +130,15 @@ describe('batches of messages', () => {
   })
 })
 
-describe('bytes that are no batch', () => {
-  test('are a fault, whatever was done to them', () => {
-    const hurt = fc.tuple(fc.array(message, { minLength: 1, maxLength: 3 }), fc.nat(), fc.nat(255))
+describe('invalid batches', () => {
+  test('are an error, however they were corrupted', () => {
+    const corruption = fc.tuple(
+      fc.array(message, { minLength: 1, maxLength: 3 }),
+      fc.nat(),
+      fc.nat(255),
+    )
     fc.assert(
-      fc.property(hurt, fc.boolean(), ([messages, where, value], isCut) => {
+      fc.property(corruption, fc.boolean(), ([messages, where, value], isCut) => {
         const batch = encodeMessages(messages)
         const at = where % batch.length
         if (isCut) return !decodeMessages(batch.subarray(0, at)).ok
@@ -136,25 +150,29 @@ describe('bytes that are no batch', () => {
     )
   })
 
-  test('with the right checksum are decoded or refused, and nothing else happens', () => {
-    const hurt = fc.tuple(fc.array(message, { minLength: 1, maxLength: 3 }), fc.nat(), fc.nat(255))
+  test('with a valid checksum are decoded or refused, and never throw', () => {
+    const corruption = fc.tuple(
+      fc.array(message, { minLength: 1, maxLength: 3 }),
+      fc.nat(),
+      fc.nat(255),
+    )
     let refused = 0
     fc.assert(
-      fc.property(hurt, fc.boolean(), ([messages, where, value], isCut) => {
+      fc.property(corruption, fc.boolean(), ([messages, where, value], isCut) => {
         const whole = encodeMessages(messages)
         const batch = isCut ? whole.slice(0, 5 + (where % (whole.length - 5))) : whole
         if (batch.length > 5 && !isCut) batch[5 + (where % (batch.length - 5))] = value
         const decoded = decodeMessages(withChecksum(batch))
         if (decoded.ok) return decoded.messages.length <= messages.length + 255
         refused++
-        return decoded.fault !== ''
+        return decoded.error !== ''
       }),
       seeded(1000),
     )
     expect(refused).toBeGreaterThan(100)
   })
 
-  test('of chance are refused', () => {
+  test('of random bytes are refused', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), bytes => {
         if (bytes.length >= 5) bytes[0] = 1
@@ -166,10 +184,13 @@ describe('bytes that are no batch', () => {
     )
   })
 
-  test('a count beyond the bytes allocates nothing', () => {
+  test('a count that exceeds the bytes allocates nothing', () => {
     const batch = encodeMessages([heartbeat])
     new DataView(batch.buffer, batch.byteOffset).setUint32(5, 0xffff_ffff, true)
-    expect(decodeMessages(withChecksum(batch))).toEqual({ ok: false, fault: 'wrong count' })
+    expect(decodeMessages(withChecksum(batch))).toEqual({
+      ok: false,
+      error: 'invalid message count',
+    })
     const entries = encodeMessages([heartbeat])
     new DataView(entries.buffer, entries.byteOffset).setUint32(
       entries.length - 4,
@@ -179,9 +200,9 @@ describe('bytes that are no batch', () => {
     expect(decodeMessages(withChecksum(entries)).ok).toBe(false)
   })
 
-  test('another version is told', () => {
+  test('an unknown version is reported', () => {
     const batch = encodeMessages([heartbeat])
     batch[0] = 9
-    expect(decodeMessages(batch)).toEqual({ ok: false, fault: 'version 9 of messages' })
+    expect(decodeMessages(batch)).toEqual({ ok: false, error: 'unsupported message version 9' })
   })
 })

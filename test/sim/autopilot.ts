@@ -1,14 +1,15 @@
 /**
- * Membership as the product decides it: the real `plan` on each node that believes it leads, over
- * rows that people change: nodes join, leave, drain and come back, and lost ones are given up. It
- * must lead to an odd number of living voters, and never into a configuration that cannot elect.
+ * Drives membership with the real autopilot: `plan` runs on each node that believes it is the
+ * leader, while operators join, remove, drain and undrain nodes, and give up lost ones. It must
+ * reach an odd number of live voters, and never a configuration that cannot elect a leader.
  */
 import { type Action, type AutopilotView, plan } from '../../src/cluster/members/autopilot.ts'
 import { HealthTracker } from '../../src/cluster/members/health.ts'
-import type { NodeId } from '../../src/raft/types.ts'
+import type { Node, NodeState } from '../../src/model/objects.ts'
+import type { NodeId } from '../../src/raft/core/types.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
-import type { Node, NodeState } from '../../src/store/state/objects.ts'
 import type { Cluster } from './cluster.ts'
+import type { Files } from './files.ts'
 import type { Governor } from './governor.ts'
 import type { SimNode } from './node.ts'
 import type { Prng } from './prng.ts'
@@ -16,29 +17,31 @@ import type { Prng } from './prng.ts'
 const nodesMax = 8
 
 /** The autopilot's state in one process. */
-interface Pilot {
-  readonly book: HealthTracker
+interface AutopilotState {
+  readonly tracker: HealthTracker
   readonly process: SimNode['process']
   wasLeader: boolean
   isStepOpen: boolean
 }
 
 export class Autopilot implements Governor {
-  isPeaceful = false
+  isHealing = false
   readonly #cluster: Cluster
+  readonly #files: Files | undefined
   readonly #prng: Prng
   readonly #rows = new Map<NodeId, Node>()
-  readonly #pilots = new Map<NodeId, Pilot>()
+  readonly #pilots = new Map<NodeId, AutopilotState>()
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, files: Files | undefined) {
+    this.#files = files
     this.#cluster = cluster
     this.#prng = cluster.world.prng.fork()
     for (const id of cluster.nodes.keys()) this.#rows.set(id, rowOf(id))
     while (this.#rows.size < cluster.options.firstNodes) this.#join()
     const { electionMs } = cluster
     const { everyMs } = cluster.options.churn
-    this.#every(electionMs / 2, () => this.#look())
-    this.#every(Math.max(everyMs, electionMs * 4), () => this.#people())
+    this.#every(electionMs / 2, () => this.#planAll())
+    this.#every(Math.max(everyMs, electionMs * 4), () => this.#runOperators())
     this.#every(electionMs, () => this.#retire())
   }
 
@@ -47,14 +50,14 @@ export class Autopilot implements Governor {
     return isSettled && ![...this.#pilots.values()].some(({ isStepOpen }) => isStepOpen)
   }
 
-  /** The voters that there should be when all nodes live. */
+  /** Reports what differs from the target: the number of voters, or a missing member. */
   get obstacle(): string | undefined {
     const { voters = [], learners = [] } = this.#cluster.checker.confState ?? {}
     const most = Math.min(this.#rows.size, this.#cluster.options.churn.votersMax)
     const wanted = most % 2 === 0 ? most - 1 : most
     // Two voters are not reduced to one: a change would then be on a single disk.
-    const isRight = voters.length === wanted || (this.#rows.size === 2 && voters.length === 2)
-    if (!isRight) return `${voters.length} voters instead of ${wanted}`
+    const isExpected = voters.length === wanted || (this.#rows.size === 2 && voters.length === 2)
+    if (!isExpected) return `${voters.length} voters instead of ${wanted}`
     const isEachIn = [...this.#rows.keys()].every(id => [...voters, ...learners].includes(id))
     return isEachIn ? undefined : 'a node is not a member yet'
   }
@@ -68,25 +71,25 @@ export class Autopilot implements Governor {
 
   // Operators' actions.
 
-  #people(): void {
+  #runOperators(): void {
     const prng = this.#prng
     const lost = [...this.#rows.keys()].filter(id => this.#cluster.isLost(id))
     for (const id of lost) {
       // An operator must declare the node lost; its successor is promoted before that.
-      if (this.isPeaceful || prng.chance(0.5)) this.#set(id, 'leaving')
+      if (this.isHealing || prng.chance(0.5)) this.#set(id, 'leaving')
     }
-    const living = [...this.#rows.values()].filter(({ id }) => !this.#cluster.isLost(id))
-    if (lost.length > 0 && living.length < nodesMax && prng.chance(0.7)) return this.#join()
-    if (this.isPeaceful) {
-      for (const { id, state } of living) if (state === 'draining') this.#set(id, 'active')
+    const alive = [...this.#rows.values()].filter(({ id }) => !this.#cluster.isLost(id))
+    if (lost.length > 0 && alive.length < nodesMax && prng.chance(0.7)) return this.#join()
+    if (this.isHealing) {
+      for (const { id, state } of alive) if (state === 'draining') this.#set(id, 'active')
       return
     }
     if (lost.length > 0) return
-    const row = prng.pick(living)
+    const row = prng.pick(alive)
     if (row === undefined) return
     if (row.state === 'draining') this.#set(row.id, 'active')
-    else if (living.length < nodesMax && prng.chance(0.4)) this.#join()
-    else if (row.state === 'active' && living.length > 2) {
+    else if (alive.length < nodesMax && prng.chance(0.4)) this.#join()
+    else if (row.state === 'active' && alive.length > 2) {
       this.#set(row.id, prng.pick(['draining', 'leaving']))
     }
   }
@@ -107,32 +110,32 @@ export class Autopilot implements Governor {
 
   // Leaders' actions.
 
-  #look(): void {
-    for (const node of this.#cluster.up) node.process?.dispatch(() => this.#lookOf(node))
+  #planAll(): void {
+    for (const node of this.#cluster.up) node.process?.dispatch(() => this.#planOn(node))
   }
 
-  #lookOf(node: SimNode): void {
+  #planOn(node: SimNode): void {
     const { member, process } = node
     if (member === undefined) return
     let pilot = this.#pilots.get(node.id)
     const { world, electionMs } = this.#cluster
     if (pilot === undefined || pilot.process !== process) {
-      const book = new HealthTracker(electionMs * 2)
-      pilot = { book, process, wasLeader: false, isStepOpen: false }
+      const tracker = new HealthTracker(electionMs * 2)
+      pilot = { tracker, process, wasLeader: false, isStepOpen: false }
       this.#pilots.set(node.id, pilot)
     }
     const isLeader = member.role === 'leader'
-    if (isLeader && !pilot.wasLeader) pilot.book.restart(world.nowMs)
+    if (isLeader && !pilot.wasLeader) pilot.tracker.restart(world.nowMs)
     pilot.wasLeader = isLeader
     const others = [...this.#rows.keys()].filter(id => id !== node.id)
-    const heard = others.map(id => [id, this.#cluster.heardMs(node.id, id)] as const)
-    pilot.book.sample(new Map(heard), world.nowMs)
+    const lastContact = others.map(id => [id, this.#cluster.lastContactMs(node.id, id)] as const)
+    pilot.tracker.sample(new Map(lastContact), world.nowMs)
     if (!isLeader || pilot.isStepOpen) return
     const action = plan(this.#view(node, pilot))
-    if (action !== undefined) this.#carryOut(node, pilot, action)
+    if (action !== undefined) this.#execute(node, pilot, action)
   }
 
-  #view(node: SimNode, { book }: Pilot): AutopilotView {
+  #view(node: SimNode, { tracker }: AutopilotState): AutopilotView {
     const status = node.member?.status()
     const { world, electionMs, options } = this.#cluster
     if (status === undefined) throw new Error('only a node that runs looks')
@@ -143,7 +146,9 @@ export class Autopilot implements Governor {
       rows: [...this.#rows.values()],
       confState: status.confState,
       isBusy: status.transferee !== 0,
-      health: new Map(ids.map(id => [id, book.of(id, Math.max(0, lagOf(id)), world.nowMs)])),
+      health: new Map(
+        ids.map(id => [id, tracker.healthOf(id, Math.max(0, lagOf(id)), world.nowMs)]),
+      ),
       commandVersion,
       settings: {
         votersMax: options.churn.votersMax,
@@ -154,7 +159,7 @@ export class Autopilot implements Governor {
     }
   }
 
-  #carryOut(node: SimNode, pilot: Pilot, action: Action): void {
+  #execute(node: SimNode, pilot: AutopilotState, action: Action): void {
     const { world } = this.#cluster
     world.count(`autopilot: ${action.type}`)
     world.line(`autopilot of ${node.id}: ${action.reason}`)
@@ -162,13 +167,16 @@ export class Autopilot implements Governor {
     else if (action.type === 'remove-row') this.#rows.delete(action.id)
     else if (action.type === 'change') {
       pilot.isStepOpen = true
-      node.member?.proposeConf(action.change, () => {
+      const done = () => {
         pilot.isStepOpen = false
-      })
+      }
+      if (node.member === undefined) return
+      if (this.#files === undefined) node.member.proposeConf(action.change, done)
+      else this.#files.change(node, node.member, action.change, done)
     }
   }
 
-  /** A node without a row is switched off once the others know that durably. */
+  /** Shuts down a node without a row, once the others durably know of its removal. */
   #retire(): void {
     const { nodes, isConfKnown, checker, world } = this.#cluster
     const { voters = [], learners = [] } = checker.confState ?? {}

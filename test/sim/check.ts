@@ -1,22 +1,29 @@
 /**
- * Raft's safety invariants, checked over the whole cluster and over time: the checker remembers
- * what was ever said, written and applied, since most broken promises show only against the past.
- * Names are those of the Raft paper (figure 3) and thesis.
+ * Checks Raft's safety invariants across the cluster and over time. The checker remembers all that
+ * was sent, written and applied, since most violations show only against the history. Names are
+ * those of the Raft paper (figure 3) and thesis.
  */
-import { isMember } from '../../src/raft/confchange.ts'
+import { isMember } from '../../src/raft/core/confchange.ts'
+import type {
+  ConfState,
+  CoreStatus,
+  Entry,
+  Message,
+  NodeId,
+  Role,
+} from '../../src/raft/core/types.ts'
 import type { CommittedEntry, LogWrite } from '../../src/raft/ports.ts'
-import type { ConfState, CoreStatus, Entry, Message, NodeId, Role } from '../../src/raft/types.ts'
 import type { SimDisk } from './disk.ts'
 import { type LogImage, lastIndexOf, termOf } from './image.ts'
 import type { World } from './world.ts'
 
-/** What the checker sees of a node, past ones included. */
+/** The checker's view of a current or former node. */
 export interface CheckedNode {
   readonly id: NodeId
   readonly disk: SimDisk
-  /** As applied, and as before the event that runs. */
+  /** The applied configuration, and the one before the current event. */
   readonly confStates: readonly ConfState[]
-  /** What its core knows to be committed. */
+  /** The commit index of its core. */
   readonly commit: number
   readonly appliedIndex: number
   readonly hasQueue: boolean
@@ -30,14 +37,14 @@ export class Checker {
   readonly committed: (Entry | undefined)[] = [undefined]
   readonly #leaders = new Map<number, NodeId>()
   readonly #leaderTerms = new Map<NodeId, number>()
-  /** Terms of leaders whose log was compared with what was committed before. */
+  /** Terms whose leader's log was compared with the entries committed earlier. */
   readonly #complete = new Set<number>()
   readonly #votes = new Map<string, NodeId>()
-  /** Terms in which somebody stood for election. */
+  /** Terms in which a node campaigned. */
   readonly #terms = new Set<number>([0])
-  /** By term and member: how far it was known to hold the leader's log. */
+  /** The highest match index seen, by term and member. */
   readonly #matches = new Map<number, Map<NodeId, number>>()
-  /** Index and term name an entry, and with it all before it (Log Matching). */
+  /** Index and term identify an entry and all its predecessors (Log Matching). */
   readonly #entries = new Map<number, { readonly entry: Entry; previousTerm: number | undefined }>()
   readonly #hashes = new Map<number, string>()
   readonly #confs = new Map<number, string>()
@@ -67,21 +74,21 @@ export class Checker {
 
   role(id: NodeId, role: Role, term: number): void {
     if (role !== 'leader') {
-      // It may have counted a majority in the same event in which it gave up.
+      // It may have counted a majority in the same event in which it stepped down.
       const node = this.#nodes.get(id)
       if (node !== undefined) this.counted(node)
       this.#leaderTerms.delete(id)
       return
     }
-    this.#leads(id, term)
+    this.#recordLeader(id, term)
     this.#leaderTerms.set(id, term)
   }
 
-  ended(id: NodeId): void {
+  onExit(id: NodeId): void {
     this.#leaderTerms.delete(id)
   }
 
-  #leads(id: NodeId, term: number): void {
+  #recordLeader(id: NodeId, term: number): void {
     const other = this.#leaders.get(term)
     if (other === undefined) this.#leaders.set(term, id)
     else if (other !== id) this.#world.fail(`term ${term} has two leaders, ${other} and ${id}`)
@@ -114,7 +121,7 @@ export class Checker {
       this.#fail(node, `vote of term ${old.term} goes from ${old.vote} to ${hardState.vote}`)
     }
     if (hardState.vote === node.id) this.#terms.add(hardState.term)
-    // A term begins with a candidate; a pre-vote is about one that nobody entered (thesis §9.6).
+    // A term starts with a candidate; a pre-vote is for a term that no node entered (thesis §9.6).
     if (!this.#terms.has(hardState.term)) {
       this.#fail(node, `enters term ${hardState.term}, in which nobody stood for election`)
     }
@@ -157,7 +164,7 @@ export class Checker {
     this.#checkCompleteness(node, write, before)
   }
 
-  /** Log Matching: the same index and term, so the same entry after the same entry. */
+  /** Log Matching: equal index and term imply equal entries and predecessors. */
   #entry(node: CheckedNode, entry: Entry, previousTerm: number | undefined): void {
     const key = entry.index * 0x100_0000 + entry.term
     const known = this.#entries.get(key)
@@ -179,7 +186,7 @@ export class Checker {
     }
   }
 
-  /** A leader waits for a change of the configuration before it begins the next (thesis §4.1). */
+  /** A leader finishes one configuration change before it starts the next (thesis §4.1). */
   #checkOneChange(node: CheckedNode, write: LogWrite, before: LogImage): void {
     const firstIndex = write.entries[0]?.index ?? 0
     const kept = write.reset === undefined ? before.entries : []
@@ -217,8 +224,8 @@ export class Checker {
     else if (type === 'MsgVoteResp' && !reject) this.#checkVote(node, term, to)
     else if (type === 'MsgAppResp' && !reject) this.#checkAck(node, term, index)
     else if (type === 'MsgApp' || type === 'MsgHeartbeat') {
-      this.#leads(node.id, term)
-      // It may say so in its messages before it tells its role.
+      this.#recordLeader(node.id, term)
+      // Its messages may show that it is the leader before it reports its role.
       this.#leaderTerms.set(node.id, term)
       let previousTerm: number | undefined = message.logTerm
       for (const entry of message.entries) {
@@ -231,9 +238,9 @@ export class Checker {
 
   /** A node must not campaign while a configuration change is committed but not applied. */
   #checkCandidate(node: CheckedNode): void {
-    // A request may leave when its election is void, since it waits for the disk.
+    // A request waits for the disk, so it may be sent after its election is void.
     if (node.role !== 'candidate' && node.role !== 'pre-candidate') return
-    // What its disk has may be an entry of an earlier term, whose replacement is being written.
+    // Its disk may hold an entry of an earlier term, whose replacement is being written.
     for (let index = node.appliedIndex + 1; index <= node.commit; index++) {
       const entry = this.committed[index]
       if (entry !== undefined && entry.kind !== 'normal') {
@@ -262,8 +269,8 @@ export class Checker {
   #checkAck(node: CheckedNode, term: number, index: number): void {
     const { log } = node.disk
     if (log.hardState.term < term) this.#fail(node, `answers in term ${term}, which is not durable`)
-    // In a later term its leader may have replaced the entry before it came to the disk. Then
-    // nobody counts on this answer: a majority that kept the entry would not have elected it.
+    // A leader of a later term may have replaced the entry before it reached the disk. Then no node
+    // relies on this response: a majority that kept the entry would not have elected that leader.
     if (lastIndexOf(log) < index && log.hardState.term === term) {
       this.#fail(node, `acknowledges ${index}, on the disk is ${lastIndexOf(log)}`)
     }
@@ -297,11 +304,11 @@ export class Checker {
   }
 
   /**
-   * Somebody says that `told` is committed. Only a leader may be the first to know, and what it
-   * counts is the newest such entry, of its own term; what is before goes with it (paper §5.4.2).
+   * Records that a node reports `reported` as committed. Only a leader may be the first to know. It
+   * counts the newest such entry, of its own term, which commits all earlier ones (paper §5.4.2).
    */
-  #learn(node: CheckedNode, told: number): void {
-    const index = Math.max(told, node.commit)
+  #learn(node: CheckedNode, reported: number): void {
+    const index = Math.max(reported, node.commit)
     const term = this.#leaderTerms.get(node.id)
     if (term === undefined) this.#fail(node, `knows of commit ${index} before any leader`)
     const holders = (ids: readonly NodeId[]) =>
@@ -338,7 +345,7 @@ export class Checker {
     if (entry.kind !== 'normal') this.#conf(node, index, entry.confState)
   }
 
-  /** State Machine Safety: at one index all have one state. */
+  /** State Machine Safety: all nodes have the same state at the same index. */
   state(node: CheckedNode, index: number, hash: string): void {
     const known = this.#hashes.get(index)
     if (known === undefined) this.#hashes.set(index, hash)
@@ -357,9 +364,9 @@ export class Checker {
     this.#confs.set(index, text)
     const last = this.#lastConf
     if (last !== undefined && last.index < index) {
-      const fault = transitionFault(last.state, state)
-      if (fault !== undefined)
-        this.#fail(node, `${fault}: ${JSON.stringify(last.state)} to ${text}`)
+      const violation = transitionViolation(last.state, state)
+      if (violation !== undefined)
+        this.#fail(node, `${violation}: ${JSON.stringify(last.state)} to ${text}`)
       this.#lastConf = { index, state }
       if (state.votersOutgoing.length > 0) this.#world.count('branch: joint configuration')
       else this.#world.count('branch: simple configuration')
@@ -379,7 +386,7 @@ export class Checker {
 
   // Clients.
 
-  /** A linear read that began when `committedIndex` was known sees at least that. */
+  /** A linearizable read that started when `committedIndex` was known sees at least that index. */
   read(id: NodeId, committedIndex: number, appliedIndex: number): void {
     if (appliedIndex >= committedIndex) return
     this.#world.fail(
@@ -399,8 +406,8 @@ export class Checker {
   }
 }
 
-/** Two configurations in a row must share a majority: one voter differs, or it is a joint step. */
-function transitionFault(from: ConfState, to: ConfState): string | undefined {
+/** Consecutive configurations must share a majority: one voter differs, or the step is joint. */
+function transitionViolation(from: ConfState, to: ConfState): string | undefined {
   const isJoint = (state: ConfState) => state.votersOutgoing.length > 0
   if (isJoint(from)) {
     if (isJoint(to)) return 'a change within a joint configuration'

@@ -1,7 +1,7 @@
 /**
- * The clock of one node: never going back, but wrong from the start and too fast or too slow by a
- * part that changes. And its process: while it is paused (a long collection of garbage, a stopped
- * virtual machine) nothing runs; all that was due then runs in one burst.
+ * Simulates a node's clock and process. The clock is monotonic, but has an offset and a varying
+ * drift. While the process is paused (a long garbage collection, a stopped virtual machine) nothing
+ * runs; all events that became due then run in one burst.
  */
 import type { Scheduler } from '../../src/raft/ports.ts'
 import type { Prng } from './prng.ts'
@@ -34,10 +34,10 @@ export class NodeClock {
   }
 }
 
-/** A timer is never so short that the time, a float, is the same when it fires. */
+/** The minimum delay, which makes sure that the floating-point time advances. */
 const timerMsMin = 0.001
 
-/** Runs what belongs to one life of a process; drops it when that life is over. */
+/** Runs the events of one process, and drops them once it has exited. */
 export class Process implements Scheduler {
   readonly #world: World
   readonly #clock: NodeClock
@@ -47,7 +47,7 @@ export class Process implements Scheduler {
   #isPaused = false
   #backlog: (() => void)[] = []
 
-  /** `run` is told of every event of this process, and runs it. */
+  /** `run` is called with every event of this process, and runs it. */
   constructor(world: World, clock: NodeClock, prng: Prng, run: (event: () => void) => void) {
     this.#world = world
     this.#clock = clock
@@ -72,7 +72,7 @@ export class Process implements Scheduler {
     this.#isPaused = true
   }
 
-  /** What came meanwhile runs as a burst, in the order in which it came. */
+  /** Runs the events that arrived during the pause, in order. */
   resume(): void {
     this.#isPaused = false
     const backlog = this.#backlog
@@ -80,7 +80,7 @@ export class Process implements Scheduler {
     for (const event of backlog) this.#world.after(0, () => this.dispatch(event))
   }
 
-  /** Now, as an event of this process. */
+  /** Runs the action now, as an event of this process. */
   dispatch(event: () => void): void {
     if (this.#isOver) return
     if (this.#isPaused) this.#backlog.push(event)

@@ -1,5 +1,5 @@
-/** The nodes of one simulation, the network between them, and what all of them see. */
-import type { Message, NodeId, Role } from '../../src/raft/types.ts'
+/** The nodes of one simulation, their network, and the state that they share. */
+import type { Message, NodeId, Role } from '../../src/raft/core/types.ts'
 import { Checker } from './check.ts'
 import { SimDisk } from './disk.ts'
 import { emptyImage, encodeRequest, KvMachine, type MachineImage, type Request } from './machine.ts'
@@ -16,13 +16,13 @@ export class Cluster implements Disposable {
   readonly prng: Prng
   readonly net: SimNet
   readonly checker: Checker
-  /** Also those that are gone. */
+  /** Includes nodes that are gone. */
   readonly nodes = new Map<NodeId, SimNode>()
   options: SimOptions
   readonly #snapshots: SnapshotCarrier
   readonly #first: MachineImage
   readonly #files: StateDbFiles | undefined
-  readonly #heardMs = new Map<string, number>()
+  readonly #lastContactMs = new Map<string, number>()
   #lastId = 0
 
   constructor(world: World, options: SimOptions) {
@@ -42,7 +42,7 @@ export class Cluster implements Disposable {
     this.#sample()
   }
 
-  /** Counts states of leaders that no message shows. */
+  /** Counts leader states that are not visible in messages. */
   #sample(): void {
     const { world, leader } = this
     for (const member of leader?.member?.status().progress.values() ?? []) {
@@ -57,7 +57,7 @@ export class Cluster implements Disposable {
     return (this.options.limits.tickMs ?? 1) * (this.options.limits.electionTick ?? 1)
   }
 
-  /** A new node with an empty disk and an id that nobody had. */
+  /** Adds a node with an empty disk and an unused id. */
   add(): SimNode {
     this.#lastId += 1
     const disk = new SimDisk(
@@ -71,6 +71,8 @@ export class Cluster implements Disposable {
         checker: this.checker,
         options: () => this.options,
         hasQueue: this.options.hasQueue,
+        net: this.net,
+        redisOf: id => this.nodes.get(id)?.redis,
         makeMachine: image => this.#files?.make(image) ?? new KvMachine(image),
         network: sender => ({
           send: messages => {
@@ -104,7 +106,7 @@ export class Cluster implements Disposable {
     return [...this.nodes.values()].filter(({ state }) => state === 'up')
   }
 
-  /** The node that leads, as far as anyone can tell: the leader of the highest term. */
+  /** The leader with the highest term. */
   get leader(): SimNode | undefined {
     let found: { readonly node: SimNode; readonly term: number } | undefined
     for (const node of this.up) {
@@ -115,9 +117,9 @@ export class Cluster implements Disposable {
     return found?.node
   }
 
-  /** When the one last heard the other. */
-  heardMs(by: NodeId, from: NodeId): number | undefined {
-    return this.#heardMs.get(`${by}/${from}`)
+  /** When one node last received a message from the other. */
+  lastContactMs(by: NodeId, from: NodeId): number | undefined {
+    return this.#lastContactMs.get(`${by}/${from}`)
   }
 
   isLost(id: NodeId): boolean {
@@ -126,11 +128,11 @@ export class Cluster implements Disposable {
   }
 
   /** Whether the node is lost, or will be once its damaged records are read. */
-  isBad(id: NodeId): boolean {
+  isLostOrDamaged(id: NodeId): boolean {
     return this.isLost(id) || this.nodes.get(id)?.disk.isDamaged === true
   }
 
-  /** In the log of some living node there is a change that may not be committed. */
+  /** Whether a live node's log holds a change that may not be committed. */
   get hasOpenChange(): boolean {
     const { committedIndex } = this.checker
     return [...this.nodes.values()].some(
@@ -141,8 +143,8 @@ export class Cluster implements Disposable {
   }
 
   /**
-   * All living members of the newest configuration know it for good. Before that, those who were
-   * taken out may be needed to elect a leader: a change counts once it is applied, not logged.
+   * Whether all live members of the newest configuration know it durably. Until then, removed nodes
+   * may be needed to elect a leader: a change takes effect when it is applied, not logged.
    */
   get isConfKnown(): boolean {
     const { checker, hasOpenChange, nodes } = this
@@ -182,7 +184,7 @@ export class Cluster implements Disposable {
     const { type, from, to, term, index, commit } = message
     this.world.note(`send ${type}`, from, to, term, index, commit, message.entries.length)
     this.net.send(message)
-    // The transport tells when it has no connection.
+    // The transport reports when it has no connection.
     if (this.net.isCut(from, to) && this.prng.chance(0.1)) {
       const { process } = sender
       this.world.after(1, () => process?.dispatch(() => sender.member?.unreachable(to)))
@@ -195,11 +197,11 @@ export class Cluster implements Disposable {
     if (type.includes('Vote') && receiver !== undefined && context > receiver.commit) {
       this.world.count('branch: election tells a commit')
     }
-    this.#heardMs.set(`${message.to}/${message.from}`, this.world.nowMs)
+    this.#lastContactMs.set(`${message.to}/${message.from}`, this.world.nowMs)
     receiver?.receive(message)
   }
 
-  /** Which branches of the core ran, as far as its messages tell. */
+  /** Counts the branches of the core that its messages reveal. */
   #count(sender: SimNode, message: Message): void {
     const { type, reject, entries, commit, term } = message
     const { world } = this
@@ -219,7 +221,7 @@ export class Cluster implements Disposable {
   }
 }
 
-/** Clients use these. */
+/** Returns the keys that clients use. */
 export function keysOf({ load }: SimOptions): readonly string[] {
   return Array.from({ length: load.keys }, (_, at) => `k${at}`)
 }

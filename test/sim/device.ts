@@ -1,20 +1,20 @@
 /**
- * The disk under one process: it takes its time, is slow, full, and fails. After an error that is
- * not want of room, later writes seem to succeed and are kept nowhere (as after a failed fsync on
- * Linux).
+ * Simulates the disk of one process, which has latency and may be slow, full or failing. After an
+ * error other than a full disk, later writes appear to succeed but are lost (as after a failed
+ * fsync on Linux).
  */
 import type { Process } from './clock.ts'
 import type { DiskOptions } from './options.ts'
 import type { Prng } from './prng.ts'
 import type { World } from './world.ts'
 
-/** Share of the writes amid which a process may end. */
-const struckShare = 0.1
+/** Share of the writes during which a process may crash. */
+const crashShare = 0.1
 
-/** One write to the disk: `begin` and `keep` are told to the medium, `done` to the process. */
+/** One disk write: `begin` and `keep` notify the medium, and `done` notifies the process. */
 export interface DeviceWrite {
   readonly latencyMs: number
-  /** From here on until `keep` a crash keeps what it likes. */
+  /** From now until `keep`, a crash may keep any part of the write. */
   begin(): void
   /** Makes the write durable. */
   keep(): void
@@ -25,9 +25,9 @@ export class Device {
   readonly world: World
   readonly prng: Prng
   readonly process: Process
-  /** An error was told: nothing that this process is told from then on can be trusted. */
+  /** An error was reported, so later results for this process are unreliable. */
   isBroken = false
-  #underWay = 0
+  #inProgress = 0
   readonly #options: () => DiskOptions
   readonly #failpoint: (where: string) => void
 
@@ -45,7 +45,7 @@ export class Device {
     this.#failpoint = failpoint
   }
 
-  /** `size`: how many times as long as the shortest write it takes. */
+  /** `size` is the duration as a multiple of the shortest write. */
   latencyMs(size: number): number {
     const { slow, slowMaxMs, latencyMs } = this.#options()
     if (!this.prng.chance(slow)) return this.prng.exponential(latencyMs * size)
@@ -59,18 +59,18 @@ export class Device {
     const end = (error: Error | undefined) =>
       this.later(latencyMs, () => {
         this.isBroken ||= error !== undefined
-        this.#underWay -= 1
+        this.#inProgress -= 1
         this.#failpoint(`after ${kind}`)
         done(error)
       })
-    if (this.#underWay > 0) this.world.count(`branch: ${kind} during another`)
-    this.#underWay += 1
+    if (this.#inProgress > 0) this.world.count(`branch: ${kind} during another`)
+    this.#inProgress += 1
     if (this.isBroken) {
       this.world.count('fault: false success after an error')
       return end(undefined)
     }
     begin()
-    if (this.prng.chance(struckShare)) {
+    if (this.prng.chance(crashShare)) {
       this.later(latencyMs * 0.4, () => this.#failpoint(`during ${kind}`))
     }
     if (this.fails()) {
@@ -92,8 +92,8 @@ export class Device {
   }
 }
 
-/** The record or sector with one bit that is another. */
-export function flipped(bytes: Uint8Array, prng: Prng, from = 0, to = bytes.length): Uint8Array {
+/** Returns the record or sector with one bit flipped. */
+export function flipBit(bytes: Uint8Array, prng: Prng, from = 0, to = bytes.length): Uint8Array {
   const copy = bytes.slice()
   const at = prng.between(from, to - 1)
   copy[at] = (copy[at] ?? 0) ^ (1 << prng.below(8))

@@ -1,23 +1,24 @@
 /**
- * The disk of one node: what is on it survives the processes that use it. The log on it is that of
- * the product (src/store/log), over a journal of sectors and records that change together. The
- * state machine keeps what it settled when a process is killed, but a loss of power may take the
- * newest of that, back to the last flush (SQLite's WAL with `synchronous=NORMAL`).
+ * Simulates the disk of one node, whose contents outlive its processes. It holds the real log
+ * (src/store/log), on a journal of sectors and on transactional records. Settled state survives a
+ * kill, but a power loss may revert it as far as the last flush (SQLite's WAL with
+ * `synchronous=NORMAL`).
  */
 import type { CommittedEntry, Identity, LogWrite } from '../../src/raft/ports.ts'
 import { firstRecords } from '../../src/store/log/records.ts'
-import { emptyLog, type LogImage, without, written } from './image.ts'
+import { applyWrite, dropBefore, emptyLog, type LogImage } from './image.ts'
 import type { MachineImage, SimMachine } from './machine.ts'
 import type { Prng } from './prng.ts'
-import { type QueueImage, QueueMedium } from './queue.ts'
+import { type QueueImage, QueueMedium } from './queue-medium.ts'
 import { RecordMedium } from './records.ts'
+import { type RedisImage, RedisMedium } from './redis-medium.ts'
 import { JournalMedium } from './sectors.ts'
 
-/** Room that the log keeps back, in bytes. */
+/** Space that the log reserves, in bytes. */
 export const freeBytesMin = 64 * 1024 * 1024
 
-/** What a crash made of the write and the transaction that were under way. */
-export interface Wreck {
+/** What a crash kept of the write and the transaction in progress. */
+export interface CrashOutcome {
   readonly write: 'none' | 'torn' | 'whole'
   readonly transaction: 'none' | 'kept' | 'dropped'
 }
@@ -26,21 +27,23 @@ export class SimDisk {
   readonly identity: Identity
   readonly journal: JournalMedium
   readonly records: RecordMedium
-  /** What the log acknowledged: a start must find it. */
+  /** What the log acknowledged, which a restart must find. */
   log: LogImage = emptyLog
-  /** With the write that is under way, or whose outcome nobody knows: a start may find this. */
+  /** The log including a write in progress or of unknown outcome, which a restart may find. */
   pending: LogImage | undefined
   /** The log without a write that a kill left unflushed. It may return until a start succeeds. */
   flushedLog: LogImage | undefined
   readonly snapshots = new Map<string, MachineImage>()
   readonly queue = new QueueMedium()
   readonly queueSnapshots = new Map<string, QueueImage>()
+  readonly redis = new RedisMedium()
+  readonly redisSnapshots = new Map<string, RedisImage>()
   fullUntilMs = 0
-  /** There is room for what was promised, but no more should be promised. */
+  /** Space is low: enough for accepted entries, but new ones should be refused. */
   lowUntilMs = 0
-  /** The log's transactions find no room, whatever there is for others: a quota, a full map. */
+  /** Only the log's transactions run out of space, as with a quota or a full map. */
   closedUntilMs = 0
-  /** What of the state machine survives everything, and the batches that survive only a kill. */
+  /** The state that survives a power loss, and the batches that survive only a kill. */
   floor: MachineImage
   batches: (readonly CommittedEntry[])[] = []
 
@@ -56,9 +59,9 @@ export class SimDisk {
   }
 
   /** Repairs damage that has not been noticed yet. */
-  mend(): void {
-    this.journal.mend()
-    this.records.mend()
+  repair(): void {
+    this.journal.repair()
+    this.records.repair()
   }
 
   freeBytes(nowMs: number): number {
@@ -71,41 +74,42 @@ export class SimDisk {
   }
 
   begin(write: LogWrite): void {
-    this.pending = written(this.log, write)
+    this.pending = applyWrite(this.log, write)
   }
 
-  /** The log acknowledged what was begun. */
+  /** Records that the log acknowledged the pending write. */
   acknowledged(firstIndex: number): void {
-    this.found(this.pending ?? this.log, firstIndex)
+    this.recordContents(this.pending ?? this.log, firstIndex)
   }
 
-  /** This is what the log holds, from `firstIndex` on. */
-  found(image: LogImage, firstIndex: number): void {
-    this.log = without(image, firstIndex)
+  /** Records what the log holds, from `firstIndex` on. */
+  recordContents(image: LogImage, firstIndex: number): void {
+    this.log = dropBefore(image, firstIndex)
     this.pending = undefined
   }
 
-  /** A machine in the state that a start would find. */
+  /** Returns a state machine in the state that a restart would find. */
   restore(make: (image: MachineImage) => SimMachine): SimMachine {
     const machine = make(this.floor)
     for (const batch of this.batches) machine.apply(batch)
     return machine
   }
 
-  /** The process ended, and with `isPowerLoss` the machine under it. */
-  crash(prng: Prng, isPowerLoss: boolean): Wreck {
-    const wreck = {
+  /** Simulates a process crash, and with `isPowerLoss` a crash of the machine. */
+  crash(prng: Prng, isPowerLoss: boolean): CrashOutcome {
+    const outcome = {
       write: this.journal.crash(prng, isPowerLoss),
       transaction: this.records.crash(prng),
     }
     if (this.queue.isWriting) this.queue.crash(prng)
-    // What survived a loss of power has reached the disk.
+    this.redis.crash(prng)
+    // Data that survived a power loss has reached the disk.
     if (isPowerLoss) this.batches = this.batches.slice(0, prng.below(this.batches.length + 1))
-    return wreck
+    return outcome
   }
 
-  /** The first `count` batches, which led to `image`, survive everything. */
-  flushedTo(image: MachineImage, count: number): void {
+  /** Marks the first `count` batches, which led to `image`, as flushed. */
+  markFlushed(image: MachineImage, count: number): void {
     this.floor = image
     this.batches.splice(0, count)
   }

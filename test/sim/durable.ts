@@ -1,11 +1,11 @@
 /**
- * The state machine of one process on the disk of its node: what it settled survives a kill, and a
- * loss of power from the last flush on only by chance.
+ * The state machine of one process, on its node's disk. Settled state survives a kill; state after
+ * the last flush survives a power loss only by chance.
  */
-import { FndError } from '../../src/errors.ts'
+import { FndError } from '../../src/base/errors.ts'
+import type { ConfState } from '../../src/raft/core/types.ts'
 import type { CommittedEntry, Scheduler } from '../../src/raft/ports.ts'
-import type { ConfState } from '../../src/raft/types.ts'
-import type { LeadingMachine } from '../../src/store/machine.ts'
+import type { PrimaryMachine } from '../../src/store/machine.ts'
 import type { Outcome } from '../../src/store/state/applied.ts'
 import type { SimDisk } from './disk.ts'
 import type { SimMachine } from './machine.ts'
@@ -16,13 +16,13 @@ const flushMeanMs = 10
 const installMeanMs = 50
 
 export interface MachineEvents {
-  /** Before it has an effect; `hash` of the state after it is told by `onState`. */
+  /** Called before the entry takes effect; `onState` reports the hash of the resulting state. */
   onApply(entry: CommittedEntry): void
   onState(index: number, hash: string): void
   failpoint(where: string): void
 }
 
-export class DurableMachine implements LeadingMachine {
+export class DurableMachine implements PrimaryMachine {
   readonly inner: SimMachine
   readonly #world: World
   readonly #disk: SimDisk
@@ -71,7 +71,7 @@ export class DurableMachine implements LeadingMachine {
 
   apply(entries: readonly CommittedEntry[]): readonly (Outcome | undefined)[] {
     this.#events.failpoint('before an apply')
-    // Mostly it is memory that it takes, until it is settled.
+    // An apply usually needs only memory until it is settled.
     if (this.#world.nowMs < this.#disk.fullUntilMs && this.#prng.chance(0.7)) {
       this.#world.count('fault: no room to apply')
       throw new FndError(this.#prng.pick(['disk-full', 'write-overload']))
@@ -91,13 +91,13 @@ export class DurableMachine implements LeadingMachine {
     this.#events.onState(this.inner.appliedIndex, this.inner.hash)
     this.#world.note('apply', this.#disk.identity.nodeId, this.inner.appliedIndex)
     this.#events.failpoint('after an apply')
-    // Whatever the clients of the simulation make of them.
+    // The results are opaque here; only the simulated clients interpret them.
     return results as readonly Outcome[]
   }
 
   settle(): void {
     this.#events.failpoint('before a settle')
-    // It may fit into what the file has already.
+    // The data may fit into space that the file already has.
     if (this.#world.nowMs < this.#disk.fullUntilMs && this.#prng.chance(0.5)) {
       this.#world.count('fault: no room to settle')
       throw new FndError(this.#prng.pick(['disk-full', 'write-overload']))
@@ -126,8 +126,8 @@ export class DurableMachine implements LeadingMachine {
     const { batches } = disk
     const count = batches.length
     this.#scheduler.after(this.#prng.exponential(flushMeanMs), () => {
-      // Unless a snapshot took the place of all of it.
-      if (disk.batches === batches) disk.flushedTo(image, count)
+      // A snapshot may have replaced all of it meanwhile.
+      if (disk.batches === batches) disk.markFlushed(image, count)
       this.#world.count('branch: state flushed')
       if (this.inner.appliedIndex > image.index) {
         this.#world.count('branch: applied while the state was being flushed')
@@ -147,7 +147,7 @@ export class DurableMachine implements LeadingMachine {
     })
   }
 
-  /** As a start does it, before anything else. */
+  /** Installs a snapshot synchronously, as a startup does. */
   installNow(name: string): void {
     this.#events.failpoint('before an install')
     this.#install(name)
@@ -156,11 +156,11 @@ export class DurableMachine implements LeadingMachine {
   #install(name: string): void {
     const image = this.#disk.snapshots.get(name)
     if (image === undefined) this.#world.fail(`installs snapshot ${name}, which is not there`)
-    // A start repeats an install of which it does not know whether it was done.
+    // A startup repeats an install that may already have completed.
     if (image.index < this.inner.appliedIndex) {
       this.#world.fail(`goes back from ${this.inner.appliedIndex} to a snapshot at ${image.index}`)
     }
-    this.inner.become(image)
+    this.inner.restore(image)
     this.#unsettled = []
     this.#disk.flushed(this.inner)
     this.#events.onState(image.index, image.hash)

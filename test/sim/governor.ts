@@ -1,9 +1,9 @@
 /** The source of membership changes in a simulation. */
 export interface Governor {
-  /** The faults are over: what is lost is mended, and nothing else is begun. */
-  isPeaceful: boolean
-  /** Nothing that it asked for may still come to be logged. */
+  /** The faults have stopped: lost nodes are replaced, and no other change is started. */
+  isHealing: boolean
+  /** None of its proposals can still be logged. */
   readonly isIdle: boolean
-  /** Unfinished work that keeps the cluster from being at rest. */
+  /** Unfinished work that keeps the cluster from converging. */
   readonly obstacle: string | undefined
 }

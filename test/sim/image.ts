@@ -2,8 +2,9 @@
  * A model of a log's contents, computed from its writes alone. The real log is compared with it
  * while it runs and after each start.
  */
+
+import type { Entry, HardState } from '../../src/raft/core/types.ts'
 import type { Identity, LogStore, LogWrite } from '../../src/raft/ports.ts'
-import type { Entry, HardState } from '../../src/raft/types.ts'
 
 export interface LogImage {
   readonly hardState: HardState
@@ -11,7 +12,7 @@ export interface LogImage {
   readonly baseTerm: number
   readonly entries: readonly Entry[]
   readonly installing: string
-  /** Entries up to here may leave, whenever the log likes. */
+  /** The log may drop entries up to this index at any time. */
   readonly droppable: number
 }
 
@@ -33,8 +34,8 @@ export function termOf(log: LogImage, index: number): number | undefined {
   return log.entries[index - log.baseIndex - 1]?.term
 }
 
-/** The image after this write, which removes nothing at the front but for a reset. */
-export function written(log: LogImage, write: LogWrite): LogImage {
+/** Returns the image after this write, which drops nothing at the front except on a reset. */
+export function applyWrite(log: LogImage, write: LogWrite): LogImage {
   const { hardState, reset, isInstalled, dropThrough } = write
   const droppable = Math.max(log.droppable, dropThrough)
   const installing = isInstalled === true ? '' : log.installing
@@ -50,8 +51,8 @@ export function written(log: LogImage, write: LogWrite): LogImage {
   return { ...after, entries: [...kept, ...write.entries] }
 }
 
-/** The image without the entries that left: the log begins at `firstIndex`. */
-export function without(log: LogImage, firstIndex: number): LogImage {
+/** Returns the image without the entries before `firstIndex`. */
+export function dropBefore(log: LogImage, firstIndex: number): LogImage {
   const count = firstIndex - 1 - log.baseIndex
   if (count <= 0) return log
   const baseTerm = log.entries[count - 1]?.term ?? log.baseTerm
@@ -62,8 +63,8 @@ export type ReadLog = Omit<LogStore, 'write' | 'hasRoom' | 'close'> & {
   readonly identity: Identity
 }
 
-/** What `log` says of itself without reading entries; undefined when it is as the image. */
-export function differenceAtOnce(log: ReadLog, image: LogImage): string | undefined {
+/** Compares the metadata of `log` without reading entries; undefined if it matches the image. */
+export function metadataDifference(log: ReadLog, image: LogImage): string | undefined {
   const { hardState, firstIndex, lastIndex, installing } = log
   const { term, vote, commit } = image.hardState
   if (hardState.term !== term || hardState.vote !== vote || hardState.commit !== commit) {
@@ -84,19 +85,19 @@ export function differenceAtOnce(log: ReadLog, image: LogImage): string | undefi
 
 /** Compares the whole log with the image. Throws `StartError` at an unreadable record. */
 export function difference(log: ReadLog, image: LogImage): string | undefined {
-  const found = differenceAtOnce(log, image)
+  const found = metadataDifference(log, image)
   if (found !== undefined) return found
   for (let index = log.firstIndex; index <= log.lastIndex; ) {
     const entries = log.read(index, Number.POSITIVE_INFINITY)
-    const other = otherThan(image, entries)
+    const other = firstMismatch(image, entries)
     if (other !== undefined) return other
     index += entries.length
   }
   return undefined
 }
 
-/** The first of these entries that the image does not hold. */
-export function otherThan(image: LogImage, entries: readonly Entry[]): string | undefined {
+/** Returns the first of these entries that the image does not hold. */
+export function firstMismatch(image: LogImage, entries: readonly Entry[]): string | undefined {
   for (const entry of entries) {
     const own = image.entries[entry.index - image.baseIndex - 1]
     const isSame =

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import { describeVerdict } from './linearizability.ts'
 import { Prng } from './prng.ts'
 import {
-  chainFaults,
+  chainViolations,
   checkRegisters,
   type RegisterInput,
   type RegisterOperation,
@@ -35,43 +35,43 @@ function verdict(...history: RegisterOperation[]): string {
 }
 
 describe('known histories', () => {
-  test('nothing, and reads of nothing', () => {
+  test('an empty history, and reads of an unwritten key, are accepted', () => {
     expect(verdict()).toBe('linearizable')
     expect(verdict(op(0, 1, read(), ''), op(2, 3, read(), ''))).toBe('linearizable')
     expect(verdict(op(0, 1, read(), 'a'))).toBe('violation')
   })
 
-  test('a read beside a write sees the old or the new value, and later reads never go back', () => {
+  test('a read during a write sees the old or new value, and reads never go back', () => {
     const write1 = op(0, 100, write('1'), undefined)
     expect(verdict(write1, op(25, 75, read(), '1'), op(30, 60, read(), ''))).toBe('linearizable')
     expect(verdict(write1, op(10, 30, read(), '1'), op(40, 90, read(), ''))).toBe('violation')
   })
 
-  test('a stale read after the write was answered', () => {
+  test('a stale read after an acknowledged write is refused', () => {
     const writes = [op(0, 1, write('1'), undefined), op(2, 3, write('2'), undefined)]
     expect(verdict(...writes, op(4, 5, read(), '2'))).toBe('linearizable')
     expect(verdict(...writes, op(4, 5, read(), '1'))).toBe('violation')
     expect(verdict(...writes, op(2.5, 5, read(), '1'))).toBe('linearizable')
   })
 
-  test('an answer and a call of the same moment overlap', () => {
+  test('a response and a call at the same time overlap', () => {
     expect(verdict(op(0, 2, write('1'), undefined), op(2, 3, read(), ''))).toBe('linearizable')
   })
 
-  test('a lost update', () => {
+  test('a lost update is refused', () => {
     const both = [op(0, 1, write('1'), ''), op(2, 3, write('2'), '')]
     expect(verdict(...both)).toBe('violation')
     expect(verdict(op(0, 3, write('1'), '2'), op(0, 3, write('2'), ''))).toBe('linearizable')
     expect(verdict(op(0, 3, write('1'), '2'), op(0, 3, write('2'), '1'))).toBe('violation')
   })
 
-  test('two successful swaps of the same value', () => {
+  test('two successful swaps of the same value are refused', () => {
     const first = op(0, 9, swap('', '1'), '')
     expect(verdict(first, op(0, 9, swap('', '2'), '1'))).toBe('linearizable')
     expect(verdict(first, op(0, 9, swap('', '2'), ''))).toBe('violation')
   })
 
-  test('keys do not disturb each other, and each is checked', () => {
+  test('keys are independent, and each is checked', () => {
     const good = [op(0, 1, write('1', 'y'), ''), op(2, 3, read('y'), '1')]
     expect(verdict(...good, op(2, 3, read(), ''))).toBe('linearizable')
     expect(verdict(...good, op(2, 3, read(), '1'))).toBe('violation')
@@ -93,7 +93,7 @@ describe('unknown outcomes', () => {
     expect(verdict(lost, ...over, op(5, 6, read(), '2'))).toBe('violation')
   })
 
-  test('did not happen before the call', () => {
+  test('cannot have happened before the call', () => {
     expect(verdict(unknown(5, write('1')), op(0, 4, read(), '1'))).toBe('violation')
   })
 
@@ -103,7 +103,7 @@ describe('unknown outcomes', () => {
     expect(verdict(...history, op(3, 4, read(), '2'))).toBe('violation')
   })
 
-  test('many of them do not make the search long', () => {
+  test('do not slow the search down when there are many', () => {
     const history: RegisterOperation[] = []
     for (let at = 0; at < 400; at++) history.push(unknown(at, write(`lost${at}`)))
     for (let at = 0; at < 60; at++) {
@@ -114,7 +114,7 @@ describe('unknown outcomes', () => {
   })
 })
 
-/** A history that a single copy gave, with random overlaps and lost answers. */
+/** Generates the history of a single copy, with random overlaps and lost responses. */
 function realHistory(prng: Prng, count: number): RegisterOperation[] {
   const state = new Map<string, string>()
   return Array.from({ length: count }, (_, at) => {
@@ -133,7 +133,7 @@ function realHistory(prng: Prng, count: number): RegisterOperation[] {
   })
 }
 
-/** All orders, by brute force. */
+/** Tries all orders by brute force. */
 function isLinearizableSlow(history: readonly RegisterOperation[], state = ''): boolean {
   const known = history.filter(({ output }) => output !== undefined)
   if (known.length === 0) return true
@@ -149,15 +149,15 @@ function isLinearizableSlow(history: readonly RegisterOperation[], state = ''): 
 }
 
 describe('random histories', () => {
-  test('those of a single copy are accepted by both checks', () => {
+  test('of a single copy are accepted by both checks', () => {
     for (let seed = 1; seed <= 200; seed++) {
       const history = realHistory(new Prng(seed), 60)
       expect(`${seed}: ${describeVerdict(checkRegisters(history))}`).toBe(`${seed}: linearizable`)
-      expect([seed, chainFaults(history)]).toEqual([seed, []])
+      expect([seed, chainViolations(history)]).toEqual([seed, []])
     }
   })
 
-  test('small ones get the verdict of trying every order', () => {
+  test('get the same verdict as brute force, when small', () => {
     const count = { linearizable: 0, violation: 0, undecided: 0 }
     for (let seed = 1; seed <= 3000; seed++) {
       const prng = new Prng(seed)
@@ -167,8 +167,8 @@ describe('random histories', () => {
         const invokedAt = prng.below(10)
         if (prng.chance(0.2)) return unknown(invokedAt, input)
         const before = prng.pick(values.slice(0, 1 + prng.below(4)))
-        const isSilent = input.kind === 'write' && prng.chance(0.5)
-        return op(invokedAt, invokedAt + prng.below(8), input, isSilent ? undefined : before)
+        const omitsBefore = input.kind === 'write' && prng.chance(0.5)
+        return op(invokedAt, invokedAt + prng.below(8), input, omitsBefore ? undefined : before)
       })
       const { kind } = checkRegisters(history)
       count[kind] += 1
@@ -182,7 +182,7 @@ describe('random histories', () => {
     expect(count.undecided).toBe(0)
   })
 
-  test('what the chains refuse is refused by the search too', () => {
+  test('that the chain check refuses are refused by the search too', () => {
     let refused = 0
     for (let seed = 1; seed <= 500; seed++) {
       const prng = new Prng(seed)
@@ -192,7 +192,7 @@ describe('random histories', () => {
       if (changed?.output === undefined) continue
       const before = `${prng.below(history.length)}`
       const mutant = history.with(at, { ...changed, output: { before } })
-      const isRefused = chainFaults(mutant).length > 0
+      const isRefused = chainViolations(mutant).length > 0
       if (isRefused) expect([seed, checkRegisters(mutant).kind]).toEqual([seed, 'violation'])
       refused += Number(isRefused)
     }
@@ -201,25 +201,29 @@ describe('random histories', () => {
 })
 
 describe('chains of predecessors', () => {
-  test('a fork, a value from nowhere, a stale read, a read of the future, a circle', () => {
+  test('forks, unwritten values, stale or future reads, and cycles are found', () => {
     const one = op(0, 1, write('1'), '')
-    expect(chainFaults([one, op(2, 3, write('2'), '')]).join()).toContain("both replaced ''")
-    expect(chainFaults([one, op(2, 3, read(), '7')]).join()).toContain('nobody wrote')
+    expect(chainViolations([one, op(2, 3, write('2'), '')]).join()).toContain("both replaced ''")
+    expect(chainViolations([one, op(2, 3, read(), '7')]).join()).toContain('nobody wrote')
     const two = op(2, 3, write('2'), '1')
-    expect(chainFaults([one, two, op(4, 5, read(), '1')]).join()).toContain('replaced by 2 at 3')
-    expect(chainFaults([one, two, op(0, 1, read(), '2')]).join()).toContain('before it was written')
+    expect(chainViolations([one, two, op(4, 5, read(), '1')]).join()).toContain(
+      'replaced by 2 at 3',
+    )
+    expect(chainViolations([one, two, op(0, 1, read(), '2')]).join()).toContain(
+      'before it was written',
+    )
     const circle = [op(0, 9, write('a'), 'b'), op(0, 9, write('b'), 'a')]
-    expect(chainFaults(circle).join()).toContain('its own predecessor')
+    expect(chainViolations(circle).join()).toContain('its own predecessor')
     const backwards = [
       op(5, 9, write('b'), ''),
       op(0, 9, write('c'), 'b'),
       op(0, 4, write('d'), 'c'),
     ]
-    expect(chainFaults(backwards).join()).toContain('began after its end')
+    expect(chainViolations(backwards).join()).toContain('began after its end')
   })
 })
 
-test('the text of a violation names the operations that fit nowhere', () => {
+test('the text of a violation names the operations that cannot be ordered', () => {
   const text = describeVerdict(
     checkRegisters([op(0, 1, write('1'), ''), op(2, 3, read(), ''), unknown(0, write('2'))]),
   )

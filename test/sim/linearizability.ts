@@ -1,29 +1,30 @@
 /**
- * Is there an order of the operations, each between its call and its answer, in which a single
- * copy would have given the same answers? Porcupine's algorithm (github.com/anishathalye/porcupine,
- * checker.go), which is Wing and Gong's search with Lowe's cache, on each key by itself: a history
- * is linearizable exactly if its part on every key is (Herlihy and Wing, locality).
+ * Checks linearizability: whether the operations can be ordered, each between its call and its
+ * response, so that a single copy would give the same responses. This is Porcupine's algorithm
+ * (github.com/anishathalye/porcupine, checker.go), Wing and Gong's search with Lowe's cache, run on
+ * each key separately: a history is linearizable exactly if it is for every key (Herlihy and Wing,
+ * locality).
  *
- * An operation without an answer is unknown: it may have happened at any time after its call, or
- * never. So it has no end, and the search is over when all answered operations are placed.
+ * An operation without a response may have happened at any time after its call, or never. It has no
+ * return time, and the search is complete when all operations with a response are ordered.
  */
 
 export interface Operation<Input, Output> {
   readonly input: Input
   /** `undefined`: the outcome is unknown, and `returnedAt` does not count. */
   readonly output: Output | undefined
-  /** Any clock that all clients share. With equal times a call comes before an answer. */
+  /** Any clock that all clients share. At equal times, a call precedes a response. */
   readonly invokedAt: number
   readonly returnedAt: number
 }
 
-/** A single copy. `step` is total for unknown outputs: then any answer would have been right. */
+/** A single copy. `step` accepts every unknown output, since any response would be valid. */
 export interface Model<State, Input, Output> {
   readonly initial: State
   readonly keyOf: (input: Input) => string
   /** The next state; `undefined` when this output is impossible here. */
   readonly step: (state: State, input: Input, output: Output | undefined) => State | undefined
-  /** Equal texts exactly for equal states. */
+  /** Two texts are equal exactly if the states are. */
   readonly textOf: (state: State) => string
 }
 
@@ -32,11 +33,11 @@ export type Verdict<Input, Output> =
   | {
       readonly kind: 'violation'
       readonly key: string
-      /** The longest order found, and the answered operations for which there is no place. */
+      /** The longest order found, and the completed operations that do not fit into it. */
       readonly placed: readonly Operation<Input, Output>[]
       readonly unplaced: readonly Operation<Input, Output>[]
     }
-  /** The search was given up after `stepsMax`: says nothing. */
+  /** The search was abandoned after `stepsMax`, without a verdict. */
   | { readonly kind: 'undecided'; readonly key: string }
 
 interface Event {
@@ -62,7 +63,7 @@ export function checkHistory<State, Input, Output>(
   return undecided ?? { kind: 'linearizable' }
 }
 
-/** Text of a violation, for people. */
+/** Formats a violation for a reader. */
 export function describeVerdict<Input, Output>(verdict: Verdict<Input, Output>): string {
   if (verdict.kind === 'linearizable') return 'linearizable'
   if (verdict.kind === 'undecided') return `undecided on ${verdict.key}`
@@ -110,7 +111,7 @@ class Search<State, Input, Output> {
     let event = this.#head.after
     for (let steps = 0; this.#unplacedKnown > 0; steps++) {
       if (steps > this.#stepsMax) return { kind: 'undecided', key }
-      // The answers of unplaced operations are in the list, so its end is never reached before one.
+      // The list holds the responses of unplaced operations, so one is reached before its end.
       if (event === undefined) throw new Error('an answer is missing in the list of events')
       if (event.isCall) {
         const next = this.#tryPlace(event, state)
@@ -124,7 +125,7 @@ class Search<State, Input, Output> {
         event = this.#head.after
         continue
       }
-      // Its call was not placed by now, so the last choice was wrong.
+      // Its call has not been placed yet, so the last choice was wrong.
       if (trail.length > longest.length) longest = trail.map(step => step.event.id)
       const last = trail.pop()
       if (last === undefined) return this.#violation(key, longest)
@@ -143,12 +144,12 @@ class Search<State, Input, Output> {
     const next = this.#model.step(state, operation.input, operation.output)
     if (next === undefined) return undefined
     this.#flip(call.id)
-    const place = `${this.#placed.join()}|${this.#model.textOf(next)}`
-    if (this.#seen.has(place)) {
+    const cacheKey = `${this.#placed.join()}|${this.#model.textOf(next)}`
+    if (this.#seen.has(cacheKey)) {
       this.#flip(call.id)
       return undefined
     }
-    this.#seen.add(place)
+    this.#seen.add(cacheKey)
     return next
   }
 

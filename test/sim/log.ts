@@ -1,31 +1,37 @@
 /**
- * The log of one process: that of the product, on the disk of its node, watched. What it says of
- * itself must be what it was given. And what a start would find, whenever the process ends, is all
- * that it acknowledged, with or without the write under way as a whole, and nothing else.
+ * Runs the real log on a node's simulated disk, and checks it. The log must return what was
+ * written. After a crash at any moment, a restart must find exactly the acknowledged writes, plus
+ * all or none of the write in progress.
  */
-import { FndError, StartError } from '../../src/errors.ts'
+import { FndError, StartError } from '../../src/base/errors.ts'
+import type { Entry, HardState } from '../../src/raft/core/types.ts'
 import type { Identity, LogStore, LogWrite } from '../../src/raft/ports.ts'
-import type { Entry, HardState } from '../../src/raft/types.ts'
-import { JournaledLog, type LogParts } from '../../src/store/log/log.ts'
+import { JournaledLog, type JournaledLogDeps } from '../../src/store/log/log.ts'
 import type { JournalFiles, LogRecords } from '../../src/store/log/ports.ts'
 import { LogTree } from '../../src/store/log/tree.ts'
 import type { Process } from './clock.ts'
 import { Device } from './device.ts'
 import { freeBytesMin, type SimDisk } from './disk.ts'
-import { difference, differenceAtOnce, type LogImage, lastIndexOf, otherThan } from './image.ts'
+import {
+  difference,
+  firstMismatch,
+  type LogImage,
+  lastIndexOf,
+  metadataDifference,
+} from './image.ts'
 import type { DiskOptions } from './options.ts'
 import type { Prng } from './prng.ts'
 import { type RecordMedium, SimRecords } from './records.ts'
 import { type JournalMedium, SimJournalFiles } from './sectors.ts'
 import type { World } from './world.ts'
 
-/** At so many of the moments at which a write begins or ends, the end of all is imagined. */
-const imagined = 0.01
+/** The share of write starts and completions at which a hypothetical crash is checked. */
+const crashCheckShare = 0.01
 
 export interface LogEvents {
-  /** Throws at a broken promise. Called before the write begins. */
+  /** Called before the write starts. Throws if an invariant is violated. */
   onWrite(write: LogWrite, before: LogImage): void
-  /** May end the process in the middle of the call, by throwing. */
+  /** May crash the process in the middle of the call, by throwing. */
   failpoint(where: string): void
 }
 
@@ -37,7 +43,7 @@ export class SimLog implements LogStore {
   readonly #files: SimJournalFiles
   readonly #log: JournaledLog
 
-  /** Throws `StartError` at damage, and else what a failed flush throws. */
+  /** Throws `StartError` on damage, or the error of a failed flush. */
   constructor(
     world: World,
     disk: SimDisk,
@@ -52,13 +58,13 @@ export class SimLog implements LogStore {
     this.#device = new Device(world, process, options, prng, events.failpoint)
     const isFull = () => disk.isFullForLog(world.nowMs)
     this.#files = new SimJournalFiles(disk.journal, this.#device)
-    this.#log = opened(
+    this.#log = openLogOn(
       new SimRecords(disk.records, this.#device, isFull),
       this.#files,
       () => disk.freeBytes(world.nowMs),
       process,
     )
-    disk.found(imageOf(world, disk, this.#log), this.#log.firstIndex)
+    disk.recordContents(imageOf(world, disk, this.#log), this.#log.firstIndex)
     disk.flushedLog = undefined
   }
 
@@ -93,7 +99,7 @@ export class SimLog implements LogStore {
 
   read(fromIndex: number, bytesMax: number): Entry[] {
     const entries = this.#log.read(fromIndex, bytesMax)
-    const other = otherThan(this.#disk.log, entries)
+    const other = firstMismatch(this.#disk.log, entries)
     if (other !== undefined) this.#fail(`reads ${other}`)
     return entries
   }
@@ -115,24 +121,24 @@ export class SimLog implements LogStore {
       if (process.isOver) return
       if (!isLater) this.#fail('is done with a write in the same turn')
       this.#events.failpoint('after a write')
-      this.#imagine()
+      this.#checkCrash()
       if (error === undefined && this.#files.writes === writes) {
         this.#world.count('branch: write went home at once')
       }
-      this.#ended(error)
+      this.#onWriteDone(error)
       done(error)
     })
     isLater = true
-    this.#imagine()
+    this.#checkCrash()
   }
 
-  /** Nothing else is under way then, or will be. */
+  /** Checkpoints the log. No other write may be in progress or start meanwhile. */
   settle(by: 'a start' | 'an end', done: (error: FndError | undefined) => void): void {
     let isAtOnce = true
-    this.#log.settle(error => {
+    this.#log.checkpoint(error => {
       if (error?.code === 'disk-full') this.#world.count(`fault: no room for the journal at ${by}`)
       else if (error === undefined && !isAtOnce) this.#world.count(`branch: journal home at ${by}`)
-      this.#imagine()
+      this.#checkCrash()
       done(error)
     })
     isAtOnce = false
@@ -140,7 +146,7 @@ export class SimLog implements LogStore {
 
   async close(): Promise<void> {}
 
-  #ended(error: Error | undefined): void {
+  #onWriteDone(error: Error | undefined): void {
     const disk = this.#disk
     if (error === undefined) {
       if (disk.journal.isWriting) this.#fail('acknowledges a write before it is on the disk')
@@ -156,15 +162,15 @@ export class SimLog implements LogStore {
   }
 
   #mustBe(image: LogImage): void {
-    const found = differenceAtOnce(this.#log, image)
+    const found = metadataDifference(this.#log, image)
     if (found !== undefined) this.#fail(`has ${found}`)
   }
 
-  /** What would a start find if all ended in this moment, and if something were damaged? */
-  #imagine(): void {
+  /** Checks what a restart would find after a crash at this moment, with and without damage. */
+  #checkCrash(): void {
     const { prng } = this.#device
     const disk = this.#disk
-    if (disk.isDamaged || !prng.chance(imagined)) return
+    if (disk.isDamaged || !prng.chance(crashCheckShare)) return
     this.#world.count('branch: end imagined')
     const [journal, records] = [disk.journal.copy(), disk.records.copy()]
     journal.crash(prng, prng.chance(0.5))
@@ -175,7 +181,7 @@ export class SimLog implements LogStore {
     try {
       const found = atRest(records, journal, () => journal.flush())
       const image = imageOf(this.#world, disk, found)
-      // It counts from there on.
+      // What a restart found must survive a later power loss.
       journal.crash(prng, true)
       const lost = difference(atRest(records, journal), image)
       if (lost !== undefined) this.#fail(`loses what a start found, which then finds ${lost}`)
@@ -191,16 +197,19 @@ export class SimLog implements LogStore {
 }
 
 /**
- * A process ended: what is there is what counts from here on, also for those who count how many
- * hold an entry. Undefined where damage hides it.
+ * Records what the disk holds after a process has exited, which is then also the basis for counting
+ * the copies of an entry. Returns undefined if damage hides the contents.
  */
-export function takeStock(world: World, disk: SimDisk): 'pending' | 'acknowledged' | undefined {
+export function recordDiskContents(
+  world: World,
+  disk: SimDisk,
+): 'pending' | 'acknowledged' | undefined {
   const { pending } = disk
   try {
     const log = atRest(disk.records, disk.journal)
     const found = imageOf(world, disk, log)
     if (found === pending) disk.flushedLog = disk.log
-    disk.found(found, log.firstIndex)
+    disk.recordContents(found, log.firstIndex)
     return found === pending ? 'pending' : 'acknowledged'
   } catch (error) {
     if (error instanceof StartError && disk.isDamaged) return undefined
@@ -208,7 +217,7 @@ export function takeStock(world: World, disk: SimDisk): 'pending' | 'acknowledge
   }
 }
 
-/** Which of what it may hold the log holds. */
+/** Returns the candidate image that matches the log. */
 function imageOf(world: World, disk: SimDisk, log: JournaledLog): LogImage {
   const { log: acknowledged, pending, flushedLog: flushed } = disk
   const unlike = difference(log, acknowledged)
@@ -230,7 +239,7 @@ function atRest(
   const mustNotWrite = () => {
     throw new Error('whoever only looks does not write')
   }
-  return opened(
+  return openLogOn(
     {
       get: key => records.get(key),
       segmentKeys: () => records.segmentKeys(),
@@ -250,11 +259,11 @@ function atRest(
   )
 }
 
-function opened(
+function openLogOn(
   records: LogRecords,
   files: JournalFiles,
   freeBytes: () => number,
-  scheduler: LogParts['scheduler'],
+  scheduler: JournaledLogDeps['scheduler'],
 ): JournaledLog {
   const tree = LogTree.load(records)
   if (tree === undefined) throw new Error('the log is gone')

@@ -1,18 +1,20 @@
 /**
- * The state machines of the simulation. `KvMachine` is small and quick: keys with texts, and for
- * each client the last answer, so that a request that comes twice counts once (thesis §6.3).
+ * The simulation's state machines. `KvMachine` is small and fast: it stores a text for each key,
+ * and each client's last response, so that a duplicate request is applied once (thesis §6.3).
  */
+
+import type { ConfState } from '../../src/raft/core/types.ts'
 import type { CommittedEntry, StateMachine } from '../../src/raft/ports.ts'
-import type { ConfState } from '../../src/raft/types.ts'
-import { isOfQueue } from '../../src/store/queue/entry.ts'
+import { isQueueEntry } from '../../src/store/queue/entry.ts'
+import { isRedisEntry } from '../../src/store/redis/entry.ts'
 import type { RegisterInput, RegisterOutput } from './registers.ts'
 
-/** A state that never changes any more: of a snapshot, or of what is on the disk. */
+/** An immutable state, of a snapshot or of the disk. */
 export interface MachineImage {
   readonly index: number
   readonly term: number
   readonly confState: ConfState
-  /** Equal on all nodes at the same index, whatever way they came there. */
+  /** Equal on all nodes at the same index, however they reached it. */
   readonly hash: string
   readonly state: unknown
 }
@@ -21,14 +23,14 @@ export interface MachineImage {
 export interface SimMachine extends Omit<StateMachine, 'flush' | 'install'> {
   readonly hash: string
   image(): MachineImage
-  /** Takes the place of the current state. */
-  become(image: MachineImage): void
+  /** Replaces the current state. */
+  restore(image: MachineImage): void
   get(key: string): string
-  /** Frees what it holds outside of memory. */
+  /** Frees resources other than memory. */
   end(): void
 }
 
-/** What clients ask for, as an entry carries it. `seq` counts up by one for each request. */
+/** A client's request, as an entry carries it. `seq` increases by one for each request. */
 export interface Request {
   readonly client: number
   readonly seq: number
@@ -38,7 +40,7 @@ export interface Request {
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** At least `length` bytes. */
+/** Pads the encoding to at least `length` bytes. */
 export function encodeRequest(request: Request, length: number): Uint8Array {
   return encoder.encode(JSON.stringify(request).padEnd(length))
 }
@@ -67,7 +69,7 @@ export class KvMachine implements SimMachine {
 
   constructor(image: MachineImage) {
     this.#confState = image.confState
-    this.become(image)
+    this.restore(image)
   }
 
   get appliedIndex(): number {
@@ -100,13 +102,15 @@ export class KvMachine implements SimMachine {
     this.#term = term
     let output: RegisterOutput | undefined
     if (kind !== 'normal') this.#confState = confState ?? this.#confState
-    else if (bytes.length > 0 && !isOfQueue(bytes)) output = this.#answer(decodeRequest(bytes))
+    else if (bytes.length > 0 && !isQueueEntry(bytes) && !isRedisEntry(bytes)) {
+      output = this.#respond(decodeRequest(bytes))
+    }
     const text = `${this.#hash}|${index}|${term}|${decoder.decode(bytes)}|${output?.before}`
     this.#hash = Bun.hash.wyhash(text).toString(36)
     return output
   }
 
-  #answer({ client, seq, input }: Request): RegisterOutput {
+  #respond({ client, seq, input }: Request): RegisterOutput {
     const session = this.#sessions.get(client)
     if (session !== undefined && seq <= session.seq) return session.output
     const before = this.get(input.key)
@@ -129,7 +133,7 @@ export class KvMachine implements SimMachine {
     return { index: this.#index, term: this.#term, confState, hash: this.#hash, state }
   }
 
-  become(image: MachineImage): void {
+  restore(image: MachineImage): void {
     const { values, sessions } = image.state as KvState
     this.#values = new Map(values)
     this.#sessions = new Map(sessions)

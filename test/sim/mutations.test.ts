@@ -1,28 +1,25 @@
 /**
- * The known bugs of `npm run mutations`: each can still be put back, and those that a few seeds
- * find are found. All of them take minutes and are run by hand.
+ * Tests the known bugs of `npm run mutations`: each can still be applied, and those that need only
+ * a few seeds are found. The full run takes minutes and is started by hand.
  */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
-import { copyOfSources, mutate } from '../../scripts/mutation-copy.ts'
+import { copySources, mutate } from '../../scripts/mutation-copy.ts'
 import { mutations } from '../../scripts/mutation-list.ts'
 
 let dir = ''
 
 beforeAll(() => {
-  dir = copyOfSources()
+  dir = copySources()
 })
 
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
-test.each(mutations.map(({ number, name }) => [number, name]))(
-  '%s: %s, can be put back',
-  number => {
-    const mutation = mutations.find(one => one.number === number)
-    if (mutation === undefined) throw new Error(`there is no mutation ${number}`)
-    mutate(dir, mutation)()
-  },
-)
+test.each(mutations.map(({ number, name }) => [number, name]))('%s: %s, can be applied', number => {
+  const mutation = mutations.find(one => one.number === number)
+  if (mutation === undefined) throw new Error(`there is no mutation ${number}`)
+  mutate(dir, mutation)()
+})
 
 async function seedsUntilFailure(): Promise<number | undefined> {
   const command = ['scripts/simulate.ts', '--from', '1', '--count', '30', '--until-failure']

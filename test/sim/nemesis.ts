@@ -1,5 +1,5 @@
-/** Makes things fail, at the times and in the ways that the options of the seed say. */
-import type { NodeId } from '../../src/raft/types.ts'
+/** Injects the faults that the seed's options specify. */
+import type { NodeId } from '../../src/raft/core/types.ts'
 import type { Cluster } from './cluster.ts'
 import type { Governor } from './governor.ts'
 import type { SimNode } from './node.ts'
@@ -36,7 +36,7 @@ export class Nemesis {
     })
   }
 
-  /** Often the leader, where most is at stake. */
+  /** Often picks the leader, where a fault matters most. */
   #victim(): SimNode | undefined {
     const { leader, up } = this.#cluster
     return this.#prng.chance(0.3) && leader !== undefined ? leader : this.#prng.pick(up)
@@ -81,17 +81,17 @@ export class Nemesis {
       world.count('fault: flapping')
       for (let count = this.#prng.between(3, 10); count > 0; count--) {
         const atMs = this.#prng.real() * leftMs
-        world.after(atMs, () => net.mend())
+        world.after(atMs, () => net.repair())
         world.after(atMs + this.#prng.exponential(this.#cluster.electionMs / 4), () => {
           if (!this.isOver) apply()
         })
       }
       leftMs *= 1.5
     }
-    world.after(leftMs, () => net.mend())
+    world.after(leftMs, () => net.repair())
   }
 
-  /** Directions of links, by one of the classic shapes. */
+  /** Picks the directed links to cut, in one of the classic partition shapes. */
   #cuts(): readonly (readonly [NodeId, NodeId])[] {
     const prng = this.#prng
     const { world, leader, up } = this.#cluster
@@ -147,7 +147,7 @@ export class Nemesis {
     if (prng.chance(0.5)) {
       this.#cluster.world.count(`fault: sector damaged, ${journal.damage(prng, records.settled)}`)
     } else this.#cluster.world.count(`fault: record damaged, ${records.damage(prng)}`)
-    // A start reads what a member that runs has in memory.
+    // A restart reads from disk what a running member has in memory.
     if (this.#prng.chance(0.5)) node.crash('kill')
   }
 
@@ -158,13 +158,13 @@ export class Nemesis {
     node.vanish()
   }
 
-  /** No more nodes are lost than a majority can do without (TigerBeetle's fault atlas). */
+  /** Limits lost nodes so that a majority always remains (TigerBeetle's fault atlas). */
   #mayLose(node: SimNode): boolean {
     const { checker, isConfKnown } = this.#cluster
     const { confState } = checker
     if (confState === undefined || !isConfKnown || !this.#operator.isIdle) return false
     if (confState.votersOutgoing.length > 0) return false
-    const isBad = (id: NodeId) => id === node.id || this.#cluster.isBad(id)
+    const isBad = (id: NodeId) => id === node.id || this.#cluster.isLostOrDamaged(id)
     return confState.voters.filter(isBad).length * 2 < confState.voters.length
   }
 }

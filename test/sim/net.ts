@@ -1,15 +1,15 @@
 /**
- * The network between the nodes. It may lose, double, delay, reorder and clog, and cut any link in
- * one direction or both. A frame that was changed on its way is one that is lost, since the
- * transport refuses it by its checksum. Frames outlive the processes that sent them.
+ * Simulates the network, which may lose, duplicate, delay and reorder frames, and congest or cut
+ * any link in one or both directions. A corrupted frame counts as lost, since the transport rejects
+ * it by its checksum. Frames outlive the processes that sent them.
  */
-import type { Message, NodeId } from '../../src/raft/types.ts'
+import type { Message, NodeId } from '../../src/raft/core/types.ts'
 import { decodeMessages, encodeMessages } from '../../src/raft/wire.ts'
 import type { NetOptions } from './options.ts'
 import type { Prng } from './prng.ts'
 import type { World } from './world.ts'
 
-export const peaceful: NetOptions = {
+export const noFaults: NetOptions = {
   delayMinMs: 0.5,
   delayMeanMs: 0.5,
   loss: 0,
@@ -49,29 +49,34 @@ export class SimNet {
     this.#deliver = deliver
   }
 
-  send(given: Message): void {
-    const { from, to } = given
+  send(original: Message): void {
+    const { from, to } = original
     const prng = this.#prng
-    const message = this.options.isEncoded ? this.#coded(given) : given
+    const message = this.options.isEncoded ? this.#roundTrip(original) : original
     const link = this.#link(from, to)
     if (this.#isLost(from, to)) return
     if (link.queued >= this.options.linkQueueMax) {
       this.#world.count('fault: queue of a link full')
       return
     }
-    this.#carry(message, link)
+    this.#transmit(message, link)
     if (prng.chance(this.options.duplicate)) {
       this.#world.count('fault: message doubled')
-      this.#carry(message, link, this.options.lateCopies)
+      this.#transmit(message, link, this.options.lateCopies)
     }
   }
 
-  /** Something else than a message of raft, such as a client's question to another node. */
+  /** Sends something other than a Raft message, such as a forwarded client request. */
   call(from: NodeId, to: NodeId, run: () => void): void {
     if (this.#isLost(from, to)) return
     this.#world.after(this.#delayMs(this.#link(from, to)), () => {
       if (!this.isCut(from, to)) run()
     })
+  }
+
+  /** Draws the delay of something other than a Raft message. */
+  delayMs(from: NodeId, to: NodeId): number {
+    return this.#delayMs(this.#link(from, to))
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
@@ -82,7 +87,7 @@ export class SimNet {
     this.#cut.add(keyOf(from, to))
   }
 
-  mend(): void {
+  repair(): void {
     this.#cut.clear()
   }
 
@@ -90,10 +95,10 @@ export class SimNet {
     this.#link(from, to).clogUntilMs = this.#world.nowMs + ms
   }
 
-  /** All that was said is gone, and what was slow is quick. */
-  calm(): void {
-    this.mend()
-    this.options = peaceful
+  /** Repairs all links, and stops injecting faults and delays. */
+  stopFaults(): void {
+    this.repair()
+    this.options = noFaults
     for (const link of this.#links.values()) link.clogUntilMs = 0
   }
 
@@ -114,10 +119,10 @@ export class SimNet {
   }
 
   /** Encodes and decodes a message; one that was corrupted in transit must be rejected. */
-  #coded(message: Message): Message {
+  #roundTrip(message: Message): Message {
     const bytes = encodeMessages([message])
     const decoded = decodeMessages(bytes)
-    if (!decoded.ok) this.#world.fail(`a message is refused: ${decoded.fault}`)
+    if (!decoded.ok) this.#world.fail(`a message is refused: ${decoded.error}`)
     const changed = bytes.slice()
     const at = this.#prng.below(changed.length)
     changed[at] = (changed[at] ?? 0) ^ (1 << this.#prng.below(8))
@@ -126,7 +131,7 @@ export class SimNet {
     return decoded.messages[0] ?? message
   }
 
-  #carry(message: Message, link: Link, isLate = false): void {
+  #transmit(message: Message, link: Link, isLate = false): void {
     link.queued += 1
     this.#world.after(this.#delayMs(link, isLate), () => {
       link.queued -= 1

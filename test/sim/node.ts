@@ -1,25 +1,28 @@
 /**
- * One node: a disk that lasts, and one process after the other on it. The process is the real
- * driver with the real core and the real log; the ports around them are those of the simulation.
+ * One simulated node: a persistent disk and a succession of processes. Each process runs the real
+ * driver, core and log, on simulated ports.
  */
-import { AssertionError, FndError, StartError } from '../../src/errors.ts'
+import { AssertionError, FndError, StartError } from '../../src/base/errors.ts'
+import type { ConfState, Message, NodeId, Role } from '../../src/raft/core/types.ts'
 import { Member } from '../../src/raft/driver.ts'
 import { noObserver } from '../../src/raft/observer.ts'
 import type { LogWrite, Network } from '../../src/raft/ports.ts'
-import type { ConfState, Message, NodeId, Role } from '../../src/raft/types.ts'
+import { Machines } from '../../src/store/machine.ts'
 import type { CheckedNode, Checker } from './check.ts'
 import { NodeClock, Process } from './clock.ts'
 import type { SimDisk } from './disk.ts'
 import { DurableMachine } from './durable.ts'
 import { type LogImage, lastIndexOf } from './image.ts'
-import { SimLog, takeStock } from './log.ts'
+import { recordDiskContents, SimLog } from './log.ts'
 import type { MachineImage, SimMachine } from './machine.ts'
+import { noFaults, type SimNet } from './net.ts'
 import type { SimOptions } from './options.ts'
 import type { Prng } from './prng.ts'
 import { SimQueue } from './queue.ts'
+import { SimRedis } from './redis.ts'
 import { Violation, type World } from './world.ts'
 
-/** Ends a process in the middle of a call. */
+/** Thrown to crash a process in the middle of a call. */
 class Crash extends Error {
   override readonly name = 'Crash'
 }
@@ -32,20 +35,23 @@ export interface NodeContext {
   makeMachine(image: MachineImage): SimMachine
   readonly network: (node: SimNode) => Network
   readonly hasQueue: boolean
+  readonly net: SimNet
+  readonly redisOf: (id: NodeId) => SimRedis | undefined
 }
 
 export class SimNode implements CheckedNode {
   readonly id: NodeId
   readonly disk: SimDisk
   readonly clock: NodeClock
-  /** `broken`: its data cannot be used any more. `gone`: it will never start again. */
+  /** `broken`: its data is unusable. `gone`: it will never start again. */
   state: 'down' | 'up' | 'broken' | 'gone' = 'down'
-  /** Stays down until somebody starts it. */
+  /** Stays down until it is started explicitly. */
   isKeptDown = false
-  /** Taken out of the configuration, it will be gone soon. */
+  /** It was removed from the configuration, and will be gone soon. */
   isRetiring = false
   member: Member | undefined
   queue: SimQueue | undefined
+  redis: SimRedis | undefined
   readonly #context: NodeContext
   readonly #prng: Prng
   #process: Process | undefined
@@ -53,7 +59,7 @@ export class SimNode implements CheckedNode {
   #stopping: Process | undefined
   #log: SimLog | undefined
   #machine: DurableMachine | undefined
-  #lives = 0
+  #starts = 0
   #events = 0
   #confBefore: ConfState
 
@@ -97,9 +103,9 @@ export class SimNode implements CheckedNode {
 
   start(): void {
     const { world } = this.#context
-    this.#lives += 1
+    this.#starts += 1
     world.count('start')
-    world.note('start', this.id, this.#lives)
+    world.note('start', this.id, this.#starts)
     const process = new Process(world, this.clock, this.#prng.fork(), event => this.#run(event))
     this.#process = process
     this.state = 'up'
@@ -120,7 +126,7 @@ export class SimNode implements CheckedNode {
     }
     this.#log = log
     log.settle('a start', error => {
-      // Without room it stays in the journal, and in memory.
+      // If the disk is full, the data stays in the journal and in memory.
       if (error !== undefined && error.code !== 'disk-full') this.#onFatal(process, error)
       else this.#join(process, log)
     })
@@ -143,20 +149,21 @@ export class SimNode implements CheckedNode {
     )
     this.#machine = machine
     this.#confBefore = machine.confState
-    // What the start of the real node does before it makes the member (src/node.ts).
+    // Mirrors the real node's startup before it creates the member (src/node/node.ts).
     const staged = this.disk.snapshots.get(log.installing)
     if (staged !== undefined && staged.index > machine.appliedIndex) {
       world.count('branch: install repeated by a start')
       machine.installNow(log.installing)
     }
     const queue = hasQueue ? this.#openQueue(process) : undefined
-    const machines = queue?.join(machine, log) ?? machine
+    const redis = options().hasRedis ? this.#openRedis(process) : undefined
+    const other = queue?.join(machine, log) ?? redis?.resume(log, machine.appliedIndex)
+    const machines = other === undefined ? machine : new Machines(machine, [other])
     const random = this.#prng.fork()
     let ledTerm = 0
     const member = new Member({
       log,
       machine: machines,
-      network: network(this),
       scheduler: process,
       observer: {
         ...noObserver,
@@ -174,7 +181,23 @@ export class SimNode implements CheckedNode {
       limits: options().limits,
     })
     this.member = member
-    member.start()
+    member.start(network(this))
+    redis?.start(member, log)
+  }
+
+  #openRedis(process: Process): SimRedis {
+    const { world, net, redisOf } = this.#context
+    this.redis = new SimRedis({
+      world,
+      disk: this.disk,
+      process,
+      prng: this.#prng.fork(),
+      failpoint: where => this.#failpoint(process, where),
+      net,
+      peer: redisOf,
+      hasFaults: () => net.options !== noFaults,
+    })
+    return this.redis
   }
 
   #openQueue(process: Process): SimQueue {
@@ -198,49 +221,50 @@ export class SimNode implements CheckedNode {
     })
   }
 
-  /** `kind` `stop` lets it close in peace, the others end it as it is. */
+  /** The kind `stop` shuts the process down cleanly; the others terminate it at once. */
   crash(kind: 'kill' | 'power' | 'stop'): void {
     if (this.state !== 'up') return
     const { world } = this.#context
     world.count(`fault: ${kind}`)
     const process = this.#process
-    if (kind !== 'stop') return this.#end(kind === 'power')
+    if (kind !== 'stop') return this.#terminate(kind === 'power')
     process?.dispatch(() => {
-      // Still at its start: it is ended by the signal.
-      if (this.member === undefined) return this.#end(false)
+      // It is still starting, so the signal kills it.
+      if (this.member === undefined) return this.#terminate(false)
       if (this.#stopping === process) return
       this.#stopping = process
       this.member.close(() => {
         this.#log?.settle('an end', () => {
-          if (!process.isOver) this.#end(false)
+          if (!process.isOver) this.#terminate(false)
         })
       })
     })
   }
 
-  /** Removes the node for good, with its disk. */
+  /** Removes the node and its disk permanently. */
   vanish(): void {
-    this.#end(true)
+    this.#terminate(true)
     this.state = 'gone'
   }
 
-  #end(isPowerLoss: boolean): void {
+  #terminate(isPowerLoss: boolean): void {
     const { world, checker } = this.#context
     world.note('end', this.id, Number(isPowerLoss))
     if (this.member?.role === 'leader') checker.counted(this)
     this.#process?.end()
     this.member = undefined
     this.queue = undefined
+    this.redis = undefined
     if ((this.#machine?.unsettledCount ?? 0) > 0) world.count('branch: applied entries lost')
     this.#machine?.inner.end()
     this.#machine = undefined
-    this.#takeStock(isPowerLoss)
-    checker.ended(this.id)
+    this.#recordDisk(isPowerLoss)
+    checker.onExit(this.id)
     if (this.state === 'up') this.state = 'down'
     const { downMs } = this.#context.options().crash
-    const lives = this.#lives
+    const starts = this.#starts
     world.after(this.#prng.exponential(downMs), () => {
-      if (this.state === 'down' && this.#lives === lives && !this.isKeptDown) this.start()
+      if (this.state === 'down' && this.#starts === starts && !this.isKeptDown) this.start()
     })
   }
 
@@ -252,7 +276,7 @@ export class SimNode implements CheckedNode {
       this.#events += 1
       const { member } = this
       const { checker } = this.#context
-      // At once, while it is known by which configuration it counted.
+      // Checked at once, while the configuration that it counted with is still known.
       if (member?.role === 'leader') checker.counted(this)
       if (member?.role === 'leader' && this.#events % 4 === 0) {
         checker.progress(this, member.status())
@@ -263,17 +287,17 @@ export class SimNode implements CheckedNode {
         world.violation ??= error as Error
         throw error
       }
-      this.#breakDown(error)
+      this.#markBroken(error)
     }
   }
 
   #failpoint(process: Process, where: string): void {
-    // Some calls are rare and their crashes worth more.
+    // Rare calls get a higher chance of crashing.
     const weight = /install|flush|during/.test(where) ? 30 : 1
     const { failpoint } = this.#context.options().crash
     if (process.isOver || !this.#prng.chance(failpoint * weight)) return
     this.#context.world.count(`fault: crash ${where}`)
-    this.#end(this.#prng.chance(this.#context.options().crash.power))
+    this.#terminate(this.#prng.chance(this.#context.options().crash.power))
     throw new Crash(where)
   }
 
@@ -297,21 +321,21 @@ export class SimNode implements CheckedNode {
       return
     }
     world.count('fault: fatal')
-    if (error instanceof StartError) return this.#breakDown(error)
+    if (error instanceof StartError) return this.#markBroken(error)
     const isOfDisk = error instanceof FndError && error.code === 'store-failed'
     const isDue = error.message.startsWith('EIO') || (isOfDisk && this.#log?.isBroken === true)
     if (!isDue) {
       world.violation ??= error
       return
     }
-    this.#end(this.#prng.chance(0.5))
+    this.#terminate(this.#prng.chance(0.5))
   }
 
-  /** The process ended: what is on the disk counts. */
-  #takeStock(isPowerLoss: boolean): void {
+  /** Records what is on the disk after the process has exited. */
+  #recordDisk(isPowerLoss: boolean): void {
     const { world } = this.#context
     const { write, transaction } = this.disk.crash(this.#prng, isPowerLoss)
-    const found = takeStock(world, this.disk)
+    const found = recordDiskContents(world, this.disk)
     this.#log = undefined
     if (write === 'torn' && found === 'acknowledged') world.count('fault: torn write found')
     if (write !== 'none' && found === 'pending') {
@@ -320,8 +344,8 @@ export class SimNode implements CheckedNode {
     if (transaction !== 'none') world.count(`fault: transaction ${transaction} by a crash`)
   }
 
-  /** Its data is damaged: a start would find the same. */
-  #breakDown(error: StartError): void {
+  /** Marks the node as broken: its data is damaged, and a restart would fail too. */
+  #markBroken(error: StartError): void {
     const { world } = this.#context
     const what = error.message.includes('journal') ? 'sector' : 'record'
     world.count(`fault: damaged ${what} found`)
@@ -330,7 +354,7 @@ export class SimNode implements CheckedNode {
       throw error
     }
     world.line(`node ${this.id} broken: ${error.message}`)
-    this.#end(true)
+    this.#terminate(true)
     this.state = 'broken'
   }
 }

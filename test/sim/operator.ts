@@ -1,9 +1,9 @@
 /**
- * Changes the configuration as an operator or the autopilot would, only wilder: learners, their
- * promotion, removals, replacements in one joint step, hand-overs, second changes before the first
- * is done. It never leaves a configuration in which lost nodes could be a majority.
+ * Changes the configuration like an operator or the autopilot, but more aggressively: learners,
+ * promotions, removals, joint replacements, leadership transfers, and overlapping changes. It never
+ * leaves a configuration in which lost nodes could be a majority.
  */
-import type { ConfChange, CoreStatus, NodeId, SingleChange } from '../../src/raft/types.ts'
+import type { ConfChange, CoreStatus, NodeId, SingleChange } from '../../src/raft/core/types.ts'
 import type { Cluster } from './cluster.ts'
 import type { Governor } from './governor.ts'
 import type { SimNode } from './node.ts'
@@ -13,8 +13,8 @@ const nodesMax = 9
 
 export class Operator implements Governor {
   readonly obstacle = undefined
-  /** In peace it only mends: lost nodes are replaced and joint configurations left. */
-  isPeaceful = false
+  /** After the faults it only repairs: it replaces lost nodes and leaves joint configurations. */
+  isHealing = false
   readonly #cluster: Cluster
   readonly #prng: Prng
   #target: number
@@ -26,7 +26,7 @@ export class Operator implements Governor {
     this.#target = cluster.options.firstNodes
     const { churn } = cluster.options
     this.#every(
-      () => (churn.everyMs > 0 && !this.isPeaceful ? churn.everyMs : cluster.electionMs * 2),
+      () => (churn.everyMs > 0 && !this.isHealing ? churn.everyMs : cluster.electionMs * 2),
       () => this.#act(),
     )
     if (churn.transferEveryMs > 0)
@@ -36,7 +36,7 @@ export class Operator implements Governor {
       )
   }
 
-  /** Nothing that it asked for may still come to be logged. */
+  /** None of its proposals can still be logged. */
   get isIdle(): boolean {
     return this.#openProposals === 0
   }
@@ -55,18 +55,18 @@ export class Operator implements Governor {
     if (leader === undefined || status === undefined || leader.process?.isPaused === true) return
     this.#retire()
     const { churn } = this.#cluster.options
-    const isHasty = !this.isPeaceful && this.#prng.chance(churn.hasty)
+    const isHasty = !this.isHealing && this.#prng.chance(churn.hasty)
     if (!isHasty && this.#openProposals > 0) return
     const { confState } = status
     if (confState.votersOutgoing.length > 0) {
-      // A joint configuration that was asked to stay is left by an empty change.
+      // An explicit joint configuration is left with an empty change.
       if (!confState.autoLeave) this.#propose(leader, [], 'auto')
       return
     }
-    const changes = this.#repair(status) ?? this.#wish(status)
+    const changes = this.#repair(status) ?? this.#randomChanges(status)
     if (changes.length === 0) return
     const { explicitJoint } = churn
-    const isExplicit = !this.isPeaceful && this.#prng.chance(explicitJoint)
+    const isExplicit = !this.isHealing && this.#prng.chance(explicitJoint)
     this.#propose(leader, changes, isExplicit ? this.#prng.pick(['explicit', 'implicit']) : 'auto')
   }
 
@@ -88,7 +88,7 @@ export class Operator implements Governor {
       isOpen = false
     }
     process.dispatch(() => member.proposeConf({ transition, changes }, end))
-    // A process that ended answers nothing; what it wrote is seen in its log.
+    // A process that exited never responds; its log shows what it wrote.
     const watch = () => {
       if (process.isOver) end()
       else if (isOpen) world.after(this.#cluster.electionMs, watch)
@@ -96,7 +96,7 @@ export class Operator implements Governor {
     watch()
   }
 
-  /** What lost nodes make necessary; `undefined` when there are none. */
+  /** Returns the change that lost nodes require; `undefined` if there are none. */
   #repair({ confState, progress }: CoreStatus): readonly SingleChange[] | undefined {
     const { voters, learners } = confState
     const lostLearner = learners.find(id => this.#cluster.isLost(id))
@@ -112,15 +112,15 @@ export class Operator implements Governor {
       ]
     }
     if (learners.length > 0) return []
-    // Without a spare one the group shrinks: two voters with a lost one among them would be stuck.
+    // Without a spare node the group shrinks: two voters of which one is lost would be stuck.
     if (voters.length > 2 && !this.#prng.chance(0.3)) return this.#added()
     return this.#allowed({ voters }, [{ type: 'remove', nodeId: lost }])
   }
 
-  #wish({ confState, progress, id: self }: CoreStatus): readonly SingleChange[] {
+  #randomChanges({ confState, progress, id: self }: CoreStatus): readonly SingleChange[] {
     const prng = this.#prng
     const { churn } = this.#cluster.options
-    if (this.isPeaceful) return []
+    if (this.isHealing) return []
     if (churn.everyMs === 0)
       return confState.voters.length < this.#target ? this.#grow(confState, progress) : []
     if (prng.chance(0.1))
@@ -160,15 +160,15 @@ export class Operator implements Governor {
   }
 
   #ready(learners: readonly NodeId[], progress: CoreStatus['progress']): readonly NodeId[] {
-    return learners.filter(id => isCaughtUp(progress, id) && !this.#cluster.isBad(id))
+    return learners.filter(id => isCaughtUp(progress, id) && !this.#cluster.isLostOrDamaged(id))
   }
 
   #added(): readonly SingleChange[] {
-    const living = [...this.#cluster.nodes.keys()].filter(id => !this.#cluster.isLost(id))
-    if (living.length >= nodesMax) return []
+    const alive = [...this.#cluster.nodes.keys()].filter(id => !this.#cluster.isLost(id))
+    if (alive.length >= nodesMax) return []
     const node = this.#cluster.add()
-    const isWild = !this.isPeaceful && this.#prng.chance(0.1) && !this.#cluster.hasOpenChange
-    return [{ type: isWild ? 'add-voter' : 'add-learner', nodeId: node.id }]
+    const isDirectVoter = !this.isHealing && this.#prng.chance(0.1) && !this.#cluster.hasOpenChange
+    return [{ type: isDirectVoter ? 'add-voter' : 'add-learner', nodeId: node.id }]
   }
 
   /** Lost nodes must stay a minority of the voters. */
@@ -181,11 +181,11 @@ export class Operator implements Governor {
       if (type === 'add-voter') after.add(nodeId)
       else after.delete(nodeId)
     }
-    const lost = [...after].filter(id => this.#cluster.isBad(id)).length
+    const lost = [...after].filter(id => this.#cluster.isLostOrDamaged(id)).length
     return after.size > 0 && lost * 2 < after.size ? changes : []
   }
 
-  /** Nodes that were taken out stay on for a while, as they do not know it. */
+  /** Keeps removed nodes running for a while, since they do not know of their removal. */
   #retire(): void {
     const { checker, nodes, world, electionMs, isConfKnown } = this.#cluster
     const state = checker.confState
@@ -209,7 +209,7 @@ export class Operator implements Governor {
   #transfer(): void {
     const { leader, nodes } = this.#cluster
     const member = leader?.member
-    if (leader === undefined || member === undefined || this.isPeaceful) return
+    if (leader === undefined || member === undefined || this.isHealing) return
     const { voters, learners } = member.status().confState
     const to = this.#prng.pick([...voters, ...voters, ...voters, ...learners, ...nodes.keys()])
     this.#cluster.world.note('transfer', leader.id, to ?? 0)

@@ -1,20 +1,22 @@
 /**
- * What one seed tries. Swarm testing (Groce et al., 2012): each seed switches whole kinds of faults
- * off and draws how often and how large the others are, since faults of one kind hide others.
+ * The options of one seed. In swarm testing (Groce et al., 2012), each seed disables whole kinds of
+ * fault and draws the rate and size of the others, since one kind of fault can hide another.
  */
 import type { MemberLimits } from '../../src/raft/member-options.ts'
 import type { Prng } from './prng.ts'
 
 export interface SimOptions {
-  /** How long faults go on, in virtual time. */
+  /** How long faults are injected, in virtual time. */
   readonly faultsMs: number
   readonly firstNodes: number
-  /** All know each other from the start, or the first one takes the others in. */
+  /** All nodes start as members; otherwise the first one adds the others. */
   readonly isBootstrapped: boolean
-  /** Which state machine: a small one, or that of the product. */
+  /** The small state machine, or the real one. */
   readonly machine: 'kv' | 'state-db'
-  /** The product's queue is applied beside it, and calls are kept and run. */
+  /** The real queue runs beside the state machine, and calls are stored and dispatched. */
   readonly hasQueue: boolean
+  /** The real Redis replication runs beside the state machine, with clients on all nodes. */
+  readonly hasRedis: boolean
   readonly limits: Partial<MemberLimits>
   readonly net: NetOptions
   readonly disk: DiskOptions
@@ -22,11 +24,11 @@ export interface SimOptions {
   readonly clock: ClockOptions
   readonly churn: ChurnOptions
   readonly load: LoadOptions
-  /** After the faults all heal, or only enough for a majority. */
+  /** Whether all nodes heal after the faults, or only a majority. */
   readonly heal: 'all' | 'majority'
 }
 
-/** Chances are per message unless said otherwise; `everyMs` is a mean, 0 for never. */
+/** Probabilities are per message unless noted; `everyMs` is a mean, and 0 means never. */
 export interface NetOptions {
   readonly delayMinMs: number
   readonly delayMeanMs: number
@@ -36,10 +38,10 @@ export interface NetOptions {
   /** Probability of a frame that is delayed across terms and restarts. */
   readonly late: number
   readonly lateMaxMs: number
-  /** All second copies are late. */
+  /** All duplicates are late. */
   readonly lateCopies: boolean
   readonly linkQueueMax: number
-  /** Messages go as the bytes of the real transport. */
+  /** Messages are encoded as by the real transport. */
   readonly isEncoded: boolean
   readonly clogEveryMs: number
   readonly partitionEveryMs: number
@@ -53,7 +55,7 @@ export interface DiskOptions {
   /** Size of each of the journal's two files. */
   readonly journalBytes: number
   readonly latencyMs: number
-  /** Chance that one write takes up to `slowMaxMs`. */
+  /** Probability that a write takes up to `slowMaxMs`. */
   readonly slow: number
   readonly slowMaxMs: number
   readonly error: number
@@ -66,16 +68,16 @@ export interface DiskOptions {
 export interface CrashOptions {
   readonly everyMs: number
   readonly downMs: number
-  /** Share of crashes that take what was not synced. */
+  /** Share of crashes that lose unsynced data. */
   readonly power: number
-  /** Chance at each call of a port. */
+  /** Probability of a crash at each call of a port. */
   readonly failpoint: number
-  /** All at once. */
+  /** Mean time between crashes of all nodes at once. */
   readonly blackoutEveryMs: number
 }
 
 export interface ClockOptions {
-  /** Largest part by which a clock is too fast or too slow. */
+  /** Largest fraction by which a clock runs fast or slow. */
   readonly drift: number
   readonly pauseEveryMs: number
   readonly pauseMs: number
@@ -85,37 +87,37 @@ export interface ChurnOptions {
   readonly everyMs: number
   readonly votersMax: number
   readonly transferEveryMs: number
-  /** Chance of proposing a second change without waiting for the first. */
+  /** Probability of proposing a second change without waiting for the first. */
   readonly hasty: number
   readonly explicitJoint: number
-  /** The product's own rules decide, and not an operator who tries everything. */
+  /** The real autopilot changes the members, instead of the random operator. */
   readonly isAutopilot: boolean
 }
 
 export interface LoadOptions {
   readonly clients: number
   readonly keys: number
-  /** Requests are at least that long, so that some take many sectors of the log's journal. */
+  /** Minimum request size, so that some requests span many journal sectors. */
   readonly paddedBytes: number
   readonly thinkMs: number
   readonly timeoutMs: number
   readonly readShare: number
   readonly attemptsMax: number
   readonly burst: number
-  /** Everybody rests for a while. */
+  /** Mean time between periods in which all clients are idle. */
   readonly quietEveryMs: number
 }
 
 export function optionsFrom(prng: Prng): SimOptions {
   const options = calmOptionsFrom(prng)
-  const isStormy = prng.chance(0.2)
+  const hasLeaderChurn = prng.chance(0.2)
   if (prng.chance(0.12)) return onAutopilot(options)
   if (prng.chance(0.03)) return onStateDb(options)
-  return isStormy ? stormy(options, prng) : options
+  return hasLeaderChurn ? withLeaderChurn(options, prng) : options
 }
 
 /** The autopilot cannot see latent disk damage, so none is injected. */
-function onAutopilot(options: SimOptions): SimOptions {
+export function onAutopilot(options: SimOptions): SimOptions {
   const { churn, disk } = options
   return {
     ...options,
@@ -139,10 +141,10 @@ function onStateDb(options: SimOptions): SimOptions {
 }
 
 /**
- * Leaders fall often, with entries that others replace, and what was said to them is said again
- * when they lead again: terms meet as they seldom do when each fault comes by itself.
+ * Makes leaders fail often, with entries that others replace, and replays old messages to them when
+ * they lead again. This produces interactions between terms that independent faults rarely do.
  */
-function stormy(options: SimOptions, prng: Prng): SimOptions {
+function withLeaderChurn(options: SimOptions, prng: Prng): SimOptions {
   const { net, churn, limits, load } = options
   const electionMs = (limits.tickMs ?? 1) * (limits.electionTick ?? 1)
   return {
@@ -178,6 +180,7 @@ function calmOptionsFrom(prng: Prng): SimOptions {
     isBootstrapped: prng.chance(0.8),
     machine: 'kv',
     hasQueue: false,
+    hasRedis: false,
     limits: limitsFrom(prng, tickMs, electionTick),
     net: netFrom(prng, electionMs, sometimes),
     disk: {

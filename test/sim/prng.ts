@@ -1,6 +1,6 @@
 /**
- * xoshiro128** (Blackman and Vigna), seeded by splitmix32: the only source of chance in the
- * simulation, so that a seed replays byte for byte.
+ * xoshiro128** (Blackman and Vigna), seeded by splitmix32. It is the simulation's only source of
+ * randomness, so that a seed replays byte for byte.
  */
 export class Prng {
   #a: number
@@ -24,7 +24,7 @@ export class Prng {
     this.#d = next()
   }
 
-  /** A stream of its own, so that draws of one part do not shift those of another. */
+  /** Returns an independent stream, so that one component's draws do not shift another's. */
   fork(): Prng {
     return new Prng(this.uint32())
   }

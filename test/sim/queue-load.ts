@@ -1,14 +1,14 @@
 /**
- * Callers that hand over calls, and the leader, which dispatches them and records how they end. The
- * checks are those of the queue's promise: no call that was accepted is missing, none that ended
- * runs again, a call has one valid token at most, and no attempt ends twice.
+ * Simulates callers that enqueue calls, and the leader, which dispatches them and records their
+ * results. Checks the queue's guarantees: no accepted call is missing, no finished call runs again,
+ * a call has at most one valid token, and no attempt finishes twice.
  */
 
 import { Dispatch, type Grant, type Lease } from '../../src/queue/dispatch.ts'
 import type {
   AttemptEnd,
   ChangeResults,
-  KeepResult,
+  EnqueueResult,
   Limits,
   NewCall,
   QueueCommand,
@@ -30,17 +30,17 @@ export class QueueLoad {
   isOver = false
   readonly #cluster: Cluster
   readonly #prng: Prng
-  /** Ids that callers were told. */
+  /** Ids that were returned to callers. */
   readonly #accepted = new Set<string>()
-  /** Ids whose end was acknowledged to who recorded it. */
+  /** Ids of calls whose result was acknowledged. */
   readonly #ended = new Set<string>()
-  /** Attempts of which an end was taken, by call and number. */
+  /** Attempts whose result was accepted, by call and number. */
   readonly #attempts = new Set<string>()
-  /** By idempotency key: the call that all who gave it were told. */
+  /** The call id that was returned for each idempotency key. */
   readonly #byKey = new Map<string, string>()
-  /** Ends that are told again much later, as by a node that was cut off. */
+  /** Results that are reported again much later, as by a node that was cut off. */
   readonly #late: AttemptEnd[] = []
-  /** The product's own leases, by term. */
+  /** The real dispatcher's leases, by term. */
   readonly #dispatches = new Map<number, Dispatch>()
   #held: Grant[] = []
   #count = 0
@@ -48,13 +48,13 @@ export class QueueLoad {
   constructor(cluster: Cluster) {
     this.#cluster = cluster
     this.#prng = cluster.world.prng.fork()
-    // Entries are longer than others: a follower that takes one at a time must keep up.
+    // These entries are large, and a follower that accepts one at a time must keep up.
     const thinkMs = Math.max(cluster.options.load.thinkMs, cluster.electionMs / 4)
     for (let count = 0; count < callersMax; count++) this.#every(thinkMs, done => this.#keep(done))
-    this.#every(thinkMs, done => this.#giveOut(done))
+    this.#every(thinkMs, done => this.#dispatchDue(done))
   }
 
-  /** Runs requests one after the other; an unanswered one is given up after a while. */
+  /** Runs requests in sequence; one without a response times out. */
   #every(meanMs: number, run: (done: () => void) => void): void {
     const { world, options } = this.#cluster
     world.after(this.#prng.exponential(meanMs), () => {
@@ -74,14 +74,14 @@ export class QueueLoad {
   #keep(done: () => void): void {
     const calls = Array.from({ length: this.#prng.pick([1, 1, 3]) }, () => this.#newCall())
     this.#propose({ type: 'keep', atMs: this.#nowMs(), limits, calls }, result => {
-      const { ok, calls: kept = [] } = result as KeepResult & { calls?: [] }
+      const { ok, calls: kept = [] } = result as EnqueueResult & { calls?: [] }
       if (!ok) this.#cluster.world.fail('a call was refused although there is room')
-      for (const [at, { id }] of kept.entries()) this.#told(calls[at] as NewCall, id)
+      for (const [at, { id }] of kept.entries()) this.#onAccepted(calls[at] as NewCall, id)
       done()
     })
   }
 
-  #told({ idempotency }: NewCall, id: string): void {
+  #onAccepted({ idempotency }: NewCall, id: string): void {
     this.#accepted.add(id)
     if (idempotency === undefined) return
     const { world } = this.#cluster
@@ -108,8 +108,8 @@ export class QueueLoad {
 
   // The leader.
 
-  /** Only after a round that confirms that it leads. */
-  #giveOut(done: () => void): void {
+  /** Dispatches only after a round that confirms the leadership. */
+  #dispatchDue(done: () => void): void {
     const { world, leader } = this.#cluster
     const process = leader?.process
     process?.dispatch(() => {
@@ -129,7 +129,7 @@ export class QueueLoad {
     })
   }
 
-  /** A new leader hears of some grants of earlier ones; the nodes with the others are silent. */
+  /** A new leader learns of some earlier grants; the nodes with the others are unreachable. */
   #dispatchOf({ member, queue }: SimNode): Dispatch | undefined {
     if (member?.role !== 'leader' || queue === undefined) return undefined
     const { term } = member.status()
@@ -142,7 +142,7 @@ export class QueueLoad {
     return dispatch
   }
 
-  /** Workers present all grants that they hold, void ones too. Some are taken from them. */
+  /** Workers report all grants that they hold, including void ones. Some are revoked. */
   #report(dispatch: Dispatch, done: () => void): void {
     const { world } = this.#cluster
     const valid = this.#held.flatMap(grant => dispatch.claim(1, grant, 0) ?? [])
@@ -174,10 +174,10 @@ export class QueueLoad {
     const { world } = this.#cluster
     this.#propose({ type: 'end', atMs: this.#nowMs(), limits, ends }, result => {
       for (const [at, { id, attempt, outcome }] of ends.entries()) {
-        const came = (result as ChangeResults)[at]
-        world.count(`queue: end ${came}`)
-        if (came === 'unknown') world.fail(`call ${id} is missing`)
-        if (came !== 'ok') continue
+        const actual = (result as ChangeResults)[at]
+        world.count(`queue: end ${actual}`)
+        if (actual === 'unknown') world.fail(`call ${id} is missing`)
+        if (actual !== 'ok') continue
         const name = `${id}/${attempt}`
         if (this.#attempts.has(name)) world.fail(`attempt ${attempt} of call ${id} ended twice`)
         this.#attempts.add(name)
@@ -202,9 +202,9 @@ export class QueueLoad {
     )
   }
 
-  // At the end.
+  // Final checks.
 
-  judge(nodes: readonly SimNode[]): void {
+  verify(nodes: readonly SimNode[]): void {
     const { world } = this.#cluster
     const [first] = nodes
     for (const { id: nodeId, queue } of nodes) {

@@ -1,76 +1,23 @@
 /**
- * The queue of one node: that of the product, over records that change together on a disk that
- * takes its time. A crash keeps the transaction under way or not, and what is only in memory goes,
- * so that the queue is behind the state at almost every start.
+ * Runs a node's real queue on transactional records with simulated latency. A crash may or may not
+ * keep the transaction in progress, and loses what is only in memory, so the queue is behind the
+ * state at almost every restart.
  */
-import { FndError } from '../../src/errors.ts'
-import { catchUp, Machines } from '../../src/store/machine.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { catchUp, type Secondary } from '../../src/store/machine.ts'
 import { QueueDb } from '../../src/store/queue/db.ts'
 import type { QueueRecords, RecordWrite } from '../../src/store/queue/ports.ts'
 import { QueueReads } from '../../src/store/queue/reads.ts'
-import { SortedKeys } from '../../src/store/queue/sorted-keys.ts'
 import type { Process } from './clock.ts'
 import type { SimDisk } from './disk.ts'
 import type { DurableMachine } from './durable.ts'
 import type { SimLog } from './log.ts'
 import type { Prng } from './prng.ts'
+import type { QueueImage, QueueMedium } from './queue-medium.ts'
 import type { World } from './world.ts'
 
 const writeMeanMs = 3
 const installMeanMs = 20
-
-export type QueueImage = ReadonlyMap<string, Uint8Array>
-
-/** What is on the disk, and the transaction that is under way. */
-export class QueueMedium {
-  rows = new Map<string, Uint8Array>()
-  sorted = new SortedKeys()
-  #pending: RecordWrite | undefined
-  /** Entries up to this index survive a crash. */
-  durableIndex = 0
-
-  get isWriting(): boolean {
-    return this.#pending !== undefined
-  }
-
-  begin(change: RecordWrite): void {
-    this.#pending = change
-  }
-
-  commit(): void {
-    const { removed = [], put = [] } = this.#pending ?? {}
-    this.#pending = undefined
-    for (const key of removed) if (this.rows.delete(key)) this.sorted.remove(key)
-    for (const [key, record] of put) {
-      if (!this.rows.has(key)) this.sorted.add(key)
-      this.rows.set(key, record)
-    }
-    this.#look()
-  }
-
-  crash(prng: Prng): void {
-    if (prng.chance(0.5)) this.commit()
-    this.#pending = undefined
-  }
-
-  replace(image: QueueImage): void {
-    this.#pending = undefined
-    this.rows = new Map(image)
-    this.sorted = new SortedKeys()
-    for (const key of image.keys()) this.sorted.add(key)
-    this.#look()
-  }
-
-  #look(): void {
-    const write = () => {
-      throw new Error('whoever only looks does not write')
-    }
-    const records = { get: (key: string) => this.rows.get(key), keys: () => [], write }
-    const scheduler = { monotonicMs: () => 0, soon: write, after: write }
-    const db = new QueueDb({ records: { ...records, close: async () => undefined }, scheduler })
-    this.durableIndex = db.appliedIndex
-  }
-}
 
 export interface QueueContext {
   readonly world: World
@@ -129,12 +76,12 @@ export class SimQueue implements QueueRecords {
 
   async close(): Promise<void> {}
 
-  /** What a start does before it makes the member (src/store/replica.ts). */
-  join(machine: DurableMachine, log: SimLog): Machines {
+  /** Mirrors the startup before the member is created (src/store/replica.ts). */
+  join(machine: DurableMachine, log: SimLog): Secondary {
     const { world, disk } = this.#context
     const staged = disk.queueSnapshots.get(log.installing)
     const index = disk.snapshots.get(log.installing)?.index ?? 0
-    if (staged !== undefined && index > this.db.appliedIndex) this.#become(staged)
+    if (staged !== undefined && index > this.db.appliedIndex) this.#restore(staged)
     if (this.db.appliedIndex < machine.appliedIndex) {
       world.count('branch: queue behind the state at a start')
     }
@@ -142,10 +89,10 @@ export class SimQueue implements QueueRecords {
       world.count('branch: queue ahead of the state at a start')
     }
     catchUp(log, this.db, machine.appliedIndex)
-    return new Machines(machine, this.db, (name, done) => this.#install(name, done))
+    return { db: this.db, install: (name, done) => this.#install(name, done) }
   }
 
-  /** As of now, or a little later. */
+  /** Copies the queue as of now, or slightly later. */
   copy(done: (image: QueueImage) => void): void {
     this.db.whenDurable(() => done(new Map(this.#medium.rows)))
   }
@@ -156,21 +103,21 @@ export class SimQueue implements QueueRecords {
     if (image.size === 0) world.count('branch: queue installed that was never written')
     const index = disk.snapshots.get(name)?.index ?? 0
     if (this.db.appliedIndex >= index) return this.db.whenDurable(done)
-    // Nothing may be under way in what is replaced.
+    // No write may be in progress in the queue that is replaced.
     this.db.flush(() => {
       process.after(prng.exponential(installMeanMs), () => {
-        this.#become(image)
+        this.#restore(image)
         world.count('branch: queue installed')
         done(undefined)
       })
     })
   }
 
-  #become(image: QueueImage): void {
+  #restore(image: QueueImage): void {
     this.#context.failpoint('before an install of the queue')
     this.db.detach()
     this.#medium.replace(image)
-    this.db.become(this)
+    this.db.attach(this)
     this.#context.failpoint('after an install of the queue')
   }
 }

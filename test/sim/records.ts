@@ -1,13 +1,12 @@
 /**
- * LMDB as the log sees it: records that change together. Its promise is atomicity, so a transaction
- * is there or not; but it takes its time, may fail, may find no room, and a crash comes at any
- * moment of it. Records may be damaged: a bit flips, they cannot be read, are gone, or another is
- * in their place.
+ * Simulates LMDB for the log. Transactions are atomic, but they take time, may fail or hit a full
+ * disk, and may be interrupted by a crash at any moment. Records may be damaged: they get a flipped
+ * bit, become unreadable, disappear, or are replaced by another.
  */
-import { FndError, StartError } from '../../src/errors.ts'
+import { FndError, StartError } from '../../src/base/errors.ts'
 import type { LogRecords, RecordChange } from '../../src/store/log/ports.ts'
-import { decodeHard, type LogKey } from '../../src/store/log/records.ts'
-import { type Device, flipped } from './device.ts'
+import { decodeHardState, type LogKey } from '../../src/store/log/records.ts'
+import { type Device, flipBit } from './device.ts'
 import type { Prng } from './prng.ts'
 
 type Damage = Uint8Array | 'missing' | 'unreadable'
@@ -15,7 +14,7 @@ type Damage = Uint8Array | 'missing' | 'unreadable'
 export class RecordMedium {
   readonly #records = new Map<string, readonly [LogKey, Uint8Array]>()
   readonly #damage = new Map<string, Damage>()
-  /** Whether a crash keeps it is chance. */
+  /** A crash keeps or loses this transaction at random. */
   #pending: RecordChange | undefined
 
   constructor(first: Iterable<readonly [LogKey, Uint8Array]>) {
@@ -26,14 +25,14 @@ export class RecordMedium {
     return this.#damage.size > 0
   }
 
-  mend(): void {
+  repair(): void {
     this.#damage.clear()
   }
 
-  /** Number of the last write of the journal that is in here. */
+  /** Number of the last journal write that these records include. */
   get settled(): number {
     const record = this.#records.get('hard')?.[1] ?? new Uint8Array()
-    return decodeHard(record, 'hard').settled ?? 0
+    return decodeHardState(record, 'hard').settled ?? 0
   }
 
   get(key: LogKey): Uint8Array | undefined {
@@ -51,7 +50,7 @@ export class RecordMedium {
     this.#pending = change
   }
 
-  /** The transaction is on the disk. Returns what was there before. */
+  /** Makes the transaction durable, and returns the records that it replaced. */
   commit(): ReadonlyMap<string, Uint8Array | undefined> {
     const before = new Map<string, Uint8Array | undefined>()
     const { removed = [], put = [] } = this.#pending ?? {}
@@ -81,14 +80,14 @@ export class RecordMedium {
     return copy
   }
 
-  /** The last segment is never gone: what follows it is in the journal, or was never written. */
+  /** Never deletes the last segment: what follows it is in the journal, or was never written. */
   damage(prng: Prng): string {
     const segments = this.#segments()
     const key = prng.pick([...segments, ...(prng.chance(0.2) ? names : [])]) ?? 'hard'
     const record = this.#records.get(`${key}`)?.[1] ?? new Uint8Array()
     const isMiddle = typeof key !== 'string' && key !== segments.at(-1)
     const kind = prng.pick(isMiddle ? replacements : faults)
-    if (kind === 'flip') this.#damage.set(`${key}`, flipped(record, prng))
+    if (kind === 'flip') this.#damage.set(`${key}`, flipBit(record, prng))
     else if (kind === 'misdirected') {
       const [, other = record] = this.#records.get(`${segments.at(-1)}`) ?? []
       this.#damage.set(`${key}`, other)
@@ -113,7 +112,7 @@ export class SimRecords implements LogRecords {
   readonly #medium: RecordMedium
   readonly #device: Device
   readonly #isFull: () => boolean
-  /** While a transaction is on the disk and not told to be: what it replaced. */
+  /** The replaced records, while a transaction is on disk but not yet acknowledged. */
   #before: ReadonlyMap<string, Uint8Array | undefined> = new Map()
 
   constructor(medium: RecordMedium, device: Device, isFull: () => boolean) {
@@ -132,7 +131,7 @@ export class SimRecords implements LogRecords {
 
   write(change: RecordChange, done: (error: FndError | undefined) => void): void {
     const { world, prng } = this.#device
-    // Many pages, and the journal goes on meanwhile.
+    // A transaction writes many pages, while the journal continues.
     const latencyMs = this.#device.latencyMs(prng.pick([1, 5, 30]))
     if (this.#isFull()) {
       world.count('fault: no room for a transaction')

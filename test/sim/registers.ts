@@ -1,7 +1,6 @@
 /**
- * Keys that hold a text each, as a single copy would; and a second, cheap check of the same
- * histories that needs no search: every written value is unique, so that the values that were
- * replaced tell the order of the writes.
+ * A model of keys that each hold a text, and a second, cheap check of histories that needs no
+ * search: every written value is unique, so the replaced values reveal the order of the writes.
  */
 import { checkHistory, type Model, type Operation, type Verdict } from './linearizability.ts'
 
@@ -18,8 +17,8 @@ export type RegisterInput =
     }
 
 /**
- * The value that was there just before. A write may have none to tell (`undefined`); a swap is
- * done exactly if it was the expected one.
+ * The previous value. A write may not report one (`undefined`); a swap succeeded exactly if it is
+ * the expected value.
  */
 export interface RegisterOutput {
   readonly before: string | undefined
@@ -39,9 +38,9 @@ const register: Model<string, RegisterInput, RegisterOutput> = {
 }
 
 /**
- * Written values must be unique within a key. Unknown reads change nothing; nor do unknown writes
- * whose value nobody saw, since they can stand at the very end: without them the search is short.
- * That needs that no swap has an answer without `before`.
+ * Written values must be unique within a key. Unknown reads are dropped, and so are unknown writes
+ * whose value was never seen, since they can be ordered last; this keeps the search short. It
+ * requires that every response to a swap has `before`.
  */
 export function checkRegisters(
   history: readonly RegisterOperation[],
@@ -57,40 +56,40 @@ export function checkRegisters(
 }
 
 /**
- * Faults of the chains of predecessors, each a sentence. Exact where every write is answered with
- * the value before it, blind where it is not; takes linear time.
+ * Describes each violation in the chains of predecessors, in linear time. The check is exact where
+ * every write returns the previous value, and finds nothing elsewhere.
  */
-export function chainFaults(history: readonly RegisterOperation[]): string[] {
+export function chainViolations(history: readonly RegisterOperation[]): string[] {
   const byKey = Map.groupBy(history, operation => operation.input.key)
-  return [...byKey].flatMap(([key, operations]) => chainFaultsOf(key, operations))
+  return [...byKey].flatMap(([key, operations]) => chainViolationsOf(key, operations))
 }
 
-interface Written {
+interface WriteRecord {
   readonly value: string
-  /** Unknown writes have no end. */
+  /** Unknown writes have no return time. */
   readonly invokedAt: number
   readonly returnedAt: number
 }
 
-function chainFaultsOf(key: string, operations: readonly RegisterOperation[]): string[] {
-  const faults: string[] = []
-  const writes = new Map<string, Written>([['', { value: '', invokedAt: -1, returnedAt: -1 }]])
+function chainViolationsOf(key: string, operations: readonly RegisterOperation[]): string[] {
+  const violations: string[] = []
+  const writes = new Map<string, WriteRecord>([['', { value: '', invokedAt: -1, returnedAt: -1 }]])
   /** Value → the write that replaced it. */
-  const successors = new Map<string, Written>()
+  const successors = new Map<string, WriteRecord>()
   for (const { input, output, invokedAt, returnedAt } of operations) {
     if (input.kind === 'read') continue
     const end = output === undefined ? Number.POSITIVE_INFINITY : returnedAt
-    const written = { value: input.value, invokedAt, returnedAt: end }
+    const record = { value: input.value, invokedAt, returnedAt: end }
     const isRefused = input.kind === 'swap' && output && output.before !== input.expected
     if (isRefused) continue
-    if (writes.has(input.value)) faults.push(`${key}: ${input.value} was written twice`)
-    writes.set(input.value, written)
+    if (writes.has(input.value)) violations.push(`${key}: ${input.value} was written twice`)
+    writes.set(input.value, record)
     if (output?.before === undefined) continue
     const other = successors.get(output.before)
     if (other !== undefined) {
-      faults.push(`${key}: ${other.value} and ${input.value} both replaced '${output.before}'`)
+      violations.push(`${key}: ${other.value} and ${input.value} both replaced '${output.before}'`)
     }
-    successors.set(output.before, written)
+    successors.set(output.before, record)
   }
   for (const { input, output, invokedAt, returnedAt } of operations) {
     const before = output?.before
@@ -98,28 +97,28 @@ function chainFaultsOf(key: string, operations: readonly RegisterOperation[]): s
     const what = input.kind === 'read' ? 'a read' : input.value
     const origin = writes.get(before)
     if (origin === undefined) {
-      faults.push(`${key}: ${what} saw '${before}', which nobody wrote`)
+      violations.push(`${key}: ${what} saw '${before}', which nobody wrote`)
     } else if (origin.invokedAt > returnedAt) {
-      faults.push(`${key}: ${what} saw '${before}' at ${returnedAt}, before it was written`)
+      violations.push(`${key}: ${what} saw '${before}' at ${returnedAt}, before it was written`)
     }
     const successor = successors.get(before)
     if (successor !== undefined && successor.returnedAt < invokedAt) {
-      faults.push(
+      violations.push(
         `${key}: ${what} of ${invokedAt} saw '${before}', replaced by ${successor.value} at ` +
           `${successor.returnedAt}`,
       )
     }
   }
-  return [...faults, ...brokenChains(key, writes, successors)]
+  return [...violations, ...brokenChains(key, writes, successors)]
 }
 
-/** Known links must not lead in a circle, nor against the time. */
+/** Known links must not form a cycle or contradict real time. */
 function brokenChains(
   key: string,
-  writes: ReadonlyMap<string, Written>,
-  successors: ReadonlyMap<string, Written>,
+  writes: ReadonlyMap<string, WriteRecord>,
+  successors: ReadonlyMap<string, WriteRecord>,
 ): string[] {
-  const faults: string[] = []
+  const violations: string[] = []
   const visited = new Set<string>()
   for (const start of writes.keys()) {
     const own = new Set<string>()
@@ -127,15 +126,15 @@ function brokenChains(
     for (let value: string | undefined = start; value !== undefined && !visited.has(value); ) {
       visited.add(value)
       own.add(value)
-      const next: Written | undefined = successors.get(value)
+      const next: WriteRecord | undefined = successors.get(value)
       if (next === undefined) break
-      if (own.has(next.value)) faults.push(`${key}: ${next.value} is its own predecessor`)
+      if (own.has(next.value)) violations.push(`${key}: ${next.value} is its own predecessor`)
       latestInvoke = Math.max(latestInvoke, writes.get(value)?.invokedAt ?? latestInvoke)
       if (next.returnedAt < latestInvoke) {
-        faults.push(`${key}: ${next.value} follows a write that began after its end`)
+        violations.push(`${key}: ${next.value} follows a write that began after its end`)
       }
       value = next.value
     }
   }
-  return faults
+  return violations
 }

@@ -1,26 +1,25 @@
 /**
- * The two files of a journal, sector by sector. A disk writes a sector whole or not at all, and the
- * sectors of one write in any order: of one that was under way a crash keeps whichever it likes.
- * What a killed process wrote can be read, but a loss of power may still take it, until somebody
- * flushes it. Sectors may be damaged: a bit flips, they cannot be read, a write of long ago landed
- * elsewhere, or something else landed here.
+ * Simulates a journal's two files, sector by sector. Each sector is written atomically, but in any
+ * order, so a crash keeps any subset of a write in progress. What a killed process wrote is
+ * readable, but a power loss may still lose it until it is flushed. Sectors may be damaged: they
+ * get a flipped bit, become unreadable, miss a misdirected write, or receive one.
  */
-import { StartError } from '../../src/errors.ts'
+import { StartError } from '../../src/base/errors.ts'
 import { sectorBytes } from '../../src/store/log/journal-sectors.ts'
-import type { JournalFiles, Written } from '../../src/store/log/ports.ts'
-import { type Device, flipped } from './device.ts'
+import type { JournalFiles, WriteCallback } from '../../src/store/log/ports.ts'
+import { type Device, flipBit } from './device.ts'
 import type { Prng } from './prng.ts'
 
-/** Before what is written into a sector of the journal: its checksum, part, number and length. */
+/** Size of a journal sector's header: checksum, part, number and length. */
 const headerBytes = 20
 
 export class JournalMedium {
   readonly fileBytes: number
-  /** Both files, one behind the other: what a read gives, but for damage. */
+  /** Both files, concatenated: what a read returns, apart from damage. */
   readonly #seen: Uint8Array
-  /** What was in each sector before that. */
+  /** The previous contents of each sector. */
   readonly #before: Uint8Array
-  /** What a loss of power brings back, of sectors that were not flushed. */
+  /** The contents that a power loss restores in unflushed sectors. */
   readonly #unflushed = new Map<number, Uint8Array>()
   readonly #damage = new Map<number, Uint8Array | 'unreadable'>()
   #pending: { readonly first: number; readonly bytes: Uint8Array } | undefined
@@ -35,12 +34,12 @@ export class JournalMedium {
     return this.#damage.size > 0
   }
 
-  /** A crash may still take of it what it likes. */
+  /** Whether a write is in progress, of which a crash may lose any part. */
   get isWriting(): boolean {
     return this.#pending !== undefined
   }
 
-  mend(): void {
+  repair(): void {
     this.#damage.clear()
   }
 
@@ -69,7 +68,7 @@ export class JournalMedium {
     this.#unflushed.clear()
   }
 
-  /** What became of the write that was under way. */
+  /** Returns what the crash kept of the write in progress. */
   crash(prng: Prng, isPowerLoss: boolean): 'none' | 'torn' | 'whole' {
     const { first, bytes } = this.#pending ?? { first: 0, bytes: new Uint8Array() }
     this.#pending = undefined
@@ -92,7 +91,7 @@ export class JournalMedium {
     return reached < count ? 'torn' : 'whole'
   }
 
-  /** Another one with the same content. */
+  /** Returns a medium with the same contents. */
   copy(): JournalMedium {
     const copy = new JournalMedium(this.fileBytes)
     copy.#seen.set(this.#seen)
@@ -103,8 +102,8 @@ export class JournalMedium {
   }
 
   /**
-   * Damages a sector, mostly one with a write after `settled`. The last write is never taken as a
-   * whole by what was there before it: no log can tell that from a loss of power amid that write.
+   * Damages a sector, usually one with a write after `settled`. The last write is never reverted
+   * entirely, because no log can distinguish that from a power loss during the write.
    */
   damage(prng: Prng, settled: number): string {
     const all = Array.from({ length: this.#seen.length / sectorBytes }, (_, at) => at)
@@ -115,9 +114,9 @@ export class JournalMedium {
     const isReplaceable = used.includes(at) && this.#numberAt(at) < last
     const kind = prng.pick(isReplaceable ? replacements : faults)
     if (kind === 'unreadable') this.#damage.set(at, kind)
-    else if (kind === 'flip') this.#damage.set(at, flipped(sector, prng))
+    else if (kind === 'flip') this.#damage.set(at, flipBit(sector, prng))
     else if (kind === 'flip in a header') {
-      this.#damage.set(at, flipped(sector, prng, 0, headerBytes))
+      this.#damage.set(at, flipBit(sector, prng, 0, headerBytes))
     } else {
       const other = kind === 'lost' ? sectorOf(this.#before, at) : this.#other(prng, at)
       this.#damage.set(at, other.slice())
@@ -158,7 +157,7 @@ export class SimJournalFiles implements JournalFiles {
   readonly fileBytes: number
   readonly #medium: JournalMedium
   readonly #device: Device
-  /** How many there were. */
+  /** The number of writes so far. */
   writes = 0
   #file = 0
 
@@ -176,7 +175,7 @@ export class SimJournalFiles implements JournalFiles {
     return new Uint8Array(length)
   }
 
-  write(file: 0 | 1, sectors: Uint8Array, at: number, done: Written): void {
+  write(file: 0 | 1, sectors: Uint8Array, at: number, done: WriteCallback): void {
     const { world } = this.#device
     if (file !== this.#file) world.count('branch: journal turned')
     else if (at === 0) world.count('branch: journal begun anew in the same file')

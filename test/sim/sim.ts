@@ -1,19 +1,21 @@
 /**
- * One seed: a cluster under faults and load; then the faults end, and it must come to rest, serve,
- * and have kept all that it promised.
+ * Simulates one seed: a cluster runs under faults and load. When the faults stop, it must converge,
+ * serve requests, and have lost nothing that it acknowledged.
  */
 import { Autopilot } from './autopilot.ts'
 import { Cluster } from './cluster.ts'
+import { Files } from './files.ts'
 import type { Governor } from './governor.ts'
 import { lastIndexOf } from './image.ts'
 import { describeVerdict } from './linearizability.ts'
 import { Nemesis } from './nemesis.ts'
 import type { SimNode } from './node.ts'
 import { Operator } from './operator.ts'
-import { optionsFrom, type SimOptions } from './options.ts'
+import { onAutopilot, optionsFrom, type SimOptions } from './options.ts'
 import { Prng } from './prng.ts'
 import { QueueLoad } from './queue-load.ts'
-import { chainFaults, checkRegisters } from './registers.ts'
+import { RedisLoad } from './redis-load.ts'
+import { chainViolations, checkRegisters } from './registers.ts'
 import { Workload } from './workload.ts'
 import { World } from './world.ts'
 
@@ -21,28 +23,39 @@ const noBytes = new Uint8Array()
 
 export interface SimResult {
   readonly seed: number
-  /** `undefined`: every promise was kept. */
+  /** `undefined` if no invariant was violated. */
   readonly failure: string | undefined
   readonly traceHash: string
   readonly steps: number
   readonly virtualMs: number
   readonly counts: ReadonlyMap<string, number>
-  /** The end of the trace, if it was asked for. */
+  /** The last lines of the trace, if requested. */
   readonly lines: readonly string[]
 }
 
 export interface SimRequest {
   readonly seed: number
   readonly isVerbose?: boolean
-  /** Changes what was drawn from the seed. */
+  /** Overrides the options that were drawn from the seed. */
   readonly adjust?: (options: SimOptions) => SimOptions
 }
 
 /** Seeds from here on, below 2³², have the queue beside the state. */
 export const queueSeeds = 2 ** 31
+/** Seeds from here on, below 2³³, have files, and the autopilot changes the members. */
+export const fileSeeds = 2 ** 32
+/** Seeds from here on have Redis beside the state. */
+export const redisSeeds = 2 ** 33
+
+function optionsOf(seed: number): SimOptions {
+  const drawn = optionsFrom(new Prng(seed))
+  if (seed >= redisSeeds) return { ...drawn, machine: 'kv', hasRedis: true }
+  if (seed < fileSeeds) return { ...drawn, hasQueue: seed >= queueSeeds }
+  return onAutopilot({ ...drawn, machine: 'kv' })
+}
 
 export function simulate({ seed, isVerbose = false, adjust }: SimRequest): SimResult {
-  const drawn = { ...optionsFrom(new Prng(seed)), hasQueue: seed >= queueSeeds }
+  const drawn = optionsOf(seed)
   const simulation = new Simulation(seed, adjust?.(drawn) ?? drawn, isVerbose)
   let failure: string | undefined
   try {
@@ -74,6 +87,8 @@ class Simulation implements Disposable {
   readonly #nemesis: Nemesis
   readonly #workload: Workload
   readonly #queueLoad: QueueLoad | undefined
+  readonly #redisLoad: RedisLoad | undefined
+  readonly #files: Files | undefined
   #isMajorityOnly = false
 
   constructor(seed: number, options: SimOptions, isVerbose: boolean) {
@@ -81,12 +96,14 @@ class Simulation implements Disposable {
     this.#options = options
     this.world.line(JSON.stringify(options))
     this.#cluster = new Cluster(this.world, options)
+    if (seed >= fileSeeds && seed < redisSeeds) this.#files = new Files(this.#cluster)
     this.#operator = options.churn.isAutopilot
-      ? new Autopilot(this.#cluster)
+      ? new Autopilot(this.#cluster, this.#files)
       : new Operator(this.#cluster)
     this.#nemesis = new Nemesis(this.#cluster, this.#operator)
     this.#workload = new Workload(this.#cluster)
     if (options.hasQueue) this.#queueLoad = new QueueLoad(this.#cluster)
+    if (options.hasRedis) this.#redisLoad = new RedisLoad(this.#cluster)
   }
 
   run(): void {
@@ -96,10 +113,12 @@ class Simulation implements Disposable {
     this.#runFor(electionMs * 10)
     this.#workload.isOver = true
     if (this.#queueLoad !== undefined) this.#queueLoad.isOver = true
-    this.#await('rest', () => this.#unrest(core()))
+    if (this.#redisLoad !== undefined) this.#redisLoad.isOver = true
+    this.#await('rest', () => this.#divergence(core()))
+    this.#finishRedis(core)
     this.#serve(core())
-    this.#await('rest after the last requests', () => this.#unrest(core()))
-    this.#judge(core())
+    this.#await('rest after the last requests', () => this.#divergence(core()))
+    this.#verify(core())
   }
 
   [Symbol.dispose](): void {
@@ -113,13 +132,23 @@ class Simulation implements Disposable {
   #runFor(ms: number): void {
     this.world.runUntil(this.world.nowMs + ms, () => {
       if (this.world.violation !== undefined) throw this.world.violation
+      this.#files?.check()
     })
   }
 
-  #await(what: string, obstacle: () => string | undefined): void {
+  #finishRedis(core: () => readonly SimNode[]): void {
+    const load = this.#redisLoad
+    if (load === undefined) return
+    // Redis's timeouts do not scale with the election timeout.
+    this.#await('answers for Redis', () => load.obstacle, 30_000)
+    load.drain(core()[0] as SimNode)
+    this.#await('the last reads of Redis', () => load.obstacle, 30_000)
+  }
+
+  #await(what: string, obstacle: () => string | undefined, extraMs = 0): void {
     const { electionMs } = this.#cluster
-    // A write that was slow when the faults ended is still under way; the rest is quick.
-    const untilMs = this.world.nowMs + this.#options.disk.slowMaxMs + 60 * electionMs
+    // A slow write from before the faults stopped may still be in progress; the rest is fast.
+    const untilMs = this.world.nowMs + this.#options.disk.slowMaxMs + 60 * electionMs + extraMs
     for (;;) {
       const found = obstacle()
       if (found === undefined) return
@@ -128,26 +157,27 @@ class Simulation implements Disposable {
     }
   }
 
-  /** Ends the faults. Returns the nodes that must work from then on. */
+  /** Stops the faults, and returns the nodes that must work from then on. */
   #heal(): () => readonly SimNode[] {
     const cluster = this.#cluster
     const { world, net, nodes, options } = cluster
     world.line('heal')
     world.note('heal')
     this.#nemesis.isOver = true
-    this.#operator.isPeaceful = true
+    this.#operator.isHealing = true
+    if (this.#files !== undefined) this.#files.isHealing = true
     cluster.options = {
       ...options,
       disk: { ...options.disk, latencyMs: 0.5, slow: 0, error: 0 },
       crash: { ...options.crash, failpoint: 0 },
     }
-    net.calm()
-    const down = this.#keptDown()
+    net.stopFaults()
+    const down = this.#pickNodesKeptDown()
     for (const node of nodes.values()) {
       node.disk.fullUntilMs = 0
       node.disk.lowUntilMs = 0
       node.disk.closedUntilMs = 0
-      if (node.state !== 'broken') node.disk.mend()
+      if (node.state !== 'broken') node.disk.repair()
       node.clock.rate = 1
       node.process?.resume()
       if (down.includes(node)) {
@@ -166,8 +196,8 @@ class Simulation implements Disposable {
     }
   }
 
-  /** Nodes that the rest must do without: fewer than half of the voters. */
-  #keptDown(): readonly SimNode[] {
+  /** Picks the nodes that stay down: fewer than half of the voters. */
+  #pickNodesKeptDown(): readonly SimNode[] {
     const cluster = this.#cluster
     const { checker, nodes } = cluster
     const state = checker.confState
@@ -185,8 +215,8 @@ class Simulation implements Disposable {
     return ids.flatMap(id => nodes.get(id) ?? [])
   }
 
-  /** What is still missing; `undefined` when all nodes stand at the same end of the same log. */
-  #unrest(core: readonly SimNode[]): string | undefined {
+  /** Describes what has not converged; `undefined` when all nodes have the same log and state. */
+  #divergence(core: readonly SimNode[]): string | undefined {
     const { leader, checker } = this.#cluster
     if (!this.#workload.isIdle) return 'clients without an answer'
     const status = leader?.member?.status()
@@ -210,27 +240,27 @@ class Simulation implements Disposable {
       }
     }
     if (checker.committedIndex !== status.lastIndex) return 'not all is committed'
-    return this.#isMajorityOnly ? undefined : this.#operator.obstacle
+    return this.#isMajorityOnly ? undefined : (this.#operator.obstacle ?? this.#files?.obstacle)
   }
 
-  /** Each node answers a write and a linear read. */
+  /** Each node must serve a write and a linearizable read. */
   #serve(core: readonly SimNode[]): void {
     let isOpen = 0
     for (const node of core) {
       for (const kind of ['write', 'read'] as const) {
         isOpen += 1
-        const ask = () =>
+        const send = () =>
           this.#workload.once(kind, node, this.#cluster.electionMs * 20, isOk => {
             if (isOk) isOpen -= 1
-            else this.world.after(this.#cluster.electionMs, ask)
+            else this.world.after(this.#cluster.electionMs, send)
           })
-        ask()
+        send()
       }
     }
     this.#await('answers', () => (isOpen === 0 ? undefined : `${isOpen} requests are open`))
   }
 
-  #judge(core: readonly SimNode[]): void {
+  #verify(core: readonly SimNode[]): void {
     const { checker } = this.#cluster
     const [first] = core
     for (const node of core) {
@@ -239,7 +269,8 @@ class Simulation implements Disposable {
         lastIndexOf(node.disk.log) === checker.committedIndex
       if (!isSame) this.world.fail(`node ${node.id} ends in another state than node ${first?.id}`)
     }
-    this.#queueLoad?.judge(core)
+    this.#queueLoad?.verify(core)
+    this.#redisLoad?.verify(core)
     const textOf = (bytes: Uint8Array) => Buffer.from(bytes).toString('latin1')
     const applied = new Set(checker.committed.map(entry => textOf(entry?.bytes ?? noBytes)))
     for (const request of this.#workload.refused) {
@@ -248,7 +279,7 @@ class Simulation implements Disposable {
       }
     }
     const { history } = this.#workload
-    const [fault] = chainFaults(history)
+    const [fault] = chainViolations(history)
     if (fault !== undefined) this.world.fail(`clients saw: ${fault}`)
     const verdict = checkRegisters(history)
     if (verdict.kind === 'violation') this.world.fail(describeVerdict(verdict))

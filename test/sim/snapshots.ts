@@ -1,14 +1,14 @@
 /**
- * How snapshots travel: in pieces that take their time, over links that may be cut meanwhile. What
- * arrives is on the receiver's disk before its raft hears of it. That it arrived may be lost on the
- * way back.
+ * Simulates snapshot transfers, in slow pieces over links that may be cut meanwhile. A snapshot is
+ * on the receiver's disk before its Raft core gets the message. The acknowledgement may be lost.
  */
-import type { Message, NodeId } from '../../src/raft/types.ts'
+import type { Message, NodeId } from '../../src/raft/core/types.ts'
 import type { MachineImage } from './machine.ts'
 import type { SimNet } from './net.ts'
 import type { SimNode } from './node.ts'
 import type { Prng } from './prng.ts'
-import type { QueueImage } from './queue.ts'
+import type { QueueImage } from './queue-medium.ts'
+import type { RedisImage } from './redis-medium.ts'
 import type { World } from './world.ts'
 
 const resumesMax = 6
@@ -48,56 +48,70 @@ export class SnapshotCarrier {
       this.#busy.delete(route)
       end(isOk)
     }
-    const begin = (queue?: QueueImage) => {
+    const begin = (queue?: QueueImage, redis?: RedisImage) => {
       this.#busy.add(route)
-      this.#next({ sender, message, image, queue, piecesLeft: pieces, pieces, resumes: 0, finish })
+      this.#next({
+        sender,
+        message,
+        image,
+        queue,
+        redis,
+        piecesLeft: pieces,
+        pieces,
+        resumes: 0,
+        finish,
+      })
     }
-    // Later than the state, as the product does it.
-    if (sender.queue === undefined) begin()
+    // The other machines are copied after the state, as in the real code.
+    if (sender.redis !== undefined) sender.redis.copy(redis => begin(undefined, redis))
+    else if (sender.queue === undefined) begin()
     else sender.queue.copy(begin)
   }
 
-  #next(way: Way): void {
+  #next(transfer: Transfer): void {
     const { options } = this.#net
-    this.#world.after(this.#prng.exponential(options.snapshotMeanMs / way.pieces), () => {
-      if (way.sender.process?.isOver !== false) return way.finish(false)
-      const receiver = this.#nodes.get(way.message.to)
-      if (receiver === undefined || receiver.state === 'gone') return way.finish(false)
+    this.#world.after(this.#prng.exponential(options.snapshotMeanMs / transfer.pieces), () => {
+      if (transfer.sender.process?.isOver !== false) return transfer.finish(false)
+      const receiver = this.#nodes.get(transfer.message.to)
+      if (receiver === undefined || receiver.state === 'gone') return transfer.finish(false)
       const isCut =
         receiver.state !== 'up' ||
-        this.#net.isCut(way.sender.id, receiver.id) ||
+        this.#net.isCut(transfer.sender.id, receiver.id) ||
         this.#prng.chance(options.snapshotCut)
       if (!isCut) {
-        if (way.piecesLeft > 1) return this.#next({ ...way, piecesLeft: way.piecesLeft - 1 })
-        return this.#arrive(way, receiver)
+        if (transfer.piecesLeft > 1)
+          return this.#next({ ...transfer, piecesLeft: transfer.piecesLeft - 1 })
+        return this.#arrive(transfer, receiver)
       }
-      if (way.resumes === resumesMax) {
+      if (transfer.resumes === resumesMax) {
         this.#world.count('fault: snapshot given up')
-        return way.finish(false)
+        return transfer.finish(false)
       }
       this.#world.count('branch: snapshot resumed')
-      this.#next({ ...way, resumes: way.resumes + 1 })
+      this.#next({ ...transfer, resumes: transfer.resumes + 1 })
     })
   }
 
-  #arrive({ message, image, queue, finish }: Way, receiver: SimNode): void {
+  #arrive({ message, image, queue, redis, finish }: Transfer, receiver: SimNode): void {
     this.#count += 1
     const data = `snapshot-${image.index}-${this.#count}`
     receiver.disk.snapshots.set(data, image)
     if (queue !== undefined) receiver.disk.queueSnapshots.set(data, queue)
+    receiver.disk.redisSnapshots.set(data, redis)
     const { index, term, confState } = image
     receiver.receive({ ...message, snapshot: { index, term, confState, data } })
-    const isTold = !this.#prng.chance(this.#net.options.snapshotCut / 2)
-    if (!isTold) this.#world.count('fault: arrival of a snapshot not told')
-    finish(isTold)
+    const isAcknowledged = !this.#prng.chance(this.#net.options.snapshotCut / 2)
+    if (!isAcknowledged) this.#world.count('fault: arrival of a snapshot not told')
+    finish(isAcknowledged)
   }
 }
 
-interface Way {
+interface Transfer {
   readonly sender: SimNode
   readonly message: Message
   readonly image: MachineImage
   readonly queue: QueueImage | undefined
+  readonly redis: RedisImage
   readonly pieces: number
   readonly piecesLeft: number
   readonly resumes: number

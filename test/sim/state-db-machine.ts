@@ -1,22 +1,22 @@
 /**
- * The state machine of the product in the simulation: `StateDb` on files, with the real code that
- * applies commands and installs snapshots. Keys are apps, whose values are in their configuration.
+ * Runs the real state machine in the simulation: `StateDb` on files, with the real code that
+ * applies commands and installs snapshots. Each key is an app, with the value in its config.
  */
 import { Database } from 'bun:sqlite'
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { ConfState } from '../../src/raft/core/types.ts'
 import type { CommittedEntry } from '../../src/raft/ports.ts'
-import type { ConfState } from '../../src/raft/types.ts'
-import { answerTo } from '../../src/store/disk-tasks.ts'
-import type { DiskWork } from '../../src/store/disk-work.ts'
+import { handleDiskRequest } from '../../src/store/disk/tasks.ts'
+import type { DiskWork } from '../../src/store/disk/thread-client.ts'
 import { encodeCommand } from '../../src/store/state/codec.ts'
 import { StateDb } from '../../src/store/state/db.ts'
 import { encodeConfState } from '../../src/store/state/schema.ts'
 import type { MachineImage, Request, SimMachine } from './machine.ts'
 import type { RegisterOutput } from './registers.ts'
 
-/** Memory where there is such a filesystem, since all of it is written and little is read. */
+/** Uses a memory filesystem if there is one, since the load is mostly writes. */
 const parentDir = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
 export function encodeAsCommand({ seq, input }: Request): Uint8Array {
@@ -61,8 +61,8 @@ export class StateDbFiles implements Disposable {
   }
 }
 
-/** What a thread would do, in the order of the simulation. */
-const atOnce: DiskWork = { ask: (request, done) => done(answerTo(request)) }
+/** Does a thread's work synchronously, to keep the simulation deterministic. */
+const atOnce: DiskWork = { submit: (request, done) => done(handleDiskRequest(request)) }
 
 export class StateDbMachine implements SimMachine {
   readonly #imagesDir: string
@@ -126,7 +126,7 @@ export class StateDbMachine implements SimMachine {
     return { index, term, confState, hash, state }
   }
 
-  become(image: MachineImage): void {
+  restore(image: MachineImage): void {
     const name = String(image.state)
     copyFileSync(join(this.#imagesDir, name), join(this.#dir, 'staged', name))
     let isDone = false

@@ -1,9 +1,9 @@
 /**
- * Clients of the cluster, each with one request at a time, through any node: as over HTTP, a node
- * that does not lead hands a write to its leader once. What no answer came for is asked again with
- * the same number, so that it counts once; in the history it is one operation.
+ * Simulates clients, each with one request at a time, through any node. As over HTTP, a follower
+ * forwards a write to its leader once. A request without a response is retried with the same
+ * number, so that it is applied once and is one operation in the history.
  */
-import type { FndError } from '../../src/errors.ts'
+import type { FndError } from '../../src/base/errors.ts'
 import type { Cluster } from './cluster.ts'
 import type { Request } from './machine.ts'
 import type { SimNode } from './node.ts'
@@ -11,13 +11,13 @@ import type { LoadOptions } from './options.ts'
 import type { Prng } from './prng.ts'
 import type { RegisterInput, RegisterOperation, RegisterOutput } from './registers.ts'
 
-type Answer =
+type SimResponse =
   | { readonly kind: 'ok'; readonly output: RegisterOutput }
   /** The request has no effect, now or later. */
   | { readonly kind: 'refused' }
   | { readonly kind: 'unknown' }
 
-/** Errors after which a request may still come to be applied. */
+/** Errors after which a request may still be applied. */
 const unknownCodes: ReadonlySet<string> = new Set(['outcome-unknown', 'store-failed'])
 
 export class Workload {
@@ -38,14 +38,14 @@ export class Workload {
     this.#options = cluster.options.load
     for (let count = 0; count < this.#options.clients; count++) this.#begin(this.#newClient())
     const { quietEveryMs } = this.#options
-    if (quietEveryMs > 0) this.#rest(quietEveryMs)
+    if (quietEveryMs > 0) this.#scheduleIdle(quietEveryMs)
   }
 
   get isIdle(): boolean {
     return this.#active === 0
   }
 
-  /** One request by a client of its own. `done` tells whether it came to an answer. */
+  /** Sends one request from a new client. `done` reports whether it got a response. */
   once(
     kind: 'read' | 'write',
     node: SimNode,
@@ -64,12 +64,12 @@ export class Workload {
     return this.#clients
   }
 
-  #rest(everyMs: number): void {
+  #scheduleIdle(everyMs: number): void {
     const { world, electionMs } = this.#cluster
     world.after(this.#prng.exponential(everyMs), () => {
       this.#quietUntilMs = world.nowMs + this.#prng.exponential(electionMs * 3)
       world.count('fault: everybody rests')
-      this.#rest(everyMs)
+      this.#scheduleIdle(everyMs)
     })
   }
 
@@ -104,22 +104,22 @@ export class Workload {
     const invokedAt = world.moment()
     this.#active += 1
     let isUnknown = false
-    const end = (answer: Answer) => {
+    const end = (response: SimResponse) => {
       this.#active -= 1
-      const output = answer.kind === 'ok' ? answer.output : undefined
-      const isRefused = answer.kind === 'refused' && !isUnknown
+      const output = response.kind === 'ok' ? response.output : undefined
+      const isRefused = response.kind === 'refused' && !isUnknown
       const { input } = request
       world.count(
-        `answers: ${answer.kind === 'ok' ? input.kind : isRefused ? 'refused' : 'unknown'}`,
+        `answers: ${response.kind === 'ok' ? input.kind : isRefused ? 'refused' : 'unknown'}`,
       )
       if (!isRefused) this.history.push({ input, output, invokedAt, returnedAt: world.moment() })
       else if (input.kind !== 'read') this.refused.push(request)
-      done(answer.kind === 'ok')
+      done(response.kind === 'ok')
     }
     const attempt = (number: number) => {
-      this.#attempt(request, how.node, how.timeoutMs, answer => {
-        if (answer.kind === 'unknown') isUnknown = true
-        if (answer.kind === 'ok' || number >= how.attemptsMax) return end(answer)
+      this.#attempt(request, how.node, how.timeoutMs, response => {
+        if (response.kind === 'unknown') isUnknown = true
+        if (response.kind === 'ok' || number >= how.attemptsMax) return end(response)
         world.count('branch: request repeated')
         world.after(this.#prng.exponential(this.#cluster.electionMs / 2), () => attempt(number + 1))
       })
@@ -131,15 +131,15 @@ export class Workload {
     request: Request,
     to: SimNode | undefined,
     timeoutMs: number,
-    done: (answer: Answer) => void,
+    done: (response: SimResponse) => void,
   ): void {
     const { world } = this.#cluster
     let isOver = false
-    const end = (answer: Answer) => {
+    const end = (response: SimResponse) => {
       if (isOver) return
       isOver = true
-      world.note(`answer ${answer.kind}`, request.client, request.seq)
-      done(answer)
+      world.note(`answer ${response.kind}`, request.client, request.seq)
+      done(response)
     }
     const node = to ?? this.#prng.pick(this.#cluster.up)
     if (node === undefined) {
@@ -148,15 +148,15 @@ export class Workload {
     }
     world.after(timeoutMs, () => end({ kind: 'unknown' }))
     world.note(`ask ${request.input.kind}`, request.client, request.seq, node.id)
-    // The way there and back; answers of processes that ended are never heard.
-    world.after(this.#wayMs(), () => {
-      const answer = (found: Answer) => world.after(this.#wayMs(), () => end(found))
-      if (request.input.kind === 'read') this.#read(node, request.input.key, answer)
-      else this.#write(node, request, answer, true)
+    // Simulates the round trip; responses from exited processes are lost.
+    world.after(this.#latencyMs(), () => {
+      const respond = (found: SimResponse) => world.after(this.#latencyMs(), () => end(found))
+      if (request.input.kind === 'read') this.#read(node, request.input.key, respond)
+      else this.#write(node, request, respond, true)
     })
   }
 
-  /** Sometimes a client goes on at another node, from the index that it was answered. */
+  /** Sometimes a client continues on another node, from the index in its last response. */
   #follow(index: number): void {
     if (!this.#prng.chance(0.05)) return
     const node = this.#prng.pick(this.#cluster.up)
@@ -170,14 +170,14 @@ export class Workload {
     )
   }
 
-  #wayMs(): number {
+  #latencyMs(): number {
     return this.#prng.exponential(0.5)
   }
 
-  #read(node: SimNode, key: string, answer: (answer: Answer) => void): void {
+  #read(node: SimNode, key: string, respond: (response: SimResponse) => void): void {
     const { checker } = this.#cluster
     const { process } = node
-    if (process === undefined || process.isOver) return answer({ kind: 'refused' })
+    if (process === undefined || process.isOver) return respond({ kind: 'refused' })
     process.dispatch(() => {
       const { committedIndex } = checker
       const status = node.member?.role === 'leader' ? node.member.status() : undefined
@@ -187,9 +187,9 @@ export class Workload {
       node.member?.read(isConfirmed => {
         const { machine } = node
         if (process.isOver || machine === undefined) return
-        if (!isConfirmed) return answer({ kind: 'refused' })
+        if (!isConfirmed) return respond({ kind: 'refused' })
         checker.read(node.id, committedIndex, machine.appliedIndex)
-        answer({ kind: 'ok', output: { before: machine.inner.get(key) } })
+        respond({ kind: 'ok', output: { before: machine.inner.get(key) } })
       })
     })
   }
@@ -197,35 +197,35 @@ export class Workload {
   #write(
     node: SimNode,
     request: Request,
-    answer: (answer: Answer) => void,
+    respond: (response: SimResponse) => void,
     mayForward: boolean,
   ): void {
     const { checker, net, nodes, world } = this.#cluster
     const { process } = node
-    if (process === undefined || process.isOver) return answer({ kind: 'refused' })
+    if (process === undefined || process.isOver) return respond({ kind: 'refused' })
     process.dispatch(() => {
       const { member } = node
       if (member === undefined) return
       const leader = nodes.get(member.lead)
       if (member.role !== 'leader' && mayForward && leader !== undefined && leader !== node) {
         world.count('branch: write forwarded')
-        const back = (found: Answer) => net.call(leader.id, node.id, () => answer(found))
+        const back = (found: SimResponse) => net.call(leader.id, node.id, () => respond(found))
         net.call(node.id, leader.id, () => this.#write(leader, request, back, false))
         return
       }
       const bytes = this.#cluster.encode(request)
       member.propose(bytes, (error, applied) => {
         if (process.isOver) return
-        if (!mayForward) member.tellCommit()
-        if (applied === undefined) return answer(refusalFrom(error))
+        if (!mayForward) member.sendCommitIndex()
+        if (applied === undefined) return respond(refusalFrom(error))
         checker.acknowledged(node.id, applied.index, bytes)
         this.#follow(applied.index)
-        answer({ kind: 'ok', output: applied.result as RegisterOutput })
+        respond({ kind: 'ok', output: applied.result as RegisterOutput })
       })
     })
   }
 }
 
-function refusalFrom(error: FndError | undefined): Answer {
+function refusalFrom(error: FndError | undefined): SimResponse {
   return { kind: error !== undefined && unknownCodes.has(error.code) ? 'unknown' : 'refused' }
 }

@@ -1,14 +1,14 @@
 /**
- * Virtual time and the one queue of events. Events run one after the other, in the order of their
- * times and then of their making; nothing else makes anything happen. Everything that happens is
- * noted in a running hash, so that two runs of a seed can be compared.
+ * Virtual time and the only event queue. Events run one at a time, ordered by time and then by
+ * creation, and nothing happens outside them. Every event goes into a running hash, so that two
+ * runs of a seed can be compared.
  */
 import { Prng } from './prng.ts'
 
-/** More events than that at one time are a circle without an end. */
+/** More events than this at one instant indicate an endless loop. */
 const stepsAtOnceMax = 1_000_000
 
-/** A promise of Raft, of the driver or of the store was broken. */
+/** An invariant of Raft, the driver or the store was violated. */
 export class Violation extends Error {
   override readonly name = 'Violation'
 }
@@ -32,7 +32,7 @@ export class World {
   #nowMs = 0
   #order = 0
   #steps = 0
-  /** Since the time last went on. */
+  /** Events since the time last advanced. */
   #stepsAtOnce = 0
   #moment = 0
   #hashA = 0x811c9dc5
@@ -51,7 +51,7 @@ export class World {
     return this.#steps
   }
 
-  /** Strictly ascending: tells which of two things of the same time came first. */
+  /** A strictly increasing counter that orders events at the same time. */
   moment(): number {
     this.#moment += 1
     return this.#moment
@@ -90,7 +90,7 @@ export class World {
     this.#nowMs = untilMs
   }
 
-  /** A promise was broken: nothing after this counts. */
+  /** Records a violation, after which the run is invalid. */
   fail(text: string): never {
     this.violation ??= new Violation(text)
     throw this.violation
@@ -100,7 +100,7 @@ export class World {
     this.counts.set(what, (this.counts.get(what) ?? 0) + by)
   }
 
-  /** Into the hash; and into the text when somebody reads it. */
+  /** Adds an event to the hash, and to the trace if one was requested. */
   note(kind: string, ...numbers: readonly number[]): void {
     let code = this.#kinds.get(kind)
     if (code === undefined) {

@@ -1,4 +1,4 @@
-/** Tars of bundles, made in memory. */
+/** Builds tars of bundles in memory. */
 import { createHash } from 'node:crypto'
 import { type Headers, pack } from 'tar-stream'
 
@@ -6,7 +6,7 @@ export const manifest = JSON.stringify({ version: 1, kind: 'module', entry: 'mai
 
 export type Item = [Headers | string, (string | Uint8Array)?]
 
-/** A tar of the items; a module's two files come first unless told otherwise. */
+/** Returns a tar of the items, by default preceded by a module's two files. */
 export async function tarOf(
   items: Item[],
   base: Item[] = [

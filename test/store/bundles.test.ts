@@ -13,9 +13,9 @@ import {
 import { join } from 'node:path'
 import fc from 'fast-check'
 import type { Headers } from 'tar-stream'
-import { FndError } from '../../src/errors.ts'
-import { Bundles } from '../../src/store/bundles.ts'
-import { entryPath, parseManifest } from '../../src/store/manifest.ts'
+import { FndError } from '../../src/base/errors.ts'
+import { entryPath, parseManifest } from '../../src/model/manifest.ts'
+import { Bundles } from '../../src/store/bundles/bundles.ts'
 import { seeded } from '../seed.ts'
 import { type Item, inPieces, manifest, nameOf, tarOf } from './bundle-tars.ts'
 import { temporaryDir } from './sample.ts'
@@ -66,7 +66,7 @@ describe('a bundle', () => {
     expect(bundles.list()).toEqual([hash])
   })
 
-  test('is the same whoever puts it, and how often', async () => {
+  test('is the same however often it is stored', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const tar = await tarOf([])
@@ -84,7 +84,7 @@ describe('a bundle', () => {
     expect((await bundles.put(hash, unread(), limits)).dir).toBe(dirs[0] as string)
   })
 
-  test('that is not there is undefined', () => {
+  test('that is missing is undefined', () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     for (const hash of ['', '..', '../x', `sha256-${'0'.repeat(64)}`, `sha256-${'0'.repeat(63)}`]) {
@@ -92,7 +92,7 @@ describe('a bundle', () => {
     }
   })
 
-  test('may hold links from one place in it to another', async () => {
+  test('may contain internal links', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const link = { name: 'node_modules/dates', type: 'symlink', linkname: '../packages/dates' }
@@ -101,7 +101,7 @@ describe('a bundle', () => {
     expect(readFileSync(join(bundle.dir, 'node_modules/dates/x.txt'), 'utf8')).toBe('today')
   })
 
-  test('of a program says so, and the program must be executable', async () => {
+  test('of a program is marked as such, and must be executable', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const given = { version: 1, kind: 'program', entry: './bin/run', concurrency: 4, x: 1 }
@@ -194,7 +194,7 @@ describe('hostile tars', () => {
     expect(readdirSync(dir.path)).toEqual([])
   })
 
-  test('an extended header of many megabytes is not taken into memory', async () => {
+  test('an extended header of many megabytes is not read into memory', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const header = Buffer.from((await tarOf([['x', '']], [])).subarray(0, 512))
@@ -213,11 +213,11 @@ describe('hostile tars', () => {
       }
     }
     const put = bundles.put(nameOf(tar), counted(), limits)
-    expect(await message(put)).toMatch(/too much besides files/)
+    expect(await message(put)).toMatch(/too much header data/)
     expect(read).toBeLessThan(5_000_000)
   })
 
-  test('a tar that is cut short, and things that are no tar, are refused', async () => {
+  test('truncated tars and other data are refused', async () => {
     const tar = await tarOf([['large', new Uint8Array(5000)]])
     const inputs = fc.oneof(
       fc.uint8Array({ maxLength: 3000 }),
@@ -233,7 +233,7 @@ describe('hostile tars', () => {
         using dir = temporaryDir()
         const bundles = new Bundles(dir.path)
         const result = await code(bundles.put(nameOf(input), inPieces(input, piece), limits))
-        // One byte of contents may change and still be a good tar of another hash.
+        // A changed content byte may still give a valid tar, with another hash.
         expect(['ok', 'bundle-invalid', 'bundle-too-large']).toContain(result)
         const left = result === 'ok' ? [nameOf(input), `${nameOf(input)}.tar`] : []
         expect(readdirSync(dir.path).sort()).toEqual(left)
@@ -242,7 +242,7 @@ describe('hostile tars', () => {
     )
   })
 
-  test('a stream that breaks is passed on, and leaves nothing', async () => {
+  test('a stream error is passed on, and leaves nothing', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const tar = await tarOf([])
@@ -258,7 +258,7 @@ describe('hostile tars', () => {
 const manifests: [string, Item[], RegExp][] = [
   ['missing', [['main.js', 'x']], /fnd.json is missing/],
   ['in a folder only', [['a/fnd.json', manifest]], /fnd.json is missing/],
-  ['no JSON', [['fnd.json', '{']], /not JSON/],
+  ['invalid JSON', [['fnd.json', '{']], /not JSON/],
   ['an array', [['fnd.json', '[]']], /not a JSON object/],
   ['of a later version', [['fnd.json', '{"version":2}']], /version must be 1/],
   ['of an unknown kind', [['fnd.json', '{"version":1,"kind":"x"}']], /kind must be/],
@@ -291,7 +291,7 @@ describe('the manifest', () => {
     expect(() => parseManifest(text)).toThrow(/concurrency must be/)
   })
 
-  test('a path has one spelling and stays inside', () => {
+  test('a path must be canonical and stay inside the bundle', () => {
     const name = fc.array(fc.constantFrom('.', '..', 'a', 'b c', '', 'é', '\\', '\0'), {
       maxLength: 6,
     })
@@ -314,7 +314,7 @@ async function bytesOf(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
 }
 
 describe('the tar', () => {
-  test('is kept as it came, for fnd alone', async () => {
+  test('is kept unchanged, readable only by fnd', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const tar = await tarOf([['large', new Uint8Array(700_000).fill(3)]])
@@ -328,7 +328,7 @@ describe('the tar', () => {
     for (const name of ['', '../x', `${hash}.tar`]) expect(bundles.tar(name)).toBeUndefined()
   })
 
-  test('that an older fnd did not keep is had back by another put', async () => {
+  test('that an older fnd did not keep is restored by another put', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const tar = await tarOf([])
@@ -352,7 +352,7 @@ describe('the tar', () => {
   })
 })
 
-test('a large bundle passes through in little memory, twice written and read once', async () => {
+test('a large bundle is written twice and read once in little memory', async () => {
   using dir = temporaryDir()
   const program = join(import.meta.dir, 'fixtures/large-bundle.ts')
   const child = Bun.spawn([process.execPath, program, dir.path], { stdout: 'pipe' })
@@ -362,23 +362,23 @@ test('a large bundle passes through in little memory, twice written and read onc
   expect(grownMib).toBeLessThan(100)
 }, 60_000)
 
-test('who listens is told of what is new, and of nothing else', async () => {
+test('listeners are notified of new bundles only', async () => {
   using dir = temporaryDir()
   const bundles = new Bundles(dir.path)
-  const told: string[] = []
-  const stop = bundles.onStored(hash => told.push(hash))
+  const notified: string[] = []
+  const stop = bundles.onStored(hash => notified.push(hash))
   const tar = await tarOf([])
   await bundles.put(nameOf(tar), inPieces(tar), limits)
   await bundles.put(nameOf(tar), inPieces(tar), limits)
-  expect(told).toEqual([nameOf(tar)])
+  expect(notified).toEqual([nameOf(tar)])
   stop()
   const other = await tarOf([['b', 'b']])
   await bundles.put(nameOf(other), inPieces(other), limits)
-  expect(told).toHaveLength(1)
+  expect(notified).toHaveLength(1)
 })
 
-describe('garbage', () => {
-  test('what nobody refers to and is old enough goes', async () => {
+describe('garbage collection', () => {
+  test('removes old, unreferenced bundles', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const hashes: string[] = []
@@ -396,7 +396,7 @@ describe('garbage', () => {
     expect(readdirSync(dir.path).sort()).toEqual([a, `${a}.tar`, c, `${c}.tar`].sort())
   })
 
-  test('another put makes a bundle young again', async () => {
+  test('another put resets the age of a bundle', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const tar = await tarOf([])
@@ -408,7 +408,7 @@ describe('garbage', () => {
     expect(await bundles.collect(new Set(), 60_000)).toEqual([])
   })
 
-  test('being asked for makes a bundle young again: somebody counts on it', async () => {
+  test('touch resets the age of a bundle', async () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const tar = await tarOf([])
@@ -416,11 +416,11 @@ describe('garbage', () => {
     await bundles.put(hash, inPieces(tar), limits)
     const old = new Date(Date.now() - 3_600_000)
     utimesSync(join(dir.path, hash), old, old)
-    expect(bundles.keep(hash)).toBe(true)
+    expect(bundles.touch(hash)).toBe(true)
     expect(await bundles.collect(new Set(), 60_000)).toEqual([])
     utimesSync(join(dir.path, hash), old, old)
     expect(await bundles.collect(new Set(), 60_000)).toEqual([hash])
-    expect(bundles.keep(hash)).toBe(false)
+    expect(bundles.touch(hash)).toBe(false)
     expect(bundles.tar(hash)).toBeUndefined()
   })
 

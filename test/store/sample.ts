@@ -1,10 +1,11 @@
-/** Objects and directories for the tests of the store. */
+/** Sample objects and directories for the store's tests. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { assert } from '../../src/errors.ts'
+import { assert } from '../../src/base/errors.ts'
+import type { App, Fn, Trigger } from '../../src/model/objects.ts'
+import type { Entry } from '../../src/raft/core/types.ts'
 import type { LogWrite, StateMachine } from '../../src/raft/ports.ts'
-import type { Entry } from '../../src/raft/types.ts'
 import { journalBytes } from '../../src/store/log/journal.ts'
 import { JournaledLog } from '../../src/store/log/log.ts'
 import { openStore, type Store, type StoreOptions } from '../../src/store/replica.ts'
@@ -13,7 +14,6 @@ import { commandVersion, encodeCommand } from '../../src/store/state/codec.ts'
 import type { Command } from '../../src/store/state/commands.ts'
 import type { StateDb } from '../../src/store/state/db.ts'
 import type { NodeJoin } from '../../src/store/state/kinds/nodes.ts'
-import type { App, Fn, Trigger } from '../../src/store/state/objects.ts'
 import type { State } from '../../src/store/state/state.ts'
 
 export function anApp(id: string, changes: Partial<App> = {}): App {
@@ -84,7 +84,7 @@ export function openLog(
   return JournaledLog.open({ dir, identity, freeBytesMin, journalBytes: fileBytes })
 }
 
-/** A journal file of this size takes 31 small writes; one of 4 KiB goes straight to LMDB. */
+/** A journal file of this size holds 31 small writes; a write of 4 KiB goes straight to LMDB. */
 export const smallJournal = 16 * 1024
 
 export function openSmallLog(dir: string, freeBytesMin = 0): Promise<JournaledLog> {
@@ -92,9 +92,9 @@ export function openSmallLog(dir: string, freeBytesMin = 0): Promise<JournaledLo
 }
 
 /**
- * Copies a log that is open as the death of its process would leave it at this moment. No write may
- * be under way, but the journal may be on its way home: LMDB leaves the pages that count untouched
- * until it writes its meta page, and when that happened meanwhile all is copied again.
+ * Copies an open log as a crash at this moment would leave it. No write may be in progress, but a
+ * checkpoint may be: LMDB leaves live pages untouched until it writes its meta page, and if that
+ * happens during the copy, everything is copied again.
  */
 export function copyLog(from: string, to: string): void {
   const names = ['log.mdb', 'log-0.journal', 'log-1.journal']
@@ -116,7 +116,7 @@ export function entriesFrom(first: number, count: number, length = 10, term = 1)
   }))
 }
 
-/** What is not given stays as it is; the term rises to that of the entries. */
+/** Omitted fields keep their values; the term is raised to that of the entries. */
 export function writeLog(log: JournaledLog, changes: Partial<LogWrite>): Promise<void> {
   const { hardState } = log
   const term = Math.max(hardState.term, changes.entries?.at(-1)?.term ?? 0)
@@ -171,13 +171,16 @@ const login = { appId: 'a', host: 'h', username: 'u', sealed: 's', updatedMs: 1 
 const maps = { config: { a: '1' }, annotations: { k: '1' } }
 const limits = { memoryMb: 1, timeoutS: 1, idleTimeoutS: 1 }
 const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kind }> } = {
+  'queue.resume': { type: 'queue.resume' },
   'app.create': { type: 'app.create', app: anApp('a', { config: { a: '1' } }) },
   'app.update': { type: 'app.update', id: 'a', atMs: 5, patch: { ...maps, syslogUrl: '' } },
   'fn.create': { type: 'fn.create', fn: aFn('f', 'a') },
   'fn.update': { type: 'fn.update', id: 'f', atMs: 5, patch: { ...maps, ...limits, image: 'i' } },
   'trigger.create': { type: 'trigger.create', trigger: aTrigger('t', 'a', 'f') },
   'trigger.update': {
-    ...{ type: 'trigger.update', id: 't', atMs: 5 },
+    type: 'trigger.update',
+    id: 't',
+    atMs: 5,
     patch: { name: 'n', source: '/s', fnId: 'f' },
   },
   batch: {
@@ -197,6 +200,10 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
     set: { K: 's' },
     unset: [],
   },
+  'redis.enable': { type: 'redis.enable', appId: 'a', atMs: 9, sealed: 's', generation: 'g' },
+  'redis.rotate': { type: 'redis.rotate', appId: 'a', atMs: 10, sealed: 't' },
+  'redis.flush': { type: 'redis.flush', appId: 'a', generation: 'h' },
+  'redis.disable': { type: 'redis.disable', appId: 'a', atMs: 11 },
   'registry.set': { type: 'registry.set', login },
   'registry.delete': { type: 'registry.delete', appId: 'a', host: 'h' },
   'certificate.set': { type: 'certificate.set', name: 'n', patch: { chain: 'c', dueMs: 5 } },
@@ -204,7 +211,9 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   'acme.account': { type: 'acme.account', directory: 'd', sealedKey: 'k' },
   'node.join': { type: 'node.join', ...aJoin('u') },
   'node.update': {
-    ...{ type: 'node.update', id: 1, atMs: 5 },
+    type: 'node.update',
+    id: 1,
+    atMs: 5,
     patch: { state: 'draining', name: 'm' },
   },
   'node.remove': { type: 'node.remove', id: 1 },
@@ -219,16 +228,16 @@ export const allCommands: readonly Command[] = Object.values(byKind)
 
 export type LoneStore = Store & { readonly state: State }
 
-/** A store of a group of one that leads, as the server has it soon after its start. */
+/** Opens the store of a single-node leader, as a server has it soon after startup. */
 export async function openAlone(options: StoreOptions): Promise<LoneStore> {
   const store = await openStore(options)
   await store.start()
   await store.group.read(10_000)
-  const propose = async (command: Command) => (await store.state.proposeHere(command)).outcome
-  return { ...store, state: { ...store.state, propose } }
+  const propose = async (command: Command) => (await store.state.proposeLocally(command)).outcome
+  return { ...store, state: { ...store.state, propose, checkUpgrade: async () => undefined } }
 }
 
-/** Runs a program of the tests, kills it `forMs` after its first output, returns all of that. */
+/** Runs a fixture, kills it `forMs` after its first output, and returns all its output. */
 export async function outputUntilKilled(args: readonly string[], forMs: number): Promise<string> {
   const child = Bun.spawn([process.execPath, ...args], { stdout: 'pipe', stderr: 'inherit' })
   let text = ''

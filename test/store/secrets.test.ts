@@ -6,38 +6,38 @@ import { SecretBox } from '../../src/store/secrets.ts'
 import { seeded } from '../seed.ts'
 import { temporaryDir } from './sample.ts'
 
-test('any secret opens again, for its owner only, also after a restart', () => {
+test('any secret decrypts, only for its owner, also after a restart', () => {
   using dir = temporaryDir()
   const box = new SecretBox(dir.path)
   const again = new SecretBox(dir.path)
   fc.assert(
     fc.property(fc.string({ unit: 'binary' }), fc.string(), fc.string(), (secret, owner, other) => {
-      const sealed = box.seal(secret, owner)
-      expect(again.open(sealed, owner)).toBe(secret.toWellFormed())
+      const encrypted = box.seal(secret, owner)
+      expect(again.open(encrypted, owner)).toBe(secret.toWellFormed())
       if (owner.toWellFormed() !== other.toWellFormed()) {
-        expect(again.open(sealed, other)).toBeUndefined()
+        expect(again.open(encrypted, other)).toBeUndefined()
       }
     }),
     seeded(50),
   )
 })
 
-test('what was changed does not open, wherever the change is', () => {
+test('a ciphertext that is altered anywhere does not decrypt', () => {
   using dir = temporaryDir()
   const box = new SecretBox(dir.path)
-  const sealed = box.seal('secret', 'owner')
-  const bytes = Buffer.from(sealed.slice(3), 'base64url')
+  const encrypted = box.seal('secret', 'owner')
+  const bytes = Buffer.from(encrypted.slice(3), 'base64url')
   for (let at = 0; at < bytes.length; at++) {
     const changed = Buffer.from(bytes)
     changed[at] = (changed[at] ?? 0) ^ 1
     expect(box.open(`v1.${changed.toString('base64url')}`, 'owner')).toBeUndefined()
   }
-  for (const text of ['', 'v1.', 'v2.aaaa', sealed.slice(0, 20)]) {
+  for (const text of ['', 'v1.', 'v2.aaaa', encrypted.slice(0, 20)]) {
     expect(box.open(text, 'owner')).toBeUndefined()
   }
 })
 
-test('the same secret is sealed differently each time, and has one fingerprint here', () => {
+test('a secret encrypts differently each time, but has one local fingerprint', () => {
   using dir = temporaryDir()
   using other = temporaryDir()
   const box = new SecretBox(dir.path)
@@ -47,7 +47,7 @@ test('the same secret is sealed differently each time, and has one fingerprint h
   expect(new SecretBox(other.path).fingerprint('secret')).not.toBe(box.fingerprint('secret'))
 })
 
-test('the key is made at the first use, for its owner alone; a damaged one is refused', () => {
+test('the key is created on first use, owner-only; a damaged one is refused', () => {
   using dir = temporaryDir()
   const path = join(dir.path, 'secrets.key')
   const box = new SecretBox(dir.path)

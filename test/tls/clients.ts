@@ -1,4 +1,4 @@
-/** Clients that are not the runtime's own, and the compiled command line. */
+/** Helpers that run external TLS clients and the compiled command line. */
 import { readFileSync } from 'node:fs'
 import { binary, type Fnd } from '../e2e/fnd.ts'
 
@@ -13,14 +13,14 @@ export async function run(command: readonly string[], env: Record<string, string
   return { out, err, code }
 }
 
-/** Every host name is reached at 127.0.0.1. */
-export function curl(words: readonly string[], stdin?: string) {
-  const command = ['curl', '-sS', '--connect-to', '::127.0.0.1:', ...words]
+/** Runs curl with every host name resolved to 127.0.0.1. */
+export function curl(args: readonly string[], stdin?: string) {
+  const command = ['curl', '-sS', '--connect-to', '::127.0.0.1:', ...args]
   return run(command, { PATH: process.env.PATH ?? '' }, stdin)
 }
 
-export function cli(env: Record<string, string>, ...words: readonly string[]) {
-  return run([binary, ...words], { HOME: '/nonexistent', ...env })
+export function cli(env: Record<string, string>, ...args: readonly string[]) {
+  return run([binary, ...args], { HOME: '/nonexistent', ...env })
 }
 
 /** Deploys `source` as `default/<name>`, as a user on the node's machine does. */
@@ -36,7 +36,7 @@ export function freePort(): number {
   return probe.port
 }
 
-/** Two while a node hands its port over to new certificates. */
+/** There are two listeners while a node switches its port to new certificates. */
 export function listenersAt(port: number): number {
   const entry = `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')} 00000000:0000 0A`
   return readFileSync('/proc/net/tcp', 'utf8').split(entry).length - 1

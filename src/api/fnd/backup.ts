@@ -1,10 +1,10 @@
-/** A backup while everything goes on. */
+/** Downloads a backup from a running node. */
 
 import { Elysia } from 'elysia'
 import { holdConnection } from '../../http/server/request.ts'
-import { type AdminParts, adminOnly } from '../admin.ts'
-import { responses, adminSecurity as security } from '../detail.ts'
-import { type DownloadStream, downloadResponse } from '../stream.ts'
+import { type AdminDeps, adminOnly } from '../admin.ts'
+import { responses, adminSecurity as security } from '../openapi-parts.ts'
+import { type DownloadStream, downloadResponse } from './download.ts'
 
 export interface Backup extends DownloadStream {
   /** Hashes of bundles that functions refer to, and that no node has. */
@@ -12,11 +12,11 @@ export interface Backup extends DownloadStream {
 }
 
 export interface Backups {
-  /** A consistent backup. Rejects with `disk-full` when there is no room to prepare it. */
+  /** Takes a consistent backup. Rejects with `disk-full` if there is no space to prepare it. */
   open(): Promise<Backup>
 }
 
-/** How many bundles it lacks; absent when it lacks none. */
+/** The number of bundles missing from the backup. Absent if none is missing. */
 export const missingHeader = 'fnd-missing-bundles'
 
 const backupRoute = {
@@ -25,9 +25,9 @@ const backupRoute = {
     security,
     summary: 'Download a backup',
     description:
-      'Everything that a new cluster needs: state, bundles and keys, as this node has them. It ' +
-      'is secret. `Fnd-Applied-Index` says of which change it is; `fnd restore` checks that it ' +
-      'is whole. `Fnd-Missing-Bundles` says how many bundles no node had.',
+      "Contains this node's state, bundles and keys, which is all that a new cluster needs. Keep " +
+      'it secret. `Fnd-Applied-Index` is the last change in it, and `Fnd-Missing-Bundles` counts ' +
+      'the bundles that no node had. `fnd restore` verifies its integrity.',
     responses: responses(
       {
         200: {
@@ -40,13 +40,13 @@ const backupRoute = {
   },
 }
 
-export function backupApi(parts: AdminParts & { readonly backups: Backups }) {
-  return new Elysia().use(adminOnly(parts.authorize)).get(
+export function backupApi(deps: AdminDeps & { readonly backups: Backups }) {
+  return new Elysia().use(adminOnly(deps.authorizer)).get(
     '/fnd/v1/backup',
     async ({ request }) => {
-      // A large one over a slow line takes longer than any timeout of an idle connection.
+      // A large backup on a slow link outlasts the idle timeout.
       holdConnection(request)
-      const backup = await parts.backups.open()
+      const backup = await deps.backups.open()
       const response = downloadResponse(backup)
       const { length } = backup.missing
       if (length > 0) response.headers.set(missingHeader, String(length))

@@ -1,32 +1,36 @@
 /** Code deployed without an image: content-addressed bundles, streamed to and from their store. */
 
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import type { BundleTar } from '../../store/bundles.ts'
-import { bundleFilesMax } from '../../store/state/objects.ts'
-import { type AdminParts, adminOnly } from '../admin.ts'
+import { FndError } from '../../base/errors.ts'
+import { bundleFilesMax } from '../../model/objects.ts'
+import type { BundleLimits, BundleTar } from '../../store/bundles/bundles.ts'
+import type { Frames, Missing } from '../../store/bundles/trees/frames.ts'
+import { type AdminDeps, adminOnly } from '../admin.ts'
 import { bodyChunks } from '../body.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 /** What the API needs of the bundle store, which checks hashes and contents itself. */
 export interface Bundles {
-  put(
-    hash: string,
-    body: AsyncIterable<Uint8Array>,
-    limits: { readonly bytesMax: number; readonly filesMax: number },
-  ): Promise<StoredBundle>
+  put(hash: string, body: AsyncIterable<Uint8Array>, limits: BundleLimits): Promise<StoredBundle>
+  putTree(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing>
+  /** Rejects with `FndError` while a node of the cluster cannot store trees. */
+  checkTreeSupport?(): Promise<void>
   /** Undefined when this node does not hold the bundle. */
   get(hash: string): StoredBundle | undefined
+  /** Fetches it from another node unless it is here. Rejects with `FndError`. */
+  fetch?(hash: string): Promise<unknown>
   /**
-   * Whether a deploy need not upload it: it is here, and on a majority of the voters. Rejects with
-   * `FndError` when it is here, and cannot be brought to a majority.
+   * Whether a deploy can skip the upload: the bundle is on this node and on a majority of the
+   * voters. Rejects with `FndError` if it is on this node but cannot be replicated to a majority.
    */
   confirm(hash: string): Promise<boolean>
-  /** The archive as it was uploaded; in a cluster it is fetched first if it is not here. */
-  tar(hash: string): Promise<BundleTar | undefined> | BundleTar | undefined
+  /** Returns the bundle as an archive, fetching it from a peer if necessary. */
+  tar(hash: string): Promise<Archive | undefined> | Archive | undefined
 }
+
+type Archive = Pick<BundleTar, 'chunks'>
 
 interface StoredBundle {
   readonly manifest: object
@@ -43,24 +47,24 @@ export const bundleSchema = t.Object(
   { description: 'Code that functions with the image `bundle:<hash>` run.' },
 )
 
-const params = t.Object({ hash: idParameter('`sha256-` and 64 hex digits') })
+export const hashParams = t.Object({ hash: idParameter('`sha256-` and 64 hex digits') })
 const tags = ['Bundles']
 
-function hashFrom(parameter: unknown): string {
+export function hashFrom(parameter: unknown): string {
   if (typeof parameter === 'string' && /^sha256-[0-9a-f]{64}$/.test(parameter)) return parameter
   throw new FndError('bundle-hash-invalid', { field: 'hash' })
 }
 
 const putRoute = {
   parse: 'none' as const,
-  params,
+  params: hashParams,
   detail: {
     tags,
     security,
     summary: 'Upload a bundle',
     description:
-      'The body is the archive; its SHA-256 must be the name. Again changes nothing. ' +
-      'In a cluster it is answered when a majority of the voters has it on the disk.',
+      'The body is the archive, whose SHA-256 must match `hash`. Idempotent. In a cluster, the ' +
+      'response is sent once a majority of the voters has the bundle on disk.',
     requestBody: {
       required: true,
       content: { 'application/octet-stream': { schema: { type: 'string' as const } } },
@@ -70,41 +74,41 @@ const putRoute = {
 }
 
 const getRoute = {
-  params,
+  params: hashParams,
   detail: {
     tags,
     security,
     summary: 'Describe a bundle',
-    description: 'Its manifest, not its content.',
+    description: 'Returns its manifest, not its content.',
     responses: responses({ 200: json('Bundle', 'The bundle') }, 400, 404),
   },
 }
 
 const archiveRoute = {
-  params,
+  params: hashParams,
   detail: {
     tags,
     security,
     summary: 'Download a bundle',
-    description: 'The archive as it was uploaded.',
+    description: 'The archive as it was uploaded, or one of the files of a tree.',
     responses: responses({ 200: { description: 'A tar file' } }, 400, 404, 503),
   },
 }
 
 const headRoute = {
-  params,
+  params: hashParams,
   detail: {
     tags,
     security,
-    summary: 'Ask whether a bundle exists',
-    description: 'So that a deploy uploads only what is missing here or at most of the voters.',
+    summary: 'Check whether a bundle exists',
+    description: 'A deploy skips the upload if this node and a majority of the voters have it.',
     responses: responses({ 200: { description: 'It exists' } }, 400, 404, 503),
   },
 }
 
-export function bundlesApi(parts: AdminParts & { readonly bundles: Bundles }) {
-  const { bundles } = parts
-  const { bundleBytesMax: bytesMax } = parts.config.limits
+export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
+  const { bundles } = deps
+  const { bundleBytesMax: bytesMax } = deps.config.limits
   const limits = { bytesMax, filesMax: bundleFilesMax }
 
   const mustFind = (hash: string): object => {
@@ -114,7 +118,7 @@ export function bundlesApi(parts: AdminParts & { readonly bundles: Bundles }) {
   }
 
   return new Elysia()
-    .use(adminOnly(parts.authorize))
+    .use(adminOnly(deps.authorizer))
     .put(
       '/fnd/v1/bundles/:hash',
       async ({ params, request }) => {

@@ -1,12 +1,15 @@
 /** The certificates of the TLS listener. Keys never leave the nodes. */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import { responses, adminSecurity as security } from '../detail.ts'
+import { FndError } from '../../base/errors.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
 export interface CertificateStatus {
   readonly source: 'file' | 'acme'
   readonly names: readonly string[]
+  /** The file that holds it. */
+  readonly path?: string
+  readonly notBeforeMs: number | undefined
   readonly notAfterMs: number | undefined
   readonly dueMs: number | undefined
   readonly error: string
@@ -14,7 +17,7 @@ export interface CertificateStatus {
 
 export interface Certificates {
   list(): readonly CertificateStatus[]
-  /** Makes the next order due at once. */
+  /** Makes the next ACME order due immediately. */
   renew(name: string): Promise<void>
 }
 
@@ -40,14 +43,14 @@ function toWire({ names, source, notAfterMs, dueMs, error }: CertificateStatus):
   }
 }
 
-/** `certificates` gives undefined without TLS. The server puts this behind the admin token. */
-export function certificatesApi(certificates: () => Certificates | undefined) {
+/** `certificates` is undefined without TLS. `makeApi` adds the admin guard. */
+export function certificatesApi(certificates: Certificates | undefined) {
   const detail = { tags: ['Cluster'], security }
   const listed = { description: 'The certificates', content: { 'application/json': { schema } } }
   return new Elysia()
     .get(
       '/fnd/v1/certificates',
-      () => jsonResponse({ items: certificates()?.list().map(toWire) ?? [] }),
+      () => jsonResponse({ items: certificates?.list().map(toWire) ?? [] }),
       {
         detail: {
           ...detail,
@@ -59,9 +62,8 @@ export function certificatesApi(certificates: () => Certificates | undefined) {
     .post(
       '/fnd/v1/certificates/:name/renew',
       async ({ params }) => {
-        const all = certificates()
-        if (all === undefined) throw new FndError('certificate-not-found')
-        await all.renew(params.name.toLowerCase())
+        if (certificates === undefined) throw new FndError('certificate-not-found')
+        await certificates.renew(params.name.toLowerCase())
         return new Response(null, { status: 204 })
       },
       {
@@ -69,8 +71,8 @@ export function certificatesApi(certificates: () => Certificates | undefined) {
         params: t.Object({ name: t.String() }),
         detail: {
           ...detail,
-          summary: 'Order a certificate by ACME now',
-          responses: responses({ 204: { description: 'The order is due' } }, 404, 503),
+          summary: 'Renew an ACME certificate now',
+          responses: responses({ 204: { description: 'The renewal is scheduled' } }, 404, 503),
         },
       },
     )

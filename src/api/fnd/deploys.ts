@@ -1,18 +1,25 @@
-/** A function with its app and its address, made or changed as needed, in one change of the log. */
+/** Creates or updates a function, its app and its trigger in one atomic change. */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
+import type { HostFields } from '../../model/hosts.ts'
+import { methodsOverlap } from '../../model/methods.ts'
+import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
+import { processCountsOf } from '../../model/process-types.ts'
+import { digestSetting } from '../../model/settings.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
-import { methodsOverlap } from '../../store/state/methods.ts'
-import type { Annotations, App, Fn, Trigger } from '../../store/state/objects.ts'
-import { digestSetting, hostSetting } from '../../store/state/settings.ts'
 import type { State } from '../../store/state/state.ts'
-import { type AdminParts, adminGuard, publicBase, stampFrom } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
-import { checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
+import { type AdminDeps, adminGuard, publicBase, stampFrom } from '../admin.ts'
+import { deployedHosts, serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
+import {
+  checkFnStarts,
+  defaultsFor,
+  type EnvironmentDeps,
+  fetchBundles,
+} from '../objects/environment.ts'
 import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/json.ts'
 import { fnSchema, triggerSchema, wireObject } from '../objects/schemas.ts'
 import {
@@ -24,7 +31,8 @@ import {
   newTrigger,
   triggerPatch,
 } from '../objects/validate.ts'
-import { type VersionParts, versionSchema, versionToWire } from './versions.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
+import { type VersionDeps, versionSchema, versionToWire } from './versions.ts'
 
 export const percentSchema = t.Number({
   multipleOf: 1,
@@ -33,23 +41,37 @@ export const percentSchema = t.Number({
   description: 'The share of calls that a new version gets. Default 100: it becomes current.',
 })
 
+export const hostSchemas = {
+  host: t.Optional(
+    t.Union([t.String(), t.Array(t.String())], {
+      description: "The trigger's `fnd.io/host`. An empty list removes it. Default: unchanged.",
+    }),
+  ),
+  share_host: t.Optional(
+    t.Boolean({ description: '`host` may be a path under a host name of another app.' }),
+  ),
+  redirect_www: t.Optional(
+    t.Boolean({ description: "The trigger's `fnd.io/redirect-www`. Default: unchanged." }),
+  ),
+}
+
 export const deployBody = wireObject(
   {
     ...fnSchema.properties,
-    app: t.String({ description: 'Name of the app, which is made if there is none.' }),
+    app: t.String({ description: 'Name of the app, which is created if it does not exist.' }),
     has_trigger: t.Optional(
-      t.Boolean({ description: 'It is to have an address; else its triggers stay as they are.' }),
+      t.Boolean({ description: 'Create or update a trigger. Otherwise triggers are unchanged.' }),
     ),
     source: t.Optional(
-      t.String({ description: "The trigger's; default: what it has, else the function's name." }),
+      t.String({ description: "The trigger's path. Default: unchanged, or the function's name." }),
     ),
-    host: t.Optional(t.String({ description: 'Its `fnd.io/host`; default: what it has.' })),
+    ...hostSchemas,
     percent: t.Optional(percentSchema),
     is_app: t.Optional(
-      t.Boolean({ description: 'The source is to end with `/*`: the code has its own routes.' }),
+      t.Boolean({ description: 'The code has its own routes, so `/*` is appended to the source.' }),
     ),
   },
-  'A function by name, its app, and where it answers.',
+  'A function, its app and its trigger, identified by name.',
 )
 
 export const deploySchema = t.Object(
@@ -58,11 +80,15 @@ export const deploySchema = t.Object(
     fn: fnSchema,
     trigger: t.Nullable(triggerSchema),
     version: versionSchema,
+    processes: t.Optional(
+      t.Record(t.String(), t.Number(), { description: "Counts of a Procfile's other types." }),
+    ),
+    has_web: t.Optional(t.Boolean({ description: 'False for a service without `web`.' })),
     widened_from: t.Optional(
-      t.String({ description: 'The exact source that became a prefix, for other versions too.' }),
+      t.String({ description: 'The former exact source, which is now a prefix for all versions.' }),
     ),
   },
-  { description: 'What there is now.' },
+  { description: 'The objects after the deploy.' },
 )
 
 const deployRoute = {
@@ -70,24 +96,24 @@ const deployRoute = {
   detail: {
     tags: ['Functions'],
     security,
-    summary: 'Deploy a function and its address',
-    description: 'All of it in one change, or nothing: a taken address leaves all as it was.',
-    responses: responses({ 200: json('Deploy', 'All as it is now') }, 400, 409, 413, 503),
+    summary: 'Deploy a function and its trigger',
+    description: 'Atomic: if the path is already in use, nothing changes.',
+    responses: responses({ 200: json('Deploy', 'The deployed objects') }, 400, 409, 413, 503),
   },
 }
 
-interface DeployInput extends FnInput {
+interface DeployInput extends FnInput, HostFields {
   readonly app: string
   readonly has_trigger?: boolean
   readonly source?: string
-  readonly host?: string
   readonly is_app?: boolean
   readonly percent?: number
 }
 
-export type DeployParts = VersionParts & EnvironmentParts
+export type DeployDeps = VersionDeps & EnvironmentDeps
 
 interface Plan {
+  readonly app: App
   readonly commands: readonly ObjectCommand[]
   readonly wanted: Fn
   readonly triggerId: string | undefined
@@ -97,14 +123,15 @@ interface Plan {
 const one = { after: '', limit: 1 }
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-export function deploysApi(parts: DeployParts) {
-  const { state } = parts
-  return new Elysia().use(adminGuard(parts)).post(
+export function deploysApi(deps: DeployDeps) {
+  const { state } = deps
+  return new Elysia().use(adminGuard(deps)).post(
     '/fnd/v1/deploys',
     async ({ body, request }) => {
-      const { triggerId, ...plan } = await proposePlan(state, () => planOf(parts, body))
+      await fetchBundles(deps, [body])
+      const { triggerId, ...plan } = await proposePlan(state, () => planOf(deps, body))
       const now = { fn: state.fn(plan.wanted.id), trigger: state.trigger(triggerId ?? ''), ...plan }
-      return jsonResponse(deployedToWire(parts, request, now))
+      return jsonResponse(deployedToWire(deps, request, now))
     },
     deployRoute,
   )
@@ -120,31 +147,35 @@ interface Deployed {
 }
 
 export function deployedToWire(
-  parts: DeployParts,
+  deps: DeployDeps,
   request: Request,
   { fn, trigger, wanted, formerSource }: Deployed,
 ) {
-  const app = fn && parts.state.app(fn.appId)
-  // Somebody may have deleted them just now.
+  const app = fn && deps.state.app(fn.appId)
+  // A concurrent request may have deleted them.
   if (app === undefined || fn === undefined) throw new FndError('fn-not-found')
-  const base = publicBase(parts.config, request)
-  const versions = parts.state.versions(fn)
+  const base = publicBase(deps.config, request)
+  const versions = deps.state.versions(fn)
   const current = currentOf(versions)
   const content = contentOf(wanted ?? fn)
   const version = [current, ...versions].find(one => Bun.deepEquals(one.content, content))
+  const service = serviceOf(deps, fn)
+  const counts = service && processCountsOf(service, fn.annotations)
   const isWidened = formerSource?.endsWith('/*') === false && trigger?.source.endsWith('/*')
   return {
     app: appToWire(app),
     fn: fnToWire(fn, base),
     trigger: trigger ? triggerToWire(trigger, { base, appName: app.name }) : null,
-    version: versionToWire(parts, fn, version ?? current, base),
+    version: versionToWire(deps, fn, version ?? current, base),
+    ...(counts?.size ? { processes: Object.fromEntries(counts) } : {}),
+    ...(takesRequests(deps, fn) ? {} : { has_web: false }),
     ...(isWidened && versions.length > 1 ? { widened_from: formerSource } : {}),
   }
 }
 
 const triesMax = 5
 
-/** Plans again after a conflict: another deploy may have made the same objects meanwhile. */
+/** Plans again after a conflict, because a concurrent deploy may have created the same objects. */
 export async function proposePlan<P extends Pick<Plan, 'commands'>>(
   state: State,
   makePlan: () => P,
@@ -166,43 +197,44 @@ async function propose(state: State, commands: readonly ObjectCommand[]): Promis
     return await state.propose({ type: 'batch', commands })
   } catch (error) {
     if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
-    if (commands.some(one => one.type === 'fn.deploy' && one.percent !== 100)) throw error
   }
-  // A node of an older fnd is a member, which knows neither batches nor versions.
+  // An older node may support neither batches nor versions. All steps are checked before the first.
+  const steps = commands.map(one =>
+    one.type === 'fn.deploy' && one.percent === 100 ? { ...one, type: 'fn.update' as const } : one,
+  )
+  await state.checkUpgrade(steps)
   let outcome: Outcome = { ok: true, object: null }
-  for (const command of commands) {
-    if (!outcome.ok) break
-    outcome = await state.propose(
-      command.type === 'fn.deploy' ? { ...command, type: 'fn.update' } : command,
-    )
+  for (const step of steps) {
+    if (outcome.ok) outcome = await state.propose(step)
   }
   return outcome
 }
 
-function planOf(parts: DeployParts, input: DeployInput): Plan {
-  const { state } = parts
+export function planOf(deps: DeployDeps, input: DeployInput): Plan {
+  const { state } = deps
   const [known] = state.apps({ name: input.app }, one)
-  const app = known ?? newApp({ name: input.app }, stampFrom(parts))
+  const app = known ?? newApp({ name: input.app }, stampFrom(deps))
   const [old] = known ? state.fns({ appId: app.id, name: input.name ?? '' }, one) : []
-  const update = old && deployCommand(parts, old, input, input.percent)
-  const wanted = old && update ? patchedFn(old, update.patch) : newDeployedFn(parts, app, input)
-  checkFnStarts(parts, app, wanted)
+  const update = old && deployCommand(deps, old, input, input.percent)
+  const wanted = old && update ? patchedFn(old, update.patch) : newDeployedFn(deps, app, input)
+  checkFnStarts(deps, app, wanted)
   const commands: ObjectCommand[] = known ? [] : [{ type: 'app.create', app }]
   commands.push(update ?? { type: 'fn.create', fn: wanted })
-  const trigger = input.has_trigger === true ? triggerCommand(parts, wanted, input) : undefined
-  if (typeof trigger !== 'object') return { commands, wanted, triggerId: trigger }
+  const hasTrigger = input.has_trigger === true && takesRequests(deps, wanted)
+  const trigger = hasTrigger ? triggerCommand(deps, app, wanted, input) : undefined
+  if (typeof trigger !== 'object') return { app, commands, wanted, triggerId: trigger }
   const triggerId = trigger.type === 'trigger.create' ? trigger.trigger.id : trigger.id
   const formerSource = state.trigger(triggerId)?.source
-  return { commands: [...commands, trigger], wanted, triggerId, formerSource }
+  return { app, commands: [...commands, trigger], wanted, triggerId, formerSource }
 }
 
-export function newDeployedFn(parts: AdminParts, app: App, input: FnInput): Fn {
+export function newDeployedFn(deps: AdminDeps & EnvironmentDeps, app: App, input: FnInput): Fn {
   const annotations = Object.entries(input.annotations ?? {}).filter(([, value]) => value !== '')
   const whole = { ...input, app_id: app.id, annotations: Object.fromEntries(annotations) }
-  return { ...newFn(whole, stampFrom(parts)), shape: app.shape }
+  return { ...newFn(whole, stampFrom(deps), defaultsFor(deps, input)), shape: app.shape }
 }
 
-export function deployCommand({ clock }: AdminParts, old: Fn, input: FnInput, percent = 100) {
+export function deployCommand({ clock }: AdminDeps, old: Fn, input: FnInput, percent = 100) {
   // `fnPatch` drops an unchanged digest when the image's name changes; a deploy means to keep it.
   const isPinned = Boolean(input.annotations?.[digestSetting])
   const patch = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
@@ -211,39 +243,45 @@ export function deployCommand({ clock }: AdminParts, old: Fn, input: FnInput, pe
 
 type TriggerCommand = Extract<ObjectCommand, { type: 'trigger.create' | 'trigger.update' }>
 
-/** The id of the trigger that is there, where nothing is to be changed. */
+/** Returns the id of the existing trigger if it needs no change. */
 function triggerCommand(
-  parts: DeployParts,
-  fn: Pick<Fn, 'id' | 'name' | 'appId'>,
-  { source: wanted, host, is_app: isApp = false }: DeployInput,
+  deps: DeployDeps,
+  app: App,
+  fn: Fn,
+  input: DeployInput,
 ): TriggerCommand | string {
-  const { state } = parts
+  const { state } = deps
+  const { source: wanted } = input
+  // A deploy without a trial start does not know that a service has its own routes.
+  const isApp = input.is_app === true || serviceOf(deps, fn) !== undefined
   const existing = state.triggers({ appId: fn.appId, fnId: fn.id }, all)
-  const given = wanted && covering(wanted, isApp)
-  const annotations = host ? { annotations: { [hostSetting]: host } } : {}
+  const given = wanted && widenToPrefix(wanted, isApp)
   const same = existing.find(one => !given || addressOf(one.source) === addressOf(given))
   const old = same ?? existing.find(({ name }) => name === triggerNameOf(fn))
-  const source = given || covering(old?.source ?? `/${fn.name}`, isApp)
+  const source = given || widenToPrefix(old?.source ?? `/${fn.name}`, isApp)
   const isElsewhere = old === undefined || addressOf(old.source) !== addressOf(source)
   if (isElsewhere) checkFree(state, fn, source, old?.annotations)
+  const hosts = deployedHosts(deps, { app, fn, input, source, old: old?.annotations ?? {} })
+  const annotations = Object.keys(hosts).length > 0 ? { annotations: hosts } : {}
   if (old === undefined) {
     const fields = { name: triggerNameOf(fn), app_id: fn.appId, fn_id: fn.id, type: 'http' }
-    const trigger = newTrigger({ ...fields, source, ...annotations }, stampFrom(parts))
-    checkAddress(state, trigger)
+    const trigger = newTrigger({ ...fields, source, ...annotations }, stampFrom(deps))
+    checkAddress(deps, trigger)
     return { type: 'trigger.create', trigger }
   }
-  if (source === old.source && !host) return old.id
   const patch = triggerPatch({ ...annotations, source }, old)
-  checkAddress(state, patchedTrigger(old, patch))
-  return { type: 'trigger.update', id: old.id, atMs: parts.clock.nowMs(), patch }
+  const trigger = patchedTrigger(old, patch)
+  if (Bun.deepEquals(trigger, old)) return old.id
+  checkAddress(deps, trigger)
+  return { type: 'trigger.update', id: old.id, atMs: deps.clock.nowMs(), patch }
 }
 
-/** The name of a function may hold signs that the name of a trigger may not. */
+/** A function name may contain characters that a trigger name may not. */
 export function triggerNameOf({ name }: Pick<Fn, 'name'>): string {
   return name.replace(/[^\w-]/g, '-')
 }
 
-export function covering(source: string, isApp: boolean): string {
+export function widenToPrefix(source: string, isApp: boolean): string {
   return isApp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
 }
 
@@ -259,10 +297,10 @@ function checkFree(
   annotations: Annotations = {},
 ): void {
   const address = addressOf(source)
-  const takers = [address, `${address}/`, `${address}/*`].flatMap(one =>
+  const occupants = [address, `${address}/`, `${address}/*`].flatMap(one =>
     state.triggersAt(fn.appId, one),
   )
-  if (takers.some(one => one.fnId !== fn.id && methodsOverlap(one.annotations, annotations))) {
+  if (occupants.some(one => one.fnId !== fn.id && methodsOverlap(one.annotations, annotations))) {
     throw new FndError('trigger-source-exists', { field: 'source' })
   }
 }

@@ -49,21 +49,21 @@ function text(body: string | Blob, type: string): Response {
 
 const hidden = { detail: { hide: true } }
 
-/** `document` is asked for when the first reader comes, after every route is known. */
+/** `document` is first called on the first request, when all routes are registered. */
 export function docsApi(document: () => object) {
   return new Elysia()
     .get('/fnd/openapi.json', () => text(`${JSON.stringify(document())}\n`, 'application/json'), {
       detail: {
         tags: ['Node'],
-        summary: 'This document',
-        description: 'OpenAPI 3.1, made from the schemas that requests are checked with.',
+        summary: 'Get the OpenAPI document',
+        description: 'OpenAPI 3.1, generated from the schemas that validate requests.',
         responses: { 200: { description: 'The document' } },
       },
     })
     .get('/fnd/docs', () => text(page, 'text/html'), {
       detail: {
         tags: ['Node'],
-        summary: 'This page',
+        summary: 'Get the API documentation page',
         description: 'Browse and try the API.',
         responses: { 200: { description: 'A page' } },
       },

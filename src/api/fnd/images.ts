@@ -1,13 +1,13 @@
-/** Images of containers: pulls under way, and the pull that comes before a deploy. */
+/** Container images: lists the pulls in progress, and pulls an image before a deploy. */
 
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import { isReference } from '../../exec/docker/reference.ts'
+import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { type AdminParts, adminGuard } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { isReference } from '../../model/image-reference.ts'
+import { type AdminDeps, adminGuard } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 /** What the API needs of the driver's images. */
 export interface Images {
@@ -41,8 +41,10 @@ interface PullStatus {
 export const imagesSchema = t.Object(
   {
     images: t.Number({ description: 'Images that fnd pulled, and has not removed.' }),
-    bytes: t.Number({ description: 'Their size; layers that they share count for each.' }),
-    removed: t.Number({ description: 'Removed since the start, for want of room.' }),
+    bytes: t.Number({
+      description: 'Their total size. A shared layer counts once for each image.',
+    }),
+    removed: t.Number({ description: 'Images removed to free disk space since the node started.' }),
     pulls: t.Array(
       t.Object(
         {
@@ -50,10 +52,10 @@ export const imagesSchema = t.Object(
           started_at: t.String(),
           layers: t.Number(),
           layers_done: t.Number(),
-          bytes: t.Number({ description: 'Of the layers whose size is known yet.' }),
+          bytes: t.Number({ description: 'Total size of the layers whose size is known so far.' }),
           bytes_done: t.Number(),
         },
-        { description: 'A pull under way.' },
+        { description: 'A pull in progress.' },
       ),
     ),
   },
@@ -62,17 +64,17 @@ export const imagesSchema = t.Object(
 
 export const prepareBody = wire.wireObject(
   {
-    app_id: t.String({ description: 'Whose credentials are used; empty: none.' }),
+    app_id: t.String({ description: 'The app whose credentials are used; empty for none.' }),
     image: t.String({ description: 'A reference, as `docker pull` takes it.' }),
     pull: t.Optional(
       t.String({
         description:
-          '`missing`, `always` or `never`. Without it the image is pulled unless it is one that ' +
-          'no registry has.',
+          '`missing`, `always` or `never`. By default the image is pulled, unless it exists only ' +
+          'locally.',
       }),
     ),
   },
-  'Which image, for which app.',
+  'The image to pull.',
 )
 
 const contentType = 'application/x-ndjson'
@@ -83,8 +85,8 @@ const listRoute = {
   detail: {
     tags,
     security,
-    summary: 'Images on this node',
-    description: 'How many fnd keeps, and the pulls under way.',
+    summary: 'Get image statistics of this node',
+    description: 'Returns the number of cached images, and the pulls in progress.',
     responses: responses({ 200: json('Images', 'The images') }),
   },
 }
@@ -94,14 +96,15 @@ const prepareRoute = {
   detail: {
     tags,
     security,
-    summary: 'Fetch an image',
+    summary: 'Pull an image',
     description:
-      'JSON objects, one a line: `{"status":"pulling", layers, layers_done, bytes, bytes_done}` ' +
-      'while it lasts, then `{"status":"ready", id, digest}` or `{"status":"failed", message, ' +
-      'code}`. `digest` is what `fnd.io/digest` takes: the id of an image that no registry has.',
+      'Streams one JSON object a line: `{"status":"pulling", layers, layers_done, bytes, ' +
+      'bytes_done}` during the pull, then `{"status":"ready", id, digest}` or ' +
+      '`{"status":"failed", message, code}`. `digest` is the value for `fnd.io/digest`; for an ' +
+      'image that exists only locally, it is the image id.',
     responses: responses(
       {
-        200: { description: 'Progress, then the end', content: { [contentType]: { schema: {} } } },
+        200: { description: 'Progress and result', content: { [contentType]: { schema: {} } } },
       },
       400,
       404,
@@ -118,10 +121,10 @@ function pullFrom(text: string | undefined): ImageSpec['pull'] {
   })
 }
 
-export function imagesApi(parts: AdminParts & { readonly images: Images }) {
-  const { state, images } = parts
+export function imagesApi(deps: AdminDeps & { readonly images: Images }) {
+  const { state, images } = deps
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(
       '/fnd/v1/images',
       () => {
@@ -140,7 +143,7 @@ export function imagesApi(parts: AdminParts & { readonly images: Images }) {
           throw new FndError('image-invalid', { field: 'image', message })
         }
         const spec = { appId, fnId: '', image, pull: pullFrom(pull) }
-        // A registry may let us wait for long.
+        // A slow registry may outlast the idle timeout.
         holdConnection(request)
         const stream = progressStream(images, images.prepare(spec, Boolean(pull)), image)
         return new Response(stream, {
@@ -160,7 +163,7 @@ function progressToWire(progress: Omit<PullStatus, 'image' | 'startedMs'>): obje
   return { layers, layers_done: layersDone, bytes, bytes_done: bytesDone }
 }
 
-/** A client that leaves ends the report; the image comes all the same. */
+/** A client that disconnects stops the progress report, but the pull continues. */
 function progressStream(
   images: Images,
   work: Promise<PreparedImage>,
@@ -176,7 +179,7 @@ function progressStream(
         const pull = images.pulls.find(one => one.image === image)
         if (pull !== undefined) write({ status: 'pulling', ...progressToWire(pull) })
       }
-      const end = (line: object) => {
+      const finish = (line: object) => {
         if (timer === undefined) return
         clearInterval(timer)
         write(line)
@@ -184,10 +187,10 @@ function progressStream(
       }
       timer = setInterval(report, progressEveryMs)
       work.then(
-        ({ id, pin }) => end({ status: 'ready', id, digest: pin }),
+        ({ id, pin }) => finish({ status: 'ready', id, digest: pin }),
         cause => {
           if (!(cause instanceof FndError)) throw cause
-          end({ status: 'failed', message: cause.message, code: cause.code })
+          finish({ status: 'failed', message: cause.message, code: cause.code })
         },
       )
     },

@@ -1,22 +1,22 @@
 /** Read-only reports on this node and its functions. */
 import { Elysia, t } from 'elysia'
-import type { ClusterControl, Warning } from '../../cluster/members/control.ts'
-import { FndError } from '../../errors.ts'
-import { type AdminParts, adminOnly, publicBase } from '../admin.ts'
-import { type AskedNodes, askedNodesHeaders } from '../asked-nodes.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { FndError } from '../../base/errors.ts'
+import type { ClusterControl, ClusterStatus } from '../../cluster/members/control.ts'
+import { idFrom } from '../../http/url.ts'
+import { type AdminDeps, adminOnly, publicBase } from '../admin.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
-import { idFrom } from '../url.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 import { clusterSchema, clusterToWire } from './nodes.ts'
+import { type QueriedNodes, queriedNodesHeaders } from './queried-nodes.ts'
 
-/** Reports are plain objects, made by the parts that know. */
+/** Provides the reports, as plain objects that are sent as JSON. */
 export interface NodeReports {
-  /** Settings, isolation and instances of a function, and which nodes said so. */
-  readonly describeFn: (fnId: string) => Promise<AskedNodes & { readonly report: object }>
+  /** Returns a function's settings, isolation and instances, and the nodes that were queried. */
+  readonly describeFn: (fnId: string) => Promise<QueriedNodes & { readonly report: object }>
   readonly status: () => object | Promise<object>
-  /** Warnings besides those about the members. */
-  readonly warnings?: () => readonly Warning[]
+  /** The cluster with the problems of all nodes. `isFresh` runs their checks first. */
+  readonly cluster?: (isFresh: boolean) => Promise<ClusterStatus>
   readonly doctor: () => object | Promise<object>
 }
 
@@ -30,13 +30,13 @@ export const statusSchema = t.Object(
   { additionalProperties: true, description: 'The node, and the cluster as it sees it.' },
 )
 
-/** Functions in one answer of the list: few answers for thousands, and none that takes long. */
+/** Page size: thousands of functions need few requests, and no request takes long. */
 const listedMax = 1000
 
 /** Reports on functions. They read replicated rows, so the consistency options apply. */
-export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports }) {
-  const { state, reports, config } = parts
-  const list = new Elysia().use(adminOnly(parts.authorize)).get(
+export function fnReportApi(deps: AdminDeps & { readonly reports: NodeReports }) {
+  const { state, reports, config } = deps
+  const list = new Elysia().use(adminOnly(deps.authorizer)).get(
     '/fnd/v1/fns',
     ({ query, request }) => {
       const { app_id: appId, after = '' } = query
@@ -48,8 +48,8 @@ export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports 
     {
       query: t.Object(
         {
-          app_id: t.Optional(t.String({ description: 'Of this app alone.' })),
-          after: t.Optional(t.String({ description: '`next` of the answer before.' })),
+          app_id: t.Optional(t.String({ description: 'Only the functions of this app.' })),
+          after: t.Optional(t.String({ description: '`next` of the previous page.' })),
         },
         { additionalProperties: true },
       ),
@@ -57,7 +57,7 @@ export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports 
         tags: ['Functions'],
         security,
         summary: 'List the functions of all apps',
-        description: `By id, up to ${listedMax} at a time; \`next\` is there when there are more.`,
+        description: `Sorted by id, ${listedMax} to a page. \`next\` is absent on the last page.`,
         responses: responses({ 200: report }),
       },
     },
@@ -71,7 +71,7 @@ export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports 
       const described = await reports.describeFn(fn.id)
       const fields = fnToWire(fn, publicBase(config, request))
       const response = jsonResponse({ ...fields, app_name: app.name, ...described.report })
-      for (const [name, value] of Object.entries(askedNodesHeaders(described))) {
+      for (const [name, value] of Object.entries(queriedNodesHeaders(described))) {
         response.headers.set(name, value)
       }
       return response
@@ -81,42 +81,46 @@ export function fnReportApi(parts: AdminParts & { readonly reports: NodeReports 
       detail: {
         tags: ['Functions'],
         security,
-        summary: 'Describe a function as it runs',
+        summary: 'Get a function with its runtime state',
         description:
-          "Fn's fields, the app's name, settings, and the isolation and image of this node. " +
-          'Counts of calls and instances are of all nodes, and each instance has its `node`. ' +
-          '`Fnd-Missing-Nodes` names nodes that could not be asked.',
+          "Returns Fn's fields, the app's name, the settings, and this node's isolation and " +
+          'image status. Counts of calls and instances cover all nodes, and each instance names ' +
+          'its `node`. `Fnd-Missing-Nodes` lists the nodes that did not respond.',
         responses: responses({ 200: report }, 404),
       },
     },
   )
 }
 
-/** Reports on this node, which need no other node. */
+/** Reports on this node, which need no quorum. */
 export function nodeApi(
-  parts: AdminParts & { readonly reports: NodeReports; readonly cluster: ClusterControl },
+  deps: AdminDeps & { readonly reports: NodeReports; readonly cluster: ClusterControl },
 ) {
-  const { reports, cluster } = parts
+  const { reports, cluster } = deps
   return new Elysia()
-    .use(adminOnly(parts.authorize))
+    .use(adminOnly(deps.authorizer))
     .get(
       '/fnd/v1/status',
-      async () => {
-        const report = await reports.status()
-        const status = await cluster.status()
-        const more = reports.warnings?.() ?? []
-        const health = status.health === 'healthy' && more.length > 0 ? 'degraded' : status.health
-        const warnings = [...status.warnings, ...more]
-        return jsonResponse({ ...report, cluster: clusterToWire({ ...status, health, warnings }) })
+      async ({ query }) => {
+        const status = await (reports.cluster?.(query.check === 'true') ?? cluster.status())
+        return jsonResponse({ ...(await reports.status()), cluster: clusterToWire(status) })
       },
       {
+        query: t.Object(
+          {
+            check: t.Optional(
+              t.String({ description: '`true`: every node starts a test function first.' }),
+            ),
+          },
+          { additionalProperties: true },
+        ),
         detail: {
           tags: ['Node'],
           security,
-          summary: 'State of this node',
+          summary: 'Get the status of this node',
           description:
-            'Version, replication, memory and running functions; and `cluster`, as this node ' +
-            'sees it. It answers without a leader too.',
+            'Returns the version, replication state, memory and running functions. `cluster` is ' +
+            "this node's view, with the warnings of all nodes. Works without a leader.",
           responses: responses({ 200: json('Status', 'The node and the cluster') }),
         },
       },
@@ -125,7 +129,7 @@ export function nodeApi(
       detail: {
         tags: ['Node'],
         security,
-        summary: 'What this host can and cannot enforce',
+        summary: 'Check what this host can run and enforce',
         description: 'The same report as `fnd doctor`.',
         responses: responses({ 200: report }),
       },

@@ -1,40 +1,52 @@
 /** Routes that list and manage the nodes of the cluster. */
 import { Elysia, t } from 'elysia'
+import { FndError } from '../../base/errors.ts'
+import { buildOf } from '../../cluster/members/build.ts'
 import type {
   ClusterControl,
   ClusterStatus,
   NodeReport,
   PendingJoin,
 } from '../../cluster/members/control.ts'
-import { FndError } from '../../errors.ts'
-import { type AdminParts, adminGuard } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { type AdminDeps, adminGuard } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 const nullable = (schema: ReturnType<typeof t.Number>) => t.Union([schema, t.Null()])
 
 export const nodeSchema = t.Object(
   {
-    id: t.Number({ description: 'Given by the cluster, never twice.' }),
-    uuid: t.String({ description: 'Of its data directory.' }),
-    name: t.String({ description: 'For people; need not be unique.' }),
+    id: t.Number({ description: 'Assigned by the cluster and never reused.' }),
+    uuid: t.String({ description: 'Identifies its data directory.' }),
+    name: t.String({ description: 'Display name; need not be unique.' }),
     role: t.String({
-      description: '`leader`, `voter`, `learner`, or `none`: not in the configuration.',
+      description: '`leader`, `voter`, `learner`, or `none` if not in the Raft configuration.',
     }),
     state: t.String({ description: '`active`, `draining`, `leaving` or `replaced`.' }),
     health: t.String({
-      description: '`up`, `slow` (far behind), `down`, or `unknown`: not heard yet.',
+      description: '`up`, `slow` (far behind), `down`, or `unknown` (no contact yet).',
     }),
-    address: t.String({ description: 'Where other nodes reach it.' }),
-    api_url: t.String({ description: 'Where its HTTP API is.' }),
-    version: t.String({ description: "fnd's version there." }),
-    command_version: t.Number({ description: 'The newest version of commands it understands.' }),
-    lag: nullable(t.Number({ description: 'Entries behind; null where no leader was asked.' })),
-    rtt_ms: nullable(t.Number({ description: 'Round trip to it.' })),
-    silent_ms: nullable(t.Number({ description: 'Since it was last heard; null for never.' })),
-    problem: t.Union([t.String(), t.Null()], { description: 'Why there is no connection.' }),
-    skew_ms: nullable(t.Number({ description: 'Its wall clock less that of `seen_by`.' })),
+    address: t.String({ description: 'The address of its peer port.' }),
+    api_url: t.String({ description: 'The URL of its HTTP API.' }),
+    version: t.String({ description: 'The version of fnd that it runs.' }),
+    commit: t.Nullable(t.String({ description: 'The commit that it was built from.' })),
+    command_version: t.Number({ description: 'The newest command version that it supports.' }),
+    lag: nullable(
+      t.Number({ description: 'Log entries behind the leader; null if no leader responded.' }),
+    ),
+    rtt_ms: nullable(t.Number({ description: 'Round-trip time to it.' })),
+    silent_ms: nullable(t.Number({ description: 'Time since its last message; null if none.' })),
+    problem: t.Union([t.String(), t.Null()], { description: 'Why it is not connected.' }),
+    skew_ms: nullable(t.Number({ description: 'Its wall clock minus that of `seen_by`.' })),
+    files_missing: nullable(
+      t.Number({ description: 'Bundles and bodies that it lacks; null if unknown.' }),
+    ),
+    lost: t.Optional(
+      t.Array(t.String(), {
+        description: 'After a forced removal: the objects whose files no other node has.',
+      }),
+    ),
     joined_at: t.String({ description: 'RFC 3339, UTC.' }),
   },
   { description: 'A node of the cluster.' },
@@ -43,42 +55,49 @@ export const nodeSchema = t.Object(
 export const nodeListSchema = t.Object(
   {
     seen_by: t.Number({
-      description: "Whose view this is: the leader's, or the asked node's where none answers.",
+      description: 'The node that reports: the leader, or the receiving node if there is none.',
     }),
-    leader_id: nullable(t.Number({ description: 'null: none is known.' })),
+    leader_id: nullable(t.Number({ description: 'Null if no leader is known.' })),
     items: t.Array(t.Unknown({ $ref: '#/components/schemas/Node' })),
   },
-  { description: 'The nodes by id.' },
+  { description: 'All nodes, sorted by id.' },
 )
 
 export const leaderSchema = t.Object(
-  { leader_id: t.Number({ description: 'Who leads from here on.' }) },
+  { leader_id: t.Number({ description: 'The id of the new leader.' }) },
   { description: 'The leader.' },
 )
 
 export const pendingSchema = t.Object(
   {
-    fingerprint: t.String({ description: 'Of its key; the node itself prints the same.' }),
+    fingerprint: t.String({ description: 'The fingerprint of its key, which the node also logs.' }),
     name: t.String(),
-    address: t.String({ description: 'Where it says that its peer port is.' }),
-    remote_address: t.String({ description: 'Where it connects from.' }),
+    address: t.String({ description: 'The peer address that it advertises.' }),
+    remote_address: t.String({ description: 'The address that it connects from.' }),
     api_url: t.String(),
     version: t.String(),
     asked_at: t.String({ description: 'RFC 3339, UTC.' }),
   },
-  { description: 'A node that asks to join and has no token.' },
+  { description: 'A node without a join token that waits for approval.' },
 )
 
 export const joinedSchema = t.Object(
   { node_id: t.Number({ description: 'Its id in the cluster.' }) },
-  { description: 'A node that was let in.' },
+  { description: 'A node that was approved.' },
 )
+
+const warningSchema = t.Object({
+  code: t.String(),
+  message: t.String(),
+  hint: t.String(),
+  nodes: t.Optional(t.Array(t.Number(), { description: 'Ids of the affected nodes.' })),
+})
 
 export const clusterSchema = t.Object(
   {
     health: t.String({ description: '`healthy`, `degraded` (see `warnings`) or `no-quorum`.' }),
     id: t.String(),
-    node_id: t.Number({ description: 'Of the asked node, as are the indices.' }),
+    node_id: t.Number({ description: 'The receiving node. The indices are also its own.' }),
     name: t.String(),
     role: t.String(),
     state: t.String(),
@@ -87,43 +106,41 @@ export const clusterSchema = t.Object(
     leader_name: t.Union([t.String(), t.Null()]),
     voters: t.Array(t.Number()),
     learners: t.Array(t.Number()),
-    is_joint: t.Boolean({ description: 'A change of several voters is under way.' }),
-    voters_alive: t.Number({ description: 'As seen from the asked node.' }),
-    quorum: t.Number({ description: 'Voters that must be alive for a change.' }),
+    is_joint: t.Boolean({ description: 'A change of several voters is in progress.' }),
+    voters_alive: t.Number({ description: 'Voters that the receiving node can reach.' }),
+    quorum: t.Number({ description: 'Voters that are needed to commit a change.' }),
     commit_index: t.Number(),
     applied_index: t.Number(),
     last_index: t.Number(),
     command_version: t.Number(),
-    warnings: t.Array(t.Object({ code: t.String(), message: t.String(), hint: t.String() }), {
-      description: 'What to look at, and what to do about it.',
-    }),
+    warnings: t.Array(warningSchema, { description: 'The problems of all nodes, with remedies.' }),
   },
-  { description: 'The cluster as the asked node sees it.' },
+  { description: 'The cluster as the receiving node sees it.' },
 )
 
 export const transferBody = wire.wireObject(
   {
     to: t.Optional(
-      wire.integer({ minimum: 1, description: 'Without it, the voter that is most up to date.' }),
+      wire.integer({ minimum: 1, description: 'Node id. Default: the most up-to-date voter.' }),
     ),
   },
-  'To whom.',
+  'The node that becomes leader.',
 )
 
 export const approveBody = wire.wireObject(
-  { fingerprint: t.String({ description: 'As the list of pending nodes has it.' }) },
-  'Which node.',
+  { fingerprint: t.String({ description: 'As shown in the list of pending nodes.' }) },
+  'The node to approve.',
 )
 
 const tags = ['Cluster']
 const params = t.Object({ node_id: wire.idParameter('Id of the node') })
 const forceQuery = t.Object(
-  { force: t.Optional(t.String({ description: '`true`: though it cannot be reached.' })) },
+  { force: t.Optional(t.String({ description: '`true` removes an unreachable node.' })) },
   { additionalProperties: true },
 )
-const viaLeader = 'Asked of any node, and done by the leader.'
+const viaLeader = 'Any node accepts this request and forwards it to the leader.'
 
-function route(summary: string, description: string, name: Parameters<typeof json>[0]) {
+function actionRoute(summary: string, description: string) {
   return {
     params,
     detail: {
@@ -131,7 +148,7 @@ function route(summary: string, description: string, name: Parameters<typeof jso
       security,
       summary,
       description,
-      responses: responses({ 200: json(name, 'The node as it is now') }, 404, 409, 503),
+      responses: responses({ 200: json('Node', 'The updated node') }, 404, 409, 503),
     },
   }
 }
@@ -141,7 +158,7 @@ const listRoute = {
     tags,
     security,
     summary: 'List the nodes',
-    description: 'Answered by the leader if it can be asked, else from what the node itself knows.',
+    description: "Returns the leader's view, or the local view if no leader is reachable.",
     responses: responses({ 200: json('NodeList', 'All nodes') }),
   },
 }
@@ -152,7 +169,7 @@ const getRoute = {
     tags,
     security,
     summary: 'Get a node',
-    description: 'One node of the list.',
+    description: 'Returns one entry of the node list.',
     responses: responses({ 200: json('Node', 'The node') }, 404),
   },
 }
@@ -163,34 +180,32 @@ const deleteRoute = {
   detail: {
     tags,
     security,
-    summary: 'Take a node out of the cluster',
+    summary: 'Remove a node from the cluster',
     description:
-      'For good: it ends its calls and then itself. One that cannot be reached is refused unless ' +
-      '`force=true`. It is out when it is no longer listed.',
-    responses: responses({ 202: json('Node', 'It is on its way out') }, 400, 404, 409, 503),
+      'Permanent: the node finishes its calls and exits. An unreachable node is removed only ' +
+      'with `force=true`. The removal is complete when the node is no longer listed.',
+    responses: responses({ 202: json('Node', 'The removal has started') }, 400, 404, 409, 503),
   },
 }
 
-const drainRoute = route(
+const drainRoute = actionRoute(
   'Drain a node',
-  'Load balancers learn of it by `/readyz`; it hands leadership over, and is no voter if ' +
-    'another node can be.',
-  'Node',
+  'The node accepts no new calls and fails `/readyz`. It transfers leadership, and is demoted ' +
+    'to learner if another node can vote instead.',
 )
-const undrainRoute = route('End the draining of a node', 'It takes calls again.', 'Node')
-const promoteRoute = route(
-  'Make a node a voter',
-  'It replaces another one, so that the number of voters stays odd.',
-  'Node',
+const undrainRoute = actionRoute('Undrain a node', 'Lets a drained node accept calls again.')
+const promoteRoute = actionRoute(
+  'Promote a learner to voter',
+  'It replaces another voter, so that the number of voters stays odd.',
 )
-const demoteRoute = route('Make a voter a learner', 'Another node takes its vote.', 'Node')
+const demoteRoute = actionRoute('Demote a voter to learner', 'Another node becomes a voter.')
 
 const transferRoute = {
   body: transferBody,
   detail: {
     tags,
     security,
-    summary: 'Hand the leadership over',
+    summary: 'Transfer leadership',
     description: viaLeader,
     responses: responses({ 200: json('Leader', 'The new leader') }, 400, 404, 409, 503),
   },
@@ -201,8 +216,8 @@ const pendingRoute = {
     tags,
     security,
     summary: 'List the nodes that wait to join',
-    description: 'Those that came without a token.',
-    responses: responses({ 200: json('PendingJoinList', 'Who waits') }, 503),
+    description: 'Nodes that have no join token need approval.',
+    responses: responses({ 200: json('PendingJoinList', 'The pending nodes') }, 503),
   },
 }
 
@@ -211,13 +226,14 @@ const approveRoute = {
   detail: {
     tags,
     security,
-    summary: 'Let a node join',
-    description: `Compare the fingerprint with what the node itself prints. ${viaLeader}`,
-    responses: responses({ 200: json('Joined', 'It is a node') }, 400, 404, 503),
+    summary: 'Approve a pending node',
+    description: `Compare the fingerprint with the one in the node's own log. ${viaLeader}`,
+    responses: responses({ 200: json('Joined', 'The node has joined') }, 400, 404, 503),
   },
 }
 
 export function nodeToWire(node: NodeReport): object {
+  const { version, commit } = buildOf(node)
   return {
     id: node.id,
     uuid: node.uuid,
@@ -227,13 +243,15 @@ export function nodeToWire(node: NodeReport): object {
     health: node.health,
     address: node.peerAddress,
     api_url: node.apiUrl,
-    version: node.version,
+    version,
+    commit: commit ?? null,
     command_version: node.commandVersion,
     lag: node.lag ?? null,
     rtt_ms: node.rttMs ?? null,
     silent_ms: node.silentMs ?? null,
     problem: node.problem ?? null,
     skew_ms: node.skewMs ?? null,
+    files_missing: node.filesMissing ?? null,
     joined_at: timeText(node.joinedMs),
   }
 }
@@ -258,7 +276,7 @@ export function clusterToWire(status: ClusterStatus): object {
     applied_index: status.appliedIndex,
     last_index: status.lastIndex,
     command_version: status.commandVersion,
-    warnings: status.warnings.map(({ code, message, hint }) => ({ code, message, hint })),
+    warnings: status.warnings,
   }
 }
 
@@ -286,7 +304,7 @@ function isForced(text: string | undefined): boolean {
   throw new FndError('invalid-field', { field: 'force', message: 'force must be true or false' })
 }
 
-type ClusterParts = AdminParts & { readonly cluster: ClusterControl }
+type NodesApiDeps = AdminDeps & { readonly cluster: ClusterControl }
 
 async function nodeBody(cluster: ClusterControl, id: number): Promise<object> {
   const node = (await cluster.nodes()).nodes.find(one => one.id === id)
@@ -294,10 +312,10 @@ async function nodeBody(cluster: ClusterControl, id: number): Promise<object> {
   return nodeToWire(node)
 }
 
-export function nodesApi(parts: ClusterParts) {
-  const { cluster } = parts
+export function nodesApi(deps: NodesApiDeps) {
+  const { cluster } = deps
   return new Elysia()
-    .use(adminGuard(parts, { isBodyOptional: true }))
+    .use(adminGuard(deps, { isBodyOptional: true }))
     .get(
       '/fnd/v1/nodes',
       async () => {
@@ -333,17 +351,17 @@ export function nodesApi(parts: ClusterParts) {
         const id = idFrom(params.node_id)
         const force = isForced(query.force)
         const node = await nodeBody(cluster, id)
-        await cluster.remove(id, force)
-        return jsonResponse({ ...node, state: 'leaving' }, 202)
+        const lost = await cluster.remove(id, force)
+        return jsonResponse({ ...node, state: 'leaving', lost }, 202)
       },
       deleteRoute,
     )
 }
 
 /** Operations on a single node. */
-export function nodeWishesApi(parts: ClusterParts) {
-  const { cluster } = parts
-  /** Does something with a node, and tells what it is then. */
+export function nodeActionsApi(deps: NodesApiDeps) {
+  const { cluster } = deps
+  /** Makes a handler that applies an action to a node and returns the updated node. */
   const change =
     (act: (id: number) => Promise<void>) =>
     async ({ params }: { readonly params: { readonly node_id: unknown } }) => {
@@ -353,7 +371,7 @@ export function nodeWishesApi(parts: ClusterParts) {
     }
   const path = '/fnd/v1/nodes/:node_id' as const
   return new Elysia()
-    .use(adminGuard(parts, { isBodyOptional: true }))
+    .use(adminGuard(deps, { isBodyOptional: true }))
     .post(
       `${path}/drain`,
       change(id => cluster.drain(id)),

@@ -1,14 +1,14 @@
-/** Proposes the command of the next version: how an upgrade goes can be seen by it. */
+/** Proposes a command that only the next version knows, so that tests can observe an upgrade. */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import { type AdminParts, adminGuard } from '../admin.ts'
-import { responses, adminSecurity as security } from '../detail.ts'
+import { FndError } from '../../base/errors.ts'
+import { type AdminDeps, adminGuard } from '../admin.ts'
+import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
-export function noteApi(parts: AdminParts) {
-  return new Elysia().use(adminGuard(parts)).post(
+export function noteApi(deps: AdminDeps) {
+  return new Elysia().use(adminGuard(deps)).post(
     '/fnd/v1/cluster/note',
     async ({ body }) => {
-      const outcome = await parts.state.propose({ type: 'cluster.note', text: body.text })
+      const outcome = await deps.state.propose({ type: 'cluster.note', text: body.text })
       if (!outcome.ok) throw new FndError(outcome.code)
       return new Response(null, { status: 204 })
     },
@@ -18,8 +18,8 @@ export function noteApi(parts: AdminParts) {
         tags: ['Node'],
         security,
         summary: 'Propose a command of the next version',
-        description: 'Changes nothing. 409 while a node does not understand it.',
-        responses: responses({ 204: { description: 'All understand it' } }, 400, 409),
+        description: 'Changes nothing. Responds 409 until every node supports the command.',
+        responses: responses({ 204: { description: 'Every node supports it' } }, 400, 409),
       },
     },
   )

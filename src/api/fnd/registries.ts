@@ -1,38 +1,38 @@
 /**
- * Credentials with which an app pulls its images. They can be set, replaced and removed, and never
- * read: what comes back is where they are for, and the user's name.
+ * Registry credentials with which an app pulls its images. They can be set, replaced and removed.
+ * Responses contain only the host and the username.
  */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import { hostOf } from '../../exec/docker/auth.ts'
-import { isDomain } from '../../exec/docker/reference.ts'
-import { type App, ownerOfLogin, type RegistryLogin } from '../../store/state/objects.ts'
-import { type AdminParts, adminGuard, deletedResponse } from '../admin.ts'
-import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
+import { FndError } from '../../base/errors.ts'
+import { idFrom } from '../../http/url.ts'
+import { isDomain } from '../../model/image-reference.ts'
+import { type App, ownerOfLogin, type RegistryLogin } from '../../model/objects.ts'
+import { hostOf } from '../../model/registry-auth.ts'
+import { type AdminDeps, adminGuard, deletedResponse } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
-import { idFrom } from '../url.ts'
+import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'
 
-/** Makes of a secret what may be stored; `owner` is what it belongs to. */
-export interface Sealer {
+/** Encrypts a secret for storage. The result can be decrypted only for the same `owner`. */
+export interface Encrypter {
   seal(secret: string, owner: string): string
 }
 
 export const registrySchema = t.Object(
   {
-    host: t.String({ description: 'As in the names of its images; `docker.io` for Docker Hub.' }),
+    host: t.String({ description: 'As in image names; `docker.io` for Docker Hub.' }),
     username: t.String({ description: 'Empty with an identity token.' }),
     updated_at: wire.updatedAtSchema,
   },
-  { description: 'That an app has credentials for a registry; not the credentials.' },
+  { description: 'A registry for which an app has credentials. Passwords are never returned.' },
 )
 
 export const registryBody = wire.wireObject(
   {
     username: t.Optional(t.String()),
-    password: t.Optional(t.String({ description: 'Or an access token of the registry.' })),
+    password: t.Optional(t.String({ description: 'A password or an access token.' })),
     identity_token: t.Optional(
-      t.String({ description: 'Instead of the two: what `docker login` got from the registry.' }),
+      t.String({ description: 'The token from `docker login`. Replaces username and password.' }),
     ),
   },
   'Credentials of a registry.',
@@ -53,8 +53,8 @@ const listRoute = {
     tags,
     security,
     summary: 'List the registries that an app has credentials for',
-    description: 'Hosts and names of users.',
-    responses: responses({ 200: json('RegistryList', 'By host') }, 404),
+    description: 'Returns hosts and usernames.',
+    responses: responses({ 200: json('RegistryList', 'The registries, sorted by host') }, 404),
   },
 }
 
@@ -63,9 +63,9 @@ const getRoute = {
   detail: {
     tags,
     security,
-    summary: 'Ask whether an app has credentials for a registry',
-    description: 'Host and name of the user.',
-    responses: responses({ 200: json('Registry', 'It has') }, 400, 404),
+    summary: 'Check whether an app has credentials for a registry',
+    description: 'Returns the host and the username.',
+    responses: responses({ 200: json('Registry', 'The app has credentials') }, 400, 404),
   },
 }
 
@@ -76,7 +76,7 @@ const putRoute = {
     tags,
     security,
     summary: 'Set the credentials of an app for a registry',
-    description: 'They replace what was set before. Stored encrypted; no answer holds them.',
+    description: 'Replaces earlier credentials. They are stored encrypted and never returned.',
     responses: responses({ 200: json('Registry', 'Stored') }, 400, 404, 413),
   },
 }
@@ -87,7 +87,7 @@ const deleteRoute = {
     tags,
     security,
     summary: 'Remove the credentials of an app for a registry',
-    description: 'Its images of that registry are pulled as any app pulls them.',
+    description: "Later pulls from that registry use the node's own credentials, if any.",
     responses: responses(noContent, 400, 404),
   },
 }
@@ -103,16 +103,17 @@ function hostFrom(parameter: unknown): string {
 /** The secret part of a login. The username stays readable, so that it can be listed. */
 function secretFrom(body: typeof registryBody.static): { username: string; secret: string } {
   const { username = '', password = '', identity_token: token = '' } = body
-  const fault = (field: string, message: string): FndError =>
+  const invalid = (field: string, message: string): FndError =>
     new FndError('invalid-field', { field, message })
   if (token !== '' && password !== '') {
-    throw fault('identity_token', 'give either username and password, or identity_token')
+    throw invalid('identity_token', 'give either username and password, or identity_token')
   }
-  if (token === '' && username === '') throw fault('username', 'username is missing')
-  if (token === '' && password === '') throw fault('password', 'password is missing')
-  if (username.includes(':')) throw fault('username', 'username must not contain a colon')
+  if (token === '' && username === '') throw invalid('username', 'username is missing')
+  if (token === '' && password === '') throw invalid('password', 'password is missing')
+  if (username.includes(':')) throw invalid('username', 'username must not contain a colon')
   const isLong = [username, password, token].some(text => text.length > secretLengthMax)
-  if (isLong) throw fault('password', `credentials are at most ${secretLengthMax} characters long`)
+  if (isLong)
+    throw invalid('password', `credentials are at most ${secretLengthMax} characters long`)
   return { username, secret: JSON.stringify({ password, identityToken: token }) }
 }
 
@@ -120,8 +121,8 @@ function registryToWire({ host, username, updatedMs }: RegistryLogin): object {
   return { host, username, updated_at: timeText(updatedMs) }
 }
 
-export function registriesApi(parts: AdminParts & { readonly secrets: Sealer }) {
-  const { state, secrets, clock } = parts
+export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
+  const { state, secrets, clock } = deps
 
   const mustFindApp = (parameter: unknown): App => {
     const app = state.app(idFrom(parameter))
@@ -136,7 +137,7 @@ export function registriesApi(parts: AdminParts & { readonly secrets: Sealer }) 
   }
 
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(
       path,
       ({ params }) => {
@@ -159,7 +160,7 @@ export function registriesApi(parts: AdminParts & { readonly secrets: Sealer }) 
         const appId = mustFindApp(params.app_id).id
         const host = hostFrom(params.host)
         const { username, secret } = secretFrom(body)
-        // Sealed before it is proposed: the log keeps commands for long, and copies of it go round.
+        // Encrypted before the proposal, because the Raft log is retained and replicated.
         const sealed = secrets.seal(secret, ownerOfLogin({ appId, host }))
         const login = { appId, host, username, sealed, updatedMs: clock.nowMs() }
         const outcome = await state.propose({ type: 'registry.set', login })

@@ -1,18 +1,18 @@
 /** Explains on which node the next call of a function would run. */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { FndError } from '../../base/errors.ts'
+import { idFrom } from '../../http/url.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
-import { idFrom } from '../url.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 export interface RouteReport {
-  /** Undefined when no node can take it. */
+  /** Undefined if no node can accept the call. */
   readonly to: NodeName | undefined
   readonly why: string
   readonly reason: string
   readonly seenBy: NodeName
-  /** In the function's order: the first one with room is its home. */
+  /** In the function's order of preference. The first node with capacity is its home node. */
   readonly nodes: readonly SeenNode[]
 }
 
@@ -35,24 +35,24 @@ const nameSchema = t.Object({ id: t.Number(), name: t.String() })
 export const routeSchema = t.Object(
   {
     node: t.Nullable(nameSchema),
-    why: t.String({ description: 'A word that programs can rely on.' }),
-    reason: t.String({ description: 'The same for people.' }),
+    why: t.String({ description: 'A stable code for the decision.' }),
+    reason: t.String({ description: 'The same in words.' }),
     seen_by: nameSchema,
     items: t.Array(
       t.Object({
         id: t.Number(),
         name: t.String(),
-        standing: t.String({ description: 'What the node is worth to the next call.' }),
-        free: t.Number({ description: 'Calls that would run at once.' }),
+        standing: t.String({ description: 'How suitable the node is for the next call.' }),
+        free: t.Number({ description: 'Free slots: calls that could start immediately.' }),
         running: t.Number(),
-        wait_ms: t.Number({ description: 'How long one more call would wait for a place.' }),
-        cores_busy: t.Number({ description: 'Share of the cores: 0 to 1.' }),
-        has_memory: t.Boolean({ description: 'For one more instance.' }),
+        wait_ms: t.Number({ description: 'How long another call would wait for a slot.' }),
+        cores_busy: t.Number({ description: 'CPU utilization, from 0 to 1.' }),
+        has_memory: t.Boolean({ description: 'Whether there is memory for another instance.' }),
       }),
-      { description: "The function's order of nodes: the first one with room is its home." },
+      { description: 'Nodes in order of preference. The first with capacity is the home node.' },
     ),
   },
-  { description: 'Where the next call that comes to the asked node would run.' },
+  { description: 'Where the receiving node would run the next call.' },
 )
 
 function routeToWire({ to, why, reason, seenBy, nodes }: RouteReport): object {
@@ -65,7 +65,7 @@ function routeToWire({ to, why, reason, seenBy, nodes }: RouteReport): object {
   return { node: to ?? null, why, reason, seen_by: seenBy, items }
 }
 
-/** The server puts it behind the admin token. */
+/** `makeApi` adds the admin guard. */
 export function routeApi(report: (fnId: string) => RouteReport | undefined) {
   return new Elysia().get(
     '/fnd/v1/fns/:fn_id/route',
@@ -79,9 +79,9 @@ export function routeApi(report: (fnId: string) => RouteReport | undefined) {
       detail: {
         tags: ['Functions'],
         security,
-        summary: 'Where the next call would run, and why',
-        description: 'As the asked node sees it: what it knows of each node, and what follows.',
-        responses: responses({ 200: json('Route', 'The decision and what it rests on') }, 404),
+        summary: 'Explain where the next call would run',
+        description: "Returns the receiving node's view of each node, and its decision.",
+        responses: responses({ 200: json('Route', 'The decision and its inputs') }, 404),
       },
     },
   )

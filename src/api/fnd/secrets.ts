@@ -1,19 +1,19 @@
-/** Secrets of apps and functions. They can be set and removed; answers hold only their names. */
+/** Secrets of apps and functions. They can be set and removed; responses hold only their names. */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
+import { idFrom } from '../../http/url.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
-import { type AdminParts, adminGuard } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { type AdminDeps, adminGuard } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
-import { idFrom } from '../url.ts'
-import type { Sealer } from './registries.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
+import type { Encrypter } from './registries.ts'
 
 const valueBytesMax = 64 * 1024
 
 export const secretSchema = t.Object(
   { name: t.String(), updated_at: wire.updatedAtSchema },
-  { description: 'That a secret is set; not its value.' },
+  { description: 'The name of a secret. Its value is never returned.' },
 )
 
 export const secretsBody = wire.wireObject(
@@ -21,17 +21,17 @@ export const secretsBody = wire.wireObject(
     set: t.Optional(t.Record(t.String(), t.String(), { description: 'Values by name.' })),
     unset: t.Optional(t.Array(t.String(), { description: 'Names to remove.' })),
   },
-  'Secrets that are not named stay as they are.',
+  'Secrets that are not named are unchanged.',
 )
 
 function routesOf(owner: string, tag: string) {
   const common = { tags: [tag], security }
-  const listed = { 200: json('SecretList', 'By name') }
+  const listed = { 200: json('SecretList', 'The secrets, sorted by name') }
   const list = {
     detail: {
       ...common,
       summary: `List the secrets of ${owner}`,
-      description: 'Their names, and when they were set.',
+      description: 'Returns their names and when they were set.',
       responses: responses(listed, 404),
     },
   }
@@ -40,7 +40,7 @@ function routesOf(owner: string, tag: string) {
     detail: {
       ...common,
       summary: `Set and remove secrets of ${owner}`,
-      description: 'In one change. They are stored encrypted, and running instances are replaced.',
+      description: 'Atomic. Secrets are stored encrypted, and running instances are replaced.',
       responses: responses(listed, 400, 404, 409, 413, 503),
     },
   }
@@ -54,8 +54,8 @@ const fnParams = { params: t.Object({ fn_id: wire.idParameter('Id of the functio
 const appPath = '/fnd/v1/apps/:app_id/secrets'
 const fnPath = '/fnd/v1/fns/:fn_id/secrets'
 
-export function secretsApi(parts: AdminParts & { readonly secrets: Sealer }) {
-  const { state, secrets, clock } = parts
+export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
+  const { state, secrets, clock } = deps
   const appScope = (parameter: unknown): SecretScope => {
     const app = state.app(idFrom(parameter))
     if (app === undefined) throw new FndError('app-not-found')
@@ -80,14 +80,14 @@ export function secretsApi(parts: AdminParts & { readonly secrets: Sealer }) {
       checkSecret(name, value)
       return [name, secrets.seal(value, ownerOfSecret(scope, name))]
     })
-    if (sealed.length + unset.length === 0) throw invalid('give secrets in set, or names in unset')
+    if (sealed.length + unset.length === 0) throw invalid('set and unset are both empty')
     const change = { ...scope, atMs: clock.nowMs(), set: Object.fromEntries(sealed), unset }
     const outcome = await state.propose({ type: 'secrets.update', ...change })
     if (!outcome.ok) throw new FndError(outcome.code)
     return list(scope)
   }
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(appPath, ({ params }) => list(appScope(params.app_id)), { ...ofApp.list, ...appParams })
     .get(fnPath, ({ params }) => list(fnScope(params.fn_id)), { ...ofFn.list, ...fnParams })
     .put(appPath, ({ params, body }) => update(appScope(params.app_id), body), {
@@ -105,9 +105,9 @@ function invalid(message: string): FndError {
 }
 
 function checkSecret(name: string, value: string): void {
-  // A bad name is not repeated: it may be a value in the wrong place.
+  // An invalid name is not echoed, because it may be a secret value passed by mistake.
   if (!/^[A-Za-z_]\w{0,127}$/.test(name)) {
-    throw invalid('the name of a secret has up to 128 letters, digits and _, and no digit first')
+    throw invalid('a secret name must be 1 to 128 letters, digits or _, and not start with a digit')
   }
   if (name.startsWith('FN_')) throw invalid(`${name}: names that begin with FN_ are reserved`)
   if (value.includes('\0')) throw invalid(`${name} must not contain a NUL character`)

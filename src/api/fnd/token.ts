@@ -1,13 +1,13 @@
-/** How a machine becomes a node, and how this node stops being one. */
+/** Routes that create a join token, and that make this node leave its cluster. */
 import { Elysia, t } from 'elysia'
 import type { ClusterControl } from '../../cluster/members/control.ts'
-import { tokenLifeMsDefault, tokenLifeMsMax } from '../../config-cluster.ts'
-import { type AdminParts, adminGuard } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { joinTokenTtlMsDefault, joinTokenTtlMsMax } from '../../config/cluster.ts'
+import { type AdminDeps, adminGuard } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
-const lifeSMax = tokenLifeMsMax / 1000
+const ttlSMax = joinTokenTtlMsMax / 1000
 
 export const tokenBody = wire.wireObject(
   {
@@ -15,26 +15,26 @@ export const tokenBody = wire.wireObject(
       t.Number({
         multipleOf: 1,
         minimum: 60,
-        maximum: lifeSMax,
-        description: 'How long it may be used: seconds, default a day, at most 30 days.',
+        maximum: ttlSMax,
+        description: 'Lifetime in seconds. Default: one day. Maximum: 30 days.',
       }),
     ),
   },
-  'For how long.',
+  'The lifetime of the token.',
 )
 
 export const tokenSchema = t.Object(
   {
-    token: t.String({ description: 'Secret: whoever has it can join, and read all there is.' }),
+    token: t.String({ description: 'Secret: its holder can join the cluster and read all data.' }),
     expires_at: t.String({ description: 'RFC 3339, UTC.' }),
-    address: t.String({ description: 'What the next node can be told to join.' }),
+    address: t.String({ description: 'The address to pass to `--join`.' }),
   },
-  { description: 'A token to join with.' },
+  { description: 'A join token.' },
 )
 
 export const leavingSchema = t.Object(
   { state: t.String({ description: '`leaving`' }) },
-  { description: 'That this node is on its way out.' },
+  { description: 'Confirms that this node is leaving.' },
 )
 
 const tags = ['Cluster']
@@ -44,8 +44,8 @@ const tokenRoute = {
   detail: {
     tags,
     security,
-    summary: 'Make a join token',
-    description: 'It pins the authority of this cluster, and is not stored anywhere.',
+    summary: 'Create a join token',
+    description: "The token pins the cluster's CA. It is not stored.",
     responses: responses({ 200: json('JoinToken', 'The token') }, 400),
   },
 }
@@ -54,22 +54,22 @@ const leaveRoute = {
   detail: {
     tags,
     security,
-    summary: 'Take this node out of the cluster',
+    summary: 'Remove this node from the cluster',
     description:
-      'It hands leadership over, ends its calls, is taken out, and its process ends with 0.',
-    responses: responses({ 202: json('Leaving', 'It is on its way out') }, 409, 503),
+      'The node transfers leadership, finishes its calls, is removed, and exits with status 0.',
+    responses: responses({ 202: json('Leaving', 'The node is leaving') }, 409, 503),
   },
 }
 
-export function tokenApi(parts: AdminParts & { readonly cluster: ClusterControl }) {
-  const { cluster } = parts
+export function tokenApi(deps: AdminDeps & { readonly cluster: ClusterControl }) {
+  const { cluster } = deps
   return new Elysia()
-    .use(adminGuard(parts, { isBodyOptional: true }))
+    .use(adminGuard(deps, { isBodyOptional: true }))
     .post(
       '/fnd/v1/token',
       async ({ body }) => {
-        const lifeMs = body.ttl_s === undefined ? tokenLifeMsDefault : body.ttl_s * 1000
-        const { token, expiresMs, address } = await cluster.mintToken(lifeMs)
+        const ttlMs = body.ttl_s === undefined ? joinTokenTtlMsDefault : body.ttl_s * 1000
+        const { token, expiresMs, address } = await cluster.mintToken(ttlMs)
         return jsonResponse({ token, expires_at: timeText(expiresMs), address })
       },
       tokenRoute,

@@ -1,13 +1,15 @@
-/** Code is started once, as the function that it is to be, before there is such a function. */
+/** Trial starts: runs code once with a function's settings, before the function is changed. */
 import { Elysia, t } from 'elysia'
 import type { Trial } from '../../exec/trial.ts'
+import { holdConnection } from '../../http/server/request.ts'
+import type { App, Fn } from '../../model/objects.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
-import type { App, Fn } from '../../store/state/objects.ts'
-import { type AdminParts, adminGuard, stampFrom } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
+import { type AdminDeps, adminGuard, stampFrom } from '../admin.ts'
+import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { fnSchema } from '../objects/schemas.ts'
 import { type FnInput, fnPatch, newApp, newFn } from '../objects/validate.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 /** Rejects with `FndError` when the code does not start. */
 export type TryStart = (app: App, fn: Fn) => Promise<Trial>
@@ -16,10 +18,15 @@ export const trialSchema = t.Object(
   {
     took_ms: t.Number({ description: 'How long the start took.' }),
     is_app: t.Boolean({
-      description: 'It has routes of its own, so its address should be a prefix: `/shop/*`.',
+      description: 'The code has its own routes, so its trigger should be a prefix: `/shop/*`.',
     }),
+    status: t.Optional(t.Number({ description: "The status of a web service's response." })),
+    runtime: t.Optional(t.String({ description: 'The runtime of a web service.' })),
+    node: t.Optional(
+      t.String({ description: 'After a 5xx on the embedded runtime: a version of Node to try.' }),
+    ),
   },
-  { description: 'A start that went well.' },
+  { description: 'A successful trial start.' },
 )
 
 const trialRoute = {
@@ -30,31 +37,38 @@ const trialRoute = {
   detail: {
     tags: ['Functions'],
     security,
-    summary: 'Start code once, and change nothing',
+    summary: 'Test that code starts, without deploying it',
     description:
-      'With the config that the function would have. `fnd deploy` does so before it changes the ' +
-      'function. Answers the error that its callers would get.',
-    responses: responses({ 200: json('Trial', 'It starts') }, 400, 404, 502, 503, 504),
+      'Uses the config that the function would have. `fnd deploy` does this before it changes ' +
+      'the function. A failure returns the error that callers would get; for a web ' +
+      'service, its field `failure` has the cause and the output.',
+    responses: responses({ 200: json('Trial', 'The code started') }, 400, 404, 502, 503, 504),
   },
 }
 
 const one = { after: '', limit: 1 }
 
-export function trialsApi(parts: AdminParts & { readonly tryStart: TryStart }) {
-  const { state, tryStart } = parts
-  return new Elysia().use(adminGuard(parts)).post(
+export function trialsApi(deps: AdminDeps & EnvironmentDeps & { readonly tryStart: TryStart }) {
+  const { state, tryStart } = deps
+  return new Elysia().use(adminGuard(deps)).post(
     '/fnd/v1/trials',
-    async ({ body, query }) => {
-      const stamp = stampFrom(parts)
+    async ({ body, query, request }) => {
+      // A web service can take longer to start than the connection's idle timeout.
+      holdConnection(request)
+      await fetchBundles(deps, [body])
+      const stamp = stampFrom(deps)
       const name = query.app
       const [app = newApp({ name }, stamp)] = state.apps({ name }, one)
       const input: FnInput = { ...body, app_id: app.id }
       const [old] = state.fns({ appId: app.id, name: input.name ?? '' }, one)
-      const fn = old === undefined ? newFn(input, stamp) : patchedFn(old, fnPatch(input, old))
-      const startedMs = parts.clock.monotonicMs()
-      const { isApp } = await tryStart(app, fn)
-      const tookMs = Math.round(parts.clock.monotonicMs() - startedMs)
-      return jsonResponse({ took_ms: tookMs, is_app: isApp })
+      const fn =
+        old === undefined
+          ? newFn(input, stamp, defaultsFor(deps, input))
+          : patchedFn(old, fnPatch(input, old))
+      const startedMs = deps.clock.monotonicMs()
+      const { isApp, ...service } = await tryStart(app, fn)
+      const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)
+      return jsonResponse({ took_ms: tookMs, is_app: isApp, ...service })
     },
     trialRoute,
   )

@@ -1,22 +1,25 @@
-/** The kept versions of a function, and how its calls are shared between them. */
+/** The retained versions of a function, and the traffic split between them. */
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
+import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
+import { idFrom } from '../../http/url.ts'
+import type { Fn } from '../../model/objects.ts'
 import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
-import type { Fn } from '../../store/state/objects.ts'
-import { type AdminParts, adminGuard, fnOf, publicBase } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
-import type { Fresh } from '../freshness.ts'
+import { type AdminDeps, adminGuard, fnOf, publicBase } from '../admin.ts'
+import type { ReadBarrier } from '../consistency.ts'
 import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
-import { idFrom } from '../url.ts'
-import { type Signer, versionSuffix } from '../version-address.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
-export type VersionParts = AdminParts & { readonly secrets: Signer; readonly fresh: Fresh }
+export type VersionDeps = AdminDeps & {
+  readonly secrets: Signer
+  readonly readBarrier: ReadBarrier
+}
 
 export const versionSchema = t.Object(
   {
     version: t.Number(),
-    current: t.Boolean({ description: 'The function shows this version, and changes edit it.' }),
+    current: t.Boolean({ description: 'Whether reads and updates of the function use it.' }),
     percent: t.Number({ description: 'Its share of the calls.' }),
     previous: t.Nullable(t.Number({ description: 'The version that it replaced.' })),
     image: t.String(),
@@ -24,7 +27,7 @@ export const versionSchema = t.Object(
     timeout: t.Number(),
     idle_timeout: t.Number(),
     config: wire.configSchema,
-    url: t.Nullable(t.String({ description: "The function's first trigger, in this version." })),
+    url: t.Nullable(t.String({ description: 'The URL of the first trigger, for this version.' })),
     invoke_url: t.String(),
     created_at: wire.updatedAtSchema,
   },
@@ -34,7 +37,7 @@ export const versionSchema = t.Object(
 export const trafficBody = wire.wireObject(
   {
     shares: t.Record(t.String(), t.Number(), {
-      description: 'Whole percent by version: `{"7": 10}`.',
+      description: 'Whole percentages by version number: `{"7": 10}`.',
     }),
   },
   'Replaces all shares. The current version gets the rest; a version with 100 becomes current.',
@@ -49,7 +52,7 @@ const listRoute = {
   detail: {
     ...common,
     summary: 'List the versions of a function',
-    description: 'Each with its share of the calls and its own address.',
+    description: 'Each version has its share of the calls and its own URL.',
     responses: responses(listed, 404),
   },
 }
@@ -59,14 +62,14 @@ const trafficRoute = {
   body: trafficBody,
   detail: {
     ...common,
-    summary: 'Share the calls of a function between its versions',
-    description: 'A rollback gives 100 to an earlier version.',
+    summary: 'Split traffic between the versions of a function',
+    description: 'To roll back, give 100 to an earlier version.',
     responses: responses(listed, 400, 404, 409, 503),
   },
 }
 
-export function versionsApi(parts: VersionParts) {
-  const { state, clock, config, fresh } = parts
+export function versionsApi(deps: VersionDeps) {
+  const { state, clock, config, readBarrier } = deps
   const mustFind = (parameter: unknown): Fn => {
     const fn = state.fn(idFrom(parameter))
     if (fn === undefined) throw new FndError('fn-not-found')
@@ -75,11 +78,11 @@ export function versionsApi(parts: VersionParts) {
   const list = (fn: Fn, request: Request) => {
     const base = publicBase(config, request)
     return jsonResponse({
-      items: state.versions(fn).map(one => versionToWire(parts, fn, one, base)),
+      items: state.versions(fn).map(one => versionToWire(deps, fn, one, base)),
     })
   }
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(
       '/fnd/v1/fns/:fn_id/versions',
       ({ params, request }) => list(mustFind(params.fn_id), request),
@@ -88,7 +91,7 @@ export function versionsApi(parts: VersionParts) {
     .put(
       '/fnd/v1/fns/:fn_id/traffic',
       async ({ params, body, request }) => {
-        await fresh.linear()
+        await readBarrier.linearize()
         const fn = mustFind(params.fn_id)
         const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
         fnOf(await state.propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }))
@@ -99,17 +102,18 @@ export function versionsApi(parts: VersionParts) {
 }
 
 function sharesFrom(given: Readonly<Record<string, number>>, current: number): Traffic['shares'] {
-  const fault = (message: string) => new FndError('invalid-field', { field: 'shares', message })
+  const invalid = (message: string) => new FndError('invalid-field', { field: 'shares', message })
   const shares = Object.entries(given).map(([key, percent]) => {
-    if (!/^[1-9]\d{0,8}$/.test(key)) throw fault('the keys of shares are numbers of versions')
-    if (!Number.isInteger(percent) || percent < 0)
-      throw fault('shares are whole percent from 0 to 100')
+    if (!/^[1-9]\d{0,8}$/.test(key)) throw invalid('the keys of shares must be version numbers')
+    if (!Number.isInteger(percent) || percent < 0) {
+      throw invalid('shares must be whole percentages from 0 to 100')
+    }
     return { version: Number(key), percent }
   })
   const sum = shares.reduce((total, { percent }) => total + percent, 0)
-  if (sum > 100) throw fault(`the shares add up to ${sum}%`)
+  if (sum > 100) throw invalid(`the shares add up to ${sum}%, which is more than 100%`)
   if (sum < 100 && Object.hasOwn(given, current)) {
-    throw fault(
+    throw invalid(
       `v${current} is the current version: say which version gets the other ${100 - sum}%`,
     )
   }
@@ -117,7 +121,7 @@ function sharesFrom(given: Readonly<Record<string, number>>, current: number): T
 }
 
 export function versionToWire(
-  { state, secrets }: VersionParts,
+  { state, secrets }: VersionDeps,
   fn: Fn,
   version: Version,
   base: string,

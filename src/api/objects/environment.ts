@@ -1,64 +1,91 @@
-/** Checks that config fits into a program's environment, which the kernel bounds. */
-import { FndError } from '../../errors.ts'
-import type { App, Config, Fn } from '../../store/state/objects.ts'
+/** What depends on the kind of a function's code: its defaults, and the limits on its config. */
+import { FndError } from '../../base/errors.ts'
+import type { App, Config, Fn } from '../../model/objects.ts'
+import { serviceDefaults } from '../../model/service-manifest.ts'
 import type { State } from '../../store/state/state.ts'
 import type { Bundles } from '../fnd/bundles.ts'
+import { type FnDefaults, type FnInput, fnDefaults } from './validate.ts'
 
-/** execve(2): one `NAME=value` with its NUL, and all of them with their addresses. */
+/** Limits of execve(2): one `NAME=value` with its NUL, and all variables with their pointers. */
 const variableBytesMax = 128 * 1024
 const environmentBytesMax = 2 * 1024 * 1024
 /** Room for the variables that fnd, Docker and the image add. */
 const reservedBytes = 32 * 1024
-const addressBytes = 8
+const pointerBytes = 8
 
 const bundlePrefix = 'bundle:'
 
-export interface EnvironmentParts {
+export interface EnvironmentDeps {
   readonly state: Pick<State, 'fns'>
-  readonly bundles: Pick<Bundles, 'get'>
+  readonly bundles: Pick<Bundles, 'get' | 'fetch'>
 }
 
-/** Throws `FndError` when no instance of the function could start. */
+/** Gets the bundles that other nodes received, so that a deploy can read their manifests. */
+export async function fetchBundles(
+  { bundles }: Pick<EnvironmentDeps, 'bundles'>,
+  inputs: readonly FnInput[],
+): Promise<void> {
+  for (const { image = '' } of inputs) {
+    if (!image.startsWith(bundlePrefix)) continue
+    await bundles.fetch?.(image.slice(bundlePrefix.length)).catch(error => {
+      // A function may name a bundle that is uploaded later.
+      if (!(error instanceof FndError)) throw error
+    })
+  }
+}
+
+/** The limits of a new function that names none. */
+export function defaultsFor(
+  { bundles }: Pick<EnvironmentDeps, 'bundles'>,
+  { image = '' }: Pick<FnInput, 'image'>,
+): FnDefaults {
+  if (kindOf(image, bundles) !== 'service') return fnDefaults
+  const { memoryMb, idleTimeoutS } = serviceDefaults
+  return { ...fnDefaults, memory: memoryMb, idle_timeout: idleTimeoutS }
+}
+
+/** Throws `FndError` if the config would prevent every instance from starting. */
 export function checkFnStarts(
-  { bundles }: Pick<EnvironmentParts, 'bundles'>,
+  { bundles }: Pick<EnvironmentDeps, 'bundles'>,
   app: Pick<App, 'config'>,
   fn: Pick<Fn, 'image' | 'config'>,
 ): void {
-  if (isModule(fn.image, bundles)) return
-  const message = environmentFault({ ...app.config, ...fn.config })
+  // Modules receive config at run time, without a limit.
+  if (kindOf(fn.image, bundles) === 'module') return
+  const message = environmentError({ ...app.config, ...fn.config })
   if (message !== undefined) throw new FndError('invalid-field', { field: 'config', message })
 }
 
 /** Checks every function of an app. Skipped while the app's config is small. */
-export function checkAppStarts(parts: EnvironmentParts, app: Pick<App, 'id' | 'config'>): void {
+export function checkAppStarts(deps: EnvironmentDeps, app: Pick<App, 'id' | 'config'>): void {
   if (JSON.stringify(app.config).length < variableBytesMax / 4) return
   const limit = 100
   for (let after = ''; ; ) {
-    const fns = parts.state.fns({ appId: app.id }, { after, limit })
-    for (const fn of fns) checkFnStarts(parts, app, fn)
+    const fns = deps.state.fns({ appId: app.id }, { after, limit })
+    for (const fn of fns) checkFnStarts(deps, app, fn)
     const last = fns.at(-1)
     if (last === undefined || fns.length < limit) return
     after = last.name
   }
 }
 
-/** Modules get config while they run, without a limit. So may code that is not on this node. */
-function isModule(image: string, bundles: Pick<Bundles, 'get'>): boolean {
-  if (!image.startsWith(bundlePrefix)) return false
+/** A bundle that is not on this node counts as a module. */
+function kindOf(image: string, bundles: Pick<Bundles, 'get'>): unknown {
+  if (!image.startsWith(bundlePrefix)) return 'image'
   const manifest = bundles.get(image.slice(bundlePrefix.length))?.manifest
-  return manifest === undefined || !('kind' in manifest) || manifest.kind !== 'program'
+  return manifest !== undefined && 'kind' in manifest ? manifest.kind : 'module'
 }
 
-function environmentFault(config: Config): string | undefined {
+function environmentError(config: Config): string | undefined {
   let bytes = reservedBytes
   for (const [name, value] of Object.entries(config)) {
     const own = Buffer.byteLength(name) + Buffer.byteLength(value) + 2
     if (own > variableBytesMax) {
-      const most = variableBytesMax - 2
-      return `config ${name.slice(0, 100)} is too long: programs take at most ${most} bytes, with its name`
+      const max = variableBytesMax - 2
+      return `config ${name.slice(0, 100)} is too long: programs accept at most ${max} bytes, including the name`
     }
-    bytes += own + addressBytes
+    bytes += own + pointerBytes
   }
   if (bytes <= environmentBytesMax) return undefined
-  return 'config is too long: programs take at most 2 MB, with that of the app'
+  return "config is too long: programs accept at most 2 MB, including the app's config"
 }

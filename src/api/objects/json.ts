@@ -1,7 +1,7 @@
-/** fnd's objects to Fn's words on the wire, and times both ways. */
+/** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
 import { textResponse } from '../../http/server/response.ts'
-import type { Annotations, App, Fn, Trigger } from '../../store/state/objects.ts'
-import { hiddenValue, invokeKeySetting } from '../../store/state/settings.ts'
+import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
+import { hiddenValue, invokeKeySetting } from '../../model/settings.ts'
 import { parseExact, stringifyExact } from '../json-text.ts'
 
 export const invokeEndpointKey = 'fnproject.io/fn/invokeEndpoint'
@@ -9,7 +9,7 @@ export const httpEndpointKey = 'fnproject.io/trigger/httpEndpoint'
 /** Computed on read, so they are dropped on write. */
 export const derivedKeys: ReadonlySet<string> = new Set([invokeEndpointKey, httpEndpointKey])
 
-/** Go's zero time, which Fn's CLI sends where it has none. */
+/** Go's zero time, which Fn's CLI sends for an absent time. */
 const zeroTimeMs = Date.parse('0001-01-01T00:00:00Z')
 
 export function timeText(ms: number): string {
@@ -17,8 +17,8 @@ export function timeText(ms: number): string {
 }
 
 /**
- * RFC 3339 with up to nine fraction digits → ms. `absent` for the zero time, the epoch for `''`
- * (both as Fn reads them), undefined for anything else.
+ * Parses RFC 3339 with up to nine fraction digits into milliseconds. As in Fn, the zero time gives
+ * `absent` and `''` gives the epoch. Invalid text gives undefined.
  */
 export function parseTime(text: string): number | 'absent' | undefined {
   if (text === '') return 0
@@ -79,7 +79,7 @@ export function fnToWire(fn: Fn, base: string | undefined): object {
   }
 }
 
-/** `base` and `appName` make the derived annotation; without them it is left out. */
+/** Without `endpoint`, the derived annotation is left out. */
 export function triggerToWire(
   trigger: Trigger,
   endpoint: { readonly base: string; readonly appName: string } | undefined,
@@ -101,10 +101,10 @@ export function triggerToWire(
   }
 }
 
-/** A prefix is an address itself, which people can call as it stands. */
+/** Returns the source as a URL path that can be called as it is, without a trailing `/*`. */
 export function shownPath({ source }: Trigger): string {
   const path = source.endsWith('/*') ? source.slice(0, -2) : source
-  // Sources are compared after decoding. A URL cannot hold the first, a shell or curl the second.
+  // Sources are compared after decoding. Escape what URLs forbid, then what shells or curl expand.
   return path
     .replace(/[%?#\\\s]/g, encodeURIComponent)
     .replace(/[!"$&'();<>[\]`{|}]/g, sign => `%${sign.charCodeAt(0).toString(16).toUpperCase()}`)
@@ -113,7 +113,7 @@ export function shownPath({ source }: Trigger): string {
 /** Shared headers: a `Response` copies them faster than it reads a plain object. */
 const jsonHeaders = new Headers({ 'content-type': 'application/json; charset=utf-8' })
 
-/** A success answer in Fn's form. */
+/** Builds a successful response in Fn's format. */
 export function jsonResponse(body: object, status = 200): Response {
   return textResponse(`${stringifyExact(body)}\n`, { status, headers: jsonHeaders })
 }

@@ -1,7 +1,7 @@
-/** Fn's paging: a cursor is the last name of the page before, as unpadded base64url. */
-import { FndError } from '../../errors.ts'
+/** Fn's pagination: a cursor is the last name of the previous page, as unpadded base64url. */
+import { FndError } from '../../base/errors.ts'
+import { queryOf } from '../../http/url.ts'
 import type { Page } from '../../store/state/rows.ts'
-import { queryOf } from '../url.ts'
 
 const limitDefault = 30
 const limitMax = 100
@@ -32,7 +32,7 @@ export function pageFrom(query: { readonly cursor?: string; readonly per_page?: 
   return { after: nameFrom(query.cursor ?? ''), limit: limitFrom(query.per_page) }
 }
 
-/** The answer of a list. A full page always has a cursor, so the last page may be empty. */
+/** Builds a list response. A full page always has a cursor, so the last page may be empty. */
 export function listBody<T extends { readonly name: string }>(
   items: readonly T[],
   page: Page,

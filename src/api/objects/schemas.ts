@@ -1,5 +1,6 @@
-/** Shapes on Fn's wire that several resources share. Unknown fields are allowed, and ignored. */
+/** Schemas of Fn's API that several resources share. Unknown fields are accepted and ignored. */
 import { t } from 'elysia'
+import { functionSettings, type Setting } from '../../model/function-settings.ts'
 
 export function wireObject<T extends Parameters<typeof t.Object>[0]>(
   properties: T,
@@ -8,31 +9,37 @@ export function wireObject<T extends Parameters<typeof t.Object>[0]>(
   return t.Object(properties, { additionalProperties: true, description })
 }
 
-/** A path parameter. Checked by `idFrom`, because a bad id is an unknown id: 404, not 400. */
+/** A path parameter. `idFrom` validates it, because a malformed id must give 404, not 400. */
 export function idParameter(description: string) {
   return t.Unknown({ type: 'string', description })
 }
 
-/** Not `t.Integer`, which also takes digits in a string. */
+/** Replaces `t.Integer`, which also accepts a string of digits. */
 export function integer(options: { readonly minimum?: number; readonly description: string }) {
   return t.Number({ multipleOf: 1, ...options })
 }
 
+const { limits } = functionSettings
+
+function describeLimit(subject: string, setting: Setting): string {
+  return `${subject}: ${setting.type.range}. Default ${setting.default}.`
+}
+
 export const configSchema = t.Record(t.String(), t.String(), {
-  description: 'Environment of the function. In an update, an empty value deletes its key.',
+  description: 'Environment variables. In an update, an empty value deletes its key.',
 })
 
 export const emptyConfigSchema = t.Array(t.String(), {
-  description: 'Names of variables that are set, and empty. Not shown: they are in `config`.',
+  description: 'Names of variables to set to an empty string. Responses list them in `config`.',
 })
 
 export const annotationsSchema = t.Record(t.String(), t.Unknown(), {
   description:
-    'Free metadata: at most 100 keys of 1 to 128 printable ASCII characters, values of at most ' +
+    'Metadata: at most 100 keys of 1 to 128 printable ASCII characters, values of at most ' +
     '512 bytes of JSON. In an update, `""` or `null` deletes a key. `fnd.io/*` keys are settings.',
 })
 
-export const idSchema = t.String({ description: 'Made by the server.' })
+export const idSchema = t.String({ description: 'Assigned by the server.' })
 
 export const createdAtSchema = t.String({
   description: 'RFC 3339, UTC. `0001-01-01T00:00:00.000Z` means absent.',
@@ -41,11 +48,11 @@ export const createdAtSchema = t.String({
 export const updatedAtSchema = t.String({ description: 'RFC 3339, UTC.' })
 
 export const pageQuery = {
-  cursor: t.Optional(t.String({ description: '`next_cursor` of the page before.' })),
+  cursor: t.Optional(t.String({ description: 'The `next_cursor` of the previous page.' })),
   per_page: t.Optional(t.String({ description: 'Items per page: default 30, at most 100.' })),
 }
 
-export const nameQuery = t.Optional(t.String({ description: 'Exact name to look for.' }))
+export const nameQuery = t.Optional(t.String({ description: 'Filter by exact name.' }))
 
 export const appSchema = wireObject(
   {
@@ -57,7 +64,7 @@ export const appSchema = wireObject(
     empty_config: t.Optional(emptyConfigSchema),
     annotations: t.Optional(annotationsSchema),
     syslog_url: t.Optional(
-      t.String({ description: 'Where logs go: tcp, udp, unix, unixgram or tcp+tls.' }),
+      t.String({ description: 'Syslog URL for logs: tcp, udp, unix, unixgram or tcp+tls.' }),
     ),
     shape: t.Optional(
       t.String({ description: '`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.' }),
@@ -80,20 +87,24 @@ export const fnSchema = wireObject(
         description: 'A Docker reference, or `bundle:sha256-<hex>` of an uploaded bundle.',
       }),
     ),
-    memory: t.Optional(integer({ minimum: 0, description: 'MB, 1 to 8192. Default 128.' })),
-    timeout: t.Optional(integer({ description: 'Seconds a call may take, 1 to 300. Default 30.' })),
+    memory: t.Optional(
+      integer({ minimum: 0, description: describeLimit('Memory limit', limits.memoryMb) }),
+    ),
+    timeout: t.Optional(
+      integer({ description: describeLimit('Time limit of a call', limits.timeoutS) }),
+    ),
     idle_timeout: t.Optional(
-      integer({ description: 'Seconds an idle instance is kept, 1 to 3600. Default 30.' }),
+      integer({ description: describeLimit('Lifetime of an idle instance', limits.idleTimeoutS) }),
     ),
     config: t.Optional(configSchema),
     empty_config: t.Optional(emptyConfigSchema),
     annotations: t.Optional(annotationsSchema),
-    shape: t.Optional(t.String({ description: "The app's shape when the function was made." })),
+    shape: t.Optional(t.String({ description: "The app's shape when the function was created." })),
     created_at: t.Optional(createdAtSchema),
     updated_at: t.Optional(updatedAtSchema),
   },
-  'Code and how to run it. Settings of fnd are the annotations `fnd.io/concurrency`, ' +
-    '`fnd.io/min-instances`, `fnd.io/max-instances` and `fnd.io/network`.',
+  'Code and its settings. The settings that Fn lacks are `fnd.io/*` annotations, such as ' +
+    '`fnd.io/concurrency`.',
 )
 
 export const triggerSchema = wireObject(
@@ -105,13 +116,13 @@ export const triggerSchema = wireObject(
       }),
     ),
     app_id: t.Optional(t.String({ description: 'The app it belongs to. Never changes.' })),
-    fn_id: t.Optional(t.String({ description: 'The function it calls, of the same app.' })),
+    fn_id: t.Optional(t.String({ description: 'The function to call, in the same app.' })),
     type: t.Optional(t.String({ description: '`http`.' })),
     source: t.Optional(
       t.String({
         description:
-          'Path under `/t/<app>`, with its leading slash. Unique in its app. `/api/*` is a path ' +
-          'and all below it, `/users/:id` holds a parameter.',
+          'Path under `/t/<app>`, with a leading slash. Unique in its app. `/api/*` matches ' +
+          '`/api` and everything below it; `/users/:id` has a parameter.',
       }),
     ),
     annotations: t.Optional(annotationsSchema),

@@ -1,26 +1,26 @@
 /**
- * Fn's checks of what clients write, in Fn's order and words, and the objects and patches that
- * come of it. Pure: ids and times are given.
+ * Validates apps, functions and triggers, with Fn's messages and in Fn's order, and builds the
+ * objects and patches to store. Pure: the caller supplies ids and times.
  */
-import { type ErrorCode, FndError } from '../../errors.ts'
-import { parseSyslogUrl } from '../../exec/output/syslog-url.ts'
-import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
-import { sharedSourcesSince } from '../../store/state/kinds/triggers.ts'
-import { methodsOverlap } from '../../store/state/methods.ts'
-import type { Annotations, App, Config, Fn, Trigger } from '../../store/state/objects.ts'
-import { patternFault } from '../../store/state/patterns.ts'
+import { type ErrorCode, FndError } from '../../base/errors.ts'
+import { functionSettings } from '../../model/function-settings.ts'
+import { hostSetting, shareHostSetting } from '../../model/hosts.ts'
+import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
+import { patternError } from '../../model/patterns.ts'
 import {
   digestSetting,
   hiddenValue,
   invokeKeySetting,
   longSettings,
   routeSetting,
-  settingFault,
-  settingsFault,
+  settingError,
+  settingsConflict,
   storedInvokeKey,
-} from '../../store/state/settings.ts'
-import type { State } from '../../store/state/state.ts'
+} from '../../model/settings.ts'
+import { parseSyslogUrl } from '../../model/syslog-url.ts'
+import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
 import { stringifyExact } from '../json-text.ts'
+import { checkHostClaim, type HostClaimDeps, hostClashMessage } from './host-claim.ts'
 import { derivedKeys, parseTime } from './json.ts'
 
 type Kind = 'app' | 'fn' | 'trigger'
@@ -63,7 +63,15 @@ export interface TriggerInput extends CommonInput {
   readonly updated_at?: string
 }
 
-export const fnDefaults = { memory: 128, timeout: 30, idle_timeout: 30 }
+const { limits } = functionSettings
+
+export type FnDefaults = Readonly<Record<'memory' | 'timeout' | 'idle_timeout', number>>
+
+export const fnDefaults: FnDefaults = {
+  memory: limits.memoryMb.default,
+  timeout: limits.timeoutS.default,
+  idle_timeout: limits.idleTimeoutS.default,
+}
 
 const nameBytesMax = 255
 const annotationKeyBytesMax = 128
@@ -78,7 +86,7 @@ function refuseIf(condition: boolean, code: ErrorCode, field: string): void {
   if (condition) throw new FndError(code, { field })
 }
 
-/** `''` and absent mean the same on Fn's wire. */
+/** Fn's API treats `''` as absent. */
 const isUnset = (text: string | undefined): boolean => text === undefined || text === ''
 
 const isEmptyJson = (text: string): boolean => text === '""' || text === 'null'
@@ -107,29 +115,29 @@ function checkAnnotation(kind: Kind, key: string, text: string): void {
   refuseIf(isEmptyJson(text), 'annotation-value-invalid', field)
   const isLong = Buffer.byteLength(text) > annotationValueBytesMax
   refuseIf(isLong && !longSettings.includes(key), 'annotation-value-long', field)
-  const fault = settingFault(kind, key, text)
-  if (fault !== undefined) {
-    throw new FndError('invalid-field', { field, message: `${key} ${fault}` })
+  const error = settingError(kind, key, text)
+  if (error !== undefined) {
+    throw new FndError('invalid-field', { field, message: `${key} ${error}` })
   }
 }
 
-/** An invoke key is kept as its hash. Other annotations are kept as they are. */
-function sealed(annotations: Annotations): Annotations {
+/** Replaces an invoke key by its hash. */
+function hashInvokeKey(annotations: Annotations): Annotations {
   const text = annotations[invokeKeySetting]
   if (text === undefined || isEmptyJson(text)) return annotations
   return { ...annotations, [invokeKeySetting]: storedInvokeKey(JSON.parse(text)) }
 }
 
-/** Checks what becomes of `old` under the patch; an empty value deletes its key. */
-function checkedAnnotations(
+/** Validates the result of patching `old`, and returns the patch. An empty value deletes a key. */
+function validateAnnotations(
   kind: Kind,
   input: CommonInput,
   old: Annotations,
   isNew: boolean,
 ): Annotations {
-  const written = annotationsFrom(input)
+  const patch = annotationsFrom(input)
   const merged = new Map(Object.entries(old))
-  for (const [key, text] of Object.entries(written)) {
+  for (const [key, text] of Object.entries(patch)) {
     if (!isNew && isEmptyJson(text)) {
       merged.delete(key)
       continue
@@ -142,10 +150,10 @@ function checkedAnnotations(
     'annotation-too-many',
     'annotations',
   )
-  const fault = kind === 'fn' ? settingsFault(Object.fromEntries(merged)) : undefined
-  if (fault !== undefined)
-    throw new FndError('invalid-field', { field: 'annotations', message: fault })
-  return sealed(written)
+  const error = kind === 'fn' ? settingsConflict(Object.fromEntries(merged)) : undefined
+  if (error !== undefined)
+    throw new FndError('invalid-field', { field: 'annotations', message: error })
+  return hashInvokeKey(patch)
 }
 
 /** Config becomes environment variables: no NUL, and names without `=`. */
@@ -198,7 +206,7 @@ export function newApp(input: AppInput, stamp: Stamp): App {
     id: stamp.id,
     name,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: checkedAnnotations('app', input, {}, true),
+    annotations: validateAnnotations('app', input, {}, true),
     syslogUrl,
     shape,
     createdMs: stamp.nowMs,
@@ -206,7 +214,7 @@ export function newApp(input: AppInput, stamp: Stamp): App {
   }
 }
 
-/** Before the object is looked up: a body may repeat the id of its path, and no other. */
+/** An id in the body must equal the id in the path. Fn checks this before the lookup. */
 export function checkSameId(input: CommonInput, id: string, kind: Kind): void {
   refuseIf(!isUnset(input.id) && input.id !== id, `${kind}-id-mismatch`, 'id')
 }
@@ -219,7 +227,7 @@ export function appPatch(input: AppInput, old: App): AppPatch {
     ...configPatch(input),
     ...(input.annotations === undefined
       ? {}
-      : { annotations: checkedAnnotations('app', input, old.annotations, false) }),
+      : { annotations: validateAnnotations('app', input, old.annotations, false) }),
     ...(input.syslog_url === undefined ? {} : { syslogUrl: input.syslog_url }),
   }
 }
@@ -239,13 +247,16 @@ function checkFnNumbers({ memory, timeout, idleTimeout, isRoute }: FnNumbers): v
     const message = `timeout value is out of range, must be between 0 and ${routeTimeoutMaxS}`
     throw new FndError('fn-timeout-range', { field: 'timeout', message })
   }
-  refuseIf(timeout < 1 || (timeout > 300 && !isRoute), 'fn-timeout-range', 'timeout')
-  refuseIf(idleTimeout < 1 || idleTimeout > 3600, 'fn-idle-timeout-range', 'idle_timeout')
-  refuseIf(memory < 1 || memory > 8192, 'fn-memory-range', 'memory')
+  const { memoryMb, timeoutS, idleTimeoutS } = limits
+  const isTimeoutInvalid = isRoute ? timeout < 1 : timeoutS.type.check(timeout) !== undefined
+  refuseIf(isTimeoutInvalid, 'fn-timeout-range', 'timeout')
+  const isIdleTimeoutInvalid = idleTimeoutS.type.check(idleTimeout) !== undefined
+  refuseIf(isIdleTimeoutInvalid, 'fn-idle-timeout-range', 'idle_timeout')
+  refuseIf(memoryMb.type.check(memory) !== undefined, 'fn-memory-range', 'memory')
 }
 
-/** Checks all but the function's app, which the caller looks up and takes `shape` from. */
-export function newFn(input: FnInput, stamp: Stamp): Fn {
+/** Validates everything except the app, which the caller looks up and copies `shape` from. */
+export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
   const { name = '', image = '', app_id: appId = '' } = input
   refuseIf(!isUnset(input.id), 'fn-id-given', 'id')
   refuseIf(appId === '', 'fn-app-id-missing', 'app_id')
@@ -253,9 +264,9 @@ export function newFn(input: FnInput, stamp: Stamp): Fn {
   checkName(name, 'fn')
   refuseIf(image === '', 'fn-image-missing', 'image')
   // An explicit zero means the default, as on Fn.
-  const memory = input.memory || fnDefaults.memory
-  const timeout = input.timeout || fnDefaults.timeout
-  const idleTimeout = input.idle_timeout || fnDefaults.idle_timeout
+  const memory = input.memory || defaults.memory
+  const timeout = input.timeout || defaults.timeout
+  const idleTimeout = input.idle_timeout || defaults.idle_timeout
   checkFnNumbers({ memory, timeout, idleTimeout, isRoute: !!input.annotations?.[routeSetting] })
   return {
     id: stamp.id,
@@ -266,7 +277,7 @@ export function newFn(input: FnInput, stamp: Stamp): Fn {
     timeoutS: timeout,
     idleTimeoutS: idleTimeout,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: checkedAnnotations('fn', input, {}, true),
+    annotations: validateAnnotations('fn', input, {}, true),
     shape: '',
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,
@@ -291,28 +302,28 @@ export function fnPatch(input: FnInput, old: Fn): FnPatch {
 }
 
 /**
- * Another image has another digest. Fn's tools send all annotations back with the image they
- * change, so a digest that stays as it was is dropped too.
+ * A new image invalidates the pinned digest. Fn's tools send all annotations back when they change
+ * the image, so the digest is also removed if the request repeats it unchanged.
  */
 function fnAnnotations(input: FnInput, old: Fn): { readonly annotations?: Annotations } {
-  const written =
+  const patch =
     input.annotations === undefined
       ? undefined
-      : checkedAnnotations('fn', input, old.annotations, false)
+      : validateAnnotations('fn', input, old.annotations, false)
   const pinned = old.annotations[digestSetting]
   const isMoved = !isUnset(input.image) && input.image !== old.image
-  if (pinned !== undefined && isMoved && (written?.[digestSetting] ?? pinned) === pinned) {
-    return { annotations: { ...written, [digestSetting]: '""' } }
+  if (pinned !== undefined && isMoved && (patch?.[digestSetting] ?? pinned) === pinned) {
+    return { annotations: { ...patch, [digestSetting]: '""' } }
   }
-  return written === undefined ? {} : { annotations: written }
+  return patch === undefined ? {} : { annotations: patch }
 }
 
 function checkSource(source: string): void {
   refuseIf(source === '', 'trigger-source-missing', 'source')
   refuseIf(!source.startsWith('/'), 'trigger-source-prefix', 'source')
-  const fault = patternFault(source)
-  if (fault === undefined) return
-  throw new FndError('invalid-field', { field: 'source', message: `source ${fault}` })
+  const error = patternError(source)
+  if (error === undefined) return
+  throw new FndError('invalid-field', { field: 'source', message: `source ${error}` })
 }
 
 const isTimeGiven = (text: string | undefined): boolean =>
@@ -336,7 +347,7 @@ export function newTrigger(input: TriggerInput, stamp: Stamp): Trigger {
     fnId,
     type: 'http',
     source,
-    annotations: checkedAnnotations('trigger', input, {}, true),
+    annotations: validateAnnotations('trigger', input, {}, true),
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,
   }
@@ -344,7 +355,7 @@ export function newTrigger(input: TriggerInput, stamp: Stamp): Trigger {
 
 export function triggerPatch(input: TriggerInput, old: Trigger): TriggerPatch {
   if (input.name) checkName(input.name, 'trigger')
-  // Fn's tools send back what they read, and older sources were never looked at.
+  // Fn's tools send back what they read, and sources stored by older versions may be invalid.
   if (input.source && input.source !== old.source) checkSource(input.source)
   return {
     ...(input.name ? { name: input.name } : {}),
@@ -352,34 +363,32 @@ export function triggerPatch(input: TriggerInput, old: Trigger): TriggerPatch {
     ...(input.source ? { source: input.source } : {}),
     ...(input.annotations === undefined
       ? {}
-      : { annotations: checkedAnnotations('trigger', input, old.annotations, false) }),
+      : { annotations: triggerAnnotationsPatch(input, old) }),
   }
+}
+
+/** `share-host` was given for one host name, so it is removed when the host changes. */
+function triggerAnnotationsPatch(input: TriggerInput, old: Trigger): Annotations {
+  const patch = validateAnnotations('trigger', input, old.annotations, false)
+  const isMoved = hostSetting in patch && patch[hostSetting] !== old.annotations[hostSetting]
+  return isMoved && shareHostSetting in old.annotations
+    ? { [shareHostSetting]: '""', ...patch }
+    : patch
 }
 
 type Texts = Readonly<Record<string, string>>
 
-/** Config or annotations as a patch would leave them; an empty value deletes its key. */
+/** Applies a patch to config or annotations; an empty value deletes its key. */
 export function mergedTexts(before: Texts, after: Texts = {}): Texts {
   const isKept = ([, text]: [string, string]) => text !== '' && text !== '""' && text !== 'null'
   return Object.fromEntries(Object.entries({ ...before, ...after }).filter(isKept))
 }
 
-/** Refuses a clash that the store misses: sources that differ only in how they name a parameter. */
-export function checkAddress(state: State, trigger: Trigger): void {
+/** Refuses conflicts that the store misses, such as sources that differ only in parameter names. */
+export function checkAddress(deps: HostClaimDeps, trigger: Trigger): void {
+  const { state } = deps
   const clash = state.addressClash(trigger)
-  if (clash !== undefined) throw new FndError(`trigger-${clash}-exists`)
-  const others = state
-    .triggersAt(trigger.appId, trigger.source)
-    .filter(one => one.id !== trigger.id)
-  if (others.some(one => !methodsOverlap(one.annotations, trigger.annotations)))
-    checkMayShare(state)
-}
-
-/** The store refuses a shared source too while older nodes are members, but cannot say why. */
-export function checkMayShare(state: State): void {
-  if (state.clusterVersion() >= sharedSourcesSince) return
-  const older = state.nodes().find(node => node.commandVersion < sharedSourcesSince)
-  if (older === undefined) return
-  const detail = `node ${older.id} (${older.name}) runs ${older.version}, where a source has one trigger`
-  throw new FndError('upgrade-pending', { detail })
+  if (clash === 'source') throw new FndError('trigger-source-exists')
+  if (clash) throw new FndError('trigger-host-exists', { message: hostClashMessage(state, clash) })
+  checkHostClaim(deps, trigger)
 }

@@ -1,6 +1,6 @@
-/** How a stored object differs from a wanted one. Pure. */
-import type { Annotations, App, Config, Fn, Trigger } from '../../store/state/objects.ts'
-import { digestSetting, invokeKeySetting } from '../../store/state/settings.ts'
+/** Describes how a stored object differs from the desired one. Pure. */
+import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
+import { digestSetting, invokeKeySetting } from '../../model/settings.ts'
 
 type Stored = Partial<App & Fn & Trigger>
 
@@ -19,7 +19,7 @@ const labels = {
   syslogUrl: 'syslog_url',
 } as const
 
-/** One line for each difference. Values of config and annotations may be private, and stay out. */
+/** Returns one line per difference, without config or annotation values, which may be secret. */
 export function differences(old: Stored, wanted: Stored): string[] {
   const fields = (Object.keys(labels) as (keyof typeof labels)[])
     .filter(key => old[key] !== wanted[key])
@@ -45,8 +45,8 @@ function keyDifferences(old: Annotations = {}, wanted: Annotations = {}): string
   })
 }
 
-/** The input, extended to remove the keys that it does not name. */
-export function pruned<T extends Maps>(input: T, old: Stored): T {
+/** Extends the input so that it removes the keys that it does not mention. */
+export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   const blanks = (keys: string[]) => Object.fromEntries(keys.map(key => [key, '']))
   return {
     ...input,

@@ -1,67 +1,73 @@
-/** The commands that make an app what a project describes, and the same as a list for people. */
-import { FndError } from '../../errors.ts'
+/** Computes the commands that make an app match its project, and a readable list of them. */
+import { FndError } from '../../base/errors.ts'
+import { hostsOf } from '../../model/hosts.ts'
+import { methodsOverlap } from '../../model/methods.ts'
+import type { App, Fn, Trigger } from '../../model/objects.ts'
+import { hiddenValue, invokeKeySetting, triggerSettings } from '../../model/settings.ts'
 import { Addresses } from '../../store/state/addresses.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
-import { methodsOverlap } from '../../store/state/methods.ts'
-import type { App, Fn, Trigger } from '../../store/state/objects.ts'
+import { type AdminDeps, stampFrom } from '../admin.ts'
+import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../fnd/deploys.ts'
 import {
-  hiddenValue,
-  hostSetting,
-  invokeKeySetting,
-  triggerSettings,
-} from '../../store/state/settings.ts'
-import { type AdminParts, stampFrom } from '../admin.ts'
-import { covering, deployCommand, newDeployedFn, triggerNameOf } from '../fnd/deploys.ts'
-import { checkAppStarts, checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
+  deployedHosts,
+  serviceOf,
+  takesRequests,
+  withOwnDefaultHost,
+} from '../objects/deployed-hosts.ts'
 import {
-  appPatch,
-  checkMayShare,
-  fnDefaults,
-  newApp,
-  newTrigger,
-  triggerPatch,
-} from '../objects/validate.ts'
-import { differences, pruned } from './compare.ts'
+  checkAppStarts,
+  checkFnStarts,
+  defaultsFor,
+  type EnvironmentDeps,
+} from '../objects/environment.ts'
+import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
+import { appPatch, newApp, newTrigger, triggerPatch } from '../objects/validate.ts'
+import { differences, withRemovals } from './compare.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from './schema.ts'
 
-type Parts = AdminParts & EnvironmentParts
+type PlanDeps = AdminDeps & EnvironmentDeps
 
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-/** Reads the state and changes nothing. Throws `FndError` that names the function at fault. */
+/** Only reads the state. Throws an `FndError` that names the invalid function. */
 export class Plan {
   readonly changes: ProjectChange[] = []
   /** The app as it will be. */
   readonly app: App
+  /** The functions of the request, as they will be. */
+  readonly fns: Fn[] = []
   /** The functions whose instances will differ, as they will be. */
   readonly changedFns: Fn[] = []
-  readonly #parts: Parts
+  /** Not among the commands, because the functions need Redis already for their trial start. */
+  readonly redis: 'enable' | 'disable' | undefined
+  readonly #deps: PlanDeps
   readonly #input: ProjectInput
   readonly #removals: ObjectCommand[] = []
   readonly #writes: ObjectCommand[] = []
   readonly #newTriggers = new Map<Trigger, Fn>()
-  /** Ids of the stored triggers that go or change, and so are in nobody's way. */
-  readonly #vacated = new Set<string>()
+  /** Ids of the stored triggers that are deleted or changed, and so conflict with nothing. */
+  readonly #removedTriggerIds = new Set<string>()
 
-  /** `isApp` tells by a function's name whether its code has routes of its own, where known. */
-  constructor(parts: Parts, input: ProjectInput, isApp: ReadonlyMap<string, boolean>) {
-    this.#parts = parts
+  /** `isApp` maps a function's name to whether its code has its own routes, if that is known. */
+  constructor(deps: PlanDeps, input: ProjectInput, isApp: ReadonlyMap<string, boolean>) {
+    this.#deps = deps
     this.#input = input
     this.app = this.#planApp()
-    mustDiffer(input.functions, 'functions')
-    const stored = new Map(parts.state.fns({ appId: this.app.id }, all).map(fn => [fn.name, fn]))
+    this.redis = this.#planRedis()
+    checkUniqueNames(input.functions, 'functions')
+    const stored = new Map(deps.state.fns({ appId: this.app.id }, all).map(fn => [fn.name, fn]))
     for (const wanted of input.functions) {
       try {
         this.#planTriggers(
           this.#planFn(wanted, stored.get(wanted.name)),
           wanted,
-          isApp.get(wanted.name),
+          wanted.is_app ?? isApp.get(wanted.name),
         )
       } catch (error) {
-        throw named(wanted.name, error)
+        throw withFnName(wanted.name, error)
       }
       stored.delete(wanted.name)
     }
@@ -74,14 +80,18 @@ export class Plan {
     return [...this.#removals, ...this.#writes]
   }
 
-  #note(action: ProjectChange['action'], names: readonly string[], details: string[] = []): void {
+  #recordChange(
+    action: ProjectChange['action'],
+    names: readonly string[],
+    details: string[] = [],
+  ): void {
     const kind = names.length === 0 ? 'app' : names.length === 1 ? 'function' : 'trigger'
     this.changes.push({ action, kind, name: [this.#input.name, ...names].join('/'), details })
   }
 
   #planApp(): App {
     const input = this.#input
-    const [old] = this.#parts.state.apps({ name: input.name }, all)
+    const [old] = this.#deps.state.apps({ name: input.name }, all)
     if (
       input.annotations?.[invokeKeySetting] === hiddenValue &&
       !old?.annotations[invokeKeySetting]
@@ -92,68 +102,83 @@ export class Plan {
       )
     }
     if (old === undefined) {
-      const app = newApp(input, stampFrom(this.#parts))
+      const app = newApp(input, stampFrom(this.#deps))
       this.#writes.push({ type: 'app.create', app })
-      this.#note('create', [])
+      this.#recordChange('create', [])
       return app
     }
     const patch = appPatch(
-      input.is_whole && input.prune ? { syslog_url: '', ...pruned(input, old) } : input,
+      input.is_whole && input.prune ? { syslog_url: '', ...withRemovals(input, old) } : input,
       old,
     )
     const app = patchedApp(old, patch)
     const details = differences(old, app)
     if (details.length === 0) return old
-    checkAppStarts(this.#parts, app)
-    this.#writes.push({ type: 'app.update', id: old.id, atMs: this.#parts.clock.nowMs(), patch })
-    this.#note('update', [], details)
+    checkAppStarts(this.#deps, app)
+    this.#writes.push({ type: 'app.update', id: old.id, atMs: this.#deps.clock.nowMs(), patch })
+    this.#recordChange('update', [], details)
     return app
+  }
+
+  /** Not even `prune` disables Redis, since that deletes data. */
+  #planRedis(): Plan['redis'] {
+    const { redis } = this.#input
+    const isEnabled = this.#deps.state.redisApp(this.app.id) !== undefined
+    if (redis === undefined || redis === isEnabled) return undefined
+    if (this.changes.length === 0) this.#recordChange('update', [])
+    this.changes[0]?.details.push(redis ? 'redis enabled' : 'redis disabled and its keys deleted')
+    return redis ? 'enable' : 'disable'
   }
 
   #planFn(wanted: ProjectFn, old: Fn | undefined): Fn {
     const fn = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
     if (fn !== old || this.changes[0]?.kind === 'app') this.changedFns.push(fn)
-    checkFnStarts(this.#parts, this.app, fn)
+    checkFnStarts(this.#deps, this.app, fn)
+    this.fns.push(fn)
     return fn
   }
 
   #createFn(wanted: ProjectFn): Fn {
-    const fn = newDeployedFn(this.#parts, this.app, wanted)
+    const fn = newDeployedFn(this.#deps, this.app, wanted)
     this.#writes.push({ type: 'fn.create', fn })
-    this.#note('create', [fn.name])
+    this.#recordChange('create', [fn.name])
     return fn
   }
 
   #updateFn(wanted: ProjectFn, old: Fn): Fn {
-    const { prune, percent } = this.#input
+    const { prune, percent, dry_run } = this.#input
+    // A dry run uploads no code, so only the stored function tells which kind it is.
+    const defaults = defaultsFor(this.#deps, dry_run ? old : wanted)
     const command = deployCommand(
-      this.#parts,
+      this.#deps,
       old,
-      prune ? { ...fnDefaults, ...pruned(wanted, old) } : wanted,
+      prune ? { ...defaults, ...withRemovals(wanted, old) } : wanted,
       percent,
     )
     const fn = patchedFn(old, command.patch)
     const details = differences(old, fn)
     if (details.length === 0) return old
     this.#writes.push(command)
-    this.#note('update', [fn.name], details)
+    this.#recordChange('update', [fn.name], details)
     return fn
   }
 
   #removeFn(fn: Fn): void {
-    for (const { id } of this.#triggersOf(fn)) this.#vacated.add(id)
+    for (const { id } of this.#triggersOf(fn)) this.#removedTriggerIds.add(id)
     this.#removals.push({ type: 'fn.delete', id: fn.id })
-    this.#note('delete', [fn.name])
+    this.#recordChange('delete', [fn.name])
   }
 
   #triggersOf({ appId, id }: Fn): Trigger[] {
-    return this.#parts.state.triggers({ appId, fnId: id }, all)
+    return this.#deps.state.triggers({ appId, fnId: id }, all)
   }
 
   #planTriggers(fn: Fn, input: ProjectFn, isApp: boolean | undefined): void {
     const stored = this.#triggersOf(fn)
-    const wanted = input.triggers ?? defaultTriggers(input, stored, isApp, this.#input.prune)
-    mustDiffer(wanted, 'triggers')
+    const wanted =
+      input.triggers?.map(one => withOwnDefaultHost(this.#deps, { app: this.app, fn }, one)) ??
+      this.#defaultTriggers(fn, input, stored, isApp)
+    checkUniqueNames(wanted, 'triggers')
     const unnamed = new Set(stored.filter(old => !wanted.some(({ name }) => name === old.name)))
     for (const trigger of wanted) {
       const old =
@@ -166,66 +191,106 @@ export class Plan {
       }
     }
     for (const old of this.#input.prune ? unnamed : []) {
-      this.#vacate(old)
-      this.#note('delete', [fn.name, old.name], [addressText(old)])
+      this.#removeTrigger(old)
+      this.#recordChange('delete', [fn.name, old.name], [addressText(old)])
     }
   }
 
-  #createTrigger(fn: Fn, wanted: ProjectTrigger): void {
-    const fields = { ...wanted, app_id: fn.appId, fn_id: fn.id, type: 'http' }
-    const trigger = newTrigger(fields, stampFrom(this.#parts))
-    this.#place(fn, trigger)
-    this.#note('create', [fn.name, wanted.name], [addressText(trigger)])
+  /** A function that specifies no path keeps its current one, unless it is pruned. */
+  #defaultTriggers(
+    fn: Fn,
+    input: ProjectFn,
+    stored: readonly Trigger[],
+    isApp: boolean | undefined,
+  ): ProjectTrigger[] {
+    if (!takesRequests(this.#deps, fn)) return []
+    const isPruned = this.#input.prune === true
+    const name = triggerNameOf(input)
+    const old = stored.find(one => one.name === name)
+    const kept = isPruned || input.source !== undefined ? undefined : (old ?? stored[0])
+    const isService = serviceOf(this.#deps, fn) !== undefined
+    const isPrefix = isService || (isApp ?? old?.source.endsWith('/*') ?? false)
+    const source = widenToPrefix(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)
+    const annotations = deployedHosts(this.#deps, {
+      app: this.app,
+      fn,
+      input,
+      source,
+      old: (kept ?? old)?.annotations ?? {},
+      isPruned,
+      isPlanned: host =>
+        [...this.#newTriggers.keys()].some(one => hostsOf(one.annotations)[0]?.name === host),
+    })
+    return [{ name: kept?.name ?? name, source, annotations }]
   }
 
-  /** A changed trigger is made anew under its id, so that two can swap their sources. */
+  #createTrigger(fn: Fn, wanted: ProjectTrigger): void {
+    const annotations = Object.fromEntries(
+      Object.entries(wanted.annotations ?? {}).filter(([, value]) => value !== ''),
+    )
+    const fields = { ...wanted, annotations, app_id: fn.appId, fn_id: fn.id, type: 'http' }
+    const trigger = newTrigger(fields, stampFrom(this.#deps))
+    this.#addTrigger(fn, trigger)
+    this.#recordChange('create', [fn.name, wanted.name], [addressText(trigger)])
+  }
+
+  /** Recreates a changed trigger under the same id, so that two triggers can swap sources. */
   #updateTrigger(fn: Fn, wanted: ProjectTrigger, old: Trigger): void {
     const trigger = patchedTrigger(
       old,
-      triggerPatch(this.#input.prune ? pruned(wanted, old) : wanted, old),
+      triggerPatch(this.#input.prune ? withRemovals(wanted, old) : wanted, old),
     )
     const details = differences(old, trigger)
     if (details.length === 0) return
-    this.#vacate(old)
-    this.#place(fn, { ...trigger, updatedMs: this.#parts.clock.nowMs() })
-    this.#note('update', [fn.name, trigger.name], details)
+    this.#removeTrigger(old)
+    this.#addTrigger(fn, { ...trigger, updatedMs: this.#deps.clock.nowMs() })
+    this.#recordChange('update', [fn.name, trigger.name], details)
   }
 
-  #vacate({ id }: Trigger): void {
-    this.#vacated.add(id)
+  #removeTrigger({ id }: Trigger): void {
+    this.#removedTriggerIds.add(id)
     this.#removals.push({ type: 'trigger.delete', id })
   }
 
-  #place(fn: Fn, trigger: Trigger): void {
+  #addTrigger(fn: Fn, trigger: Trigger): void {
     this.#newTriggers.set(trigger, fn)
     this.#writes.push({ type: 'trigger.create', trigger })
   }
 
   #checkAddresses(): void {
-    const { state } = this.#parts
+    const { state } = this.#deps
     const staying = state
       .triggers({ appId: this.app.id }, all)
-      .filter(({ id }) => !this.#vacated.has(id))
+      .filter(({ id }) => !this.#removedTriggerIds.has(id))
     const sources = Map.groupBy(staying, ({ source }) => source)
-    const placed = new Addresses()
+    const added = new Addresses()
     for (const [trigger, fn] of this.#newTriggers) {
       const others = sources.get(trigger.source) ?? []
       const clash = others.some(one => methodsOverlap(one.annotations, trigger.annotations))
         ? 'source'
-        : (placed.clashOf(trigger) ?? state.addressClash(trigger, this.#vacated))
+        : (added.clashOf(trigger) ?? state.addressClash(trigger, this.#removedTriggerIds))
       if (clash !== undefined) {
-        const address = clash === 'source' ? addressText(trigger) : trigger.annotations[hostSetting]
-        const message = `function ${fn.name}: another trigger answers at ${address}`
-        throw new FndError(`trigger-${clash}-exists`, { field: 'triggers', message })
+        const [code, reason] =
+          clash === 'source'
+            ? ([
+                'trigger-source-exists',
+                `another trigger already uses ${addressText(trigger)}`,
+              ] as const)
+            : (['trigger-host-exists', hostClashMessage(state, clash)] as const)
+        throw new FndError(code, { field: 'triggers', message: `function ${fn.name}: ${reason}` })
       }
-      if (others.length > 0) checkMayShare(state)
+      try {
+        checkHostClaim(this.#deps, trigger)
+      } catch (error) {
+        throw withFnName(fn.name, error)
+      }
       sources.set(trigger.source, [...others, trigger])
-      placed.put(trigger)
+      added.put(trigger)
     }
   }
 }
 
-/** A trigger for other methods is not this one under a new name. */
+/** Detects a renamed trigger: the source is the same and the methods overlap. */
 function isSameAddress(old: Trigger, wanted: ProjectTrigger): boolean {
   if (old.source !== wanted.source) return false
   const { annotations } = patchedTrigger(old, triggerPatch(wanted, old))
@@ -237,23 +302,7 @@ function addressText({ source, annotations }: Trigger): string {
   return methods === undefined ? source : `${methods.join()} ${source}`
 }
 
-/** A function that names no address keeps those that it has, unless it is pruned. */
-function defaultTriggers(
-  input: ProjectFn,
-  stored: readonly Trigger[],
-  isApp: boolean | undefined,
-  isPruned = false,
-): ProjectTrigger[] {
-  const name = triggerNameOf(input)
-  const old = stored.find(one => one.name === name)
-  const kept = isPruned || input.source !== undefined ? undefined : (old ?? stored[0])
-  const isPrefix = isApp ?? old?.source.endsWith('/*') ?? false
-  const source = covering(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)
-  const annotations = input.host ? { [hostSetting]: input.host } : {}
-  return [{ name: kept?.name ?? name, source, annotations }]
-}
-
-function mustDiffer(items: readonly { readonly name: string }[], field: string): void {
+function checkUniqueNames(items: readonly { readonly name: string }[], field: string): void {
   const seen = new Set<string>()
   for (const { name } of items) {
     if (seen.has(name)) throw invalid(field, `two ${field} are named ${name}`)
@@ -265,9 +314,10 @@ export function invalid(field: string, message: string): FndError {
   return new FndError('invalid-field', { field, message })
 }
 
-/** The same error, saying which function it is about. */
-export function named(name: string, error: unknown): unknown {
+/** Prefixes the error's message with the function's name. */
+export function withFnName(name: string, error: unknown): unknown {
   if (!(error instanceof FndError)) return error
-  const { code, field = 'functions', message } = error
-  return new FndError(code, { field, message: `function ${name.slice(0, 255)}: ${message}` })
+  const { code, field = 'functions', failure } = error
+  const message = `function ${name.slice(0, 255)}: ${error.message}`
+  return new FndError(code, { field, message, failure })
 }

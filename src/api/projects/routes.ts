@@ -1,19 +1,22 @@
-/** Deploys an app with many functions in one change of the log, or tells what that would change. */
+/** Deploys an app with all its functions in one log entry, or reports what that would change. */
 
 import { Elysia } from 'elysia'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import { hostsOf } from '../../model/hosts.ts'
+import type { App } from '../../model/objects.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
-import { hostSetting } from '../../store/state/settings.ts'
-import { adminGuard } from '../admin.ts'
-import { json, responses, adminSecurity as security } from '../detail.ts'
-import { type DeployParts, deployedToWire, proposePlan } from '../fnd/deploys.ts'
+import { adminGuard, appOf } from '../admin.ts'
+import { type DeployDeps, deployedToWire, proposePlan } from '../fnd/deploys.ts'
+import { changeRedis, type RedisDeps, redisCommand } from '../fnd/redis.ts'
 import type { TryStart } from '../fnd/trials.ts'
+import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { invalid, named, Plan } from './plan.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
+import { invalid, Plan, withFnName } from './plan.ts'
 import { type ProjectChange, type ProjectInput, projectBody } from './schema.ts'
 
-type Parts = DeployParts & { readonly tryStart: TryStart }
+export type ProjectsApiDeps = DeployDeps & RedisDeps & { readonly tryStart: TryStart }
 
 const route = {
   body: projectBody,
@@ -21,7 +24,7 @@ const route = {
     tags: ['Apps'],
     security,
     summary: 'Deploy an app with its functions and triggers',
-    description: 'All that differs changes in one step, or nothing does.',
+    description: 'Applies all changes atomically.',
     responses: responses({ 200: json('Project', 'The changes') }, 400, 409, 413, 502, 503),
   },
 }
@@ -29,32 +32,39 @@ const route = {
 const one = { after: '', limit: 1 }
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-export function projectsApi(parts: Parts) {
-  const { state, fresh } = parts
-  return new Elysia().use(adminGuard(parts)).post(
+export function projectsApi(deps: ProjectsApiDeps) {
+  const { state, readBarrier } = deps
+  return new Elysia().use(adminGuard(deps)).post(
     '/fnd/v1/projects',
     async ({ body, request }) => {
-      await fresh.linear()
-      const draft = new Plan(parts, body, new Map())
-      const kept = keptBy(parts, body, draft)
+      await readBarrier.linearize()
+      await fetchBundles(deps, body.functions)
+      const draft = new Plan(deps, body, new Map())
+      const kept = pruneOnlyChanges(deps, body, draft)
       if (body.dry_run) return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
-      if (draft.commands.length > batchMax)
-        throw invalid('functions', `one deploy makes at most ${batchMax} changes`)
-      checkRequired(parts, body, draft)
-      // Many starts take longer than a connection may be silent.
+      checkPlan(deps, body, draft)
+      // Test-starting many functions can take longer than the connection's idle timeout.
       holdConnection(request)
-      const isApp = body.check ? await tryAll(parts, draft, request.signal) : new Map()
+      if (draft.redis === 'enable') await enableRedis(deps, draft.app)
+      const isApp = body.check ? await tryStartAll(deps, draft, request.signal) : new Map()
       const sources = new Map(
         state.triggers({ appId: draft.app.id }, all).map(old => [old.id, old.source]),
       )
-      const { app, changes } = await proposePlan(state, () => new Plan(parts, body, isApp))
+      const plan = await proposePlan(state, () => new Plan(deps, body, isApp))
+      const { app } = plan
+      if (plan.redis === 'disable') await changeRedis(deps, 'disable', app.id)
+      const isAppChange = ({ kind }: ProjectChange) => kind === 'app'
+      const changes = [
+        ...(draft.redis === 'enable' ? draft : plan).changes.filter(isAppChange),
+        ...plan.changes.filter(change => !isAppChange(change)),
+      ]
       const functions = body.functions.map(({ name }) => {
         const [fn] = state.fns({ appId: app.id, name }, one)
         const triggers = state.triggers({ appId: app.id, fnId: fn?.id ?? '' }, all)
-        const trigger = triggers.find(each => hostSetting in each.annotations) ?? triggers[0]
+        const trigger = triggers.find(each => hostsOf(each.annotations).length > 0) ?? triggers[0]
         const wanted = draft.changedFns.find(changed => changed.name === name)
         const formerSource = sources.get(trigger?.id ?? '')
-        return deployedToWire(parts, request, { fn, trigger, wanted, formerSource })
+        return deployedToWire(deps, request, { fn, trigger, wanted, formerSource })
       })
       return jsonResponse({ changes: [...changes, ...kept], functions })
     },
@@ -62,24 +72,41 @@ export function projectsApi(parts: Parts) {
   )
 }
 
-/** What only pruning would change. */
-function keptBy(parts: Parts, input: ProjectInput, plan: Plan): ProjectChange[] {
+export function checkPlan(deps: ProjectsApiDeps, body: ProjectInput, draft: Plan): void {
+  if (draft.commands.length > batchMax)
+    throw invalid(
+      'functions',
+      `a deploy can make at most ${batchMax} changes; deploy fewer functions at a time`,
+    )
+  checkRequired(deps, body, draft)
+}
+
+/** A new app is created first. Both stay if the deploy fails later. */
+export async function enableRedis(deps: ProjectsApiDeps, app: App): Promise<void> {
+  const { state } = deps
+  await state.checkUpgrade([redisCommand(deps, 'enable', app.id)])
+  if (state.app(app.id) === undefined) appOf(await state.propose({ type: 'app.create', app }))
+  await changeRedis(deps, 'enable', app.id)
+}
+
+/** Lists the changes that only `prune` would make. */
+function pruneOnlyChanges(deps: ProjectsApiDeps, input: ProjectInput, plan: Plan): ProjectChange[] {
   if (input.prune) return []
-  const made = new Map(plan.changes.map(change => [change.name, change.details]))
-  return prunedChanges(parts, input).flatMap(change => {
+  const planned = new Map(plan.changes.map(change => [change.name, change.details]))
+  return prunedChanges(deps, input).flatMap(change => {
     if (change.action === 'create') return []
-    const details = change.details.filter(detail => !made.get(change.name)?.includes(detail))
+    const details = change.details.filter(detail => !planned.get(change.name)?.includes(detail))
     return details.length > 0 || change.action === 'delete'
       ? { ...change, action: 'keep', details }
       : []
   })
 }
 
-function prunedChanges(parts: Parts, input: ProjectInput): ProjectChange[] {
+function prunedChanges(deps: ProjectsApiDeps, input: ProjectInput): ProjectChange[] {
   try {
-    return new Plan(parts, { ...input, prune: true }, new Map()).changes
+    return new Plan(deps, { ...input, prune: true }, new Map()).changes
   } catch (error) {
-    // The request may rest on a stored setting, and is valid as long as that stays.
+    // The request may depend on a stored setting that pruning would remove.
     if (!(error instanceof FndError)) throw error
     return [
       {
@@ -92,22 +119,29 @@ function prunedChanges(parts: Parts, input: ProjectInput): ProjectChange[] {
   }
 }
 
-function checkRequired({ state }: Parts, input: ProjectInput, { app, changedFns }: Plan): void {
+function checkRequired(
+  { state }: ProjectsApiDeps,
+  input: ProjectInput,
+  { app, changedFns }: Plan,
+): void {
   for (const fn of changedFns) {
     const { requires = [] } = input.functions.find(({ name }) => name === fn.name) ?? {}
     const secrets = state.secretsFor(app.id, fn.id).map(({ name }) => name)
     const given = new Set([...Object.keys({ ...app.config, ...fn.config }), ...secrets])
+    if (input.redis ?? state.redisApp(app.id)) given.add('REDIS_URL')
     const missing = requires.filter(name => !given.has(name)).join(', ')
     if (missing !== '')
       throw invalid('requires', `function ${fn.name} needs ${missing} in config or as a secret`)
   }
 }
 
-/** Tells by name whether the code of a function has routes of its own. */
-async function tryAll({ tryStart }: Parts, plan: Plan, signal: AbortSignal) {
+/** Test-starts each changed bundle. Returns, by function name, whether it has its own routes. */
+async function tryStartAll({ tryStart }: ProjectsApiDeps, plan: Plan, signal: AbortSignal) {
   const isApp = new Map<string, boolean>()
   for (const fn of plan.changedFns.filter(({ image }) => image.startsWith('bundle:'))) {
-    const trial = await tryStart(plan.app, fn).catch(error => Promise.reject(named(fn.name, error)))
+    const trial = await tryStart(plan.app, fn).catch(error =>
+      Promise.reject(withFnName(fn.name, error)),
+    )
     if (signal.aborted) throw new FndError('client-gone')
     isApp.set(fn.name, trial.isApp)
   }

@@ -1,5 +1,5 @@
 import { t } from 'elysia'
-import { percentSchema } from '../fnd/deploys.ts'
+import { hostSchemas, percentSchema } from '../fnd/deploys.ts'
 import { annotationsSchema, appSchema, fnSchema, wireObject } from '../objects/schemas.ts'
 
 const trigger = t.Object({
@@ -13,17 +13,20 @@ const fn = wireObject(
     ...t.Omit(fnSchema, ['name']).properties,
     name: t.String(),
     triggers: t.Optional(
-      t.Array(trigger, { description: 'Default: one, made from `source` and `host`.' }),
+      t.Array(trigger, { description: 'Default: one trigger, built from `source` and `host`.' }),
     ),
     source: t.Optional(
-      t.String({ description: 'Gets `/*` at its end where the code has its own routes.' }),
+      t.String({ description: '`/*` is appended if the code has its own routes.' }),
     ),
-    host: t.Optional(t.String()),
+    is_app: t.Optional(
+      t.Boolean({ description: 'The code has its own routes. Default: as `check` finds.' }),
+    ),
+    ...hostSchemas,
     requires: t.Optional(
-      t.Array(t.String(), { description: 'Variables that config or secrets must hold.' }),
+      t.Array(t.String(), { description: 'Variables that must be set in config or as secrets.' }),
     ),
   },
-  'A function by name.',
+  'A function, identified by its name.',
 )
 
 const flag = (description: string) => t.Optional(t.Boolean({ description }))
@@ -31,10 +34,11 @@ const flag = (description: string) => t.Optional(t.Boolean({ description }))
 export const projectBody = wireObject(
   {
     ...t.Omit(appSchema, ['name']).properties,
-    name: t.String({ description: 'Name of the app, which is made if there is none.' }),
+    name: t.String({ description: 'Name of the app, which is created if it does not exist.' }),
     functions: t.Array(fn),
-    is_whole: flag('The request describes all of the app, and not only some functions.'),
-    prune: flag('Remove what the request does not name.'),
+    redis: flag('Enable or disable Redis. Disabling deletes its keys.'),
+    is_whole: flag('The request describes the whole app, not only some of its functions.'),
+    prune: flag('Remove everything that the request does not mention.'),
     check: flag('Start each changed bundle once before anything is changed.'),
     dry_run: flag('Only report the changes.'),
     percent: t.Optional(percentSchema),
@@ -44,11 +48,11 @@ export const projectBody = wireObject(
 
 const change = t.Object({
   action: t.UnionEnum(['create', 'update', 'delete', 'keep'], {
-    description: '`keep`: `prune` would remove or reset it.',
+    description: '`keep` marks something that `prune` would remove or reset.',
   }),
   kind: t.UnionEnum(['app', 'function', 'trigger']),
   name: t.String({ description: '`app`, `app/function` or `app/function/trigger`.' }),
-  details: t.Array(t.String(), { description: 'For people. Never holds a value of config.' }),
+  details: t.Array(t.String(), { description: 'Readable text. Never contains config values.' }),
 })
 
 export const projectSchema = t.Object(

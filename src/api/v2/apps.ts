@@ -1,14 +1,14 @@
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import type { App } from '../../store/state/objects.ts'
-import { type AdminParts, adminGuard, appOf, deletedResponse, stampFrom } from '../admin.ts'
-import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
-import { checkAppStarts, type EnvironmentParts } from '../objects/environment.ts'
+import { FndError } from '../../base/errors.ts'
+import { idFrom } from '../../http/url.ts'
+import type { App } from '../../model/objects.ts'
+import { type AdminDeps, adminGuard, appOf, deletedResponse, stampFrom } from '../admin.ts'
+import { checkAppStarts, type EnvironmentDeps } from '../objects/environment.ts'
 import { appToWire, jsonResponse } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
 import { appPatch, checkSameId, newApp } from '../objects/validate.ts'
-import { idFrom } from '../url.ts'
+import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 const params = t.Object({ app_id: wire.idParameter('Id of the app') })
 const tags = ['Apps']
@@ -19,7 +19,7 @@ const listRoute = {
     tags,
     security,
     summary: 'List apps',
-    description: 'Apps by name, a page at a time.',
+    description: 'Sorted by name and paginated.',
     responses: responses({ 200: json('AppList', 'A page of apps') }, 400),
   },
 }
@@ -31,7 +31,7 @@ const createRoute = {
     security,
     summary: 'Create an app',
     description: 'Names are unique.',
-    responses: responses({ 200: json('App', 'The app as it is now') }, 400, 409, 413),
+    responses: responses({ 200: json('App', 'The created app') }, 400, 409, 413),
   },
 }
 
@@ -53,8 +53,8 @@ const updateRoute = {
     tags,
     security,
     summary: 'Update an app',
-    description: 'Fields that are left out keep their value; the name cannot change.',
-    responses: responses({ 200: json('App', 'The app as it is now') }, 400, 404, 409, 413),
+    description: 'Omitted fields keep their value. The name cannot change.',
+    responses: responses({ 200: json('App', 'The updated app') }, 400, 404, 409, 413),
   },
 }
 
@@ -64,13 +64,13 @@ const deleteRoute = {
     tags,
     security,
     summary: 'Delete an app',
-    description: 'Its functions and triggers go with it.',
+    description: 'Also deletes its functions and triggers.',
     responses: responses(noContent, 404),
   },
 }
 
-export function appsApi(parts: AdminParts & EnvironmentParts) {
-  const { state } = parts
+export function appsApi(deps: AdminDeps & EnvironmentDeps) {
+  const { state } = deps
 
   const mustFind = (id: string): App => {
     const app = state.app(id)
@@ -79,7 +79,7 @@ export function appsApi(parts: AdminParts & EnvironmentParts) {
   }
 
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(
       '/v2/apps',
       ({ request }) => {
@@ -93,7 +93,7 @@ export function appsApi(parts: AdminParts & EnvironmentParts) {
     .post(
       '/v2/apps',
       async ({ body }) => {
-        const app = newApp(body, stampFrom(parts))
+        const app = newApp(body, stampFrom(deps))
         return jsonResponse(appToWire(appOf(await state.propose({ type: 'app.create', app }))))
       },
       createRoute,
@@ -111,9 +111,9 @@ export function appsApi(parts: AdminParts & EnvironmentParts) {
         const old = mustFind(id)
         const patch = appPatch(body, old)
         if (patch.config !== undefined) {
-          checkAppStarts(parts, { id, config: { ...old.config, ...patch.config } })
+          checkAppStarts(deps, { id, config: { ...old.config, ...patch.config } })
         }
-        const atMs = parts.clock.nowMs()
+        const atMs = deps.clock.nowMs()
         const outcome = await state.propose({ type: 'app.update', id, atMs, patch })
         return jsonResponse(appToWire(appOf(outcome)))
       },

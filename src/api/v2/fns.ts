@@ -1,22 +1,27 @@
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
-import { idForm } from '../../ids.ts'
-import type { Fn } from '../../store/state/objects.ts'
+import { FndError } from '../../base/errors.ts'
+import { idForm } from '../../base/ids.ts'
+import { idFrom } from '../../http/url.ts'
+import type { Fn } from '../../model/objects.ts'
 import {
-  type AdminParts,
+  type AdminDeps,
   adminGuard,
   deletedResponse,
   fnOf,
   publicBase,
   stampFrom,
 } from '../admin.ts'
-import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
-import { checkFnStarts, type EnvironmentParts } from '../objects/environment.ts'
+import {
+  checkFnStarts,
+  defaultsFor,
+  type EnvironmentDeps,
+  fetchBundles,
+} from '../objects/environment.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
 import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
-import { idFrom } from '../url.ts'
+import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 const params = t.Object({ fn_id: wire.idParameter('Id of the function') })
 const tags = ['Functions']
@@ -34,7 +39,7 @@ const listRoute = {
     tags,
     security,
     summary: 'List the functions of an app',
-    description: 'Functions by name, a page at a time. An unknown app has none.',
+    description: 'Sorted by name and paginated. The list is empty for an unknown app.',
     responses: responses({ 200: json('FnList', 'A page of functions') }, 400),
   },
 }
@@ -53,8 +58,8 @@ const createRoute = {
     tags,
     security,
     summary: 'Create a function',
-    description: 'The image is not looked at before the first call.',
-    responses: responses({ 200: json('Fn', 'The function as it is now') }, 400, 404, 409, 413),
+    description: 'The image is not checked until the first call.',
+    responses: responses({ 200: json('Fn', 'The created function') }, 400, 404, 409, 413),
   },
 }
 
@@ -64,7 +69,7 @@ const getRoute = {
     tags,
     security,
     summary: 'Get a function',
-    description: 'The annotation `fnproject.io/fn/invokeEndpoint` is where to call it.',
+    description: 'The annotation `fnproject.io/fn/invokeEndpoint` is the URL that calls it.',
     responses: responses({ 200: json('Fn', 'The function') }, 404),
   },
 }
@@ -76,9 +81,8 @@ const updateRoute = {
     tags,
     security,
     summary: 'Update a function',
-    description:
-      'Fields that are left out, or zero, keep their value. Name, app and shape never change.',
-    responses: responses({ 200: json('Fn', 'The function as it is now') }, 400, 404, 413),
+    description: 'Omitted or zero fields keep their value. The name, app and shape cannot change.',
+    responses: responses({ 200: json('Fn', 'The updated function') }, 400, 404, 413),
   },
 }
 
@@ -88,13 +92,13 @@ const deleteRoute = {
     tags,
     security,
     summary: 'Delete a function',
-    description: 'Its triggers go with it.',
+    description: 'Also deletes its triggers.',
     responses: responses(noContent, 404),
   },
 }
 
-export function fnsApi(parts: AdminParts & EnvironmentParts) {
-  const { state, config } = parts
+export function fnsApi(deps: AdminDeps & EnvironmentDeps) {
+  const { state, config } = deps
 
   const mustFind = (id: string): Fn => {
     const fn = state.fn(id)
@@ -103,7 +107,7 @@ export function fnsApi(parts: AdminParts & EnvironmentParts) {
   }
 
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(
       '/v2/fns',
       ({ request }) => {
@@ -120,10 +124,12 @@ export function fnsApi(parts: AdminParts & EnvironmentParts) {
     .post(
       '/v2/fns',
       async ({ body, query, request }) => {
-        const fn = newFn(body, { ...stampFrom(parts), ...(query.id && { id: query.id }) })
+        await fetchBundles(deps, [body])
+        const stamp = { ...stampFrom(deps), ...(query.id && { id: query.id }) }
+        const fn = newFn(body, stamp, defaultsFor(deps, body))
         const app = state.app(fn.appId)
         if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
-        checkFnStarts(parts, app, fn)
+        checkFnStarts(deps, app, fn)
         const outcome = await state.propose({
           type: 'fn.create',
           fn: { ...fn, shape: app.shape },
@@ -150,9 +156,9 @@ export function fnsApi(parts: AdminParts & EnvironmentParts) {
         if (patch.config !== undefined || patch.image !== undefined) {
           const config = { ...old.config, ...patch.config }
           const app = state.app(old.appId) ?? { config: {} }
-          checkFnStarts(parts, app, { image: patch.image ?? old.image, config })
+          checkFnStarts(deps, app, { image: patch.image ?? old.image, config })
         }
-        const atMs = parts.clock.nowMs()
+        const atMs = deps.clock.nowMs()
         const outcome = await state.propose({ type: 'fn.update', id, atMs, patch })
         return jsonResponse(fnToWire(fnOf(outcome), undefined))
       },

@@ -1,18 +1,18 @@
 import { Elysia, t } from 'elysia'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
+import { decodePath, idFrom } from '../../http/url.ts'
+import type { Trigger } from '../../model/objects.ts'
 import type { TriggerPatch } from '../../store/state/commands.ts'
-import type { Trigger } from '../../store/state/objects.ts'
 import type { Page } from '../../store/state/rows.ts'
 import type { State } from '../../store/state/state.ts'
 import {
-  type AdminParts,
+  type AdminDeps,
   adminGuard,
   deletedResponse,
   publicBase,
   stampFrom,
   triggerOf,
 } from '../admin.ts'
-import { json, noContent, responses, adminSecurity as security } from '../detail.ts'
 import { jsonResponse, triggerToWire } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
@@ -24,7 +24,7 @@ import {
   type TriggerInput,
   triggerPatch,
 } from '../objects/validate.ts'
-import { decodePath, idFrom } from '../url.ts'
+import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 const params = t.Object({ trigger_id: wire.idParameter('Id of the trigger') })
 const sourceParams = t.Object({
@@ -48,7 +48,7 @@ const listRoute = {
     tags,
     security,
     summary: 'List the triggers of an app',
-    description: 'Triggers by name, a page at a time.',
+    description: 'Sorted by name and paginated.',
     responses: responses({ 200: json('TriggerList', 'A page of triggers') }, 400),
   },
 }
@@ -59,8 +59,8 @@ const createRoute = {
     tags,
     security,
     summary: 'Create a trigger',
-    description: 'Triggers may have the same source if their `fnd.io/methods` have none in common.',
-    responses: responses({ 200: json('Trigger', 'The trigger as it is now') }, 400, 404, 409, 413),
+    description: 'Triggers may share a source if their `fnd.io/methods` do not overlap.',
+    responses: responses({ 200: json('Trigger', 'The created trigger') }, 400, 404, 409, 413),
   },
 }
 
@@ -83,7 +83,7 @@ const updateRoute = {
     security,
     summary: 'Update a trigger',
     description: 'Name, function, source and annotations may change.',
-    responses: responses({ 200: json('Trigger', 'The trigger as it is now') }, 400, 404, 409, 413),
+    responses: responses({ 200: json('Trigger', 'The updated trigger') }, 400, 404, 409, 413),
   },
 }
 
@@ -93,7 +93,7 @@ const deleteRoute = {
     tags,
     security,
     summary: 'Delete a trigger',
-    description: 'The function stays.',
+    description: 'Its function is not deleted.',
     responses: responses(noContent, 404),
   },
 }
@@ -113,23 +113,22 @@ const sourceRoute = {
 type TriggerFilter = Parameters<State['triggers']>[0]
 
 /**
- * Functions of one app may have triggers of one name, and a cursor is a name: a page that ended
- * between namesakes would lose the rest of them. So it ends behind the last, over the limit if
- * need be.
+ * Triggers of different functions may share a name, and the cursor is a name. A page that stopped
+ * between two of them would skip the rest, so it is extended past the limit to include them all.
  */
 function wholePage(state: State, filter: TriggerFilter, page: Page): readonly Trigger[] {
   const triggers = state.triggers(filter, page)
   const last = triggers.at(-1)
   if (last === undefined || triggers.length < page.limit) return triggers
   const all = { after: '', limit: 2 ** 31 - 1 }
-  const namesakes = state.triggers({ ...filter, name: last.name }, all)
-  return [...triggers, ...namesakes.filter(({ id }) => id > last.id)]
+  const sameName = state.triggers({ ...filter, name: last.name }, all)
+  return [...triggers, ...sameName.filter(({ id }) => id > last.id)]
 }
 
-function checkedPatch(state: State, old: Trigger, input: TriggerInput): TriggerPatch {
+function validatePatch(deps: AdminDeps, old: Trigger, input: TriggerInput): TriggerPatch {
   const patch = triggerPatch(input, old)
   const annotations = mergedTexts(old.annotations, patch.annotations)
-  checkAddress(state, { ...old, ...patch, annotations })
+  checkAddress(deps, { ...old, ...patch, annotations })
   return patch
 }
 
@@ -137,8 +136,8 @@ function filterOf({ fn_id: fnId, name }: Readonly<Record<string, string>>) {
   return { ...(fnId ? { fnId } : {}), ...(name ? { name } : {}) }
 }
 
-export function triggersApi(parts: AdminParts) {
-  const { state } = parts
+export function triggersApi(deps: AdminDeps) {
+  const { state } = deps
 
   const mustFind = (id: string): Trigger => {
     const trigger = state.trigger(id)
@@ -146,16 +145,16 @@ export function triggersApi(parts: AdminParts) {
     return trigger
   }
 
-  const annotated = (trigger: Trigger, request: Request): object => {
+  const toWireWithUrl = (trigger: Trigger, request: Request): object => {
     const app = state.app(trigger.appId)
-    // The app may be deleted, with all its triggers, while a create is on its way back.
+    // The app and its triggers may have been deleted since the create was applied.
     if (app === undefined) return triggerToWire(trigger, undefined)
-    const base = publicBase(parts.config, request)
+    const base = publicBase(deps.config, request)
     return triggerToWire(trigger, { base, appName: app.name })
   }
 
   return new Elysia()
-    .use(adminGuard(parts))
+    .use(adminGuard(deps))
     .get(
       '/v2/triggers',
       ({ request }) => {
@@ -163,24 +162,24 @@ export function triggersApi(parts: AdminParts) {
         if (!query.app_id) throw new FndError('trigger-app-id-missing', { field: 'app_id' })
         const page = pageFrom(query)
         const triggers = wholePage(state, { appId: query.app_id, ...filterOf(query) }, page)
-        return jsonResponse(listBody(triggers, page, trigger => annotated(trigger, request)))
+        return jsonResponse(listBody(triggers, page, trigger => toWireWithUrl(trigger, request)))
       },
       listRoute,
     )
     .post(
       '/v2/triggers',
       async ({ body, request }) => {
-        const trigger = newTrigger(body, stampFrom(parts))
-        checkAddress(state, trigger)
+        const trigger = newTrigger(body, stampFrom(deps))
+        checkAddress(deps, trigger)
         const outcome = await state.propose({ type: 'trigger.create', trigger })
-        return jsonResponse(annotated(triggerOf(outcome), request))
+        return jsonResponse(toWireWithUrl(triggerOf(outcome), request))
       },
       createRoute,
     )
     .get(
       '/v2/triggers/:trigger_id',
       ({ params, request }) =>
-        jsonResponse(annotated(mustFind(idFrom(params.trigger_id)), request)),
+        jsonResponse(toWireWithUrl(mustFind(idFrom(params.trigger_id)), request)),
       getRoute,
     )
     .put(
@@ -188,8 +187,8 @@ export function triggersApi(parts: AdminParts) {
       async ({ params, body }) => {
         const id = idFrom(params.trigger_id)
         checkSameId(body, id, 'trigger')
-        const patch = checkedPatch(state, mustFind(id), body)
-        const atMs = parts.clock.nowMs()
+        const patch = validatePatch(deps, mustFind(id), body)
+        const atMs = deps.clock.nowMs()
         const outcome = await state.propose({ type: 'trigger.update', id, atMs, patch })
         return jsonResponse(triggerToWire(triggerOf(outcome), undefined))
       },

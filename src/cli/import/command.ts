@@ -1,9 +1,9 @@
 import { Argument, type Command, InvalidArgumentError } from 'commander'
-import { readJwtKey } from '../../config-legacy.ts'
-import type { Dialect } from '../../store/state/settings.ts'
-import { CliError } from '../failure.ts'
-import { collected, examples } from '../options.ts'
-import { type Host, runs, type Session } from '../session.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { readJwtKey } from '../../config/legacy.ts'
+import type { Dialect } from '../../model/settings.ts'
+import { addExamples, collectValues } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 import type { Result } from './copy.ts'
 import { readApps } from './source.ts'
@@ -19,13 +19,16 @@ export function addImport(program: Command, host: Host): void {
   const command = program
     .command('import')
     .description('copy apps, functions and routes from a running Fn or IronFunctions server')
-    .addArgument(new Argument('<system>', 'what runs there').choices(['fn', 'iron']))
-    .requiredOption('--from <url>', 'the server to read; it is not changed', baseUrl)
-    .option('--from-token <token>', 'its bearer token (default for iron: signed with JWT_AUTH_KEY)')
-    .option('--app <name>', 'only this app; may be repeated', collected)
-    .option('--dry-run', 'print what differs, and change nothing')
-    .action(runs(host, runImport))
-  examples(command, [
+    .addArgument(new Argument('<system>', 'type of the source server').choices(['fn', 'iron']))
+    .requiredOption('--from <url>', 'URL of the source server, which is only read', baseUrl)
+    .option(
+      '--from-token <token>',
+      'bearer token for the source (default for iron: signed with JWT_AUTH_KEY)',
+    )
+    .option('--app <name>', 'import only this app; repeatable', collectValues)
+    .option('--dry-run', 'print the differences without changing anything')
+    .action(withSession(host, runImport))
+  addExamples(command, [
     ['fnd import fn --from http://old:8080', 'copy everything; run it again to catch up'],
     ['fnd import iron --from old:8080 --dry-run', 'see what would change'],
   ])
@@ -52,11 +55,11 @@ async function runImport(session: Session, dialect: Dialect, flags: Flags): Prom
 }
 
 async function jwtOf(host: Host): Promise<string | undefined> {
-  const { key, faults } = readJwtKey(host.env)
-  if (faults.length > 0) throw new CliError('usage', faults.join('\n'))
+  const { key, errors } = readJwtKey(host.env)
+  if (errors.length > 0) throw new CliError('usage', errors.join('\n'))
   if (key === '') return undefined
   const { default: jwt } = await import('jsonwebtoken')
-  // Without `iat`, which a server whose clock is behind would refuse.
+  // Omit `iat`, which a server whose clock is behind would reject.
   return jwt.sign({}, key, { expiresIn: '1h', noTimestamp: true })
 }
 
@@ -74,7 +77,7 @@ function textOf(results: readonly Result[], isDryRun: boolean): string {
 function baseUrl(text: string): string {
   const url = URL.parse(text.includes('://') ? text : `http://${text}`)
   if (url === null || !/^https?:$/.test(url.protocol)) {
-    throw new InvalidArgumentError('write a URL such as http://10.0.0.1:8080.')
+    throw new InvalidArgumentError('Expected a URL such as http://10.0.0.1:8080.')
   }
   return url.origin + url.pathname.replace(/(\/v[12])?\/*$/, '')
 }

@@ -1,11 +1,12 @@
 /** Brings an app in fnd up to date with its source, through API v2. It deletes no object. */
-import { appFieldsOf, cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../api/v1/route-fields.ts'
-import { FndError } from '../../errors.ts'
-import { idForm } from '../../ids.ts'
-import { methodsOverlap, methodsSetting } from '../../store/state/methods.ts'
-import type { Dialect } from '../../store/state/settings.ts'
+
+import { CliError } from '../../base/cli-error.ts'
+import { FndError } from '../../base/errors.ts'
+import { idForm } from '../../base/ids.ts'
+import { methodsOverlap, methodsSetting } from '../../model/methods.ts'
+import type { Dialect } from '../../model/settings.ts'
+import { appFieldsOf, cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../model/v1-route.ts'
 import type { FndClient } from '../client.ts'
-import { CliError } from '../failure.ts'
 import { findApp, listFns, listTriggers, type WireFn, type WireTrigger } from '../objects.ts'
 import { differenceOf } from './difference.ts'
 import type { SourceApp } from './source.ts'
@@ -36,7 +37,7 @@ interface Step {
   readonly id?: string | undefined
 }
 
-/** A route that no longer has one of these at the source loses it in fnd too. */
+/** Removes each of these settings in fnd unless the source route still has it. */
 const unsetRoute = Object.fromEntries(
   ['async', 'headers', 'jwt-key', 'cpus', 'tmpfs-size'].map(name => [`fnd.io/${name}`, '']),
 )
@@ -127,7 +128,7 @@ export class AppCopy {
     })
   }
 
-  /** The function that serves a path, or that an interrupted import made for it, or a free name. */
+  /** Returns the name of the path's function (maybe from an interrupted import), or a free one. */
   #fnNameAt(path: string): string {
     const trigger = this.#triggers.find(({ source }) => source === sourceOf(path))
     const known = this.#fns.find(fn =>
@@ -163,7 +164,7 @@ export class AppCopy {
     return this.#sync({ kind: 'trigger', name: this.#source.name + source, present, fixed, wanted })
   }
 
-  /** The object's id in fnd; undefined when fnd refused to create it. */
+  /** Returns the object's id in fnd, or undefined if fnd refused to create it. */
   async #sync(step: Step): Promise<string | undefined> {
     const { present } = step
     try {
@@ -210,7 +211,7 @@ export class AppCopy {
   }
 }
 
-/** The methods of a trigger, as the store keeps them. */
+/** Converts a trigger's methods to their stored form. */
 function methodsIn(annotations: WireTrigger['annotations']): Record<string, string> {
   return { [methodsSetting]: JSON.stringify(annotations?.[methodsSetting] ?? null) }
 }

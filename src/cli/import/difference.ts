@@ -1,11 +1,11 @@
-/** What an object in fnd lacks to equal its source, as an update of API v2. Pure. */
+/** Computes the API v2 update that makes an object in fnd equal to its source. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 
 type Fields = Readonly<Record<string, unknown>>
 
 export interface Difference {
   readonly patch: Fields
-  /** Names of fields only: values may be secret. */
+  /** Only the names of the fields, because values may be secret. */
   readonly changed: readonly string[]
   /** Config that only fnd has. */
   readonly extra: readonly string[]

@@ -1,8 +1,8 @@
 /** Reads apps, functions, triggers and routes from a running Fn or IronFunctions server. */
 import type { AppInput, FnInput, TriggerInput } from '../../api/objects/validate.ts'
-import type { RouteInput } from '../../api/v1/route-fields.ts'
+import { CliError } from '../../base/cli-error.ts'
+import type { RouteInput } from '../../model/v1-route.ts'
 import { messageOf } from '../client.ts'
-import { CliError } from '../failure.ts'
 
 export interface Source {
   readonly url: string
@@ -18,7 +18,7 @@ export interface SourceApp extends Named<AppInput> {
   readonly routes: readonly (RouteInput & { readonly path: string })[]
 }
 
-/** Fn served API v1, then both versions with separate objects, then v2; each is read. */
+/** Reads both API versions: Fn served v1, then v1 and v2 with separate objects, then v2. */
 export async function readApps(
   source: Source,
   isWanted: (name: string) => boolean,
@@ -41,7 +41,7 @@ export async function readApps(
   return apps
 }
 
-/** All pages of a list; undefined when the server has no such path. */
+/** Fetches all pages of a list; undefined if the server has no such path. */
 async function listOf<T>(source: Source, path: string, key: string): Promise<T[] | undefined> {
   const identity = key === 'routes' ? 'path' : 'name'
   const items: T[] = []
@@ -77,9 +77,9 @@ async function get(source: Source, path: string): Promise<Record<string, unknown
   if (status === 404 || status === 410) return undefined
   if (response.ok)
     return Object(await response.json().catch(() => Promise.reject(notAServer(source, path))))
-  const message = `${url} answered ${status}: ${messageOf(await response.text())}`
+  const message = `${url} responded with status ${status}: ${messageOf(await response.text())}`
   if (status !== 401 && status !== 403) throw new CliError('failed', message)
-  throw new CliError('unauthorized', message, { hint: 'give --from-token, or set JWT_AUTH_KEY' })
+  throw new CliError('unauthorized', message, { hint: 'pass --from-token, or set JWT_AUTH_KEY' })
 }
 
 function notAServer({ url }: Source, path: string): CliError {

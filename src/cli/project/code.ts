@@ -1,30 +1,32 @@
-/** The code of one function of a project: a bundle, an image by name, or an image built here. */
-import { existsSync, readFileSync, realpathSync } from 'node:fs'
+/** Prepares the code of a project's function: a bundle, an existing image, or a built image. */
+import { existsSync, realpathSync } from 'node:fs'
 import { dirname, join, resolve, sep } from 'node:path'
-import type { BundleContent } from '../bundle.ts'
-import { checkBundleSize } from '../bundle-size.ts'
-import { contentOf, withoutFiles } from '../content.ts'
-import type { DeployOptions } from '../deploy.ts'
-import { prepareImage } from '../deploy-image.ts'
-import { packBundle } from '../pack.ts'
-import { upload } from '../release.ts'
-import { digestKey } from '../release-place.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
+import { statOf } from '../../bundler/references.ts'
+import { isCode } from '../../bundler/source.ts'
+import { manifestOf } from '../../bundler/trace.ts'
+import { buildProject, packageOf } from '../deploy/build.ts'
+import { checkStaysService, digestKey } from '../deploy/conflicts.ts'
+import { prepareImage } from '../deploy/image.ts'
+import { runtimeKey } from '../deploy/trial.ts'
+import type { DeployOptions } from '../deploy/types.ts'
+import { uploadBundle } from '../deploy/upload.ts'
+import { watchedFiles } from '../deploy/watch.ts'
 import type { Session } from '../session.ts'
-import { isCode } from '../source.ts'
-import { manifestOf } from '../trace.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
 import { buildImage, imageNameOf, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
 import { runTool } from './run-tool.ts'
-import { withStdioAdapter } from './stdio-adapter.ts'
-import { unpackedBundle } from './unpacked.ts'
+import { isHandler, withStdioAdapter } from './stdio-adapter.ts'
+import { readBundleDir } from './unpacked.ts'
 
 export interface ProjectOptions extends DeployOptions {
-  /** Report the changes, and make none. */
+  /** Report the changes without making them. */
   readonly isDry?: boolean
 }
 
-/** The hash of the sources that an image was built from, by which `fnd diff` sees a change. */
+/** Holds the hash of an image's sources, with which `fnd diff` detects a change. */
 const buildKey = 'fnd-deploy/build'
 const formatKey = 'fnd.io/format'
 
@@ -35,43 +37,47 @@ export interface CodeJob {
   readonly appId: string
   readonly fn: ProjectFn
   readonly annotations: Readonly<Record<string, unknown>>
+  /** The config of the app and the function. */
+  readonly config: Readonly<Record<string, string>>
 }
 
 export interface FnCode {
+  readonly content?: BundleContent
   readonly image: string
   readonly annotations: Readonly<Record<string, unknown>>
-  /** The files whose change changes a bundle. */
+  /** The files that the bundle depends on. */
   readonly inputs: readonly string[]
 }
 
 /** A dry run builds, pulls and uploads nothing. */
-export async function codeOf(job: CodeJob): Promise<FnCode> {
+export async function prepareCode(job: CodeJob): Promise<FnCode> {
   const { fn, options } = job
   const { image, build = [] } = fn.fields
   for (const line of options.isDry ? [] : build) await runTool(['sh', '-c', line], fn.dir)
-  if (image !== undefined) return { image, annotations: await pinned(job, image), inputs: [] }
-  return needsImage(fn) ? builtImage(job) : uploadedBundle(job)
+  if (image !== undefined) return { image, annotations: await pinImage(job, image), inputs: [] }
+  return needsImage(fn, options) ? buildAndPin(job) : bundleAndUpload(job)
 }
 
-function needsImage({ dir, fields }: ProjectFn): boolean {
-  const { code, exec, runtime, format } = fields
-  if (code !== undefined || exec !== undefined) return false
-  const isScript = runtime === undefined || /^(node|bun|deno|javascript|typescript)/.test(runtime)
+function needsImage({ dir, fields }: ProjectFn, options: ProjectOptions): boolean {
+  const { code, exec, runtime, format, start = options.start, mode = options.mode } = fields
+  if ((code ?? exec ?? start ?? mode) !== undefined) return false
+  const isScript =
+    runtime === undefined || /^(embedded|node|bun|deno|javascript|typescript)/.test(runtime)
   const isHotOverStdio = /^(http|json|cloudevent)$/.test(format ?? '')
   return !isScript || isHotOverStdio || existsSync(join(dir, 'Dockerfile'))
 }
 
-async function builtImage(job: CodeJob): Promise<FnCode> {
+async function buildAndPin(job: CodeJob): Promise<FnCode> {
   const { fn, options, session } = job
   const image = imageNameOf(fn, options.registry ?? session.host.env.FN_REGISTRY)
   const source = { [buildKey]: sourceHashOf(fn) }
   if (!options.isDry) await buildImage(fn, image, options.push === true)
-  // An image that was not pushed must not be mistaken for a stranger's of the same name.
-  const pin = await pinned(job, image, options.push ? 'always' : 'never')
+  // Never pull an image that was not pushed: a registry may have another one of the same name.
+  const pin = await pinImage(job, image, options.push ? 'always' : 'never')
   return { image, annotations: { ...source, ...pin }, inputs: [] }
 }
 
-async function pinned(
+async function pinImage(
   { session, options, appId, fn, annotations }: CodeJob,
   image: string,
   pull?: string,
@@ -84,53 +90,67 @@ async function pinned(
     : { [digestKey]: await prepareImage(session, appId, image, pull ?? policy) }
 }
 
-async function uploadedBundle(job: CodeJob): Promise<FnCode> {
+async function bundleAndUpload(job: CodeJob): Promise<FnCode> {
   const { session, fn, options } = job
-  if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
-  const content = await bundleOf(job)
+  const path = resolve(fn.dir, fn.fields.code ?? '.')
+  if (options.build && packageOf(path) !== undefined) await buildProject(session.terminal, path)
+  else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
+  const content = isBundleDir(path) ? readBundleDir(path) : await bundleOf(job, path)
   for (const note of content.notes ?? []) session.terminal.note(`${fn.name}: ${note}`)
-  await checkBundleSize(session.client, content.files)
-  await using packed = await packBundle(content)
-  if (!options.isDry) await upload(session, packed)
-  // A route's `max_concurrency` bounds only hot formats, and must not begin to count now.
+  await checkStaysService(session.client, job.appId, fn.name, content)
+  const image = await uploadBundle(session, content, options.isDry)
+  // A route's `max_concurrency` is ignored for the format `default`, and must stay without effect.
   const limit = job.annotations[formatKey] === 'default' && { 'fnd.io/max-concurrency': '' }
   const format = job.annotations[formatKey] === undefined ? '' : 'http-stream'
-  const annotations = { [digestKey]: '', [buildKey]: '', [formatKey]: format, ...limit }
-  const files = content.files.flatMap(one => ('file' in one.content ? one.content.file : []))
-  return { image: `bundle:${packed.id}`, annotations, inputs: [...content.inputs, ...files] }
+  const isService = content.manifest.kind === 'service'
+  const runtime = isService && { [runtimeKey]: job.annotations[runtimeKey] }
+  const annotations = { [digestKey]: '', [buildKey]: '', [formatKey]: format, ...limit, ...runtime }
+  return { image, content, annotations, inputs: watchedFiles(content) }
 }
 
-async function bundleOf({ fn, options, annotations }: CodeJob): Promise<BundleContent> {
-  const { code, exec, include = [], entrypoint = '', cmd = '' } = fn.fields
-  const path = resolve(fn.dir, code ?? '.')
-  if (isBundleDir(path)) return unpackedBundle(path)
-  const main = `${entrypoint} ${cmd}`.split(/\s+/).find(isCode)
-  const content = await contentOf(path, {
-    ...options,
-    ...(exec === undefined ? {} : { exec: true, entry: exec }),
-    ...(main === undefined ? {} : { main: resolve(path, main) }),
-    include: [...include.map(one => resolve(fn.dir, one)), ...(options.include ?? [])],
-  })
-  // Settings are not code, and neither are the directories of other functions.
+async function bundleOf(job: CodeJob, path: string): Promise<BundleContent> {
+  const { fn, annotations } = job
+  const content = await buildBundleContent(path, codeOptionsOf(job, path))
+  // Exclude project files and the directories of other functions.
   const own = realpathSync(path)
-  const others = (code === undefined ? funcFilesIn(own) : [])
+  const others = (fn.fields.code === undefined ? funcFilesIn(own) : [])
     .map(dirname)
     .filter(dir => dir !== own)
+  // Deeper in a service, a file named app.yaml is its own data.
+  const isOurs = (file: string) =>
+    isProjectFile(file) && (content.manifest.kind !== 'service' || dirname(file) === own)
   const lean = withoutFiles(
     content,
-    file => isProjectFile(file) || others.some(dir => file.startsWith(dir + sep)),
+    file => isOurs(file) || others.some(dir => file.startsWith(dir + sep)),
   )
   const isStdio =
-    annotations[formatKey] === 'default' && (fn.fields.format === 'default' || !serves(lean))
+    annotations[formatKey] === 'default' && (fn.fields.format === 'default' || !isHandler(lean))
   return isStdio ? withStdioAdapter(lean, annotations['fnd.io/dialect'] === 'iron') : lean
 }
 
-/** A file without `format` may stand beside a handler, and not a script that reads stdin. */
-function serves({ manifest, files }: BundleContent): boolean {
-  if (manifest.form === 'fdk' || manifest.listens) return true
-  const { content = new Uint8Array() } = files.find(file => file.path === manifest.entry) ?? {}
-  const bytes = 'file' in content ? readFileSync(content.file) : Buffer.from(content)
-  return /^\s*(export\s|module\.exports\b|exports\.)/m.test(bytes.toString())
+/** Flags take precedence over fields. */
+function codeOptionsOf({ fn, options, annotations, config }: CodeJob, path: string): CodeOptions {
+  const { exec, entrypoint, cmd, start, mode, override, patch } = fn.fields
+  const paths = (name: 'include' | 'exclude') => [
+    ...(fn.fields[name] ?? []).map(one => resolve(fn.dir, one)),
+    ...(options[name] ?? []),
+  ]
+  const main = `${entrypoint} ${cmd}`.split(/\s+/).find(isCode)
+  const isFn = (entrypoint ?? cmd) !== undefined || annotations[formatKey] === 'default'
+  const chosen = (options.start ?? options.mode) === undefined ? { start, mode } : options
+  const isService = chosen.start !== undefined || chosen.mode === 'service'
+  return {
+    ...options,
+    start: chosen.start ?? (isService ? start : undefined),
+    mode: chosen.mode ?? (isFn && !isService ? 'function' : undefined),
+    ...(main !== undefined && !isService && statOf(path)?.isDirectory() && { entry: main }),
+    ...(exec !== undefined && { exec: true, entry: exec }),
+    config,
+    include: paths('include'),
+    exclude: paths('exclude'),
+    override: { ...override, ...options.override },
+    patch: options.patch !== false && patch !== false,
+  }
 }
 
 /** Fn installs packages while it builds the image, so its projects come without them. */

@@ -1,22 +1,20 @@
 /** `fnd deploy` and `fnd diff` of projects. */
 import { resolve } from 'node:path'
 import type { ProjectChange } from '../../api/projects/schema.ts'
-import { hostSetting } from '../../store/state/settings.ts'
-import { pathWarning } from '../address-check.ts'
-import { CliError } from '../failure.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { processNotes } from '../commands/processes.ts'
+import { pathWarning } from '../deploy/address-check.ts'
+import { hostNotes } from '../deploy/hosts.ts'
+import { hintAtRedis } from '../deploy/redis-hint.ts'
+import { type DeployResponse, deployedFrom, percentOf } from '../deploy/release.ts'
+import { afterRelease, hasRelease } from '../deploy/release-command.ts'
+import { type Candidate, sendTrial } from '../deploy/trial.ts'
+import type { Deployed } from '../deploy/types.ts'
+import { fnFieldsFrom } from '../function-options.ts'
 import { findApp } from '../objects.ts'
-import { fnFieldsFrom } from '../options.ts'
-import {
-  type Deployed,
-  deployedFrom,
-  hostUrl,
-  percentOf,
-  type Released,
-  startFailure,
-} from '../release.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../table.ts'
-import { codeOf, type ProjectOptions } from './code.ts'
+import { type ProjectOptions, prepareCode } from './code.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
 
@@ -25,7 +23,12 @@ interface Result {
   readonly functions: Deployed[]
 }
 
-/** Each app changes in one step, after the code of all apps is ready. */
+interface Prepared {
+  readonly body: object
+  readonly candidates: ReadonlyMap<string, Candidate>
+}
+
+/** Prepares the code of all apps, then changes each app atomically. */
 export async function deployProjects(
   session: Session,
   dirs: readonly string[],
@@ -36,38 +39,51 @@ export async function deployProjects(
   checkUse(projects, options)
   for (const fn of projects.flatMap(one => one.fns)) warnOfPaths(fn, warn)
   const inputs: string[] = []
-  const requests: object[] = []
-  for (const project of projects) requests.push(await requestOf(session, project, options, inputs))
+  const requests: Prepared[] = []
+  for (const project of projects)
+    requests.push(await prepareRequest(session, project, options, inputs))
   const all: Result = { changes: [], functions: [] }
   for (const [at, request] of requests.entries()) {
-    const result = await send(session, request)
+    const deploy = () => send(session, request)
+    const { body, candidates } = request
+    const needsRelease = !options.isDry && candidates.values().some(one => hasRelease(one.content))
+    const path = '/fnd/v1/projects'
+    const result = await (needsRelease ? afterRelease(session, { path, body }, deploy) : deploy())
     if (!session.isJson)
       await session.terminal.line(describe(projects[at] as Project, result, options))
     all.changes.push(...result.changes)
     all.functions.push(...result.functions)
   }
-  // A single function is printed as the deploy of a file prints it, too.
+  // With a single function, the document also has the fields that the deploy of a file prints.
   const document = { ...(all.functions.length === 1 && all.functions[0]), ...all }
   if (session.isJson)
     await session.terminal.line(JSON.stringify(document, null, options.watch ? 0 : 2))
   return { inputs, hasChanges: all.changes.some(({ action }) => action !== 'keep') }
 }
 
-function checkUse(projects: readonly Project[], { name, path, host, prune }: ProjectOptions): void {
+function checkUse(projects: readonly Project[], options: ProjectOptions): void {
+  const { name, path, host, start, prune } = options
   if (new Set(projects.map(one => one.name)).size < projects.length) {
     throw new CliError('usage', 'several projects would be deployed as one app', {
       hint: 'name the directory of one',
     })
   }
-  if ((name ?? path ?? host) !== undefined && projects.flatMap(one => one.fns).length !== 1) {
-    throw new CliError('usage', '--name, --path and --host are for a single function', {
-      hint: 'write them into its func.yaml, or name its directory',
-    })
+  if (
+    (name ?? path ?? host ?? start) !== undefined &&
+    projects.flatMap(one => one.fns).length !== 1
+  ) {
+    throw new CliError(
+      'usage',
+      '--name, --path, --start and --host only apply to a single function',
+      {
+        hint: 'write them into its func.yaml, or name its directory',
+      },
+    )
   }
   const empty = projects.find(one => one.fns.length === 0 && one.fields.functions === undefined)
   if (prune && empty !== undefined) {
     throw new CliError('usage', `${empty.file} has no functions, so --prune would remove all`, {
-      hint: 'if that is meant, write functions: {}',
+      hint: 'if that is intended, write functions: {}',
     })
   }
 }
@@ -80,31 +96,44 @@ function warnOfPaths({ file, fields }: ProjectFn, warn: (text: string) => void):
 }
 
 function withFlags(
-  fn: ProjectFn,
-  { name = fn.name, path, host, trigger }: ProjectOptions,
+  given: ProjectFn,
+  { name = given.name, path, host, shareHost, redirectWww, trigger }: ProjectOptions,
 ): ProjectFn {
+  const flags = {
+    ...(shareHost && { share_host: true }),
+    ...(redirectWww !== undefined && { redirect_www: redirectWww }),
+  }
+  const fn = { ...given, fields: { ...given.fields, ...flags } }
   if (trigger === false) return { ...fn, name, fields: { ...fn.fields, triggers: [] } }
   if (path === undefined && host === undefined) return { ...fn, name }
-  const { triggers: _, ...fields } = { ...fn.fields, ...(path && { path }), ...(host && { host }) }
+  const hosts = host !== undefined && { host: [...(host || [])] }
+  const { triggers: _, ...fields } = { ...fn.fields, ...(path && { path }), ...hosts }
   const route = fn.route && { ...fn.route, path: path?.replace(/^\/*/, '/') ?? fn.route.path }
   return { ...fn, name, fields, ...(route && { route }) }
 }
 
 /** Uploads the code, and adds the files that were read to `inputs`. */
-async function requestOf(
+async function prepareRequest(
   session: Session,
   project: Project,
   options: ProjectOptions,
   inputs: string[],
-): Promise<object> {
+): Promise<Prepared> {
   const variables = { ...session.host.env, ...options.envFile?.values }
   const app = appRequest(project, variables)
   const appId = (await findApp(session.client, project.name))?.id ?? ''
   const functions: object[] = []
+  const candidates = new Map<string, Candidate>()
   if (project.file !== undefined) inputs.push(resolve(project.file))
   for (const fn of project.fns.map(one => withFlags(one, options))) {
     const { annotations, ...fields } = fnRequest(fn, fnFieldsFrom(options), variables)
-    const code = await codeOf({ session, options, appId, fn, annotations }).catch(error => {
+    const config = { ...app.config, ...fields.config }
+    if (app.redis === undefined && !options.isDry) {
+      const target = { app: project.name, name: fn.name, config }
+      await hintAtRedis(session, target, resolve(fn.dir, fn.fields.code ?? '.'))
+    }
+    const job = { session, options, appId, fn, annotations, config }
+    const code = await prepareCode(job).catch(error => {
       if (!(error instanceof CliError)) throw error
       const { reason, message, hint, files } = error
       throw new CliError(reason, `function ${fn.name}: ${message}`, {
@@ -112,27 +141,36 @@ async function requestOf(
         ...(hint && { hint }),
       })
     })
+    // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
+    const all = { ...annotations, 'fnd.io/runtime': undefined, ...code.annotations }
+    const isService = code.content?.manifest.kind === 'service'
     functions.push({
       ...fields,
       image: code.image,
-      annotations: { ...annotations, ...code.annotations },
+      annotations: all,
+      ...(isService && { is_app: true }),
     })
+    candidates.set(`function ${fn.name}`, { content: code.content, annotations: all })
     inputs.push(resolve(fn.file), ...code.inputs)
   }
   const { prune, check, isDry } = options
-  return { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
+  const body = { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
+  return { body, candidates }
 }
 
-async function send({ client }: Session, request: object): Promise<Result> {
-  const response = await client.send('/fnd/v1/projects', {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify(request),
+async function send(session: Session, { body, candidates }: Prepared): Promise<Result> {
+  const { client } = session
+  const response = await sendTrial(session, {
+    path: '/fnd/v1/projects',
+    body: () => body,
+    blame: message => {
+      const subject = /^function \S+(?=: )/.exec(message)?.[0] ?? ''
+      const candidate = candidates.get(subject)
+      return candidate && { ...candidate, subject }
+    },
   })
   if (!response.ok) {
     const failure = await client.failure(response)
-    const subject = /^function \S+(?=: )/.exec(failure.message)?.[0]
-    if (subject !== undefined && response.status >= 500) throw startFailure(subject, failure)
     if (!failure.message.startsWith('Path not found')) throw failure
     throw new CliError('failed', `the server at ${client.url} is too old for projects`, {
       hint: 'upgrade it, or name the file of a function',
@@ -140,14 +178,9 @@ async function send({ client }: Session, request: object): Promise<Result> {
   }
   const { changes, functions } = (await response.json()) as {
     changes: ProjectChange[]
-    functions: Released[]
+    functions: DeployResponse[]
   }
-  const deployed = (one: Released): Deployed => {
-    const host = one.trigger?.annotations?.[hostSetting]
-    const atHost = typeof host === 'string' && { host_url: hostUrl(client.url, host) }
-    return { ...deployedFrom(client, one), ...atHost }
-  }
-  return { changes, functions: functions.map(deployed) }
+  return { changes, functions: functions.map(one => deployedFrom(client, one)) }
 }
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
@@ -159,18 +192,22 @@ function describe(
 ): string {
   const line = ({ action, kind, name, details }: ProjectChange) =>
     `${signs[action]} ${kind} ${name}${details.length > 0 ? ': ' : ''}${details.join(', ')}`
-  const made = changes.filter(({ action }) => action !== 'keep').map(line)
+  const applied = changes.filter(({ action }) => action !== 'keep').map(line)
   const kept = changes.filter(({ action }) => action === 'keep').map(line)
-  const lines = [...made, ...(kept.length > 0 ? ['only --prune removes or resets:', ...kept] : [])]
-  if (made.length === 0) lines.push(`${name}: no changes`)
+  const lines = [
+    ...applied,
+    ...(kept.length > 0 ? ['only --prune removes or resets:', ...kept] : []),
+  ]
+  if (applied.length === 0) lines.push(`${name}: no changes`)
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
-  for (const { fn, version, staged, url, invoke_url, host_url } of functions) {
-    const address = staged ? `${staged.url} (${staged.percent}% of calls)` : (url ?? invoke_url)
-    lines.push(
-      `  ${fn.padEnd(width)}  v${version}  ${address}${host_url && !staged ? `  ${host_url}` : ''}`,
-    )
+  for (const { fn, version, staged, url, invoke_url, host_urls = [] } of functions) {
+    const address = staged
+      ? `${staged.url} (${staged.percent}% of calls)`
+      : [...host_urls, url ?? invoke_url].join('  ')
+    lines.push(`  ${fn.padEnd(width)}  v${version}  ${address}`)
   }
   lines.push(...functions.flatMap(one => one.note?.split('\n') ?? []))
+  lines.push(...functions.flatMap(processNotes), ...functions.flatMap(hostNotes))
   return lines.map(printable).join('\n')
 }

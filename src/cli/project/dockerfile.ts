@@ -1,10 +1,10 @@
-/** The Dockerfile for a function that has a `runtime` and no Dockerfile of its own. Pure. */
-import { CliError } from '../failure.ts'
+/** Generates a Dockerfile for a function that has a `runtime` but no Dockerfile. Pure. */
+import { CliError } from '../../base/cli-error.ts'
 import type { ProjectFn } from './load.ts'
 
 interface Step {
   readonly language: string
-  /** The step applies where this file exists. */
+  /** The step applies if this file exists. */
   readonly file: string
   /** Runs in the build image, in /function. */
   readonly run: string
@@ -46,7 +46,7 @@ export function dockerfileOf({ fields, route }: ProjectFn, has: (file: string) =
   const hasStockImage = isIron ? language !== '' : /^(go|node|python|ruby)$/.test(language)
   if (!(entrypoint || cmd) || !(hasStockImage || fields.run_image)) {
     throw new CliError('usage', 'no image can be built from this file alone', {
-      hint: 'add a Dockerfile; or give build_image, run_image and entrypoint; or name an image:',
+      hint: 'add a Dockerfile, or set build_image, run_image and entrypoint, or set image',
     })
   }
   const stock = `${isIron ? 'iron' : 'fnproject'}/${language}`
@@ -59,8 +59,11 @@ export function dockerfileOf({ fields, route }: ProjectFn, has: (file: string) =
     step === undefined
       ? [`FROM ${runner}`, ...copy]
       : [
-          ...[`FROM ${builder} AS build`, ...copy, `RUN ${step.run}`],
-          ...[`FROM ${runner}`, 'WORKDIR /function'],
+          `FROM ${builder} AS build`,
+          ...copy,
+          `RUN ${step.run}`,
+          `FROM ${runner}`,
+          'WORKDIR /function',
           ...built.map(dir => `COPY --from=build ${dir} ${dir}`),
         ]
   const words = (line: string) => JSON.stringify(line.trim().split(/\s+/))

@@ -1,4 +1,4 @@
-/** Reads func.yaml and app.yaml into checked values. Every fault names its file, line and field. */
+/** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
 import {
   type Document,
   isAlias,
@@ -9,8 +9,14 @@ import {
   LineCounter,
   parseDocument,
 } from 'yaml'
+import { CliError } from '../../base/cli-error.ts'
+import {
+  isApiField,
+  parseSetting,
+  type Setting,
+  type StoredValue,
+} from '../../model/function-settings.ts'
 import { readTextFile } from '../env-file.ts'
-import { CliError } from '../failure.ts'
 import { nearNames } from '../near.ts'
 
 interface Source {
@@ -20,14 +26,14 @@ interface Source {
   readonly warn: (text: string) => void
 }
 
-/** A value in a file, and the name of the field that holds it. */
-interface Place {
+/** A YAML node with its file and its field name, for error messages. */
+interface YamlValue {
   readonly source: Source
   readonly node: unknown
   readonly field: string
 }
 
-export type Reader<T> = (place: Place) => T
+export type Reader<T> = (yaml: YamlValue) => T
 
 export function readDocument<T>(path: string, reader: Reader<T>, warn: Source['warn']): T {
   const lines = new LineCounter()
@@ -41,35 +47,35 @@ export function readDocument<T>(path: string, reader: Reader<T>, warn: Source['w
   return reader({ source: { path, document, lines, warn }, node: document.contents, field: '' })
 }
 
-function where({ source, node, field }: Place): string {
+function where({ source, node, field }: YamlValue): string {
   const { line } = source.lines.linePos((isNode(node) && node.range?.[0]) || 0)
   return `${source.path}:${line}: ${field || 'the file'}`
 }
 
-function fail(place: Place, fault: string): never {
-  throw new CliError('usage', `${where(place)} ${fault}`, { files: [place.source.path] })
+function fail(yaml: YamlValue, reason: string): never {
+  throw new CliError('usage', `${where(yaml)} ${reason}`, { files: [yaml.source.path] })
 }
 
-function child({ source, field }: Place, key: string, node: unknown): Place {
-  const place = { source, node, field: field === '' ? key : `${field}.${key}` }
-  if (!isAlias(node)) return place
-  return { ...place, node: node.resolve(source.document) ?? fail(place, 'names an unknown anchor') }
+function child({ source, field }: YamlValue, key: string, node: unknown): YamlValue {
+  const yaml = { source, node, field: field === '' ? key : `${field}.${key}` }
+  if (!isAlias(node)) return yaml
+  return { ...yaml, node: node.resolve(source.document) ?? fail(yaml, 'names an unknown anchor') }
 }
 
-function isEmpty({ node }: Place): boolean {
+function isEmpty({ node }: YamlValue): boolean {
   return node === null || (isScalar(node) && node.value === null)
 }
 
 const mergesMax = 8
 
-function entries(place: Place, depth = 0): [string, Place][] {
-  if (isEmpty(place)) return []
-  if (!isMap(place.node)) fail(place, 'must hold names with values')
-  if (depth > mergesMax) fail(place, 'merges too deeply')
-  const own = new Map<string, Place>()
-  for (const { key, value } of place.node.items) {
-    const name = text({ ...place, node: key })
-    own.set(name, child(place, name, value))
+function entries(yaml: YamlValue, depth = 0): [string, YamlValue][] {
+  if (isEmpty(yaml)) return []
+  if (!isMap(yaml.node)) fail(yaml, 'must be a map of names to values')
+  if (depth > mergesMax) fail(yaml, `nests more than ${mergesMax} merges`)
+  const own = new Map<string, YamlValue>()
+  for (const { key, value } of yaml.node.items) {
+    const name = text({ ...yaml, node: key })
+    own.set(name, child(yaml, name, value))
   }
   const merge = own.get('<<')
   own.delete('<<')
@@ -77,89 +83,94 @@ function entries(place: Place, depth = 0): [string, Place][] {
   return [...new Map([...merged.reverse().flat(), ...own])]
 }
 
-/** The text as it is written: `1.10` and `007` stay what they are. */
-export function text(place: Place): string {
-  if (place.node === null) return ''
-  return isScalar(place.node) ? (place.node.source ?? '') : fail(place, 'must be a single value')
+/** Returns the scalar as it was written, so that `1.10` and `007` are not changed. */
+export function text(yaml: YamlValue): string {
+  if (yaml.node === null) return ''
+  return isScalar(yaml.node) ? (yaml.node.source ?? '') : fail(yaml, 'must be a single value')
 }
 
-export function whole(place: Place): number {
-  return /^-?\d{1,15}$/.test(text(place))
-    ? Number(text(place))
-    : fail(place, 'must be a whole number')
+export function whole(yaml: YamlValue): number {
+  return /^-?\d{1,15}$/.test(text(yaml)) ? Number(text(yaml)) : fail(yaml, 'must be a whole number')
 }
 
-export function flag(place: Place): boolean {
-  return ['true', 'yes'].includes(oneOf('true', 'false', 'yes', 'no')(place))
+export function flag(yaml: YamlValue): boolean {
+  return ['true', 'yes'].includes(oneOf('true', 'false', 'yes', 'no')(yaml))
 }
 
 export function oneOf<const T extends string>(...words: T[]): Reader<T> {
-  return place =>
-    words.find(word => word === text(place).toLowerCase()) ??
-    fail(place, `must be ${words.join(' or ')}`)
+  return yaml =>
+    words.find(word => word === text(yaml).toLowerCase()) ??
+    fail(yaml, `must be ${words.join(' or ')}`)
 }
 
-const durationUnitsS: Readonly<Record<string, number>> = { h: 3600, m: 60, s: 1 }
-
-/** IronFunctions wrote Go's durations: `1m30s`, and in JSON nanoseconds. */
-export function seconds(place: Place): number {
-  const given = text(place)
-  if (/^\d+$/.test(given)) return Number(given.replace(/(?<=.)0{9}$/, ''))
-  if (!/^(\d+[hms])+$/.test(given)) fail(place, 'must be whole seconds, or a time such as 1m30s')
-  const parts = [...given.matchAll(/(\d+)(\w)/g)]
-  return parts.reduce(
-    (sum, [, count, unit = '']) => sum + Number(count) * (durationUnitsS[unit] ?? 0),
-    0,
-  )
+/** Reads a row of the function settings table. */
+export function setting<S extends Setting>(row: S): Reader<StoredValue<S>> {
+  const isTimeout = isApiField(row) && row.type.placeholder === 'duration'
+  return yaml => {
+    // IronFunctions wrote the timeouts in func.json as nanoseconds.
+    const given = isTimeout ? text(yaml).replace(/^(\d+)0{9}$/, '$1') : text(yaml)
+    const value = parseSetting(row, given) ?? fail(yaml, `must be ${row.type.syntax}`)
+    return value as StoredValue<S>
+  }
 }
 
-export function json(place: Place): unknown {
+/** Reads a map as the text `a=1,b=2`, and anything else as `otherwise` does. */
+export function pairs(otherwise: Reader<string>): Reader<string> {
+  return yaml =>
+    isMap(yaml.node)
+      ? entries(yaml)
+          .map(([key, one]) => `${key}=${whole(one)}`)
+          .join()
+      : otherwise(yaml)
+}
+
+export function json(yaml: YamlValue): unknown {
   try {
-    return isNode(place.node)
-      ? JSON.parse(JSON.stringify(place.node.toJS(place.source.document)))
+    return isNode(yaml.node)
+      ? JSON.parse(JSON.stringify(yaml.node.toJS(yaml.source.document)))
       : null
   } catch (cause) {
-    return fail(place, `is not JSON: ${(cause as Error).message}`)
+    return fail(yaml, `is not JSON: ${(cause as Error).message}`)
   }
 }
 
 /** A single item counts as a list of one. */
 export function list<T>(item: Reader<T>): Reader<T[]> {
-  return place =>
-    isSeq(place.node)
-      ? place.node.items.map((node, at) => item(child(place, String(at), node)))
-      : [item(place)]
+  return yaml =>
+    isSeq(yaml.node)
+      ? yaml.node.items.map((node, at) => item(child(yaml, String(at), node)))
+      : [item(yaml)]
 }
 
 export function map<T>(value: Reader<T>): Reader<Record<string, T>> {
-  return place => Object.fromEntries(entries(place).map(([key, one]) => [key, value(one)]))
+  return yaml => Object.fromEntries(entries(yaml).map(([key, one]) => [key, value(one)]))
 }
 
 type Readers = Readonly<Record<string, Reader<unknown>>>
 type Values<R extends Readers> = { readonly [K in keyof R]: ReturnType<R[K]> }
 
 /**
- * Fn's tools write fields that mean nothing here, so an unknown one gets a warning. With `main`,
- * that field is required, and a single value stands for it.
+ * Reads a map with known fields. An unknown field is only a warning, because Fn's tools write some
+ * that fnd does not use. The field `main` is required, and a scalar is shorthand for it.
  */
 export function fields<R extends Readers, Main extends keyof R & string = never>(
   readers: R,
   main?: Main,
 ): Reader<Partial<Values<R>> & Pick<Values<R>, NoInfer<Main>>> {
-  return place => {
+  return yaml => {
     const values: Record<string, unknown> = {}
     const given =
-      main !== undefined && isScalar(place.node) ? [[main, place] as const] : entries(place)
+      main !== undefined && isScalar(yaml.node) ? [[main, yaml] as const] : entries(yaml)
     for (const [key, one] of given.filter(([, one]) => !isEmpty(one))) {
       if (Object.hasOwn(readers, key)) values[key] = readers[key]?.(one)
       else {
         const [near] = nearNames(key, Object.keys(readers))
-        place.source.warn(
+        yaml.source.warn(
           `warning: ${where(one)} is ignored${near ? `; did you mean ${near}?` : ''}`,
         )
       }
     }
-    if (main !== undefined && values[main] === undefined) fail(place, `needs ${main}`)
+    if (main !== undefined && values[main] === undefined) fail(yaml, `needs ${main}`)
     return values as Values<R>
   }
 }

@@ -3,23 +3,30 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import { schedulePrefix } from '../../queue/schedule.ts'
-import { invokeKeySetting } from '../../store/state/settings.ts'
-import { CliError } from '../failure.ts'
+import { CliError } from '../../base/cli-error.ts'
+import {
+  annotationKeyOf,
+  fieldNameOf,
+  flagSettings,
+  parseSetting,
+} from '../../model/function-settings.ts'
+import { schedulePrefix } from '../../model/schedule.ts'
+import { invokeKeySetting } from '../../model/settings.ts'
+import type { WireRedis } from '../commands/redis.ts'
+import { digestKey } from '../deploy/conflicts.ts'
 import {
   httpEndpoint,
   invokeEndpoint,
   listApps,
   listFns,
   listTriggers,
-  mustApp,
+  requireApp,
   type WireApp,
   type WireFn,
   type WireTrigger,
 } from '../objects.ts'
-import { digestKey } from '../release-place.ts'
 import type { Session } from '../session.ts'
-import { settingFields, settingKey, variable } from './format.ts'
+import { variable } from './format.ts'
 import { mapTexts } from './request.ts'
 import { unpackBundle } from './unpacked.ts'
 
@@ -32,7 +39,7 @@ export async function exportApps(
   if (existsSync(dir) && readdirSync(dir).some(name => !name.startsWith('.'))) {
     throw new CliError('usage', `${dir} is not empty`, { hint: 'name a new directory' })
   }
-  const apps = only === undefined ? await listApps(client) : [await mustApp(client, only)]
+  const apps = only === undefined ? await listApps(client) : [await requireApp(client, only)]
   const dirOf = dirNames(dir)
   const written: { app: string; dir: string; functions: number }[] = []
   for (const app of apps) {
@@ -50,7 +57,7 @@ export async function exportApps(
   await session.print(written, () => lines.join('\n') || 'no apps')
 }
 
-/** Gives each name a directory that `fnd deploy` looks into, also where case does not count. */
+/** Maps names to directories that `fnd deploy` searches, unique even if case is ignored. */
 function dirNames(parent: string): (name: string) => string {
   const taken = new Set(['node_modules'])
   return name => {
@@ -73,25 +80,34 @@ async function exportApp(
     const own = dirOf(fn.name)
     const code = await exportCode(session, fn, own)
     writeYaml(own, 'func.yaml', funcFileOf(fn, code, await listTriggers(client, app.id, fn.id)))
-    await warnOfSealed(session, `fns/${fn.id}/secrets`, `secrets of ${app.name}/${fn.name}`)
+    await warnOfEncrypted(session, `fns/${fn.id}/secrets`, `secrets of ${app.name}/${fn.name}`)
   }
-  // Written last: without it, `--prune` of an interrupted export removes no function.
+  // app.yaml is written last: without it, `--prune` of an interrupted export removes no function.
   const { name, syslog_url, shape } = app
-  const maps = { config: escaped(app.config), annotations: escaped(app.annotations) }
+  const maps = {
+    config: escapeVariables(app.config),
+    annotations: escapeVariables(app.annotations),
+  }
+  const redis = await client.send(`/fnd/v1/apps/${app.id}/redis`)
+  // A server of an older release has no such route.
+  if (!redis.ok && redis.status !== 404) throw await client.failure(redis)
+  const hasRedis = redis.ok && ((await redis.json()) as WireRedis).enabled
   writeYaml(dir, 'app.yaml', {
     name,
     syslog_url,
     shape,
+    ...(hasRedis && { redis: true }),
     ...maps,
     ...(fns.length === 0 && { functions: {} }),
   })
-  await warnOfSealed(session, `apps/${app.id}/secrets`, `secrets of ${name}`)
-  await warnOfSealed(session, `apps/${app.id}/registries`, `registry logins of ${name}`)
+  await warnOfEncrypted(session, `apps/${app.id}/secrets`, `secrets of ${name}`)
+  await warnOfEncrypted(session, `apps/${app.id}/registries`, `registry logins of ${name}`)
   if (app.annotations?.[invokeKeySetting]) terminal.note(`not exported: the invoke key of ${name}`)
+  if (hasRedis) terminal.note(`not exported: the Redis keys of ${name}`)
   return fns.length
 }
 
-async function warnOfSealed(
+async function warnOfEncrypted(
   { client, terminal }: Session,
   path: string,
   what: string,
@@ -113,7 +129,7 @@ async function exportCode({ client, terminal }: Session, fn: WireFn, dir: string
   if (hash === undefined) return byName
   const response = await client.send(`/fnd/v1/bundles/${hash}/archive`)
   if (response.status === 404) {
-    terminal.note(`not exported: the code of ${fn.name}, of which the server has no archive`)
+    terminal.note(`not exported: the code of ${fn.name}, because the server has no archive of it`)
     return byName
   }
   if (!response.ok || response.body === null) throw await client.failure(response)
@@ -126,8 +142,10 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
   const schedules: Record<string, unknown> = {}
   const annotations: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(fn.annotations ?? {})) {
-    const field = settingFields.find(one => settingKey(one) === key)
-    if (field !== undefined) settings[field] = value
+    const setting = flagSettings.find(one => annotationKeyOf(one) === key)
+    // A field is parsed as text, so a duration that the API stored as a number stays an annotation.
+    const isField = setting !== undefined && parseSetting(setting, String(value)) === value
+    if (isField) settings[fieldNameOf(setting)] = value
     else if (key.startsWith(schedulePrefix)) schedules[key.slice(schedulePrefix.length)] = value
     else if (key !== invokeEndpoint && !key.startsWith('fnd-deploy/')) annotations[key] = value
   }
@@ -139,8 +157,8 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
     timeout: fn.timeout,
     idle_timeout: fn.idle_timeout,
     ...settings,
-    config: escaped(fn.config),
-    annotations: escaped(annotations),
+    config: escapeVariables(fn.config),
+    annotations: escapeVariables(annotations),
     schedules: unlessEmpty(schedules),
     triggers: triggers.map(({ name, type, source, annotations = {} }) => {
       const { [httpEndpoint]: _, ...own } = annotations
@@ -149,7 +167,9 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
   }
 }
 
-function escaped(map: Readonly<Record<string, unknown>> | null | undefined): object | undefined {
+function escapeVariables(
+  map: Readonly<Record<string, unknown>> | null | undefined,
+): object | undefined {
   return unlessEmpty(mapTexts(map, text => text.replace(variable, found => `$${found}`)))
 }
 

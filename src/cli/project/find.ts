@@ -1,10 +1,10 @@
 /** Finds the files of projects, without parsing them. */
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { entryOf } from '../entry.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { isDataDir, isPrivate } from '../../bundler/files.ts'
+import { holdsCode } from '../../bundler/service/facts.ts'
 import { readTextFile } from '../env-file.ts'
-import { CliError } from '../failure.ts'
-import { isDataDir, isPrivate } from '../files.ts'
 
 export function isProjectFile(path: string): boolean {
   return /^(func\.(ya?ml|json)|app\.ya?ml)$/.test(basename(path))
@@ -20,7 +20,7 @@ export function appFileIn(dir: string): string | undefined {
   return path === undefined || /^runtime:/m.test(readTextFile(path)) ? undefined : path
 }
 
-/** The app.yaml of this directory or the nearest above it in the repository, if that has a name. */
+/** Finds the app.yaml here, or the nearest one above in the repository if that has a `name`. */
 export function appFileAbove(dir: string): string | undefined {
   const isTop = existsSync(join(dir, '.git')) || resolve(dir) === dirname(resolve(dir))
   const own = appFileIn(dir)
@@ -29,7 +29,7 @@ export function appFileAbove(dir: string): string | undefined {
   return above !== undefined && /^name:/m.test(readTextFile(above)) ? above : undefined
 }
 
-/** A bundle as `fnd export` unpacks it. */
+/** Detects a bundle that `fnd export` unpacked. */
 export function isBundleDir(dir: string): boolean {
   return existsSync(join(dir, 'fnd.json'))
 }
@@ -50,7 +50,7 @@ export function funcFilesIn(dir: string): string[] {
   return [...(own === undefined ? [] : [own]), ...below.flatMap(funcFilesIn)]
 }
 
-/** One directory for each app that `path` describes; none where it is plain code. */
+/** Returns one directory per app under `path`; none if `path` is plain code. */
 export function projectDirs(path: string): string[] {
   const stat = statSync(path, { throwIfNoEntry: false })
   if (stat === undefined) return []
@@ -62,14 +62,14 @@ export function projectDirs(path: string): string[] {
     const apps = subdirsOf(path).filter(appFileIn)
     return funcFilesIn(path).length > 0 ? [path, ...apps] : apps
   }
-  // Beside plain code, an app.yaml that names no function is that code's own file.
+  // Next to plain code, an app.yaml without functions is a data file of that code.
   const hasFunctions = /^\s*functions:/m.test(readTextFile(appFile)) || funcFilesIn(path).length > 0
   return hasFunctions || !hasEntry(path) ? [path] : []
 }
 
 function hasEntry(dir: string): boolean {
   try {
-    return entryOf(dir) !== ''
+    return holdsCode(dir)
   } catch (error) {
     if (error instanceof CliError) return false
     throw error

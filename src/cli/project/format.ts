@@ -1,5 +1,26 @@
 /** The fields of func.yaml and app.yaml. */
-import { fields, flag, json, list, map, oneOf, seconds, text, whole } from './document.ts'
+import {
+  fieldNameOf,
+  flagSettings,
+  functionSettings,
+  type SettingRow,
+  type StoredValue,
+} from '../../model/function-settings.ts'
+import {
+  fields,
+  flag,
+  json,
+  list,
+  map,
+  oneOf,
+  pairs,
+  type Reader,
+  setting,
+  text,
+  whole,
+} from './document.ts'
+
+const hosts = { host: list(text), share_host: flag, redirect_www: flag }
 
 const trigger = fields(
   {
@@ -7,49 +28,37 @@ const trigger = fields(
     type: oneOf('http'),
     source: text,
     methods: list(text),
-    host: text,
+    ...hosts,
     annotations: map(json),
   },
   'source',
 )
 
-/** Fields that stand for the annotation `fnd.io/<field, with hyphens>`. */
-const settings = {
-  concurrency: whole,
-  min_instances: whole,
-  max_instances: whole,
-  network: text,
-  dialect: oneOf('fn', 'iron'),
-  pull: text,
-  pause_after_ms: whole,
-  format: text,
-  async: flag,
-  attempts: whole,
-  retry_delay: text,
-  max_retry_delay: text,
-  max_running: whole,
-  max_waiting: whole,
-  async_timeout: text,
-  keep_results: text,
-  keep_failed: text,
-  on_success: text,
-  on_failure: text,
+type SnakeCase<Name> = Name extends `${infer Head}-${infer Tail}`
+  ? `${Head}_${SnakeCase<Tail>}`
+  : Name
+
+type SettingReaders = {
+  readonly [S in Exclude<SettingRow, { isAnnotationOnly: true }> as SnakeCase<S['name']>]: Reader<
+    StoredValue<S>
+  >
 }
+
+/** One field for each row of the settings table. An annotation's field may also hold `''`. */
+const settings = Object.fromEntries(
+  flagSettings.map(row => [fieldNameOf(row), setting(row)]),
+) as SettingReaders
 
 const func = {
   // Fn.
   schema_version: text,
   name: text,
   version: text,
-  runtime: text,
   entrypoint: text,
   cmd: text,
   build: list(text),
   build_image: text,
   run_image: text,
-  memory: whole,
-  timeout: seconds,
-  idle_timeout: seconds,
   config: map(text),
   annotations: map(json),
   triggers: list(trigger),
@@ -59,21 +68,29 @@ const func = {
   type: oneOf('sync', 'async', ''),
   headers: map(list(text)),
   cpus: text,
-  tmpfs_size: whole,
+  tmpfs_size: setting(functionSettings.route.tmpMb),
   max_concurrency: whole,
   jwt_key: text,
-  // Only the old command lines used these.
+  // Accepted and ignored: only the old CLIs used these.
   tests: json,
   content_type: text,
   // fnd.
   code: text,
   exec: text,
+  start: text,
+  mode: oneOf('function', 'service'),
   include: list(text),
+  exclude: list(text),
+  override: map(json),
+  patch: flag,
   image: text,
   pin: flag,
-  host: text,
+  ...hosts,
   schedules: map(fields({ cron: text, zone: text, body: json }, 'cron')),
   ...settings,
+  processes: pairs(settings.processes),
+  // Fn's language, or the setting of a web service.
+  runtime: text,
 }
 
 export const funcFile = fields({ ...func, stages: map(fields(func)) })
@@ -84,6 +101,7 @@ const app = {
   annotations: map(json),
   syslog_url: text,
   shape: text,
+  redis: flag,
   functions: map(funcFile),
 }
 
@@ -92,11 +110,5 @@ export const appFile = fields({ ...app, stages: map(fields(app)) })
 export type FuncFile = ReturnType<typeof funcFile>
 export type AppFile = ReturnType<typeof appFile>
 
-export const settingFields = Object.keys(settings) as (keyof typeof settings)[]
-
-export function settingKey(field: string): string {
-  return `fnd.io/${field.replaceAll('_', '-')}`
-}
-
-/** `${NAME}` anywhere in a value, or `$NAME` as all of it. One more `$` in front escapes either. */
+/** Matches `${NAME}` anywhere in a value, or `$NAME` as the whole value. `$$` escapes either. */
 export const variable = /\$+\{\w+\}|^\$+[A-Z_][A-Z\d_]*$/g

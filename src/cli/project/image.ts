@@ -3,8 +3,8 @@ import { existsSync, readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
-import { CliError } from '../failure.ts'
-import { filesIn } from '../files.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { filesIn } from '../../bundler/files.ts'
 import { dockerfileOf } from './dockerfile.ts'
 import { isProjectFile } from './find.ts'
 import type { ProjectFn } from './load.ts'
@@ -32,8 +32,8 @@ export function sourceHashOf(fn: ProjectFn): string {
 export async function buildImage(fn: ProjectFn, image: string, isPushed: boolean): Promise<void> {
   const tool = ['docker', 'podman'].find(name => Bun.which(name) !== null)
   if (tool === undefined) {
-    throw new CliError('failed', 'it needs an image, and neither docker nor podman is installed', {
-      hint: 'name an image that exists with image:, or JavaScript and TypeScript with code:',
+    throw new CliError('failed', 'building its image requires docker or podman', {
+      hint: 'install one, or set image: to an existing image, or code: to JavaScript or TypeScript',
     })
   }
   const recipe = recipeOf(fn)

@@ -1,8 +1,8 @@
-/** From a directory to one app with its functions, as they are in the chosen stage. */
+/** Loads a project directory as one app with its functions, with the chosen stage applied. */
 import { basename, dirname, relative, resolve } from 'node:path'
-import { nameOf } from '../../api/v1/route-fields.ts'
-import { hostSetting } from '../../store/state/settings.ts'
-import { CliError } from '../failure.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { defaultHostSetting, hostSetting, redirectWwwSetting } from '../../model/hosts.ts'
+import { nameOf } from '../../model/v1-route.ts'
 import { readDocument } from './document.ts'
 import { appFileAbove, funcFilesIn } from './find.ts'
 import { type AppFile, appFile, type FuncFile, funcFile } from './format.ts'
@@ -13,7 +13,7 @@ export interface ProjectFn {
   readonly file: string
   readonly dir: string
   readonly fields: FuncFile
-  /** Set where the file is one of IronFunctions or Fn 0.3. */
+  /** Set if the file is in the format of IronFunctions or Fn 0.3. */
   readonly route?: { readonly path: string; readonly dialect: 'fn' | 'iron' }
 }
 
@@ -22,7 +22,7 @@ export interface Project {
   readonly file: string | undefined
   readonly fields: AppFile
   readonly fns: readonly ProjectFn[]
-  /** The directory holds the app.yaml, and so all functions of the app. */
+  /** Whether the directory has the app.yaml, and so contains all functions of the app. */
   readonly isWhole: boolean
 }
 
@@ -40,18 +40,18 @@ export function loadProject(
   const root = file === undefined ? dir : dirname(file)
   const isWhole = file !== undefined && resolve(root) === resolve(dir)
   const stages = new Set<string>()
-  const staged = <T extends AppFile | FuncFile>(fields: T): T => {
+  const applyStage = <T extends AppFile | FuncFile>(fields: T): T => {
     for (const name of Object.keys(fields.stages ?? {})) stages.add(name)
-    return overlaid(fields, stage === undefined ? undefined : fields.stages?.[stage])
+    return overlay(fields, stage === undefined ? undefined : fields.stages?.[stage])
   }
   const base = file === undefined ? {} : readDocument(file, appFile, warn)
   const appName = base.name ?? nameOf(basename(resolve(root)))
   const name = stage === undefined ? appName : (base.stages?.[stage]?.name ?? `${appName}-${stage}`)
-  // A host name leads to one app, so a stage that is another app has only those that it names.
+  // A host name belongs to one app, so a stage that is a separate app inherits no host names.
   const inherited = (own: FuncFile) =>
     stage === undefined || (app ?? name) === appName ? own : withoutHosts(own)
   const functions = Object.entries(base.functions ?? {}).map(([key, own]) => [key, inherited(own)])
-  const fields = staged(
+  const fields = applyStage(
     base.functions ? { ...base, functions: Object.fromEntries(functions) } : base,
   )
   const listed = new Map<string, FuncFile>(Object.entries(fields.functions ?? {}))
@@ -59,16 +59,16 @@ export function loadProject(
     const below = relative(root, dirname(path))
     const fn = fnOf(
       path,
-      staged(inherited(readDocument(path, funcFile, warn))),
+      applyStage(inherited(readDocument(path, funcFile, warn))),
       below,
       file && appName,
     )
-    return { ...fn, fields: overlaid(fn.fields, staged(listed.get(fn.name) ?? {})) }
+    return { ...fn, fields: overlay(fn.fields, applyStage(listed.get(fn.name) ?? {})) }
   })
   for (const fn of fns) listed.delete(fn.name)
   for (const [name, own] of isWhole ? listed : [])
-    fns.push(listedFn(file as string, name, staged(own)))
-  mustBeDistinct(fns)
+    fns.push(listedFn(file as string, name, applyStage(own)))
+  checkUniqueNames(fns)
   if (stage !== undefined && !stages.has(stage)) {
     throw new CliError('usage', `the project has no stage ${stage}`, {
       hint:
@@ -80,9 +80,10 @@ export function loadProject(
   return { name: app ?? name, file, fields, fns, isWhole }
 }
 
-function withoutHosts({ host: _, ...fields }: FuncFile): FuncFile {
-  const triggers = fields.triggers?.map(({ host: _host, ...trigger }) => {
-    const { [hostSetting]: _setting, ...annotations } = trigger.annotations ?? {}
+function withoutHosts({ host: _, redirect_www: _www, ...fields }: FuncFile): FuncFile {
+  const triggers = fields.triggers?.map(({ host: _host, redirect_www: _redirect, ...trigger }) => {
+    const annotations = { ...trigger.annotations }
+    for (const key of [hostSetting, defaultHostSetting, redirectWwwSetting]) delete annotations[key]
     return { ...trigger, annotations }
   })
   return { ...fields, ...(triggers && { triggers }) }
@@ -90,16 +91,16 @@ function withoutHosts({ host: _, ...fields }: FuncFile): FuncFile {
 
 function listedFn(file: string, name: string, fields: FuncFile): ProjectFn {
   if (namesCode(fields)) return { name, file, dir: dirname(file), fields }
-  throw new CliError('usage', `${file}: functions.${name} needs code, exec or image`, {
+  throw new CliError('usage', `${file}: functions.${name} needs code, exec, start or image`, {
     hint: `no func.yaml describes a function named ${name}`,
   })
 }
 
-function namesCode({ code, exec, image }: FuncFile): boolean {
-  return (code ?? exec ?? image) !== undefined
+function namesCode({ code, exec, start, image }: FuncFile): boolean {
+  return (code ?? exec ?? start ?? image) !== undefined
 }
 
-/** `below` is its directory within the project. `appName` is given where there is an app.yaml. */
+/** `below` is the function's directory within the project. `appName` is set with an app.yaml. */
 function fnOf(
   file: string,
   fields: FuncFile,
@@ -120,12 +121,12 @@ function fnOf(
   const isFn =
     appName || cpus || tmpfs_size || annotations || format === 'json' || format === 'cloudevent'
   const isIron = Boolean((isImageName && !isFn) || fields.max_concurrency || fields.jwt_key)
-  const dialect = fields.dialect ?? (isIron ? 'iron' : 'fn')
-  // Named as API v1 and `fnd import` name a route, so that all three mean one function.
+  const dialect = fields.dialect || (isIron ? 'iron' : 'fn')
+  // Use the name that API v1 and `fnd import` give a route, so that all three find one function.
   return { name: nameOf(path), file, dir, fields, route: { path, dialect } }
 }
 
-function mustBeDistinct(fns: readonly ProjectFn[]): void {
+function checkUniqueNames(fns: readonly ProjectFn[]): void {
   for (const [name, same] of Map.groupBy(fns, fn => fn.name)) {
     if (same.length === 1) continue
     throw new CliError(
@@ -136,9 +137,9 @@ function mustBeDistinct(fns: readonly ProjectFn[]): void {
 }
 
 /** Maps are merged key by key; anything else is replaced. */
-function overlaid<T>(base: T, over: unknown): T {
+function overlay<T>(base: T, over: unknown): T {
   if (!isMap(base) || !isMap(over)) return (over ?? base) as T
-  const merged = Object.keys(over).map(key => [key, overlaid(base[key], over[key])])
+  const merged = Object.keys(over).map(key => [key, overlay(base[key], over[key])])
   return { ...base, ...Object.fromEntries(merged) }
 }
 

@@ -1,24 +1,26 @@
-/** What the files of a project say, in the fields of `POST /fnd/v1/projects`. Pure. */
+/** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
 import type { FnInput } from '../../api/objects/validate.ts'
-import { fnChangesOf, fnFieldsOf, nameOf, sourceOf } from '../../api/v1/route-fields.ts'
-import { schedulePrefix } from '../../queue/schedule.ts'
-import { methodsSetting } from '../../store/state/methods.ts'
-import { hostSetting } from '../../store/state/settings.ts'
-import { CliError } from '../failure.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { fieldNameOf, toApiSettings } from '../../model/function-settings.ts'
+import { hostAnnotations, hostField } from '../../model/hosts.ts'
+import { methodsSetting } from '../../model/methods.ts'
+import { schedulePrefix } from '../../model/schedule.ts'
+import { fnChangesOf, fnFieldsOf, nameOf, sourceOf } from '../../model/v1-route.ts'
 import type { Host } from '../session.ts'
-import { type AppFile, type FuncFile, settingFields, settingKey, variable } from './format.ts'
+import { type AppFile, type FuncFile, variable } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
 
 type Variables = Host['env']
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
-  const { syslog_url, shape } = fields
-  const { config, annotations } = expandedMaps(file, fields, variables)
+  const { syslog_url, shape, redis } = fields
+  const { config, annotations } = expandMaps(file, fields, variables)
   return {
     name,
     syslog_url,
     shape,
+    redis,
     annotations,
     config,
     empty_config: emptyNames(config),
@@ -26,16 +28,23 @@ export function appRequest({ name, file = '', fields, isWhole }: Project, variab
   }
 }
 
-/** Everything but the code. `flags` come from the command line, and win. */
+/** Builds a function's fields, except its code. `flags` override the file. */
 export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
   const { file, fields, route } = fn
-  const { path, host, expects, jwt_key = '', ...rest } = fields
-  const given = { ...rest, jwt_key: expanded(file, jwt_key, variables) }
+  const { path, host, share_host, redirect_www, expects, jwt_key = '', ...rest } = fields
+  const given = { ...rest, jwt_key: expandVariables(file, jwt_key, variables) }
   const base = route
     ? fnFieldsOf({ ...given, path: route.path }, route.dialect)
     : fnChangesOf(given)
-  const { config, annotations } = expandedMaps(file, fields, variables)
-  const ofRoute = route && [{ name: fn.name, source: sourceOf(route.path), ...(host && { host }) }]
+  const { config, annotations } = expandMaps(file, fields, variables)
+  const ofRoute = route && [
+    {
+      name: fn.name,
+      source: sourceOf(route.path),
+      ...(host && { host }),
+      ...(redirect_www !== undefined && { redirect_www }),
+    },
+  ]
   const empty = emptyNames(config).filter(name => flags.config?.[name] === undefined)
   return {
     ...base,
@@ -49,39 +58,38 @@ export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
       ...settingsOf(fields),
       ...flags.annotations,
     },
-    triggers: (fields.triggers ?? ofRoute)?.map(triggerRequest),
+    triggers: (fields.triggers ?? ofRoute)?.map(one => triggerRequest(one, share_host)),
     source: path?.replace(/^\/*/, '/'),
-    host: host?.toLowerCase(),
+    host: hostField(host),
+    redirect_www,
+    share_host,
     requires: expects?.config?.filter(one => one.required).map(one => one.name),
   }
 }
 
 function settingsOf(fields: FuncFile): Record<string, unknown> {
-  const settings = settingFields.filter(field => (fields[field] ?? '') !== '')
+  const { annotations } = toApiSettings(setting => {
+    const value: unknown = Reflect.get(fields, fieldNameOf(setting))
+    if (setting.name === 'runtime' && value !== '' && setting.type.check(value)) return undefined
+    // Fn's CLI writes an empty format for the default. Any other empty field resets its setting.
+    return value === '' && setting.name === 'format' ? undefined : value
+  })
   const schedules = Object.entries(fields.schedules ?? {}).map(([name, schedule]) => [
     schedulePrefix + name,
     schedule,
   ])
-  return Object.fromEntries([
-    ...settings.map(field => [settingKey(field), fields[field]]),
-    ...schedules,
-  ])
+  return { ...annotations, ...Object.fromEntries(schedules) }
 }
 
-function triggerRequest({
-  name,
-  source,
-  methods,
-  host,
-  annotations,
-}: NonNullable<FuncFile['triggers']>[number]) {
+function triggerRequest(trigger: NonNullable<FuncFile['triggers']>[number], isShared?: boolean) {
+  const { name, source, methods, host, share_host = isShared, redirect_www, annotations } = trigger
   return {
     name: name ?? nameOf(source.replace(/\*$/, 'all')),
     source: source.replace(/^\/?/, '/'),
     annotations: {
       ...annotations,
       ...(methods && { [methodsSetting]: methods.map(method => method.toUpperCase()) }),
-      ...(host && { [hostSetting]: host.toLowerCase() }),
+      ...hostAnnotations({ host: hostField(host), share_host, redirect_www }),
     },
   }
 }
@@ -90,12 +98,12 @@ function emptyNames(config: Readonly<Record<string, string>>): string[] {
   return Object.keys(config).filter(name => config[name] === '')
 }
 
-function expandedMaps(
+function expandMaps(
   file: string,
   { config, annotations }: AppFile | FuncFile,
   variables: Variables,
 ) {
-  const expand = (text: string) => expanded(file, text, variables)
+  const expand = (text: string) => expandVariables(file, text, variables)
   return { config: mapTexts(config, expand), annotations: mapTexts(annotations, expand) }
 }
 
@@ -109,13 +117,13 @@ export function mapTexts<T>(
   )
 }
 
-function expanded(file: string, text: string, variables: Variables): string {
+function expandVariables(file: string, text: string, variables: Variables): string {
   return text.replace(variable, found => {
     if (found.startsWith('$$')) return found.slice(1)
     const value = variables[found.replace(/\W/g, '')]
     if (typeof value === 'string') return value
     throw new CliError('usage', `${file}: ${found} is not set`, {
-      hint: `set it in the environment or with --env-file; for the text itself write $${found}`,
+      hint: `set it in the environment or with --env-file; for the literal text, write $${found}`,
     })
   })
 }

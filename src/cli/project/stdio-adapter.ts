@@ -1,8 +1,10 @@
 /**
- * JavaScript in the format `default` reads its request from stdin, prints its answer and ends. To
- * run it without a container, the bundle gets an entry that starts it once for each call.
+ * A script in the format `default` reads its request from stdin, prints its response and exits. To
+ * run it without a container, the bundle gets an entry point that starts it once per call. The
+ * adapter's text is part of the bundle's hash, so changing it redeploys every such function.
  */
-import type { BundleContent } from '../bundle.ts'
+import { readFileSync } from 'node:fs'
+import type { BundleContent } from '../../bundler/bundle.ts'
 
 const adapterPath = 'fnd-stdio.mjs'
 
@@ -48,14 +50,15 @@ export default async request => {
 `
 
 export function withStdioAdapter(bundle: BundleContent, isIron: boolean): BundleContent {
+  if (bundle.manifest.kind === 'service') return bundle
   const { kind, entry, cwd } = bundle.manifest
-  if (kind !== 'module') return bundle
-  const source = `const { entry, isIron } = ${JSON.stringify({ entry, isIron })}${adapter}`
+  const code = kind === 'module' ? adapter : adapter.replace('[process.execPath, ', '[')
+  const source = `const { entry, isIron } = ${JSON.stringify({ entry, isIron })}${code}`
   return {
     ...bundle,
     manifest: {
       version: 1,
-      kind,
+      kind: 'module',
       entry: adapterPath,
       takes: 'request',
       concurrency: 1,
@@ -66,4 +69,13 @@ export function withStdioAdapter(bundle: BundleContent, isIron: boolean): Bundle
       { path: adapterPath, content: Buffer.from(source), isExecutable: false },
     ],
   }
+}
+
+/** Whether the code serves requests by itself, whatever its format says. */
+export function isHandler({ manifest, files }: BundleContent): boolean {
+  if (manifest.kind !== 'module') return manifest.kind === 'service'
+  if (manifest.form === 'fdk' || manifest.listens) return true
+  const { content = new Uint8Array() } = files.find(file => file.path === manifest.entry) ?? {}
+  const bytes = 'file' in content ? readFileSync(content.file) : Buffer.from(content)
+  return /^\s*(export\s|module\.exports\b|exports\.)/m.test(bytes.toString())
 }

@@ -1,40 +1,45 @@
-/** A bundle as a directory with its `fnd.json`. Packed again unchanged, it has the same hash. */
+/** Converts between a bundle and a directory with its `fnd.json`, preserving the bundle's hash. */
 import { chmodSync, lstatSync, mkdirSync, readdirSync, readlinkSync } from 'node:fs'
 import { join, relative } from 'node:path'
-import { parseManifest } from '../../store/manifest.ts'
-import { bundleFilesMax } from '../../store/state/objects.ts'
-import { unpack } from '../../store/unpack.ts'
-import type { BundleContent, BundleFile, BundleLink } from '../bundle.ts'
+import type { BundleContent, BundleFile, BundleLink } from '../../bundler/bundle.ts'
+import { parseManifest } from '../../model/manifest.ts'
+import { treeFilesMax } from '../../model/objects.ts'
+import { unpack } from '../../store/bundles/unpack.ts'
 import { readTextFile } from '../env-file.ts'
 
 export async function unpackBundle(tar: AsyncIterable<Uint8Array>, dir: string): Promise<void> {
   mkdirSync(dir, { recursive: true })
-  await unpack(tar, dir, { bytesMax: Number.MAX_SAFE_INTEGER, filesMax: bundleFilesMax })
+  // A tree may have as many directories as files.
+  const limits = { bytesMax: Number.MAX_SAFE_INTEGER, filesMax: 2 * treeFilesMax }
+  await unpack(tar, dir, { ...limits, allowsSystemLinks: true })
   for (const file of pathsBelow(dir)) {
     const stat = lstatSync(file)
     if (stat.isFile()) chmodSync(file, stat.mode | 0o200)
   }
 }
 
-export function unpackedBundle(dir: string): BundleContent {
+export function readBundleDir(dir: string): BundleContent {
   const manifestPath = join(dir, 'fnd.json')
   const text = readTextFile(manifestPath)
   parseManifest(text)
   const files: BundleFile[] = []
   const links: BundleLink[] = []
+  const dirs: string[] = []
   for (const file of pathsBelow(dir).filter(one => one !== manifestPath)) {
     const path = relative(dir, file)
     const stat = lstatSync(file)
     const isExecutable = (stat.mode & 0o100) !== 0
     if (stat.isSymbolicLink()) links.push({ path, target: readlinkSync(file) })
     else if (stat.isFile()) files.push({ path, content: { file, bytes: stat.size }, isExecutable })
+    else if (stat.isDirectory()) dirs.push(path)
   }
   // The manifest is taken as it is written: the order of its fields is part of the hash.
-  return { manifest: JSON.parse(text), files, links, inputs: [] }
+  return { manifest: JSON.parse(text), files, links, dirs, inputs: [] }
 }
 
 function pathsBelow(dir: string): string[] {
-  return readdirSync(dir, { withFileTypes: true }).flatMap(one =>
-    one.isDirectory() ? pathsBelow(join(dir, one.name)) : join(dir, one.name),
-  )
+  return readdirSync(dir, { withFileTypes: true }).flatMap(one => [
+    join(dir, one.name),
+    ...(one.isDirectory() ? pathsBelow(join(dir, one.name)) : []),
+  ])
 }

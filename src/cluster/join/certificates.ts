@@ -1,7 +1,7 @@
 /**
- * Makes the certificates of a cluster: one authority, and one certificate for each node. They are
- * written by a library that is loaded when the first is made, since most starts make none; reading
- * and verifying is left to the TLS library of the runtime.
+ * Creates the certificates of a cluster: one CA, and one certificate for each node. The ASN.1
+ * library that encodes them is loaded on first use, since most starts create none. The runtime's
+ * TLS library reads and verifies them.
  */
 import { createHash, createPublicKey, generateKeyPairSync, randomBytes, sign } from 'node:crypto'
 import type { Extension } from '@peculiar/asn1-x509'
@@ -13,13 +13,13 @@ const dayMs = 24 * 60 * 60 * 1000
 export const backdatedMs = dayMs
 
 /** Default lifetime of a node's certificate. */
-export const nodeLifeMsDefault = 90 * dayMs
+export const nodeCertificateLifetimeMs = 90 * dayMs
 
-/** The authority outlives the machines; nothing renews it. */
-const authorityLifeMs = 100 * 365 * dayMs
+/** The CA outlives the machines; nothing renews it. */
+const caLifetimeMs = 100 * 365 * dayMs
 
-/** An authority: PEM texts. */
-export interface AuthorityPair {
+/** The CA's certificate and private key, as PEM. */
+export interface CaKeyPair {
   readonly certificate: string
   readonly key: string
 }
@@ -40,16 +40,16 @@ export function makeKeyPair(): KeyPair {
   })
 }
 
-export async function makeAuthority(clusterId: string, nowMs: number): Promise<AuthorityPair> {
+export async function createCa(clusterId: string, nowMs: number): Promise<CaKeyPair> {
   const { publicKey, privateKey } = makeKeyPair()
   const certificate = await issue({
-    subject: authorityName(clusterId),
-    issuer: authorityName(clusterId),
+    subject: caName(clusterId),
+    issuer: caName(clusterId),
     publicKey,
     signingKey: privateKey,
-    isAuthority: true,
+    isCa: true,
     fromMs: nowMs - backdatedMs,
-    untilMs: nowMs + authorityLifeMs,
+    untilMs: nowMs + caLifetimeMs,
   })
   return { certificate, key: privateKey }
 }
@@ -58,39 +58,39 @@ export interface NodeRequest extends PeerName {
   /** PEM of the node's own public key. */
   readonly publicKey: string
   readonly nowMs: number
-  readonly lifeMs: number
+  readonly lifetimeMs: number
 }
 
 /** Returns PEM. Throws if the public key is malformed or not on P-256. */
-export function issueNode(authority: AuthorityPair, request: NodeRequest): Promise<string> {
-  const { clusterId, nodeId, nowMs, lifeMs } = request
+export function issueNodeCertificate(ca: CaKeyPair, request: NodeRequest): Promise<string> {
+  const { clusterId, nodeId, nowMs, lifetimeMs } = request
   const key = createPublicKey(request.publicKey)
   if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1') {
     throw new TypeError('the public key is not an ECDSA key on P-256')
   }
   return issue({
     subject: `fnd node ${nodeId}`,
-    issuer: authorityName(clusterId),
+    issuer: caName(clusterId),
     publicKey: request.publicKey,
-    signingKey: authority.key,
-    isAuthority: false,
+    signingKey: ca.key,
+    isCa: false,
     uri: nodeUri({ clusterId, nodeId }),
     fromMs: nowMs - backdatedMs,
-    untilMs: nowMs + lifeMs,
+    untilMs: nowMs + lifetimeMs,
   })
 }
 
-/** Names the cluster, so that two authorities are never taken for each other. */
-function authorityName(clusterId: string): string {
+/** Includes the cluster id, so that two CAs are never confused. */
+function caName(clusterId: string): string {
   return `fnd cluster ${clusterId}`
 }
 
-interface Wanted {
+interface CertificateSpec {
   readonly subject: string
   readonly issuer: string
   readonly publicKey: string
   readonly signingKey: string
-  readonly isAuthority: boolean
+  readonly isCa: boolean
   readonly uri?: string
   readonly fromMs: number
   readonly untilMs: number
@@ -103,37 +103,37 @@ type Schema = typeof import('@peculiar/asn1-schema')
 const signatureOid = '1.2.840.10045.4.3.2'
 const commonNameOid = '2.5.4.3'
 
-async function issue(wanted: Wanted): Promise<string> {
+async function issue(spec: CertificateSpec): Promise<string> {
   const [x509, schema] = await Promise.all([
     import('@peculiar/asn1-x509'),
     import('@peculiar/asn1-schema'),
   ])
   const { AsnConvert } = schema
-  const publicKey = AsnConvert.parse(derOf(wanted.publicKey), x509.SubjectPublicKeyInfo)
+  const publicKey = AsnConvert.parse(derOf(spec.publicKey), x509.SubjectPublicKeyInfo)
   const signature = new x509.AlgorithmIdentifier({ algorithm: signatureOid })
   const certificate = new x509.TBSCertificate({
     version: x509.Version.v3,
     serialNumber: serialNumber(),
     signature,
-    issuer: nameOf(x509, wanted.issuer),
-    subject: nameOf(x509, wanted.subject),
+    issuer: nameOf(x509, spec.issuer),
+    subject: nameOf(x509, spec.subject),
     validity: new x509.Validity({
-      notBefore: new Date(wanted.fromMs),
-      notAfter: new Date(wanted.untilMs),
+      notBefore: new Date(spec.fromMs),
+      notAfter: new Date(spec.untilMs),
     }),
     subjectPublicKeyInfo: publicKey,
-    extensions: new x509.Extensions(extensionsOf(x509, schema, wanted)),
+    extensions: new x509.Extensions(extensionsOf(x509, schema, spec)),
   })
   const body = AsnConvert.serialize(certificate)
   const signed = new x509.Certificate({
     tbsCertificate: certificate,
     signatureAlgorithm: signature,
-    signatureValue: bufferOf(sign('sha256', new Uint8Array(body), wanted.signingKey)),
+    signatureValue: bufferOf(sign('sha256', new Uint8Array(body), spec.signingKey)),
   })
   return pemOf(new Uint8Array(AsnConvert.serialize(signed)))
 }
 
-/** Positive, minimal and not to be guessed (RFC 5280 §4.1.2.2). */
+/** Positive, minimal and unpredictable (RFC 5280 §4.1.2.2). */
 function serialNumber(): ArrayBuffer {
   const bytes = randomBytes(16)
   bytes[0] = ((bytes[0] ?? 0) & 0x3f) | 0x40
@@ -149,7 +149,7 @@ function nameOf(x509: Asn1, text: string) {
 function extensionsOf(
   x509: Asn1,
   { AsnConvert, OctetString }: Schema,
-  wanted: Wanted,
+  spec: CertificateSpec,
 ): Extension[] {
   const extension = (extnID: string, value: unknown, critical = false) =>
     new x509.Extension({
@@ -158,8 +158,8 @@ function extensionsOf(
       extnValue: new OctetString(AsnConvert.serialize(value)),
     })
   const { KeyUsageFlags } = x509
-  if (wanted.isAuthority) {
-    const keyId = new x509.SubjectKeyIdentifier(keyIdOf(wanted.publicKey))
+  if (spec.isCa) {
+    const keyId = new x509.SubjectKeyIdentifier(keyIdOf(spec.publicKey))
     const use = new x509.KeyUsage(KeyUsageFlags.keyCertSign | KeyUsageFlags.cRLSign)
     const constraints = new x509.BasicConstraints({ cA: true, pathLenConstraint: 0 })
     return [
@@ -170,9 +170,9 @@ function extensionsOf(
   }
   const names = new x509.SubjectAlternativeName([
     new x509.GeneralName({ dNSName: tlsName }),
-    new x509.GeneralName({ uniformResourceIdentifier: wanted.uri ?? '' }),
+    new x509.GeneralName({ uniformResourceIdentifier: spec.uri ?? '' }),
   ])
-  const keyIdentifier = new x509.KeyIdentifier(keyIdOf(wanted.signingKey))
+  const keyIdentifier = new x509.KeyIdentifier(keyIdOf(spec.signingKey))
   const uses = new x509.ExtendedKeyUsage([x509.id_kp_serverAuth, x509.id_kp_clientAuth])
   return [
     extension(x509.id_ce_basicConstraints, new x509.BasicConstraints({ cA: false }), true),
@@ -191,7 +191,7 @@ function derOf(pem: string): Buffer {
   return createPublicKey(pem).export({ type: 'spki', format: 'der' })
 }
 
-/** Bytes of a point on P-256, uncompressed. They stand at the end of its DER. */
+/** Length of an uncompressed P-256 point, which is the last part of the key's DER encoding. */
 const pointBytes = 65
 
 /** RFC 7093 §2: the leftmost 160 bits of the SHA-256 of the key. */

@@ -1,10 +1,11 @@
 /**
- * The joining node's side. It verifies the cluster before it sends anything: by the token's hash
- * or, without a token, by pinning the first authority that it sees, whose key is part of the
- * fingerprint that an operator compares. It writes nothing; the caller stores the result.
+ * The joining node's side of the join protocol. It verifies the cluster before it sends anything:
+ * by the CA hash in the token or, without a token, by pinning the first CA that it sees, whose key
+ * is part of the fingerprint that an operator compares. It writes nothing; the caller stores the
+ * result.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
 import { parseRefusal } from '../link/connection.ts'
 import { decodeJson, type FrameKind, frameKinds, jsonFrame } from '../link/frames.ts'
 import {
@@ -16,9 +17,9 @@ import {
   protocolMax,
   protocolMin,
 } from '../link/hello.ts'
-import { authorityHash, isVouchedFor, joinFingerprint, peerNameOf } from '../link/identity.ts'
+import { caHashOf, isSignedAndValid, joinFingerprint, peerNameOf } from '../link/identity.ts'
 import { connectTls, type Link } from '../link/transport.ts'
-import type { ClusterFiles } from './authority.ts'
+import type { ClusterFiles } from './ca.ts'
 import { type KeyPair, makeKeyPair } from './certificates.ts'
 import {
   type JoinGrant,
@@ -33,26 +34,26 @@ import { parseToken } from './token.ts'
 export interface JoinOptions {
   /** Peer ports of members; any will do. */
   readonly targets: readonly Endpoint[]
-  /** `''` without one. */
+  /** Empty without a token. */
   readonly token: string
   readonly uuid: string
   readonly name: string
   readonly apiUrl: string
-  /** Its own peer port, `host:port`, where members reach it. */
+  /** The `host:port` at which members reach this node's peer port. */
   readonly address: string
   readonly version: string
   readonly commandVersion: number
   readonly wallMs: () => number
   /** Called when the step changes, for the operator's terminal. */
   readonly onProgress: (step: JoinStep) => void
-  /** Given up after so long without reaching a leader. Waiting for approval does not count. */
-  readonly patienceMs?: number
-  /** Ends the attempt; the result rejects with its reason. */
+  /** Timeout for reaching a leader. Waiting for approval does not count. */
+  readonly timeoutMs?: number
+  /** Aborts the attempt; the result rejects with its reason. */
   readonly signal?: AbortSignal
 }
 
 export type JoinStep =
-  /** A member could not be used; others are tried, and then all again. */
+  /** The attempt at one member failed; the others are tried next, and then all again. */
   | { readonly kind: 'trying'; readonly target: string; readonly reason: string }
   /** Waiting for `fnd nodes approve <fingerprint>`. */
   | { readonly kind: 'waiting'; readonly target: string; readonly fingerprint: string }
@@ -60,7 +61,7 @@ export type JoinStep =
 export interface JoinResult extends JoinGrant {
   /** PEM of this node's own key. */
   readonly key: string
-  /** SHA-256 of the authority's public key, in hex: what a person may compare. */
+  /** SHA-256 of the CA's public key, in hex, for an operator to compare. */
   readonly authorityHash: string
 }
 
@@ -74,18 +75,18 @@ export function clusterFilesOf(result: JoinResult): ClusterFiles {
   }
 }
 
-const patienceMsDefault = 60_000
+const timeoutMsDefault = 60_000
 const connectTimeoutMs = 5000
-/** Bounds of the growing pause between rounds over all targets. */
-const pauseMsMin = 100
-const pauseMsMax = 2000
+/** Bounds of the backoff between rounds over all targets. */
+const backoffMsMin = 100
+const backoffMsMax = 2000
 /** While approval is pending, the member sends a keepalive every second. */
-const silentMsMax = 15_000
+const idleTimeoutMs = 15_000
 const targetsMax = 32
 
 type Outcome =
   | { readonly kind: 'granted'; readonly grant: JoinGrant }
-  /** The cluster has said no; to ask again, or another member, would not change it. */
+  /** The cluster refused; a retry, or another member, would give the same result. */
   | { readonly kind: 'refused'; readonly reason: string }
   /** The target belongs to another cluster, or is not fnd. */
   | { readonly kind: 'wrong'; readonly reason: string }
@@ -94,58 +95,59 @@ type Outcome =
   | { readonly kind: 'no-leader'; readonly addresses: readonly string[] }
 
 const leaderless = 'the cluster has no leader at the moment'
-const stranger: Outcome = { kind: 'wrong', reason: 'it does not speak as a node of fnd does' }
+const notFnd: Outcome = { kind: 'wrong', reason: "it does not speak fnd's peer protocol" }
 
 /** Rejects with `join-refused` or `join-unreachable`, whose details say what to do. */
 export async function joinCluster(options: JoinOptions): Promise<JoinResult> {
-  return await new Joining(options).run()
+  return await new JoinAttempt(options).run()
 }
 
-class Joining {
+class JoinAttempt {
   readonly #options: JoinOptions
   readonly #keys: KeyPair = makeKeyPair()
-  /** Hash of the expected authority: from the token, or else the first one seen. */
+  /** Hash of the expected CA: from the token, or else the first one seen. */
   #pin: Buffer | undefined
   #token: string
   #targets: Endpoint[]
   #deadlineMs: number
-  readonly #told = new Map<string, string>()
+  readonly #reported = new Map<string, string>()
 
   constructor(options: JoinOptions) {
     this.#options = options
     this.#token = options.token.trim()
     this.#targets = [...options.targets]
-    this.#deadlineMs = this.#patience()
+    this.#deadlineMs = this.#nextDeadline()
   }
 
-  #patience(): number {
-    return performance.now() + (this.#options.patienceMs ?? patienceMsDefault)
+  #nextDeadline(): number {
+    return performance.now() + (this.#options.timeoutMs ?? timeoutMsDefault)
   }
 
   async run(): Promise<JoinResult> {
     if (this.#token !== '') {
       const parsed = parseToken(this.#token)
-      if (parsed === undefined) throw refused('This is not a join token: print one with fnd token')
-      this.#pin = parsed.authority
+      if (parsed === undefined)
+        throw refusalError('this is not a join token; run `fnd token` on a member to get one')
+      this.#pin = parsed.caHash
     }
-    let pauseMs = pauseMsMin
+    let backoffMs = backoffMsMin
     while (true) {
       const reasons: string[] = []
-      let isAllWrong = true
+      let isEveryTargetWrong = true
       for (let at = 0; at < this.#targets.length; at++) {
         const target = this.#targets[at] as Endpoint
         const outcome = await this.#try(target)
-        if (outcome.kind === 'granted') return this.#result(outcome.grant)
-        if (outcome.kind === 'refused') throw refused(outcome.reason)
-        if (outcome.kind !== 'wrong') isAllWrong = false
+        if (outcome.kind === 'granted') return this.#verifyGrant(outcome.grant)
+        if (outcome.kind === 'refused') throw refusalError(outcome.reason)
+        if (outcome.kind !== 'wrong') isEveryTargetWrong = false
         reasons.push(`${formatEndpoint(target)}: ${this.#follow(outcome, at)}`)
       }
-      if (isAllWrong) throw refused(reasons.join('; '))
+      if (isEveryTargetWrong) throw refusalError(reasons.join('; '))
       if (performance.now() > this.#deadlineMs) {
         throw new FndError('join-unreachable', { detail: reasons.join('; ') })
       }
-      await this.#sleep(pauseMs)
-      pauseMs = Math.min(pauseMs * 2, pauseMsMax)
+      await this.#sleep(backoffMs)
+      backoffMs = Math.min(backoffMs * 2, backoffMsMax)
     }
   }
 
@@ -153,38 +155,38 @@ class Joining {
   #follow(outcome: Exclude<Outcome, { kind: 'granted' | 'refused' }>, at: number): string {
     if (outcome.kind === 'elsewhere') {
       const leader = parseEndpoint(outcome.address, 0)
-      if (leader === undefined) return 'the leader has a strange address'
+      if (leader === undefined) return 'it redirected to an invalid leader address'
       if (outcome.token !== '') this.#token = outcome.token
-      this.#learn(leader, at + 1)
+      this.#addTarget(leader, at + 1)
       return `the leader is at ${outcome.address}`
     }
     if (outcome.kind !== 'no-leader') return outcome.reason
     for (const address of outcome.addresses) {
       const endpoint = parseEndpoint(address, 0)
-      if (endpoint !== undefined) this.#learn(endpoint, this.#targets.length)
+      if (endpoint !== undefined) this.#addTarget(endpoint, this.#targets.length)
     }
     return leaderless
   }
 
   /** Inserts a new target into the current round. */
-  #learn(endpoint: Endpoint, at: number): void {
+  #addTarget(endpoint: Endpoint, at: number): void {
     const text = formatEndpoint(endpoint)
     const isKnown = this.#targets.some(target => formatEndpoint(target) === text)
     if (isKnown || this.#targets.length >= targetsMax) return
     this.#targets.splice(at, 0, endpoint)
   }
 
-  #result(grant: JoinGrant): JoinResult {
-    const ofAuthority = new X509Certificate(grant.authority.certificate)
+  #verifyGrant(grant: JoinGrant): JoinResult {
+    const ca = new X509Certificate(grant.authority.certificate)
     const certificate = new X509Certificate(grant.certificate)
     const name = peerNameOf(certificate)
     const isOurs =
       certificate.publicKey.equals(createPublicKey(this.#keys.publicKey)) &&
       name?.clusterId === grant.clusterId &&
       name.nodeId === grant.nodeId &&
-      isVouchedFor(certificate, ofAuthority, this.#options.wallMs())
-    if (!isOurs || this.#pin?.equals(authorityHash(grant.authority.certificate)) !== true) {
-      throw refused('the certificate that the cluster made for this node is not right')
+      isSignedAndValid(certificate, ca, this.#options.wallMs())
+    if (!isOurs || this.#pin?.equals(caHashOf(grant.authority.certificate)) !== true) {
+      throw refusalError('the certificate that the cluster issued for this node is invalid')
     }
     const hash = this.#pin.toString('hex')
     return { ...grant, key: this.#keys.privateKey, authorityHash: hash }
@@ -194,45 +196,46 @@ class Joining {
     this.#options.signal?.throwIfAborted()
     const connected = await connectTls({
       ...target,
-      credentials: { authority: undefined, certificate: undefined, key: undefined },
+      credentials: { ca: undefined, certificate: undefined, key: undefined },
       timeoutMs: connectTimeoutMs,
       check: () => undefined,
     })
     if (!connected.ok) {
       const { reason } = connected
-      this.#tell(target, reason)
-      return { kind: connected.isStranger ? 'wrong' : 'later', reason }
+      this.#reportFailure(target, reason)
+      return { kind: connected.isNotFnd ? 'wrong' : 'later', reason }
     }
-    const outcome = await this.#talk(connected.link, target)
+    const outcome = await this.#exchange(connected.link, target)
     connected.link.destroy()
-    if (outcome.kind === 'later' || outcome.kind === 'wrong') this.#tell(target, outcome.reason)
-    if (outcome.kind === 'no-leader') this.#tell(target, leaderless)
+    if (outcome.kind === 'later' || outcome.kind === 'wrong')
+      this.#reportFailure(target, outcome.reason)
+    if (outcome.kind === 'no-leader') this.#reportFailure(target, leaderless)
     return outcome
   }
 
   /** Reports a failed attempt, unless the reason is the same as last time. */
-  #tell(endpoint: Endpoint, reason: string): void {
+  #reportFailure(endpoint: Endpoint, reason: string): void {
     const target = formatEndpoint(endpoint)
-    if (this.#told.get(target) === reason) return
-    this.#told.set(target, reason)
+    if (this.#reported.get(target) === reason) return
+    this.#reported.set(target, reason)
     this.#options.onProgress({ kind: 'trying', target, reason })
   }
 
-  /** The conversation on one connection, to its end. */
-  #talk(link: Link, target: Endpoint): Promise<Outcome> {
+  /** Runs the join protocol on one connection. */
+  #exchange(link: Link, target: Endpoint): Promise<Outcome> {
     const { signal } = this.#options
     return new Promise((resolve, reject) => {
-      const abort = () => finish({ kind: 'later', reason: 'given up' })
+      const abort = () => finish({ kind: 'later', reason: 'aborted' })
       const finish = (outcome: Outcome) => {
         clearTimeout(timer)
         signal?.removeEventListener('abort', abort)
         if (signal?.aborted === true) reject(signal.reason)
         else resolve(outcome)
       }
-      const silent = () => finish({ kind: 'later', reason: 'it has gone silent' })
-      const timer = setTimeout(silent, silentMsMax)
+      const onIdle = () => finish({ kind: 'later', reason: 'it stopped responding' })
+      const timer = setTimeout(onIdle, idleTimeoutMs)
       signal?.addEventListener('abort', abort)
-      const step = this.#steps(link, target)
+      const step = this.#frameHandler(link, target)
       link.reader.sizeMax = joinFrameBytesMax
       link.end = {
         closed: reason => {
@@ -248,8 +251,8 @@ class Joining {
     })
   }
 
-  /** Handlers by frame kind. Each returns an outcome, or undefined to continue. */
-  #steps(link: Link, target: Endpoint) {
+  /** Returns the handler of received frames, which returns an outcome or undefined to continue. */
+  #frameHandler(link: Link, target: Endpoint) {
     let isGreeted = false
     let isVerified = false
     return (kind: FrameKind, payload: Uint8Array): Outcome | undefined => {
@@ -257,17 +260,17 @@ class Joining {
       const value = decodeJson(payload)?.value
       if (kind === frameKinds.refusal) {
         const reason = parseRefusal(value)?.message ?? 'it refused without a reason'
-        // Before the authority is verified, it may be anybody who refuses.
+        // Until the CA is verified, the refusal could come from anyone.
         return { kind: isVerified || this.#pin === undefined ? 'refused' : 'wrong', reason }
       }
       if (kind === frameKinds.welcome && !isGreeted) {
         isGreeted = true
         // The member has already checked that the two hellos are compatible.
-        return parseHello(value) === undefined ? stranger : undefined
+        return parseHello(value) === undefined ? notFnd : undefined
       }
       if (kind === frameKinds.join && isGreeted && !isVerified) {
-        const fault = this.#verify(link, value)
-        if (fault !== undefined) return { kind: 'wrong', reason: fault }
+        const problem = this.#verify(link, value)
+        if (problem !== undefined) return { kind: 'wrong', reason: problem }
         isVerified = true
         link.write(jsonFrame(frameKinds.join, this.#request()))
         return undefined
@@ -275,26 +278,26 @@ class Joining {
       if (kind === frameKinds.progress && isVerified) return this.#progress(target, value)
       const grant = kind === frameKinds.joined && isVerified ? parseGrant(value) : undefined
       if (grant !== undefined) return { kind: 'granted', grant }
-      return stranger
+      return notFnd
     }
   }
 
-  /** Returns why the peer is not of the expected cluster; undefined if it is. */
+  /** Returns why the peer does not belong to the expected cluster; undefined if it is. */
   #verify(link: Link, value: unknown): string | undefined {
     const { authority } = (value ?? {}) as Record<string, unknown>
     const pem = typeof authority === 'string' ? certificateFrom(authority) : undefined
     const certificate = link.peerCertificate
-    if (pem === undefined || certificate === undefined) return 'it has no certificates of fnd'
+    if (pem === undefined || certificate === undefined) return 'it presented no fnd certificate'
     const { wallMs } = this.#options
-    const hash = authorityHash(pem.toString())
-    if (!isVouchedFor(certificate, pem, wallMs())) {
-      return 'its certificate is not by its own authority, or out of date by the clock of this node'
+    const hash = caHashOf(pem.toString())
+    if (!isSignedAndValid(certificate, pem, wallMs())) {
+      return 'its certificate is not signed by its own CA, or is not valid by the local clock'
     }
     this.#pin ??= hash
     if (this.#pin.equals(hash)) return undefined
     return this.#options.token === ''
-      ? 'it is of another cluster than the member asked before'
-      : 'it is of another cluster than the join token: check both addresses and token'
+      ? 'it belongs to a different cluster than the member contacted before'
+      : 'it belongs to a different cluster than the join token; check the address and the token'
   }
 
   #progress(target: Endpoint, value: unknown): Outcome | undefined {
@@ -305,11 +308,12 @@ class Joining {
     if (progress?.state === 'no-leader') {
       return { kind: 'no-leader', addresses: progress.addresses }
     }
-    if (progress?.state !== 'waiting') return { kind: 'wrong', reason: 'it says what is unknown' }
-    // Computed here as well: what a person compares must not come from the other side.
+    if (progress?.state !== 'waiting')
+      return { kind: 'wrong', reason: 'it sent an unknown join state' }
+    // Computed locally: the fingerprint that an operator compares must not come from the peer.
     const key = createPublicKey(this.#keys.publicKey).export({ type: 'spki', format: 'der' })
     const fingerprint = joinFingerprint(key, this.#pin ?? Buffer.alloc(0))
-    this.#deadlineMs = this.#patience()
+    this.#deadlineMs = this.#nextDeadline()
     this.#options.onProgress({ kind: 'waiting', target: formatEndpoint(target), fingerprint })
     return undefined
   }
@@ -317,8 +321,17 @@ class Joining {
   #hello(): Hello {
     const { version, commandVersion, address, wallMs } = this.#options
     return {
-      ...{ purpose: 'join', protocolMin, protocolMax, clusterId: '', nodeId: 0, groupId: 0 },
-      ...{ incarnation: '', commandVersion, version, address, wallMs: Math.round(wallMs()) },
+      purpose: 'join',
+      protocolMin,
+      protocolMax,
+      clusterId: '',
+      nodeId: 0,
+      groupId: 0,
+      incarnation: '',
+      commandVersion,
+      version,
+      address,
+      wallMs: Math.round(wallMs()),
     }
   }
 
@@ -328,7 +341,7 @@ class Joining {
     return { uuid, name, apiUrl, version, commandVersion, address, publicKey, token: this.#token }
   }
 
-  /** Ends early, and without an error, when the attempt is given up: the next step throws. */
+  /** Resolves early when the attempt is aborted; the next step then throws. */
   #sleep(ms: number): Promise<void> {
     const { signal } = this.#options
     return new Promise(resolve => {
@@ -343,11 +356,11 @@ class Joining {
   }
 }
 
-function refused(detail: string): FndError {
+function refusalError(detail: string): FndError {
   return new FndError('join-refused', { detail })
 }
 
-/** Undefined when the text is no certificate. */
+/** Returns undefined if the text is not a certificate. */
 function certificateFrom(pem: string): X509Certificate | undefined {
   try {
     return new X509Certificate(pem)

@@ -7,49 +7,51 @@
  */
 import { readdir, readFile, readlink, stat } from 'node:fs/promises'
 
-export interface Ends {
+export interface SocketEndpoints {
   readonly remoteAddress: string
   readonly remotePort: number
   readonly localAddress: string
   readonly localPort: number
 }
 
-/** False as well when it cannot be found out. `ends` are as this node sees them. */
-export async function isTrustedLocalProcess(ends: Ends): Promise<boolean> {
+/** Also false if the process cannot be identified. `endpoints` are as this node sees them. */
+export async function isTrustedLocalProcess(endpoints: SocketEndpoints): Promise<boolean> {
   const tables = await Promise.all(['/proc/self/net/tcp', '/proc/self/net/tcp6'].map(readText))
-  const inode = tables.map(table => inodeOf(table ?? '', ends)).find(found => found !== undefined)
+  const inode = tables
+    .map(table => inodeOf(table ?? '', endpoints))
+    .find(found => found !== undefined)
   if (inode === undefined) return false
   const holders = await holdersOf(inode)
   if (holders.length === 0) return false
   const ours = await namespacesOf('self')
-  const trusts = await Promise.all(
+  const verdicts = await Promise.all(
     holders.map(async ({ pid, uid }) => {
       if (uid !== 0 && uid !== process.geteuid?.()) return false
       return ours !== undefined && (await namespacesOf(pid)) === ours
     }),
   )
-  return trusts.every(isTrusted => isTrusted)
+  return verdicts.every(isTrusted => isTrusted)
 }
 
 /** Finds the inode of the other end's socket in /proc/net/tcp: our remote is its local. */
-export function inodeOf(table: string, ends: Ends): string | undefined {
+export function inodeOf(table: string, endpoints: SocketEndpoints): string | undefined {
   for (const line of table.split('\n').slice(1)) {
     const columns = line.trim().split(/\s+/)
     const local = socketAddress(columns[1] ?? '')
     const remote = socketAddress(columns[2] ?? '')
-    const isIt =
-      local?.port === ends.remotePort &&
-      remote?.port === ends.localPort &&
-      local.address === plain(ends.remoteAddress) &&
-      remote.address === plain(ends.localAddress)
-    // An inode of 0: nobody has it open any more.
-    if (isIt && columns[9] !== '0') return columns[9]
+    const isMatch =
+      local?.port === endpoints.remotePort &&
+      remote?.port === endpoints.localPort &&
+      local.address === toHexAddress(endpoints.remoteAddress) &&
+      remote.address === toHexAddress(endpoints.localAddress)
+    // Inode 0 means that no process has the socket open any more.
+    if (isMatch && columns[9] !== '0') return columns[9]
   }
   return undefined
 }
 
-/** Bytes of a v6 address as hex digits; v4 ones as `::ffff:` maps them. */
-function plain(address: string): string {
+/** Formats an address as the hex digits of its IPv6 form; IPv4 is mapped to `::ffff:`. */
+function toHexAddress(address: string): string {
   const v4 = /^(?:::ffff:)?(\d+)\.(\d+)\.(\d+)\.(\d+)$/i.exec(address)
   const hex = (text: string, digits: number) => text.padStart(digits, '0').toLowerCase()
   if (v4 !== null) {
@@ -63,7 +65,7 @@ function plain(address: string): string {
   return [...first, ...Array.from({ length: zeros }, () => '0000'), ...last].join('')
 }
 
-/** `0100007F:1F90`: words of four bytes, each in the byte order of the machine: little-endian. */
+/** Parses an address such as `0100007F:1F90`, whose 4-byte words are little-endian. */
 function socketAddress(text: string) {
   const [hex = '', port = ''] = text.split(':')
   const words = hex.match(/.{8}/g) ?? []
@@ -84,8 +86,8 @@ async function holdersOf(inode: string): Promise<Holder[]> {
   for (const pid of await list('/proc')) {
     if (!/^\d+$/.test(pid)) continue
     for (const fd of await list(`/proc/${pid}/fd`)) {
-      if ((await target(`/proc/${pid}/fd/${fd}`)) !== wanted) continue
-      const owner = await expected(stat(`/proc/${pid}`))
+      if ((await linkTarget(`/proc/${pid}/fd/${fd}`)) !== wanted) continue
+      const owner = await ignoreSystemError(stat(`/proc/${pid}`))
       if (owner !== undefined) holders.push({ pid, uid: owner.uid })
       break
     }
@@ -95,24 +97,26 @@ async function holdersOf(inode: string): Promise<Holder[]> {
 
 /** A container or a function has other namespaces than this node. */
 async function namespacesOf(pid: string): Promise<string | undefined> {
-  const names = await Promise.all(['pid', 'user'].map(name => target(`/proc/${pid}/ns/${name}`)))
+  const names = await Promise.all(
+    ['pid', 'user'].map(name => linkTarget(`/proc/${pid}/ns/${name}`)),
+  )
   return names.includes(undefined) ? undefined : names.join(' ')
 }
 
 async function readText(path: string): Promise<string | undefined> {
-  return await expected(readFile(path, 'utf8'))
+  return await ignoreSystemError(readFile(path, 'utf8'))
 }
 
 async function list(path: string): Promise<readonly string[]> {
-  return (await expected(readdir(path))) ?? []
+  return (await ignoreSystemError(readdir(path))) ?? []
 }
 
-async function target(path: string): Promise<string | undefined> {
-  return await expected(readlink(path))
+async function linkTarget(path: string): Promise<string | undefined> {
+  return await ignoreSystemError(readlink(path))
 }
 
 /** Ignores system errors: processes exit during the scan, access is denied, descriptors run out. */
-async function expected<T>(promise: Promise<T>): Promise<T | undefined> {
+async function ignoreSystemError<T>(promise: Promise<T>): Promise<T | undefined> {
   try {
     return await promise
   } catch (cause) {

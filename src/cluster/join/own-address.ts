@@ -6,16 +6,16 @@ import { networkInterfaces } from 'node:os'
 const wildcards = new Set(['0.0.0.0', '::', ''])
 
 /**
- * The address that a packet to `target` leaves from; of the first network card without a target,
- * or where there is no way to it; loopback on a machine without any.
+ * Returns the source address of a packet to `target`. Without a target or a route, falls back to
+ * the first network interface, and then to loopback.
  */
 export async function ownAddress(listenHost: string, target?: string): Promise<string> {
   if (!wildcards.has(listenHost)) return listenHost
-  const towards = target === undefined ? undefined : await addressTowards(target)
-  return towards ?? firstAddress() ?? '127.0.0.1'
+  const routed = target === undefined ? undefined : await addressTowards(target)
+  return routed ?? firstAddress() ?? '127.0.0.1'
 }
 
-/** Connecting a socket for datagrams sends nothing; the kernel only picks a route. */
+/** Connecting a UDP socket sends nothing; the kernel only picks a route. */
 async function addressTowards(host: string): Promise<string | undefined> {
   try {
     const { address, family } = await lookup(host)
@@ -39,7 +39,7 @@ async function addressTowards(host: string): Promise<string | undefined> {
 
 function firstAddress(): string | undefined {
   const all = Object.values(networkInterfaces()).flatMap(list => list ?? [])
-  const outer = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
-  const [first] = [...outer.filter(({ family }) => family === 'IPv4'), ...outer]
+  const external = all.filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
+  const [first] = [...external.filter(({ family }) => family === 'IPv4'), ...external]
   return first?.address
 }

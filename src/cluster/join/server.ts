@@ -1,49 +1,49 @@
 /**
- * The member's side of joining. A good token, or a trusted process of this machine, is let in at
- * once; others wait until an operator approves their fingerprint at the leader, in a bounded list
- * that lives as long as their connections. Only the leader takes nodes in; others point to it.
+ * The member's side of the join protocol. A node with a valid token, or a trusted local process, is
+ * admitted at once. Others wait in a bounded list, for as long as their connections last, until an
+ * operator approves their fingerprint. Only the leader admits nodes; other members redirect to it.
  */
 import { createPublicKey } from 'node:crypto'
-import { assert, FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
+import { assert, FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import { fndErrorOf } from '../link/failure.ts'
 import { decodeJson, frameKinds, jsonFrame, makeFrame } from '../link/frames.ts'
 import { type Hello, isSameMachine, type Refusal } from '../link/hello.ts'
-import { authorityHash, joinFingerprint } from '../link/identity.ts'
+import { caHashOf, joinFingerprint } from '../link/identity.ts'
 import type { Link } from '../link/transport.ts'
-import type { Authority } from './authority.ts'
+import type { ClusterCa } from './ca.ts'
 import { isTrustedLocalProcess } from './local-process.ts'
 import {
-  faultOfRequest,
   type JoinGrant,
   type JoinProgress,
   type JoinRequest,
   joinFrameBytesMax,
+  validateJoinRequest,
 } from './messages.ts'
-import { judgeToken, mintToken } from './token.ts'
+import { mintToken, validateJoinToken } from './token.ts'
 
 const pendingMax = 64
 /** A limit per address, so that one machine cannot fill the list. */
 const pendingPerAddressMax = 8
-const pendingLifeMsDefault = 60 * 60 * 1000
+const pendingTtlMsDefault = 60 * 60 * 1000
 
-/** How often a waiting node hears that it waits, and whether somebody else leads. */
+/** Interval of keepalives to pending nodes, and of checks for a change of leader. */
 const tickMs = 1000
 
 /** Lifetime of the token that an authenticated node gets with its redirect to the leader. */
-const passLifeMs = 5 * 60 * 1000
+const redirectTokenTtlMs = 5 * 60 * 1000
 
 /** The leader, as far as this node knows. */
-export type Leader =
+export type KnownLeader =
   | { readonly kind: 'self' }
   | { readonly kind: 'other'; readonly address: string }
   | { readonly kind: 'none' }
 
 export interface JoinServerOptions {
   readonly clusterId: string
-  readonly authority: Authority
+  readonly ca: ClusterCa
   readonly wallMs: () => number
-  readonly leader: () => Leader
+  readonly leader: () => KnownLeader
   /** Peer addresses of the members. */
   readonly addresses: () => readonly string[]
   /**
@@ -61,7 +61,7 @@ export interface JoinServerOptions {
   /** For the log: a node waits for approval. */
   readonly onPending: (pending: PendingJoin) => void
   readonly onBug: (error: unknown) => void
-  readonly pendingLifeMs?: number
+  readonly pendingTtlMs?: number
 }
 
 /** A node that waits for approval. Its strings are untrusted. */
@@ -77,7 +77,7 @@ export interface PendingJoin {
   readonly sinceMs: number
 }
 
-interface Waiting extends PendingJoin {
+interface PendingConnection extends PendingJoin {
   readonly link: Link
   readonly request: JoinRequest
   readonly startedMs: number
@@ -85,7 +85,7 @@ interface Waiting extends PendingJoin {
 
 export class JoinServer {
   readonly #options: JoinServerOptions
-  readonly #waiting = new Map<string, Waiting>()
+  readonly #waiting = new Map<string, PendingConnection>()
   #timer: Timer | undefined
 
   constructor(options: JoinServerOptions) {
@@ -102,16 +102,16 @@ export class JoinServer {
 
   /** Admits a pending node, and resolves with its id. Throws `join-not-found`. */
   async approve(fingerprint: string): Promise<NodeId> {
-    const waiting = this.#mustWaiting(fingerprint)
+    const waiting = this.#requirePending(fingerprint)
     this.#forget(waiting)
     return await this.#grant(waiting.link, waiting.request)
   }
 
   /** Refuses a pending node. Throws `join-not-found`. */
   refuse(fingerprint: string): void {
-    const waiting = this.#mustWaiting(fingerprint)
+    const waiting = this.#requirePending(fingerprint)
     this.#forget(waiting)
-    refuse(waiting.link, 'not-member', 'An operator of the cluster turned this node away.')
+    refuse(waiting.link, 'not-member', 'An operator rejected the join request.')
   }
 
   stop(): void {
@@ -123,108 +123,129 @@ export class JoinServer {
 
   /** Takes over a link after the hellos (`PeerEvents.joiner`). The handshake timeout still runs. */
   serve(link: Link, hello: Hello): void {
-    const { authority } = this.#options
+    const { ca } = this.#options
     link.reader.sizeMax = joinFrameBytesMax
     link.end = {
       closed: () => undefined,
       frame: (kind, payload) => {
-        link.end = { frame: () => link.destroy('it spoke twice'), closed: () => undefined }
+        link.end = {
+          frame: () => link.destroy('it sent a second join request'),
+          closed: () => undefined,
+        }
         const request = decodeJson(payload)?.value
-        const fault = kind === frameKinds.join ? faultOfRequest(request) : 'no request to join'
-        if (fault !== undefined) return refuse(link, 'malformed', `The request is wrong: ${fault}.`)
-        // The address of the hello is the one that was judged.
-        const asked = { ...(request as JoinRequest), address: hello.address }
-        void this.#decide(link, asked).catch(this.#options.onBug)
+        const problem =
+          kind === frameKinds.join
+            ? validateJoinRequest(request)
+            : 'the frame is not a join request'
+        if (problem !== undefined)
+          return refuse(link, 'malformed', `The join request is invalid: ${problem}.`)
+        // Use the address from the hello, since that is the one that was validated.
+        const checked = { ...(request as JoinRequest), address: hello.address }
+        void this.#decide(link, checked).catch(this.#options.onBug)
       },
     }
-    link.write(jsonFrame(frameKinds.join, { authority: authority.pair.certificate }))
+    link.write(jsonFrame(frameKinds.join, { authority: ca.pair.certificate }))
   }
 
   async #decide(link: Link, request: JoinRequest): Promise<void> {
-    const { authority, wallMs, leader, addresses } = this.#options
-    if (!isKey(request.publicKey)) return refuse(link, 'malformed', 'The public key is none.')
+    const { ca, wallMs, leader, addresses } = this.#options
+    if (!isValidKey(request.publicKey))
+      return refuse(link, 'malformed', 'The public key is not a P-256 key.')
     const hasToken = request.token !== ''
-    const fault = hasToken ? judgeToken(authority.pair, request.token, wallMs()) : undefined
-    if (fault !== undefined) return refuse(link, 'not-member', fault)
-    const isVouched = hasToken || (isSameMachine(link) && (await isTrustedLocalProcess(link)))
+    const problem = hasToken ? validateJoinToken(ca.pair, request.token, wallMs()) : undefined
+    if (problem !== undefined) return refuse(link, 'not-member', problem)
+    const isAuthenticated = hasToken || (isSameMachine(link) && (await isTrustedLocalProcess(link)))
     if (!link.isOpen) return
     const lead = leader()
     if (lead.kind === 'other') {
-      const token = isVouched ? mintToken(authority.pair, wallMs() + passLifeMs) : ''
-      return tell(link, { state: 'redirect', address: lead.address, token }, true)
+      const token = isAuthenticated ? mintToken(ca.pair, wallMs() + redirectTokenTtlMs) : ''
+      return sendProgress(link, { state: 'redirect', address: lead.address, token }, true)
     }
     if (lead.kind === 'none') {
-      return tell(link, { state: 'no-leader', addresses: addresses() }, true)
+      return sendProgress(link, { state: 'no-leader', addresses: addresses() }, true)
     }
-    if (!isVouched) return this.#wait(link, request)
+    if (!isAuthenticated) return this.#wait(link, request)
     await this.#grant(link, request).catch(error => {
       // The joiner has received the refusal already.
-      assert(error instanceof FndError, 'a refusal of a node is an operational error')
+      assert(error instanceof FndError, 'a failed join must be an FndError')
     })
   }
 
   #wait(link: Link, request: JoinRequest): void {
-    const { authority, wallMs, onPending } = this.#options
+    const { ca, wallMs, onPending } = this.#options
     const key = createPublicKey(request.publicKey).export({ type: 'spki', format: 'der' })
-    const fingerprint = joinFingerprint(key, authorityHash(authority.pair.certificate))
-    // The same node again: its earlier connection is dead, or it would not have come.
+    const fingerprint = joinFingerprint(key, caHashOf(ca.pair.certificate))
+    // If the same node connects again, its earlier connection is dead.
     const earlier = this.#waiting.get(fingerprint)
     if (earlier !== undefined) this.#forget(earlier)
     earlier?.link.destroy()
     const { remoteAddress } = link
-    const isFrom = (waiting: Waiting) => waiting.remoteAddress === remoteAddress
+    const isFrom = (waiting: PendingConnection) => waiting.remoteAddress === remoteAddress
     const sameAddress = [...this.#waiting.values()].filter(isFrom).length
     if (this.#waiting.size >= pendingMax || sameAddress >= pendingPerAddressMax) {
       const error = new FndError('join-overload')
-      return refuse(link, 'not-member', `${error.message}. Use a token, printed by: fnd token.`)
+      return refuse(link, 'not-member', `${error.message}. Use a token from \`fnd token\`.`)
     }
     const { name, address, apiUrl, version } = request
-    const waiting: Waiting = {
-      ...{ fingerprint, name, address, remoteAddress, apiUrl, version, sinceMs: wallMs() },
-      ...{ link, request, startedMs: performance.now() },
+    const waiting: PendingConnection = {
+      fingerprint,
+      name,
+      address,
+      remoteAddress,
+      apiUrl,
+      version,
+      sinceMs: wallMs(),
+      link,
+      request,
+      startedMs: performance.now(),
     }
     this.#waiting.set(fingerprint, waiting)
-    link.settle()
+    link.markIdentified()
     link.end = {
-      frame: () => link.destroy('it spoke twice'),
+      frame: () => link.destroy('it sent a second join request'),
       closed: () => this.#forget(waiting),
     }
     this.#timer ??= setInterval(() => this.#tick(), tickMs)
-    tell(link, { state: 'waiting', fingerprint }, false)
+    sendProgress(link, { state: 'waiting', fingerprint }, false)
     onPending(waiting)
   }
 
   /** Sends keepalives to pending nodes, and redirects them when another node leads. */
   #tick(): void {
-    const { leader, addresses, pendingLifeMs = pendingLifeMsDefault } = this.#options
+    const { leader, addresses, pendingTtlMs = pendingTtlMsDefault } = this.#options
     const lead = leader()
     for (const waiting of [...this.#waiting.values()]) {
       const { link } = waiting
-      if (lead.kind === 'self' && performance.now() - waiting.startedMs < pendingLifeMs) {
+      if (lead.kind === 'self' && performance.now() - waiting.startedMs < pendingTtlMs) {
         link.write(makeFrame(frameKinds.alive))
         continue
       }
       this.#forget(waiting)
       if (lead.kind === 'other') {
-        tell(link, { state: 'redirect', address: lead.address, token: '' }, true)
+        sendProgress(link, { state: 'redirect', address: lead.address, token: '' }, true)
       } else if (lead.kind === 'none') {
-        tell(link, { state: 'no-leader', addresses: addresses() }, true)
+        sendProgress(link, { state: 'no-leader', addresses: addresses() }, true)
       } else {
-        refuse(link, 'not-member', 'Nobody approved this node in time. Start it again.')
+        refuse(link, 'not-member', 'The join request was not approved in time. Restart the node.')
       }
     }
   }
 
-  /** Throws what the proposal failed with, after telling the joiner. */
+  /** If the proposal fails, notifies the joining node and rethrows. */
   async #grant(link: Link, request: JoinRequest): Promise<NodeId> {
-    const { authority, clusterId, propose, secrets, onBug } = this.#options
-    link.settle()
+    const { ca, clusterId, propose, secrets, onBug } = this.#options
+    link.markIdentified()
     try {
       const { nodeId, nodes } = await propose(request)
-      const certificate = await authority.issue(nodeId, request.publicKey)
+      const certificate = await ca.issue(nodeId, request.publicKey)
       const { adminToken, secretsKey } = await secrets()
       const grant: JoinGrant = {
-        ...{ clusterId, nodeId, certificate, adminToken, nodes, authority: authority.pair },
+        clusterId,
+        nodeId,
+        certificate,
+        adminToken,
+        nodes,
+        authority: ca.pair,
         secretsKey: secretsKey === undefined ? '' : Buffer.from(secretsKey).toString('base64'),
       }
       link.write(jsonFrame(frameKinds.joined, grant))
@@ -233,23 +254,23 @@ export class JoinServer {
     } catch (cause) {
       const error = fndErrorOf(cause, onBug)
       if (error.retryAfterS === undefined && error.status !== 503) {
-        // The joiner says itself that it was refused.
-        const isSaid = error.code === 'join-refused' && error.detail !== undefined
-        refuse(link, 'not-member', `${isSaid ? error.detail : error.message}.`)
+        // The joining node adds the "refused" prefix itself.
+        const hasOwnPrefix = error.code === 'join-refused' && error.detail !== undefined
+        refuse(link, 'not-member', `${hasOwnPrefix ? error.detail : error.message}.`)
       } else {
-        tell(link, { state: 'no-leader', addresses: this.#options.addresses() }, true)
+        sendProgress(link, { state: 'no-leader', addresses: this.#options.addresses() }, true)
       }
       throw error
     }
   }
 
-  #mustWaiting(fingerprint: string): Waiting {
+  #requirePending(fingerprint: string): PendingConnection {
     const waiting = this.#waiting.get(fingerprint.trim().toLowerCase())
     if (waiting === undefined) throw new FndError('join-not-found', { detail: fingerprint })
     return waiting
   }
 
-  #forget(waiting: Waiting): void {
+  #forget(waiting: PendingConnection): void {
     if (this.#waiting.get(waiting.fingerprint) === waiting) {
       this.#waiting.delete(waiting.fingerprint)
     }
@@ -259,7 +280,7 @@ export class JoinServer {
   }
 }
 
-function tell(link: Link, progress: JoinProgress, isLast: boolean): void {
+function sendProgress(link: Link, progress: JoinProgress, isLast: boolean): void {
   link.write(jsonFrame(frameKinds.progress, progress))
   if (isLast) link.close()
 }
@@ -269,8 +290,8 @@ function refuse(link: Link, code: Refusal['code'], message: string): void {
   link.close()
 }
 
-/** An ECDSA key on P-256, as all nodes have. */
-function isKey(publicKey: string): boolean {
+/** Whether this is an ECDSA key on P-256, as all nodes use. */
+function isValidKey(publicKey: string): boolean {
   try {
     return createPublicKey(publicKey).asymmetricKeyDetails?.namedCurve === 'prime256v1'
   } catch (cause) {

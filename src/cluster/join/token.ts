@@ -1,13 +1,13 @@
 /**
- * Join tokens: `fnd-<hash of the authority>.<expiry>.<mac>`. The hash lets the joining node know
- * the cluster before it sends anything, the mac lets any member know the token without having
- * stored it. Any holder of the token may join until it expires.
+ * Join tokens: `fnd-<CA hash>.<expiry>.<mac>`. The hash lets the joining node verify the cluster
+ * before it sends anything; the MAC lets any member verify the token without having stored it. Any
+ * holder of the token may join until it expires.
  */
 import { createHmac, createPrivateKey, hkdfSync, timingSafeEqual } from 'node:crypto'
-import { authorityHash } from '../link/identity.ts'
-import type { AuthorityPair } from './certificates.ts'
+import { caHashOf } from '../link/identity.ts'
+import type { CaKeyPair } from './certificates.ts'
 
-export const tokenLifeMsDefault = 24 * 60 * 60 * 1000
+export const joinTokenTtlMsDefault = 24 * 60 * 60 * 1000
 
 /** 128 bits suffice: guesses need the network, and tokens expire. */
 const macBytes = 16
@@ -15,16 +15,16 @@ const macBytes = 16
 const tokenPattern = /^fnd-([A-Za-z0-9_-]{43})\.([0-9a-z]{1,10})\.([A-Za-z0-9_-]{22})$/
 
 /** `expiresMs` is rounded up to a second. */
-export function mintToken(authority: AuthorityPair, expiresMs: number): string {
-  const hash = authorityHash(authority.certificate).toString('base64url')
+export function mintToken(ca: CaKeyPair, expiresMs: number): string {
+  const hash = caHashOf(ca.certificate).toString('base64url')
   const expiry = Math.ceil(expiresMs / 1000).toString(36)
-  const mac = macOf(authority.key, `${hash}.${expiry}`).toString('base64url')
+  const mac = macOf(ca.key, `${hash}.${expiry}`).toString('base64url')
   return `fnd-${hash}.${expiry}.${mac}`
 }
 
 export interface ParsedToken {
-  /** SHA-256 of the authority's public key. */
-  readonly authority: Buffer
+  /** SHA-256 of the CA's public key. */
+  readonly caHash: Buffer
   readonly expiresMs: number
 }
 
@@ -33,32 +33,31 @@ export function parseToken(token: string): ParsedToken | undefined {
   const [, hash, expiry] = tokenPattern.exec(token.trim()) ?? []
   if (hash === undefined || expiry === undefined) return undefined
   const expiresMs = Number.parseInt(expiry, 36) * 1000
-  return { authority: Buffer.from(hash, 'base64url'), expiresMs }
+  return { caHash: Buffer.from(hash, 'base64url'), expiresMs }
 }
 
 /** Returns why a token is invalid; undefined if it is valid. */
-export function judgeToken(
-  authority: AuthorityPair,
-  token: string,
-  nowMs: number,
-): string | undefined {
+export function validateJoinToken(ca: CaKeyPair, token: string, nowMs: number): string | undefined {
   const parsed = parseToken(token)
   if (parsed === undefined) {
-    return 'This is not a join token. Print one with: fnd token, on a member of the cluster.'
+    return 'This is not a join token. Run `fnd token` on a node of the cluster to get one.'
   }
-  if (!timingSafeEqual(parsed.authority, authorityHash(authority.certificate))) {
-    return 'The join token is of another cluster. Print one with: fnd token, on a member of this.'
+  if (!timingSafeEqual(parsed.caHash, caHashOf(ca.certificate))) {
+    return (
+      'The join token belongs to a different cluster. ' +
+      'Run `fnd token` on a node of the cluster you want to join.'
+    )
   }
   const [head = '', mac = ''] = splitMac(token.trim().slice('fnd-'.length))
   const given = Buffer.from(mac, 'base64url')
-  const wanted = macOf(authority.key, head)
-  if (given.length !== wanted.length || !timingSafeEqual(given, wanted)) {
-    return 'The join token was changed or cut. Copy it whole, or print a new one with: fnd token.'
+  const expected = macOf(ca.key, head)
+  if (given.length !== expected.length || !timingSafeEqual(given, expected)) {
+    return 'The join token was altered or truncated. Copy all of it, or run `fnd token` again.'
   }
   if (nowMs < parsed.expiresMs) return undefined
   return (
     `The join token expired at ${new Date(parsed.expiresMs).toISOString()}. ` +
-    'Print a new one with: fnd token.'
+    'Run `fnd token` to get a new one.'
   )
 }
 
@@ -67,9 +66,9 @@ function splitMac(text: string): readonly [string, string] {
   return [text.slice(0, at), text.slice(at + 1)]
 }
 
-/** The key is derived, so that what signs certificates signs nothing else. */
-function macOf(authorityKey: string, text: string): Buffer {
-  const der = createPrivateKey(authorityKey).export({ type: 'pkcs8', format: 'der' })
+/** Derives the MAC key, so that the CA key itself signs nothing but certificates and proofs. */
+function macOf(caKey: string, text: string): Buffer {
+  const der = createPrivateKey(caKey).export({ type: 'pkcs8', format: 'der' })
   const key = new Uint8Array(hkdfSync('sha256', der, '', 'fnd join token', 32))
   return createHmac('sha256', key).update(text).digest().subarray(0, macBytes)
 }

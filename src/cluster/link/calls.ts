@@ -1,17 +1,17 @@
 /**
- * A persistent connection to a peer, which carries many exchanges at a time. Errors tell the caller
- * whether a request may have been received, since only otherwise is a retry safe.
+ * A persistent connection to a peer, which carries many exchanges at a time. Errors show whether a
+ * request may have been received, since a retry is safe only if it was not.
  */
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
-import { dial, type Self, unreachable } from './connection.ts'
+import { FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
+import { dial, type LocalNode, unreachable } from './connection.ts'
 import { type Service, services } from './exchange-frames.ts'
 import { frameKinds } from './frames.ts'
 import { exchangesFrom, type Hello } from './hello.ts'
-import { type CallAnswer, MethodCall, MethodServer, type MethodServing } from './methods.ts'
-import { OldCalls, oldRequest } from './old-calls.ts'
-import { IncomingRequests, type ServedHandler } from './requests-in.ts'
-import { type Asked, type Asker, OutgoingRequests } from './requests-out.ts'
+import { MethodCall, type MethodResponse, MethodServer, type MethodServerDeps } from './methods.ts'
+import { Protocol1Calls, protocol1Request } from './protocol1-calls.ts'
+import { type IncomingRequestHandler, IncomingRequests } from './requests-in.ts'
+import { OutgoingRequests, type PeerRequest, type PendingRequest } from './requests-out.ts'
 import type { Link } from './transport.ts'
 
 export const callTimeoutMsDefault = 10_000
@@ -24,71 +24,71 @@ const frameBytesMax = 10 * 1024 * 1024
 const queueBytesMax = 64 * 1024 * 1024
 
 export interface CallLinkOptions {
-  readonly self: Self
+  readonly self: LocalNode
   readonly nodeId: NodeId
   readonly address: () => string
   /** Called when the link becomes usable for exchanges, or stops being so. */
   readonly onReady?: (isReady: boolean) => void
-  readonly onNonsense: (what: string) => void
+  readonly onProtocolError: (violation: string) => void
 }
 
-/** The calling end. Connects when asked to or at the first call, and again after a failure. */
+/** The client side. Connects on `connect` or at the first call, and again after a failure. */
 export class CallLink {
   readonly #options: CallLinkOptions
-  readonly #what: string
+  readonly #peerName: string
   #link: Link | undefined
   #opening: Promise<Link> | undefined
   #isStopped = false
   /** Undefined for a peer of protocol 1. */
-  #asking: OutgoingRequests | undefined
-  #calling: OutgoingRequests | OldCalls | undefined
+  #requests: OutgoingRequests | undefined
+  #methodCalls: OutgoingRequests | Protocol1Calls | undefined
 
   constructor(options: CallLinkOptions) {
     this.#options = options
-    this.#what = `node ${options.nodeId}`
+    this.#peerName = `node ${options.nodeId}`
   }
 
   async call(
     method: string,
     head: unknown,
     options: { readonly body?: Uint8Array; readonly timeoutMs?: number },
-  ): Promise<CallAnswer> {
+  ): Promise<MethodResponse> {
     const { body, timeoutMs = callTimeoutMsDefault } = options
     const deadlineMs = performance.now() + timeoutMs
     const call = new MethodCall(method, head, body)
     const link = this.#link ?? (await this.#openBefore(deadlineMs))
     if (link.pendingBytes > queueBytesMax) {
-      throw unreachable(this.#what, 'too many requests wait for it')
+      throw unreachable(this.#peerName, 'too many requests are queued for it')
     }
-    const sent = link.isOpen ? this.#calling?.call(call) : undefined
-    if (sent === undefined) throw unreachable(this.#what, 'the connection was lost')
+    const sent = link.isOpen ? this.#methodCalls?.call(call) : undefined
+    if (sent === undefined) throw unreachable(this.#peerName, 'the connection was lost')
     const sentMs = performance.now()
     const timer = setTimeout(() => {
-      const detail = `${this.#what}: no answer in time`
-      call.ended(new FndError('peer-outcome-unknown', { detail }))
+      const detail = `${this.#peerName}: response timed out`
+      call.onPeerFinished(new FndError('peer-outcome-unknown', { detail }))
       sent.cancel()
-      // Without a sign of life since then the connection may lead nowhere: do not use it again.
-      // Checked a little later, since after a pause of this process there may be unread input.
+      // If nothing has arrived since the request, the connection may be dead, so it is closed. The
+      // check is delayed, since after a pause of this process there may be unread input.
       setTimeout(() => {
-        if (link.lastHeardMs < sentMs) link.destroy('it has gone silent')
+        if (link.lastReceivedMs < sentMs) link.destroy('it stopped responding')
       }, readGraceMs)
     }, deadlineMs - sentMs)
     try {
-      return await call.answer
+      return await call.response
     } finally {
       clearTimeout(timer)
     }
   }
 
-  /** Returns undefined, and never calls `asker`, if the link is not usable now. */
-  ask(service: Service, asker: Asker): Asked | undefined {
-    return this.#asking?.ask(service, asker)
+  /** Returns undefined, and never calls `request`, if the link is not usable now. */
+  request(service: Service, request: PeerRequest): PendingRequest | undefined {
+    return this.#requests?.request(service, request)
   }
 
   /** Resolves once connected, with whether the peer supports exchanges. */
   async connect(): Promise<boolean> {
     if (this.#link === undefined) await this.#openBefore(performance.now() + callTimeoutMsDefault)
-    return this.#asking !== undefined
+    return this.#requests !== undefined
   }
 
   /** Closes the connection, which fails all pending requests. */
@@ -96,15 +96,15 @@ export class CallLink {
     this.#link?.destroy(reason)
   }
 
-  reject(what: string): void {
-    this.#link?.reject(what)
+  reject(violation: string): void {
+    this.#link?.reject(violation)
   }
 
-  /** Like `stop`, after pending exchanges have ended. For a peer that was removed. */
+  /** Like `stop`, after pending exchanges have finished. For a peer that was removed. */
   async retire(): Promise<void> {
     this.#isStopped = true
-    await this.#asking?.retire()
-    this.drop('it is a member no more')
+    await this.#requests?.retire()
+    this.drop('it is no longer a member')
   }
 
   stop(): void {
@@ -118,61 +118,61 @@ export class CallLink {
     })
     const opening = this.#opening
     return new Promise((resolve, reject) => {
-      const late = () => reject(unreachable(this.#what, 'no connection in time'))
-      const timer = setTimeout(late, deadlineMs - performance.now())
+      const onTimeout = () => reject(unreachable(this.#peerName, 'connection timed out'))
+      const timer = setTimeout(onTimeout, deadlineMs - performance.now())
       opening.then(resolve, reject).finally(() => clearTimeout(timer))
     })
   }
 
   async #open(): Promise<Link> {
-    if (this.#isStopped) throw unreachable(this.#what, 'this node is stopping')
+    if (this.#isStopped) throw unreachable(this.#peerName, 'this node is stopping')
     const { self, nodeId, address } = this.#options
     const onReady = (link: Link, hello: Hello) => this.#attach(link, hello)
     const dialed = await dial(self, { address: address(), nodeId, purpose: 'calls', onReady })
-    if (!dialed.ok) throw unreachable(this.#what, dialed.reason)
+    if (!dialed.ok) throw unreachable(this.#peerName, dialed.reason)
     return dialed.link
   }
 
   #attach(link: Link, hello: Hello): void {
     if (this.#isStopped) return link.destroy()
     const onReady = this.#options.onReady ?? (() => undefined)
-    const asking =
+    const requests =
       Math.min(hello.protocolMax, this.#options.self.hello().protocolMax) < exchangesFrom
         ? undefined
-        : new OutgoingRequests(link, this.#what, isSilent => onReady(!isSilent))
+        : new OutgoingRequests(link, this.#peerName, isUnresponsive => onReady(!isUnresponsive))
     this.#link = link
-    link.onNonsense = this.#options.onNonsense
-    this.#asking = asking
-    const calling = asking ?? new OldCalls(link, this.#what)
-    this.#calling = calling
+    link.onProtocolError = this.#options.onProtocolError
+    this.#requests = requests
+    const methodCalls = requests ?? new Protocol1Calls(link, this.#peerName)
+    this.#methodCalls = methodCalls
     link.reader.sizeMax = frameBytesMax
     link.end = {
       frame: (kind, payload) => {
-        if (!calling.receive(kind, payload)) link.reject('what nobody asked for')
+        if (!methodCalls.receive(kind, payload)) link.reject('an unexpected frame')
       },
-      drained: () => asking?.drained(),
+      drained: () => requests?.drained(),
       closed: reason => {
         this.#link = undefined
-        this.#asking = undefined
-        this.#calling = undefined
-        if (asking !== undefined) onReady(false)
-        calling.closed(reason ?? 'it closed the connection')
+        this.#requests = undefined
+        this.#methodCalls = undefined
+        if (requests !== undefined) onReady(false)
+        methodCalls.closed(reason ?? 'it closed the connection')
       },
     }
-    if (asking !== undefined) onReady(true)
+    if (requests !== undefined) onReady(true)
   }
 }
 
-export interface CallServing extends MethodServing {
+export interface CallServerDeps extends MethodServerDeps {
   /** Handlers by service. */
-  readonly exchanges: ReadonlyMap<number, ServedHandler>
+  readonly exchanges: ReadonlyMap<number, IncomingRequestHandler>
 }
 
-/** The answering end. */
-export function serveCalls(serving: CallServing, link: Link): void {
-  const methods = new MethodServer(serving, link)
-  const handlers = new Map(serving.exchanges).set(services.method, served => methods.serve(served))
-  const exchanges = new IncomingRequests(link, serving.from, handlers)
+/** The server side. */
+export function serveCalls(deps: CallServerDeps, link: Link): void {
+  const methods = new MethodServer(deps, link)
+  const handlers = new Map(deps.exchanges).set(services.method, served => methods.serve(served))
+  const exchanges = new IncomingRequests(link, deps.from, handlers)
   link.reader.sizeMax = frameBytesMax
   link.end = {
     closed: reason => exchanges.closed(reason ?? 'it closed the connection'),
@@ -183,8 +183,8 @@ export function serveCalls(serving: CallServing, link: Link): void {
     },
     frame: (kind, payload) => {
       const isOld = kind === frameKinds.request && payload.length >= 4
-      if (isOld) methods.serve(oldRequest(link, payload))
-      else if (!exchanges.receive(kind, payload)) link.reject('a bad request')
+      if (isOld) methods.serve(protocol1Request(link, payload))
+      else if (!exchanges.receive(kind, payload)) link.reject('a malformed request')
     },
   }
 }

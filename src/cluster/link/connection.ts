@@ -2,47 +2,54 @@
  * The handshake between nodes: TLS, then one hello each way. The client checks as strictly as the
  * server, and sends its certificate only to a node of its own cluster.
  */
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
+import { FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import { decodeJson, frameKinds, jsonFrame } from './frames.ts'
 import {
+  type ConnectionInfo,
   type Hello,
-  judgeHello,
   type Purpose,
   parseEndpoint,
   parseHello,
   type Refusal,
-  type Sight,
-  wrongAuthority,
+  validateHello,
+  wrongCa,
   wrongCluster,
 } from './hello.ts'
 import { peerNameOf } from './identity.ts'
+import { parseNotice, type WipeNotice } from './notice.ts'
 import { type Credentials, connectTls, type Link } from './transport.ts'
 
-/** For the whole of connecting, TLS and hello: two retries of a lost first packet fit in. */
+/** Covers connect, TLS and hello. Allows for two retransmissions of a lost first packet. */
 const dialTimeoutMs = 4000
 
-export interface Self {
+export interface LocalNode {
   /** This node's hello, without the fields that differ for each connection. */
   readonly hello: () => Omit<Hello, 'wallMs' | 'purpose'>
   readonly credentials: () => Credentials
   readonly wallMs: () => number
 }
 
-export interface Dial {
+export interface DialOptions {
   readonly address: string
   readonly nodeId: NodeId
   readonly purpose: Exclude<Purpose, 'join'>
-  /** Reads what follows the welcome, from its first byte on. */
+  /** Must set `link.end`, which receives every frame after the welcome. */
   readonly onReady: (link: Link, hello: Hello) => void
 }
 
-export type Dialed =
+export type DialResult =
   | { readonly ok: true; readonly link: Link; readonly hello: Hello }
-  | { readonly ok: false; readonly reason: string; readonly refusal?: Refusal }
+  | {
+      readonly ok: false
+      readonly reason: string
+      readonly refusal?: Refusal
+      /** The first node of another cluster responded, which is what a wiped member becomes. */
+      readonly mayBeWiped?: boolean
+    }
 
 /** The peer's certificate and the addresses of a link. */
-export function sightOf(link: Link): Sight {
+export function connectionInfoOf(link: Link): ConnectionInfo {
   const certificate = link.peerCertificate
   const name = certificate === undefined ? undefined : peerNameOf(certificate)
   const { remoteAddress, localAddress, isAuthorized } = link
@@ -54,55 +61,63 @@ export function sightOf(link: Link): Sight {
   }
 }
 
-/** Why the certificate of a node that we called is not that of `nodeId`. */
-function faultOfServer(self: Self, nodeId: NodeId, link: Link): string | undefined {
+/** Returns why the server's certificate is not that of `nodeId`; undefined if it is. */
+function checkServerCertificate(self: LocalNode, nodeId: NodeId, link: Link): string | undefined {
   const { clusterId } = self.hello()
-  const { name, strangeName } = sightOf(link)
+  const { name, strangeName } = connectionInfoOf(link)
   if (name?.clusterId === clusterId && name.nodeId === nodeId) return undefined
   if (name?.clusterId === clusterId) {
-    return `node ${name.nodeId} answers there, not node ${nodeId}; it will be known when it connects`
+    return (
+      `node ${name.nodeId} responds at that address, not node ${nodeId}, ` +
+      'whose address is updated when it connects'
+    )
   }
   const other = name ?? strangeName
-  if (other === undefined) return 'its certificate is not that of a node of fnd'
-  if (other.clusterId === clusterId) return wrongAuthority({ clusterId }).message
+  if (other === undefined) return 'its certificate is not an fnd node certificate'
+  if (other.clusterId === clusterId) return wrongCa({ clusterId }).message
   return wrongCluster({ clusterId }, other.clusterId).message
 }
 
 /** Never rejects: failures are part of the result. */
-export async function dial(self: Self, options: Dial): Promise<Dialed> {
+export async function dial(self: LocalNode, options: DialOptions): Promise<DialResult> {
   const endpoint = parseEndpoint(options.address, 0)
-  if (endpoint === undefined) return { ok: false, reason: `"${options.address}" is no host:port` }
+  if (endpoint === undefined) return { ok: false, reason: `"${options.address}" is not host:port` }
   const startedMs = performance.now()
+  let mayBeWiped = false
   const connected = await connectTls({
     ...endpoint,
     credentials: self.credentials(),
     timeoutMs: dialTimeoutMs,
-    check: link => faultOfServer(self, options.nodeId, link),
+    check: link => {
+      const { strangeName } = connectionInfoOf(link)
+      mayBeWiped = strangeName?.nodeId === 1 && strangeName.clusterId !== self.hello().clusterId
+      return checkServerCertificate(self, options.nodeId, link)
+    },
   })
-  if (!connected.ok) return connected
+  if (!connected.ok) return { ...connected, mayBeWiped }
   const timeoutMs = Math.max(dialTimeoutMs - (performance.now() - startedMs), 500)
-  return greet(self, connected.link, { ...options, timeoutMs })
+  return sendHello(self, connected.link, { ...options, timeoutMs })
 }
 
-function helloOf(self: Self, purpose: Purpose): Hello {
+function helloOf(self: LocalNode, purpose: Purpose): Hello {
   return { ...self.hello(), purpose, wallMs: Math.round(self.wallMs()) }
 }
 
-interface Greeting extends Dial {
+interface HandshakeOptions extends DialOptions {
   readonly timeoutMs: number
 }
 
-function greet(self: Self, link: Link, options: Greeting): Promise<Dialed> {
+function sendHello(self: LocalNode, link: Link, options: HandshakeOptions): Promise<DialResult> {
   const { purpose } = options
   return new Promise(resolve => {
-    const finish = (outcome: Dialed) => {
+    const finish = (outcome: DialResult) => {
       clearTimeout(timer)
       // Resolved first, or closing the link would report its own reason instead of the cause.
       resolve(outcome)
       if (!outcome.ok) link.destroy()
     }
     const timer = setTimeout(
-      () => finish({ ok: false, reason: 'no welcome in time' }),
+      () => finish({ ok: false, reason: 'handshake timed out' }),
       options.timeoutMs,
     )
     link.end = {
@@ -111,10 +126,10 @@ function greet(self: Self, link: Link, options: Greeting): Promise<Dialed> {
         if (kind === frameKinds.refusal) return finish(refusalFrom(payload))
         const hello = parseHello(decodeJson(payload)?.value)
         if (kind !== frameKinds.welcome || hello === undefined) {
-          return finish({ ok: false, reason: 'it does not speak as a node of fnd does' })
+          return finish({ ok: false, reason: "it does not speak fnd's peer protocol" })
         }
         const ours = helloOf(self, purpose)
-        const refusal = judgeHello(ours, { ...hello, purpose }, sightOf(link))
+        const refusal = validateHello(ours, { ...hello, purpose }, connectionInfoOf(link))
         if (refusal !== undefined) return finish({ ok: false, reason: refusal.message, refusal })
         options.onReady(link, hello)
         finish({ ok: true, link, hello })
@@ -124,7 +139,7 @@ function greet(self: Self, link: Link, options: Greeting): Promise<Dialed> {
   })
 }
 
-function refusalFrom(payload: Uint8Array): Dialed {
+function refusalFrom(payload: Uint8Array): DialResult {
   const refusal = parseRefusal(decodeJson(payload)?.value)
   if (refusal === undefined) return { ok: false, reason: 'it refused without a reason' }
   return { ok: false, reason: refusal.message, refusal }
@@ -133,15 +148,16 @@ function refusalFrom(payload: Uint8Array): Dialed {
 export function parseRefusal(value: unknown): Refusal | undefined {
   const { code, message } = (value ?? {}) as Record<string, unknown>
   if (typeof code !== 'string' || typeof message !== 'string') return undefined
-  // The code may be one of a later version; only our own are compared with.
+  // A later version may send a code that is unknown here; it then matches no comparison.
   return { code: code as Refusal['code'], message: message.slice(0, 2000) }
 }
 
-export interface Reception {
-  readonly self: Self
+export interface AcceptOptions {
+  readonly self: LocalNode
   /** Returns a refusal if the node is not a member. */
   readonly admit: (nodeId: NodeId, hello: Hello) => Refusal | undefined
   readonly onRefused: (refusal: Refusal, hello: Hello, remoteAddress: string) => void
+  readonly onNotice?: (notice: WipeNotice) => void
   /** Called after a member's handshake; must set `link.end`. */
   readonly onMember: (link: Link, hello: Hello) => void
   /**
@@ -149,12 +165,13 @@ export interface Reception {
    * `link.settle` to lift the handshake timeout.
    */
   readonly onJoiner: (link: Link, hello: Hello) => void
+  readonly onRecovery?: (link: Link, payload: Uint8Array) => void
 }
 
-/** Waits for the hello on a link that came in, and answers it. */
-export function receive(reception: Reception, link: Link): void {
+/** Waits for the hello on an inbound link, and responds to it. */
+export function acceptLink(options: AcceptOptions, link: Link): void {
   const refuse = (refusal: Refusal, hello: Hello | undefined) => {
-    if (hello !== undefined) reception.onRefused(refusal, hello, link.remoteAddress)
+    if (hello !== undefined) options.onRefused(refusal, hello, link.remoteAddress)
     link.write(jsonFrame(frameKinds.refusal, refusal))
     link.close()
   }
@@ -163,24 +180,31 @@ export function receive(reception: Reception, link: Link): void {
     frame: (kind, payload) => {
       // Input is ignored while the refusal is sent.
       link.end = { frame: () => undefined, closed: () => undefined }
-      const hello = parseHello(decodeJson(payload)?.value)
+      if (kind === frameKinds.recovery) return options.onRecovery?.(link, payload)
+      const value = decodeJson(payload)?.value
+      const notice = parseNotice(value)
+      if (notice !== undefined) {
+        options.onNotice?.(notice)
+        return link.close()
+      }
+      const hello = parseHello(value)
       if (kind !== frameKinds.hello || hello === undefined) {
         const message = 'The first frame is not a hello that this node understands.'
         return refuse({ code: 'malformed', message }, undefined)
       }
-      const ours = helloOf(reception.self, hello.purpose)
+      const ours = helloOf(options.self, hello.purpose)
       const refusal =
-        judgeHello(ours, hello, sightOf(link)) ??
-        (hello.purpose === 'join' ? undefined : reception.admit(hello.nodeId, hello))
+        validateHello(ours, hello, connectionInfoOf(link)) ??
+        (hello.purpose === 'join' ? undefined : options.admit(hello.nodeId, hello))
       if (refusal !== undefined) return refuse(refusal, hello)
       link.write(jsonFrame(frameKinds.welcome, ours))
-      if (hello.purpose === 'join') return reception.onJoiner(link, hello)
-      link.settle()
-      reception.onMember(link, hello)
+      if (hello.purpose === 'join') return options.onJoiner(link, hello)
+      link.markIdentified()
+      options.onMember(link, hello)
     },
   }
 }
 
-export function unreachable(what: string, reason: string): FndError {
-  return new FndError('peer-unreachable', { detail: `${what}: ${reason}` })
+export function unreachable(peerName: string, reason: string): FndError {
+  return new FndError('peer-unreachable', { detail: `${peerName}: ${reason}` })
 }

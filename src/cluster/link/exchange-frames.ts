@@ -1,10 +1,10 @@
 /**
  * Frames of exchanges: a head and a body in each direction, many exchanges on one connection. Pure.
- * Each begins with the number of its exchange, which the asking end counts.
+ * Each begins with the id of its exchange, which the client assigns.
  */
-import type { FndError } from '../../errors.ts'
-import { failureOf } from './failure.ts'
-import { type FrameKind, frameHeadBytes, frameKinds, sealFrame } from './frames.ts'
+import type { FndError } from '../../base/errors.ts'
+import { encodeFailure } from './failure.ts'
+import { type FrameKind, frameHeadBytes, frameKinds, writeFrameHeader } from './frames.ts'
 
 /** How a body travels: not at all, in the head's frame, or in chunks. */
 export const bodyForms = { none: 0, whole: 1, pieces: 2 } as const
@@ -14,7 +14,7 @@ export type BodyForm = (typeof bodyForms)[keyof typeof bodyForms]
 export const services = { invoke: 1, upload: 2, download: 3, method: 4 } as const
 export type Service = (typeof services)[keyof typeof services]
 
-export interface Opened {
+export interface OpenFrame {
   readonly id: number
   readonly service: number
   readonly form: number
@@ -23,9 +23,9 @@ export interface Opened {
 }
 
 const openBytes = 10
-const replyBytes = 9
+const responseBytes = 9
 
-interface Opening {
+interface OpenFrameFields {
   readonly id: number
   readonly service: Service
   readonly form: BodyForm
@@ -34,7 +34,7 @@ interface Opening {
   readonly body: Uint8Array | null
 }
 
-export function openFrame({ id, service, form, head, body }: Opening): Buffer {
+export function openFrame({ id, service, form, head, body }: OpenFrameFields): Buffer {
   const from = frameHeadBytes + openBytes
   const frame = Buffer.allocUnsafe(from + head.length + (body?.length ?? 0))
   frame.writeUInt32LE(id, frameHeadBytes)
@@ -43,12 +43,12 @@ export function openFrame({ id, service, form, head, body }: Opening): Buffer {
   frame.writeUInt32LE(head.length, frameHeadBytes + 6)
   frame.write(head, from, 'latin1')
   if (body !== null) frame.set(body, from + head.length)
-  sealFrame(frame, frameKinds.open)
+  writeFrameHeader(frame, frameKinds.open)
   return frame
 }
 
 /** Undefined if malformed. */
-export function parseOpen(payload: Buffer): Opened | undefined {
+export function parseOpen(payload: Buffer): OpenFrame | undefined {
   if (payload.length < openBytes) return undefined
   const end = openBytes + payload.readUInt32LE(6)
   if (end > payload.length) return undefined
@@ -61,36 +61,36 @@ export function parseOpen(payload: Buffer): Opened | undefined {
   }
 }
 
-export interface Replied {
+export interface ResponseFrame {
   readonly form: number
   readonly head: Buffer
   readonly body: Buffer
 }
 
-export function replyFrame(
+export function responseFrame(
   id: number,
   form: BodyForm,
   head: string,
   body: Uint8Array | null,
 ): Buffer {
-  const from = frameHeadBytes + replyBytes
+  const from = frameHeadBytes + responseBytes
   const frame = Buffer.allocUnsafe(from + head.length + (body?.length ?? 0))
   frame.writeUInt32LE(id, frameHeadBytes)
   frame[frameHeadBytes + 4] = form
   frame.writeUInt32LE(head.length, frameHeadBytes + 5)
   frame.write(head, from, 'latin1')
   if (body !== null) frame.set(body, from + head.length)
-  sealFrame(frame, frameKinds.reply)
+  writeFrameHeader(frame, frameKinds.response)
   return frame
 }
 
-export function parseReply(payload: Buffer): Replied | undefined {
-  if (payload.length < replyBytes) return undefined
-  const end = replyBytes + payload.readUInt32LE(5)
+export function parseResponseFrame(payload: Buffer): ResponseFrame | undefined {
+  if (payload.length < responseBytes) return undefined
+  const end = responseBytes + payload.readUInt32LE(5)
   if (end > payload.length) return undefined
   return {
     form: payload[4] as number,
-    head: payload.subarray(replyBytes, end),
+    head: payload.subarray(responseBytes, end),
     body: payload.subarray(end),
   }
 }
@@ -101,12 +101,12 @@ export function numbersFrame(kind: FrameKind, ...numbers: readonly number[]): Bu
   for (const [at, number] of numbers.entries()) {
     frame.writeUInt32LE(number >>> 0, frameHeadBytes + 4 * at)
   }
-  sealFrame(frame, kind)
+  writeFrameHeader(frame, kind)
   return frame
 }
 
 /** The header of a body chunk; the chunk follows it without being copied. */
-export function pieceHead(id: number, bytes: number): Buffer {
+export function chunkHeader(id: number, bytes: number): Buffer {
   const size = bytes + 5
   const frame = Buffer.allocUnsafe(frameHeadBytes + 4)
   frame.writeUInt32LE(size, 0)
@@ -116,11 +116,11 @@ export function pieceHead(id: number, bytes: number): Buffer {
 }
 
 export function failedFrame(id: number, hasBegun: boolean, error: FndError): Buffer {
-  const reason = failureOf(error)
+  const reason = encodeFailure(error)
   const frame = Buffer.allocUnsafe(frameHeadBytes + 5 + reason.length)
   frame.writeUInt32LE(id, frameHeadBytes)
   frame[frameHeadBytes + 4] = hasBegun ? 1 : 0
   frame.set(reason, frameHeadBytes + 5)
-  sealFrame(frame, frameKinds.failed)
+  writeFrameHeader(frame, frameKinds.failed)
   return frame
 }

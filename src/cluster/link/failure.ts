@@ -1,13 +1,13 @@
 /** Encoding of errors between nodes. */
-import { FndError, type FndErrorOptions, isErrorCode } from '../../errors.ts'
+import { FndError, type FndErrorOptions, isErrorCode } from '../../base/errors.ts'
 import { decodeJson, encodeJson } from './frames.ts'
 
-export function failureOf(error: FndError): Uint8Array {
+export function encodeFailure(error: FndError): Uint8Array {
   const { code, detail, field, message } = error
   return encodeJson({ code, detail, field, message: message.slice(0, 4000) })
 }
 
-export function failureFrom(bytes: Uint8Array): FndError {
+export function decodeFailure(bytes: Uint8Array): FndError {
   const given = (decodeJson(bytes)?.value ?? {}) as Record<string, unknown>
   const text = (name: string) => (typeof given[name] === 'string' ? given[name] : undefined)
   const [detail, field, message] = [text('detail'), text('field'), text('message')]

@@ -3,43 +3,43 @@
  * a large body holds up the other exchanges.
  */
 import { free } from '../../http/relay.ts'
-import { numbersFrame, pieceHead } from './exchange-frames.ts'
+import { chunkHeader, numbersFrame } from './exchange-frames.ts'
 import { frameKinds } from './frames.ts'
 import type { Link } from './transport.ts'
 
 /** How many bytes a reader accepts ahead of what it has consumed. */
 export const windowBytes = 512 * 1024
-const pieceBytesMax = 64 * 1024
+const chunkBytesMax = 64 * 1024
 /** With this many unsent bytes on a connection, bodies wait; small frames are still queued. */
 const pendingBytesMax = 1024 * 1024
 
-/** A body that is read piece by piece. */
-export interface Pieces {
+/** A body that is read chunk by chunk. */
+export interface ChunkSource {
   next(): Promise<{ readonly done?: boolean | undefined; readonly value?: Uint8Array | undefined }>
   /** Cancels the rest of the body. */
-  leave(): void
+  cancel(): void
 }
 
-/** Bytes that do not fit one piece are streamed, with flow control. */
-export function wholeOrPieces(body: Uint8Array): Uint8Array | Pieces {
-  if (body.length <= pieceBytesMax) return body
-  const pieces = [body].values()
-  return { next: async () => pieces.next(), leave: () => undefined }
+/** Returns a body that fits one chunk as it is; a larger one is streamed with flow control. */
+export function wholeOrChunked(body: Uint8Array): Uint8Array | ChunkSource {
+  if (body.length <= chunkBytesMax) return body
+  const chunks = [body].values()
+  return { next: async () => chunks.next(), cancel: () => undefined }
 }
 
 export class Outflow {
   readonly #link: Link
   readonly #id: number
-  readonly #pieces: Pieces
+  readonly #chunks: ChunkSource
   #credit: number
   #isStopped = false
   #isOver = false
   #wake: (() => void) | undefined
 
-  constructor(link: Link, id: number, pieces: Pieces, credit: number) {
+  constructor(link: Link, id: number, chunks: ChunkSource, credit: number) {
     this.#link = link
     this.#id = id
-    this.#pieces = pieces
+    this.#chunks = chunks
     this.#credit = credit
   }
 
@@ -57,15 +57,15 @@ export class Outflow {
     if (this.#isStopped || this.#isOver) return
     this.#isStopped = true
     this.#wake?.()
-    this.#pieces.leave()
+    this.#chunks.cancel()
   }
 
   /** Sends the body to its end, unless it is stopped. Rejects when reading it does. */
   async run(): Promise<void> {
     // The body stays unread until there is credit, so that a refused call can go elsewhere.
-    await this.#mayLeave()
+    await this.#waitUntilWritable()
     while (!this.#isStopped) {
-      const { done, value } = await this.#pieces.next()
+      const { done, value } = await this.#chunks.next()
       if (this.#isStopped) return
       if (done === true || value === undefined) break
       await this.#send(value)
@@ -77,18 +77,18 @@ export class Outflow {
 
   async #send(value: Uint8Array): Promise<void> {
     let isTaken = true
-    for (let at = 0; at < value.length; at += pieceBytesMax) {
-      await this.#mayLeave()
+    for (let at = 0; at < value.length; at += chunkBytesMax) {
+      await this.#waitUntilWritable()
       if (this.#isStopped) return
-      const piece = value.subarray(at, at + pieceBytesMax)
-      this.#credit -= piece.length
-      this.#link.write(pieceHead(this.#id, piece.length))
-      isTaken = this.#link.write(piece) && isTaken
+      const chunk = value.subarray(at, at + chunkBytesMax)
+      this.#credit -= chunk.length
+      this.#link.write(chunkHeader(this.#id, chunk.length))
+      isTaken = this.#link.write(chunk) && isTaken
     }
     if (isTaken) free(value)
   }
 
-  async #mayLeave(): Promise<void> {
+  async #waitUntilWritable(): Promise<void> {
     while (!this.#isStopped && (this.#credit <= 0 || this.#link.pendingBytes > pendingBytesMax)) {
       await new Promise<void>(resolve => {
         this.#wake = resolve
@@ -101,17 +101,17 @@ export class Inflow {
   readonly #link: Link
   readonly #id: number
   /** Credit that was granted and not used yet. */
-  #open: number
-  #isWanted: boolean
+  #credit: number
+  #isReading: boolean
   #controller: ReadableStreamDefaultController<Uint8Array> | undefined
   readonly stream: ReadableStream<Uint8Array>
 
-  /** `open` is the sender's initial credit. `onLeft` is called when the reader cancels. */
-  constructor(link: Link, id: number, open: number, onLeft: () => void) {
+  /** `credit` is the sender's initial credit. `onCancel` is called when the reader cancels. */
+  constructor(link: Link, id: number, credit: number, onCancel: () => void) {
     this.#link = link
     this.#id = id
-    this.#open = open
-    this.#isWanted = open > 0
+    this.#credit = credit
+    this.#isReading = credit > 0
     this.stream = new ReadableStream<Uint8Array>(
       {
         start: controller => {
@@ -120,7 +120,7 @@ export class Inflow {
         pull: () => this.#grant(),
         cancel: () => {
           this.#controller = undefined
-          onLeft()
+          onCancel()
         },
       },
       new ByteLengthQueuingStrategy({ highWaterMark: windowBytes }),
@@ -128,25 +128,25 @@ export class Inflow {
   }
 
   /** Grants credit, because the body is about to be read. */
-  want(): void {
-    if (this.#isWanted) return
-    this.#isWanted = true
+  startReading(): void {
+    if (this.#isReading) return
+    this.#isReading = true
     this.#grant()
   }
 
   #grant(): void {
     const room = this.#controller?.desiredSize ?? 0
-    const more = room - this.#open
-    if (!this.#isWanted || more < windowBytes / 2) return
-    this.#open += more
+    const more = room - this.#credit
+    if (!this.#isReading || more < windowBytes / 2) return
+    this.#credit += more
     this.#link.writeSoon(numbersFrame(frameKinds.credit, this.#id, more))
   }
 
   /** Returns false if the sender had no credit left; its last chunk may exceed the credit. */
   receive(payload: Buffer): boolean {
-    this.#open -= payload.length
-    if (this.#open < -pieceBytesMax) return false
-    this.#controller?.enqueue(ownedPiece(payload))
+    this.#credit -= payload.length
+    if (this.#credit < -chunkBytesMax) return false
+    this.#controller?.enqueue(ownedChunk(payload))
     return true
   }
 
@@ -162,7 +162,7 @@ export class Inflow {
 }
 
 /** A relay frees each chunk after writing it, so a chunk must not share its memory. */
-function ownedPiece(payload: Buffer): Uint8Array {
+function ownedChunk(payload: Buffer): Uint8Array {
   // True for a frame that the reader assembled: the exchange's id, and then the chunk.
   const isAlone = payload.buffer.byteLength === payload.length + 4
   return isAlone ? payload : Uint8Array.prototype.slice.call(payload)

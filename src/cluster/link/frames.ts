@@ -1,6 +1,6 @@
 /**
  * Framing between nodes: length (4 bytes, little-endian, of kind and payload), kind, payload. A
- * frame longer than its reader allows ends the connection before it is received.
+ * frame longer than its reader allows closes the connection before it is received.
  */
 
 export const frameHeadBytes = 5
@@ -10,11 +10,13 @@ export const frameKinds = {
   hello: 1,
   welcome: 2,
   refusal: 3,
+  /** Instead of a hello, between a recovered cluster and old members. */
+  recovery: 4,
   messages: 10,
   ping: 11,
   pong: 12,
   request: 20,
-  answer: 21,
+  result: 21,
   failure: 22,
   begin: 30,
   chunk: 31,
@@ -25,11 +27,11 @@ export const frameKinds = {
   joined: 42,
   open: 50,
   ready: 51,
-  waits: 52,
+  queued: 52,
   piece: 53,
   bodyEnd: 54,
   credit: 55,
-  reply: 56,
+  response: 56,
   failed: 57,
   cancel: 58,
   recall: 59,
@@ -44,7 +46,7 @@ const knownKinds: ReadonlySet<number> = new Set(Object.values(frameKinds))
 export const helloBytesMax = 64 * 1024
 
 /** Fills the first `frameHeadBytes` of `frame`, whose rest is the payload. */
-export function sealFrame(frame: Uint8Array, kind: FrameKind): Uint8Array {
+export function writeFrameHeader(frame: Uint8Array, kind: FrameKind): Uint8Array {
   const size = frame.length - frameHeadBytes + 1
   frame[0] = size & 255
   frame[1] = (size >>> 8) & 255
@@ -62,7 +64,7 @@ export function makeFrame(kind: FrameKind, ...parts: readonly Uint8Array[]): Uin
     frame.set(part, at)
     at += part.length
   }
-  return sealFrame(frame, kind)
+  return writeFrameHeader(frame, kind)
 }
 
 const encoder = new TextEncoder()
@@ -72,7 +74,7 @@ export function encodeJson(value: unknown): Uint8Array {
   return encoder.encode(JSON.stringify(value ?? null))
 }
 
-/** Undefined when the bytes are no JSON text, since the sender may be anyone. */
+/** Undefined when the bytes are not JSON, since the sender may be anyone. */
 export function decodeJson(bytes: Uint8Array): { readonly value: unknown } | undefined {
   try {
     return { value: JSON.parse(decoder.decode(bytes)) }
@@ -86,7 +88,7 @@ export function jsonFrame(kind: FrameKind, value: unknown): Uint8Array {
   return makeFrame(kind, encodeJson(value))
 }
 
-/** A JSON text and bytes in one message: a call's head and its body. */
+/** Joins a JSON head and a binary body into one message. */
 export function joinHead(head: unknown, body?: Uint8Array): Uint8Array {
   const json = JSON.stringify(head ?? null)
   const size = Buffer.byteLength(json)
@@ -120,8 +122,8 @@ export class FrameReader {
   #payloadFilled = 0
 
   /**
-   * Calls `onFrame` for each whole frame, and stops when `isOpen` says that the frame before ended
-   * the connection. Returns what is wrong with the bytes.
+   * Calls `onFrame` for each complete frame, and stops once `isOpen` returns false. Returns a
+   * description of the protocol violation, if there is one.
    */
   push(chunk: Buffer, onFrame: OnFrame, isOpen: () => boolean): string | undefined {
     let at = 0
@@ -131,8 +133,8 @@ export class FrameReader {
           this.#head[this.#headFilled++] = chunk[at++] as number
         }
         if (this.#headFilled < frameHeadBytes) return undefined
-        const fault = this.#faultOfHead()
-        if (fault !== undefined) return fault
+        const violation = this.#validateHeader()
+        if (violation !== undefined) return violation
         const size = this.#payloadSize()
         if (chunk.length - at >= size) {
           this.#headFilled = 0
@@ -166,7 +168,7 @@ export class FrameReader {
     return size - 1
   }
 
-  #faultOfHead(): string | undefined {
+  #validateHeader(): string | undefined {
     const size = this.#payloadSize() + 1
     if (size < 1) return 'a frame without a kind'
     if (size > this.sizeMax) return `a frame of ${size} bytes where ${this.sizeMax} are allowed`

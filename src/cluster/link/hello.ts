@@ -2,7 +2,7 @@
  * The hello that two nodes exchange first, and the rules for refusing a peer. Pure. A refusal says
  * what to do; it is logged at both ends, so it names nodes instead of saying "this node".
  */
-import type { NodeId } from '../../raft/types.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import { clusterIdPattern, type PeerName } from './identity.ts'
 
 /** Protocol versions that this build speaks. A range, to allow rolling upgrades. */
@@ -14,17 +14,17 @@ export const exchangesFrom = 2
 /** A joiner's clock may differ by this much. Certificates and tokens depend on clocks. */
 export const skewMsMax = 30_000
 
-export const purposes = ['raft', 'calls', 'stream', 'join'] as const
+export const purposes = ['raft', 'calls', 'stream', 'join', 'redis'] as const
 export type Purpose = (typeof purposes)[number]
 
 export interface Hello {
   readonly purpose: Purpose
   readonly protocolMin: number
   readonly protocolMax: number
-  /** `''` and 0 from a node that joins. */
+  /** Empty, with a `nodeId` of 0, from a joining node. */
   readonly clusterId: string
   readonly nodeId: NodeId
-  /** Which Raft group of the cluster; there is one. */
+  /** The Raft group. A cluster currently has only one. */
   readonly groupId: number
   /** Random for each start of the process. */
   readonly incarnation: string
@@ -57,13 +57,13 @@ function refusal(code: Refusal['code'], message: string): Refusal {
   return { code, message }
 }
 
-/** How the two ends of a connection see each other. */
-export interface Sight {
+/** The addresses of a connection, and the identity in the peer's certificate. */
+export interface ConnectionInfo {
   readonly remoteAddress: string
   readonly localAddress: string
-  /** The name in the peer's certificate, if our authority signed it. */
+  /** The name in the peer's certificate, if our CA signed it. */
   readonly name: PeerName | undefined
-  /** The name in a certificate of another authority, for the error message. */
+  /** The name in a certificate from another CA, for the error message. */
   readonly strangeName: PeerName | undefined
 }
 
@@ -84,11 +84,15 @@ export function parseHello(value: unknown): Hello | undefined {
 }
 
 /** Returns why two nodes are incompatible. Membership is checked elsewhere. */
-export function judgeHello(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefined {
+export function validateHello(
+  ours: Hello,
+  theirs: Hello,
+  info: ConnectionInfo,
+): Refusal | undefined {
   return (
-    judgeProtocol(ours, theirs) ??
-    (theirs.purpose === 'join' ? judgeJoin(ours, theirs) : judgeMember(ours, theirs, sight)) ??
-    judgeAddresses(ours, theirs, sight)
+    checkProtocol(ours, theirs) ??
+    (theirs.purpose === 'join' ? checkJoinClock(ours, theirs) : checkMember(ours, theirs, info)) ??
+    checkAddresses(ours, theirs, info)
   )
 }
 
@@ -96,29 +100,29 @@ function nameOf(hello: Hello): string {
   return hello.nodeId === 0 ? 'the joining node' : `node ${hello.nodeId}`
 }
 
-function judgeProtocol(ours: Hello, theirs: Hello): Refusal | undefined {
+function checkProtocol(ours: Hello, theirs: Hello): Refusal | undefined {
   if (theirs.protocolMax >= ours.protocolMin && theirs.protocolMin <= ours.protocolMax) {
     return undefined
   }
   const isOlder = theirs.protocolMax < ours.protocolMin
-  const [old, young] = isOlder ? [theirs, ours] : [ours, theirs]
+  const [older, newer] = isOlder ? [theirs, ours] : [ours, theirs]
   return refusal(
     'wrong-protocol',
-    `fnd ${old.version} of ${nameOf(old)} is too old to speak with fnd ${young.version} of ` +
-      `${nameOf(young)}: upgrade ${nameOf(old)}.`,
+    `fnd ${older.version} on ${nameOf(older)} is too old to connect to fnd ${newer.version} on ` +
+      `${nameOf(newer)}: upgrade ${nameOf(older)}.`,
   )
 }
 
-function judgeMember(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefined {
-  const { name, strangeName } = sight
+function checkMember(ours: Hello, theirs: Hello, info: ConnectionInfo): Refusal | undefined {
+  const { name, strangeName } = info
   if (theirs.clusterId !== ours.clusterId || (name === undefined && strangeName !== undefined)) {
     const other = strangeName?.clusterId ?? theirs.clusterId
-    return other === ours.clusterId ? wrongAuthority(ours) : wrongCluster(ours, other)
+    return other === ours.clusterId ? wrongCa(ours) : wrongCluster(ours, other)
   }
   if (name === undefined) {
     return refusal(
       'no-certificate',
-      'Members show a certificate of the cluster. A node that has none joins first: start it ' +
+      'The node presented no certificate. A new node must join first: start it ' +
         'with --join on an empty data directory.',
     )
   }
@@ -126,8 +130,8 @@ function judgeMember(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefi
   if (name.nodeId !== theirs.nodeId) {
     return refusal(
       'wrong-node',
-      `The certificate is that of node ${name.nodeId}, the node says that it is ` +
-        `${theirs.nodeId}. Restore its data directory as a whole, or empty it and join again.`,
+      `The certificate belongs to node ${name.nodeId}, but the node identifies itself as node ` +
+        `${theirs.nodeId}. Restore its whole data directory, or empty it and join again.`,
     )
   }
   if (name.nodeId === ours.nodeId) {
@@ -138,7 +142,7 @@ function judgeMember(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefi
     )
   }
   if (theirs.groupId !== ours.groupId) {
-    return refusal('wrong-group', `Node ${ours.nodeId} knows group ${ours.groupId} only.`)
+    return refusal('wrong-group', `Node ${ours.nodeId} supports only Raft group ${ours.groupId}.`)
   }
   return undefined
 }
@@ -147,30 +151,30 @@ function judgeMember(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefi
 export function wrongCluster(ours: Pick<Hello, 'clusterId'>, theirClusterId: string): Refusal {
   return refusal(
     'wrong-cluster',
-    `Two clusters meet here, ${ours.clusterId} and ${theirClusterId}. ` +
+    `The nodes belong to different clusters, ${ours.clusterId} and ${theirClusterId}. ` +
       'Clusters do not merge: to move a node, stop it, empty its data directory, and start it ' +
-      'with --join and a token of the cluster that it shall belong to.',
+      'with --join and a token of the cluster that it should join.',
   )
 }
 
-/** The same name, but another key: a cluster that was restored or recovered beside this one. */
-export function wrongAuthority(ours: Pick<Hello, 'clusterId'>): Refusal {
+/** The refusal for the same cluster id with another CA, as after a restore or recovery. */
+export function wrongCa(ours: Pick<Hello, 'clusterId'>): Refusal {
   return refusal(
     'wrong-cluster',
-    `The certificate names cluster ${ours.clusterId}, but its authority did not sign it, or it ` +
-      'is out of date. Check the clocks of both machines; if they agree, empty the data ' +
-      'directory of the node that does not belong and join again.',
+    `The certificate names cluster ${ours.clusterId}, but its CA did not sign it, or it has ` +
+      'expired or is not valid yet. Check the clocks of both machines. If they agree, empty the ' +
+      'data directory of the node that does not belong, and join again.',
   )
 }
 
-function judgeJoin(ours: Hello, theirs: Hello): Refusal | undefined {
+function checkJoinClock(ours: Hello, theirs: Hello): Refusal | undefined {
   const skewMs = theirs.wallMs - ours.wallMs
   if (Math.abs(skewMs) <= skewMsMax) return undefined
   const seconds = Math.round(Math.abs(skewMs) / 1000)
   return refusal(
     'clock-skew',
     `The joining node's clock is ${seconds} s ${skewMs > 0 ? 'ahead of' : 'behind'} that of ` +
-      `node ${ours.nodeId}, at most ${skewMsMax / 1000} s are allowed. Synchronize both, for ` +
+      `node ${ours.nodeId}; at most ${skewMsMax / 1000} s are allowed. Synchronize both, for ` +
       'example with chrony or systemd-timesyncd, and try again.',
   )
 }
@@ -179,20 +183,22 @@ function judgeJoin(ours: Hello, theirs: Hello): Refusal | undefined {
  * Refuses a loopback address that is advertised to another machine. Both directions fail alike, so
  * that the mistake shows at the first contact.
  */
-function judgeAddresses(ours: Hello, theirs: Hello, sight: Sight): Refusal | undefined {
-  if (isSameMachine(sight)) return undefined
+function checkAddresses(ours: Hello, theirs: Hello, info: ConnectionInfo): Refusal | undefined {
+  if (isSameMachine(info)) return undefined
   const wrong = [theirs, ours].find(({ address }) => isLoopbackHost(hostOf(address)))
   if (wrong === undefined) return undefined
   return refusal(
     'loopback-address',
-    `To other machines ${nameOf(wrong)} advertises ${wrong.address}, where they do not reach it. ` +
-      'Start it with an address of its network, for example --advertise ' +
-      `${wrong === theirs ? sight.remoteAddress : sight.localAddress}.`,
+    `The address that ${nameOf(wrong)} advertises, ${wrong.address}, is unreachable from other ` +
+      'machines. Start it with an address on its network, for example --advertise ' +
+      `${wrong === theirs ? info.remoteAddress : info.localAddress}.`,
   )
 }
 
-export function isSameMachine(sight: Pick<Sight, 'remoteAddress' | 'localAddress'>): boolean {
-  return isLoopbackHost(sight.remoteAddress) || sight.remoteAddress === sight.localAddress
+export function isSameMachine(
+  info: Pick<ConnectionInfo, 'remoteAddress' | 'localAddress'>,
+): boolean {
+  return isLoopbackHost(info.remoteAddress) || info.remoteAddress === info.localAddress
 }
 
 export function isLoopbackHost(host: string): boolean {
@@ -210,7 +216,7 @@ export interface Endpoint {
   readonly port: number
 }
 
-/** `host`, `host:port` or `[v6]:port`. Undefined when it is none of them. */
+/** Parses `host`, `host:port` or `[v6]:port`. Returns undefined for anything else. */
 export function parseEndpoint(text: string, portDefault: number): Endpoint | undefined {
   const match = /^(?:\[([0-9A-Fa-f:.]+)\]|([^\s:[\]/]+))(?::(\d{1,5}))?$/.exec(text)
   if (match === null) return undefined

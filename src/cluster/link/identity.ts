@@ -1,6 +1,6 @@
-/** A peer's identity, as its certificate states it and the cluster's authority signs it. */
+/** A peer's identity, as stated in its certificate and signed by the cluster's CA. */
 import { createHash, X509Certificate } from 'node:crypto'
-import type { NodeId } from '../../raft/types.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 
 export interface PeerName {
   readonly clusterId: string
@@ -8,8 +8,8 @@ export interface PeerName {
 }
 
 /**
- * The DNS name in every node's certificate, for which clients ask. Nodes have no DNS names of
- * their own; who they are stands in their URI.
+ * The DNS name in every node's certificate, which clients send as SNI. Nodes have no DNS names of
+ * their own; a node's identity is the URI in its certificate.
  */
 export const tlsName = 'peer.fnd.internal'
 
@@ -31,39 +31,39 @@ export function peerNameOf(certificate: X509Certificate): PeerName | undefined {
   return Number.isSafeInteger(nodeId) ? { clusterId, nodeId } : undefined
 }
 
-/** SHA-256 of the authority's public key (SubjectPublicKeyInfo): what a join token pins. */
-export function authorityHash(certificate: string): Buffer {
+/** SHA-256 of the CA's public key (SubjectPublicKeyInfo): what a join token pins. */
+export function caHashOf(certificate: string): Buffer {
   const { publicKey } = new X509Certificate(certificate)
   return hashOf(publicKey.export({ type: 'spki', format: 'der' }))
 }
 
-/** Whether `certificate` was signed by this authority and holds at `nowMs`. */
-export function isVouchedFor(
+/** Whether `certificate` was signed by this CA, and both are valid at `nowMs`. */
+export function isSignedAndValid(
   certificate: X509Certificate,
-  authority: X509Certificate,
+  ca: X509Certificate,
   nowMs: number,
 ): boolean {
   return (
-    authority.ca &&
-    certificate.checkIssued(authority) &&
-    certificate.verify(authority.publicKey) &&
-    isInForce(certificate, nowMs) &&
-    isInForce(authority, nowMs)
+    ca.ca &&
+    certificate.checkIssued(ca) &&
+    certificate.verify(ca.publicKey) &&
+    isValidAt(certificate, nowMs) &&
+    isValidAt(ca, nowMs)
   )
 }
 
-export function isInForce(certificate: X509Certificate, nowMs: number): boolean {
+export function isValidAt(certificate: X509Certificate, nowMs: number): boolean {
   const from = Date.parse(certificate.validFrom)
   return from <= nowMs && nowMs < Date.parse(certificate.validTo)
 }
 
 /**
  * The fingerprint that an operator compares when a node joins without a token: 80 bits over the
- * joiner's public key and the authority that it sees, so that a man in the middle cannot show both
+ * joiner's public key and the CA that it sees, so that a man in the middle cannot show both
  * sides the same.
  */
-export function joinFingerprint(publicKeyDer: Uint8Array, authority: Uint8Array): string {
-  const hash = createHash('sha256').update('fnd join\0').update(authority).update(publicKeyDer)
+export function joinFingerprint(publicKeyDer: Uint8Array, ca: Uint8Array): string {
+  const hash = createHash('sha256').update('fnd join\0').update(ca).update(publicKeyDer)
   return hash.digest('hex').slice(0, 20).match(/.{4}/g)?.join('-') ?? ''
 }
 

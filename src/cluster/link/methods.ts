@@ -2,52 +2,52 @@
  * Calls of a peer's named methods, such as a proposal or a load report. Each is one exchange with a
  * message each way: a JSON head, and bytes.
  */
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
+import { FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import { fndErrorOf } from './failure.ts'
-import { type Pieces, wholeOrPieces } from './flow.ts'
+import { type ChunkSource, wholeOrChunked } from './flow.ts'
 import { joinHead, splitHead } from './frames.ts'
-import type { Served } from './requests-in.ts'
-import type { Asker } from './requests-out.ts'
+import type { IncomingRequest } from './requests-in.ts'
+import type { PeerRequest } from './requests-out.ts'
 import type { Link } from './transport.ts'
 import type { PeerHandlers } from './types.ts'
 
-/** Limits of one peer's calls in progress here; beyond the bytes, reading pauses. */
+/** Limits of one peer's calls in progress; beyond the bytes, reading pauses. */
 const runningMax = 1024
 const runningBytesMax = 32 * 1024 * 1024
 
-export interface CallAnswer {
+export interface MethodResponse {
   readonly head: unknown
   readonly body: Uint8Array
 }
 
-export class MethodCall implements Asker {
+export class MethodCall implements PeerRequest {
   readonly requestHead = ''
   readonly message: Uint8Array
-  readonly #answer = Promise.withResolvers<CallAnswer>()
-  readonly answer = this.#answer.promise
+  readonly #response = Promise.withResolvers<MethodResponse>()
+  readonly response = this.#response.promise
 
   constructor(method: string, head: unknown, body: Uint8Array | undefined) {
     this.message = joinHead({ method, head }, body)
   }
 
-  get requestBody(): Uint8Array | Pieces {
-    return wholeOrPieces(this.message)
+  get requestBody(): Uint8Array | ChunkSource {
+    return wholeOrChunked(this.message)
   }
 
-  replied(_head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void {
-    if (body instanceof Uint8Array) this.answered(body)
-    else bytesOf(body).then(bytes => this.answered(bytes), this.#answer.reject)
+  onPeerResponse(_head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void {
+    if (body instanceof Uint8Array) this.onMessage(body)
+    else bytesOf(body).then(bytes => this.onMessage(bytes), this.#response.reject)
   }
 
-  answered(message: Uint8Array): void {
-    const answer = splitHead(message)
-    if (answer !== undefined) this.#answer.resolve(answer)
-    else this.ended(new FndError('peer-outcome-unknown', { detail: 'a bad answer' }))
+  onMessage(message: Uint8Array): void {
+    const response = splitHead(message)
+    if (response !== undefined) this.#response.resolve(response)
+    else this.onPeerFinished(new FndError('peer-outcome-unknown', { detail: 'malformed response' }))
   }
 
-  ended(error: FndError | undefined): void {
-    if (error !== undefined) this.#answer.reject(error)
+  onPeerFinished(error: FndError | undefined): void {
+    if (error !== undefined) this.#response.reject(error)
   }
 }
 
@@ -55,29 +55,30 @@ async function bytesOf(stream: ReadableStream<Uint8Array>): Promise<Uint8Array> 
   return Buffer.concat(await Array.fromAsync(stream))
 }
 
-export interface MethodServing {
+export interface MethodServerDeps {
   readonly from: NodeId
   readonly calls: PeerHandlers['calls']
   /** A handler failed with something other than an `FndError`. */
   readonly onBug: (error: unknown) => void
 }
 
-export interface MethodRequest extends Pick<Served, 'body' | 'begins'> {
-  reply(head: '', message: Uint8Array): void
+export interface MethodRequest extends Pick<IncomingRequest, 'body'> {
+  tryStart(): boolean
+  respond(head: '', message: Uint8Array): void
   fail(error: FndError): void
 }
 
 /** Starts the calls of one connection in the order in which they were sent. */
 export class MethodServer {
-  readonly #serving: MethodServing
+  readonly #deps: MethodServerDeps
   readonly #link: Link
   /** A call whose message is still arriving, and the calls behind it. */
   readonly #arriving: MethodRequest[] = []
   #running = 0
   #runningBytes = 0
 
-  constructor(serving: MethodServing, link: Link) {
-    this.#serving = serving
+  constructor(deps: MethodServerDeps, link: Link) {
+    this.#deps = deps
     this.#link = link
   }
 
@@ -93,22 +94,22 @@ export class MethodServer {
     for (let request = this.#arriving[0]; request !== undefined; request = this.#arriving[0]) {
       const body = request.body ?? new Uint8Array(0)
       try {
-        if (request.begins()) {
+        if (request.tryStart()) {
           void this.#run(request, body instanceof Uint8Array ? body : await bytesOf(body))
         }
       } catch (error) {
-        request.fail(fndErrorOf(error, this.#serving.onBug))
+        request.fail(fndErrorOf(error, this.#deps.onBug))
       }
       this.#arriving.shift()
     }
   }
 
   async #run(request: MethodRequest, bytes: Uint8Array): Promise<void> {
-    const { calls, from, onBug } = this.#serving
+    const { calls, from, onBug } = this.#deps
     const message = splitHead(bytes)
     const { method, head } = Object(message?.head)
     if (message === undefined || typeof method !== 'string') {
-      return this.#link.reject('a bad request')
+      return this.#link.reject('a malformed request')
     }
     const { length } = bytes
     this.#running += 1
@@ -117,8 +118,8 @@ export class MethodServer {
     try {
       const handler = Object.hasOwn(calls, method) ? calls[method] : undefined
       if (handler === undefined) throw new FndError('peer-method-unknown', { detail: method })
-      const answer = await handler({ from, method, head }, message.body)
-      request.reply('', joinHead(answer.head, answer.body))
+      const response = await handler({ from, method, head }, message.body)
+      request.respond('', joinHead(response.head, response.body))
     } catch (error) {
       request.fail(fndErrorOf(error, onBug))
     }
@@ -127,7 +128,7 @@ export class MethodServer {
     this.throttle()
   }
 
-  /** Pauses or resumes reading, by the bytes that calls and unsent answers hold. */
+  /** Pauses or resumes reading, by the bytes that calls and unsent responses hold. */
   throttle(): void {
     if (this.#runningBytes + this.#link.pendingBytes > runningBytesMax) this.#link.pause()
     else this.#link.resume()

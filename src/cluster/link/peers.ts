@@ -1,20 +1,22 @@
 /**
  * This node's connections to its peers. One listener serves members and joining nodes. Each peer
  * has three connections, so that nothing urgent waits behind bulk data: for Raft's messages, for
- * calls, and for large transfers.
+ * calls, and for large transfers. Redis opens its own (channels.ts).
  */
-import { assert, FndError } from '../../errors.ts'
-import type { Message, NodeId } from '../../raft/types.ts'
+import { assert, FndError } from '../../base/errors.ts'
+import type { Message, NodeId } from '../../raft/core/types.ts'
 import { decodeMessages } from '../../raft/wire.ts'
 import { CallLink, serveCalls } from './calls.ts'
-import { receive, type Self, unreachable } from './connection.ts'
+import { Channels } from './channels.ts'
+import { acceptLink, type LocalNode, unreachable } from './connection.ts'
 import { services } from './exchange-frames.ts'
 import { frameKinds } from './frames.ts'
 import { type Hello, protocolMax, protocolMin, type Refusal } from './hello.ts'
-import * as oldStreams from './old-streams.ts'
+import type { WipeNotice } from './notice.ts'
+import * as protocol1Streams from './protocol1-streams.ts'
 import { pongFrame, RaftLink } from './raft-link.ts'
-import type { Served, ServedHandler } from './requests-in.ts'
-import type { Asked, Asker } from './requests-out.ts'
+import type { IncomingRequest, IncomingRequestHandler } from './requests-in.ts'
+import type { PeerRequest, PendingRequest } from './requests-out.ts'
 import { download, transferHandlers, upload } from './transfers.ts'
 import { type Credentials, type Link, PeerListener } from './transport.ts'
 import type { PeerHandlers, PeerState, Peers } from './types.ts'
@@ -28,7 +30,7 @@ const skewMsWarned = 5000
 const closeMsMax = 500
 
 /** Delay before a lost or failed connection is retried. */
-const keepAfterMs = 200
+const reconnectMs = 200
 
 export interface PeersOptions {
   readonly clusterId: string
@@ -42,7 +44,7 @@ export interface PeersOptions {
   /** Where the peer port listens. Port 0: any. */
   readonly host: string
   readonly port: number
-  /** `host:port` where others reach it, from the port that it got. */
+  /** Returns the `host:port` at which peers reach this node, given the bound port. */
   readonly advertise: (port: number) => string
   readonly wallMs: () => number
   /** The newest protocol version to offer. */
@@ -57,24 +59,26 @@ export interface PeersOptions {
 export interface PeerEvents {
   /** Messages received from `from`, which may have forwarded them. The array may be kept. */
   messages(from: NodeId, messages: Message[]): void
-  /** Something to this peer was lost, or it cannot be connected to. */
+  /** A message to this peer was lost, or connecting to it failed. */
   unreachable(nodeId: NodeId): void
   /**
    * Refuses a node that was removed. An unknown node is admitted, since a member that is behind
    * must listen to a newer leader to learn of it.
    */
   admit(nodeId: NodeId, hello: Hello): Refusal | undefined
-  /** A member said hello: perhaps one that `setMembers` is to name, or from a new address. */
+  /** A member sent a hello. It may be unknown to `setMembers` so far, or have a new address. */
   hello(nodeId: NodeId, hello: Hello): void
-  /** For the log: why there is no connection to a peer. Told when the reason changes. */
+  /** For the log: why there is no connection to a peer. Called when the reason changes. */
   problem(nodeId: NodeId, reason: string, refusal: Refusal | undefined): void
-  /** For the log: a node was turned away. */
+  /** For the log: a node was refused. */
   refused(refusal: Refusal, hello: Hello, remoteAddress: string): void
+  /** Another cluster says that it expects one of its members at this node's address. */
+  notice?(notice: WipeNotice): void
   /** Called when a peer becomes reachable for function calls, or stops being so. */
   takesCalls(nodeId: NodeId, isReady: boolean): void
   /** For the log: a member broke the protocol, and its connection was closed. */
-  nonsense(nodeId: NodeId, what: string): void
-  /** For the log: clocks differ. Told once until they agree again. */
+  protocolError(nodeId: NodeId, what: string): void
+  /** For the log: clocks differ. Called once until they agree again. */
   skew(nodeId: NodeId, skewMs: number): void
   /** A node wants to join. Must set `link.end`, and call `link.settle` if it may stay. */
   joiner(link: Link, hello: Hello): void
@@ -90,6 +94,8 @@ export interface Member {
 export interface PeerStatus extends PeerState {
   /** Why there is no connection. */
   readonly problem: string | undefined
+  /** The first node of a different cluster responds at its address. */
+  readonly mayBeWiped?: boolean
   /** Messages to it that were not sent, since the start. */
   readonly dropped: number
   /** As of its last hello in either direction. */
@@ -99,7 +105,7 @@ export interface PeerStatus extends PeerState {
 
 interface Peer {
   readonly id: NodeId
-  /** As `setMembers` said it last; a hello may have taught a newer one. */
+  /** The address from the last `setMembers`. A hello may have given a newer one. */
   configuredAddress: string
   readonly raft: RaftLink
   readonly calls: CallLink
@@ -107,48 +113,50 @@ interface Peer {
   /** The connection on which the peer sends its Raft messages. */
   inbound: Link | undefined
   skewMs: number | undefined
-  isSkewTold: boolean
+  isSkewReported: boolean
   hello: Hello | undefined
 }
 
 export class ClusterPeers implements Peers {
   readonly #options: PeersOptions
-  readonly #self: Self
+  readonly #self: LocalNode
   readonly #peers = new Map<NodeId, Peer>()
   readonly #listener: PeerListener
   /** Handlers by service. */
-  readonly #exchanges: ReadonlyMap<number, ServedHandler>
+  readonly #exchanges: ReadonlyMap<number, IncomingRequestHandler>
   #credentials: Credentials
   #isStopped = false
   /** Where others reach this node. */
   readonly address: string
+  readonly channels: Channels
 
-  /** Listens at once. Throws what listening throws, for example when the port is taken. */
+  /** Starts listening at once. Throws if that fails, for example when the port is in use. */
   constructor(options: PeersOptions) {
     this.#options = options
     this.#credentials = options.credentials
     const { clusterId, nodeId, groupId, incarnation, commandVersion, version } = options
     this.#self = {
       hello: () => ({
-        ...{
-          protocolMin,
-          protocolMax: options.protocolMax ?? protocolMax,
-          clusterId,
-          nodeId,
-          groupId,
-          incarnation,
-        },
-        ...{ commandVersion, version, address: this.address },
+        protocolMin,
+        protocolMax: options.protocolMax ?? protocolMax,
+        clusterId,
+        nodeId,
+        groupId,
+        incarnation,
+        commandVersion,
+        version,
+        address: this.address,
       }),
       credentials: () => this.#credentials,
       wallMs: options.wallMs,
     }
+    this.channels = new Channels(this.#self, id => this.#peers.get(id)?.raft.address)
     this.#exchanges = new Map([
-      [services.invoke, request => this.#invoked(request)],
+      [services.invoke, request => this.#onInvoke(request)],
       ...transferHandlers(options.handlers, error => options.events.bug(error)),
     ])
     const { host, port, credentials } = options
-    const onLink = (link: Link) => this.#received(link)
+    const onLink = (link: Link) => this.#onInboundLink(link)
     this.#listener = new PeerListener({ host, port, credentials, onLink })
     this.address = options.advertise(this.#listener.port)
   }
@@ -163,7 +171,7 @@ export class ClusterPeers implements Peers {
     await this.#listener.renew(credentials)
   }
 
-  /** All members; this node may be among them. */
+  /** Sets the complete member list, which may include this node. */
   setMembers(members: readonly Member[]): void {
     if (this.#isStopped) return
     const wanted = new Map(members.map(({ id, address }) => [id, address]))
@@ -200,38 +208,44 @@ export class ClusterPeers implements Peers {
     head: unknown,
     options: { readonly body?: Uint8Array; readonly timeoutMs?: number } = {},
   ) {
-    return await this.#mustPeer(to).calls.call(method, head, options)
+    return await this.#requirePeer(to).calls.call(method, head, options)
   }
 
   async upload(to: NodeId, method: string, head: unknown, body: AsyncIterable<Uint8Array>) {
-    const { transfers: link } = this.#mustPeer(to)
-    if (await link.connect()) return await upload({ link, what: `node ${to}` }, method, head, body)
-    return await oldStreams.upload(this.#oldTarget(to), method, head, body)
+    const { transfers: link } = this.#requirePeer(to)
+    if (await link.connect())
+      return await upload({ link, peerName: `node ${to}` }, method, head, body)
+    return await protocol1Streams.upload(this.#protocol1Target(to), method, head, body)
   }
 
   async download(to: NodeId, method: string, head: unknown) {
-    const { transfers: link } = this.#mustPeer(to)
-    if (await link.connect()) return await download({ link, what: `node ${to}` }, method, head)
-    return await oldStreams.download(this.#oldTarget(to), method, head)
+    const { transfers: link } = this.#requirePeer(to)
+    if (await link.connect()) return await download({ link, peerName: `node ${to}` }, method, head)
+    return await protocol1Streams.download(this.#protocol1Target(to), method, head)
   }
 
   /** Calls a function on a peer. Undefined if the link is not usable now. */
-  invoke(to: NodeId, asker: Asker): Asked | undefined {
-    return this.#peers.get(to)?.calls.ask(services.invoke, asker)
+  invoke(to: NodeId, request: PeerRequest): PendingRequest | undefined {
+    return this.#peers.get(to)?.calls.request(services.invoke, request)
   }
 
-  /** A peer sent `what`, which breaks the protocol: logs it, and drops the call connection. */
+  /** Logs a peer's protocol violation, and closes the call connection to it. */
   reject(nodeId: NodeId, what: string): void {
     this.#peers.get(nodeId)?.calls.reject(what)
   }
 
   states(): readonly PeerStatus[] {
-    return [...this.#peers.values()].map(({ id, raft, inbound, skewMs, hello }) => {
-      const heardMs = Math.max(raft.lastHeardMs, inbound?.lastHeardMs ?? 0)
+    return [...this.#peers.values()].map(({ id, raft, inbound, skewMs, hello }): PeerStatus => {
+      const receivedMs = Math.max(raft.lastReceivedMs, inbound?.lastReceivedMs ?? 0)
       return {
-        ...{ id, address: raft.address, isConnected: raft.isConnected, rttMs: raft.rttMs, skewMs },
-        lastHeardMs: heardMs === 0 ? undefined : heardMs,
+        id,
+        address: raft.address,
+        isConnected: raft.isConnected,
+        rttMs: raft.rttMs,
+        skewMs,
+        lastReceivedMs: receivedMs === 0 ? undefined : receivedMs,
         problem: raft.problem,
+        mayBeWiped: raft.mayBeWiped,
         dropped: raft.dropped,
         version: hello?.version,
         commandVersion: hello?.commandVersion,
@@ -239,7 +253,7 @@ export class ClusterPeers implements Peers {
     })
   }
 
-  /** Like `stop`, after pending answers are sent. */
+  /** Like `stop`, after pending responses are sent. */
   async close(): Promise<void> {
     this.#isStopped = true
     await this.#listener.close(closeMsMax)
@@ -255,64 +269,78 @@ export class ClusterPeers implements Peers {
     }
   }
 
-  #invoked(request: Served): void {
+  #onInvoke(request: IncomingRequest): void {
     const { invoke } = this.#options.handlers
     if (invoke === undefined) request.fail(new FndError('peer-method-unknown'), false)
     else invoke(request)
   }
 
-  #mustPeer(id: NodeId): Peer {
+  #requirePeer(id: NodeId): Peer {
     const peer = this.#peers.get(id)
     if (peer === undefined) throw unreachable(`node ${id}`, 'it is not a member')
     return peer
   }
 
-  #oldTarget(id: NodeId): oldStreams.StreamTarget {
-    return { self: this.#self, nodeId: id, address: this.#mustPeer(id).raft.address }
+  #protocol1Target(id: NodeId): protocol1Streams.StreamTarget {
+    return { self: this.#self, nodeId: id, address: this.#requirePeer(id).raft.address }
   }
 
   #add(id: NodeId, address: string): Peer {
     const { events, random } = this.#options
     const self = this.#self
-    const onNonsense = (what: string) => events.nonsense(id, what)
+    const onProtocolError = (what: string) => events.protocolError(id, what)
     const peer: Peer = {
-      ...{ id, configuredAddress: address, inbound: undefined, skewMs: undefined },
-      ...{ isSkewTold: false, hello: undefined },
+      id,
+      configuredAddress: address,
+      inbound: undefined,
+      skewMs: undefined,
+      isSkewReported: false,
+      hello: undefined,
       raft: new RaftLink({
-        ...{ self, nodeId: id, address, random },
+        self,
+        nodeId: id,
+        address,
+        random,
         onUnreachable: () => events.unreachable(id),
         onUp: (hello, link) => {
           peer.hello = hello
-          this.#skewSeen(peer, hello.wallMs - this.#options.wallMs())
-          link.lastHeardMs = performance.now()
-          this.#keepCalls(peer)
+          this.#recordSkew(peer, hello.wallMs - this.#options.wallMs())
+          link.lastReceivedMs = performance.now()
+          this.#keepCallLinkOpen(peer)
         },
-        onSkew: skewMs => this.#skewSeen(peer, skewMs),
+        onSkew: skewMs => this.#recordSkew(peer, skewMs),
         onProblem: (reason, refusal) => {
           // If the Raft connection is dead, the peer's other connections are too.
           peer.calls.drop(reason)
           peer.transfers.drop(reason)
+          this.channels.drop(id)
           events.problem(id, reason, refusal)
         },
       }),
       calls: new CallLink({
-        ...{ self, nodeId: id, address: () => peer.raft.address, onNonsense },
+        self,
+        nodeId: id,
+        address: () => peer.raft.address,
+        onProtocolError,
         onReady: isReady => {
           events.takesCalls(id, isReady)
-          if (!isReady) setTimeout(() => this.#keepCalls(peer), keepAfterMs)
+          if (!isReady) setTimeout(() => this.#keepCallLinkOpen(peer), reconnectMs)
         },
       }),
       transfers: new CallLink({
-        ...{ self, nodeId: id, address: () => peer.raft.address, onNonsense },
+        self,
+        nodeId: id,
+        address: () => peer.raft.address,
+        onProtocolError,
       }),
     }
     return peer
   }
 
   /** Keeps the call connection open, since function calls never wait for one. */
-  #keepCalls(peer: Peer): void {
+  #keepCallLinkOpen(peer: Peer): void {
     if (this.#peers.get(peer.id) !== peer || !peer.raft.isConnected) return
-    peer.calls.connect().catch(() => setTimeout(() => this.#keepCalls(peer), keepAfterMs))
+    peer.calls.connect().catch(() => setTimeout(() => this.#keepCallLinkOpen(peer), reconnectMs))
   }
 
   #remove(peer: Peer): void {
@@ -321,50 +349,54 @@ export class ClusterPeers implements Peers {
     if (!this.#isStopped) this.#options.events.takesCalls(peer.id, false)
     void peer.calls.retire()
     peer.transfers.stop()
+    this.channels.drop(peer.id)
     this.#listener.destroyLinksOf(peer.id)
   }
 
-  #skewSeen(peer: Peer, skewMs: number): void {
+  #recordSkew(peer: Peer, skewMs: number): void {
     peer.skewMs = skewMs
     const isLarge = Math.abs(skewMs) > skewMsWarned
-    if (isLarge && !peer.isSkewTold) this.#options.events.skew(peer.id, skewMs)
-    peer.isSkewTold = isLarge
+    if (isLarge && !peer.isSkewReported) this.#options.events.skew(peer.id, skewMs)
+    peer.isSkewReported = isLarge
   }
 
-  #received(link: Link): void {
+  #onInboundLink(link: Link): void {
     const { events } = this.#options
-    receive(
+    acceptLink(
       {
         self: this.#self,
         admit: (nodeId, hello) => events.admit(nodeId, hello),
         onRefused: (refusal, hello, address) => events.refused(refusal, hello, address),
-        onMember: (member, hello) => this.#memberCame(member, hello),
+        onNotice: notice => events.notice?.(notice),
+        onMember: (member, hello) => this.#onMemberConnected(member, hello),
         onJoiner: (joiner, hello) => events.joiner(joiner, hello),
+        onRecovery: (other, payload) => this.#options.handlers.recovery?.(other, payload),
       },
       link,
     )
   }
 
-  #memberCame(link: Link, hello: Hello): void {
+  #onMemberConnected(link: Link, hello: Hello): void {
     const { events, handlers } = this.#options
     const from = hello.nodeId
     link.peerId = from
-    link.onNonsense = what => events.nonsense(from, what)
+    link.onProtocolError = what => events.protocolError(from, what)
     const onBug = (error: unknown) => events.bug(error)
     // Reported first, because an unknown member becomes a peer by this event.
     events.hello(from, hello)
     const peer = this.#peers.get(from)
     if (peer !== undefined) {
       peer.hello = hello
-      this.#skewSeen(peer, hello.wallMs - this.#options.wallMs())
+      this.#recordSkew(peer, hello.wallMs - this.#options.wallMs())
       // The peer's own address is authoritative, and it is up: reconnect without backoff.
       peer.raft.setAddress(hello.address)
       peer.raft.wake()
     }
     if (hello.purpose === 'raft') this.#serveMessages(link, from)
+    else if (hello.purpose === 'redis') this.channels.serve(link, from)
     else if (hello.purpose === 'calls') {
       serveCalls({ from, calls: handlers.calls, exchanges: this.#exchanges, onBug }, link)
-    } else oldStreams.serveStream({ from, handlers, onBug }, link)
+    } else protocol1Streams.serveStream({ from, handlers, onBug }, link)
   }
 
   #serveMessages(link: Link, from: NodeId): void {
@@ -374,7 +406,7 @@ export class ClusterPeers implements Peers {
       peer.inbound?.destroy()
       peer.inbound = link
     }
-    link.lastHeardMs = performance.now()
+    link.lastReceivedMs = performance.now()
     link.reader.sizeMax = messagesFrameBytesMax
     const isOwn = ({ to }: Message) => to === this.#options.nodeId
     link.end = {
@@ -388,7 +420,7 @@ export class ClusterPeers implements Peers {
         }
         const decoded = kind === frameKinds.messages ? decodeMessages(payload) : undefined
         if (decoded?.ok !== true) {
-          return link.reject(decoded?.fault ?? 'what nobody asked for')
+          return link.reject(decoded?.error ?? 'an unexpected frame')
         }
         const own = decoded.messages.filter(isOwn)
         if (own.length > 0) this.#options.events.messages(from, own)

@@ -3,28 +3,29 @@
  * bulk data. All messages of a turn go in one write. Messages that cannot be sent soon are dropped,
  * since Raft retransmits.
  */
-import type { Message, NodeId } from '../../raft/types.ts'
+import type { Message, NodeId } from '../../raft/core/types.ts'
 import { batchEnd, encodeMessages, messageBytes } from '../../raft/wire.ts'
-import { type Dialed, dial, type Self } from './connection.ts'
-import { frameHeadBytes, frameKinds, makeFrame, sealFrame } from './frames.ts'
-import type { Hello, Refusal } from './hello.ts'
+import { type DialResult, dial, type LocalNode } from './connection.ts'
+import { frameHeadBytes, frameKinds, makeFrame, writeFrameHeader } from './frames.ts'
+import { type Hello, parseEndpoint, type Refusal } from './hello.ts'
+import { noticeEveryMs, sendNotice } from './notice.ts'
 import type { Link } from './transport.ts'
 
 /** Limit of the bytes queued for a slow peer or network. */
 const queueBytesMax = 64 * 1024 * 1024
 
 /** Target size of a batch; no batch is encoded while this much is still unsent. */
-const batchBytesAim = 1024 * 1024
+const batchBytesTarget = 1024 * 1024
 
 const pingMs = 1000
-/** Pings without an answer until the connection counts as dead. */
-const unansweredMax = 3
+/** Pings without a pong after which the connection counts as dead. */
+const missedPongsMax = 3
 
 const retryMsMin = 50
 const retryMsMax = 1000
 
 export interface RaftLinkOptions {
-  readonly self: Self
+  readonly self: LocalNode
   readonly nodeId: NodeId
   readonly address: string
   /** Never called within `send`. */
@@ -50,12 +51,15 @@ export class RaftLink {
   #failures = 0
   #retryTimer: Timer | undefined
   #pingTimer: Timer | undefined
-  #unanswered = 0
+  #missedPongs = 0
+  #noticeSentMs = Number.NEGATIVE_INFINITY
   rttMs: number | undefined
   /** Messages that were not sent, since the start. */
   dropped = 0
   /** Why there is no connection. */
   problem: string | undefined
+  /** At the last attempt, the first node of a different cluster responded at the address. */
+  mayBeWiped = false
 
   constructor(options: RaftLinkOptions) {
     this.#options = options
@@ -67,8 +71,8 @@ export class RaftLink {
     return this.#link !== undefined
   }
 
-  get lastHeardMs(): number {
-    return this.#link?.lastHeardMs ?? 0
+  get lastReceivedMs(): number {
+    return this.#link?.lastReceivedMs ?? 0
   }
 
   get address(): string {
@@ -83,7 +87,7 @@ export class RaftLink {
     this.wake()
   }
 
-  /** The peer was heard of: try again now instead of when the backoff ends. */
+  /** Reconnects now, without waiting for the backoff, because the peer is known to be up. */
   wake(): void {
     if (this.#retryTimer === undefined) return
     clearTimeout(this.#retryTimer)
@@ -95,7 +99,7 @@ export class RaftLink {
     const bytes = messageBytes(message)
     if (this.#link === undefined || this.#queuedBytes + bytes > queueBytesMax) {
       this.dropped++
-      if (this.#link !== undefined) this.#tellUnreachable()
+      if (this.#link !== undefined) this.#reportUnreachable()
       return
     }
     this.#queue.push(message)
@@ -117,10 +121,10 @@ export class RaftLink {
     const link = this.#link
     const queue = this.#queue
     let at = 0
-    while (link !== undefined && at < queue.length && link.pendingBytes < batchBytesAim) {
-      const end = batchEnd(queue, at, batchBytesAim)
+    while (link !== undefined && at < queue.length && link.pendingBytes < batchBytesTarget) {
+      const end = batchEnd(queue, at, batchBytesTarget)
       const batch = at === 0 && end === queue.length ? queue : queue.slice(at, end)
-      link.write(sealFrame(encodeMessages(batch, frameHeadBytes), frameKinds.messages))
+      link.write(writeFrameHeader(encodeMessages(batch, frameHeadBytes), frameKinds.messages))
       for (const message of batch) this.#queuedBytes -= messageBytes(message)
       at = end
     }
@@ -132,21 +136,33 @@ export class RaftLink {
     this.#isDialing = true
     const { self, nodeId } = this.#options
     const options = {
-      ...{ address: this.#address, nodeId, purpose: 'raft' as const },
-      onReady: this.#up,
+      address: this.#address,
+      nodeId,
+      purpose: 'raft' as const,
+      onReady: this.#onConnected,
     }
-    void dial(self, options).then(dialed => {
+    void dial(self, options).then(result => {
       this.#isDialing = false
-      if (!dialed.ok) this.#failed(dialed)
+      if (!result.ok) this.#onDialFailed(result)
     })
   }
 
-  #failed(dialed: Dialed & { readonly ok: false }): void {
+  #onDialFailed(result: DialResult & { readonly ok: false }): void {
     if (this.#isStopped) return
-    if (this.problem !== dialed.reason) this.#options.onProblem(dialed.reason, dialed.refusal)
-    this.problem = dialed.reason
-    this.#tellUnreachable()
+    if (this.problem !== result.reason) this.#options.onProblem(result.reason, result.refusal)
+    this.problem = result.reason
+    this.mayBeWiped = result.mayBeWiped === true
+    if (this.mayBeWiped) this.#sendNotice()
+    this.#reportUnreachable()
     this.#retryLater()
+  }
+
+  #sendNotice(): void {
+    const endpoint = parseEndpoint(this.#address, 0)
+    if (endpoint === undefined || performance.now() - this.#noticeSentMs < noticeEveryMs) return
+    this.#noticeSentMs = performance.now()
+    const { clusterId, address } = this.#options.self.hello()
+    void sendNotice(endpoint, { clusterId, address, expectedId: this.#options.nodeId })
   }
 
   #retryLater(): void {
@@ -159,18 +175,19 @@ export class RaftLink {
     }, delayMs)
   }
 
-  #up = (link: Link, hello: Hello): void => {
+  #onConnected = (link: Link, hello: Hello): void => {
     if (this.#isStopped) return link.destroy()
     this.#link = link
     this.#failures = 0
-    this.#unanswered = 0
+    this.#missedPongs = 0
     this.problem = undefined
+    this.mayBeWiped = false
     link.end = {
       frame: (kind, payload) => {
         if (kind === frameKinds.pong && payload.length === 16) return this.#pong(payload)
-        link.destroy('it sent what nobody asked for')
+        link.destroy('it sent an unexpected frame')
       },
-      closed: reason => this.#down(reason),
+      closed: reason => this.#onClosed(reason),
       drained: this.#flush,
     }
     this.#pingTimer = setInterval(() => this.#ping(link), pingMs)
@@ -178,7 +195,7 @@ export class RaftLink {
     this.#options.onUp(hello, link)
   }
 
-  #down(reason: string | undefined): void {
+  #onClosed(reason: string | undefined): void {
     this.#link = undefined
     clearInterval(this.#pingTimer)
     this.dropped += this.#queue.length
@@ -187,12 +204,12 @@ export class RaftLink {
     if (this.#isStopped) return
     this.problem = reason ?? 'it closed the connection'
     this.#options.onProblem(this.problem, undefined)
-    this.#tellUnreachable()
+    this.#reportUnreachable()
     this.#retryLater()
   }
 
-  /** Not before the caller's turn is over: it may be in the middle of handing out messages. */
-  #tellUnreachable(): void {
+  /** Deferred to a microtask, since the caller may be in the middle of sending messages. */
+  #reportUnreachable(): void {
     if (this.#isUnreachableDue) return
     this.#isUnreachableDue = true
     queueMicrotask(() => {
@@ -203,8 +220,8 @@ export class RaftLink {
 
   #ping(link: Link): void {
     // Counted in pings and not in time, so that a pause of this process is not blamed on the peer.
-    if (this.#unanswered >= unansweredMax) return link.destroy('it has gone silent')
-    this.#unanswered++
+    if (this.#missedPongs >= missedPongsMax) return link.destroy('it stopped responding')
+    this.#missedPongs++
     const payload = new Float64Array([performance.now()])
     link.write(makeFrame(frameKinds.ping, new Uint8Array(payload.buffer)))
   }
@@ -213,13 +230,13 @@ export class RaftLink {
     const [sentMs = 0, wallMs = 0] = new Float64Array(new Uint8Array(payload).buffer)
     const rttMs = performance.now() - sentMs
     if (!(rttMs >= 0 && Number.isFinite(wallMs))) return
-    this.#unanswered = 0
+    this.#missedPongs = 0
     this.rttMs = rttMs
     this.#options.onSkew(wallMs - (this.#options.self.wallMs() - rttMs / 2))
   }
 }
 
-/** The answer to a ping: what it held, and the clock of this node. */
+/** The response to a ping: the ping's payload, and this node's wall clock. */
 export function pongFrame(ping: Uint8Array, wallMs: number): Uint8Array {
   const wall = new Uint8Array(new Float64Array([wallMs]).buffer)
   return makeFrame(frameKinds.pong, ping.subarray(0, 8), wall)

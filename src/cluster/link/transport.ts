@@ -1,33 +1,33 @@
 /**
  * Frames over TLS. A `Link` is one connection: it buffers what the kernel does not take yet, and
- * reports when that has drained. The TLS library verifies certificates against the authority; the
+ * reports when that has drained. The TLS library verifies certificates against the CA; the
  * link's owner decides what follows from the result.
  */
 import { X509Certificate } from 'node:crypto'
 import type { Socket, TCPSocketListener, TLSOptions } from 'bun'
 import { free } from '../../http/relay.ts'
-import type { NodeId } from '../../raft/types.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import { FrameReader, frameKinds, type OnFrame } from './frames.ts'
 import { tlsName } from './identity.ts'
 
-/** PEM texts. A node without a `certificate` may only ask to join. */
+/** PEM-encoded. A node without a `certificate` may only request to join. */
 export interface Credentials {
-  readonly authority: string | undefined
+  readonly ca: string | undefined
   readonly certificate: string | undefined
   readonly key: string | undefined
 }
 
-export interface LinkEnd {
+export interface LinkReceiver {
   frame: OnFrame
   /** Called once. `reason` is for the log; undefined after a graceful close by either side. */
   closed(reason: string | undefined): void
   /** Called after the last frame of a received chunk. */
   chunkRead?(): void
-  /** Everything that was written is with the kernel. */
+  /** Called when the kernel has taken everything that was written. */
   drained?(): void
 }
 
-type Raw = Socket<Link>
+type LinkSocket = Socket<Link>
 
 /** A method that Bun's sockets have but its types lack: sets the certificate for a handshake. */
 interface KeyCertSocket {
@@ -36,27 +36,27 @@ interface KeyCertSocket {
 
 export class Link {
   /** The receiver of frames. Replaced when the purpose of the connection is known. */
-  end: LinkEnd
+  end: LinkReceiver
   readonly reader = new FrameReader()
-  /** The member at the other end of a connection that came in, once it is known. */
+  /** The member at the other end of an inbound connection, once it is known. */
   peerId: NodeId | undefined
   /** Lifts the handshake timeout of an inbound connection, once the peer is identified. */
-  settle: () => void = () => undefined
+  markIdentified: () => void = () => undefined
   /** Reports a member's protocol violation, for the log. */
-  onNonsense: (what: string) => void = () => undefined
-  readonly #socket: Raw
+  onProtocolError: (violation: string) => void = () => undefined
+  readonly #socket: LinkSocket
   #isClosed = false
   #isEnding = false
   #mayFreeChunk = false
   #pending: Uint8Array[] = []
   #pendingBytes = 0
-  #soon: Uint8Array[] = []
-  #soonBytes = 0
+  #batch: Uint8Array[] = []
+  #batchBytes = 0
   #reason: string | undefined
-  /** On the monotonic clock; 0 before the first. */
-  lastHeardMs = 0
+  /** When the last byte arrived, on the monotonic clock; 0 before the first. */
+  lastReceivedMs = 0
 
-  constructor(socket: Raw, end: LinkEnd) {
+  constructor(socket: LinkSocket, end: LinkReceiver) {
     this.#socket = socket
     this.end = end
   }
@@ -67,10 +67,10 @@ export class Link {
 
   /** Written, and not taken by the kernel yet. */
   get pendingBytes(): number {
-    return this.#pendingBytes + this.#soonBytes
+    return this.#pendingBytes + this.#batchBytes
   }
 
-  /** Whether the other side showed a certificate of our authority, in force by our clock. */
+  /** Whether the peer presented a certificate from our CA that is valid by our clock. */
   get isAuthorized(): boolean {
     return this.#socket.authorized
   }
@@ -105,22 +105,22 @@ export class Link {
    */
   writeSoon(bytes: Uint8Array): void {
     if (this.#isClosed || this.#isEnding) return
-    this.#soon.push(bytes)
-    this.#soonBytes += bytes.length
-    if (this.#soon.length === 1) setImmediate(this.#flushSoon)
+    this.#batch.push(bytes)
+    this.#batchBytes += bytes.length
+    if (this.#batch.length === 1) setImmediate(this.#flushBatch)
   }
 
-  #flushSoon = (): void => {
-    const soon = this.#soon
-    if (soon.length === 0) return
-    this.#soon = []
-    this.#soonBytes = 0
-    this.write(soon.length === 1 ? (soon[0] as Uint8Array) : Buffer.concat(soon))
+  #flushBatch = (): void => {
+    const batch = this.#batch
+    if (batch.length === 0) return
+    this.#batch = []
+    this.#batchBytes = 0
+    this.write(batch.length === 1 ? (batch[0] as Uint8Array) : Buffer.concat(batch))
   }
 
   /** Buffers what the kernel does not take; returns whether it took everything. */
   write(bytes: Uint8Array): boolean {
-    if (this.#soon.length > 0) this.#flushSoon()
+    if (this.#batch.length > 0) this.#flushBatch()
     if (this.#isClosed || this.#isEnding) return false
     if (this.#pending.length > 0) {
       this.#pending.push(bytes)
@@ -145,16 +145,16 @@ export class Link {
   /** Closes the connection after pending writes. */
   close(): void {
     if (this.#isClosed || this.#isEnding) return
-    this.#flushSoon()
+    this.#flushBatch()
     this.#isEnding = true
     this.#socket.timeout(lingerS)
     if (this.#pending.length === 0) this.#socket.end()
   }
 
   /** Reports a protocol violation, and closes the connection at once. */
-  reject(what: string): void {
-    this.onNonsense(what)
-    this.destroy(`it sent ${what}`)
+  reject(violation: string): void {
+    this.onProtocolError(violation)
+    this.destroy(`it sent ${violation}`)
   }
 
   /** Closes the connection at once. */
@@ -183,10 +183,10 @@ export class Link {
   }
 
   onData(chunk: Buffer): void {
-    this.lastHeardMs = performance.now()
+    this.lastReceivedMs = performance.now()
     this.#mayFreeChunk = true
-    const fault = this.reader.push(chunk, this.#onFrame, this.#isLive)
-    if (fault !== undefined) return this.reject(fault)
+    const problem = this.reader.push(chunk, this.#onFrame, this.#isLive)
+    if (problem !== undefined) return this.reject(problem)
     this.end.chunkRead?.()
     // A large body arrives faster than the collector runs.
     if (this.#mayFreeChunk) free(chunk)
@@ -205,8 +205,8 @@ export class Link {
     this.#isClosed = true
     this.#pending = []
     this.#pendingBytes = 0
-    this.#soon = []
-    this.#soonBytes = 0
+    this.#batch = []
+    this.#batchBytes = 0
     this.end.closed(this.#reason ?? error?.message)
   }
 }
@@ -214,7 +214,7 @@ export class Link {
 /** A peer that does not close its side within this time is cut off. */
 const lingerS = 30
 
-const silentEnd: LinkEnd = { frame: () => undefined, closed: () => undefined }
+const ignoringReceiver: LinkReceiver = { frame: () => undefined, closed: () => undefined }
 
 /** A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6. */
 function plainAddress(address: string): string {
@@ -222,9 +222,9 @@ function plainAddress(address: string): string {
 }
 
 function tlsOf(credentials: Credentials): TLSOptions {
-  const { authority, certificate, key } = credentials
+  const { ca, certificate, key } = credentials
   return {
-    ...(authority === undefined ? {} : { ca: authority }),
+    ...(ca === undefined ? {} : { ca }),
     ...(certificate === undefined ? {} : { cert: certificate }),
     ...(key === undefined ? {} : { key }),
     requestCert: true,
@@ -242,21 +242,21 @@ export interface ListenOptions {
   readonly onLink: (link: Link) => void
 }
 
-/** More connections than that are closed as they come. */
+/** Connections beyond this limit are closed on arrival. */
 const linksMax = 2048
 
 /**
  * Limit of unidentified connections. A new one evicts the oldest, and a member needs only a moment,
  * so idle connections cannot lock members out.
  */
-const strangersMax = 256
+const unidentifiedMax = 256
 /** Timeout for TLS and hello together. */
-const strangerMsMax = 10_000
+const handshakeTimeoutMs = 10_000
 
 export class PeerListener {
   readonly #listener: TCPSocketListener<Link>
   readonly #links = new Set<Link>()
-  readonly #strangers = new Set<Link>()
+  readonly #unidentified = new Set<Link>()
   #renewed: unknown
 
   constructor(options: ListenOptions) {
@@ -267,11 +267,11 @@ export class PeerListener {
       tls: tlsOf(options.credentials),
       socket: {
         open: socket => {
-          const link = new Link(socket, silentEnd)
+          const link = new Link(socket, ignoringReceiver)
           socket.data = link
           if (links.size >= linksMax) return link.destroy()
           links.add(link)
-          this.#meet(link)
+          this.#trackUnidentified(link)
           socket.setNoDelay(true)
           if (this.#renewed !== undefined) {
             ;(socket as unknown as KeyCertSocket).setKeyCert(this.#renewed)
@@ -288,22 +288,22 @@ export class PeerListener {
         error: (socket, error) => socket.data.destroy(error.message),
         close: (socket, error) => {
           links.delete(socket.data)
-          socket.data.settle()
+          socket.data.markIdentified()
           socket.data.onClose(error)
         },
       },
     })
   }
 
-  #meet(link: Link): void {
-    const strangers = this.#strangers
-    const [oldest] = strangers
-    if (strangers.size >= strangersMax) oldest?.destroy('others came')
-    strangers.add(link)
-    const timer = setTimeout(() => link.destroy('it did not say hello'), strangerMsMax)
-    link.settle = () => {
+  #trackUnidentified(link: Link): void {
+    const unidentified = this.#unidentified
+    const [oldest] = unidentified
+    if (unidentified.size >= unidentifiedMax) oldest?.destroy('too many unidentified connections')
+    unidentified.add(link)
+    const timer = setTimeout(() => link.destroy('it sent no hello in time'), handshakeTimeoutMs)
+    link.markIdentified = () => {
       clearTimeout(timer)
-      strangers.delete(link)
+      unidentified.delete(link)
     }
   }
 
@@ -314,8 +314,8 @@ export class PeerListener {
   /** Uses new credentials for future connections; open ones are kept. */
   async renew(credentials: Credentials): Promise<void> {
     const { createSecureContext } = await import('node:tls')
-    const { authority, certificate, key } = credentials
-    const context = createSecureContext({ ca: authority, cert: certificate, key })
+    const { ca, certificate, key } = credentials
+    const context = createSecureContext({ ca, cert: certificate, key })
     this.#renewed = (context as unknown as { readonly context: unknown }).context
   }
 
@@ -327,8 +327,8 @@ export class PeerListener {
   async close(graceMs: number): Promise<void> {
     this.#listener.stop()
     for (const link of this.#links) link.close()
-    const endMs = performance.now() + graceMs
-    while (this.#links.size > 0 && performance.now() < endMs) await Bun.sleep(5)
+    const deadlineMs = performance.now() + graceMs
+    while (this.#links.size > 0 && performance.now() < deadlineMs) await Bun.sleep(5)
   }
 
   stop(): void {
@@ -337,33 +337,33 @@ export class PeerListener {
   }
 }
 
-export type Connected =
+export type ConnectResult =
   | { readonly ok: true; readonly link: Link }
-  /** `isStranger`: something else than fnd answers, so that trying again is of no use. */
-  | { readonly ok: false; readonly reason: string; readonly isStranger: boolean }
+  /** `isNotFnd`: something other than fnd responds, so a retry is pointless. */
+  | { readonly ok: false; readonly reason: string; readonly isNotFnd: boolean }
 
 export interface ConnectOptions {
   readonly host: string
   readonly port: number
   readonly credentials: Credentials
   readonly timeoutMs: number
-  /** Why the other side is not the one that is wanted. Our certificate is not sent before. */
+  /** Returns why the peer is not the expected one. Our certificate is sent only after this. */
   readonly check: (link: Link) => string | undefined
 }
 
 /** Resolves when the handshake is done and checked. Never rejects. */
-export function connectTls(options: ConnectOptions): Promise<Connected> {
+export function connectTls(options: ConnectOptions): Promise<ConnectResult> {
   return new Promise(resolve => {
     let link: Link | undefined
     let isOver = false
-    const fail = (reason: string, isStranger = false) => {
+    const fail = (reason: string, isNotFnd = false) => {
       isOver = true
       clearTimeout(timer)
       // Resolved first, or closing the link would report its own reason instead of the cause.
-      resolve({ ok: false, reason, isStranger })
+      resolve({ ok: false, reason, isNotFnd })
       link?.destroy()
     }
-    const timer = setTimeout(() => fail('no answer in time'), options.timeoutMs)
+    const timer = setTimeout(() => fail('connection timed out'), options.timeoutMs)
     const closed = (reason: string | undefined) => fail(reason ?? 'it closed the connection')
     const opening = Bun.connect<Link>({
       hostname: options.host,
@@ -378,12 +378,12 @@ export function connectTls(options: ConnectOptions): Promise<Connected> {
           socket.setNoDelay(true)
         },
         handshake: (socket, _isDone, error) => {
-          const fault = faultOfHandshake(socket.data, error)
-          if (fault !== undefined) return fail(fault, isNoTls(error))
+          const problem = handshakeError(socket.data, error)
+          if (problem !== undefined) return fail(problem, isNoTls(error))
           const reason = options.check(socket.data)
           if (reason !== undefined) return fail(reason)
           clearTimeout(timer)
-          socket.data.end = silentEnd
+          socket.data.end = ignoringReceiver
           resolve({ ok: true, link: socket.data })
         },
         data: (socket, chunk) => socket.data.onData(chunk),
@@ -391,39 +391,39 @@ export function connectTls(options: ConnectOptions): Promise<Connected> {
         end: socket => socket.data.close(),
         error: (socket, error) => socket.data.destroy(error.message),
         close: (socket, error) => socket.data?.onClose(error),
-        connectError: (_socket, error) => fail(connectFault(error)),
+        connectError: (_socket, error) => fail(describeConnectError(error)),
       },
     })
     // Covers failures before there is a socket; the others also reach `connectError`.
-    opening.catch((error: Error) => fail(connectFault(error)))
+    opening.catch((error: Error) => fail(describeConnectError(error)))
   })
 }
 
-/** Whether there is TLS at the other end at all; whose it is, `check` finds out. */
-function faultOfHandshake(link: Link, error: Error | null): string | undefined {
+/** Checks only that the peer speaks TLS; `check` verifies its identity. */
+function handshakeError(link: Link, error: Error | null): string | undefined {
   if (link.peerCertificate !== undefined) return undefined
   if (isNoTls(error)) {
     return (
-      'something other than a peer port of fnd answers there, perhaps its HTTP port: the peer ' +
-      'port is one higher unless --peer-listen says otherwise'
+      'the address is not an fnd peer port, but perhaps its HTTP port; the peer port is the ' +
+      'HTTP port plus one unless --peer-listen sets it'
     )
   }
   return `the TLS handshake failed (${error?.message ?? 'no certificate'})`
 }
 
-/** Whether the peer answered with something other than TLS. */
+/** Whether the peer responded with something other than TLS. */
 function isNoTls(error: Error | null): boolean {
   return error?.message.includes('WRONG_VERSION_NUMBER') === true
 }
 
-function connectFault(error: Error): string {
+function describeConnectError(error: Error): string {
   const { code } = error as NodeJS.ErrnoException
-  const words: Record<string, string> = {
-    ECONNREFUSED: 'nothing listens there',
-    ENOTFOUND: 'there is no host of that name',
-    EHOSTUNREACH: 'there is no route to that host',
-    ENETUNREACH: 'there is no route to that network',
-    ETIMEDOUT: 'no answer in time',
+  const descriptions: Record<string, string> = {
+    ECONNREFUSED: 'connection refused',
+    ENOTFOUND: 'host not found',
+    EHOSTUNREACH: 'no route to host',
+    ENETUNREACH: 'network unreachable',
+    ETIMEDOUT: 'connection timed out',
   }
-  return words[code ?? ''] ?? error.message
+  return descriptions[code ?? ''] ?? error.message
 }

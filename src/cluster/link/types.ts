@@ -1,11 +1,12 @@
-/** How the parts of a cluster see each other: peers that can be called, and handlers for calls. */
-import type { NodeId } from '../../raft/types.ts'
-import type { Served } from './requests-in.ts'
+/** The interfaces for calling peers, and for handling their calls. */
+import type { NodeId } from '../../raft/core/types.ts'
+import type { IncomingRequest } from './requests-in.ts'
+import type { Link } from './transport.ts'
 
 export interface PeerCall {
   readonly from: NodeId
   readonly method: string
-  /** Small and JSON; what does not fit there goes into `body`. */
+  /** Small and JSON-encoded; bulk data goes into `body`. */
   readonly head: unknown
 }
 
@@ -16,17 +17,17 @@ export interface PeerState {
   /** Round trip of the last ping, undefined before the first. */
   readonly rttMs: number | undefined
   /** When the last byte arrived, on the monotonic clock; undefined if never. */
-  readonly lastHeardMs: number | undefined
-  /** Its wall clock less ours, as the last hello or ping told. */
+  readonly lastReceivedMs: number | undefined
+  /** Its wall clock minus ours, as of the last hello or ping. */
   readonly skewMs: number | undefined
 }
 
 /** Everything travels over mutual TLS. All reject with `FndError`. */
 export interface Peers {
   /**
-   * `peer-unreachable`: it was not sent, so that asking again is safe. `peer-outcome-unknown`: it
-   * was sent, and the answer did not come in time. An `FndError` that the handler threw arrives as
-   * the same code and detail.
+   * Rejects with `peer-unreachable` if the request was not sent, so that a retry is safe, and with
+   * `peer-outcome-unknown` if it was sent but no response came in time. An `FndError` that the
+   * handler threw arrives with the same code and detail.
    */
   call(
     to: NodeId,
@@ -34,14 +35,14 @@ export interface Peers {
     head: unknown,
     options?: { readonly body?: Uint8Array; readonly timeoutMs?: number },
   ): Promise<{ readonly head: unknown; readonly body: Uint8Array }>
-  /** Streams a body of any size to a peer. Resolves with the handler's answer. */
+  /** Streams a body of any size to a peer. Resolves with the handler's response. */
   upload(
     to: NodeId,
     method: string,
     head: unknown,
     body: AsyncIterable<Uint8Array>,
   ): Promise<unknown>
-  /** Streams a body from a peer; resolves when it begins. Iterating throws if it is cut short. */
+  /** Streams a body from a peer; resolves when it begins. Iterating throws if it is interrupted. */
   download(
     to: NodeId,
     method: string,
@@ -51,8 +52,10 @@ export interface Peers {
 }
 
 export interface PeerHandlers {
-  /** A function is called by another node. */
-  invoke?: (request: Served) => void
+  /** Handles a function call forwarded by another node. */
+  invoke?: (request: IncomingRequest) => void
+  /** Handles a connection, from anyone, that began with a `recovery` frame. */
+  recovery?: (link: Link, payload: Uint8Array) => void
   readonly calls: Readonly<
     Record<
       string,

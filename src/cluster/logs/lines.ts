@@ -1,10 +1,10 @@
-/** Lines of output as they travel between nodes: each a JSON array, and a newline. Pure. */
-import { FndError } from '../../errors.ts'
-import type { LogLine } from '../../exec/output/call-log.ts'
+/** The wire format of log lines between nodes: one JSON array per line. Pure. */
+import { FndError } from '../../base/errors.ts'
+import type { LogLine } from '../../exec/logs/call-log.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
-/** A line of output is at most 64 KiB, and JSON writes some characters with six. */
+/** A line of output is at most 64 KiB, and JSON escapes some characters with six bytes. */
 const lineBytesMax = 1024 * 1024
 const newline = 10
 
@@ -30,26 +30,29 @@ export function encodeNewest(
 /** Throws `FndError`. */
 export function decodeLines(bytes: Uint8Array, fnId: string): LogLine[] {
   const texts = decoder.decode(bytes).split('\n')
-  return texts.filter(text => text !== '').map(text => lineOf(text, fnId))
+  return texts.filter(text => text !== '').map(text => parseLine(text, fnId))
 }
 
-function lineOf(text: string, fnId: string): LogLine {
-  const [number, timeMs, isError, callId, words] = arrayOf(text)
+function parseLine(text: string, fnId: string): LogLine {
+  const [number, timeMs, isError, callId, output] = parseArray(text)
   const isLine =
     Number.isSafeInteger(number) &&
     Number.isSafeInteger(timeMs) &&
     Math.abs(timeMs as number) <= 8.64e15 &&
     typeof callId === 'string' &&
-    typeof words === 'string'
-  if (!isLine) throw nonsense()
+    typeof output === 'string'
+  if (!isLine) throw malformedError()
   return {
-    ...{ number: number as number, timeMs: timeMs as number, callId, fnId },
+    number: number as number,
+    timeMs: timeMs as number,
+    callId,
+    fnId,
     stream: isError === 1 ? 'stderr' : 'stdout',
-    text: words,
+    text: output,
   }
 }
 
-function arrayOf(text: string): readonly unknown[] {
+function parseArray(text: string): readonly unknown[] {
   try {
     const value: unknown = JSON.parse(text)
     return Array.isArray(value) ? value : []
@@ -59,11 +62,11 @@ function arrayOf(text: string): readonly unknown[] {
   }
 }
 
-function nonsense(): FndError {
-  return new FndError('peer-outcome-unknown', { detail: 'it sent what are no lines of output' })
+function malformedError(): FndError {
+  return new FndError('peer-outcome-unknown', { detail: 'malformed log lines' })
 }
 
-/** The lines of a stream in the pieces in which they come; empty ones too. Throws `FndError`. */
+/** Yields the lines of a stream in batches as they arrive, empty batches too. Throws `FndError`. */
 export async function* linesFrom(
   body: AsyncIterable<Uint8Array>,
   fnId: string,
@@ -73,7 +76,7 @@ export async function* linesFrom(
     const end = chunk.lastIndexOf(newline) + 1
     if (end === 0) {
       rest = Buffer.concat([rest, chunk])
-      if (rest.length > lineBytesMax) throw nonsense()
+      if (rest.length > lineBytesMax) throw malformedError()
       continue
     }
     const lines = decodeLines(Buffer.concat([rest, chunk.subarray(0, end)]), fnId)

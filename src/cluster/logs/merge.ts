@@ -1,6 +1,6 @@
-/** The output of several nodes as one. Pure. */
-import type { LogLine } from '../../exec/output/call-log.ts'
-import type { NodeId } from '../../raft/types.ts'
+/** Merges the output of several nodes. Pure. */
+import type { LogLine } from '../../exec/logs/call-log.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 
 export interface NodeLine extends LogLine {
   /** The node that printed the line. */

@@ -1,8 +1,8 @@
 /** Peer handlers that serve stored output, and stream new output. */
-import { FndError } from '../../errors.ts'
-import type { LogLine } from '../../exec/output/call-log.ts'
-import type { CallOutput } from '../../exec/output/output.ts'
-import { countOf, fieldOf } from '../bundles/stream.ts'
+import { FndError } from '../../base/errors.ts'
+import type { LogLine } from '../../exec/logs/call-log.ts'
+import type { CallOutput } from '../../exec/logs/output.ts'
+import { countOf, fieldOf } from '../files/stream.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { encodeLines, encodeNewest } from './lines.ts'
 
@@ -11,11 +11,11 @@ export type Output = Pick<CallOutput, 'ofCall' | 'ofFn' | 'lastNumber' | 'follow
 /** Limit of the missed lines that a reconnecting follower gets. */
 const missedMax = 10_000
 /** Keepalive interval, by which both ends notice a dead peer. */
-export const beatMs = 1000
+export const logKeepaliveMs = 1000
 const blank = encodeLines([])
-const beat = new TextEncoder().encode('\n')
+const keepalive = new TextEncoder().encode('\n')
 
-export interface Since {
+export interface LogCursor {
   readonly fnId: string
   /** Only lines with a higher number are sent. */
   readonly after: number
@@ -35,7 +35,7 @@ export function logHandlers(output: Output): PeerHandlers {
         const lines = output.ofCall(idOf(head, 'callId'))
         if (lines === undefined) return { head: { isKnown: false } }
         const { bytes, isCut } = encodeNewest(lines, countOf(head, 'bytes'))
-        const text = '----- there is more before this than another node can be asked for -----'
+        const text = '----- earlier lines omitted: too large to fetch from another node -----'
         const notice = isCut ? encodeLines(noticeBefore(lines, text)) : blank
         const fnId = lines[0]?.fnId ?? ''
         return { head: { isKnown: true, fnId }, body: Buffer.concat([notice, bytes]) }
@@ -45,14 +45,17 @@ export function logHandlers(output: Output): PeerHandlers {
     downloads: {
       'logs.follow': async ({ head }) => {
         const since = { after: countOf(head, 'after'), sinceMs: countOf(head, 'sinceMs') }
-        return { head: {}, body: followed(output, { fnId: idOf(head, 'fnId'), ...since }) }
+        return { head: {}, body: streamLines(output, { fnId: idOf(head, 'fnId'), ...since }) }
       },
     },
   }
 }
 
 /** The newest stored lines that match, up to `missedMax`. */
-export function linesSince(output: Output, { fnId, after, sinceMs }: Since): readonly LogLine[] {
+export function linesSince(
+  output: Output,
+  { fnId, after, sinceMs }: LogCursor,
+): readonly LogLine[] {
   const lines = output.ofFn(fnId, missedMax + 1, after).filter(line => line.timeMs >= sinceMs)
   if (lines.length <= missedMax) return lines
   const newest = lines.slice(1)
@@ -64,31 +67,31 @@ function noticeBefore([first]: readonly LogLine[], text: string): LogLine[] {
 }
 
 /** Missed lines, then new ones; blank lines are keepalives. */
-async function* followed(output: Output, since: Since): AsyncGenerator<Uint8Array> {
+async function* streamLines(output: Output, since: LogCursor): AsyncGenerator<Uint8Array> {
   let lines: readonly LogLine[] = []
-  let news = Promise.withResolvers<void>()
+  let wakeUp = Promise.withResolvers<void>()
   let taken = Promise.withResolvers<void>()
-  const end = output.follow(since.fnId, batch => {
+  const unsubscribe = output.follow(since.fnId, batch => {
     lines = batch
     taken = Promise.withResolvers()
-    news.resolve()
+    wakeUp.resolve()
     return taken.promise
   })
-  const beating = setInterval(() => news.resolve(), beatMs)
+  const keepaliveTimer = setInterval(() => wakeUp.resolve(), logKeepaliveMs)
   try {
-    yield Buffer.concat([encodeLines(linesSince(output, since)), beat])
+    yield Buffer.concat([encodeLines(linesSince(output, since)), keepalive])
     for (;;) {
-      await news.promise
-      news = Promise.withResolvers()
+      await wakeUp.promise
+      wakeUp = Promise.withResolvers()
       const [batch, batchTaken] = [lines, taken]
       lines = []
-      yield batch.length === 0 ? beat : encodeLines(batch)
+      yield batch.length === 0 ? keepalive : encodeLines(batch)
       // Only after the batch is sent, so that a slow link fills the follower's bounded buffer.
       if (batch.length > 0) batchTaken.resolve()
     }
   } finally {
-    clearInterval(beating)
-    end()
+    clearInterval(keepaliveTimer)
+    unsubscribe()
     taken.resolve()
   }
 }

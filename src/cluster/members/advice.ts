@@ -1,8 +1,10 @@
 /** Warnings about the cluster for operators, each with what to do about it. */
 import { majority } from './autopilot.ts'
+import { buildText } from './build.ts'
 import type { ClusterHealth, NodeReport, Warning } from './control.ts'
+import { skewedClocks } from './skew.ts'
 
-export interface Findings {
+export interface AdviceInput {
   readonly selfId: number
   readonly leaderId: number | undefined
   /** In a joint configuration, the voters of both halves. */
@@ -10,30 +12,28 @@ export interface Findings {
   readonly votersOutgoing: readonly number[]
   readonly nodes: readonly NodeReport[]
   readonly votersMax: number
-  /** Entries that are committed and not applied here. */
+  /** Entries that are committed but not applied locally. */
   readonly backlog: number
-  /** There is no room on the disk of this node. */
-  readonly isStarved: boolean
+  /** Members at whose address the first node of a different cluster responds. */
+  readonly maybeWiped?: readonly number[]
 }
 
 export interface Advice {
   readonly health: ClusterHealth
   readonly votersAlive: number
-  /** Alive voters that are needed. */
+  /** The number of voters that must be alive. */
   readonly quorum: number
   readonly warnings: readonly Warning[]
 }
 
-/** More skew than NTP leaves, and enough to confuse a comparison of two nodes' logs. */
-const skewMsMax = 2000
 const backlogMax = 10_000
 
-export function advise(findings: Findings): Advice {
-  const { voters, votersOutgoing, nodes } = findings
+export function advise(input: AdviceInput): Advice {
+  const { voters, votersOutgoing, nodes } = input
   const byId = new Map(nodes.map(node => [node.id, node]))
   const isAlive = (id: number) => {
     const health = byId.get(id)?.health
-    return id === findings.selfId || health === 'up' || health === 'slow'
+    return id === input.selfId || health === 'up' || health === 'slow'
   }
   const alive = voters.filter(isAlive)
   const quorum = majority(voters.length)
@@ -41,11 +41,13 @@ export function advise(findings: Findings): Advice {
     alive.length >= quorum &&
     votersOutgoing.filter(isAlive).length >=
       (votersOutgoing.length === 0 ? 0 : majority(votersOutgoing.length))
-  const silent = voters.filter(id => !isAlive(id)).map(id => nameOf(byId.get(id), id))
+  const unreachable = voters.filter(id => !isAlive(id)).map(id => nameOf(byId.get(id), id))
   const warnings = [
-    ...ofQuorum(findings, hasQuorum, alive.length, silent),
-    ...nodes.flatMap(node => ofNode(node, findings, hasQuorum)),
-    ...ofNumbers(findings, hasQuorum, alive.length, silent.length),
+    ...quorumWarnings(input, hasQuorum, alive.length, unreachable),
+    ...nodes.flatMap(node => nodeWarnings(node, hasQuorum, input.maybeWiped ?? [])),
+    ...redundancyWarnings(input, hasQuorum, alive.length, unreachable.length),
+    ...clockWarnings(input),
+    ...versionWarnings(nodes),
   ]
   return {
     health: !hasQuorum ? 'no-quorum' : warnings.length > 0 ? 'degraded' : 'healthy',
@@ -59,23 +61,23 @@ function nameOf(node: NodeReport | undefined, id: number): string {
   return node === undefined ? `node ${id}` : `${node.name} (node ${id}, ${node.peerAddress})`
 }
 
-function ofQuorum(
-  { leaderId, voters }: Findings,
+function quorumWarnings(
+  { leaderId, voters }: AdviceInput,
   hasQuorum: boolean,
   alive: number,
-  silent: readonly string[],
+  unreachable: readonly string[],
 ): Warning[] {
   if (!hasQuorum) {
     return [
       {
         code: 'no-quorum',
         message:
-          `${alive} of ${voters.length} voters can be reached from here, ` +
+          `${alive} of ${voters.length} voters can be reached from this node, ` +
           `${majority(voters.length)} are needed`,
         hint:
-          'nothing can be changed until then; calls of known functions go on. Bring back ' +
-          `${listed(silent)}; only if they are lost for good, stop this node and run: ` +
-          'fnd recover --data <its data directory>',
+          'changes are refused without a quorum; deployed functions keep running. Bring back ' +
+          `${listVoters(unreachable)}. Only if they are permanently lost, stop this node ` +
+          'and run: fnd recover --data <its data directory>',
       },
     ]
   }
@@ -83,98 +85,132 @@ function ofQuorum(
   return [
     {
       code: 'no-leader',
-      message: 'no leader is known here, though a majority can be reached',
-      hint: 'wait for the election; if it does not end within seconds, read the logs of all voters',
+      message: 'this node knows no leader, although it can reach a majority of the voters',
+      hint: 'wait for the election; if it takes more than a few seconds, read the logs of all voters',
     },
   ]
 }
 
-function ofNode(node: NodeReport, { selfId }: Findings, hasQuorum: boolean): Warning[] {
-  const who = nameOf(node, node.id)
+function nodeWarnings(
+  node: NodeReport,
+  hasQuorum: boolean,
+  maybeWiped: readonly number[],
+): Warning[] {
+  const name = nameOf(node, node.id)
   const isVoter = node.role === 'voter' || node.role === 'leader'
   const found: Warning[] = []
   if (node.state === 'replaced') {
     found.push({
       code: 'node-replaced',
-      message: `${who} was wiped and joined anew; its old self stays a voter until that is caught up`,
-      hint: 'wait; or add a node',
+      message: `${name} was wiped and has rejoined; its old id stays a voter until the new one catches up`,
+      hint: 'wait for it to catch up, or add a node',
     })
   } else if (node.state === 'leaving') {
     found.push({
       code: 'node-leaving',
-      message: `${who} is being taken out${isVoter ? ', and still a voter' : ''}`,
-      hint: 'if this stays, a majority would be lost with it: bring another node back, or add one',
+      message: `${name} is being removed${isVoter ? ', and is still a voter' : ''}`,
+      hint: 'if this persists, removing it would lose the quorum: bring another node back, or add one',
     })
   } else if (node.health === 'down') {
     found.push({
       code: isVoter ? 'voter-down' : 'node-down',
-      message: `${who} cannot be reached${node.problem === undefined ? '' : `: ${node.problem}`}`,
-      // To remove it takes a majority too.
-      hint: hasQuorum
-        ? `start fnd there; if it is lost for good: fnd nodes rm --force ${node.id}`
-        : 'start fnd there',
+      message: `${name} cannot be reached${node.problem === undefined ? '' : `: ${node.problem}`}`,
+      hint: downHint(node.id, hasQuorum, maybeWiped.includes(node.id)),
     })
   } else if (node.health === 'slow') {
     found.push({
       code: 'node-behind',
-      message: `${who} is ${node.lag ?? 'many'} entries behind`,
-      hint: 'wait while it catches up; if it does not, look at its disk and its network',
+      message: `${name} is ${node.lag ?? 'many'} entries behind`,
+      hint: 'wait while it catches up; if it does not, check its disk and its network',
     })
   }
-  if (node.skewMs !== undefined && Math.abs(node.skewMs) > skewMsMax && node.id !== selfId) {
-    const seconds = (Math.abs(node.skewMs) / 1000).toFixed(1)
-    found.push({
-      code: 'clock-skew',
-      message: `the clock of ${who} is ${seconds} s ${node.skewMs > 0 ? 'ahead' : 'behind'}`,
-      hint: 'run an NTP client on every node',
-    })
-  }
-  return found
+  return found.map(warning => ({ ...warning, nodes: [node.id] }))
 }
 
-function ofNumbers(
-  { nodes, voters, votersMax, backlog, isStarved }: Findings,
+/** Rejoining and removing are both changes, so they need a quorum. */
+function downHint(id: number, hasQuorum: boolean, mayBeWiped: boolean): string {
+  const remove = hasQuorum ? `; if it is permanently lost: fnd nodes rm --force ${id}` : ''
+  if (!mayBeWiped) return `start fnd there${remove}`
+  return (
+    'a different cluster responds at its address, so it was probably wiped and restarted ' +
+    `without --join. ${hasQuorum ? 'Run' : 'Once the quorum is back, run'} fnd status on that ` +
+    `node, which says how to rejoin${remove}`
+  )
+}
+
+function clockWarnings({ nodes, selfId }: AdviceInput): Warning[] {
+  const clocks = nodes.flatMap(({ id, health, skewMs }) => {
+    if (id === selfId) return [{ id, skewMs: 0 }]
+    return health === 'down' || skewMs === undefined ? [] : [{ id, skewMs }]
+  })
+  return skewedClocks(clocks).map(({ id, skewMs }) => {
+    const node = nodes.find(one => one.id === id)
+    const offset = `${(Math.abs(skewMs) / 1000).toFixed(1)} s ${skewMs > 0 ? 'ahead' : 'behind'}`
+    return {
+      code: 'clock-skew',
+      message: `the clock of ${nameOf(node, id)} is ${offset}`,
+      hint: 'run an NTP client on every node',
+      nodes: [id],
+    }
+  })
+}
+
+function versionWarnings(nodes: readonly NodeReport[]): Warning[] {
+  const staying = nodes.filter(({ state }) => state === 'active' || state === 'draining')
+  const groups = Map.groupBy(
+    staying,
+    node => `${buildText(node)} (command version ${node.commandVersion})`,
+  )
+  if (groups.size < 2) return []
+  const versions = Array.from(
+    groups,
+    ([version, group]) => `${version} on ${group.map(({ name }) => name).join(', ')}`,
+  )
+  return [
+    {
+      code: 'mixed-versions',
+      message: `the nodes run different versions of fnd: ${versions.join('; ')}`,
+      hint: 'upgrade the older nodes one at a time; until then, changes they would misread are refused',
+    },
+  ]
+}
+
+function redundancyWarnings(
+  { nodes, voters, votersMax, backlog }: AdviceInput,
   hasQuorum: boolean,
   alive: number,
-  silent: number,
+  unreachable: number,
 ): Warning[] {
   const found: Warning[] = []
   const spare = alive - majority(voters.length)
-  const hint = 'add a node: fnd token prints how'
+  const hint = 'add a node: fnd token prints the command'
   if (hasQuorum && voters.length > 1 && spare === 0) {
     found.push({
       code: 'no-spare',
       message:
         voters.length === 2
           ? 'with two voters, the loss of either stops all changes'
-          : `the loss of one more voter stops all changes (${silent} cannot be reached)`,
-      hint: voters.length === 2 ? hint : `bring back those that are down, or ${hint}`,
+          : `the loss of one more voter stops all changes (${unreachable} unreachable)`,
+      hint: voters.length === 2 ? hint : `bring back the voters that are down, or ${hint}`,
     })
   }
   if (hasQuorum && voters.length === 1 && nodes.length > 1 && votersMax > 1) {
     found.push({
       code: 'one-voter',
-      message: `one voter for ${nodes.length} nodes: what it acknowledged is on its disk alone`,
-      hint: nodes.length === 2 ? hint : 'wait until the others have caught up',
-    })
-  }
-  if (isStarved) {
-    found.push({
-      code: 'disk-full',
-      message: 'the data directory of this node is out of space: it keeps no changes',
-      hint: 'make room there; it goes on by itself',
+      message: `only 1 of ${nodes.length} nodes is a voter: acknowledged changes may be on one disk only`,
+      hint: nodes.length === 2 ? hint : 'wait until the other nodes have caught up',
     })
   }
   if (backlog > backlogMax) {
     found.push({
       code: 'apply-backlog',
-      message: `${backlog} changes are committed and not applied here`,
-      hint: 'wait; if the number grows, look at the disk of this node',
+      message: `${backlog} changes are committed but not yet applied on this node`,
+      hint: 'wait; if the number grows, check the disk of this node',
     })
   }
   return found
 }
 
-function listed(names: readonly string[]): string {
+function listVoters(names: readonly string[]): string {
   return names.length === 0 ? 'the voters that are down' : names.join(', ')
 }

@@ -1,11 +1,14 @@
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
+import { FndError } from '../../base/errors.ts'
+import type { Node } from '../../model/objects.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import type { Command } from '../../store/state/commands.ts'
-import type { Node } from '../../store/state/objects.ts'
 
 /** The fields of its row that a node sets itself. */
-type Own = Pick<Node, 'uuid' | 'name' | 'apiUrl' | 'version' | 'commandVersion' | 'peerAddress'>
+type SelfReportedFields = Pick<
+  Node,
+  'uuid' | 'name' | 'apiUrl' | 'version' | 'commandVersion' | 'peerAddress'
+>
 
 interface Rows {
   node(id: NodeId): Node | undefined
@@ -23,7 +26,7 @@ export class Announcer {
   #timer: Timer | undefined
   #isStopped = false
 
-  /** `isVoter`: by the configuration that is applied here. */
+  /** `isVoter` goes by the locally applied configuration. */
   constructor(nodeId: NodeId, rows: Rows, isVoter: () => boolean) {
     this.#nodeId = nodeId
     this.#rows = rows
@@ -31,8 +34,8 @@ export class Announcer {
   }
 
   /** Retries until the row matches. */
-  announce(own: Own): void {
-    void this.#step(own)
+  announce(fields: SelfReportedFields): void {
+    void this.#proposeUntilApplied(fields)
   }
 
   stop(): void {
@@ -40,22 +43,22 @@ export class Announcer {
     clearTimeout(this.#timer)
   }
 
-  async #step(own: Own): Promise<void> {
-    if (this.#isStopped || this.#isTold(own)) return
+  async #proposeUntilApplied(fields: SelfReportedFields): Promise<void> {
+    if (this.#isStopped || this.#isUpToDate(fields)) return
     try {
-      await this.#rows.propose({ type: 'node.join', ...own, id: this.#nodeId, atMs: Date.now() })
+      await this.#rows.propose({ type: 'node.join', ...fields, id: this.#nodeId, atMs: Date.now() })
     } catch (error) {
       // Retried until a leader accepts the change.
       if (!(error instanceof FndError)) throw error
-      this.#timer = setTimeout(() => void this.#step(own), retryMs)
+      this.#timer = setTimeout(() => void this.#proposeUntilApplied(fields), retryMs)
     }
   }
 
-  #isTold(own: Own): boolean {
+  #isUpToDate(fields: SelfReportedFields): boolean {
     const row = this.#rows.node(this.#nodeId)
     // A removed node must not add itself again. A voter without a row is the first node of a
     // recovered or restored cluster.
     if (row === undefined) return this.#nodeId < this.#rows.nextNodeId() && !this.#isVoter()
-    return Object.entries(own).every(([key, value]) => row[key as keyof Node] === value)
+    return Object.entries(fields).every(([key, value]) => row[key as keyof Node] === value)
   }
 }

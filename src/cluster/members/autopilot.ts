@@ -16,27 +16,29 @@
  *    an operator removes the node.
  *
  * If the target breaks a rule, the next larger number is tried, up to the current one. If none
- * works the configuration stays, and `advice.ts` says why.
+ * works the configuration stays, and `advice.ts` says why. A planned change is proposed only when
+ * every file is on a majority of the next voters (`files/gate.ts`).
  */
-import type { ConfChange, ConfState, NodeId, SingleChange } from '../../raft/types.ts'
-import type { Node } from '../../store/state/objects.ts'
+
+import type { Node } from '../../model/objects.ts'
+import type { ConfChange, ConfState, NodeId, SingleChange } from '../../raft/core/types.ts'
 import { versionToRaise } from './upgrade.ts'
 
 export interface AutopilotSettings {
   /** 1, 3, 5 or 7. */
   readonly votersMax: number
-  /** A voter silent for so long is dead. */
+  /** A voter that is unreachable for this long counts as dead. */
   readonly voterDeadAfterMs: number
-  /** A learner must have been healthy for so long without a break. */
+  /** How long a learner must be continuously healthy before it is promoted. */
   readonly stableForMs: number
   /** Entries by which a learner may be behind and still be caught up. */
   readonly lagMax: number
 }
 
 export interface NodeHealth {
-  /** Time since the node was last heard, or first expected; Infinity if unknown. */
+  /** Time since the last contact, or since the node was first expected; Infinity if unknown. */
   readonly silentMs: number
-  /** For how long it was healthy without a break; undefined when it is not. */
+  /** How long it has been continuously healthy; undefined while it is unhealthy. */
   readonly healthyForMs: number | undefined
   /** Entries that the leader has committed and this node does not have; Infinity if not known. */
   readonly lag: number
@@ -48,10 +50,14 @@ export interface AutopilotView {
   readonly rows: readonly Node[]
   /** The applied configuration. */
   readonly confState: ConfState
-  /** A change of the configuration is in the log and not applied, or leadership moves. */
+  /** A configuration change is logged but not applied, or a leadership transfer is running. */
   readonly isBusy: boolean
-  /** Nodes that are not in it count as silent. */
+  /** Nodes without an entry count as unreachable. */
   readonly health: ReadonlyMap<NodeId, NodeHealth>
+  /** How many bundles and bodies each node lacks. Learners that lack fewer are promoted first. */
+  readonly filesMissing?: ReadonlyMap<NodeId, number>
+  /** The change of voters, or the removal, waits for files to be copied. Other steps go on. */
+  readonly isWaitingForFiles?: boolean
   /** The version of commands that the cluster uses. */
   readonly commandVersion: number
   readonly settings: AutopilotSettings
@@ -63,7 +69,7 @@ export type Action =
   | { readonly type: 'remove-row'; readonly id: NodeId; readonly reason: string }
   | { readonly type: 'raise-version'; readonly version: number; readonly reason: string }
 
-export type Refusal =
+export type PlanRefusal =
   | 'cluster-busy'
   | 'node-not-found'
   | 'node-is-voter'
@@ -76,11 +82,11 @@ export type Refusal =
   | 'no-successor'
   | 'no-quorum'
 
-export type Planned =
+export type PlannedChange =
   | { readonly ok: true; readonly change: ConfChange }
-  | { readonly ok: false; readonly refusal: Refusal }
+  | { readonly ok: false; readonly refusal: PlanRefusal }
 
-/** A joint configuration is one that is being left. */
+/** Whether the cluster is between two voter sets (joint consensus). */
 export function isJoint({ votersOutgoing }: ConfState): boolean {
   return votersOutgoing.length > 0
 }
@@ -89,14 +95,14 @@ export function majority(count: number): number {
   return Math.floor(count / 2) + 1
 }
 
-const silent: NodeHealth = {
+const neverSeen: NodeHealth = {
   silentMs: Number.POSITIVE_INFINITY,
   healthyForMs: undefined,
   lag: Number.POSITIVE_INFINITY,
 }
 
 /** The view, and facts derived from it. */
-class Scene {
+class Topology {
   readonly view: AutopilotView
   readonly voters: readonly NodeId[]
   readonly learners: readonly NodeId[]
@@ -114,7 +120,7 @@ class Scene {
   }
 
   health(id: NodeId): NodeHealth {
-    return this.view.health.get(id) ?? silent
+    return this.view.health.get(id) ?? neverSeen
   }
 
   isHealthy(id: NodeId): boolean {
@@ -138,17 +144,18 @@ class Scene {
     return this.row(id)?.state === 'active'
   }
 
-  /** Whether the node goes even without a successor. A node without a row was removed. */
+  /** Whether the node is removed even without a successor. A node without a row was removed. */
   isDeparting(id: NodeId): boolean {
     const state = this.row(id)?.state
     return state === undefined || state === 'leaving'
   }
 
-  /** Learners that may be voters in the next configuration, the most recent first. */
+  /** Learners that may be voters in the next configuration, the most complete first. */
   get candidates(): NodeId[] {
+    const missing = (id: NodeId) => this.view.filesMissing?.get(id) ?? 0
     return this.learners
       .filter(id => this.isActive(id) && this.isStable(id) && this.isCaughtUp(id))
-      .sort((a, b) => this.health(a).lag - this.health(b).lag || a - b)
+      .sort((a, b) => missing(a) - missing(b) || this.health(a).lag - this.health(b).lag || a - b)
   }
 
   hasQuorum(voters: readonly NodeId[]): boolean {
@@ -156,220 +163,239 @@ class Scene {
   }
 }
 
-/** The next step, or undefined when all is as it should be, or nothing can be done just now. */
+/** Returns the next step; undefined if nothing needs to change, or nothing can change now. */
 export function plan(view: AutopilotView): Action | undefined {
-  const scene = new Scene(view)
-  if (view.isBusy || isJoint(view.confState) || !scene.hasQuorum(scene.voters)) return undefined
+  const topology = new Topology(view)
+  if (view.isBusy || isJoint(view.confState) || !topology.hasQuorum(topology.voters))
+    return undefined
   return (
-    planTransfer(scene) ??
-    planLearner(scene) ??
-    planVoterSet(scene) ??
-    planRemoval(scene) ??
-    planRows(scene) ??
-    planVersion(scene)
+    planTransfer(topology) ??
+    planLearner(topology) ??
+    (view.isWaitingForFiles ? undefined : (planVoterSet(topology) ?? planRemoval(topology))) ??
+    planRows(topology) ??
+    planVersion(topology)
   )
 }
 
-/** A leader that departs or drains hands over first: that takes a round trip, not an election. */
-function planTransfer(scene: Scene): Action | undefined {
-  const { leaderId } = scene.view
-  if (scene.isActive(leaderId)) return undefined
-  const to = successor(scene)
+/** A departing or draining leader transfers first: that takes a round trip, not an election. */
+function planTransfer(topology: Topology): Action | undefined {
+  const { leaderId } = topology.view
+  if (topology.isActive(leaderId)) return undefined
+  const to = successor(topology)
   if (to === undefined) return undefined
-  return { type: 'transfer', to, reason: `leader ${leaderId} ${wordFor(scene, leaderId)}` }
+  return { type: 'transfer', to, reason: `leader ${leaderId} ${describeState(topology, leaderId)}` }
 }
 
-function successor(scene: Scene): NodeId | undefined {
-  return successors(scene.view).find(id => scene.isCaughtUp(id))
+function successor(topology: Topology): NodeId | undefined {
+  return successors(topology.view).find(id => topology.isCaughtUp(id))
 }
 
 /** Candidates for leadership, the most up to date first. */
 export function successors(view: AutopilotView): NodeId[] {
-  const scene = new Scene(view)
-  return scene.voters
-    .filter(id => id !== view.leaderId && scene.isActive(id) && scene.isHealthy(id))
-    .sort((a, b) => scene.health(a).lag - scene.health(b).lag || a - b)
+  const topology = new Topology(view)
+  return topology.voters
+    .filter(id => id !== view.leaderId && topology.isActive(id) && topology.isHealthy(id))
+    .sort((a, b) => topology.health(a).lag - topology.health(b).lag || a - b)
 }
 
-/** Every node that stays is a member. A learner changes no quorum, so it need not even live. */
-function planLearner(scene: Scene): Action | undefined {
-  const { rows, confState } = scene.view
+/** Adds joined nodes as learners. A learner affects no quorum, so it need not be alive. */
+function planLearner(topology: Topology): Action | undefined {
+  const { rows, confState } = topology.view
   const members = new Set([...confState.voters, ...confState.learners])
   const missing = rows
     .filter(({ id, state }) => !members.has(id) && (state === 'active' || state === 'draining'))
     .map(({ id }) => id)
     .sort((a, b) => a - b)[0]
   if (missing === undefined) return undefined
-  return change([{ type: 'add-learner', nodeId: missing }], `node ${missing} joined`)
+  return changeAction([{ type: 'add-learner', nodeId: missing }], `node ${missing} joined`)
 }
 
-function planVoterSet(scene: Scene): Action | undefined {
-  const next = votersWanted(scene)
+function planVoterSet(topology: Topology): Action | undefined {
+  const next = targetVoters(topology)
   if (next === undefined) return undefined
-  const changes = changesTo(scene, next)
+  const changes = changesTo(topology, next)
   if (changes.length === 0) return undefined
-  return change(changes, `voters ${scene.voters.join(', ')} become ${next.join(', ')}`)
+  return changeAction(
+    changes,
+    `changing voters from ${topology.voters.join(', ')} to ${next.join(', ')}`,
+  )
 }
 
 /** Candidates for the voter set, best first: see the top of this file. */
-function rankCandidates(scene: Scene): { order: NodeId[]; living: number } {
-  const { leaderId } = scene.view
-  const staying = scene.voters.filter(id => !scene.isDeparting(id))
-  const isLost = (id: NodeId) => scene.isDead(id) || scene.row(id)?.state === 'replaced'
-  const rank = (id: NodeId) => (id === leaderId ? 0 : scene.isHealthy(id) ? 1 : 2)
+function rankCandidates(topology: Topology): { order: NodeId[]; living: number } {
+  const { leaderId } = topology.view
+  const staying = topology.voters.filter(id => !topology.isDeparting(id))
+  const isLost = (id: NodeId) => topology.isDead(id) || topology.row(id)?.state === 'replaced'
+  const rank = (id: NodeId) => (id === leaderId ? 0 : topology.isHealthy(id) ? 1 : 2)
   const ranked = [...staying].sort((a, b) => rank(a) - rank(b) || a - b)
-  const kept = ranked.filter(id => scene.isActive(id) && !isLost(id))
-  const draining = ranked.filter(id => scene.row(id)?.state === 'draining' && !isLost(id))
+  const kept = ranked.filter(id => topology.isActive(id) && !isLost(id))
+  const draining = ranked.filter(id => topology.row(id)?.state === 'draining' && !isLost(id))
   const lost = ranked.filter(isLost)
-  const { candidates } = scene
+  const { candidates } = topology
   return {
     order: [...kept, ...candidates, ...draining, ...lost],
     living: kept.length + candidates.length,
   }
 }
 
-function votersWanted(scene: Scene): readonly NodeId[] | undefined {
-  const { votersMax } = scene.view.settings
-  const { order, living } = rankCandidates(scene)
+function targetVoters(topology: Topology): readonly NodeId[] | undefined {
+  const { votersMax } = topology.view.settings
+  const { order, living: aliveCount } = rankCandidates(topology)
   if (order.length === 0) return undefined
   const most = Math.min(order.length, votersMax)
   const wanted = most % 2 === 0 ? most - 1 : most
-  const largest = Math.min(order.length, Math.max(wanted, scene.voters.length))
+  const largest = Math.min(order.length, Math.max(wanted, topology.voters.length))
   for (let size = wanted; size <= largest; size++) {
-    const next = withLeader(scene, order.slice(0, size))
+    const next = withLeader(topology, order.slice(0, size))
     // A departing leader may be one voter too many; nobody is demoted to reach an even number.
-    const isLossForNothing = next.length % 2 === 0 && isVoterDropped(scene, next)
-    if (!isLossForNothing && isAllowed(scene, next, living)) {
-      return next.length < scene.voters.length && isCandidateNear(scene) ? undefined : next
+    const isNeedlessDemotion = next.length % 2 === 0 && isVoterDropped(topology, next)
+    if (!isNeedlessDemotion && isAllowed(topology, next, aliveCount)) {
+      return next.length < topology.voters.length && isCandidateNear(topology) ? undefined : next
     }
   }
   return undefined
 }
 
 /** Whether `next` drops a live voter that is not leaving. */
-function isVoterDropped(scene: Scene, next: readonly NodeId[]): boolean {
-  return scene.voters.some(id => !next.includes(id) && scene.isActive(id) && !scene.isDead(id))
+function isVoterDropped(topology: Topology, next: readonly NodeId[]): boolean {
+  return topology.voters.some(
+    id => !next.includes(id) && topology.isActive(id) && !topology.isDead(id),
+  )
 }
 
 /** Whether a learner will be stable soon, which is worth waiting for before the set shrinks. */
-function isCandidateNear(scene: Scene): boolean {
-  return scene.learners.some(
-    id => scene.isActive(id) && scene.isHealthy(id) && scene.isCaughtUp(id) && !scene.isStable(id),
+function isCandidateNear(topology: Topology): boolean {
+  return topology.learners.some(
+    id =>
+      topology.isActive(id) &&
+      topology.isHealthy(id) &&
+      topology.isCaughtUp(id) &&
+      !topology.isStable(id),
   )
 }
 
-/** A leader is never voted out: it stays until another voter can be handed the leadership. */
-function withLeader(scene: Scene, next: readonly NodeId[]): readonly NodeId[] {
-  const { leaderId } = scene.view
-  return next.includes(leaderId) || !scene.voters.includes(leaderId) ? next : [...next, leaderId]
+/** Keeps the leader in the voter set until leadership can be transferred to another voter. */
+function withLeader(topology: Topology, next: readonly NodeId[]): readonly NodeId[] {
+  const { leaderId } = topology.view
+  return next.includes(leaderId) || !topology.voters.includes(leaderId) ? next : [...next, leaderId]
 }
 
-function isAllowed(scene: Scene, next: readonly NodeId[], living: number): boolean {
-  if (!scene.hasQuorum(next)) return false
-  const livingNext = next.filter(id => !scene.isDead(id)).length
-  const least = majority(Math.min(living, scene.view.settings.votersMax))
-  if (next.length < scene.voters.length && livingNext < least) return false
-  const gained = next.filter(id => !scene.voters.includes(id)).length
-  const lost = scene.voters.filter(
-    id => !next.includes(id) && !scene.isDeparting(id) && !scene.isHealthy(id),
+function isAllowed(topology: Topology, next: readonly NodeId[], aliveCount: number): boolean {
+  if (!topology.hasQuorum(next)) return false
+  const aliveNext = next.filter(id => !topology.isDead(id)).length
+  const least = majority(Math.min(aliveCount, topology.view.settings.votersMax))
+  if (next.length < topology.voters.length && aliveNext < least) return false
+  const gained = next.filter(id => !topology.voters.includes(id)).length
+  const lost = topology.voters.filter(
+    id => !next.includes(id) && !topology.isDeparting(id) && !topology.isHealthy(id),
   )
-  return lost.length <= gained || livingNext >= 3
+  return lost.length <= gained || aliveNext >= 3
 }
 
 /** The changes that make `next` the voters. A dropped voter that stays becomes a learner. */
-function changesTo(scene: Scene, next: readonly NodeId[]): SingleChange[] {
+function changesTo(topology: Topology, next: readonly NodeId[]): SingleChange[] {
   const added = next
-    .filter(id => !scene.voters.includes(id))
+    .filter(id => !topology.voters.includes(id))
     .map(nodeId => ({ type: 'add-voter', nodeId }) as const)
-  const dropped = scene.voters
+  const dropped = topology.voters
     .filter(id => !next.includes(id))
     .map(nodeId => {
-      const state = scene.row(nodeId)?.state
+      const state = topology.row(nodeId)?.state
       const stays = state === 'active' || state === 'draining'
       return { type: stays ? 'add-learner' : 'remove', nodeId } as const
     })
   return [...added, ...dropped].sort((a, b) => a.nodeId - b.nodeId)
 }
 
-function planRemoval(scene: Scene): Action | undefined {
-  const id = scene.learners.find(one => {
-    return scene.isDeparting(one) || scene.row(one)?.state === 'replaced'
+function planRemoval(topology: Topology): Action | undefined {
+  const id = topology.learners.find(one => {
+    return topology.isDeparting(one) || topology.row(one)?.state === 'replaced'
   })
   if (id === undefined) return undefined
-  return change([{ type: 'remove', nodeId: id }], `node ${id} ${wordFor(scene, id)}`)
+  return changeAction([{ type: 'remove', nodeId: id }], `node ${id} ${describeState(topology, id)}`)
 }
 
-function planRows(scene: Scene): Action | undefined {
-  const members = new Set([...scene.voters, ...scene.learners])
-  const row = scene.view.rows.find(
+function planRows(topology: Topology): Action | undefined {
+  const members = new Set([...topology.voters, ...topology.learners])
+  const row = topology.view.rows.find(
     ({ id, state }) => !members.has(id) && (state === 'leaving' || state === 'replaced'),
   )
   if (row === undefined) return undefined
-  return { type: 'remove-row', id: row.id, reason: `node ${row.id} is out of the configuration` }
+  return { type: 'remove-row', id: row.id, reason: `node ${row.id} has left the configuration` }
 }
 
-function planVersion(scene: Scene): Action | undefined {
-  const { rows, commandVersion, confState } = scene.view
+function planVersion(topology: Topology): Action | undefined {
+  const { rows, commandVersion, confState } = topology.view
   const version = versionToRaise({ clusterVersion: commandVersion, conf: confState, nodes: rows })
   if (version === undefined) return undefined
-  return { type: 'raise-version', version, reason: `every node understands version ${version}` }
+  return {
+    type: 'raise-version',
+    version,
+    reason: `every node supports command version ${version}`,
+  }
 }
 
 /** Plans `fnd nodes promote`. The lowest-ranked voter other than the leader is demoted. */
-export function planPromotion(view: AutopilotView, id: NodeId): Planned {
-  const scene = new Scene(view)
-  if (view.isBusy || isJoint(view.confState)) return refused('cluster-busy')
-  if (scene.row(id) === undefined) return refused('node-not-found')
-  if (scene.voters.includes(id)) return refused('node-is-voter')
-  if (!scene.isActive(id)) return refused('node-draining')
-  if (!scene.learners.includes(id) || !scene.isHealthy(id)) return refused('node-unreachable')
-  if (!scene.isCaughtUp(id)) return refused('node-behind')
-  const { order } = rankCandidates(scene)
-  const hasVacancy = scene.voters.length % 2 === 0 && scene.voters.length < view.settings.votersMax
-  const departing = scene.voters.find(one => one !== view.leaderId && !order.includes(one))
-  const victim = departing ?? worstOf(scene, order)
-  if (victim === undefined && !hasVacancy) return refused('voters-even')
-  const rest = hasVacancy ? scene.voters : scene.voters.filter(one => one !== victim)
-  return swapped(scene, [...rest, id])
+export function planPromotion(view: AutopilotView, id: NodeId): PlannedChange {
+  const topology = new Topology(view)
+  if (view.isBusy || isJoint(view.confState)) return refuse('cluster-busy')
+  if (topology.row(id) === undefined) return refuse('node-not-found')
+  if (topology.voters.includes(id)) return refuse('node-is-voter')
+  if (!topology.isActive(id)) return refuse('node-draining')
+  if (!topology.learners.includes(id) || !topology.isHealthy(id)) return refuse('node-unreachable')
+  if (!topology.isCaughtUp(id)) return refuse('node-behind')
+  const { order } = rankCandidates(topology)
+  const hasVacancy =
+    topology.voters.length % 2 === 0 && topology.voters.length < view.settings.votersMax
+  const departing = topology.voters.find(one => one !== view.leaderId && !order.includes(one))
+  const demoted = departing ?? lowestRankedVoter(topology, order)
+  if (demoted === undefined && !hasVacancy) return refuse('voters-even')
+  const rest = hasVacancy ? topology.voters : topology.voters.filter(one => one !== demoted)
+  return planVoterSwap(topology, [...rest, id])
 }
 
-function worstOf(scene: Scene, order: readonly NodeId[]): NodeId | undefined {
-  return [...order].reverse().find(id => scene.voters.includes(id) && id !== scene.view.leaderId)
+function lowestRankedVoter(topology: Topology, order: readonly NodeId[]): NodeId | undefined {
+  return [...order]
+    .reverse()
+    .find(id => topology.voters.includes(id) && id !== topology.view.leaderId)
 }
 
 /** Plans `fnd nodes demote`. A learner is promoted instead, except from two voters to one. */
-export function planDemotion(view: AutopilotView, id: NodeId): Planned {
-  const scene = new Scene(view)
-  if (view.isBusy || isJoint(view.confState)) return refused('cluster-busy')
-  if (scene.row(id) === undefined) return refused('node-not-found')
-  if (!scene.voters.includes(id)) return refused('node-is-learner')
-  if (id === view.leaderId) return refused('node-is-leader')
-  const rest = scene.voters.filter(one => one !== id)
-  const best = scene.candidates[0]
-  if (best === undefined && rest.length % 2 === 0) return refused('no-successor')
-  return swapped(scene, rest.length % 2 === 1 || best === undefined ? rest : [...rest, best])
+export function planDemotion(view: AutopilotView, id: NodeId): PlannedChange {
+  const topology = new Topology(view)
+  if (view.isBusy || isJoint(view.confState)) return refuse('cluster-busy')
+  if (topology.row(id) === undefined) return refuse('node-not-found')
+  if (!topology.voters.includes(id)) return refuse('node-is-learner')
+  if (id === view.leaderId) return refuse('node-is-leader')
+  const rest = topology.voters.filter(one => one !== id)
+  const best = topology.candidates[0]
+  if (best === undefined && rest.length % 2 === 0) return refuse('no-successor')
+  return planVoterSwap(
+    topology,
+    rest.length % 2 === 1 || best === undefined ? rest : [...rest, best],
+  )
 }
 
-function swapped(scene: Scene, next: readonly NodeId[]): Planned {
-  if (!scene.hasQuorum(next) || !scene.hasQuorum(scene.voters)) return refused('no-quorum')
-  return { ok: true, change: { transition: 'auto', changes: changesTo(scene, next) } }
+function planVoterSwap(topology: Topology, next: readonly NodeId[]): PlannedChange {
+  if (!topology.hasQuorum(next) || !topology.hasQuorum(topology.voters)) return refuse('no-quorum')
+  return { ok: true, change: { transition: 'auto', changes: changesTo(topology, next) } }
 }
 
-function refused(refusal: Refusal): Planned {
+function refuse(refusal: PlanRefusal): PlannedChange {
   return { ok: false, refusal }
 }
 
-function change(changes: readonly SingleChange[], reason: string): Action {
+function changeAction(changes: readonly SingleChange[], reason: string): Action {
   return { type: 'change', change: { transition: 'auto', changes }, reason }
 }
 
-function wordFor(scene: Scene, id: NodeId): string {
+function describeState(topology: Topology, id: NodeId): string {
   const words = {
     active: 'is active',
-    draining: 'drains',
-    leaving: 'leaves',
-    replaced: 'is replaced',
+    draining: 'is draining',
+    leaving: 'is leaving',
+    replaced: 'was replaced',
   }
-  const state = scene.row(id)?.state
-  return state === undefined ? 'is removed' : words[state]
+  const state = topology.row(id)?.state
+  return state === undefined ? 'was removed' : words[state]
 }

@@ -1,28 +1,28 @@
-/** The cluster as this node sees it: for reports to operators, and for the autopilot to plan by. */
-import { FndError } from '../../errors.ts'
+/** The cluster as this node sees it, for operator reports and for the autopilot. */
+import { FndError } from '../../base/errors.ts'
 import { type AutopilotSettings, type AutopilotView, isJoint } from './autopilot.ts'
 import type { ClusterStatus, NodesReport } from './control.ts'
 import { HealthTracker } from './health.ts'
-import type { MembersParts } from './ports.ts'
+import type { MembersDeps } from './ports.ts'
 import { lagOf, nodeReports, type ReportFacts, statusOf } from './report.ts'
 
-type ClusterViewParts = Pick<
-  MembersParts,
-  'nodeId' | 'name' | 'clusterId' | 'raft' | 'rows' | 'peers' | 'config' | 'monotonicMs'
+type ClusterViewDeps = Pick<
+  MembersDeps,
+  'nodeId' | 'name' | 'clusterId' | 'raft' | 'rows' | 'peers' | 'files' | 'config' | 'monotonicMs'
 >
 
 const lagMax = 1000
 
 export class ClusterView {
-  readonly #parts: ClusterViewParts
+  readonly #deps: ClusterViewDeps
   readonly #settings: AutopilotSettings
   readonly #healthyWithinMs: number
-  readonly #book: HealthTracker
+  readonly #health: HealthTracker
   #isLeader = false
 
-  constructor(parts: ClusterViewParts) {
-    const { votersMax, voterDeadAfterMs, electionTimeoutMs } = parts.config
-    this.#parts = parts
+  constructor(deps: ClusterViewDeps) {
+    const { votersMax, voterDeadAfterMs, electionTimeoutMs } = deps.config
+    this.#deps = deps
     this.#settings = {
       votersMax,
       voterDeadAfterMs,
@@ -30,29 +30,29 @@ export class ClusterView {
       lagMax,
     }
     this.#healthyWithinMs = Math.min(2 * electionTimeoutMs, voterDeadAfterMs / 2)
-    this.#book = new HealthTracker(this.#healthyWithinMs)
+    this.#health = new HealthTracker(this.#healthyWithinMs)
   }
 
-  /** As of the last `look`. */
+  /** As of the last `sampleHealth`. */
   get isLeader(): boolean {
     return this.#isLeader
   }
 
-  /** Samples the health of the peers. To be called regularly. */
-  look(): void {
-    const { raft, rows, peers, nodeId, monotonicMs } = this.#parts
+  /** Samples the health of the peers. Must be called regularly. */
+  sampleHealth(): void {
+    const { raft, rows, peers, nodeId, monotonicMs } = this.#deps
     const isLeader = raft.status().role === 'leader'
-    if (isLeader && !this.#isLeader) this.#book.restart(monotonicMs())
+    if (isLeader && !this.#isLeader) this.#health.restart(monotonicMs())
     this.#isLeader = isLeader
-    // A node that is heard but cannot be sent to can neither follow nor vote.
-    const heard = peers.states().filter(({ isConnected }) => isConnected)
-    const states = new Map(heard.map(({ id, lastHeardMs }) => [id, lastHeardMs]))
+    // A node that can send to this one but not receive from it can neither follow nor vote.
+    const connected = peers.states().filter(({ isConnected }) => isConnected)
+    const states = new Map(connected.map(peer => [peer.id, peer.lastReceivedMs]))
     const others = rows.nodes().filter(row => row.id !== nodeId)
-    this.#book.sample(new Map(others.map(({ id }) => [id, states.get(id)])), monotonicMs())
+    this.#health.sample(new Map(others.map(({ id }) => [id, states.get(id)])), monotonicMs())
   }
 
   view(): AutopilotView {
-    const { raft, rows, nodeId, monotonicMs } = this.#parts
+    const { raft, rows, files, nodeId, monotonicMs } = this.#deps
     const core = raft.status()
     const nowMs = monotonicMs()
     const ids = rows.nodes().map(row => row.id)
@@ -60,9 +60,10 @@ export class ClusterView {
       leaderId: nodeId,
       rows: rows.nodes(),
       confState: core.confState,
-      // A change that is logged and not applied yet is the core's to see: it refuses a second one.
+      // The core itself refuses a second change while one is logged but not applied.
       isBusy: core.transferee !== 0 || isJoint(core.confState),
-      health: new Map(ids.map(id => [id, this.#book.of(id, lagOf(id, core), nowMs)])),
+      health: new Map(ids.map(id => [id, this.#health.healthOf(id, lagOf(id, core), nowMs)])),
+      filesMissing: new Map(ids.map(id => [id, files.missingOn(id) ?? 0])),
       commandVersion: rows.commandVersion,
       settings: this.#settings,
     }
@@ -76,7 +77,12 @@ export class ClusterView {
     const facts = this.#facts()
     const { lead } = facts.core
     const leaderId = lead === 0 ? undefined : lead
-    return { seenBy: facts.selfId, leaderId, nodes: nodeReports(facts) }
+    const { files } = this.#deps
+    const nodes = nodeReports(facts).map(node => ({
+      ...node,
+      filesMissing: files.missingOn(node.id),
+    }))
+    return { seenBy: facts.selfId, leaderId, nodes }
   }
 
   /** The error for a request that needs a leader: `no-quorum` or `no-leader`, with the reason. */
@@ -88,18 +94,17 @@ export class ClusterView {
   }
 
   #facts(): ReportFacts {
-    const { nodeId, name, clusterId, raft, rows, peers, monotonicMs } = this.#parts
+    const { nodeId, name, clusterId, raft, rows, peers, monotonicMs } = this.#deps
     const nowMs = monotonicMs()
     return {
       selfId: nodeId,
       selfName: name,
       clusterId,
       core: raft.status(),
-      isStarved: raft.isStarved(),
       rows: rows.nodes(),
       peers: peers.states(),
       nowMs,
-      waitedMs: id => this.#book.of(id, 0, nowMs).silentMs,
+      waitedMs: id => this.#health.healthOf(id, 0, nowMs).silentMs,
       healthyWithinMs: this.#healthyWithinMs,
       lagMax,
       votersMax: this.#settings.votersMax,

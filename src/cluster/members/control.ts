@@ -1,51 +1,57 @@
 /** The cluster's interface to the API and the command line. `members.ts` implements it. */
-import type { NodeId } from '../../raft/types.ts'
-import type { NodeState } from '../../store/state/objects.ts'
+
+import type { NodeState } from '../../model/objects.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 
 /** `none`: not in the configuration, yet or any more. */
 export type NodeRole = 'leader' | 'voter' | 'learner' | 'none'
 
-/** `unknown`: it has not been heard, and not been waited for long enough either. */
-export type NodeHealthWord = 'up' | 'slow' | 'down' | 'unknown'
+/** `unknown`: there has been no contact yet, but it is too early to call the node down. */
+export type NodeHealthStatus = 'up' | 'slow' | 'down' | 'unknown'
 
+/** Sent between nodes as JSON, so the field names are wire format. */
 export interface NodeReport {
   readonly id: NodeId
   readonly uuid: string
   readonly name: string
   readonly role: NodeRole
   readonly state: NodeState
-  /** `slow`: heard, but too far behind to become a voter. */
-  readonly health: NodeHealthWord
+  /** `slow`: reachable, but too far behind to become a voter. */
+  readonly health: NodeHealthStatus
   readonly peerAddress: string
   readonly apiUrl: string
   readonly version: string
   readonly commandVersion: number
   readonly joinedMs: number
-  /** Entries behind what is committed; undefined where only a leader knows and none was asked. */
+  /** Entries behind the commit index. Only the leader knows it for other nodes. */
   readonly lag: number | undefined
   readonly rttMs: number | undefined
-  /** Since it was last heard by the node that made this report; undefined for never. */
+  /** Time since the reporting node last received anything from it; undefined if it never has. */
   readonly silentMs: number | undefined
   /** Why there is no connection, where that is known. */
   readonly problem: string | undefined
-  /** Its wall clock less that of the reporting node. */
+  /** Its wall clock minus that of the reporting node. */
   readonly skewMs: number | undefined
+  /** Bundles and bodies that it lacks; only the leader knows. */
+  readonly filesMissing?: number | undefined
 }
 
 export interface NodesReport {
-  /** The reporting node: the leader, or the asked node if no leader answers. */
+  /** The reporting node: the leader, or the receiving node if no leader responds. */
   readonly seenBy: NodeId
   readonly leaderId: NodeId | undefined
-  /** Ids ascending. */
+  /** Sorted by id. */
   readonly nodes: readonly NodeReport[]
 }
 
-/** A problem that an operator should look at. */
+/** A problem that an operator should investigate. */
 export interface Warning {
   readonly code: string
   readonly message: string
   /** The suggested remedy. */
   readonly hint: string
+  /** The affected nodes; absent if the problem concerns the whole cluster. */
+  readonly nodes?: readonly NodeId[]
 }
 
 /** `healthy`; `degraded`: it works, with warnings; `no-quorum`: nothing can be changed. */
@@ -75,7 +81,7 @@ export interface ClusterStatus {
   readonly warnings: readonly Warning[]
 }
 
-/** A node that asked to join without a token. */
+/** A node that requested to join without a token. */
 export interface PendingJoin {
   /** Fingerprint of the node's key, which it prints too, for an operator to compare. */
   readonly fingerprint: string
@@ -92,7 +98,7 @@ export interface PendingJoin {
 export interface JoinToken {
   readonly token: string
   readonly expiresMs: number
-  /** `host:port` that the next node can be told to join. */
+  /** The `host:port` to pass to `--join` on the new node. */
   readonly address: string
 }
 
@@ -101,19 +107,22 @@ export interface ClusterControl {
   /** This node's own view, so that it works without a quorum. */
   status(): Promise<ClusterStatus>
   nodes(): Promise<NodesReport>
-  /** Takes a node out for good. One that cannot be reached is refused unless `isForced`. */
-  remove(id: NodeId, isForced: boolean): Promise<void>
-  /** The node takes no new calls, and stops voting if another node can. */
+  /**
+   * Removes a node permanently. An unreachable node is refused unless `isForced`. Resolves with the
+   * code and calls that are lost because no reachable node has their files.
+   */
+  remove(id: NodeId, isForced: boolean): Promise<readonly string[]>
+  /** The node accepts no new calls, and is demoted to learner if possible. */
   drain(id: NodeId): Promise<void>
   undrain(id: NodeId): Promise<void>
   promote(id: NodeId): Promise<void>
   demote(id: NodeId): Promise<void>
-  /** Resolves with the new leader. Undefined: to the voter that is most up to date. */
+  /** Resolves with the new leader. Without `to`, picks the most up-to-date voter. */
   transfer(to: NodeId | undefined): Promise<NodeId>
   pending(): Promise<readonly PendingJoin[]>
   /** Admits a pending node, and resolves with its id. */
   approve(fingerprint: string): Promise<NodeId>
-  mintToken(lifeMs: number): Promise<JoinToken>
-  /** Resolves once this node is on its way out; it ends by itself when it is out. */
+  mintToken(ttlMs: number): Promise<JoinToken>
+  /** Resolves once this node has started to leave; the process exits when it is removed. */
   leave(): Promise<void>
 }

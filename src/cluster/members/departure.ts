@@ -1,27 +1,27 @@
 /** A node leaves its cluster: it drains its calls, then polls until it has been removed. */
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
-import type { ClusterCall } from './cluster-call.ts'
-import type { MembersParts } from './ports.ts'
+import { FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
+import type { ClusterRpc } from './cluster-rpc.ts'
+import type { MembersDeps } from './ports.ts'
 
-type DepartureParts = Pick<
-  MembersParts,
+type DepartureDeps = Pick<
+  MembersDeps,
   'nodeId' | 'rows' | 'config' | 'monotonicMs' | 'drainCalls' | 'onOut' | 'log'
 >
 
-const askEveryMs = 250
-const askTimeoutMs = 1000
+const pollEveryMs = 250
+const pollTimeoutMs = 1000
 
 export class Departure {
-  readonly #parts: DepartureParts
-  readonly #clusterCall: ClusterCall
+  readonly #deps: DepartureDeps
+  readonly #rpc: ClusterRpc
   #hasBegun = false
-  #isTurnedAway = false
+  #isRejected = false
   #isStopped = false
 
-  constructor(parts: DepartureParts, clusterCall: ClusterCall) {
-    this.#parts = parts
-    this.#clusterCall = clusterCall
+  constructor(deps: DepartureDeps, rpc: ClusterRpc) {
+    this.#deps = deps
+    this.#rpc = rpc
   }
 
   get hasBegun(): boolean {
@@ -29,14 +29,14 @@ export class Departure {
   }
 
   /** A peer refused this node as a non-member, which confirms the removal. */
-  turnedAway(): void {
-    this.#isTurnedAway = true
+  onRejectedByPeer(): void {
+    this.#isRejected = true
   }
 
   begin(): void {
     if (this.#hasBegun) return
     this.#hasBegun = true
-    this.#parts.log.info('leaving the cluster')
+    this.#deps.log.info('leaving the cluster')
     void this.#leave()
   }
 
@@ -45,49 +45,49 @@ export class Departure {
   }
 
   async #leave(): Promise<void> {
-    const { drainCalls, onOut, log, monotonicMs, config } = this.#parts
+    const { drainCalls, onOut, log, monotonicMs, config } = this.#deps
     await drainCalls()
-    let heardMs = monotonicMs()
+    let lastResponseMs = monotonicMs()
     while (!this.#isStopped) {
-      const answer = this.#isTurnedAway ? 'out' : await this.#askWhetherOut()
+      const membership = this.#isRejected ? 'removed' : await this.#pollMembership()
       // A leaving node that reaches nobody may stop: the others remove it anyway.
-      const isGivenUp = monotonicMs() - heardMs > config.voterDeadAfterMs
-      if (answer === 'out' || isGivenUp) {
-        log.info(isGivenUp ? 'no other node answers: going' : 'out of the cluster')
+      const isTimedOut = monotonicMs() - lastResponseMs > config.voterDeadAfterMs
+      if (membership === 'removed' || isTimedOut) {
+        log.info(isTimedOut ? 'no peer responds; leaving without confirmation' : 'left the cluster')
         return onOut()
       }
-      if (answer === 'in') heardMs = monotonicMs()
-      await Bun.sleep(askEveryMs)
+      if (membership === 'member') lastResponseMs = monotonicMs()
+      await Bun.sleep(pollEveryMs)
     }
   }
 
-  /** The members send nothing to a node that is out, so it has to ask. */
-  async #askWhetherOut(): Promise<'in' | 'out' | 'unanswered'> {
-    const { rows, nodeId } = this.#parts
+  /** Members send nothing to a removed node, so it has to poll. */
+  async #pollMembership(): Promise<'member' | 'removed' | 'unknown'> {
+    const { rows, nodeId } = this.#deps
     const own = rows.nodes().find(row => row.id === nodeId)
-    if (own === undefined) return 'out'
-    const asks = [
+    if (own === undefined) return 'removed'
+    const checks = [
       ...(own.state === 'leaving' ? [] : [async () => rows.setState(nodeId, 'leaving')]),
       ...this.#others().map(id => async () => {
-        const state = await this.#clusterCall.ask(id, { op: 'row', id: nodeId }, askTimeoutMs)
+        const state = await this.#rpc.send(id, { op: 'row', id: nodeId }, pollTimeoutMs)
         if (state === null) throw new FndError('node-removed')
       }),
     ]
-    let answer: 'in' | 'unanswered' = 'unanswered'
-    for (const ask of asks) {
+    let membership: 'member' | 'unknown' = 'unknown'
+    for (const check of checks) {
       try {
-        await ask()
-        answer = 'in'
+        await check()
+        membership = 'member'
       } catch (error) {
         if (!(error instanceof FndError)) throw error
-        if (error.code === 'node-removed' || error.code === 'node-not-found') return 'out'
+        if (error.code === 'node-removed' || error.code === 'node-not-found') return 'removed'
       }
     }
-    return answer
+    return membership
   }
 
   #others(): NodeId[] {
-    const { rows, nodeId } = this.#parts
+    const { rows, nodeId } = this.#deps
     return rows
       .nodes()
       .map(row => row.id)

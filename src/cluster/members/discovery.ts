@@ -1,30 +1,30 @@
 /**
- * The use of `--join` on an existing member: it finds members whose addresses changed, and notices
- * addresses that belong to another cluster.
+ * Handles `--join` on a node that is already a member: finds members whose addresses changed, and
+ * detects addresses that belong to another cluster.
  */
+
 import { X509Certificate } from 'node:crypto'
-import { type Place, placeText } from '../../config-cluster.ts'
-import { FndError, StartError } from '../../errors.ts'
+import { type Address, formatAddress } from '../../base/address.ts'
+import { FndError, StartError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
-import type { NodeId } from '../../raft/types.ts'
-import { fieldOf } from '../bundles/stream.ts'
-import { sightOf } from '../link/connection.ts'
+import { fieldOf } from '../files/stream.ts'
+import { connectionInfoOf } from '../link/connection.ts'
 import { type PeerName, peerNameOf } from '../link/identity.ts'
 import { connectTls } from '../link/transport.ts'
 import type { Peers } from '../link/types.ts'
 
-export interface Where {
+export interface NodeAddress {
   readonly id: NodeId
   readonly address: string
 }
 
-export interface DiscoveryParts {
-  readonly targets: readonly Place[]
+export interface DiscoveryDeps {
+  readonly targets: readonly Address[]
   readonly clusterId: string
-  /** PEM. */
-  readonly authority: string
-  /** No leader is known here. */
-  readonly isLost: () => boolean
+  /** The cluster's CA certificate, as PEM. */
+  readonly ca: string
+  readonly isLeaderless: () => boolean
   readonly peers: Pick<Peers, 'call' | 'states'> & {
     /** Reports a member's current address. */
     found(id: NodeId, address: string): void
@@ -36,41 +36,41 @@ const timeoutMs = 2000
 
 /**
  * A member announces a change of its address, but several that move at once may lose each other. So
- * a node without a leader asks the peers that it reaches for the others' addresses, and also tries
- * its `--join` targets.
+ * a node without a leader queries the peers that it reaches for the others' addresses, and also
+ * tries its `--join` targets.
  */
 export class Discovery implements Disposable {
-  readonly #parts: DiscoveryParts
+  readonly #deps: DiscoveryDeps
   readonly #timer: Timer
-  #isSeeking = false
+  #isSearching = false
 
-  constructor(parts: DiscoveryParts) {
-    this.#parts = parts
-    this.#timer = setInterval(() => void this.#seek(), everyMs)
+  constructor(deps: DiscoveryDeps) {
+    this.#deps = deps
+    this.#timer = setInterval(() => void this.#search(), everyMs)
   }
 
   [Symbol.dispose](): void {
     clearInterval(this.#timer)
   }
 
-  async #seek(): Promise<void> {
-    const { targets, isLost, peers } = this.#parts
-    if (this.#isSeeking || !isLost()) return
-    this.#isSeeking = true
-    for (const target of targets) await this.#look(target)
-    const near = peers.states().filter(({ isConnected }) => isConnected)
-    await Promise.all(near.map(({ id }) => this.#ask(id)))
-    this.#isSeeking = false
+  async #search(): Promise<void> {
+    const { targets, isLeaderless, peers } = this.#deps
+    if (this.#isSearching || !isLeaderless()) return
+    this.#isSearching = true
+    for (const target of targets) await this.#probe(target)
+    const connected = peers.states().filter(({ isConnected }) => isConnected)
+    await Promise.all(connected.map(({ id }) => this.#fetchAddresses(id)))
+    this.#isSearching = false
   }
 
-  async #look(target: Place): Promise<void> {
-    const { authority, clusterId, peers } = this.#parts
-    const name = await nameAt(target, authority, link => sightOf(link).name)
-    if (name?.clusterId === clusterId) peers.found(name.nodeId, placeText(target))
+  async #probe(target: Address): Promise<void> {
+    const { ca, clusterId, peers } = this.#deps
+    const name = await fetchPeerName(target, ca, link => connectionInfoOf(link).name)
+    if (name?.clusterId === clusterId) peers.found(name.nodeId, formatAddress(target))
   }
 
-  async #ask(id: NodeId): Promise<void> {
-    const { peers } = this.#parts
+  async #fetchAddresses(id: NodeId): Promise<void> {
+    const { peers } = this.#deps
     try {
       const { head } = await peers.call(id, 'cluster', { op: 'addresses' }, { timeoutMs })
       for (const each of Array.isArray(head) ? head : []) {
@@ -78,24 +78,24 @@ export class Discovery implements Disposable {
         if (typeof other === 'number' && typeof address === 'string') peers.found(other, address)
       }
     } catch (cause) {
-      // The peer is asked again for as long as there is no leader.
+      // The next search retries, for as long as there is no leader.
       if (!(cause instanceof FndError)) throw cause
     }
   }
 }
 
-type Link = Parameters<typeof sightOf>[0]
+type Link = Parameters<typeof connectionInfoOf>[0]
 
 /** The name in the certificate of the node at an address; undefined if there is none. */
-async function nameAt(
-  target: Place,
-  authority: string | undefined,
+async function fetchPeerName(
+  target: Address,
+  ca: string | undefined,
   nameOf: (link: Link) => PeerName | undefined,
 ): Promise<PeerName | undefined> {
   let name: PeerName | undefined
   const connected = await connectTls({
     ...target,
-    credentials: { authority, certificate: undefined, key: undefined },
+    credentials: { ca, certificate: undefined, key: undefined },
     timeoutMs,
     check: link => {
       name = nameOf(link)
@@ -110,21 +110,22 @@ async function nameAt(
  * Refuses a start with `--join` on a directory that is a cluster of its own. Checked only while
  * this node knows no other; unreachable targets prove nothing.
  */
-export async function mustBeOfThisCluster(
-  config: { readonly dataDir: string; readonly cluster: { readonly join: readonly Place[] } },
+export async function checkJoinTargetCluster(
+  config: { readonly dataDir: string; readonly cluster: { readonly join: readonly Address[] } },
   { clusterId, nodeId }: Identity,
   nodes: readonly { readonly id: NodeId }[],
 ): Promise<void> {
   const [target] = config.cluster.join
   if (target === undefined || nodes.length === 0 || nodes.some(({ id }) => id !== nodeId)) return
-  const name = await nameAt(target, undefined, link => {
+  const name = await fetchPeerName(target, undefined, link => {
     const certificate = link.peerCertificate
     return certificate && peerNameOf(new X509Certificate(certificate.raw))
   })
   if (name === undefined || name.clusterId === clusterId) return
   throw new StartError(
-    `${config.dataDir} holds a cluster of its own (${clusterId}), and ${placeText(target)} is of ` +
-      `another (${name.clusterId}): joining would lose what is in it. Give an empty directory ` +
-      'with --data, or drop --join; `fnd backup` keeps what is here.',
+    `${config.dataDir} already holds a cluster of its own (${clusterId}), and ` +
+      `${formatAddress(target)} belongs to a different one (${name.clusterId}). Joining would ` +
+      'lose this data. Pass an empty directory with --data, or remove --join. To save the ' +
+      'data, run `fnd backup`.',
   )
 }

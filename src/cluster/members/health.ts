@@ -1,53 +1,54 @@
-/** How long each node was silent, and for how long it was well: pure bookkeeping over samples. */
-import type { NodeId } from '../../raft/types.ts'
+/** Tracks, from samples, how long each node has been unreachable or healthy. Pure. */
+import type { NodeId } from '../../raft/core/types.ts'
 import type { NodeHealth } from './autopilot.ts'
 
-interface Track {
-  heardMs: number
-  /** Since when it was healthy in every sample. */
+interface ContactHistory {
+  lastSeenMs: number
+  /** Start of the current run of healthy samples. */
   healthySinceMs: number | undefined
 }
 
 export class HealthTracker {
   readonly #healthyWithinMs: number
-  readonly #tracks = new Map<NodeId, Track>()
+  readonly #histories = new Map<NodeId, ContactHistory>()
 
-  /** Silence up to which a node counts as healthy. */
+  /** A node counts as healthy if its last contact is at most `healthyWithinMs` old. */
   constructor(healthyWithinMs: number) {
     this.#healthyWithinMs = healthyWithinMs
   }
 
   /**
-   * `heard` says when each node was last heard. One that never was counts as heard at its first
+   * `lastSeen` holds each node's last contact. A node without any counts as seen at its first
    * sample, so that no node is declared dead before it had time to connect.
    */
-  sample(heard: ReadonlyMap<NodeId, number | undefined>, nowMs: number): void {
-    for (const id of this.#tracks.keys()) if (!heard.has(id)) this.#tracks.delete(id)
-    for (const [id, heardMs] of heard) {
-      const track = this.#tracks.get(id) ?? { heardMs: nowMs, healthySinceMs: undefined }
-      if (heardMs !== undefined) track.heardMs = Math.max(track.heardMs, heardMs)
-      const isHealthy = heardMs !== undefined && nowMs - heardMs <= this.#healthyWithinMs
-      track.healthySinceMs = isHealthy ? (track.healthySinceMs ?? nowMs) : undefined
-      this.#tracks.set(id, track)
+  sample(lastSeen: ReadonlyMap<NodeId, number | undefined>, nowMs: number): void {
+    for (const id of this.#histories.keys()) if (!lastSeen.has(id)) this.#histories.delete(id)
+    for (const [id, lastSeenMs] of lastSeen) {
+      const history = this.#histories.get(id) ?? { lastSeenMs: nowMs, healthySinceMs: undefined }
+      if (lastSeenMs !== undefined) history.lastSeenMs = Math.max(history.lastSeenMs, lastSeenMs)
+      const isHealthy = lastSeenMs !== undefined && nowMs - lastSeenMs <= this.#healthyWithinMs
+      history.healthySinceMs = isHealthy ? (history.healthySinceMs ?? nowMs) : undefined
+      this.#histories.set(id, history)
     }
   }
 
-  /** A node that was never sampled counts as silent forever. */
-  of(id: NodeId, lag: number, nowMs: number): NodeHealth {
-    const track = this.#tracks.get(id)
-    if (track === undefined) {
+  /** A node that was never sampled counts as unreachable forever. */
+  healthOf(id: NodeId, lag: number, nowMs: number): NodeHealth {
+    const history = this.#histories.get(id)
+    if (history === undefined) {
       return { silentMs: Number.POSITIVE_INFINITY, healthyForMs: undefined, lag }
     }
-    const { heardMs, healthySinceMs } = track
+    const { lastSeenMs, healthySinceMs } = history
     return {
-      silentMs: Math.max(0, nowMs - heardMs),
+      silentMs: Math.max(0, nowMs - lastSeenMs),
       healthyForMs: healthySinceMs === undefined ? undefined : nowMs - healthySinceMs,
       lag,
     }
   }
 
-  /** A new leader begins to wait for the others: their silence before that does not count. */
+  /** Restarts the timeouts on a new leader: time without contact before that does not count. */
   restart(nowMs: number): void {
-    for (const track of this.#tracks.values()) track.heardMs = Math.max(track.heardMs, nowMs)
+    for (const history of this.#histories.values())
+      history.lastSeenMs = Math.max(history.lastSeenMs, nowMs)
   }
 }

@@ -1,12 +1,14 @@
 /**
- * Membership operations for operators. Queries are answered from this node's view or by the leader;
+ * Membership operations for operators. Queries are served from this node's view or by the leader;
  * requested changes are written into a node's row, and a timer acts on the rows.
  */
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
-import type { Node } from '../../store/state/objects.ts'
+import { FndError } from '../../base/errors.ts'
+import type { Node } from '../../model/objects.ts'
+import type { NodeId } from '../../raft/core/types.ts'
+import type { Obstacle } from '../files/census.ts'
+import { listText } from '../files/warnings.ts'
 import type { PeerHandlers } from '../link/types.ts'
-import { ClusterCall } from './cluster-call.ts'
+import { ClusterRpc } from './cluster-rpc.ts'
 import { ClusterView } from './cluster-view.ts'
 import type {
   ClusterControl,
@@ -16,37 +18,37 @@ import type {
   PendingJoin,
 } from './control.ts'
 import { Departure } from './departure.ts'
-import type { MembersParts } from './ports.ts'
+import type { MembersDeps } from './ports.ts'
 import { Reconfigurer } from './reconfigurer.ts'
 
-const lookEveryMs = 250
-/** How long the leader is waited for where this node can answer too. */
+const tickEveryMs = 250
+/** Timeout for the leader's report, after which this node uses its own view. */
 const reportTimeoutMs = 1000
 
 export class Members implements ClusterControl, AsyncDisposable {
-  readonly #parts: MembersParts
+  readonly #deps: MembersDeps
   readonly #cluster: ClusterView
   readonly #reconfigurer: Reconfigurer
-  readonly #clusterCall: ClusterCall
+  readonly #rpc: ClusterRpc
   readonly #departure: Departure
   readonly #timer: ReturnType<typeof setInterval>
 
-  constructor(parts: MembersParts) {
-    this.#parts = parts
-    this.#cluster = new ClusterView(parts)
-    this.#reconfigurer = new Reconfigurer(parts, this.#cluster)
-    this.#clusterCall = new ClusterCall(parts, this.#cluster, this.#reconfigurer)
-    this.#departure = new Departure(parts, this.#clusterCall)
-    this.#timer = setInterval(() => this.#look(), lookEveryMs)
-    this.#look()
+  constructor(deps: MembersDeps) {
+    this.#deps = deps
+    this.#cluster = new ClusterView(deps)
+    this.#reconfigurer = new Reconfigurer(deps, this.#cluster)
+    this.#rpc = new ClusterRpc(deps, this.#cluster, this.#reconfigurer)
+    this.#departure = new Departure(deps, this.#rpc)
+    this.#timer = setInterval(() => this.#tick(), tickEveryMs)
+    this.#tick()
   }
 
-  #look(): void {
-    const { rows, nodeId } = this.#parts
-    this.#cluster.look()
+  #tick(): void {
+    const { rows, nodeId } = this.#deps
+    this.#cluster.sampleHealth()
     const own = rows.nodes().find(row => row.id === nodeId)
     if (own?.state === 'leaving') this.#departure.begin()
-    if (this.#cluster.isLeader) this.#reconfigurer.look()
+    if (this.#cluster.isLeader) this.#reconfigurer.tick()
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -55,9 +57,14 @@ export class Members implements ClusterControl, AsyncDisposable {
     await this.#reconfigurer.settled()
   }
 
-  /** To be served on the peer port. */
+  /** Handlers for the peer port. */
   get calls(): PeerHandlers['calls'] {
-    return this.#clusterCall.handlers
+    return this.#rpc.handlers
+  }
+
+  /** On the leader: why the next membership change waits for files, if it does. */
+  get obstacle(): Obstacle | undefined {
+    return this.#reconfigurer.obstacle
   }
 
   async status(): Promise<ClusterStatus> {
@@ -70,82 +77,101 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   async nodes(): Promise<NodesReport> {
-    const { lead } = this.#parts.raft.status()
-    if (lead !== 0 && lead !== this.#parts.nodeId) {
+    const { lead } = this.#deps.raft.status()
+    if (lead !== 0 && lead !== this.#deps.nodeId) {
       try {
-        const head = await this.#clusterCall.ask(lead, { op: 'nodes' }, reportTimeoutMs)
+        const head = await this.#rpc.send(lead, { op: 'nodes' }, reportTimeoutMs)
         return head as NodesReport
       } catch (error) {
-        // Without the leader, this node's own view is better than no answer.
+        // Without the leader, this node's own view is better than an error.
         if (!(error instanceof FndError)) throw error
       }
     }
     return this.#cluster.nodes()
   }
 
-  async remove(id: NodeId, isForced: boolean): Promise<void> {
-    const row = this.#mustFind(id)
-    if (id === this.#parts.nodeId) return this.leave()
-    if (!this.#hasOther(id)) throw new FndError('last-node')
-    if (!isForced && !this.#isHeard(id)) {
+  async remove(id: NodeId, isForced: boolean): Promise<readonly string[]> {
+    const { nodeId, rows, files } = this.#deps
+    const row = this.#requireNode(id)
+    if (id === nodeId) return this.leave().then(() => [])
+    if (!this.#hasOtherMember(id)) throw new FndError('last-node')
+    const isReachable = this.#isReachable(id)
+    const lost = isReachable ? [] : await files.lost()
+    if (!isForced && !isReachable) {
+      const loss =
+        lost.length === 0
+          ? 'The other nodes have all deployed code and queued calls'
+          : `Removing it would lose what no other node has: ${listText(lost)}`
       throw new FndError('node-unreachable', {
         detail:
-          `${row.name} does not answer, so it cannot end its calls; if it is lost for good, ` +
-          'remove it by force. To come back it then needs an empty data directory',
+          `${row.name} (node ${id}) does not respond, so it cannot finish its calls. If it is ` +
+          `permanently lost, run \`fnd nodes rm --force ${id}\`. ${loss}. To rejoin after that, ` +
+          'the node needs an empty data directory',
       })
     }
-    await this.#parts.rows.setState(id, 'leaving')
+    await rows.setState(id, 'leaving')
+    if (isForced) await this.#abandon(id)
+    return lost
+  }
+
+  async #abandon(id: NodeId): Promise<void> {
+    try {
+      await this.#rpc.sendToLeader({ op: 'abandon', id })
+    } catch (error) {
+      // An older leader does not wait for files. If a new one does, `fnd status` says what to do.
+      if (!(error instanceof FndError)) throw error
+    }
   }
 
   async drain(id: NodeId): Promise<void> {
-    const { state } = this.#mustFind(id)
+    const { state } = this.#requireNode(id)
     if (state === 'draining') return
     if (state !== 'active') throw new FndError('node-draining')
-    await this.#parts.rows.setState(id, 'draining')
+    await this.#deps.rows.setState(id, 'draining')
   }
 
   async undrain(id: NodeId): Promise<void> {
-    const { state } = this.#mustFind(id)
+    const { state } = this.#requireNode(id)
     if (state === 'active') return
     if (state !== 'draining') throw new FndError('node-draining')
-    await this.#parts.rows.setState(id, 'active')
+    await this.#deps.rows.setState(id, 'active')
   }
 
   async promote(id: NodeId): Promise<void> {
-    await this.#clusterCall.askLeader({ op: 'promote', id })
+    await this.#rpc.sendToLeader({ op: 'promote', id })
   }
 
   async demote(id: NodeId): Promise<void> {
-    await this.#clusterCall.askLeader({ op: 'demote', id })
+    await this.#rpc.sendToLeader({ op: 'demote', id })
   }
 
   async transfer(to: NodeId | undefined): Promise<NodeId> {
-    return (await this.#clusterCall.askLeader(
+    return (await this.#rpc.sendToLeader(
       to === undefined ? { op: 'transfer' } : { op: 'transfer', to },
     )) as NodeId
   }
 
   async pending(): Promise<readonly PendingJoin[]> {
-    return (await this.#clusterCall.askLeader({ op: 'pending' })) as PendingJoin[]
+    return (await this.#rpc.sendToLeader({ op: 'pending' })) as PendingJoin[]
   }
 
   async approve(fingerprint: string): Promise<NodeId> {
-    return (await this.#clusterCall.askLeader({ op: 'approve', fingerprint })) as NodeId
+    return (await this.#rpc.sendToLeader({ op: 'approve', fingerprint })) as NodeId
   }
 
-  async mintToken(lifeMs: number): Promise<JoinToken> {
-    return this.#parts.joins.mint(lifeMs)
+  async mintToken(ttlMs: number): Promise<JoinToken> {
+    return this.#deps.joins.mint(ttlMs)
   }
 
-  /** Drains first, so that calls end and a successor is promoted while this node still votes. */
+  /** Drains first, so that calls finish and a successor is promoted while this node still votes. */
   async leave(): Promise<void> {
-    const { nodeId, rows } = this.#parts
-    if (!this.#hasOther(nodeId)) throw new FndError('last-node')
-    if (this.#mustFind(nodeId).state === 'active') await rows.setState(nodeId, 'draining')
+    const { nodeId, rows } = this.#deps
+    if (!this.#hasOtherMember(nodeId)) throw new FndError('last-node')
+    if (this.#requireNode(nodeId).state === 'active') await rows.setState(nodeId, 'draining')
     this.#departure.begin()
   }
 
-  /** Whether this node was asked to leave, and is about to. */
+  /** Whether this node is leaving the cluster. */
   get isDeparting(): boolean {
     return this.#departure.hasBegun
   }
@@ -154,23 +180,23 @@ export class Members implements ClusterControl, AsyncDisposable {
    * A peer refused this node as a non-member. Returns true if it was leaving; otherwise it was
    * removed without noticing, and must stop.
    */
-  turnedAway(): boolean {
-    this.#departure.turnedAway()
+  onRejectedByPeer(): boolean {
+    this.#departure.onRejectedByPeer()
     return this.#departure.hasBegun
   }
 
-  #mustFind(id: NodeId): Node {
-    const row = this.#parts.rows.nodes().find(one => one.id === id)
+  #requireNode(id: NodeId): Node {
+    const row = this.#deps.rows.nodes().find(one => one.id === id)
     if (row === undefined) throw new FndError('node-not-found')
     return row
   }
 
-  #hasOther(id: NodeId): boolean {
+  #hasOtherMember(id: NodeId): boolean {
     const isStaying = (row: Node) => row.state === 'active' || row.state === 'draining'
-    return this.#parts.rows.nodes().some(row => row.id !== id && isStaying(row))
+    return this.#deps.rows.nodes().some(row => row.id !== id && isStaying(row))
   }
 
-  #isHeard(id: NodeId): boolean {
+  #isReachable(id: NodeId): boolean {
     const report = this.#cluster.nodes().nodes.find(node => node.id === id)
     return report?.health === 'up' || report?.health === 'slow'
   }

@@ -1,5 +1,5 @@
-import type { NodeId } from '../../raft/types.ts'
-import type { Node } from '../../store/state/objects.ts'
+import type { Node } from '../../model/objects.ts'
+import type { NodeId } from '../../raft/core/types.ts'
 
 interface Rows {
   readonly state: {
@@ -18,25 +18,25 @@ interface Listener {
 /** The peers and their addresses: from the rows, and from hellos that precede the rows. */
 export class PeerDirectory {
   readonly #rows: Rows
-  readonly #told = new Map<NodeId, string>()
+  readonly #announced = new Map<NodeId, string>()
   #peers: Listener | undefined
 
   /** `given` is the member list that a node received when it joined. */
-  constructor(rows: Rows, given: readonly Node[]) {
+  constructor(rows: Rows, initial: readonly Node[]) {
     this.#rows = rows
-    for (const { id, peerAddress } of given) this.#told.set(id, peerAddress)
+    for (const { id, peerAddress } of initial) this.#announced.set(id, peerAddress)
     rows.onNodes(() => this.#refresh())
   }
 
-  tell(peers: Listener): void {
+  attach(peers: Listener): void {
     this.#peers = peers
     this.#refresh()
   }
 
-  /** A member said hello. */
-  met(id: NodeId, address: string): void {
-    if (this.#told.get(id) === address || this.#rows.state.node(id) !== undefined) return
-    this.#told.set(id, address)
+  /** Records the address in a member's hello, until its row arrives. */
+  onHello(id: NodeId, address: string): void {
+    if (this.#announced.get(id) === address || this.#rows.state.node(id) !== undefined) return
+    this.#announced.set(id, address)
     this.#refresh()
   }
 
@@ -46,7 +46,7 @@ export class PeerDirectory {
 
   #refresh(): void {
     const members = new Map<NodeId, string>()
-    for (const [id, address] of this.#told) if (!this.isRemoved(id)) members.set(id, address)
+    for (const [id, address] of this.#announced) if (!this.isRemoved(id)) members.set(id, address)
     for (const { id, peerAddress } of this.#rows.state.nodes()) members.set(id, peerAddress)
     this.#peers?.setMembers([...members].map(([id, address]) => ({ id, address })))
   }

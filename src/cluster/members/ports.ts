@@ -1,59 +1,70 @@
-/** The dependencies of `members.ts` and its parts. */
-import type { Logger } from '../../log.ts'
-import type { ConfChange, CoreStatus, NodeId } from '../../raft/types.ts'
-import type { Node, NodeState } from '../../store/state/objects.ts'
+/** The dependencies of `members.ts` and the classes that it uses. */
+import type { Logger } from '../../base/log.ts'
+import type { Node, NodeState } from '../../model/objects.ts'
+import type { ConfChange, CoreStatus, NodeId } from '../../raft/core/types.ts'
+import type { Obstacle } from '../files/census.ts'
+import type { GuardedChange } from '../files/gate.ts'
 import type { Peers } from '../link/types.ts'
 import type { JoinToken, PendingJoin } from './control.ts'
-import type { SeenPeer } from './report.ts'
+import type { ObservedPeer } from './report.ts'
 
-/** The driver, as far as it is needed here. */
+/** The part of the Raft driver that membership needs. */
 export interface RaftPort {
   status(): CoreStatus
-  /** There is no room on the disk of this node. */
-  isStarved(): boolean
   /** Begins a leadership transfer. The outcome shows in `status`. */
   transfer(to: NodeId): void
-  /** Resolves when it is applied here. Rejects with `FndError`. */
+  /** Resolves when the change is applied locally. Rejects with `FndError`. */
   proposeConf(change: ConfChange): Promise<void>
 }
 
-/** The replicated rows; changes are proposed, by way of the leader. All reject with `FndError`. */
+/** The replicated node rows. Changes go through the leader, and reject with `FndError`. */
 export interface NodeRows {
   nodes(): readonly Node[]
   /** The version of commands that the cluster uses. */
   readonly commandVersion: number
-  /** `node-not-found` when there is no such row. */
+  /** Rejects with `node-not-found` if there is no such row. */
   setState(id: NodeId, state: NodeState): Promise<void>
   removeRow(id: NodeId): Promise<void>
   raiseVersion(version: number): Promise<void>
 }
 
-/** Requests to join that wait for an operator, in the memory of the leader; and join tokens. */
+/** The copies of bundles and large bodies, which membership changes must not lose. */
+export interface FilesPort {
+  /** Proposes the change if every file is on a majority of the next voters, else says why not. */
+  change(guarded: GuardedChange): Promise<Obstacle | undefined>
+  /** The number of files that a node lacks, where that is known. */
+  missingOn(id: NodeId): number | undefined
+  /** What cannot run without files that no reachable node holds. Rejects with `FndError`. */
+  lost(): Promise<readonly string[]>
+}
+
+/** Join tokens, and the join requests that wait for approval in the leader's memory. */
 export interface JoinControl {
   pending(): readonly PendingJoin[]
   /** Admits a pending node. Rejects with `join-not-found`. */
   approve(fingerprint: string): Promise<NodeId>
-  mint(lifeMs: number): JoinToken
+  mint(ttlMs: number): JoinToken
 }
 
-export interface MembersParts {
+export interface MembersDeps {
   readonly nodeId: NodeId
   readonly clusterId: string
   readonly name: string
   readonly raft: RaftPort
   readonly rows: NodeRows
-  readonly peers: Pick<Peers, 'call'> & { states(): readonly SeenPeer[] }
+  readonly files: FilesPort
+  readonly peers: Pick<Peers, 'call'> & { states(): readonly ObservedPeer[] }
   readonly joins: JoinControl
   readonly config: {
     readonly votersMax: number
     readonly voterDeadAfterMs: number
     readonly electionTimeoutMs: number
   }
-  /** The clock of `PeerState.lastHeardMs`. */
+  /** The clock of `PeerState.lastReceivedMs`. */
   readonly monotonicMs: () => number
-  /** No new calls here; resolves when the running ones have ended or had their time. */
+  /** Stops accepting calls; resolves when the running ones have finished or timed out. */
   readonly drainCalls: () => Promise<void>
-  /** This node is out of the cluster: the process may end. Called once. */
+  /** Called once when this node has left the cluster, so that the process may exit. */
   readonly onOut: () => void
   readonly log: Logger
 }

@@ -1,57 +1,80 @@
 /** Carries out changes of voters and leadership on the leader, for the autopilot and operators. */
-import { FndError } from '../../errors.ts'
-import type { NodeId } from '../../raft/types.ts'
+import { FndError } from '../../base/errors.ts'
+import type { ConfChange, NodeId } from '../../raft/core/types.ts'
+import type { Obstacle } from '../files/census.ts'
+import { obstacleText } from '../files/warnings.ts'
 import {
   type Action,
-  type Planned,
+  type PlannedChange,
   plan,
   planDemotion,
   planPromotion,
   successors,
 } from './autopilot.ts'
 import type { ClusterView } from './cluster-view.ts'
-import { handOver } from './hand-over.ts'
-import type { MembersParts } from './ports.ts'
+import { transferLeadership } from './leadership-transfer.ts'
+import type { MembersDeps } from './ports.ts'
 
-type ReconfigurerParts = Pick<
-  MembersParts,
-  'nodeId' | 'raft' | 'rows' | 'config' | 'monotonicMs' | 'log'
+type ReconfigurerDeps = Pick<
+  MembersDeps,
+  'nodeId' | 'raft' | 'rows' | 'files' | 'config' | 'monotonicMs' | 'log'
 >
 
-export class Reconfigurer {
-  readonly #parts: ReconfigurerParts
-  readonly #cluster: ClusterView
-  /** The step of the autopilot that is under way. */
-  #step: Promise<void> | undefined
+/** Backoff of a change that waits for files; it is longer after a slow survey. */
+const retryMsMin = 1000
+const retryMsMax = 15_000
 
-  constructor(parts: ReconfigurerParts, cluster: ClusterView) {
-    this.#parts = parts
+export class Reconfigurer {
+  readonly #deps: ReconfigurerDeps
+  readonly #cluster: ClusterView
+  /** The step of the autopilot that is in progress. */
+  #step: Promise<void> | undefined
+  #waiting: { readonly obstacle: Obstacle; readonly untilMs: number } | undefined
+  /**
+   * Nodes that an operator removed by force. Not replicated: a new leader must be notified again.
+   */
+  readonly #abandoned = new Set<NodeId>()
+
+  constructor(deps: ReconfigurerDeps, cluster: ClusterView) {
+    this.#deps = deps
     this.#cluster = cluster
   }
 
-  /** Begins the next step of the autopilot, if there is one to take and none under way. */
-  look(): void {
+  /** Starts the autopilot's next step, if there is one and none is in progress. */
+  tick(): void {
     if (this.#step !== undefined) return
-    const action = plan(this.#cluster.view())
+    const isWaitingForFiles = this.#deps.monotonicMs() < (this.#waiting?.untilMs ?? 0)
+    const action = plan({ ...this.#cluster.view(), isWaitingForFiles })
     if (action !== undefined) this.#run(action)
+    else if (!isWaitingForFiles) this.#waiting = undefined
   }
 
-  /** Resolves when the step that is under way has ended. */
+  /** Why the autopilot's next change waits, if it does. */
+  get obstacle(): Obstacle | undefined {
+    return this.#waiting?.obstacle
+  }
+
+  /** Lets the node be removed even if it may hold the last copies of files. */
+  abandon(id: NodeId): void {
+    this.#abandoned.add(id)
+  }
+
+  /** Resolves when the step in progress has finished. */
   async settled(): Promise<void> {
     await this.#step
   }
 
   promote(id: NodeId): Promise<null> {
-    return this.#carryOut(planPromotion(this.#cluster.view(), id))
+    return this.#applyPlan(() => planPromotion(this.#cluster.view(), id))
   }
 
   demote(id: NodeId): Promise<null> {
-    return this.#carryOut(planDemotion(this.#cluster.view(), id))
+    return this.#applyPlan(() => planDemotion(this.#cluster.view(), id))
   }
 
   /** Transfers leadership to `wanted`, or to the first voter that takes it. */
-  async handOver(wanted: NodeId | undefined): Promise<NodeId> {
-    const { raft, nodeId, monotonicMs, config } = this.#parts
+  async transferLeadership(wanted: NodeId | undefined): Promise<NodeId> {
+    const { raft, nodeId, monotonicMs, config } = this.#deps
     const view = this.#cluster.view()
     if (view.isBusy) throw new FndError('cluster-busy')
     const to = wanted ?? successors(view)[0]
@@ -59,7 +82,7 @@ export class Reconfigurer {
     if (!view.rows.some(row => row.id === to)) throw new FndError('node-not-found', { field: 'to' })
     if (to === nodeId) throw new FndError('node-is-leader', { field: 'to' })
     if (!view.confState.voters.includes(to)) throw new FndError('node-is-learner', { field: 'to' })
-    return handOver({
+    return transferLeadership({
       raft,
       nodeId,
       to,
@@ -69,41 +92,73 @@ export class Reconfigurer {
     })
   }
 
-  async #carryOut(planned: Planned): Promise<null> {
+  async #applyPlan(planNow: () => PlannedChange): Promise<null> {
+    const planned = planNow()
     if (!planned.ok) throw new FndError(planned.refusal)
-    const { raft } = this.#parts
-    await raft.proposeConf(planned.change)
+    const { raft, rows } = this.#deps
+    const obstacle = await this.#change(planned.change, planNow)
+    if (obstacle !== undefined) {
+      const nameOf = (id: NodeId) => rows.nodes().find(row => row.id === id)?.name ?? `node ${id}`
+      throw new FndError('files-copying', { detail: obstacleText(obstacle, nameOf) })
+    }
     const { voters } = raft.status().confState
     for (const { type, nodeId } of planned.change.changes) {
-      // The core puts an empty entry in the place of a change that comes too soon after another.
+      // The core replaces a change that follows another too soon with an empty entry.
       const isDone = voters.includes(nodeId) === (type === 'add-voter')
       if (!isDone) throw new FndError('cluster-busy')
     }
     return null
   }
 
+  /** Checking the files takes time, in which nodes may fail, so the plan is recomputed after it. */
+  #change(change: ConfChange, planNow: () => PlannedChange | Action | undefined) {
+    const { raft, rows, files } = this.#deps
+    const wiped = rows.nodes().filter(({ state }) => state === 'replaced')
+    const propose = async () => {
+      const now = planNow()
+      const isSame = now !== undefined && 'change' in now && Bun.deepEquals(now.change, change)
+      if (!isSame) throw new FndError('cluster-busy')
+      await raft.proposeConf(change)
+    }
+    const abandoned = [...this.#abandoned, ...wiped.map(({ id }) => id)]
+    return files.change({ change, abandoned, propose })
+  }
+
+  async #changeOrWait(change: ConfChange): Promise<void> {
+    const { log, monotonicMs } = this.#deps
+    const startMs = monotonicMs()
+    const obstacle = await this.#change(change, () => plan(this.#cluster.view()))
+    const retryMs = Math.min(Math.max(retryMsMin, 10 * (monotonicMs() - startMs)), retryMsMax)
+    if (obstacle !== undefined && obstacle.type !== this.obstacle?.type) {
+      const reason = obstacleText(obstacle, id => `node ${id}`)
+      log.info({ ...obstacle }, `autopilot: membership change is waiting, because ${reason}`)
+    }
+    this.#waiting = obstacle && { obstacle, untilMs: monotonicMs() + retryMs }
+  }
+
   #run(action: Action): void {
-    const { log } = this.#parts
-    const { reason, ...what } = action
-    log.info({ ...what }, `autopilot: ${reason}`)
-    this.#step = this.#do(action)
+    const { log } = this.#deps
+    const { reason, ...fields } = action
+    const isRepeated = action.type === 'change' && this.#waiting !== undefined
+    log[isRepeated ? 'debug' : 'info']({ ...fields }, `autopilot: ${reason}`)
+    this.#step = this.#execute(action)
       .catch((error: unknown) => {
-        // The next look finds what is left to do.
+        // The next tick plans again.
         if (!(error instanceof FndError)) throw error
-        log.warn({ ...what, code: error.code }, `autopilot: ${error.message}`)
+        log.warn({ ...fields, code: error.code }, `autopilot: ${error.message}`)
       })
       .finally(() => {
         this.#step = undefined
       })
   }
 
-  async #do(action: Action): Promise<void> {
-    const { raft, rows } = this.#parts
+  async #execute(action: Action): Promise<void> {
+    const { rows } = this.#deps
     switch (action.type) {
       case 'change':
-        return raft.proposeConf(action.change)
+        return this.#changeOrWait(action.change)
       case 'transfer':
-        await this.handOver(undefined)
+        await this.transferLeadership(undefined)
         return
       case 'remove-row':
         return rows.removeRow(action.id)

@@ -1,25 +1,28 @@
-/** The facts of this node and its peers, as reports for the API. Pure. */
-import type { ConfState, CoreStatus, NodeId } from '../../raft/types.ts'
-import type { Node } from '../../store/state/objects.ts'
+/** Builds the API's node and status reports from the state of this node and its peers. Pure. */
+
+import type { Node } from '../../model/objects.ts'
+import type { ConfState, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import type { PeerState } from '../link/types.ts'
 import { advise } from './advice.ts'
-import type { ClusterStatus, NodeHealthWord, NodeReport, NodeRole } from './control.ts'
+import type { ClusterStatus, NodeHealthStatus, NodeReport, NodeRole } from './control.ts'
 
 /** A peer, and why there is no connection to it, where that is known. */
-export type SeenPeer = PeerState & { readonly problem?: string | undefined }
+export type ObservedPeer = PeerState & {
+  readonly problem?: string | undefined
+  /** The first node of a different cluster responds at its address. */
+  readonly mayBeWiped?: boolean
+}
 
 export interface ReportFacts {
   readonly selfId: NodeId
   readonly selfName: string
   readonly clusterId: string
   readonly core: CoreStatus
-  /** There is no room on the disk of this node. */
-  readonly isStarved: boolean
   readonly rows: readonly Node[]
-  readonly peers: readonly SeenPeer[]
-  /** On the clock of `PeerState.lastHeardMs`. */
+  readonly peers: readonly ObservedPeer[]
+  /** On the clock of `PeerState.lastReceivedMs`. */
   readonly nowMs: number
-  /** For how long a node was silent since it was first waited for. */
+  /** Time without contact since the node was first expected. */
   readonly waitedMs: (id: NodeId) => number
   readonly healthyWithinMs: number
   readonly lagMax: number
@@ -34,8 +37,9 @@ export function roleOf(id: NodeId, { confState: conf, lead }: CoreStatus): NodeR
 }
 
 /**
- * Infinity where it is not known. A node that still has to get a snapshot may lack few entries and
- * much state: until it has acknowledged entries it is infinitely far behind, and does not vote.
+ * Returns Infinity if the lag is unknown. A node that still needs a snapshot may lack few entries
+ * but much state, so it counts as infinitely far behind until it has acknowledged entries, and is
+ * not promoted.
  */
 export function lagOf(id: NodeId, core: CoreStatus): number {
   if (id === core.id) return 0
@@ -58,39 +62,41 @@ export function nodeReports(facts: ReportFacts): NodeReport[] {
         ...row,
         role: roleOf(row.id, core),
         state,
-        health: isSelf ? 'up' : healthWord(facts, row.id, peer, lag),
+        health: isSelf ? 'up' : healthStatusOf(facts, row.id, peer, lag),
         lag: Number.isFinite(lag) ? lag : undefined,
         rttMs: peer?.rttMs,
-        silentMs: isSelf ? 0 : silenceOf(facts, peer),
+        silentMs: isSelf ? 0 : timeSinceContact(facts, peer),
         problem: peer?.isConnected === true ? undefined : peer?.problem,
         skewMs: peer?.skewMs,
       }
     })
 }
 
-/** Between two nodes that do not lead only pings go, about one a second. */
-const connectedSilentMsMax = 3000
+/** Two followers exchange only pings, about one a second. */
+const connectedIdleMsMax = 3000
 
-function healthWord(
+function healthStatusOf(
   facts: ReportFacts,
   id: NodeId,
-  peer: SeenPeer | undefined,
+  peer: ObservedPeer | undefined,
   lag: number,
-): NodeHealthWord {
-  // It may be heard all the same, where only one direction is open.
+): NodeHealthStatus {
+  // Its messages may still arrive if only one direction is blocked.
   if (peer?.isConnected === false && peer.problem !== undefined) return 'down'
-  const silentMsMax = Math.max(
+  const idleMsMax = Math.max(
     facts.healthyWithinMs,
-    peer?.isConnected === true ? connectedSilentMsMax : 0,
+    peer?.isConnected === true ? connectedIdleMsMax : 0,
   )
-  const silentMs = silenceOf(facts, peer)
-  if (silentMs === undefined) return facts.waitedMs(id) > silentMsMax ? 'down' : 'unknown'
-  if (silentMs > silentMsMax) return 'down'
+  const silentMs = timeSinceContact(facts, peer)
+  if (silentMs === undefined) return facts.waitedMs(id) > idleMsMax ? 'down' : 'unknown'
+  if (silentMs > idleMsMax) return 'down'
   return Number.isFinite(lag) && lag > facts.lagMax ? 'slow' : 'up'
 }
 
-function silenceOf(facts: ReportFacts, peer: PeerState | undefined): number | undefined {
-  return peer?.lastHeardMs === undefined ? undefined : Math.max(0, facts.nowMs - peer.lastHeardMs)
+function timeSinceContact(facts: ReportFacts, peer: PeerState | undefined): number | undefined {
+  return peer?.lastReceivedMs === undefined
+    ? undefined
+    : Math.max(0, facts.nowMs - peer.lastReceivedMs)
 }
 
 function votersOf({ voters, votersOutgoing }: ConfState): NodeId[] {
@@ -110,7 +116,7 @@ export function statusOf(facts: ReportFacts): ClusterStatus {
     nodes,
     votersMax: facts.votersMax,
     backlog: core.commit - core.applied,
-    isStarved: facts.isStarved,
+    maybeWiped: facts.peers.filter(peer => peer.mayBeWiped).map(({ id }) => id),
   })
   return {
     health: advice.health,

@@ -1,11 +1,15 @@
 /**
- * How a cluster goes from one version of fnd to the next, node by node. Each node tells in its row
- * which commands it understands. The replicated cluster version says which may be proposed: the
- * leader raises it when every member understands more, and it never falls.
+ * Rolling upgrades. Each node records in its row which command version it supports. The replicated
+ * cluster version limits which commands may be proposed: the leader raises it when every member
+ * supports a higher one, and it never decreases.
  */
-import { FndError } from '../../errors.ts'
-import type { ConfState, NodeId } from '../../raft/types.ts'
-import type { Node } from '../../store/state/objects.ts'
+import { FndError } from '../../base/errors.ts'
+import type { Node } from '../../model/objects.ts'
+import type { ConfState, NodeId } from '../../raft/core/types.ts'
+import type { Feature } from '../../store/state/features.ts'
+import { buildOf, buildText } from './build.ts'
+
+const featuresNamedMax = 5
 
 type Versions = Pick<Node, 'id' | 'name' | 'version' | 'commandVersion' | 'state'>
 
@@ -31,36 +35,43 @@ export function versionToRaise({ clusterVersion, conf, nodes }: UpgradeView): nu
   return common > clusterVersion ? common : undefined
 }
 
-/**
- * Why a command that needs version `needed` may not be proposed; undefined: it may. `needed` is
- * infinite for one that this fnd does not know.
- */
-export function upgradeRefusal(
-  needed: number,
-  view: Pick<UpgradeView, 'clusterVersion' | 'nodes'>,
-): FndError | undefined {
-  if (needed <= view.clusterVersion) return undefined
-  const older = view.nodes.filter(
-    ({ commandVersion, state }) => commandVersion < needed && state !== 'replaced',
-  )
-  const names = older.map(({ id, name, version }) => `node ${id} (${name}) runs ${version}`)
-  const detail = names.length > 0 ? names.join(', ') : 'all are upgraded: a moment more'
-  return new FndError('upgrade-pending', { detail })
+/** The members that do not understand commands of version `needed`. */
+export function outdatedNodes(needed: number, nodes: readonly Versions[]): Versions[] {
+  return nodes.filter(node => node.commandVersion < needed && node.state !== 'replaced')
 }
 
-/** Why a node that understands commands up to `commandVersion` may not join; undefined: it may. */
+/** Returns the error for a change whose features the cluster cannot use yet; else undefined. */
+export function upgradeRefusal(
+  features: readonly Feature[],
+  { clusterVersion, nodes }: Pick<UpgradeView, 'clusterVersion' | 'nodes'>,
+): FndError | undefined {
+  const unmet = features.filter(({ since }) => since > clusterVersion)
+  if (unmet.length === 0) return undefined
+  const names = [...new Set(unmet.map(({ name }) => name))].slice(0, featuresNamedMax).join(', ')
+  const needed = unmet.reduce((max, { since }) => Math.max(max, since), 0)
+  const older = outdatedNodes(needed, nodes).map(
+    node => `node ${node.id} (${node.name}, fnd ${buildText(node)})`,
+  )
+  const advice =
+    older.length > 0
+      ? `Upgrade ${older.join(', ')} and retry.`
+      : 'All nodes are upgraded; retry in a moment.'
+  return new FndError('upgrade-pending', { detail: `it uses ${names}. ${advice}` })
+}
+
+/** Returns why a node with this `commandVersion` may not join; undefined if it may. */
 export function joinRefusal(
   commandVersion: number,
   { clusterVersion, nodes }: Pick<UpgradeView, 'clusterVersion' | 'nodes'>,
 ): string | undefined {
   if (commandVersion >= clusterVersion) return undefined
-  const fit = nodes.filter(node => node.commandVersion >= clusterVersion)
-  const versions = [...new Set(fit.map(({ version }) => version))].sort()
-  const such = versions.length === 0 ? '' : ` (${versions.join(' or ')})`
+  const compatible = nodes.filter(node => node.commandVersion >= clusterVersion)
+  const versions = [...new Set(compatible.map(node => buildOf(node).version))].sort()
+  const examples = versions.length === 0 ? '' : ` (${versions.join(' or ')})`
   return (
-    `this fnd is too old for the cluster: it understands commands up to version ` +
+    `this fnd is too old for the cluster: it supports commands up to version ` +
     `${commandVersion}, and the cluster uses version ${clusterVersion}; ` +
-    `install the version that the other nodes run${such}, or a later one`
+    `install the version that the other nodes run${examples}, or a later one`
   )
 }
 
@@ -72,16 +83,16 @@ export function joinRefusal(
 export function addressRefusal(
   given: { readonly uuid: string; readonly address: string },
   nodes: readonly Node[],
-  isThere: (id: NodeId) => boolean,
+  isReachable: (id: NodeId) => boolean,
 ): string | undefined {
   const owner = nodes.find(
     ({ id, uuid, peerAddress }) =>
-      peerAddress === given.address && uuid !== given.uuid && isThere(id),
+      peerAddress === given.address && uuid !== given.uuid && isReachable(id),
   )
   if (owner === undefined) return undefined
   return (
-    `${given.address} is the address of node ${owner.id} (${owner.name}), which is there; ` +
-    'give this node its own with --advertise or --peer-listen'
+    `${given.address} is the address of node ${owner.id} (${owner.name}), which is still ` +
+    'running; give this node its own address with --advertise or --peer-listen'
   )
 }
 

@@ -1,11 +1,11 @@
-/** Which version of the Engine API fnd speaks with a daemon. */
+/** Negotiates the version of the Engine API with a Docker daemon. */
 import type { IncomingMessage } from 'node:http'
 import type Docker from 'dockerode'
 
 /** The newest that fnd was tested with. */
 const newestKnown = '1.51'
 
-/** Pings the daemon. The version for paths, such as `v1.41`; undefined when it names none. */
+/** Pings the daemon. Returns the path prefix, such as `v1.41`; undefined if it reports none. */
 export async function negotiate(
   clientAt: (version: string | undefined) => Docker,
 ): Promise<string | undefined> {

@@ -1,9 +1,9 @@
 /**
- * What Docker is asked for: the options of a function's container, as Fn sets them. Pure. Left out
- * on purpose are KernelMemory and swappiness, which cgroup v2 and newer runtimes refuse.
+ * Builds the Docker options of a function's container, as Fn sets them. Pure. KernelMemory and
+ * swappiness are omitted on purpose, because cgroup v2 and newer runtimes refuse them.
  */
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
-import type { DockerConfig } from '../../config-docker.ts'
+import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec } from '../driver.ts'
 import type { EngineFacts } from './engine.ts'
 
@@ -20,14 +20,14 @@ export interface ContainerLimits {
 
 export interface ContainerPlan {
   readonly spec: FnSpec
-  /** The container's own, which is the instance's unless that has more than one. */
+  /** Equals the instance's id, unless the instance has several containers. */
   readonly containerId: string
-  /** Names the fnd whose container it is. */
+  /** The node that owns the container. */
   readonly nodeId: string
   /** An image's id or reference. */
   readonly image: string
   readonly env: Readonly<Record<string, string>>
-  /** The rendezvous directory as the daemon sees it; undefined for the older formats. */
+  /** The socket directory as the daemon sees it; undefined for the stdio formats. */
   readonly iofsSource: string | undefined
   /** Docker's NetworkMode. */
   readonly network: string
@@ -35,7 +35,7 @@ export interface ContainerPlan {
   readonly limits: ContainerLimits
   readonly daemon: Pick<EngineFacts, 'isPodman' | 'hasSelinux'>
   /**
-   * RLIMIT_NPROC where it must be named: podman takes the kernel's maximum otherwise, which not
+   * RLIMIT_NPROC, if it must be set: podman otherwise uses the kernel's maximum, which not
    * every root may set. It counts the processes of a user on the host, so it limits no container.
    */
   readonly userProcessesMax: number | undefined
@@ -47,7 +47,7 @@ export function containerName(containerId: string): string {
   return `fnd-${containerId.toLowerCase()}`
 }
 
-/** Labels of every container of this node; its own and the operator's. */
+/** The labels of every container of this node: fnd's own and the operator's. */
 export function labelsOf(
   nodeId: string,
   containerId: string,
@@ -115,7 +115,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
   const { milliCpus, tmpMb } = spec.route ?? {}
   const tmpBytes = tmpMb ? tmpMb * mib : limits.tmpBytesMax
-  const same = (Name: string, value: number) => ({ Name, Soft: value, Hard: value })
+  const ulimit = (Name: string, value: number) => ({ Name, Soft: value, Hard: value })
   return {
     Init: true,
     ReadonlyRootfs: !config.isRootWritable && spec.dialect !== 'iron',
@@ -124,15 +124,15 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
-    // The kernel takes no quota below a millisecond.
+    // The kernel accepts no quota below a millisecond.
     ...(milliCpus && { CpuPeriod: 100_000, CpuQuota: Math.max(1000, milliCpus * 100) }),
     PidsLimit: limits.pidsMax,
     Ulimits: [
-      same('nofile', limits.openFilesMax),
-      same('memlock', config.lockedMemoryBytesMax),
-      same('sigpending', config.pendingSignalsMax),
-      same('msgqueue', config.messageQueueBytesMax),
-      ...(plan.userProcessesMax === undefined ? [] : [same('nproc', plan.userProcessesMax)]),
+      ulimit('nofile', limits.openFilesMax),
+      ulimit('memlock', config.lockedMemoryBytesMax),
+      ulimit('sigpending', config.pendingSignalsMax),
+      ulimit('msgqueue', config.messageQueueBytesMax),
+      ...(plan.userProcessesMax === undefined ? [] : [ulimit('nproc', plan.userProcessesMax)]),
     ],
     ...(config.fsMbMax === 0 ? {} : { StorageOpt: { size: `${config.fsMbMax}M` } }),
     NetworkMode: plan.network,

@@ -1,26 +1,26 @@
 /**
  * One container from its creation to its removal. Its output is read from the stream that is
- * attached before it starts, so nothing of it is missed and nothing is written to a disk. When the
- * stream ends, the daemon is asked why: the container ended, or the daemon did. A container that
- * outlives its daemon goes on serving calls through its socket, and is attached to again.
+ * attached before it starts, so none is missed and none is written to disk. When the stream closes,
+ * the container is inspected to learn whether it or the daemon exited. A container that outlives
+ * its daemon keeps serving calls through its socket, and is attached to again.
  */
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
-import type { ContainerStdio } from './container-stdio.ts'
-import { DockerRefusal, type Engine } from './engine.ts'
+import { DockerError, type Engine } from './engine.ts'
 import { Frames } from './frames.ts'
+import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { isInContainer } from './usage.ts'
 
 export interface ContainerOptions {
   readonly engine: Engine
   readonly instanceId: string
-  /** Docker's. */
+  /** Docker's container id. */
   readonly id: string
   readonly output: OutputSink
-  /** Takes stdout in place of `output`, for formats that answer there; there is a stdin then. */
+  /** Receives stdout instead of `output`, for the stdio formats; there is a stdin then. */
   readonly stdout: ContainerStdio | undefined
 }
 
@@ -33,15 +33,15 @@ interface State {
 }
 
 const tailBytesMax = 2048
-/** Exit codes above this say which signal ended the process (tini's, and every shell's, custom). */
+/** Exit codes above this encode the signal that killed the process, as in tini and shells. */
 const signalBase = 128
 const sigkill = 9
 const removeTimeoutMs = 20_000
-/** An ended stream is news of an end, which the daemon may know a moment later. */
+/** The daemon may report an exit only a moment after the stream has closed. */
 const settlePolls = 60
 const attachAgainMs = 1000
-/** While the daemon is away, which costs no request. */
-const awayPollMs = 200
+/** The poll interval while the daemon is down, when a poll costs no request. */
+const downPollMs = 200
 const pauseTimeoutMs = 5000
 const killTimeoutMs = 5000
 const oomSettleMs = 50
@@ -50,11 +50,12 @@ const decoder = new TextDecoder()
 
 export class Container {
   readonly id: string
-  /** Settles when it is removed, or the daemon knows it no more. Never rejects. */
-  readonly gone: Promise<Exit>
+  /** Settles when the container is removed, or unknown to the daemon. Never rejects. */
+  readonly removed: Promise<Exit>
   readonly #options: ContainerOptions
   readonly #settle: (exit: Exit) => void
   #stream: Socket | undefined
+  #stdin: Socket | undefined
   #tail = ''
   #exit: Exit | undefined
   #removing: Promise<void> | undefined
@@ -62,52 +63,53 @@ export class Container {
   #hasStarted = false
   #hasServed = false
   #pid: number | undefined
-  readonly #ended = Promise.withResolvers<Exit>()
+  readonly #exited = Promise.withResolvers<Exit>()
 
   constructor(options: ContainerOptions) {
     this.#options = options
     this.id = options.id
     const { promise, resolve } = Promise.withResolvers<Exit>()
-    this.gone = promise
+    this.removed = promise
     this.#settle = resolve
   }
 
-  /** The end of what it wrote to stderr and stdout, for messages about a start that failed. */
+  /** The last bytes of its stderr and stdout, for the error of a failed start. */
   get tail(): string {
     return this.#tail.trim()
   }
 
-  /** Set once it has ended by itself or was removed. */
+  /** Set once it has exited or was removed. */
   get exit(): Exit | undefined {
     return this.#exit
   }
 
-  /** Settles when its process ended; the container may still be there. */
-  get ended(): Promise<Exit> {
-    return this.#ended.promise
+  /** Settles when its process has exited; the container may still exist. */
+  get exited(): Promise<Exit> {
+    return this.#exited.promise
   }
 
-  /** The pid of its init process; undefined before `learnPid`, on another host, or after exit. */
+  /** The pid of its init process; undefined before `fetchPid`, on another host, or after exit. */
   get pid(): number | undefined {
     return this.#exit === undefined ? this.#pid : undefined
   }
 
   get stdin(): Socket | undefined {
-    return this.#stream
+    return this.#stdin
   }
 
   /** Rejects with `FndError` or `DockerRefusal`; the caller removes it then. */
   async start(): Promise<void> {
     await this.#attach()
-    await this.#ask(handle => handle.start())
+    if (this.#options.stdout !== undefined) await this.#attachStdin()
+    await this.#request(handle => handle.start())
     this.#hasStarted = true
   }
 
   /**
-   * Asks for the pid. Costs a request, so it is asked while the function gets ready. A function
-   * that answers is no worse for a daemon that does not, so this rejects for bugs only.
+   * Fetches the pid. That costs a request, so it runs while the function starts. A function works
+   * even if the daemon is unresponsive, so this rejects only for bugs.
    */
-  async learnPid(): Promise<void> {
+  async fetchPid(): Promise<void> {
     const state = await this.#stateNow()
     if (typeof state !== 'object' || !state.Running) return
     if (isInContainer(state.Pid, this.id)) this.#pid = state.Pid
@@ -117,21 +119,21 @@ export class Container {
   async stop(graceMs: number): Promise<void> {
     if (this.#exit === undefined && graceMs > 0 && this.#removing === undefined) {
       try {
-        await this.#ask(handle => handle.kill({ signal: 'SIGTERM' }), killTimeoutMs)
-        await Promise.race([this.ended, Bun.sleep(graceMs)])
+        await this.#request(handle => handle.kill({ signal: 'SIGTERM' }), killTimeoutMs)
+        await Promise.race([this.exited, Bun.sleep(graceMs)])
       } catch (cause) {
-        // The container ended meanwhile, or the daemon is down: either way it is removed next.
+        // The container exited meanwhile, or the daemon is down: either way it is removed next.
         if (!isOperational(cause)) throw cause
-        // How it ended is known in a moment, and only until it is removed.
-        if (cause instanceof DockerRefusal) await Promise.race([this.ended, Bun.sleep(graceMs)])
+        // Its exit status arrives in a moment, and is lost once it is removed.
+        if (cause instanceof DockerError) await Promise.race([this.exited, Bun.sleep(graceMs)])
       }
     }
     await this.remove()
   }
 
   /**
-   * Removes it, running or not. While the daemon is away it is given up: what is left behind has
-   * fnd's label, and is removed when the daemon is back.
+   * Removes the container, running or not. If the daemon is down it is abandoned: it has fnd's
+   * label, so the sweep removes it when the daemon is back.
    */
   remove(): Promise<void> {
     this.#removing ??= this.#remove()
@@ -142,19 +144,20 @@ export class Container {
     const { stdout } = this.#options
     this.#isKilled = this.#exit === undefined
     try {
-      await this.#ask(handle => handle.remove({ force: true, v: true }), removeTimeoutMs)
+      await this.#request(handle => handle.remove({ force: true, v: true }), removeTimeoutMs)
     } catch (cause) {
-      // Removed by somebody else, being removed, or the daemon is away.
+      // Already removed, being removed, or the daemon is down.
       if (!isOperational(cause)) throw cause
     }
     this.#stream?.destroy()
+    this.#stdin?.destroy()
     // A container that never ran has no output: another may be started in its place.
     if (this.#hasStarted) stdout?.end()
-    this.#end({ code: null, signal: 'SIGKILL', outOfMemory: false })
+    this.#setExit({ code: null, signal: 'SIGKILL', outOfMemory: false })
     this.#settle(this.#exit ?? { code: null, signal: 'SIGKILL', outOfMemory: false })
   }
 
-  /** One whose pause had no answer may be paused later, under a call: it has to go. */
+  /** If the request gets no response, the pause may take effect during a call, so it is removed. */
   async pause(): Promise<void> {
     try {
       await this.#change(handle => handle.pause())
@@ -170,18 +173,31 @@ export class Container {
 
   async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {
     try {
-      await this.#ask(act, pauseTimeoutMs)
+      await this.#request(act, pauseTimeoutMs)
     } catch (cause) {
-      if (!(cause instanceof DockerRefusal)) throw cause
+      if (!(cause instanceof DockerError)) throw cause
       throw new FndError('container-refused', { detail: cause.message, cause })
     }
   }
 
+  async #openStream(streams: { stdin: boolean; stdout: boolean; stderr: boolean }) {
+    const options = { ...streams, stream: true, hijack: true }
+    return (await this.#request(handle => handle.attach(options))) as unknown as Socket
+  }
+
+  /**
+   * Input has a connection of its own. A write to a program that has exited fails, and that closes
+   * the connection together with any output that was not read yet.
+   */
+  async #attachStdin(): Promise<void> {
+    const stream = await this.#openStream({ stdin: true, stdout: false, stderr: false })
+    if (this.#removing !== undefined) return void stream.destroy()
+    // The writer gets the error too.
+    this.#stdin = stream.on('error', () => undefined).resume()
+  }
+
   async #attach(): Promise<void> {
-    const stdin = this.#options.stdout !== undefined
-    const stream = (await this.#ask(handle =>
-      handle.attach({ stream: true, stdin, stdout: true, stderr: true, hijack: true }),
-    )) as unknown as Socket
+    const stream = await this.#openStream({ stdin: false, stdout: true, stderr: true })
     if (this.#removing !== undefined) return void stream.destroy()
     this.#stream = stream
     const frames = new Frames()
@@ -195,10 +211,10 @@ export class Container {
       stream.pause()
       void Promise.all(waits.splice(0)).then(() => stream.resume())
     })
-    // An error is followed by `close`, which tells all that is to be told.
+    // An error is followed by `close`, which handles it.
     stream.on('error', () => undefined)
-    stream.on('close', () => void this.#streamEnded(stream))
-    stream.on('end', () => void this.#streamEnded(stream))
+    stream.on('close', () => void this.#onStreamClosed(stream))
+    stream.on('end', () => void this.#onStreamClosed(stream))
   }
 
   #deliver(name: 'stdout' | 'stderr', piece: Uint8Array): Promise<void> | undefined {
@@ -210,34 +226,34 @@ export class Container {
     return output.output(instanceId, name, piece) ?? undefined
   }
 
-  /** From here on the end of its output is of no use for messages. */
+  /** Stops keeping `tail`, which is only needed for a failed start. */
   markServing(): void {
     this.#hasServed = true
     this.#tail = ''
   }
 
-  /** Learns what the end of the stream meant. */
-  async #streamEnded(stream: Socket): Promise<void> {
+  /** Finds out why the stream closed. */
+  async #onStreamClosed(stream: Socket): Promise<void> {
     if (this.#stream !== stream || this.#removing !== undefined) return
     this.#stream = undefined
     stream.destroy()
     if (this.#hasStarted) this.#options.stdout?.end()
-    let wasAway = false
+    let wasDown = false
     for (let polls = 0; this.#removing === undefined; polls += 1) {
       const state = await this.#stateNow()
-      if (state === 'gone') return this.#lost()
-      if (state !== 'unknown' && !state.Running && this.#hasStarted) return this.#died(state)
-      const isSettled = wasAway || polls >= settlePolls
-      if (state !== 'unknown' && isSettled) return this.#attachAgain(wasAway ? 0 : attachAgainMs)
-      wasAway = state === 'unknown'
-      await Bun.sleep(wasAway ? awayPollMs : Math.min(50, polls + 1))
+      if (state === 'gone') return this.#onMissing()
+      if (state !== 'unknown' && !state.Running && this.#hasStarted) return this.#onExit(state)
+      const isSettled = wasDown || polls >= settlePolls
+      if (state !== 'unknown' && isSettled) return this.#attachAgain(wasDown ? 0 : attachAgainMs)
+      wasDown = state === 'unknown'
+      await Bun.sleep(wasDown ? downPollMs : Math.min(50, polls + 1))
     }
   }
 
   async #attachAgain(delayMs: number): Promise<void> {
-    // What was lost of an answer cannot be had again.
+    // A lost part of a response cannot be recovered.
     if (this.#options.stdout !== undefined) return this.remove()
-    // A function may close its own output; then there is nothing to read, and this goes round.
+    // A function may close its own output; then the stream closes again, and this repeats.
     await Bun.sleep(delayMs)
     if (this.#removing !== undefined) return
     try {
@@ -246,7 +262,7 @@ export class Container {
       if (!isOperational(cause)) throw cause
       const stream = { destroy: () => undefined } as unknown as Socket
       this.#stream = stream
-      await this.#streamEnded(stream)
+      await this.#onStreamClosed(stream)
     }
   }
 
@@ -262,29 +278,29 @@ export class Container {
   /** Undefined when the daemon knows no such container. */
   async #inspect(): Promise<State | undefined> {
     try {
-      return (await this.#ask(handle => handle.inspect())).State as State
+      return (await this.#request(handle => handle.inspect())).State as State
     } catch (cause) {
-      if (cause instanceof DockerRefusal && cause.statusCode === 404) return undefined
+      if (cause instanceof DockerError && cause.statusCode === 404) return undefined
       throw cause
     }
   }
 
-  #ask<T>(act: (handle: Handle) => Promise<T>, timeoutMs?: number): Promise<T> {
-    return this.#options.engine.ask(docker => act(docker.getContainer(this.id)), timeoutMs)
+  #request<T>(act: (handle: Handle) => Promise<T>, timeoutMs?: number): Promise<T> {
+    return this.#options.engine.request(docker => act(docker.getContainer(this.id)), timeoutMs)
   }
 
-  async #died(state: State): Promise<void> {
+  async #onExit(state: State): Promise<void> {
     let final = state
     for (let polls = 0; polls < oomSettlePolls; polls += 1) {
       if (final.ExitCode !== signalBase + sigkill || final.OOMKilled || this.#isKilled) break
-      // The kernel's word of a kill for want of memory can come after that of the end.
+      // The kernel's report of an OOM kill can arrive after that of the exit.
       await Bun.sleep(oomSettleMs)
       const again = await this.#stateNow()
       if (typeof again === 'object') final = again
     }
     const { ExitCode, OOMKilled } = final
     const isSignal = ExitCode > signalBase && ExitCode < signalBase + 65
-    this.#end({
+    this.#setExit({
       code: isSignal ? null : ExitCode,
       signal: isSignal ? signalName(ExitCode - signalBase) : null,
       outOfMemory: OOMKilled && !this.#isKilled,
@@ -293,20 +309,20 @@ export class Container {
     await this.remove()
   }
 
-  /** Somebody removed it. */
-  async #lost(): Promise<void> {
-    this.#end({ code: null, signal: 'SIGKILL', outOfMemory: false })
+  /** The container was removed outside of fnd. */
+  async #onMissing(): Promise<void> {
+    this.#setExit({ code: null, signal: 'SIGKILL', outOfMemory: false })
     await this.remove()
   }
 
-  #end(exit: Exit): void {
+  #setExit(exit: Exit): void {
     if (this.#exit !== undefined) return
     this.#exit = exit
-    this.#ended.resolve(exit)
+    this.#exited.resolve(exit)
   }
 }
 
-/** The daemon refused or is away: the world's fault, not fnd's. */
+/** Whether the daemon refused or is unreachable, as opposed to a bug in fnd. */
 export function isOperational(cause: unknown): boolean {
-  return cause instanceof DockerRefusal || cause instanceof FndError
+  return cause instanceof DockerError || cause instanceof FndError
 }

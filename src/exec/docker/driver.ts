@@ -1,49 +1,49 @@
 /**
- * The Docker driver: runs images as containers, spoken to over a unix socket in a directory that
- * is bound into each container, or over stdin and stdout for the older formats. What it
- * starts has its label; what has its label and is not its own any more is removed whenever the
- * daemon comes up.
+ * The Docker driver: runs images as containers. Calls go over a Unix socket in a directory that is
+ * mounted into each container, or over stdin and stdout for the older formats. Every container is
+ * labelled; labelled containers that the driver does not track are removed periodically, and
+ * whenever the daemon comes up.
  */
 
 import { createHash } from 'node:crypto'
 import { closeSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
-import type { DockerConfig } from '../../config-docker.ts'
-import { assert, FndError } from '../../errors.ts'
-import { Client } from '../../http/client.ts'
-import type { ExchangeLimits } from '../../http/exchange.ts'
+import { assert, FndError } from '../../base/errors.ts'
+import type { DockerConfig } from '../../config/docker.ts'
+import { Client } from '../../http/client/client.ts'
+import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
+import { openListenerDir } from '../listener.ts'
 import { isSystemError } from '../process/libc.ts'
-import { openRendezvous } from '../rendezvous.ts'
 import type { Container } from './container.ts'
 import { type ContainerLimits, isConfined } from './container-spec.ts'
 import type { Engine, EngineState } from './engine.ts'
-import { containerEnv } from './format-env.ts'
 import { containerIsolation } from './isolation.ts'
+import { ContainerLauncher } from './launcher.ts'
 import {
-  canBeSmall,
-  openRendezvousDirs,
-  type RendezvousDir,
-  type RendezvousDirs,
-  rendezvousName,
+  canUseTmpfs,
+  openSocketDirs,
+  type SocketDir,
+  type SocketDirs,
   sharesMountsWithListener,
-} from './rendezvous-dir.ts'
-import { refusedStart, untilSocket } from './start.ts'
-import { startColdStdio, startHotStdio } from './stdio-instance.ts'
+  socketDirName,
+} from './socket-dirs.ts'
+import { toStartError, waitForSocket } from './start.ts'
+import { containerEnv } from './stdio/format-env.ts'
+import { startPerCallInstance, startPersistentInstance } from './stdio/instance.ts'
 import { containerCpuMs, containerMemoryBytes } from './usage.ts'
-import { Workshop } from './workshop.ts'
 
 /** What the driver needs of images. */
 export interface ImageSource {
-  /** Fetches it if need be. Rejects with `FndError`. */
+  /** Pulls the image if necessary. Rejects with `FndError`. */
   ensure(spec: FnSpec): Promise<{ readonly id: string }>
-  /** How far its pull is; undefined when none is under way. */
+  /** The progress of its pull; undefined if none is running. */
   progressOf(spec: FnSpec): string | undefined
 }
 
 export interface DockerDriverOptions {
   readonly dataDir: string
-  /** Tells this fnd's containers from those of another that uses the same daemon. */
+  /** Distinguishes this node's containers from those of other nodes on the same daemon. */
   readonly nodeId: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
@@ -51,9 +51,9 @@ export interface DockerDriverOptions {
   readonly engine: Engine
   readonly images: ImageSource
   readonly output: OutputSink
-  /** Limits on answers over stdout. */
-  readonly answerLimits: ExchangeLimits
-  /** Whether the receiver of a syslog URL is there. Rejects with `FndError`. */
+  /** Limits on responses over stdout. */
+  readonly responseLimits: ExchangeLimits
+  /** Checks that the receiver of a syslog URL is reachable. Rejects with `FndError`. */
   readonly checkSyslog: (url: string) => Promise<void>
   readonly newId: () => string
   readonly onNotice: (detail: string) => void
@@ -65,16 +65,16 @@ const lateSweepMs = 5000
 export class DockerDriver implements Driver {
   readonly name = 'docker'
   readonly #options: DockerDriverOptions
-  readonly #workshop: Workshop
+  readonly #launcher: ContainerLauncher
   readonly #base: string
-  /** Instance → the image that it runs, from its start to its end. */
+  /** The image of each instance, from its start to its exit. */
   readonly #images = new Map<string, string>()
-  #dirs: Promise<RendezvousDirs> | undefined
+  #dirs: Promise<SocketDirs> | undefined
   #sweep: ReturnType<typeof setInterval> | undefined
   #lateSweep: ReturnType<typeof setTimeout> | undefined
   #sweeping: Promise<void> = Promise.resolve()
   #isClosed = false
-  /** Whether the daemon was found to see what fnd mounts. */
+  /** Whether the daemon was found to share fnd's mount namespace. */
   #isSharing = false
 
   constructor(options: DockerDriverOptions) {
@@ -83,15 +83,15 @@ export class DockerDriver implements Driver {
     const hash = createHash('sha256').update(nodeId).digest('hex')
     const parent = resolve(config.iofsDir === '' ? dataDir : config.iofsDir)
     this.#base = join(parent, `iofs-${hash.slice(0, 12)}`)
-    this.#workshop = new Workshop(options)
+    this.#launcher = new ContainerLauncher(options)
   }
 
-  /** The composition tells it of the engine's state, since the engine is made before it. */
+  /** Called by `openDocker`, because the engine is created before the driver. */
   engineChanged(state: EngineState): void {
     if (state.kind !== 'up' || this.#isClosed) return
-    void this.#workshop.networks.reset()
+    void this.#launcher.networks.reset()
     this.#removeStrays()
-    // A daemon that hung may carry out, now, what was asked of it and given up.
+    // A daemon that hung may now execute requests that fnd has abandoned.
     clearTimeout(this.#lateSweep)
     this.#lateSweep = setTimeout(() => this.#removeStrays(), lateSweepMs)
     this.#lateSweep.unref()
@@ -100,7 +100,7 @@ export class DockerDriver implements Driver {
   }
 
   #removeStrays(): void {
-    this.#sweeping = this.#sweeping.then(() => this.#workshop.removeStrays())
+    this.#sweeping = this.#sweeping.then(() => this.#launcher.removeStrays())
   }
 
   /** Ids of the images that instances run, between their containers too. */
@@ -112,25 +112,25 @@ export class DockerDriver implements Driver {
     return !image.includes('://') && !image.startsWith('bundle:')
   }
 
-  awaited(spec: FnSpec): string | undefined {
+  describeFetch(spec: FnSpec): string | undefined {
     const progress = this.#options.images.progressOf(spec)
     return progress === undefined ? undefined : `its image is being pulled, ${progress}`
   }
 
   async prepare(spec: FnSpec): Promise<void> {
-    assert(this.takes(spec.image), 'a driver is asked for images that it takes')
-    if (spec.network !== 'none') this.#workshop.networks.want()
+    assert(this.takes(spec.image), 'the driver supports the image')
+    if (spec.network !== 'none') this.#launcher.networks.enableSpares()
     try {
       await this.#options.images.ensure(spec)
     } catch (cause) {
-      throw this.#startFault(cause)
+      throw this.#toStartError(cause)
     }
   }
 
   async start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
     if (this.#isClosed) throw new FndError('shutting-down')
-    const { engine, images, answerLimits } = this.#options
-    let dir: RendezvousDir | undefined
+    const { engine, images, responseLimits } = this.#options
+    let dir: SocketDir | undefined
     try {
       if (spec.syslogUrl !== '') await this.#options.checkSyslog(spec.syslogUrl)
       const { areUidsMapped } = await engine.facts()
@@ -139,39 +139,39 @@ export class DockerDriver implements Driver {
       if (this.#dirs === undefined) await this.#sweeping
       if (this.#isClosed) throw new FndError('shutting-down')
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
-      const dirs = await this.#rendezvousDirs()
+      const dirs = await this.#socketDirs()
       if (spec.format === 'http-stream') {
         const isUidKnown = isConfined(spec, this.#options.config) && !areUidsMapped
-        dir = dirs.make(rendezvousName(instanceId), isUidKnown ? 'fn' : 'any')
+        dir = dirs.make(socketDirName(instanceId), isUidKnown ? 'fn' : 'any')
       }
-      const order = { spec, instanceId, image }
+      const request = { spec, instanceId, image }
       this.#images.set(instanceId, image)
-      const place = { ...order, workshop: this.#workshop, limits: answerLimits, engine }
+      const options = { ...request, launcher: this.#launcher, limits: responseLimits, engine }
       const instance =
         dir !== undefined
-          ? await this.#startStream(order, dir, signal)
+          ? await this.#startStream(request, dir, signal)
           : spec.format === 'default'
-            ? startColdStdio(place)
-            : await startHotStdio(place)
+            ? startPerCallInstance(options)
+            : await startPersistentInstance(options)
       void instance.exited.then(() => this.#images.delete(instanceId))
       return instance
     } catch (cause) {
       dir?.remove()
       this.#images.delete(instanceId)
-      throw this.#startFault(cause)
+      throw this.#toStartError(cause)
     }
   }
 
-  /** What the host and the daemon refuse fails one start; everything else stays what it is. */
-  #startFault(cause: unknown): unknown {
+  /** Turns errors of the host and the daemon into a failed start; others are returned unchanged. */
+  #toStartError(cause: unknown): unknown {
     return isSystemError(cause)
       ? new FndError('init-failed', { detail: cause.message, cause })
-      : refusedStart(cause, this.#options.engine)
+      : toStartError(cause, this.#options.engine)
   }
 
   isolation(spec?: FnSpec): Isolation {
     const { config, limits } = this.#options
-    const hasSmallIofs = canBeSmall(this.#areMountsShared())
+    const hasSmallIofs = canUseTmpfs(this.#areMountsShared())
     return containerIsolation({ config, limits, hasSmallIofs, spec })
   }
 
@@ -181,7 +181,7 @@ export class DockerDriver implements Driver {
     clearInterval(this.#sweep)
     clearTimeout(this.#lateSweep)
     await this.#sweeping
-    await this.#workshop.close()
+    await this.#launcher.close()
     this.#options.engine.close()
     // Where they could not be opened there is nothing to remove.
     const dirs = await this.#dirs?.catch(() => undefined)
@@ -189,30 +189,30 @@ export class DockerDriver implements Driver {
   }
 
   async #startStream(
-    order: { readonly spec: FnSpec; readonly instanceId: string; readonly image: string },
-    dir: RendezvousDir,
+    request: { readonly spec: FnSpec; readonly instanceId: string; readonly image: string },
+    dir: SocketDir,
     signal: AbortSignal,
   ): Promise<Instance> {
     const { engine, startTimeoutMs } = this.#options
-    const { spec, instanceId } = order
-    const dirFd = openRendezvous(dir.path)
-    assert(dirFd !== undefined, 'the directory was made by this fnd')
+    const { spec, instanceId } = request
+    const dirFd = openListenerDir(dir.path)
+    assert(dirFd !== undefined, 'this node created the directory')
     let container: Container | undefined
     try {
       const containerId = instanceId
       const env = containerEnv(spec)
-      container = await this.#workshop.launch({
-        ...order,
+      container = await this.#launcher.launch({
+        ...request,
         containerId,
         env,
         iofsSource: dir.source,
       })
       const deadlineMs = performance.now() + startTimeoutMs
-      const pid = container.learnPid()
-      const socket = await untilSocket({ container, dirFd, deadlineMs, signal, engine })
+      const pid = container.fetchPid()
+      const socket = await waitForSocket({ container, dirFd, deadlineMs, signal, engine })
       await pid
       container.markServing()
-      void container.gone.then(() => {
+      void container.removed.then(() => {
         closeSync(socket.fd)
         dir.remove()
       })
@@ -232,14 +232,14 @@ export class DockerDriver implements Driver {
     return this.#isSharing
   }
 
-  #rendezvousDirs(): Promise<RendezvousDirs> {
+  #socketDirs(): Promise<SocketDirs> {
     const { config, onNotice } = this.#options
-    this.#dirs ??= openRendezvousDirs({
+    this.#dirs ??= openSocketDirs({
       base: this.#base,
       dockerBase:
         config.iofsDockerDir === '' ? this.#base : join(config.iofsDockerDir, basename(this.#base)),
       areMountsShared: this.#areMountsShared(),
-      onLeft: reason => onNotice(`a directory for a socket is left: ${reason}`),
+      onRemoveFailed: reason => onNotice(`cannot remove a socket directory: ${reason}`),
     }).catch(cause => {
       this.#dirs = undefined
       throw cause
@@ -251,10 +251,10 @@ export class DockerDriver implements Driver {
 function instanceOf(id: string, container: Container, socketPath: string): Instance {
   return {
     id,
-    // A container without a process of this host, as with a remote daemon, has no pid here.
+    // A container on a remote daemon has no local pid.
     pid: container.pid ?? 0,
     connect: limits => new Client(socketPath, limits),
-    exited: container.gone,
+    exited: container.removed,
     stop: graceMs => container.stop(graceMs),
     memoryBytes: () => containerMemoryBytes(container.pid),
     cpuMs: () => containerCpuMs(container.pid),

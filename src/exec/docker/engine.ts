@@ -1,22 +1,21 @@
 /**
- * The connection to a Docker daemon. Every request goes through `ask`, which bounds it in time and
- * sorts what went wrong: a daemon that cannot be reached, or does not answer, is
- * `docker-unavailable`, and known as down until it answers again; what the daemon itself refuses is
- * a `DockerRefusal`.
+ * The connection to a Docker daemon. Every request goes through `request`, which applies a timeout
+ * and classifies errors. An unreachable or unresponsive daemon gives `docker-unavailable`, and
+ * counts as down until it responds again. An error response from the daemon is a `DockerError`.
  *
- * While the daemon is down `ask` refuses at once, so that calls do not wait for a timeout each; a
- * ping every second finds out when it is back.
+ * While the daemon is down, `request` fails at once, so that calls do not each wait for a timeout;
+ * a ping every second detects when it is back.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type Docker from 'dockerode'
-import type { DockerConfig, DockerHost } from '../../config-docker.ts'
-import { AssertionError, FndError } from '../../errors.ts'
+import { AssertionError, FndError } from '../../base/errors.ts'
+import type { DockerConfig, DockerHost } from '../../config/docker.ts'
 import { negotiate } from './api-version.ts'
 
-/** The daemon answered, and said no. `statusCode` is that of its HTTP answer. */
-export class DockerRefusal extends Error {
-  override readonly name = 'DockerRefusal'
+/** An error response from the daemon, with its HTTP status. */
+export class DockerError extends Error {
+  override readonly name = 'DockerError'
   readonly statusCode: number
 
   constructor(statusCode: number, message: string) {
@@ -26,7 +25,7 @@ export class DockerRefusal extends Error {
 }
 
 export type EngineState =
-  /** There is no daemon on this host, and nobody said that there is one. */
+  /** There is no daemon on this host, and none is configured. */
   | { readonly kind: 'absent' }
   | { readonly kind: 'unknown' }
   | { readonly kind: 'up' }
@@ -47,8 +46,8 @@ export interface EngineOptions {
 }
 
 /** Long enough for a daemon on a busy host, short enough for a caller. */
-export const askTimeoutMs = 30_000
-/** A daemon that does not even answer a ping in this time hangs. */
+export const requestTimeoutMs = 30_000
+/** A daemon that does not respond to a ping in this time counts as down. */
 const pingTimeoutMs = 3000
 const probeDownMs = 1000
 const probeUpMs = 5000
@@ -65,7 +64,7 @@ export class Engine {
   #isClosed = false
   /** Negotiated again by every ping: the daemon may have been upgraded. */
   #api: { readonly version: string | undefined } | undefined
-  /** Requests under way that end when the daemon is found to be down; pulls are not among them. */
+  /** Running requests that are aborted when the daemon is found to be down; excludes pulls. */
   readonly #pending = new Set<(reason: string) => void>()
 
   constructor(options: EngineOptions) {
@@ -79,36 +78,36 @@ export class Engine {
     return this.#state
   }
 
-  /** The operator named a daemon, so that its absence is a fault even while nothing needs it. */
-  get isNamed(): boolean {
+  /** The operator configured a daemon, so its absence is an error even while nothing needs it. */
+  get isConfigured(): boolean {
     return this.#options.config.isHostGiven
   }
 
   /** Where the daemon is, for messages. */
-  get where(): string {
+  get address(): string {
     if (this.#host === undefined) return 'none'
     if (this.#host.kind === 'unix') return `unix://${this.#host.path}`
     return `tcp://${this.#host.host}:${this.#host.port}`
   }
 
   /**
-   * One request of the daemon. Rejects with `FndError` `docker-unavailable`, or `DockerRefusal`.
+   * Sends one request. Rejects with `FndError` `docker-unavailable`, or with `DockerError`.
    * `timeoutMs` bounds the time until the promise of `act` settles, not streams that it opens.
    */
-  async ask<T>(
+  async request<T>(
     act: (docker: Docker, signal: AbortSignal) => Promise<T>,
-    timeoutMs = askTimeoutMs,
+    timeoutMs = requestTimeoutMs,
   ): Promise<T> {
     if (this.#state.kind === 'down') throw this.#unavailable(this.#state.reason)
     if (this.#isAbsent()) throw new FndError('docker-unavailable', { detail: this.#absence })
-    return this.#ask(async (docker, signal) => {
+    return this.#request(async (docker, signal) => {
       if (this.#api === undefined) await this.#negotiate(docker, signal)
-      return act(within(docker, signal, this.#api?.version), signal)
+      return act(withSignal(docker, signal, this.#api?.version), signal)
     }, timeoutMs)
   }
 
   async #negotiate(docker: Docker, signal: AbortSignal): Promise<void> {
-    const version = await negotiate(at => within(docker, signal, at)).catch(cause => {
+    const version = await negotiate(at => withSignal(docker, signal, at)).catch(cause => {
       // A proxy in front of the daemon may forbid these requests and allow others.
       if (cause.statusCode >= 400) return this.#api?.version
       throw cause
@@ -116,45 +115,45 @@ export class Engine {
     this.#api = { version }
   }
 
-  async #ask<T>(
+  async #request<T>(
     act: (docker: Docker, signal: AbortSignal) => Promise<T>,
     timeoutMs: number,
   ): Promise<T> {
     const deadline = new AbortController()
     const expired = Promise.withResolvers<never>()
-    // The timeout may fire while nothing awaits it; an unhandled rejection would end the process.
+    // The timeout may fire while nothing awaits it; an unhandled rejection would crash the process.
     expired.promise.catch(() => undefined)
-    const giveUp = (reason: string): void => {
+    const abort = (reason: string): void => {
       expired.reject(this.#unavailable(reason))
       deadline.abort()
     }
     const timer = setTimeout(() => {
-      giveUp(`no answer in ${timeoutMs / 1000} s`)
+      abort(`no response in ${timeoutMs / 1000} s`)
       this.#probeIn(0)
     }, timeoutMs)
-    if (timeoutMs <= askTimeoutMs) this.#pending.add(giveUp)
+    if (timeoutMs <= requestTimeoutMs) this.#pending.add(abort)
     try {
       const docker = await this.#docker()
       const result = await Promise.race([act(docker, deadline.signal), expired.promise])
-      this.#note({ kind: 'up' })
+      this.#setState({ kind: 'up' })
       return result
     } catch (cause) {
-      throw this.#sorted(cause)
+      throw this.#classify(cause)
     } finally {
       clearTimeout(timer)
-      this.#pending.delete(giveUp)
+      this.#pending.delete(abort)
     }
   }
 
   /** The daemon's version and features, cached while it is up. */
   facts(): Promise<EngineFacts> {
-    this.#facts ??= this.#learn()
+    this.#facts ??= this.#fetchFacts()
     return this.#facts
   }
 
-  async #learn(): Promise<EngineFacts> {
+  async #fetchFacts(): Promise<EngineFacts> {
     try {
-      return await this.ask(docker => factsOf(docker))
+      return await this.request(docker => fetchFacts(docker))
     } catch (cause) {
       this.#facts = undefined
       throw cause
@@ -167,7 +166,7 @@ export class Engine {
   }
 
   get #absence(): string {
-    return this.#host === undefined ? 'DOCKER_HOST is none' : `there is none at ${this.where}`
+    return this.#host === undefined ? 'DOCKER_HOST is none' : `no daemon at ${this.address}`
   }
 
   #isAbsent(): boolean {
@@ -181,24 +180,24 @@ export class Engine {
     this.#client ??= connect(this.#host)
       .then(withoutRedirects)
       .catch(cause => {
-        // Its certificates cannot be read; perhaps they can the next time.
+        // The TLS certificates could not be read; the next request tries again.
         this.#client = undefined
         throw cause
       })
     return this.#client
   }
 
-  #sorted(cause: unknown): unknown {
+  #classify(cause: unknown): unknown {
     if (cause instanceof FndError) return cause
     const { statusCode, code, message } = cause as {
       statusCode?: number
       code?: string
       message?: string
     }
-    // What answers with a redirection, say, is another server.
+    // Any other status, such as a redirect, comes from a server that is not a daemon.
     if (typeof statusCode === 'number' && statusCode >= 400) {
-      this.#note({ kind: 'up' })
-      return new DockerRefusal(statusCode, dockerText(cause))
+      this.#setState({ kind: 'up' })
+      return new DockerError(statusCode, dockerText(cause))
     }
     if (isBug(cause)) return cause
     // The daemon is unreachable, untrusted, or not a daemon. One failed request proves nothing, so
@@ -208,7 +207,7 @@ export class Engine {
   }
 
   #unavailable(reason: string): FndError {
-    return new FndError('docker-unavailable', { detail: `${this.where}: ${reason}` })
+    return new FndError('docker-unavailable', { detail: `${this.address}: ${reason}` })
   }
 
   #probeIn(delayMs: number): void {
@@ -231,19 +230,19 @@ export class Engine {
 
   async #ping(): Promise<void> {
     if (this.#isAbsent()) {
-      this.#note({ kind: 'absent' })
+      this.#setState({ kind: 'absent' })
       return
     }
     try {
-      await this.#ask((docker, signal) => this.#negotiate(docker, signal), pingTimeoutMs)
+      await this.#request((docker, signal) => this.#negotiate(docker, signal), pingTimeoutMs)
     } catch (cause) {
       if (!(cause instanceof FndError)) throw cause
-      const reason = cause.detail?.slice(`${this.where}: `.length) ?? ''
-      this.#note({ kind: 'down', reason })
+      const reason = cause.detail?.slice(`${this.address}: `.length) ?? ''
+      this.#setState({ kind: 'down', reason })
     }
   }
 
-  #note(state: EngineState): void {
+  #setState(state: EngineState): void {
     if (this.#isClosed || state.kind === this.#state.kind) return
     this.#state = state
     if (state.kind !== 'up') this.#facts = undefined
@@ -252,17 +251,17 @@ export class Engine {
       // Its certificates may have been renewed by the time it is back.
       this.#client = undefined
       // Requests to a daemon that hangs fail now instead of at their own timeouts.
-      for (const giveUp of [...this.#pending]) giveUp(state.reason)
+      for (const abort of [...this.#pending]) abort(state.reason)
     }
     this.#options.onState(state)
   }
 }
 
 /**
- * The same client, whose requests are broken off with the signal: else those to a daemon that hangs
- * would keep their connections for as long as it does. Streams that are open by then stay.
+ * Returns a view of the client whose requests are aborted by the signal. Otherwise requests to a
+ * hung daemon would keep their connections indefinitely. Streams that are already open stay open.
  */
-function within(docker: Docker, signal: AbortSignal, version: string | undefined): Docker {
+function withSignal(docker: Docker, signal: AbortSignal, version: string | undefined): Docker {
   const modem: Docker['modem'] = Object.create(docker.modem, { version: { value: version } })
   const dial = (...[options, callback]: Parameters<typeof modem.dial>) =>
     modem.dial({ ...options, abortSignal: options.abortSignal ?? signal }, callback)
@@ -270,7 +269,7 @@ function within(docker: Docker, signal: AbortSignal, version: string | undefined
   return Object.create(docker, { modem: { value: bounded } })
 }
 
-/** The library follows redirections by requests whose errors nobody hears: they would end fnd. */
+/** dockerode follows redirects with requests that have no error handler, which would crash fnd. */
 function withoutRedirects(docker: Docker): Docker {
   type Build = (options: object, ...rest: readonly unknown[]) => void
   const modem = docker.modem as unknown as { buildRequest: Build }
@@ -299,7 +298,7 @@ async function connect(host: DockerHost | undefined): Promise<Docker> {
   return new Client({ ...base, protocol: 'https', ...tls })
 }
 
-async function factsOf(docker: Docker): Promise<EngineFacts> {
+async function fetchFacts(docker: Docker): Promise<EngineFacts> {
   const [info, version] = await Promise.all([docker.info(), docker.version()])
   const security: readonly string[] = info.SecurityOptions ?? []
   const components: readonly { readonly Name?: string }[] = version.Components ?? []
@@ -311,7 +310,7 @@ async function factsOf(docker: Docker): Promise<EngineFacts> {
   }
 }
 
-/** The daemon's own sentence, without what the library puts around it. */
+/** The daemon's own message, without the text that dockerode adds. */
 export function dockerText(cause: unknown): string {
   const { json, reason, message } = cause as {
     json?: { message?: string } | null

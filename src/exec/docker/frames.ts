@@ -13,7 +13,7 @@ export class Frames {
   #stream: 'stdout' | 'stderr' = 'stdout'
   #left = 0
 
-  /** Hands on what the bytes hold, in order; pieces of payloads are not joined. */
+  /** Emits payloads in order, as they arrive; a split payload is not reassembled. */
   push(bytes: Uint8Array, receive: FrameReceiver): void {
     let at = 0
     while (at < bytes.length) {

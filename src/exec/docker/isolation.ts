@@ -1,16 +1,16 @@
-import type { DockerConfig } from '../../config-docker.ts'
+import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec, Isolation, IsolationMeasure } from '../driver.ts'
 import { type ContainerLimits, isOldRoute } from './container-spec.ts'
 
 export interface ContainerFacts {
   readonly config: DockerConfig
   readonly limits: ContainerLimits
-  /** Whether the directory for sockets is a small file system of its own. */
+  /** Whether the socket directory is a size-limited tmpfs. */
   readonly hasSmallIofs: boolean
   readonly spec: FnSpec | undefined
 }
 
-/** What is in force for a container, in words for `fnd doctor`; names as for processes. */
+/** Describes a container's isolation for `fnd doctor`, with the same names as for processes. */
 export function containerIsolation(facts: ContainerFacts): Isolation {
   const { config, limits, spec } = facts
   const isIron = spec?.dialect === 'iron'
@@ -30,7 +30,7 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
       measure(
         'filesystem',
         isReadOnly,
-        isReadOnly ? "the image's own root, read-only" : 'its root can be written to',
+        isReadOnly ? "the image's own root, read-only" : 'its root is writable',
       ),
       measure(
         'tmp-size',
@@ -44,9 +44,13 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
       measure('process-count', true, `at most ${limits.pidsMax} processes and threads`),
       measure('memory', true, 'by the kernel, in a cgroup'),
       measure('open-files', true, `at most ${limits.openFilesMax} descriptors`),
-      measure('no-new-privileges', isConfined, isConfined ? 'setuid programs give none' : why),
+      measure(
+        'no-new-privileges',
+        isConfined,
+        isConfined ? 'setuid programs give no privileges' : why,
+      ),
       measure('system-calls', true, "Docker's own seccomp filter"),
-      measure('left-behind', true, 'the kernel ends all its processes with it'),
+      measure('left-behind', true, 'all its processes are killed when it exits'),
       measure(
         'network',
         true,

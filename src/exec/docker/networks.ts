@@ -1,21 +1,21 @@
 /**
- * The networks of containers. Half of what a container's start costs is its network namespace, so
- * some are made ahead, each held by a container that runs nothing; a function's container joins
- * one, is the only one to do so, and takes it along when it goes.
+ * Assigns networks to containers. Creating a network namespace is half the cost of a start, so
+ * spare ones are created in advance, each kept alive by an idle holder container. One function
+ * container joins each, and the holder is removed together with it.
  */
 import type { ContainerCreateOptions } from 'dockerode'
-import type { DockerConfig } from '../../config-docker.ts'
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
+import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec } from '../driver.ts'
 import { pauseProgram } from '../pause-program.ts'
 import { isOperational } from './container.ts'
 import { labelsOf } from './container-spec.ts'
-import { DockerRefusal, type Engine } from './engine.ts'
+import { DockerError, type Engine } from './engine.ts'
 
 export interface Network {
   /** Docker's NetworkMode. */
   readonly mode: string
-  /** Gives back what was made for it. Idempotent. */
+  /** Releases the network's resources. Idempotent. */
   release(): void
 }
 
@@ -31,14 +31,14 @@ export interface NetworksOptions {
   readonly config: DockerConfig
   readonly nodeId: string
   readonly newId: () => string
-  /** Called once when no network can be made ahead. */
+  /** Called once when creating spare networks keeps failing. */
   readonly onGivenUp: (reason: string) => void
 }
 
 const holderImage = 'fnd.io/network-holder:1'
-/** What Docker allows at least; the holder itself needs a few pages. */
+/** Docker's minimum; the holder itself needs a few pages. */
 const holderMemoryBytes = 6 * 1024 * 1024
-/** A start that took one has the processor first. */
+/** Delay before a spare is replaced, so that the start that took it gets the CPU first. */
 const refillMs = 500
 const failuresMax = 3
 const retryMs = 30_000
@@ -49,24 +49,24 @@ export class Networks {
   readonly #waiting: Holder[] = []
   /** Containers on each network, waiting holders too. */
   readonly #uses = new Map<string, number>()
-  /** Labels of holders, from before they are made; the driver's sweep leaves these alone. */
+  /** Labels of holders, added before they are created, so that the driver's sweep skips them. */
   readonly known = new Set<string>()
   readonly #removals = new Set<Promise<void>>()
   #timer: ReturnType<typeof setTimeout> | undefined
   #refilling: Promise<void> | undefined
   #image: Promise<void> | undefined
   #failures = 0
-  #isWanted = false
+  #areSparesEnabled = false
   #isClosed = false
 
   constructor(options: NetworksOptions) {
     this.#options = options
   }
 
-  /** Containers will be started here: from now on networks are made ahead. */
-  want(): void {
-    if (this.#isWanted) return
-    this.#isWanted = true
+  /** Begins to create spare networks, once this node is known to run containers. */
+  enableSpares(): void {
+    if (this.#areSparesEnabled) return
+    this.#areSparesEnabled = true
     this.#refillIn(refillMs)
   }
 
@@ -82,7 +82,31 @@ export class Networks {
     return this.plain()
   }
 
-  /** One that is made with the container itself. */
+  /** A network in which `listen` has opened a port before the container starts. */
+  async takeWithPort(listen: NonNullable<FnSpec['listenInside']>): Promise<Network> {
+    const spare = this.#waiting.shift()
+    this.#refillIn(refillMs)
+    const holder = spare ?? (await this.#createHolder())
+    const network = this.#held(holder)
+    try {
+      const { engine } = this.#options
+      const { State } = await engine.request(docker => docker.getContainer(holder.id).inspect())
+      let port = listen(State.Pid)
+      const release = () => {
+        port?.[Symbol.dispose]()
+        port = undefined
+        network.release()
+      }
+      return { mode: network.mode, release }
+    } catch (cause) {
+      network.release()
+      // The holder of a spare network may be gone.
+      if (spare !== undefined) return this.takeWithPort(listen)
+      throw cause
+    }
+  }
+
+  /** A network namespace that is created together with the container. */
   plain(): Network {
     const network = this.#leastUsed()
     this.#count(network, 1)
@@ -108,7 +132,7 @@ export class Networks {
     }
   }
 
-  /** The daemon went: what it held ahead may be gone with it. */
+  /** Replaces the spare networks, which may not have survived a restart of the daemon. */
   async reset(): Promise<void> {
     this.#image = undefined
     const holders = this.#waiting.splice(0)
@@ -137,12 +161,12 @@ export class Networks {
 
   #count(network: string, by: 1 | -1): void {
     const uses = (this.#uses.get(network) ?? 0) + by
-    assert(uses >= 0, 'a network is given back once')
+    assert(uses >= 0, 'a network is released once')
     this.#uses.set(network, uses)
   }
 
   #refillIn(delayMs: number): void {
-    if (this.#isClosed || !this.#isWanted || this.#timer !== undefined) return
+    if (this.#isClosed || !this.#areSparesEnabled || this.#timer !== undefined) return
     if (this.#options.config.networkPoolSize === 0) return
     const wait = this.#failures >= failuresMax ? Math.max(delayMs, retryMs) : delayMs
     this.#timer = setTimeout(() => {
@@ -157,7 +181,7 @@ export class Networks {
   async #refill(): Promise<void> {
     while (!this.#isClosed && this.#waiting.length < this.#options.config.networkPoolSize) {
       try {
-        this.#waiting.push(await this.#make())
+        this.#waiting.push(await this.#createHolder())
         this.#failures = 0
       } catch (cause) {
         if (!isOperational(cause)) throw cause
@@ -168,7 +192,7 @@ export class Networks {
     }
   }
 
-  async #make(): Promise<Holder> {
+  async #createHolder(): Promise<Holder> {
     const { engine, config, nodeId, newId } = this.#options
     this.#image ??= this.#ensureImage()
     await this.#image.catch(cause => {
@@ -182,17 +206,17 @@ export class Networks {
     this.known.add(label)
     const options = { labels, name, network }
     const container = await engine
-      .ask(docker => docker.createContainer(holderOptions(options)))
+      .request(docker => docker.createContainer(holderOptions(options)))
       .catch(cause => {
-        // Where it was made all the same, the sweep may have it; and the image may be gone.
+        // If it was created anyway, the sweep removes it. The image may have been deleted.
         this.known.delete(label)
-        if (cause instanceof DockerRefusal) this.#image = undefined
+        if (cause instanceof DockerError) this.#image = undefined
         throw cause
       })
     const holder = { id: container.id, label, network }
     this.#count(network, 1)
     try {
-      await engine.ask(docker => docker.getContainer(holder.id).start())
+      await engine.request(docker => docker.getContainer(holder.id).start())
       return holder
     } catch (cause) {
       await this.#remove(holder)
@@ -200,25 +224,25 @@ export class Networks {
     }
   }
 
-  /** Brings the image into the daemon, unless it is there. */
+  /** Imports the holder image, unless the daemon has it. */
   async #ensureImage(): Promise<void> {
     const { engine } = this.#options
     try {
-      await engine.ask(docker => docker.getImage(holderImage).inspect())
+      await engine.request(docker => docker.getImage(holderImage).inspect())
       return
     } catch (cause) {
-      if (!(cause instanceof DockerRefusal) || cause.statusCode !== 404) throw cause
+      if (!(cause instanceof DockerError) || cause.statusCode !== 404) throw cause
     }
-    const { Arch = '' } = await engine.ask(docker => docker.version())
+    const { Arch = '' } = await engine.request(docker => docker.version())
     const cpu = Arch === 'arm64' || Arch === 'aarch64' ? 'arm64' : 'x64'
     const archive = (await import('tar-stream')).default.pack()
     archive.entry({ name: 'hold', mode: 0o755 }, Buffer.from(pauseProgram(cpu)))
     archive.finalize()
-    await engine.ask(async docker => {
+    await engine.request(async docker => {
       const changes = ['ENTRYPOINT ["/hold"]']
       // podman ignores a separate `tag`.
-      const answer = await docker.importImage(archive, { repo: holderImage, changes } as never)
-      for await (const _ of answer as unknown as AsyncIterable<Uint8Array>);
+      const response = await docker.importImage(archive, { repo: holderImage, changes } as never)
+      for await (const _ of response as unknown as AsyncIterable<Uint8Array>);
     })
   }
 
@@ -231,12 +255,12 @@ export class Networks {
 
   async #removeNow({ id, label }: Holder): Promise<void> {
     try {
-      await this.#options.engine.ask(
+      await this.#options.engine.request(
         docker => docker.getContainer(id).remove({ force: true, v: true }),
         removeTimeoutMs,
       )
     } catch (cause) {
-      // Gone already, or the daemon is away; the driver's sweep finds what is left.
+      // Already removed, or the daemon is unreachable; the driver's sweep finds leftovers.
       if (!isOperational(cause)) throw cause
     } finally {
       this.known.delete(label)

@@ -1,14 +1,14 @@
-/** Puts the parts of the Docker driver together. */
-import type { Clock } from '../../clock.ts'
-import type { DockerConfig } from '../../config-docker.ts'
-import type { ExchangeLimits } from '../../http/exchange.ts'
-import type { Logger } from '../../log.ts'
+/** Builds the Docker driver with its engine and image manager. */
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/log.ts'
+import type { DockerConfig } from '../../config/docker.ts'
+import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { OutputSink } from '../driver.ts'
 import type { ContainerLimits } from './container-spec.ts'
 import { DockerDriver } from './driver.ts'
 import { Engine } from './engine.ts'
-import { Images } from './images.ts'
-import type { AppCredentials } from './registry-auth.ts'
+import type { AppCredentials } from './images/credentials.ts'
+import { Images } from './images/images.ts'
 
 export interface DockerOptions {
   readonly dataDir: string
@@ -16,41 +16,45 @@ export interface DockerOptions {
   readonly config: DockerConfig
   readonly limits: ContainerLimits & { readonly startTimeoutMs: number }
   readonly output: OutputSink
-  readonly answerLimits: ExchangeLimits
+  readonly responseLimits: ExchangeLimits
   readonly checkSyslog: (url: string) => Promise<void>
   readonly newId: () => string
   readonly clock: Clock
-  /** With which an app pulls. Throws `FndError` when they cannot be read. */
+  /** An app's registry credentials. Throws `FndError` if they cannot be read. */
   readonly credentials: (appId: string) => AppCredentials
   readonly log: Logger
 }
 
-export interface DockerParts extends AsyncDisposable {
+export interface DockerRuntime extends AsyncDisposable {
   readonly driver: DockerDriver
   readonly engine: Engine
   readonly images: Images
 }
 
-/** Asks nothing of the daemon yet; a node without one starts as fast. */
-export function openDocker(options: DockerOptions): DockerParts {
-  const { config, limits, log, clock, credentials, ...rest } = options
+/** Does not wait for the daemon, so a node without one starts just as fast. */
+export function openDocker(options: DockerOptions): DockerRuntime {
+  const { dataDir, nodeId, config, limits, log, clock, credentials } = options
   const engine = new Engine({
     config,
     onState: state => {
       if (state.kind === 'down') log.warn({ reason: state.reason }, 'the Docker daemon is down')
-      else log.info(`the Docker daemon is ${state.kind === 'up' ? 'there' : state.kind}`)
+      else log.info(`the Docker daemon is ${state.kind}`)
       driver.engineChanged(state)
     },
   })
-  const { dataDir } = options
   const images = new Images({ engine, config, dataDir, log, clock, credentials })
   const driver: DockerDriver = new DockerDriver({
-    ...rest,
+    dataDir,
+    nodeId,
     config,
     limits,
     startTimeoutMs: limits.startTimeoutMs,
     engine,
     images,
+    output: options.output,
+    responseLimits: options.responseLimits,
+    checkSyslog: options.checkSyslog,
+    newId: options.newId,
     onNotice: detail => log.warn(detail),
   })
   images.inUse = () => driver.imagesInUse()
@@ -59,7 +63,7 @@ export function openDocker(options: DockerOptions): DockerParts {
     engine,
     images,
     [Symbol.asyncDispose]: async () => {
-      // A start that waits for a pull hears that fnd ends, before its driver does.
+      // Images close first, so that a start that waits for a pull gets `shutting-down`.
       await images.close()
       await driver[Symbol.asyncDispose]()
     },

@@ -1,13 +1,13 @@
-/** How the start of a container comes to its end, good or bad. */
-import { assert, FndError } from '../../errors.ts'
+/** Waits for a container to become ready, and explains why a start failed. */
+import { assert, FndError } from '../../base/errors.ts'
 import type { Exit } from '../driver.ts'
-import { meet } from '../rendezvous.ts'
+import { findListener } from '../listener.ts'
 import type { Container } from './container.ts'
 import { iofsTarget } from './container-spec.ts'
-import { DockerRefusal, type Engine } from './engine.ts'
-import { markerName } from './rendezvous-dir.ts'
+import { DockerError, type Engine } from './engine.ts'
+import { markerName } from './socket-dirs.ts'
 
-export interface Wait {
+export interface SocketWait {
   readonly engine: Engine
   readonly container: Container
   readonly dirFd: number
@@ -15,64 +15,60 @@ export interface Wait {
   readonly signal: AbortSignal
 }
 
-/** Resolves to the socket, whose descriptor is the caller's. Rejects with `FndError`. */
-export async function untilSocket(wait: Wait): Promise<{ fd: number; path: string }> {
+/** Resolves to the socket, whose descriptor the caller must close. Rejects with `FndError`. */
+export async function waitForSocket(wait: SocketWait): Promise<{ fd: number; path: string }> {
   const { container, dirFd, deadlineMs, signal } = wait
   for (let polls = 0; ; polls++) {
-    const meeting = meet(dirFd)
-    if (meeting.kind === 'ready') return meeting
-    if (meeting.kind === 'refused') throw new FndError('init-failed', { detail: meeting.reason })
-    if (container.exit !== undefined) throw endedEarly(container.exit, container.tail)
+    const listener = findListener(dirFd)
+    if (listener.kind === 'ready') return listener
+    if (listener.kind === 'refused') throw new FndError('init-failed', { detail: listener.reason })
+    if (container.exit !== undefined) throw earlyExitError(container.exit, container.tail)
     if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
-    if (performance.now() >= deadlineMs) throw await tooLate(wait)
+    if (performance.now() >= deadlineMs) throw await timeoutError(wait)
     await Bun.sleep(polls < 500 ? 1 : 10)
   }
 }
 
-function endedEarly(exit: Exit, tail: string): FndError {
-  const end = exit.signal === null ? `exit code ${exit.code}` : exit.signal
-  const hint = exit.signal === 'SIGKILL' ? `${end}, perhaps for want of memory` : end
+function earlyExitError(exit: Exit, tail: string): FndError {
+  const status = exit.signal === null ? `exit code ${exit.code}` : exit.signal
+  const hint = exit.signal === 'SIGKILL' ? `${status}, possibly out of memory` : status
   const why = exit.outOfMemory ? 'out of memory, raise the memory of the function' : hint
   return new FndError('init-failed', { detail: tail === '' ? why : `${why}: ${tail}` })
 }
 
-/** A socket that does not come may be there, in a directory that only the daemon sees. */
-async function tooLate({ engine, container }: Wait): Promise<FndError> {
+/** The socket may exist after all, in a directory that only the daemon sees. */
+async function timeoutError({ engine, container }: SocketWait): Promise<FndError> {
   const path = `${iofsTarget}/${markerName}`
   try {
-    await engine.ask(docker => docker.getContainer(container.id).infoArchive({ path }))
+    await engine.request(docker => docker.getContainer(container.id).infoArchive({ path }))
   } catch (cause) {
-    if (
-      cause instanceof DockerRefusal &&
-      cause.statusCode === 404 &&
-      container.exit === undefined
-    ) {
+    if (cause instanceof DockerError && cause.statusCode === 404 && container.exit === undefined) {
       return new FndError('rendezvous-unseen')
     }
-    if (!(cause instanceof DockerRefusal || cause instanceof FndError)) throw cause
+    if (!(cause instanceof DockerError || cause instanceof FndError)) throw cause
   }
   const { tail } = container
   return new FndError('init-timeout', tail === '' ? {} : { detail: tail })
 }
 
-const imageFault =
+const imageErrorPattern =
   /OCI runtime|exec format|executable file not found|no command specified|crun:|runc /i
 
-/** What the daemon refuses becomes an error for the caller; everything else stays what it is. */
-export function refusedStart(cause: unknown, engine: Engine): unknown {
-  if (!(cause instanceof DockerRefusal)) return cause
+/** Turns a `DockerError` into an error for the caller; other errors are returned unchanged. */
+export function toStartError(cause: unknown, engine: Engine): unknown {
+  if (!(cause instanceof DockerError)) return cause
   const { message, statusCode } = cause
-  assert(statusCode >= 400, 'a refusal has the status of one')
+  assert(statusCode >= 400, 'a Docker error has an error status')
   if (
     /bind source path does not exist|no such file or directory.*iofs|statfs .*iofs/.test(message)
   ) {
-    return new FndError('rendezvous-unseen', { detail: `${engine.where}: ${message}` })
+    return new FndError('rendezvous-unseen', { detail: `${engine.address}: ${message}` })
   }
   if (/no space left on device|disk quota exceeded/i.test(message)) {
     return new FndError('docker-disk-full', { detail: message })
   }
-  // The image's own fault: its program is not there, or is none.
-  if (imageFault.test(message)) {
+  // The image is the cause: its program is missing or not executable.
+  if (imageErrorPattern.test(message)) {
     return new FndError('init-failed', { detail: message, cause })
   }
   return new FndError('container-refused', { detail: message, cause })

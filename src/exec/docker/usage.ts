@@ -1,10 +1,10 @@
-/** What a container uses, read from its control groups where they are on this host. */
+/** Reads the memory and CPU usage of a container from its cgroups, if it runs on this host. */
 import { readFileSync } from 'node:fs'
 import { isSystemError } from '../process/libc.ts'
 
 const root = '/sys/fs/cgroup'
 
-/** Whether a process of that id on this host is in that container: the daemon's may be another. */
+/** Whether the local process with this pid is in the container; the daemon may be remote. */
 export function isInContainer(pid: number, containerId: string): boolean {
   try {
     return readFileSync(`/proc/${pid}/cgroup`, 'utf8').includes(containerId)
@@ -14,13 +14,13 @@ export function isInContainer(pid: number, containerId: string): boolean {
   }
 }
 
-/** Resident bytes; undefined when it has ended or runs on another host. */
+/** Resident bytes; undefined if it has exited or runs on another host. */
 export function containerMemoryBytes(pid: number | undefined): number | undefined {
   const one = read(pid, 'memory', 'memory.stat', /^total_rss (\d+)$/m)
   return one ?? read(pid, '', 'memory.stat', /^anon (\d+)$/m)
 }
 
-/** Processor time in ms of all that ran in it. */
+/** CPU time in ms of all processes that ran in it. */
 export function containerCpuMs(pid: number | undefined): number | undefined {
   const nanoseconds = read(pid, 'cpuacct', 'cpuacct.usage', /^(\d+)$/m)
   if (nanoseconds !== undefined) return nanoseconds / 1e6

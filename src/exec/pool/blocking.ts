@@ -1,7 +1,7 @@
 /**
- * Recognises an instance whose event loop is held by a call that computes: its free slots are of no
- * use until that call ends. A share of CPU time would not show it on a busy host, so the test is
- * whether its main thread stays runnable while no call ends.
+ * Detects an instance whose event loop is blocked by a CPU-bound call: its free slots are useless
+ * until that call finishes. A share of CPU time would not show this on a busy host, so the test is
+ * whether its main thread stays runnable while no call finishes.
  */
 
 /** The main thread of an instance, read from outside. */
@@ -11,24 +11,24 @@ export interface ThreadReading {
   readonly cpuMs: number
 }
 
-/** An instance is looked at when no call has ended on it for this long. */
+/** An instance is checked when no call has finished on it for this long. */
 export const suspectMs = 25
-/** CPU time between the looks; a thread that has used less may only be waiting for a core. */
+/** CPU time across the checks; a thread that has used less may only be waiting for a core. */
 const computedMsMin = 20
-/** Pause after a look that found the thread asleep, as it is under most long calls. */
+/** Delay after a check that found the thread asleep, as it is during most long calls. */
 const asleepMs = 100
 /** Beyond this many instances for each core, more of them only slow each other down. */
 export const instancesPerCoreMax = 4
 
 export class BlockWatch {
   dueMs = 0
-  /** CPU time at the first of the looks in a row that found the thread runnable. */
+  /** CPU time at the first of the consecutive checks that found the thread runnable. */
   #fromCpuMs: number | undefined
   #progressMs = 0
   #sleeps = 0
 
-  /** Whether the instance computes. `progressMs` changes whenever one of its calls ends. */
-  look(thread: ThreadReading | undefined, progressMs: number, nowMs: number): boolean {
+  /** Whether the instance is blocked. `progressMs` changes whenever one of its calls finishes. */
+  check(thread: ThreadReading | undefined, progressMs: number, nowMs: number): boolean {
     if (progressMs !== this.#progressMs) this.#fromCpuMs = undefined
     this.#progressMs = progressMs
     this.#sleeps = thread?.isRunnable === true ? 0 : this.#sleeps + 1

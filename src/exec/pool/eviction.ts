@@ -1,4 +1,4 @@
-/** Which idle instances make room for another function's. All or nothing, least recently used. */
+/** Chooses idle instances to evict for another function: least recently used, all or nothing. */
 
 export interface Candidate {
   readonly idleSinceMs: number

@@ -1,9 +1,9 @@
 /**
- * The instances and the waiting calls of one function. Instances with a free slot hang in lists by
- * how many calls they run, each list last-in first-out, so that taking and giving back a slot move
- * one instance from one list to its neighbour and allocate nothing.
+ * A fleet is the instances and the waiting calls of one function. Instances with a free slot are
+ * kept in last-in first-out lists, one for each number of running calls, so that taking or
+ * releasing a slot moves one instance to the neighbouring list and allocates nothing.
  */
-import { assert, type ErrorCode } from '../../errors.ts'
+import { assert, type ErrorCode } from '../../base/errors.ts'
 import { InstanceList, type InstanceState } from './instance.ts'
 import { Estimate, expectedWaitMs, type Pressure, runSamplesMin, startMsDefault } from './scale.ts'
 import { Spread } from './spread.ts'
@@ -11,8 +11,10 @@ import { Spread } from './spread.ts'
 export type PoolInstance<C extends object> = InstanceState<Fleet<C>>
 
 export interface Demand {
-  /** Names what an instance is made from; the same key always comes with the same demand. */
+  /** Identifies the spec; the same key always comes with the same demand. */
   readonly key: string
+  /** A full node is shared between apps. */
+  readonly appId: string
   readonly memoryMb: number
   /** Calls that one instance takes at a time, at least 1. */
   readonly concurrency: number
@@ -39,7 +41,7 @@ export interface FnStats {
   readonly isRetired: boolean
 }
 
-/** What one more call would find. */
+/** The load of one function on this node, as a new call would find it. */
 export interface FnLoad {
   /** Calls that would run at once, on instances that are ready. */
   readonly free: number
@@ -48,9 +50,9 @@ export interface FnLoad {
   /** Instances that are being started or resumed. */
   readonly starting: number
   readonly paused: number
-  /** How long one more call would wait for a place, by what is known. */
+  /** Estimate of how long a new call would wait for a slot. */
   readonly waitMs: number
-  /** How long calls run, of late; 0 until a few have ended. */
+  /** Recent run time of calls; 0 until a few have finished. */
   readonly runMs: number
 }
 
@@ -90,7 +92,7 @@ export class Fleet<C extends object> {
   evictableMb = 0
   /** A lower bound on when the next idle instance is to be paused. */
   pauseDueMs = Number.POSITIVE_INFINITY
-  /** When an arrival last made the pool look at scaling. */
+  /** When an arriving call last triggered a scaling decision. */
   scaledAtMs = Number.NEGATIVE_INFINITY
   /** Since when the expected wait is above a start's cost; undefined while it is not. */
   pressedSinceMs: number | undefined
@@ -99,17 +101,17 @@ export class Fleet<C extends object> {
   startFailures = 0
   failure: { readonly code: ErrorCode; readonly detail: string | undefined } | undefined
   backoffUntilMs = 0
-  /** Early exits in a row of instances that had started; they slow down `instancesMin` only. */
+  /** Consecutive early exits of started instances; they delay starts for `instancesMin` only. */
   exits = 0
   restartAtMs = 0
 
   waiting = 0
   firstWaiter: Waiter<C> | undefined
-  #lastWaiter: Waiter<C> | undefined
+  lastWaiter: Waiter<C> | undefined
   readonly #idle = new InstanceList<Fleet<C>>()
   readonly #paused = new InstanceList<Fleet<C>>()
-  /** Instances by their number of running calls, 1 to concurrency - 1; made on demand. */
-  readonly #partly: (InstanceList<Fleet<C>> | undefined)[] = []
+  /** Instances by their number of running calls, 1 to concurrency - 1; created on demand. */
+  readonly #partlyBusy: (InstanceList<Fleet<C>> | undefined)[] = []
   /** No list below the first index holds an instance, nor one above the second. */
   #partlyFrom = 1
   #partlyTo = 0
@@ -129,7 +131,7 @@ export class Fleet<C extends object> {
     return this.ready + this.starting + this.resuming
   }
 
-  /** Usable instances that no computing call holds. */
+  /** Usable instances whose event loop is not blocked. */
   get unblocked(): number {
     return this.usable - this.#blocked
   }
@@ -165,15 +167,15 @@ export class Fleet<C extends object> {
     return this.ready - this.#idle.size
   }
 
-  /** Calls on instances that take more. */
+  /** Calls on ready instances, which excludes doomed ones. */
   get running(): number {
     return this.ready * this.demand.concurrency - this.freeSlots - this.#blockedSlots
   }
 
   /**
-   * Over how many instances calls spread. Of those that take one call at a time, every busy one is
-   * full, so there is nothing to choose; but each idles while its answer is on its way, so one per
-   * core is worth having from the first.
+   * The number of instances that calls spread over. With one call at a time, every busy instance
+   * is full, so there is nothing to choose; but each idles while its response is in transit, so
+   * one per core is worthwhile from the start.
    */
   widthOf(cpus: number): number {
     return this.demand.concurrency === 1 ? cpus : this.spread.width
@@ -188,8 +190,8 @@ export class Fleet<C extends object> {
   /**
    * The instance for the next call. Calls spread over idle instances until as many are busy as
    * `spread` says. From there on the least loaded busy one takes the call, and an idle one only
-   * when all busy ones are full. Of too many busy ones the most loaded takes it, so that the others
-   * fall idle. With one call per instance this is plain last-in first-out.
+   * when all busy ones are full. If too many are busy, the most loaded takes it, so that the others
+   * become idle. With one call per instance this is plain last-in first-out.
    */
   pick(): PoolInstance<C> | undefined {
     if (this.freeSlots === 0) return undefined
@@ -201,7 +203,7 @@ export class Fleet<C extends object> {
 
   #leastLoaded(): PoolInstance<C> | undefined {
     for (; this.#partlyFrom < this.demand.concurrency; this.#partlyFrom += 1) {
-      const instance = this.#partly[this.#partlyFrom]?.newest
+      const instance = this.#partlyBusy[this.#partlyFrom]?.newest
       if (instance !== undefined) return instance
     }
     return undefined
@@ -209,7 +211,7 @@ export class Fleet<C extends object> {
 
   #mostLoaded(): PoolInstance<C> | undefined {
     for (; this.#partlyTo > 0; this.#partlyTo -= 1) {
-      const instance = this.#partly[this.#partlyTo]?.newest
+      const instance = this.#partlyBusy[this.#partlyTo]?.newest
       if (instance !== undefined) return instance
     }
     return undefined
@@ -219,16 +221,21 @@ export class Fleet<C extends object> {
     return this.freeSlots === this.#idle.size * this.demand.concurrency
   }
 
-  take(instance: PoolInstance<C>, nowMs: number): void {
+  /** Calls with a pin may exceed the instance's concurrency. */
+  #slotsOf({ running }: PoolInstance<C>): number {
+    return Math.max(0, this.demand.concurrency - running)
+  }
+
+  take(instance: PoolInstance<C>, nowMs: number, isPinned = false): void {
     assert(instance.phase === 'ready', 'only a ready instance takes calls')
-    assert(instance.running < this.demand.concurrency, 'an instance has a free slot to take')
+    assert(this.#slotsOf(instance) > 0 || isPinned, 'an instance has a free slot to take')
     this.#unlist(instance)
     if (instance.running === 0) instance.progressMs = nowMs
     instance.running += 1
     this.#list(instance)
   }
 
-  give(instance: PoolInstance<C>, nowMs: number): void {
+  release(instance: PoolInstance<C>, nowMs: number): void {
     assert(instance.running > 0, 'a slot is given back once')
     if (instance.phase === 'ready') this.#unlist(instance)
     instance.running -= 1
@@ -245,7 +252,7 @@ export class Fleet<C extends object> {
   recall(instance: PoolInstance<C>, nowMs: number): void {
     assert(instance.isBlocked && instance.running > 0, 'calls are recalled from a blocked instance')
     instance.running -= 1
-    this.#blockedSlots += 1
+    if (this.#slotsOf(instance) > 0) this.#blockedSlots += 1
     instance.idleSinceMs = nowMs
   }
 
@@ -255,9 +262,9 @@ export class Fleet<C extends object> {
     this.#list(instance)
   }
 
-  #countBlocked({ running }: PoolInstance<C>, sign: 1 | -1): void {
+  #countBlocked(instance: PoolInstance<C>, sign: 1 | -1): void {
     this.#blocked += sign
-    this.#blockedSlots += sign * (this.demand.concurrency - running)
+    this.#blockedSlots += sign * this.#slotsOf(instance)
   }
 
   add(instance: PoolInstance<C>): void {
@@ -273,7 +280,7 @@ export class Fleet<C extends object> {
   }
 
   markResumed(instance: PoolInstance<C>, nowMs: number): void {
-    assert(instance.phase === 'resuming', 'what is resumed was asked for')
+    assert(instance.phase === 'resuming', 'a resume was requested')
     this.resuming -= 1
     this.#beginIdle(instance, nowMs)
   }
@@ -308,7 +315,7 @@ export class Fleet<C extends object> {
     return instance
   }
 
-  /** The pause did not come about. It is idle for as long as it was, and is tried again later. */
+  /** Handles a failed pause: the instance keeps its idle time, and the pause is retried later. */
   undoPause(instance: PoolInstance<C>, nowMs: number): void {
     if (instance.phase === 'paused') this.#paused.remove(instance)
     else this.resuming -= 1
@@ -316,7 +323,7 @@ export class Fleet<C extends object> {
     this.#enterReady(instance)
   }
 
-  /** The idle instances whose pause is due, and since this is known then, when the next one is. */
+  /** Returns the idle instances whose pause is due, and updates `pauseDueMs` for the rest. */
   takeDueForPause(nowMs: number): PoolInstance<C>[] {
     const found: PoolInstance<C>[] = []
     this.pauseDueMs = Number.POSITIVE_INFINITY
@@ -332,7 +339,7 @@ export class Fleet<C extends object> {
     return canPause ? pauseFromMs + this.demand.pauseAfterMs : Number.POSITIVE_INFINITY
   }
 
-  /** Takes an instance out of use; its running calls go on. */
+  /** Stops giving calls to an instance; its running calls continue. */
   doom(instance: PoolInstance<C>): void {
     if (instance.phase === 'ready') {
       this.#unlist(instance)
@@ -344,6 +351,12 @@ export class Fleet<C extends object> {
     instance.phase = 'doomed'
   }
 
+  /** Undoes `doom` for an instance that still runs calls. */
+  reinstate(instance: PoolInstance<C>): void {
+    assert(instance.phase === 'doomed' && instance.running > 0, 'a drained instance is stopped')
+    this.#enterReady(instance)
+  }
+
   remove(instance: PoolInstance<C>): void {
     this.doom(instance)
     this.instances.delete(instance)
@@ -352,13 +365,13 @@ export class Fleet<C extends object> {
   #list(instance: PoolInstance<C>): void {
     if (instance.isBlocked) return this.#countBlocked(instance, 1)
     const { concurrency } = this.demand
-    this.freeSlots += concurrency - instance.running
+    this.freeSlots += this.#slotsOf(instance)
     if (instance.running === 0) {
       this.#idle.insert(instance)
       this.pauseDueMs = Math.min(this.pauseDueMs, this.#pauseDueMsOf(instance))
     } else if (instance.running < concurrency) {
-      const list = this.#partly[instance.running] ?? new InstanceList<Fleet<C>>()
-      this.#partly[instance.running] = list
+      const list = this.#partlyBusy[instance.running] ?? new InstanceList<Fleet<C>>()
+      this.#partlyBusy[instance.running] = list
       list.push(instance)
       if (instance.running < this.#partlyFrom) this.#partlyFrom = instance.running
       if (instance.running > this.#partlyTo) this.#partlyTo = instance.running
@@ -367,9 +380,9 @@ export class Fleet<C extends object> {
 
   #unlist(instance: PoolInstance<C>): void {
     if (instance.isBlocked) return this.#countBlocked(instance, -1)
-    this.freeSlots -= this.demand.concurrency - instance.running
+    this.freeSlots -= this.#slotsOf(instance)
     if (instance.running === 0) this.#idle.remove(instance)
-    else this.#partly[instance.running]?.remove(instance)
+    else this.#partlyBusy[instance.running]?.remove(instance)
   }
 
   stats(): FnStats {
@@ -392,7 +405,7 @@ export class Fleet<C extends object> {
     }
   }
 
-  /** Looks at no instance, because others may ask for each call that they send. */
+  /** Takes constant time, because the load balancer may read it for every call. */
   load(nowMs: number): FnLoad {
     const { freeSlots: free, running, waiting, paused } = this
     const starting = this.starting + this.resuming
@@ -403,13 +416,15 @@ export class Fleet<C extends object> {
   #waitMs(nowMs: number): number {
     if (this.freeSlots > 0) return 0
     const startMs = this.startTime.ms ?? startMsDefault
+    const waitedMs = this.firstWaiter === undefined ? 0 : nowMs - this.firstWaiter.sinceMs
+    // No start is under way, so calls wait for memory, which another node may have.
+    if (this.usable === 0) return Math.max(waitedMs, startMs)
     if (this.ready === this.#blocked) return startMs
     const inTurn = (this.waiting + 1) / (this.usable * this.demand.concurrency)
-    const waitedMs = this.firstWaiter === undefined ? 0 : nowMs - this.firstWaiter.sinceMs
     return Math.max(waitedMs, inTurn * (this.runTime.ms ?? startMs))
   }
 
-  /** What scaling decides by; also notes since when calls have waited longer than a start. */
+  /** Returns the input of `wantsStart`, and updates `pressedSinceMs`. */
   pressure(cpus: number, isSaturated: boolean, nowMs: number, oldestMs: number): Pressure {
     const pressure = {
       waiting: this.waiting,
@@ -434,7 +449,7 @@ export class Fleet<C extends object> {
     return pressure
   }
 
-  /** Age that the oldest running call has at least. Looks at every instance. */
+  /** A lower bound on the age of the oldest running call. Visits every instance. */
   oldestRunningMs(nowMs: number): number {
     let oldestMs = 0
     for (const instance of this.instances) {
@@ -446,17 +461,17 @@ export class Fleet<C extends object> {
 
   enqueue(waiter: Waiter<C>): void {
     if (this.waiting === 0) this.waitingSinceMs = waiter.sinceMs
-    waiter.previous = this.#lastWaiter
-    if (this.#lastWaiter === undefined) this.firstWaiter = waiter
-    else this.#lastWaiter.next = waiter
-    this.#lastWaiter = waiter
+    waiter.previous = this.lastWaiter
+    if (this.lastWaiter === undefined) this.firstWaiter = waiter
+    else this.lastWaiter.next = waiter
+    this.lastWaiter = waiter
     this.waiting += 1
   }
 
-  unqueue(waiter: Waiter<C>): void {
+  dequeue(waiter: Waiter<C>): void {
     if (waiter.previous === undefined) this.firstWaiter = waiter.next
     else waiter.previous.next = waiter.next
-    if (waiter.next === undefined) this.#lastWaiter = waiter.previous
+    if (waiter.next === undefined) this.lastWaiter = waiter.previous
     else waiter.next.previous = waiter.previous
     waiter.next = undefined
     waiter.previous = undefined

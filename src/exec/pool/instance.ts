@@ -1,4 +1,4 @@
-/** One instance as the pool sees it, and the lists that instances hang in. */
+/** The pool's state of one instance, and an intrusive list of such states. */
 import { BlockWatch } from './blocking.ts'
 import type { CpuReading } from './spread.ts'
 
@@ -12,24 +12,30 @@ export class InstanceState<F> {
   readonly fleet: F
   readonly memoryMb: number
   readonly startedMs: number
-  /** `doomed` takes no further call and is stopped when its last one ends. */
+  /** `doomed` takes no further call and is stopped when its last one finishes. */
   phase: InstancePhase = 'starting'
   /** The start waits for an image or a bundle. */
   isFetching = false
   running = 0
+  /** The running calls that are open WebSockets. */
+  webSockets = 0
+  /** It did not drain in time for another app, and need not yield again before this time. */
+  keptUntilMs = 0
   readyMs = 0
   idleSinceMs = 0
   canPause = false
-  /** Where the time begins after which it is paused while idle. */
+  /** It has sessions, so it is not stopped yet when its function changes. */
+  isHeld = false
+  /** The time from which `pauseAfterMs` is counted. */
   pauseFromMs = 0
   /**
-   * When a call last ended here, or the first began. While calls run, one of them is at least as
-   * old as this, which is what scaling wants to know, without a record per call.
+   * When a call last finished on it, or the first began. At least one running call is this old,
+   * which gives scaling the age that it needs without a record per call.
    */
   progressMs = 0
   /** The last reading of the instance's CPU time. */
   cpu: CpuReading | undefined
-  /** A call computes on it, so it offers no slot. */
+  /** A CPU-bound call blocks its event loop, so it offers no slot. */
   isBlocked = false
   readonly blockWatch = new BlockWatch()
   newer: InstanceState<F> | undefined
@@ -44,8 +50,8 @@ export class InstanceState<F> {
 }
 
 /**
- * A list through the instances themselves, in the order in which they fell idle where that is what
- * they are: `newest` is taken first, `oldest` times out first.
+ * An intrusive doubly linked list. Idle instances are ordered by when they became idle: `newest`
+ * is used first, `oldest` times out first.
  */
 export class InstanceList<F> {
   newest: InstanceState<F> | undefined
@@ -56,7 +62,7 @@ export class InstanceList<F> {
     this.#putAfter(this.newest, instance)
   }
 
-  /** Where it belongs by when it fell idle; nearly always that is the end. */
+  /** Inserts in the order of `idleSinceMs`, which is nearly always at the end. */
   insert(instance: InstanceState<F>): void {
     let older = this.newest
     while (older !== undefined && older.idleSinceMs > instance.idleSinceMs) older = older.older

@@ -1,9 +1,9 @@
 /**
- * The instances of the node: their memory, the starts under way, what is idle and for how long.
- * Knows how to start, stop and make room; when to is the pool's affair.
+ * Tracks the instances of the node: their memory, the starts in progress, and idle times. It
+ * starts, stops and evicts instances when the pool decides to.
  */
 
-import { assert, type ErrorCode } from '../../errors.ts'
+import { assert, type ErrorCode } from '../../base/errors.ts'
 import { instancesPerCoreMax, suspectMs } from './blocking.ts'
 import { chooseVictims } from './eviction.ts'
 import type { Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
@@ -20,9 +20,9 @@ export type Effect<C> =
       readonly key: string
       readonly why: StopReason
     }
-  /** `pauseFailed` tells that it did not come about. */
+  /** A failure is reported through `pauseFailed`. */
   | { readonly do: 'pause'; readonly instance: InstanceId; readonly key: string }
-  /** After the pause, which may still be under way. `resumed` or `resumeFailed` tells the end. */
+  /** Runs after the pause, which may be in progress. Report with `resumed` or `resumeFailed`. */
   | { readonly do: 'resume'; readonly instance: InstanceId; readonly key: string }
   /** A waiting call got a slot. */
   | { readonly do: 'assign'; readonly call: C; readonly instance: InstanceId }
@@ -33,7 +33,7 @@ export type Effect<C> =
       readonly detail?: string
     }
 
-/** Instances whose CPU time is read with one look, or a few more. */
+/** The approximate limit of instances whose CPU time is read in one sample. */
 const measuredMax = 32
 
 export interface InventoryStats {
@@ -41,7 +41,7 @@ export interface InventoryStats {
   readonly memoryMbAvailable: number
   /** The part of what is used that eviction could free. */
   readonly memoryMbEvictable: number
-  /** Starts that take their turn; those that fetch do not. */
+  /** Starts that count against `startsMax`; those that are fetching do not. */
   readonly starting: number
   readonly fns: readonly FnStats[]
 }
@@ -52,7 +52,7 @@ export interface PoolLoad {
   readonly memoryMbFree: number
   /** Memory of the idle instances that may be evicted. */
   readonly memoryMbIdle: number
-  /** How long the first of those to go has been idle; 0 without one. */
+  /** How long the next instance to be evicted has been idle; 0 if there is none. */
   readonly idleMs: number
   readonly waiting: number
   /** Functions with instances or waiting calls, by key; not those that take no more calls. */
@@ -61,10 +61,10 @@ export interface PoolLoad {
 
 /** Demand and shortages on this node, for the scale hint. */
 export interface Strain {
-  /** Under way, and able to use further cores: of a function at its limit one for each instance. */
+  /** Calls that could use more cores; a function at its limit counts one for each instance. */
   readonly calls: number
   readonly memoryMb: number
-  /** How long the first call has waited whose function may have more instances, but gets none. */
+  /** The longest wait of a call whose function is below its limit but gets no new instance. */
   readonly waitMs: number
   /** Like `waitMs`, for functions that lack the memory for another instance. */
   readonly memoryWaitMs: number
@@ -86,10 +86,11 @@ export class Inventory<C extends object> {
   /** A lower bound on the time of the next idle timeout or pause. */
   idleWakeMs = Number.POSITIVE_INFINITY
   readonly #instances = new Map<InstanceId, PoolInstance<C>>()
+  readonly #memoryMbByApp = new Map<string, number>()
   #lastId = 0
   #refusedTotal = 0
-  /** Counts the functions that were measured, to give each its turn. */
-  #measured = 0
+  /** Round-robin cursor over the functions to measure. */
+  #measureCursor = 0
 
   constructor(memoryMbMax: number) {
     this.memoryMbMax = memoryMbMax
@@ -97,7 +98,7 @@ export class Inventory<C extends object> {
 
   /** Undefined for an instance that was stopped or is gone. */
   find(id: InstanceId): PoolInstance<C> | undefined {
-    assert(id >= 1 && id <= this.#lastId, 'the pool named every instance')
+    assert(id >= 1 && id <= this.#lastId, 'the pool issued this instance id')
     return this.#instances.get(id)
   }
 
@@ -132,7 +133,7 @@ export class Inventory<C extends object> {
       const { running, waiting, instances, firstWaiter, demand } = fleet
       const isAtLimit = instances.size >= demand.instancesMax
       calls += isAtLimit ? Math.min(running, instances.size) : running + waiting
-      if (firstWaiter === undefined || isAtLimit || !this.#isHeldUp(fleet, nowMs)) continue
+      if (firstWaiter === undefined || isAtLimit || !this.#lacksCapacity(fleet, nowMs)) continue
       const waitedMs = nowMs - firstWaiter.sinceMs
       waitMs = Math.max(waitMs, waitedMs)
       if (!this.canMakeRoom(fleet)) memoryWaitMs = Math.max(memoryWaitMs, waitedMs)
@@ -141,15 +142,24 @@ export class Inventory<C extends object> {
     return { calls, memoryMb, waitMs, memoryWaitMs, refusedTotal: this.#refusedTotal }
   }
 
-  /** Whether a call may wait: its function has instances, or could have the first one. */
-  admits(fleet: Fleet<C>): boolean {
-    if (fleet.instances.size > 0 || this.canMakeRoom(fleet)) return true
+  /** A call was refused because its function has no instance and no memory for one. */
+  countRefusal(): void {
     this.#refusedTotal += 1
-    return false
   }
 
-  /** Whether calls wait for what the node lacks: not for a start, an image or a broken function. */
-  #isHeldUp(fleet: Fleet<C>, nowMs: number): boolean {
+  memoryMbOf(appId: string): number {
+    return this.#memoryMbByApp.get(appId) ?? 0
+  }
+
+  #addMemory({ demand }: Fleet<C>, mb: number): void {
+    this.memoryMb += mb
+    const ofApp = this.memoryMbOf(demand.appId) + mb
+    if (ofApp === 0) this.#memoryMbByApp.delete(demand.appId)
+    else this.#memoryMbByApp.set(demand.appId, ofApp)
+  }
+
+  /** Whether calls wait for node capacity, rather than for a start, an image or a backoff. */
+  #lacksCapacity(fleet: Fleet<C>, nowMs: number): boolean {
     const { waiting, starting, resuming, fetching, demand } = fleet
     if (this.isClosing(fleet) || fetching > 0 || nowMs < fleet.backoffUntilMs) return false
     return waiting > (starting + resuming) * demand.concurrency
@@ -169,7 +179,7 @@ export class Inventory<C extends object> {
     const instance = new InstanceState(this.#lastId, fleet, fleet.demand.memoryMb, nowMs)
     fleet.add(instance)
     this.#instances.set(instance.id, instance)
-    this.memoryMb += instance.memoryMb
+    this.#addMemory(fleet, instance.memoryMb)
     this.starting += 1
     assert(this.memoryMb <= this.memoryMbMax, 'the memory of all instances fits the node')
     this.effects.push({ do: 'start', instance: instance.id, key: fleet.demand.key })
@@ -193,14 +203,14 @@ export class Inventory<C extends object> {
     instance.fleet.pause(instance)
     const { key } = instance.fleet.demand
     this.effects.push({ do: 'pause', instance: instance.id, key })
-    this.noteEvictable(instance.fleet)
+    this.updateEvictable(instance.fleet)
   }
 
   /** Needs neither memory nor a start: the paused instance has both already. */
   resume(fleet: Fleet<C>): void {
     const instance = fleet.resume()
     this.effects.push({ do: 'resume', instance: instance.id, key: fleet.demand.key })
-    this.noteEvictable(fleet)
+    this.updateEvictable(fleet)
   }
 
   remove(instance: PoolInstance<C>): void {
@@ -209,32 +219,33 @@ export class Inventory<C extends object> {
     if (instance.phase === 'starting') this.starting -= 1
     fleet.remove(instance)
     this.#instances.delete(instance.id)
-    this.memoryMb -= instance.memoryMb
-    this.noteEvictable(fleet)
+    this.#addMemory(fleet, -instance.memoryMb)
+    this.updateEvictable(fleet)
   }
 
   /** Stops the instances of a closing function that have nothing to do. */
-  dismiss(fleet: Fleet<C>): void {
+  stopUnused(fleet: Fleet<C>): void {
     const why = this.isDraining ? 'draining' : 'retired'
     for (const instance of fleet.instances) {
       if (instance.phase === 'doomed' || instance.running > 0) continue
+      if (instance.isHeld && !this.isDraining) continue
       const mayHelp = instance.phase === 'starting' || instance.phase === 'resuming'
       if (!mayHelp || fleet.waiting === 0) this.stop(instance, why)
     }
-    this.noteEvictable(fleet)
-    this.forgetIfOver(fleet)
+    this.updateEvictable(fleet)
+    this.forgetIfRetired(fleet)
   }
 
-  forgetIfOver(fleet: Fleet<C>): void {
+  forgetIfRetired(fleet: Fleet<C>): void {
     if (!fleet.isRetired || fleet.waiting > 0 || fleet.instances.size > 0) return
     this.fleets.delete(fleet.demand.key)
   }
 
-  /** Keeps the sum of evictable memory, so that "is there room?" needs no search. */
-  noteEvictable(fleet: Fleet<C>): void {
+  /** Maintains the sum of evictable memory, so that `canMakeRoom` needs no search. */
+  updateEvictable(fleet: Fleet<C>): void {
     const { idle, paused, ready } = fleet
-    const spare = Math.max(0, Math.min(idle, ready - this.instancesMin(fleet)) + paused)
-    const evictableMb = spare * fleet.demand.memoryMb
+    const surplus = Math.max(0, Math.min(idle, ready - this.instancesMin(fleet)) + paused)
+    const evictableMb = surplus * fleet.demand.memoryMb
     if (fleet.pauseDueMs < this.idleWakeMs) this.idleWakeMs = fleet.pauseDueMs
     if (evictableMb === fleet.evictableMb) return
     this.evictableMb += evictableMb - fleet.evictableMb
@@ -249,48 +260,52 @@ export class Inventory<C extends object> {
     return this.memoryMbMax - this.memoryMb
   }
 
+  /** Takes memory for something that is not an instance, or with a negative amount returns it. */
+  reserve(mb: number): boolean {
+    if (mb > this.freeMb + this.evictableMb) return false
+    const victims = chooseVictims(this.evictableFor(undefined), mb - this.freeMb)
+    for (const victim of victims) this.stop(victim, 'evicted')
+    this.memoryMb += mb
+    return true
+  }
+
   canMakeRoom(fleet: Fleet<C>): boolean {
     const othersMb = this.evictableMb - fleet.evictableMb
     return fleet.demand.memoryMb <= this.freeMb + othersMb
   }
 
-  /** Evicts idle instances of other functions as far as needed; false when that is not enough. */
-  makeRoom(fleet: Fleet<C>): boolean {
-    const needMb = fleet.demand.memoryMb - this.freeMb
-    if (needMb <= 0) return true
-    if (!this.canMakeRoom(fleet)) return false
-    const candidates: PoolInstance<C>[] = []
+  /** The idle instances of other functions that are beyond their `instancesMin`. */
+  evictableFor(fleet: Fleet<C> | undefined): PoolInstance<C>[] {
+    const found: PoolInstance<C>[] = []
     for (const other of this.fleets.values()) {
       if (other === fleet) continue
-      let spare = other.evictableMb / other.demand.memoryMb
-      if (spare === 0) continue
+      let surplus = other.evictableMb / other.demand.memoryMb
+      if (surplus === 0) continue
       for (const unused of other.unused()) {
-        candidates.push(unused)
-        spare -= 1
-        if (spare === 0) break
+        found.push(unused)
+        surplus -= 1
+        if (surplus === 0) break
       }
     }
-    for (const victim of chooseVictims(candidates, needMb)) this.stop(victim, 'evicted')
-    return true
+    return found
   }
 
   /**
-   * Instances of functions with several calls at a time, as far as their number is not settled by
-   * how long calls wait. Each is worth a few reads of files, so there is a limit, and functions
-   * beyond it take turns.
+   * Selects instances of concurrent functions whose scaling depends on CPU time. Each costs a few
+   * file reads, so the number is limited, and functions beyond the limit take turns.
    */
   toMeasure(cpus: number): InstanceId[] {
     const fleets = [...this.fleets.values()].filter(fleet => fleet.isMeasured(cpus))
     const found: InstanceId[] = []
     for (let turn = 0; turn < fleets.length && found.length < measuredMax; turn += 1) {
-      this.#measured += 1
-      const instances = fleets[this.#measured % fleets.length]?.instances ?? []
+      this.#measureCursor += 1
+      const instances = fleets[this.#measureCursor % fleets.length]?.instances ?? []
       for (const { phase, id } of instances) if (phase === 'ready') found.push(id)
     }
     return found
   }
 
-  /** Instances that a computing call may hold, and that are due for a look. */
+  /** Instances whose event loop may be blocked, and that are due for a check. */
   suspects(nowMs: number): PoolInstance<C>[] {
     const found: PoolInstance<C>[] = []
     for (const instance of this.#instances.values()) {
@@ -303,7 +318,7 @@ export class Inventory<C extends object> {
   }
 
   /** Whether another instance can take the calls of this one, or can be started for them. */
-  hasStandIn({ fleet, isBlocked }: PoolInstance<C>, cpus: number, nowMs: number): boolean {
+  hasAlternative({ fleet, isBlocked }: PoolInstance<C>, cpus: number, nowMs: number): boolean {
     if (fleet.unblocked > (isBlocked ? 0 : 1)) return true
     if (this.isClosing(fleet) || nowMs < fleet.backoffUntilMs) return false
     const most = Math.min(fleet.demand.instancesMax, instancesPerCoreMax * cpus)
@@ -328,8 +343,8 @@ export class Inventory<C extends object> {
     return shares
   }
 
-  /** Stops what is idle for too long, never below `instancesMin`, and pauses what may rest. */
-  rest(nowMs: number): void {
+  /** Stops instances that are idle for too long, down to `instancesMin`, and pauses those due. */
+  expireIdle(nowMs: number): void {
     let wakeMs = Number.POSITIVE_INFINITY
     for (const fleet of this.fleets.values()) {
       while (fleet.evictableMb > 0 && fleet.oldestUnused !== undefined) {

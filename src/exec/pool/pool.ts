@@ -1,16 +1,17 @@
 /**
- * The pool decides, and does nothing: which instance takes a call, when one more is started, which
- * idle one is paused or makes room. It is pure and synchronous; time comes in as an argument,
- * decisions go out as effects that the runner carries out in their order.
+ * The pool only decides: which instance takes a call, when another is started, and which idle one
+ * is paused or evicted. It is pure and synchronous; time is an argument, and decisions are returned
+ * as effects that the runner applies in order.
  *
- * Always true after an operation: the memory of all instances fits the node; no call waits while an
- * instance of its function has a free slot, or is paused and not asked for; every call that waits
- * is assigned, failed or cancelled exactly once. A stopped instance counts as gone at once: a
- * runner that wants memory never to be used twice awaits the stops before a start that follows
- * them. What is reported of an instance after its stop is ignored, because the two can cross.
+ * Invariants after each operation: the memory of all instances fits the node; no call waits while
+ * an instance of its function has a free slot, or is paused and not being resumed; every waiting
+ * call is assigned, failed or cancelled exactly once. A stopped instance counts as gone at once,
+ * so to avoid using memory twice the runner awaits stops before a start that follows them. Reports
+ * about an instance that was already stopped are ignored, because the two can race.
  */
-import { assert, type ErrorCode } from '../../errors.ts'
+import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
+import { Fairness, queueToShorten } from './fairness.ts'
 import { type Demand, Fleet, type FnLoad, type PoolInstance, Waiter } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
 import {
@@ -37,8 +38,8 @@ export interface PoolLimits {
   readonly waitMs: number
 }
 
-/** `waiting`: an `assign` or `fail` effect for the call follows, perhaps already with this turn. */
-export type Placement = InstanceId | 'waiting' | 'busy' | 'too-large'
+/** `waiting`: an `assign` or `fail` effect for the call follows, perhaps in the same turn. */
+export type SlotResult = InstanceId | 'waiting' | 'busy' | 'too-large'
 
 /** How often `tick` is due: about two starts of a process, so that a backlog is met in time. */
 export const sweepMs = 50
@@ -50,15 +51,17 @@ export class Pool<C extends object> {
   readonly #inventory: Inventory<C>
   readonly #waiters = new Map<C, Waiter<C>>()
   /** Functions with waiting calls. */
-  readonly #hungry = new Set<Fleet<C>>()
+  readonly #fleetsWithWaiters = new Set<Fleet<C>>()
+  readonly #fairness: Fairness<C>
   readonly #scaler: Scaler<C>
 
   constructor(limits: PoolLimits) {
-    assert(limits.startsMax >= 1, 'an instance may start')
-    assert(limits.cpus >= 1, 'a node has a core')
+    assert(limits.startsMax >= 1, 'startsMax is at least 1')
+    assert(limits.cpus >= 1, 'cpus is at least 1')
     this.#limits = limits
     this.#inventory = new Inventory(limits.memoryMbMax)
-    this.#scaler = new Scaler(limits, this.#inventory)
+    this.#fairness = new Fairness(this.#inventory, limits.waitMs)
+    this.#scaler = new Scaler(limits, this.#inventory, this.#fairness)
   }
 
   /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
@@ -70,7 +73,7 @@ export class Pool<C extends object> {
     return this.#inventory.fleets.has(key)
   }
 
-  /** Makes a function known; again is harmless, and takes a retired key back into use. */
+  /** Registers a function. Idempotent, and puts a retired key back into use. */
   define(demand: Demand, nowMs: number): void {
     let fleet = this.#inventory.fleets.get(demand.key)
     if (fleet === undefined) {
@@ -78,55 +81,104 @@ export class Pool<C extends object> {
       this.#inventory.fleets.set(demand.key, fleet)
     } else if (!fleet.isRetired) return
     fleet.isRetired = false
-    this.#inventory.noteEvictable(fleet)
+    this.#inventory.updateEvictable(fleet)
     this.#scaler.keepMin(fleet, nowMs)
   }
 
-  /** The function changed or is gone: what is idle stops now, what is busy when it is done. */
+  /** The function changed or was deleted: idle instances stop now, busy ones when they finish. */
   retire(key: string, nowMs: number): void {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined || fleet.isRetired) return
     fleet.isRetired = true
     this.#scaler.keepMin(fleet, nowMs)
-    this.#inventory.dismiss(fleet)
-    this.#scaler.feed(nowMs)
+    this.#inventory.stopUnused(fleet)
+    this.#scaler.retryDeferred(nowMs)
   }
 
-  /** SIGTERM: refuses new calls and stops what is idle. Waiting calls are still served. */
+  /** Refuses new calls and stops idle instances, on SIGTERM. Waiting calls are still served. */
   drain(nowMs: number): void {
     this.#inventory.isDraining = true
-    for (const fleet of this.#inventory.fleets.values()) this.#inventory.dismiss(fleet)
-    this.#scaler.feed(nowMs)
+    for (const fleet of this.#inventory.fleets.values()) this.#inventory.stopUnused(fleet)
+    this.#scaler.retryDeferred(nowMs)
   }
 
-  /** Hot: no allocation and no search when an instance has a free slot. */
-  acquire(key: string, call: C, nowMs: number): Placement {
+  /** Hot path: no allocation and no search when an instance has a free slot. */
+  acquire(key: string, call: C, nowMs: number): SlotResult {
     const fleet = this.#inventory.fleets.get(key)
     assert(fleet !== undefined, 'a function is defined before it is called')
     if (this.#inventory.isDraining) return 'busy'
     const instance = fleet.pick()
     if (instance === undefined) return this.#queue(fleet, call, nowMs)
     fleet.take(instance, nowMs)
-    this.#inventory.noteEvictable(fleet)
+    this.#inventory.updateEvictable(fleet)
     return instance.id
   }
 
-  #queue(fleet: Fleet<C>, call: C, nowMs: number): Placement {
+  /** Assigns a call to one instance. WebSockets and `extra` calls do not count as its load. */
+  acquireOn(id: InstanceId, call: C, extra: number, nowMs: number): 'assigned' | 'full' | 'gone' {
+    const instance = this.#inventory.find(id)
+    if (instance?.phase !== 'ready' || this.#inventory.isDraining) return 'gone'
+    const { fleet, running, webSockets } = instance
+    if (running - webSockets >= fleet.demand.concurrency + extra) return 'full'
+    fleet.take(instance, nowMs, true)
+    this.#inventory.updateEvictable(fleet)
+    this.#inventory.effects.push({ do: 'assign', call, instance: id })
+    return 'assigned'
+  }
+
+  /** While it is held, an instance outlives a change of its function. */
+  hold(id: InstanceId, isHeld: boolean, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    if (instance === undefined) return
+    instance.isHeld = isHeld
+    if (isHeld || !instance.fleet.isRetired) return
+    this.#inventory.stopUnused(instance.fleet)
+    this.#scaler.retryDeferred(nowMs)
+  }
+
+  /** See `Inventory.reserve`. Idle instances are evicted for it. */
+  reserve(memoryMb: number, nowMs: number): boolean {
+    const fits = this.#inventory.reserve(memoryMb)
+    this.#scaler.retryDeferred(nowMs)
+    return fits
+  }
+
+  #queue(fleet: Fleet<C>, call: C, nowMs: number): SlotResult {
     const { demand, failure } = fleet
     if (demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
     assert(!this.#waiters.has(call), 'a call waits once')
-    const isHelpless = fleet.usable + fleet.paused === 0
-    if (failure !== undefined && isHelpless && nowMs < fleet.backoffUntilMs) {
+    const hasNoInstance = fleet.usable + fleet.paused === 0
+    if (failure !== undefined && hasNoInstance && nowMs < fleet.backoffUntilMs) {
       this.#fail(call, failure.code, failure.detail)
       return 'waiting'
     }
-    if (!this.#hasRoomToWait(fleet) || !this.#inventory.admits(fleet)) return 'busy'
+    if (!this.#canGetInstance(fleet, nowMs) || !this.#makeRoomToWait(fleet)) return 'busy'
     const waiter = new Waiter(call, fleet, nowMs)
     fleet.enqueue(waiter)
     this.#waiters.set(call, waiter)
-    this.#hungry.add(fleet)
-    this.#scaler.queued(fleet, nowMs)
+    this.#fleetsWithWaiters.add(fleet)
+    this.#scaler.onQueued(fleet, nowMs)
     return 'waiting'
+  }
+
+  #canGetInstance(fleet: Fleet<C>, nowMs: number): boolean {
+    if (fleet.instances.size > 0 || this.#inventory.canMakeRoom(fleet)) return true
+    if (this.#fairness.canClaim(fleet, nowMs)) return true
+    this.#inventory.countRefusal()
+    return false
+  }
+
+  /** In a full queue, a call takes the position of the newest call of an app that has far more. */
+  #makeRoomToWait(fleet: Fleet<C>): boolean {
+    if (this.#hasRoomToWait(fleet)) return true
+    if (fleet.waiting >= this.#limits.waitingPerFnMax) return false
+    const displaced = queueToShorten(this.#fleetsWithWaiters, fleet.demand.appId)?.lastWaiter
+    if (displaced === undefined) return false
+    this.#dequeue(displaced)
+    this.#fail(displaced.call, 'busy')
+    const other = displaced.fleet
+    if (other.waiting === 0 && this.#inventory.isClosing(other)) this.#inventory.stopUnused(other)
+    return true
   }
 
   #hasRoomToWait(fleet: Fleet<C>): boolean {
@@ -134,20 +186,20 @@ export class Pool<C extends object> {
     return fleet.waiting < waitingPerFnMax && this.#waiters.size < waitingMax
   }
 
-  /** The caller of a waiting call went away. False when the call does not wait. */
+  /** Removes a waiting call from its queue. False if the call is not waiting. */
   cancel(call: C, nowMs: number): boolean {
     const waiter = this.#waiters.get(call)
     if (waiter === undefined) return false
     const { fleet } = waiter
-    this.#unqueue(waiter)
+    this.#dequeue(waiter)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
-      this.#inventory.dismiss(fleet)
-      this.#scaler.feed(nowMs)
+      this.#inventory.stopUnused(fleet)
+      this.#scaler.retryDeferred(nowMs)
     }
     return true
   }
 
-  /** A start came to its good end. `canPause` says whether the instance may get `pause` effects. */
+  /** A start succeeded. `canPause` says whether the instance may get `pause` effects. */
   ready(id: InstanceId, nowMs: number, canPause = false): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
@@ -171,16 +223,16 @@ export class Pool<C extends object> {
     this.#serve(instance, nowMs)
   }
 
-  /** A paused instance cannot be had back; it is stopped, and calls get another. */
+  /** A paused instance could not be resumed; it is stopped, and calls get another. */
   resumeFailed(id: InstanceId, nowMs: number): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
-    assert(instance.phase === 'resuming', 'what is resumed was asked for')
+    assert(instance.phase === 'resuming', 'a resume was requested')
     this.#inventory.stop(instance, 'unfit')
     this.#scaler.afterChange(instance.fleet, nowMs)
   }
 
-  /** An instance runs that was to be paused. If it was to be resumed meanwhile, this ends that. */
+  /** A pause failed, so the instance still runs. This also completes a pending resume. */
   pauseFailed(id: InstanceId, nowMs: number): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
@@ -188,18 +240,18 @@ export class Pool<C extends object> {
     this.#serve(instance, nowMs)
   }
 
-  /** Gives an instance that became ready what waits for it. */
+  /** Assigns waiting calls to an instance that became ready. */
   #serve(instance: PoolInstance<C>, nowMs: number): void {
     const { fleet } = instance
     this.#fill(instance, nowMs)
-    this.#inventory.noteEvictable(fleet)
-    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.dismiss(fleet)
+    this.#inventory.updateEvictable(fleet)
+    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.stopUnused(fleet)
     this.#scaler.afterChange(fleet, nowMs)
   }
 
   /**
-   * A start waits for something to be fetched, or does so no more. That takes nothing of this
-   * machine that other starts need; but no further start of its function begins, to wait as well.
+   * A start began or stopped waiting for a download. Meanwhile it does not count against
+   * `startsMax`, and no further start of its function begins, since that would wait as well.
    */
   fetching(id: InstanceId, isFetching: boolean, nowMs: number): void {
     const instance = this.#inventory.find(id)
@@ -208,14 +260,14 @@ export class Pool<C extends object> {
     this.#scaler.afterChange(instance.fleet, nowMs)
   }
 
-  /** A start failed, and nothing of it is left. */
+  /** A start failed and was cleaned up. */
   failed(id: InstanceId, code: ErrorCode, detail: string | undefined, nowMs: number): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
     assert(instance.phase === 'starting', 'only a start can fail')
     const { fleet } = instance
     this.#inventory.remove(instance)
-    // Starts that fail together count once: they say no more than one of them.
+    // Starts that fail together count as one failure.
     if (nowMs >= fleet.backoffUntilMs) {
       fleet.startFailures += 1
       fleet.backoffUntilMs = nowMs + backoffMs(fleet.startFailures)
@@ -224,14 +276,14 @@ export class Pool<C extends object> {
     if (fleet.usable === 0) {
       while (fleet.firstWaiter !== undefined) {
         const { call } = fleet.firstWaiter
-        this.#unqueue(fleet.firstWaiter)
+        this.#dequeue(fleet.firstWaiter)
         this.#fail(call, code, detail)
       }
     }
     this.#scaler.afterChange(fleet, nowMs)
   }
 
-  /** One call ended. `runMs` 0 says that it never ran. `unfit`: no further call goes there. */
+  /** A call finished. `runMs` is 0 if it never ran. An `unfit` instance gets no further call. */
   release(id: InstanceId, runMs: number, verdict: 'keep' | 'unfit', nowMs: number): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
@@ -240,23 +292,36 @@ export class Pool<C extends object> {
       fleet.runTime.add(runMs)
       if (fleet.busy <= this.#limits.cpus) fleet.runTimeUncrowded.add(runMs)
     }
-    fleet.give(instance, nowMs)
-    if (verdict === 'keep') fleet.exits = 0
-    else if (instance.phase === 'ready') fleet.doom(instance)
+    fleet.release(instance, nowMs)
+    if (verdict === 'keep') {
+      fleet.exits = 0
+      if (instance.phase === 'ready') this.#fairness.yieldIfClaimed(instance, nowMs)
+    } else {
+      fleet.doom(instance)
+      this.#fairness.forget(instance)
+    }
     if (instance.phase === 'doomed') {
-      if (instance.running === 0) this.#inventory.stop(instance, 'unfit')
+      if (instance.running === 0) {
+        this.#inventory.stop(instance, this.#fairness.forget(instance) ? 'evicted' : 'unfit')
+      }
       this.#scaler.afterChange(fleet, nowMs)
       return
     }
     this.#fill(instance, nowMs)
-    this.#inventory.noteEvictable(fleet)
+    this.#inventory.updateEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
-      this.#inventory.dismiss(fleet)
-      this.#scaler.feed(nowMs)
-    } else if (this.#scaler.hasDeferred) this.#scaler.feed(nowMs)
+      this.#inventory.stopUnused(fleet)
+      this.#scaler.retryDeferred(nowMs)
+    } else if (this.#scaler.hasDeferred) this.#scaler.retryDeferred(nowMs)
   }
 
-  /** The process exited by itself. Calls that ran on it are over; releasing them is harmless. */
+  /** A running call became an open WebSocket (1), or one is about to be released (-1). */
+  countWebSocket(id: InstanceId, change: 1 | -1): void {
+    const instance = this.#inventory.find(id)
+    if (instance !== undefined) instance.webSockets += change
+  }
+
+  /** The process exited by itself. Its calls have failed; releasing them later is harmless. */
   gone(id: InstanceId, nowMs: number): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
@@ -269,41 +334,46 @@ export class Pool<C extends object> {
       fleet.exits = nowMs - instance.readyMs < backoffMsMax ? fleet.exits + 1 : 0
       if (fleet.exits > 0) fleet.restartAtMs = nowMs + backoffMs(fleet.exits)
     }
+    this.#fairness.forget(instance)
     this.#inventory.remove(instance)
     this.#scaler.afterChange(fleet, nowMs)
   }
 
   tick(nowMs: number): void {
-    for (const fleet of this.#hungry) this.#expireWaiting(fleet, nowMs)
-    if (nowMs >= this.#inventory.idleWakeMs) this.#inventory.rest(nowMs)
-    this.#scaler.tick(this.#hungry, nowMs)
+    for (const fleet of this.#fleetsWithWaiters) this.#expireWaiting(fleet, nowMs)
+    if (nowMs >= this.#inventory.idleWakeMs) this.#inventory.expireIdle(nowMs)
+    this.#scaler.tick(this.#fleetsWithWaiters, nowMs)
+    for (const instance of this.#fairness.cancelStaleYields(nowMs)) {
+      instance.fleet.reinstate(instance)
+      this.#serve(instance, nowMs)
+    }
   }
 
-  /** Instances whose CPU time `observe` wants to know just now; a bounded number. */
+  /** The instances whose CPU time `observe` needs next; a bounded number. */
   toMeasure(): InstanceId[] {
     return this.#inventory.toMeasure(this.#limits.cpus)
   }
 
-  /** Takes the CPU times that `toMeasure` asked for; undefined where the host cannot tell. */
+  /** Records the CPU times of the instances from `toMeasure`; undefined if unavailable. */
   observe(cpuMsOf: ReadonlyMap<InstanceId, number | undefined>, nowMs: number): void {
     this.#scaler.observe(cpuMsOf, nowMs)
   }
 
-  /** Keeps calls from instances that compute, while another can be had. True if there are any. */
+  /** Marks blocked instances for which there is an alternative. True if any is blocked. */
   findBlocked(threadOf: (id: InstanceId) => ThreadReading | undefined, nowMs: number): boolean {
     let isAny = false
     for (const instance of this.#inventory.suspects(nowMs)) {
       const { id, fleet, blockWatch, progressMs, phase, running, idleSinceMs } = instance
       if (phase !== 'ready') continue
       const isBlocked =
-        blockWatch.look(threadOf(id), progressMs, nowMs) &&
-        this.#inventory.hasStandIn(instance, this.#limits.cpus, nowMs)
+        blockWatch.check(threadOf(id), progressMs, nowMs) &&
+        this.#inventory.hasAlternative(instance, this.#limits.cpus, nowMs)
       isAny ||= isBlocked
       if (isBlocked !== instance.isBlocked) {
         fleet.setBlocked(instance, isBlocked)
         if (!isBlocked) this.#serve(instance, nowMs)
       } else if (running === 0 && nowMs - idleSinceMs >= fleet.demand.idleTimeoutMs) {
-        // The computation belongs to no call, so no call's timeout would end it.
+        // The computation belongs to no call, so no call's timeout would stop it.
         this.#inventory.stop(instance, 'idle')
         this.#scaler.afterChange(fleet, nowMs)
       }
@@ -333,7 +403,7 @@ export class Pool<C extends object> {
     return this.#inventory.effects.length > 0
   }
 
-  /** What to do since the last time, in order. */
+  /** The effects since the previous call, in order. */
   takeEffects(): readonly Effect<C>[] {
     const { effects } = this.#inventory
     if (effects.length === 0) return noEffects
@@ -346,20 +416,20 @@ export class Pool<C extends object> {
   }
 
   /**
-   * Starts instances ahead of calls that are about to come, for `places` of them at a time. False
-   * while some are missing that may still be had.
+   * Starts instances for `slots` concurrent calls that are expected soon. False while instances
+   * are missing that may still be started.
    */
-  warm(key: string, places: number, nowMs: number): boolean {
+  prewarm(key: string, slots: number, nowMs: number): boolean {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined || this.#inventory.isClosing(fleet)) return true
     const { concurrency, instancesMax } = fleet.demand
-    const wanted = Math.min(places, instancesMax * concurrency)
+    const wanted = Math.min(slots, instancesMax * concurrency)
     const has = (instances: number) => instances * concurrency >= wanted
     while (!has(fleet.usable) && this.#scaler.grow(fleet, nowMs));
     return has(fleet.ready)
   }
 
-  /** What one more call of a function would find; undefined when it is not known here. */
+  /** The load of a function; undefined if it is not defined. */
   loadOf(key: string, nowMs: number): FnLoad | undefined {
     return this.#inventory.fleets.get(key)?.load(nowMs)
   }
@@ -377,7 +447,7 @@ export class Pool<C extends object> {
     const { fleet } = instance
     while (fleet.firstWaiter !== undefined && instance.running < fleet.demand.concurrency) {
       const { call } = fleet.firstWaiter
-      this.#unqueue(fleet.firstWaiter)
+      this.#dequeue(fleet.firstWaiter)
       fleet.take(instance, nowMs)
       this.#inventory.effects.push({ do: 'assign', call, instance: instance.id })
     }
@@ -389,22 +459,22 @@ export class Pool<C extends object> {
     )
   }
 
-  #unqueue(waiter: Waiter<C>): void {
+  #dequeue(waiter: Waiter<C>): void {
     const { fleet } = waiter
-    fleet.unqueue(waiter)
+    fleet.dequeue(waiter)
     this.#waiters.delete(waiter.call)
     if (fleet.waiting > 0) return
-    this.#hungry.delete(fleet)
-    this.#scaler.satisfied(fleet)
+    this.#fleetsWithWaiters.delete(fleet)
+    this.#scaler.onQueueEmpty(fleet)
   }
 
   #expireWaiting(fleet: Fleet<C>, nowMs: number): void {
     for (;;) {
       const waiter = fleet.firstWaiter
       if (waiter === undefined || nowMs - waiter.sinceMs < this.#limits.waitMs) break
-      this.#unqueue(waiter)
+      this.#dequeue(waiter)
       this.#fail(waiter.call, 'busy')
     }
-    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.dismiss(fleet)
+    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.stopUnused(fleet)
   }
 }

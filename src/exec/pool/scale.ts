@@ -1,15 +1,15 @@
 /**
- * When one more instance is worth its start. Pure arithmetic over one function's figures.
+ * Decides when to start another instance. Pure arithmetic over one function's measurements.
  *
- * An instance costs memory and a start, so it is started only for work that is there: calls wait,
- * more of them than the starting instances will take, and the expected wait (waiting × run time ÷
- * slots) is longer than a start. Run time is wall time, which cannot tell computing from waiting,
- * and more instances than cores help only the latter. Two rules keep computing functions small:
- * very short calls, and calls that got slower as instances were added, must press for a while
+ * An instance costs memory and a cold start, so it is started only for existing work: more calls
+ * wait than the starting instances will take, and the expected wait (waiting × run time ÷ slots)
+ * is longer than a start. Run time is wall time, which does not distinguish computing from I/O,
+ * and more instances than cores help only with I/O. Two rules keep CPU-bound functions small:
+ * very short calls, and calls that got slower as instances were added, need a sustained backlog
  * before they get another instance beyond those that calls spread over (`spread.ts`).
  */
 
-/** What a start costs before one was seen; between a process (25 ms) and a container (370 ms). */
+/** Assumed start time until one is measured; between a process (25 ms) and a container (370 ms). */
 export const startMsDefault = 100
 
 /** Weight of a new sample: about the last ten count, so a changed function is noticed soon. */
@@ -21,33 +21,45 @@ export const sampleWeight = 0.1
  */
 export const runSamplesMin = 4
 
-/** A running call older than this is slow, whatever the average says. Longer than a collector's
- * pause or a hiccup of a busy host, which must not start instances. */
+/**
+ * A running call older than this is slow, regardless of the average. It is longer than a garbage
+ * collection or a brief stall of a busy host, which must not start instances.
+ */
 export const stalledMs = 200
 
-/** Calls below this are mostly computing: beyond the cores that they fill, slots differ little
- * (measured with 2, 4 and 8 slots on two cores). */
+/**
+ * Calls shorter than this are mostly CPU-bound: slots beyond the cores that they fill gain little
+ * (measured with 2, 4 and 8 slots on two cores).
+ */
 export const quickMs = 10
 
 /** How long calls must have waited without a break before that alone is worth an instance. */
 export const lastingMs = 1000
 
-/** How long a backlog of quick or stretched calls must last, or be expected to last. A thousand
- * calls of 1 ms are over before, even on one core; real overload is not. */
-export const patienceMs = 2000
+/**
+ * How long a backlog of quick or slowed calls must last, or be expected to last. A burst of a
+ * thousand calls of 1 ms finishes sooner, even on one core; real overload does not.
+ */
+export const backlogMsMin = 2000
 
 /** Run time above this multiple of what it was on one instance per core: the cores are full. */
-export const stretchMax = 1.5
+export const slowdownMax = 1.5
 
-/** A call must have waited this long before its function gets more instances than its `width`:
- * where nobody waits longer there is nothing to mend, and by then it shows if cores are full. */
+/**
+ * A call must have waited this long before its function gets more instances than its `width`.
+ * Shorter waits need no remedy, and by then it is known whether the cores are saturated.
+ */
 export const settleMs = 100
 
-/** The patience while the host's cores are saturated: one more instance takes its time
- * from the others, and helps only if its calls mostly wait. */
-export const saturatedPatienceMs = 10_000
-/** The least wait that counts while saturated. Many callers of a quick function always wait a
- * little for fnd itself, which more instances do not change. */
+/**
+ * Replaces `backlogMsMin` while the host's cores are saturated: another instance takes CPU time
+ * from the others, and helps only if its calls mostly wait for I/O.
+ */
+export const saturatedBacklogMsMin = 10_000
+/**
+ * The shortest wait that counts while saturated. Many callers of a quick function always wait a
+ * little for fnd itself, which more instances do not change.
+ */
 export const saturatedWaitMs = 1000
 
 export interface Pressure {
@@ -56,14 +68,13 @@ export interface Pressure {
   readonly instances: number
   readonly starting: number
   readonly concurrency: number
-  /** Instances that are worth having as soon as calls wait: one per core, or fewer where fewer
-   * cores are filled. */
+  /** Instances to start as soon as calls wait: one per core, or fewer if they fill fewer cores. */
   readonly width: number
   /** How long the call at the front of the queue has waited. */
   readonly oldestWaitMs: number
-  /** The host's cores are busy, with whatever it is. */
+  /** The host's cores are busy, with any process. */
   readonly isSaturated: boolean
-  /** Smoothed run time; undefined until `runSamplesMin` calls have ended. */
+  /** Smoothed run time; undefined until `runSamplesMin` calls have finished. */
   readonly runMs: number | undefined
   /** Run time, sampled only while no more instances than cores were busy. */
   readonly runMsUncrowded: number | undefined
@@ -90,36 +101,35 @@ export function wantsStart(p: Pressure): boolean {
   const waitMs = expectedWaitMs(p)
   if (waitMs === undefined) return p.instances < p.width
   const hasRoom = p.instances < p.width
-  // One call at a time leaves the function idle while an answer and the next call are on their way,
+  // With one call at a time, the function idles while a response and the next call are in transit,
   // so while calls never stop waiting a second core is worth a start, however short each wait is.
   const isLasting = p.concurrency === 1 && p.waitingMs > lastingMs
   if (waitMs <= p.startMs) return hasRoom && isLasting
   if (hasRoom) return true
   if (p.oldestWaitMs < settleMs) return false
   if (p.isSaturated) {
-    return p.pressedMs > saturatedPatienceMs && p.oldestWaitMs >= saturatedWaitMs
+    return p.pressedMs > saturatedBacklogMsMin && p.oldestWaitMs >= saturatedWaitMs
   }
   if (p.runMs === undefined) return true
-  if (p.runMsUncrowded !== undefined && p.runMs > stretchMax * p.runMsUncrowded) {
-    return p.pressedMs > patienceMs
+  if (p.runMsUncrowded !== undefined && p.runMs > slowdownMax * p.runMsUncrowded) {
+    return p.pressedMs > backlogMsMin
   }
   // For a backlog that arrived at once, the expected wait falls as fast as its age grows: the sum
-  // stays below the patience until the end. For an overload that lasts, the sum grows.
-  if (p.runMs < quickMs && p.oldestMs < stalledMs) return waitMs + p.pressedMs > patienceMs
+  // stays below `backlogMsMin` throughout. For a sustained overload, the sum grows.
+  if (p.runMs < quickMs && p.oldestMs < stalledMs) return waitMs + p.pressedMs > backlogMsMin
   return true
 }
 
-/** The delay between failed starts doubles up to a limit, so that a broken function costs the
- * node no more than one start in five seconds. */
+/** Backoff after failed starts doubles, until a broken function starts once in five seconds. */
 export const backoffMsMin = 100
 export const backoffMsMax = 5000
 
 export function backoffMs(failures: number): number {
-  // The exponent is bounded too, because 2 ** 1024 is Infinity, and so is what is built on it.
+  // The exponent is bounded too, because 2 ** 1024 is Infinity.
   return Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures - 1, 16))
 }
 
-/** Smoothed duration that starts from the least of its first samples. */
+/** A moving average of durations, seeded with the smallest of the first samples. */
 export class Estimate {
   #value = 0
   #samples = 0

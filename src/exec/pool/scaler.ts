@@ -1,4 +1,5 @@
 /** Starts and resumes the pool's instances, and shares memory and starts between functions. */
+import type { Fairness } from './fairness.ts'
 import type { Fleet } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
 import type { Inventory } from './inventory.ts'
@@ -15,17 +16,19 @@ const rescaleMsMin = 5
 export class Scaler<C extends object> {
   readonly #limits: ScalerLimits
   readonly #inventory: Inventory<C>
+  readonly #fairness: Fairness<C>
   /** Functions that want an instance and found no memory, or too many starts under way. */
   readonly #deferred = new Set<Fleet<C>>()
-  /** The least memory that a deferred function asks for, or less: a cheap reason not to look. */
+  /** A lower bound on the memory that any deferred function needs, to skip useless searches. */
   #deferredMbMin = Number.POSITIVE_INFINITY
   /** Functions with fewer instances than `instancesMin`. */
-  readonly #short = new Set<Fleet<C>>()
+  readonly #belowMin = new Set<Fleet<C>>()
   isSaturated = false
 
-  constructor(limits: ScalerLimits, inventory: Inventory<C>) {
+  constructor(limits: ScalerLimits, inventory: Inventory<C>, fairness: Fairness<C>) {
     this.#limits = limits
     this.#inventory = inventory
+    this.#fairness = fairness
   }
 
   get hasDeferred(): boolean {
@@ -33,11 +36,11 @@ export class Scaler<C extends object> {
   }
 
   /** A call has joined the function's queue. */
-  queued(fleet: Fleet<C>, nowMs: number): void {
-    this.#wake(fleet)
-    // The age of running calls is left to `tick`, which need not look at them for each arrival. Nor
-    // does an arrival say much more than the one before it, once there are the instances that could
-    // be started without looking at how long calls wait.
+  onQueued(fleet: Fleet<C>, nowMs: number): void {
+    this.#resumeForWaiters(fleet)
+    // The age of running calls is left to `tick`, so that arrivals need not visit instances. Once
+    // the function has its `width`, one arrival adds little information, so decisions are
+    // rate-limited.
     if (
       fleet.usable < fleet.widthOf(this.#limits.cpus) ||
       nowMs - fleet.scaledAtMs >= rescaleMsMin
@@ -48,40 +51,42 @@ export class Scaler<C extends object> {
   }
 
   /** The function's queue is empty. */
-  satisfied(fleet: Fleet<C>): void {
+  onQueueEmpty(fleet: Fleet<C>): void {
+    this.#fairness.releaseClaim(fleet)
     this.#deferred.delete(fleet)
   }
 
   tick(waiting: Set<Fleet<C>>, nowMs: number): void {
     this.#share(waiting, nowMs)
-    for (const fleet of this.#short) this.keepMin(fleet, nowMs)
+    this.#fairness.choose(this.#deferred, nowMs)
+    for (const fleet of this.#belowMin) this.keepMin(fleet, nowMs)
   }
 
   observe(cpuMsOf: ReadonlyMap<InstanceId, number | undefined>, nowMs: number): void {
     const { cpus } = this.#limits
     for (const [fleet, share] of this.#inventory.sharesOf(cpuMsOf, nowMs)) {
-      if (share === undefined) fleet.spread.giveUp(cpus)
-      else fleet.spread.look(share, fleet.running, cpus, this.isSaturated)
+      if (share === undefined) fleet.spread.useAllCores(cpus)
+      else fleet.spread.addSample(share, fleet.running, cpus, this.isSaturated)
       const isShort = fleet.usable < Math.min(fleet.spread.width, fleet.running)
       if (isShort && !this.#inventory.isClosing(fleet)) this.grow(fleet, nowMs)
     }
   }
 
-  /** A paused instance is had back sooner than a new one, and at no cost. */
-  #wake(fleet: Fleet<C>): void {
+  /** Resuming a paused instance is faster than a start, and needs no memory. */
+  #resumeForWaiters(fleet: Fleet<C>): void {
     const { concurrency } = fleet.demand
     while (fleet.paused > 0 && fleet.waiting > fleet.resuming * concurrency) {
       this.#inventory.resume(fleet)
     }
   }
 
-  /** After an instance came or went: its function may need another, and so may others. */
+  /** Runs after an instance was added or removed: any function may now need or get another. */
   afterChange(fleet: Fleet<C>, nowMs: number): void {
-    this.#wake(fleet)
-    this.#inventory.noteEvictable(fleet)
-    this.#inventory.forgetIfOver(fleet)
+    this.#resumeForWaiters(fleet)
+    this.#inventory.updateEvictable(fleet)
+    this.#inventory.forgetIfRetired(fleet)
     if (fleet.waiting > 0) this.#defer(fleet)
-    this.feed(nowMs)
+    this.retryDeferred(nowMs)
     this.keepMin(fleet, nowMs)
   }
 
@@ -92,7 +97,7 @@ export class Scaler<C extends object> {
     return this.grow(fleet, nowMs)
   }
 
-  /** Resumes or starts one more, unless something forbids it; without room, `feed` tries again. */
+  /** Resumes or starts an instance if limits allow. Without room, `retryDeferred` tries later. */
   grow(fleet: Fleet<C>, nowMs: number): boolean {
     if (fleet.paused > 0) {
       this.#inventory.resume(fleet)
@@ -101,12 +106,16 @@ export class Scaler<C extends object> {
     if (fleet.instances.size >= fleet.demand.instancesMax) return false
     if (fleet.isRetired && fleet.usable > 0) return false
     if (nowMs < fleet.backoffUntilMs || fleet.fetching > 0) return false
-    if (this.#inventory.starting >= this.#limits.startsMax || !this.#inventory.makeRoom(fleet)) {
+    if (
+      this.#inventory.starting >= this.#limits.startsMax ||
+      !this.#fairness.makeRoom(fleet, nowMs)
+    ) {
       if (fleet.waiting > 0) this.#defer(fleet)
       return false
     }
     fleet.pressedSinceMs = undefined
     this.#inventory.start(fleet, nowMs)
+    this.#fairness.releaseClaim(fleet)
     return true
   }
 
@@ -115,28 +124,24 @@ export class Scaler<C extends object> {
     this.#deferredMbMin = Math.min(this.#deferredMbMin, fleet.demand.memoryMb)
   }
 
-  /** Room or a start became free: functions that wait for it come first, then `instancesMin`. */
-  feed(nowMs: number): void {
+  /** Uses freed memory or start capacity: for deferred functions first, then `instancesMin`. */
+  retryDeferred(nowMs: number): void {
     if (this.#inventory.starting >= this.#limits.startsMax) return
     if (this.#deferred.size === 0) this.#deferredMbMin = Number.POSITIVE_INFINITY
     else if (this.#inventory.freeMb + this.#inventory.evictableMb >= this.#deferredMbMin) {
+      const { claimant } = this.#fairness
       this.#share(this.#deferred, nowMs)
+      // Calls that began together finish together, so the next claim cannot wait for a tick.
+      if (claimant !== this.#fairness.claimant) this.#fairness.choose(this.#deferred, nowMs)
     }
-    if (this.#short.size === 0) return
-    for (const fleet of this.#short) if (this.#inventory.freeMb > 0) this.keepMin(fleet, nowMs)
+    if (this.#belowMin.size === 0) return
+    for (const fleet of this.#belowMin) if (this.#inventory.freeMb > 0) this.keepMin(fleet, nowMs)
   }
 
-  /**
-   * Gives each function one start in turn until none wants or gets more. Those without any instance
-   * come first, because they make no progress at all; then whose first call waits the longest.
-   */
+  /** Gives each function one start in turn until none wants or gets more. */
   #share(fleets: Set<Fleet<C>>, nowMs: number): void {
     if (fleets.size === 0) return
-    const inTurn = Array.from(fleets).sort(
-      (a, b) =>
-        Math.min(a.usable, 1) - Math.min(b.usable, 1) ||
-        (a.firstWaiter?.sinceMs ?? 0) - (b.firstWaiter?.sinceMs ?? 0),
-    )
+    const inTurn = this.#fairness.inTurn(fleets)
     for (let isAny = true; isAny; ) {
       isAny = false
       for (const fleet of inTurn) {
@@ -147,7 +152,7 @@ export class Scaler<C extends object> {
     }
   }
 
-  /** `instancesMin` uses free memory only: what others keep warm is worth no less. */
+  /** `instancesMin` uses free memory only: other functions' warm instances are worth as much. */
   keepMin(fleet: Fleet<C>, nowMs: number): void {
     const { demand } = fleet
     const min = this.#inventory.instancesMin(fleet)
@@ -158,10 +163,10 @@ export class Scaler<C extends object> {
       nowMs >= dueMs
     ) {
       if (this.#inventory.starting >= this.#limits.startsMax || fleet.fetching > 0) break
-      if (demand.memoryMb > this.#inventory.freeMb) break
+      if (demand.memoryMb > this.#inventory.freeMb || this.#fairness.isReservedAgainst(fleet)) break
       this.#inventory.start(fleet, nowMs)
     }
-    if (fleet.usable + fleet.paused >= min) this.#short.delete(fleet)
-    else this.#short.add(fleet)
+    if (fleet.usable + fleet.paused >= min) this.#belowMin.delete(fleet)
+    else this.#belowMin.add(fleet)
   }
 }

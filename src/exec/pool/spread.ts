@@ -1,20 +1,19 @@
 /**
- * Over how many instances the calls of a function spread. Pure arithmetic over readings of CPU.
+ * Decides how many instances a function's calls spread over. Pure arithmetic over CPU readings.
  *
- * An instance that answers in microseconds serves many calls on a fraction of a core; a second one
- * then wins nothing and takes time from fnd itself (measured with two cores: a fifth of the
- * throughput at 32 connections, a third at 1,000). One that computes all the time fills its core,
- * and the calls on it wait for each other although none of them waits for a slot. Wall time cannot
- * tell these two apart, CPU time can. So calls are packed on as many instances as the cores that
- * they really fill.
+ * An instance that responds in microseconds serves many calls on a fraction of a core; a second one
+ * then gains nothing and takes time from fnd itself (measured with two cores: a fifth of the
+ * throughput at 32 connections, a third at 1,000). A CPU-bound instance fills its core, and its
+ * calls wait for each other although none waits for a slot. Wall time cannot distinguish the two
+ * cases, but CPU time can. So calls are packed on as many instances as the cores that they fill.
  */
 
 /** From this share of a core on, an instance has no time left for more calls. */
 export const fullShare = 0.85
-/** What one instance less would have to do must be below this, or the next look adds it again. */
-export const leanShare = 0.65
-/** Looks in a row that must agree: a compiler at work in a fresh instance fills cores too. */
-export const looksMin = 3
+/** With one instance fewer, each must stay below this share, or the instance is added again. */
+export const shrinkShare = 0.65
+/** Consecutive samples that must agree: the JIT compiler of a new instance fills cores too. */
+export const samplesMin = 3
 
 /** CPU time of all processes of an instance, read from outside. */
 export interface CpuReading {
@@ -23,8 +22,8 @@ export interface CpuReading {
 }
 
 /**
- * Share of one core between two readings. Whatever is above one core, several threads or the
- * collector's helpers, is no reason for company.
+ * Share of one core between two readings, capped at 1: time on other threads, such as those of the
+ * garbage collector, is no reason for another instance.
  */
 export function shareBetween(from: CpuReading | undefined, to: CpuReading): number {
   if (from === undefined || to.atMs <= from.atMs) return 0
@@ -34,28 +33,27 @@ export function shareBetween(from: CpuReading | undefined, to: CpuReading): numb
 export class Spread {
   /** Instances that calls spread over before idle ones are left alone; at most one per core. */
   width = 1
-  /** Looks in a row that found too few instances (above zero), or too many (below). */
-  #looks = 0
+  /** Consecutive samples that found too few instances (above zero), or too many (below). */
+  #streak = 0
 
   /**
-   * One look at the instances that are in use: `share` is the sum of their shares. `running` calls
-   * can fill no more instances than they are. Where nothing more could run, because the host's
-   * cores are full or fnd itself is what calls wait for, one more instance helps nobody.
+   * Adds a sample; `share` is the sum over the instances in use. There is no use for more instances
+   * than `running` calls, nor for another one while the host's cores or fnd itself are saturated.
    */
-  look(share: number, running: number, cpus: number, isSaturated: boolean): void {
+  addSample(share: number, running: number, cpus: number, isSaturated: boolean): void {
     const isFull = share >= fullShare * this.width && running > this.width && this.width < cpus
-    const isLean = this.width > 1 && share < leanShare * (this.width - 1)
-    if (isFull && !isSaturated) this.#looks = Math.max(0, this.#looks) + 1
-    else if (isLean) this.#looks = Math.min(0, this.#looks) - 1
-    else this.#looks = 0
-    if (Math.abs(this.#looks) < looksMin) return
-    this.width += Math.sign(this.#looks)
-    this.#looks = 0
+    const canShrink = this.width > 1 && share < shrinkShare * (this.width - 1)
+    if (isFull && !isSaturated) this.#streak = Math.max(0, this.#streak) + 1
+    else if (canShrink) this.#streak = Math.min(0, this.#streak) - 1
+    else this.#streak = 0
+    if (Math.abs(this.#streak) < samplesMin) return
+    this.width += Math.sign(this.#streak)
+    this.#streak = 0
   }
 
-  /** CPU time cannot be read here, so calls spread as if each instance filled its core. */
-  giveUp(cpus: number): void {
+  /** CPU time is unavailable, so calls spread as if each instance filled its core. */
+  useAllCores(cpus: number): void {
     this.width = cpus
-    this.#looks = 0
+    this.#streak = 0
   }
 }

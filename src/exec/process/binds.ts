@@ -1,30 +1,29 @@
 /**
- * Programs that listen on a port of their own, which others may have too: an instance beside them,
- * another function, the version before. A filter stops each `bind` of theirs to an address of the
- * network until fnd has carried it out itself, on a port that is free and on loopback alone. The
- * program goes on as if it had what it asked for. Needs Linux 5.6; without it the port is the
- * program's affair.
+ * Remaps the ports that programs listen on, which would otherwise collide between instances,
+ * functions and versions. A seccomp filter suspends each `bind` to an IP address while fnd binds
+ * the socket itself, to a free loopback port. The program continues as if it had the port that it
+ * requested. Needs Linux 5.6; on older kernels the program's own `bind` takes effect.
  */
 import { ptr } from 'bun:ffi'
-import { closeSync, openSync, readFileSync, readSync } from 'node:fs'
-import { assert } from '../../errors.ts'
-import { type Script, syscall } from './libc.ts'
+import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from 'node:fs'
+import { assert, FndError } from '../../base/errors.ts'
+import { mustSyscall, type Script, syscall } from './libc.ts'
 import { addBindFilter } from './seccomp.ts'
 
-/** What the child finds at these descriptors while it runs its script. */
+/** The child's descriptor numbers while it runs its script. */
 const channelFd = 3
 const listenerFd = 4
 
 const closeOnExec = 0o2000000
-const withoutWaiting = 0x40
+const dontWait = 0x40
 const unixFamily = 1
 const streamType = 1
 
-const receive = 0xc050_2100
-const answer = 0xc018_2101
-const goOn = 1n
+const notifyReceive = 0xc050_2100
+const notifySend = 0xc018_2101
+const continueFlag = 1n
 
-/** A pair of sockets by which the child hands over the descriptor that its filter gives. */
+/** Opens the socket pair over which the child sends its seccomp listener. */
 export function openChannel(): { readonly ownFd: number; readonly childFd: number } | undefined {
   const fds = new Int32Array(2)
   const result = syscall('socketpair', unixFamily, streamType | closeOnExec, 0, fds)
@@ -32,7 +31,7 @@ export function openChannel(): { readonly ownFd: number; readonly childFd: numbe
   return result < 0 ? undefined : { ownFd, childFd }
 }
 
-/** Comes when the child has no other descriptors left than its first three. */
+/** Must be added when the child needs no descriptors but its first three. */
 export function addBindWatch(script: Script, childFd: number): void {
   script
     .maybe('dup3', childFd, channelFd, closeOnExec)
@@ -55,7 +54,7 @@ function messageOf(byte: number, control: number, at: AddressOf): BigUint64Array
   return BigUint64Array.from([0n, 0n, BigInt(at(vector)), 1n, BigInt(control), 24n, 0n])
 }
 
-/** The descriptor that a child sent, or undefined: its kernel knows no such filters. */
+/** Receives the child's seccomp listener; undefined if the kernel does not support one. */
 export function receiveWatch(ownFd: number): number | undefined {
   const control = Buffer.alloc(24)
   const alive: NodeJS.TypedArray[] = []
@@ -64,30 +63,39 @@ export function receiveWatch(ownFd: number): number | undefined {
     return ptr(bytes)
   }
   const message = messageOf(at(Buffer.alloc(1)), at(control), at)
-  const result = syscall('recvmsg', ownFd, message, withoutWaiting | 0x4000_0000)
+  const result = syscall('recvmsg', ownFd, message, dontWait | 0x4000_0000)
   assert(alive.length > 0, 'the buffers outlive the call')
   return result === 1 && control.readBigUInt64LE(0) === 20n ? control.readInt32LE(16) : undefined
 }
 
-/** A program may ask as often as it likes, and gets this many answers at a time. */
-const answersMax = 16
-const askedOftenMs = 5
-const askedSeldomMs = 50
+/** Notifications handled in one poll, so that a program cannot monopolise the event loop. */
+const notificationsMax = 16
+const startingPollMs = 5
+const readyPollMs = 50
 const otherPortAfterMs = 30
 
 export class BindWatch {
-  /** The ports that were bound; first those that stand for `$PORT`. */
+  /** The ports that were bound, beginning with those that replace `$PORT`. */
   readonly #ports: number[] = []
+  /** The port that it got for each port that it requested. */
+  readonly #bound = new Map<number, number>()
+  #onBind: ((requested: number, actual: number) => void) | undefined
   readonly #wanted: number
+  readonly #freePort: number | undefined
   #wantedCount = 0
   #boundMs = 0
+  #isClosed = false
+  /** A bind took effect as it was, because the host keeps fnd from the program's sockets. */
+  hasMissed = false
   readonly #fd: number
   #timer: ReturnType<typeof setInterval>
 
-  constructor(fd: number, wanted: number) {
+  /** `freePort` is not remapped, so that the program can call itself there. */
+  constructor(fd: number, wanted: number, freePort?: number) {
+    this.#freePort = freePort
     this.#wanted = wanted
     this.#fd = fd
-    this.#timer = setInterval(() => this.#look(), askedOftenMs)
+    this.#timer = setInterval(() => this.#poll(), startingPollMs)
   }
 
   /** Where calls may go. A server for metrics often starts just before the one on `$PORT`. */
@@ -96,48 +104,79 @@ export class BindWatch {
     return this.#ports.slice(0, this.#wantedCount)
   }
 
-  /** The program is up; what it still binds can wait a little. */
-  calm(): void {
+  /** The port that it got for each port that it has requested until now. */
+  bound(): ReadonlyMap<number, number> {
+    if (!this.#isClosed) this.#poll()
+    return this.#bound
+  }
+
+  /** How often this port was bound, by the number that it got. */
+  countOf(port: number): number {
+    return this.#ports.filter(one => one === port).length
+  }
+
+  onBind(listener: (requested: number, actual: number) => void): void {
+    this.#onBind = listener
+  }
+
+  /** Polls less often once the program is ready, since later binds are not urgent. */
+  slowPolling(): void {
+    if (this.#isClosed) return
     clearInterval(this.#timer)
-    this.#timer = setInterval(() => this.#look(), askedSeldomMs)
+    this.#timer = setInterval(() => this.#poll(), readyPollMs)
     this.#timer.unref()
   }
 
   close(): void {
+    this.#isClosed = true
     clearInterval(this.#timer)
     closeSync(this.#fd)
   }
 
-  #look(): void {
-    for (let count = 0; count < answersMax && this.#isAsked(); count++) {
-      const asked = Buffer.alloc(80)
-      if (syscall('ioctl', this.#fd, receive, asked) < 0) return
-      const isDone = this.#bind(asked)
-      const reply = BigUint64Array.from([asked.readBigUInt64LE(0), 0n, isDone ? 0n : goOn << 32n])
-      syscall('ioctl', this.#fd, answer, reply)
+  #poll(): void {
+    for (let count = 0; count < notificationsMax && this.#hasNotification(); count++) {
+      const notification = Buffer.alloc(80)
+      if (syscall('ioctl', this.#fd, notifyReceive, notification) < 0) return
+      const isDone = this.#bind(notification)
+      const response = BigUint64Array.from([
+        notification.readBigUInt64LE(0),
+        0n,
+        isDone ? 0n : continueFlag << 32n,
+      ])
+      syscall('ioctl', this.#fd, notifySend, response)
     }
   }
 
-  #isAsked(): boolean {
+  #hasNotification(): boolean {
     const poll = Int32Array.from([this.#fd, 1])
     const now = new BigUint64Array(2)
     return syscall('ppoll', poll, 1, now, 0, 0) === 1 && (poll[1] ?? 0) >> 16 === 1
   }
 
-  /** False when the program's own call is to go on. */
-  #bind(asked: Buffer): boolean {
-    const thread = asked.readUInt32LE(8)
-    const [socket, address, bytes] = [0, 1, 2].map(i => asked.readBigUInt64LE(32 + 8 * i))
-    const name = memoryOf(thread, address ?? 0n, Number(bytes))
+  /** Binds the socket on the program's behalf. False if its own system call should continue. */
+  #bind(notification: Buffer): boolean {
+    const thread = notification.readUInt32LE(8)
+    const [socket, address, bytes] = [0, 1, 2].map(i => notification.readBigUInt64LE(32 + 8 * i))
+    const name = readMemory(thread, address ?? 0n, Number(bytes))
+    if (name === undefined) this.hasMissed = true
     const family = name?.readUInt16LE(0)
     const isNetwork = family === 2 || family === 10
     if (name === undefined || !isNetwork || name.readUInt16BE(2) === 0) return false
     const fd = takeSocket(thread, Number(socket))
+    this.hasMissed ||= fd < 0
     if (fd < 0) return false
     try {
-      const port = isStream(fd) ? bindAnywhere(fd, family) : undefined
+      if (!isStream(fd)) return false
+      const requested = name.readUInt16BE(2)
+      // A server that restarts, or first tests its port, gets the same one again.
+      const former = this.#bound.get(requested) ?? (requested === this.#freePort ? requested : 0)
+      const port = bindLoopback(fd, family, former) ?? bindLoopback(fd, family, 0)
       if (port === undefined) return false
-      const at = name.readUInt16BE(2) === this.#wanted ? this.#wantedCount++ : this.#ports.length
+      if (!this.#bound.has(requested)) {
+        this.#bound.set(requested, port)
+        this.#onBind?.(requested, port)
+      }
+      const at = requested === this.#wanted ? this.#wantedCount++ : this.#ports.length
       this.#ports.splice(at, 0, port)
       this.#boundMs = performance.now()
       return true
@@ -147,7 +186,7 @@ export class BindWatch {
   }
 }
 
-function memoryOf(thread: number, address: bigint, bytes: number): Buffer | undefined {
+function readMemory(thread: number, address: bigint, bytes: number): Buffer | undefined {
   try {
     const fd = openSync(`/proc/${thread}/mem`, 'r')
     try {
@@ -157,12 +196,12 @@ function memoryOf(thread: number, address: bigint, bytes: number): Buffer | unde
       closeSync(fd)
     }
   } catch {
-    // The process ended meanwhile, or fnd may not read it.
+    // The process exited meanwhile, or fnd may not read its memory.
     return undefined
   }
 }
 
-/** The program's own socket, as a descriptor of fnd; negative when it cannot be had. */
+/** Duplicates the program's socket into fnd; negative on failure. */
 function takeSocket(thread: number, socket: number): number {
   let pid = thread
   try {
@@ -183,12 +222,22 @@ function isStream(fd: number): boolean {
   return syscall('getsockopt', fd, 1, 3, type, size) === 0 && type[0] === streamType
 }
 
-/** Binds to a free port of loopback, and says which. */
-function bindAnywhere(fd: number, family: number): number | undefined {
+/** A loopback port that nothing uses at the moment. */
+export function freePort(): number {
+  const fd = mustSyscall('socket', 2, streamType | closeOnExec, 0)
+  const port = bindLoopback(fd, 2, 0)
+  closeSync(fd)
+  if (port === undefined) throw new FndError('init-failed', { detail: 'no port is free' })
+  return port
+}
+
+/** Binds to a loopback port, or with 0 to a free one, and returns it. */
+function bindLoopback(fd: number, family: number, port: number): number | undefined {
   const v4 = [2, 0, 0, 0, 127, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]
   const head = [10, 0, 0, 0, 0, 0, 0, 0]
   const mapped = [...head, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 127, 0, 0, 1, 0, 0, 0, 0]
   const address = Uint8Array.from(family === 2 ? v4 : mapped)
+  address.set([port >> 8, port & 0xff], 2)
   // IPV6_V6ONLY would refuse the mapped address.
   if (family === 10) syscall('setsockopt', fd, 41, 26, new Int32Array(1), 4)
   if (syscall('bind', fd, address, address.length) < 0) return undefined
@@ -197,18 +246,37 @@ function bindAnywhere(fd: number, family: number): number | undefined {
   return Buffer.from(address).readUInt16BE(2)
 }
 
-/** Whether a socket listens on this port of the network that the process is in. */
+/** Whether a socket listens on this port in the network namespace of the process. */
 export function isListening(pid: number, port: number): boolean {
-  const end = `:${port.toString(16).toUpperCase().padStart(4, '0')}`
-  return ['tcp', 'tcp6'].some(table => {
-    try {
-      const lines = readFileSync(`/proc/${pid}/net/${table}`, 'utf8').split('\n')
-      return lines.some(line => {
-        const [, local = '', , state] = line.trim().split(/\s+/)
-        return state === '0A' && local.endsWith(end)
-      })
-    } catch {
-      return false
-    }
+  return listeners(pid).some(listener => listener.port === port)
+}
+
+/** The ports on which these processes listen. */
+export function listeningPorts(pids: readonly number[]): number[] {
+  const open = pids.flatMap(pid => {
+    const fds = unlessGone(() => readdirSync(`/proc/${pid}/fd`))
+    return fds.flatMap(fd => unlessGone(() => [readlinkSync(`/proc/${pid}/fd/${fd}`)]))
   })
+  const own = listeners(pids[0] ?? 0).filter(({ inode }) => open.includes(`socket:[${inode}]`))
+  return own.map(({ port }) => port)
+}
+
+function listeners(pid: number): { port: number; inode: string }[] {
+  return ['tcp', 'tcp6'].flatMap(table => {
+    const lines = unlessGone(() => readFileSync(`/proc/${pid}/net/${table}`, 'utf8').split('\n'))
+    return lines
+      .filter(line => line.includes(' 0A '))
+      .map(line => {
+        const fields = line.trim().split(/\s+/)
+        return { port: Number.parseInt(fields[1]?.slice(-4) ?? '', 16), inode: fields[9] ?? '' }
+      })
+  })
+}
+
+function unlessGone<T>(read: () => T[]): T[] {
+  try {
+    return read()
+  } catch {
+    return []
+  }
 }

@@ -1,8 +1,8 @@
 /**
- * Limits of memory and number of processes by the kernel: version 1 (memory and pids hierarchies)
- * or version 2 (one hierarchy with both controllers). An instance's groups lie below fnd's own, so
- * whatever limits fnd limits its functions too. Absent where the host lets fnd make no groups;
- * then the caller watches memory itself.
+ * Limits memory and process count with cgroups: version 1 (memory and pids hierarchies) or
+ * version 2 (one hierarchy with both controllers). An instance's cgroups are below fnd's own, so
+ * limits on fnd apply to its functions too. If the host does not let fnd create cgroups, the
+ * caller polls memory use instead.
  */
 import {
   accessSync,
@@ -16,23 +16,23 @@ import {
 } from 'node:fs'
 import { mkdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type OwnGroup, ownGroup, readIfThere } from './own-groups.ts'
+import { type OwnGroup, ownGroup, readOrEmpty } from './own-cgroups.ts'
 import { killAll } from './proc.ts'
 
 export interface Cgroup {
   /**
-   * Moves a process in; one that has ended is nowhere. The kernel waits for an RCU grace period on
-   * the way, which took 10 ms where it was measured: so this is done by a thread of the pool.
+   * Moves a process in, unless it has exited. The kernel waits for an RCU grace period, measured
+   * at 10 ms, so this runs on a pool thread.
    */
   join(pid: number): Promise<void>
   /** Opens files to which a process writes `0` to move itself in. The caller closes them. */
   openJoinFds(): number[]
   limitMemory(bytes: number): void
-  /** How often the kernel ended a process of the group for lack of memory. */
+  /** How often the OOM killer killed a process of the group. */
   outOfMemoryKills(): number
   /** Anonymous memory in use, in bytes. */
   memoryBytes(): number
-  /** Resolves when the group is gone. Its processes must be. */
+  /** Removes the group, whose processes must have exited. */
   remove(): Promise<void>
 }
 
@@ -41,16 +41,16 @@ export interface Cgroups {
   readonly hasMemory: boolean
   readonly hasPids: boolean
   create(id: string, pidsMax: number): Promise<Cgroup>
-  /** Ends the processes that earlier instances left, and removes their groups. */
+  /** Kills the processes that earlier instances left, and removes their groups. */
   sweep(): Promise<void>
-  /** Removes the group of groups; all instances must be gone. */
+  /** Removes the parent group; all instances must have exited. */
   remove(): Promise<void>
 }
 
 /** `name` is the same at every start on one data directory. */
 export function openCgroups(name: string): { cgroups: Cgroups | undefined; refusal: string } {
-  const memory = ownGroup('memory', readIfThere)
-  const pids = ownGroup('pids', readIfThere)
+  const memory = ownGroup('memory', readOrEmpty)
+  const pids = ownGroup('pids', readOrEmpty)
   const bases = new Map([...v1Base('memory', memory), ...v1Base('pids', pids)])
   try {
     if (bases.size > 0) return { cgroups: openV1(bases, name), refusal: '' }
@@ -58,7 +58,7 @@ export function openCgroups(name: string): { cgroups: Cgroups | undefined; refus
     return { cgroups: undefined, refusal: 'no cgroup hierarchy is mounted' }
   } catch (cause) {
     if (!isRefusal(cause)) throw cause
-    return { cgroups: undefined, refusal: `the host refuses: ${(cause as Error).message}` }
+    return { cgroups: undefined, refusal: `cannot create cgroups: ${(cause as Error).message}` }
   }
 }
 
@@ -90,7 +90,7 @@ function openV1(bases: ReadonlyMap<string, string>, name: string): Cgroups {
   }
 }
 
-/** Throws also where an earlier fnd left the directory, and the hierarchy is read-only by now. */
+/** Also throws if an earlier fnd left the directory and the hierarchy is now read-only. */
 function makeOwnDir(dir: string): void {
   mkdirSync(dir, { recursive: true })
   accessSync(dir, constants.W_OK)
@@ -115,14 +115,14 @@ function membership(dirs: readonly string[]): Pick<Cgroup, 'join' | 'openJoinFds
   const paths = dirs.map(dir => join(dir, 'cgroup.procs'))
   return {
     join: async pid => {
-      for (const path of paths) await writeUnlessEnded(path, pid)
+      for (const path of paths) await writeUnlessExited(path, pid)
     },
     openJoinFds: () => paths.map(path => openSync(path, 'w')),
     remove: () => removeDirs(dirs),
   }
 }
 
-async function writeUnlessEnded(path: string, pid: number): Promise<void> {
+async function writeUnlessExited(path: string, pid: number): Promise<void> {
   try {
     await writeFile(path, String(pid))
   } catch (cause) {
@@ -138,8 +138,8 @@ function openV2({ dir: own, top }: OwnGroup, name: string): Cgroups {
       throw Object.assign(error, { code: 'ENOTSUP' })
     }
   }
-  // The root of all is the one group that may hold processes beside groups, and has no type.
-  if (existsSync(join(own, 'cgroup.type'))) leaveForLeaf(own, own === top)
+  // Only the root cgroup may have both processes and children. It has no `cgroup.type`.
+  if (existsSync(join(own, 'cgroup.type'))) moveToLeaf(own, own === top)
   write(own, 'cgroup.subtree_control', '+memory +pids')
   const dir = join(own, name)
   makeOwnDir(dir)
@@ -161,11 +161,11 @@ function openV2({ dir: own, top }: OwnGroup, name: string): Cgroups {
 }
 
 /**
- * A group whose children have controllers holds no processes: fnd moves to a leaf of its own. At
- * the top of what a container sees, the others there (its first process, a shell) are of the
- * container too, and come along.
+ * A group whose children have controllers may hold no processes, so fnd moves to a leaf. If the
+ * group is the root of a container, the other processes in it (pid 1, a shell) belong to that
+ * container too, and are moved as well.
  */
-function leaveForLeaf(own: string, isTop: boolean): void {
+function moveToLeaf(own: string, isTop: boolean): void {
   const pids = readFileSync(join(own, 'cgroup.procs'), 'utf8').split('\n').filter(Boolean)
   if (!isTop && pids.some(pid => pid !== String(process.pid))) {
     const error = new Error('fnd shares its cgroup with other processes')
@@ -173,10 +173,10 @@ function leaveForLeaf(own: string, isTop: boolean): void {
   }
   const leaf = join(own, 'main')
   mkdirSync(leaf, { recursive: true })
-  for (const pid of pids) moveUnlessEnded(leaf, pid)
+  for (const pid of pids) moveUnlessExited(leaf, pid)
 }
 
-function moveUnlessEnded(dir: string, pid: string): void {
+function moveUnlessExited(dir: string, pid: string): void {
   try {
     write(dir, 'cgroup.procs', pid)
   } catch (cause) {
@@ -229,7 +229,7 @@ async function sweep(dirs: readonly string[]): Promise<void> {
   }
 }
 
-/** The kernel lets go of a group a moment after its last process. */
+/** Retries, because a group stays busy for a moment after its last process exits. */
 async function removeDirs(dirs: readonly string[]): Promise<void> {
   for (const dir of dirs) {
     for (let attempt = 0; ; attempt++) {

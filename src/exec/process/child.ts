@@ -1,11 +1,11 @@
 /**
- * A child process of fnd that was cloned by `Script`: its output, and its end. Bun does not know
- * these children, so their end is looked for: at once when an output stream ends, and every
- * `sweepMs` for one that closed its streams and lives on.
+ * Reads the output and the exit status of a child that `Script` cloned. Bun does not know these
+ * children, so their exit is polled: at once when an output stream closes, and every `sweepMs` for
+ * a child that closed its streams and keeps running.
  */
 import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
 import { reap, type WaitStatus } from './libc.ts'
 
 export type OutputReceiver = (
@@ -32,7 +32,7 @@ export class Reaper {
     })
   }
 
-  /** True when the child has ended, and `wait` is resolved. */
+  /** True if the child has exited, which also resolves `wait`. */
   check(pid: number): boolean {
     const resolve = this.#waiting.get(pid)
     if (resolve === undefined) return true
@@ -47,7 +47,7 @@ export class Reaper {
     return true
   }
 
-  /** Looks often for a short time: the streams end a moment before the process does. */
+  /** Polls rapidly for a short time: the streams close just before the process exits. */
   async checkSoon(pid: number): Promise<void> {
     for (let delayMs = 0; delayMs < sweepMs; delayMs = delayMs * 2 + 1) {
       if (this.check(pid)) return
@@ -63,31 +63,31 @@ export class Reaper {
 export class Child {
   readonly pid: number
   /** Settles when the process is gone. Never rejects. */
-  readonly ended: Promise<ChildExit>
-  /** Settles when its output is delivered, or given up. */
+  readonly exited: Promise<ChildExit>
+  /** Settles when its output is delivered or abandoned. */
   readonly drained: Promise<void>
   #receiver: OutputReceiver | undefined
   #tail = Buffer.alloc(0)
-  #hasEnded = false
+  #hasExited = false
   readonly #readers: { cancel(): Promise<void> }[] = []
   readonly #reaper: Reaper
 
   constructor(pid: number, fds: { stdout: number; stderr: number }, reaper: Reaper) {
     this.pid = pid
     this.#reaper = reaper
-    this.ended = reaper.wait(pid).then(({ code, signal }) => {
-      this.#hasEnded = true
+    this.exited = reaper.wait(pid).then(({ code, signal }) => {
+      this.#hasExited = true
       return { code, signal: signal === null ? null : signalName(signal) }
     })
     const pumped = [this.#pump('stdout', fds.stdout), this.#pump('stderr', fds.stderr)]
     this.drained = Promise.all(pumped).then(() => undefined)
   }
 
-  get hasEnded(): boolean {
-    return this.#hasEnded
+  get hasExited(): boolean {
+    return this.#hasExited
   }
 
-  /** The last of what it wrote to stderr, for messages about a start that failed. */
+  /** The last bytes of its stderr, for the error of a failed start. */
   get tail(): string {
     // The worker's marks (\x1e call id \x1f) mean nothing to a reader.
     const parts = this.#tail.toString().split('\x1e')
@@ -101,13 +101,13 @@ export class Child {
     this.#receiver = receiver
   }
 
-  /** Nothing happens to a child that has ended: its pid is kept until it is reaped, here. */
+  /** Safe from pid reuse: the pid is reserved until fnd reaps the child. */
   kill(signal: 'SIGTERM' | 'SIGKILL'): void {
     if (this.#reaper.check(this.pid)) return
     process.kill(this.pid, signal)
   }
 
-  /** Nobody waits for the rest of its output. */
+  /** Stops reading, and discards the rest of its output. */
   async abandonOutput(): Promise<void> {
     for (const reader of this.#readers) await reader.cancel()
   }

@@ -5,21 +5,23 @@
  */
 
 import { createHash } from 'node:crypto'
-import { closeSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { closeSync, existsSync, mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { ExecConfig } from '../../config.ts'
-import { assert, FndError } from '../../errors.ts'
-import { Client } from '../../http/client.ts'
-import { PlainClient, WorkerClient } from '../../http/plain.ts'
-import type { Manifest } from '../../store/manifest.ts'
+import { assert, FndError } from '../../base/errors.ts'
+import type { ExecConfig } from '../../config/config.ts'
+import { Client } from '../../http/client/client.ts'
+import { PlainClient, WorkerClient } from '../../http/client/plain.ts'
+import type { Manifest } from '../../model/manifest.ts'
+import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { openFilesHardMax } from '../host.ts'
+import { HostNode } from '../host-node.ts'
+import { findListener } from '../listener.ts'
 import { removeTree } from '../remove-tree.ts'
-import { meet } from '../rendezvous.ts'
+import type { ServiceProcess } from '../service/service-process.ts'
+import type { CommandOptions, Services } from '../service/services.ts'
 import type { WorkerJob } from '../worker/main.ts'
-import { workerSource } from '../worker/source.ts'
-import { Cell, type CellHost, type CellSpec } from './cell.ts'
 import { type Cgroup, openCgroups } from './cgroup.ts'
 import { Reaper } from './child.ts'
 import {
@@ -27,7 +29,6 @@ import {
   moduleEnv,
   programEnv,
   runtimeEnv,
-  runtimeScript,
   startEnvOf,
   workerEnv,
 } from './environment.ts'
@@ -35,24 +36,34 @@ import { isolationOf } from './isolation.ts'
 import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
 import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
+import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
 import { openSandbox, plainSandbox } from './sandbox.ts'
+import {
+  type ProcessHost,
+  type ProcessSpec,
+  readIfRunning,
+  SandboxedProcess,
+} from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
 import { UidRange } from './uids.ts'
-import { rubySource, unbufferedEnv } from './unbuffered.ts'
+import { unbufferedEnv } from './unbuffered.ts'
 
 /** What the driver needs to know of a bundle. */
-export interface RunnableBundle {
+export interface RunnableBundle<M = Omit<Manifest, 'version'> | ServiceManifest> {
   readonly dir: string
-  readonly manifest: Omit<Manifest, 'version'>
+  /** If set, `dir` is an overlay layer on this directory. */
+  readonly base?: string | undefined
+  readonly manifest: M
 }
+
+type FunctionBundle = RunnableBundle<Omit<Manifest, 'version'>>
 
 export interface RunnableBundles {
   get(hash: string): RunnableBundle | undefined
-  /**
-   * Has it brought here from wherever it is. Rejects with `FndError`. Absent: what is not here is
-   * nowhere.
-   */
+  /** Fetches a bundle from another node. Rejects with `FndError`. Absent if all are local. */
   ensure?(hash: string): Promise<unknown>
+  /** Makes a copy that shares no inode with the store. `target` must not exist. */
+  copy(hash: string, target: string): Promise<void>
 }
 
 export interface ProcessDriverOptions {
@@ -61,8 +72,10 @@ export interface ProcessDriverOptions {
   readonly version: string
   readonly bundles: RunnableBundles
   readonly output: OutputSink
-  /** Called when spare workers cannot be had. */
+  /** Called when spare workers repeatedly fail to start. */
   readonly onSparesGivenUp: (detail: string) => void
+  /** Called once if the host allows web services no overlay. */
+  readonly onOverlayRefused?: (detail: string) => void
   /** Confines less than the host allows; for tests and for `fnd run`. */
   readonly levelMax?: 'namespaces' | 'process'
 }
@@ -70,65 +83,58 @@ export interface ProcessDriverOptions {
 const scheme = 'bundle:'
 const mib = 1024 * 1024
 const watchMs = 100
-/** `sun_path` holds 107 bytes; a cell's name and the FDK's `lsnr.sock.tmp` need this many. */
+/** `sun_path` holds 107 bytes; the process's name and the FDK's `lsnr.sock.tmp` need this many. */
 const socketNameBytes = 40
 const sunPathBytesMax = 107
 
 export class ProcessDriver implements Driver {
   readonly name = 'process'
+  readonly hostNode = new HostNode()
   readonly #options: ProcessDriverOptions
-  readonly #host: CellHost
+  readonly #host: ProcessHost
   readonly #runDir: string
   readonly #refusals: { readonly namespaces: string; readonly cgroups: string }
   readonly #spares: Spares
-  readonly #cells = new Set<Cell>()
+  readonly #processes = new Set<SandboxedProcess>()
   readonly #watch: ReturnType<typeof setInterval> | undefined
-  /** Groups that are being made for programs. */
+  /** Cgroups that are being created for programs. */
   readonly #pending = new Set<Promise<Cgroup> | undefined>()
-  #cellCount = 0
+  #services: Services | undefined
+  #processCount = 0
   #closing: Promise<void> | undefined
 
   /** Removes what an earlier fnd left on this data directory. Rejects with `FndError`. */
   static async open(options: ProcessDriverOptions): Promise<ProcessDriver> {
     const runDir = join(options.dataDir, 'run')
-    removeTree(runDir)
-    mkdirSync(runDir, { recursive: true, mode: 0o711 })
-    const workerPath = join(runDir, 'worker.js')
-    writeFileSync(workerPath, await workerSource())
-    const rubyPath = join(runDir, 'sync.rb')
-    writeFileSync(rubyPath, rubySource)
-    const binDir = join(runDir, 'bin')
-    mkdirSync(binDir)
-    const sandboxOptions = {
-      mountPoint: join(runDir, 'root'),
-      fndPath: process.execPath,
-      workerPath,
-      rubyPath,
-      binDir,
+    const hash = createHash('sha256').update(options.dataDir).digest()
+    const name = `fnd-${hash.toString('hex').slice(0, 12)}`
+    const socketsDir = socketsDirFor(runDir, name)
+    // They may still be writing below `runDir`.
+    const findLeft = () => pidsWithEnv(`FN_LISTENER=unix:${socketsDir}/`)
+    for (let left = findLeft(), tries = 0; left.length > 0 && tries < 100; tries++) {
+      killAll(left)
+      await Bun.sleep(10)
+      left = findLeft()
     }
+    removeTree(runDir)
+    const sandboxOptions = await writeRunFiles(runDir)
     const { sandbox, refusal } =
       options.levelMax === 'process'
-        ? { sandbox: plainSandbox(sandboxOptions), refusal: 'fnd was asked for less' }
+        ? { sandbox: plainSandbox(sandboxOptions), refusal: 'namespaces are turned off' }
         : openSandbox(sandboxOptions)
     if (options.config.isIsolationRequired && sandbox.level !== 'namespaces') {
       throw new FndError('isolation-missing', { detail: refusal })
     }
-    for (const name of ['node', 'bun']) {
-      writeFileSync(join(binDir, name), runtimeScript(sandbox.fndPath), { mode: 0o755 })
-    }
-    const hash = createHash('sha256').update(options.dataDir).digest()
-    const name = `fnd-${hash.toString('hex').slice(0, 12)}`
+    writeRuntimeCommands(sandboxOptions.binDir, sandbox.fndPath)
     const groups = openCgroups(name)
     const uids = new UidRange(hash.readUInt16BE(0) & 0xfff)
-    const socketsDir = socketsDirFor(runDir, name)
     await groups.cgroups?.sweep()
     if (sandbox.level === 'namespaces') killAll(pidsWithUid(uids.first, uids.count))
-    killAll(pidsWithEnv(`FN_LISTENER=unix:${socketsDir}/`))
     removeTree(socketsDir)
     mkdirSync(socketsDir, { recursive: true, mode: 0o700 })
     const { pidsMax, tmpBytesMax } = options.config
     const openFilesMax = Math.min(options.config.openFilesMax, openFilesHardMax())
-    const host: CellHost = {
+    const host: ProcessHost = {
       sandbox,
       cgroups: groups.cgroups,
       uids,
@@ -142,7 +148,7 @@ export class ProcessDriver implements Driver {
 
   private constructor(
     options: ProcessDriverOptions,
-    host: CellHost,
+    host: ProcessHost,
     runDir: string,
     refusals: { readonly namespaces: string; readonly cgroups: string },
   ) {
@@ -157,7 +163,7 @@ export class ProcessDriver implements Driver {
     })
     if (host.cgroups?.hasMemory !== true) {
       this.#watch = setInterval(() => {
-        for (const cell of this.#cells) cell.watchMemory()
+        for (const sandboxed of this.#processes) sandboxed.watchMemory()
       }, watchMs)
     }
   }
@@ -176,25 +182,71 @@ export class ProcessDriver implements Driver {
   async start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
     if (this.#closing !== undefined) throw new FndError('shutting-down')
     const deadlineMs = performance.now() + this.#options.config.startTimeoutMs
-    const bundle = this.#bundleOf(spec)
-    const cell = await this.#cellFor(spec, bundle)
-    cell.child.deliverTo((stream, chunk) => this.#options.output.output(instanceId, stream, chunk))
+    const { manifest, ...files } = this.#bundleOf(spec)
+    if (manifest.kind === 'service') {
+      const service = { ...files, manifest }
+      return this.#withServices(all => all.startWeb(spec, service, instanceId, signal))
+    }
+    const bundle = { ...files, manifest }
+    const writable = manifest.writable && (await this.#startWritable(spec, bundle, instanceId))
+    const sandboxed = writable?.sandboxed ?? (await this.#startProcess(spec, bundle, instanceId))
     try {
-      const reached = await untilReady(cell, deadlineMs, signal)
-      cell.calm()
+      const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal)
+      if (writable && spec.isTrial && sandboxed.port() !== undefined) {
+        // It may listen before it has loaded its code, so the trial sends it a request.
+        const web = { id: instanceId, port: Number(spec.env.PORT ?? programEnv.PORT), signal }
+        return await this.#withServices(all => all.serve(writable, spec, web))
+      }
+      sandboxed.markReady()
       return {
         id: instanceId,
-        pid: cell.child.pid,
-        ...reached,
-        tickets: cell.tickets,
-        exited: cell.gone,
-        stop: graceMs => cell.stop(graceMs),
-        memoryBytes: () => toldBy(cell, () => cell.memoryBytes()),
-        cpuMs: () => toldBy(cell, () => cell.cpuMs()),
-        mainThread: () => toldBy(cell, () => mainThread(cell.child.pid)),
+        pid: sandboxed.child.pid,
+        ...endpoint,
+        tickets: sandboxed.tickets,
+        exited: sandboxed.released,
+        stop: graceMs => sandboxed.stop(graceMs),
+        memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
+        cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
+        mainThread: () => readIfRunning(sandboxed, () => mainThread(sandboxed.child.pid)),
       }
     } catch (cause) {
-      await cell.stop(0)
+      await sandboxed.stop(0)
+      throw startFailure(cause)
+    }
+  }
+
+  /** Starts a process type of a web service, without a port. Rejects with `FndError`. */
+  async startCommand(spec: FnSpec, type: string, options: CommandOptions): Promise<ServiceProcess> {
+    await this.prepare(spec)
+    const { manifest, ...files } = this.#bundleOf(spec)
+    if (manifest.kind !== 'service') {
+      throw new FndError('init-failed', { detail: `${spec.fnName} is not a web service` })
+    }
+    return this.#withServices(all => all.start(spec, { ...files, manifest }, type, options))
+  }
+
+  /** A file that a web service wrote on this node, and that looks like data. */
+  dataFileOf(spec: FnSpec): string | undefined {
+    return this.#services?.dataFileOf(spec)
+  }
+
+  async #withServices<T>(start: (services: Services) => Promise<T>): Promise<T> {
+    const { Services } = await import('../service/services.ts')
+    const { bundles, output, onOverlayRefused } = this.#options
+    try {
+      if (this.#closing !== undefined) throw new FndError('shutting-down')
+      this.#services ??= new Services({
+        runDir: this.#runDir,
+        sandbox: this.#host.sandbox,
+        hostNode: this.hostNode,
+        pidsMax: this.#host.limits.pidsMax,
+        output,
+        onOverlayRefused: detail => onOverlayRefused?.(detail),
+        copy: (image, target) => bundles.copy(image.slice(scheme.length), target),
+        spawn: spec => this.#spawnInCgroup(spec),
+      })
+      return await start(this.#services)
+    } catch (cause) {
       throw startFailure(cause)
     }
   }
@@ -229,7 +281,8 @@ export class ProcessDriver implements Driver {
   async #close(): Promise<void> {
     await this.#spares.close()
     await Promise.allSettled(this.#pending)
-    await Promise.all([...this.#cells].map(cell => cell.stop(0)))
+    await Promise.all([...this.#processes].map(sandboxed => sandboxed.stop(0)))
+    await this.#services?.close()
     clearInterval(this.#watch)
     this.#host.sandbox.close()
     await this.#host.cgroups?.remove()
@@ -238,51 +291,61 @@ export class ProcessDriver implements Driver {
   }
 
   #bundleOf(spec: FnSpec): RunnableBundle {
-    assert(this.takes(spec.image), 'a driver is asked for images that it takes')
+    assert(this.takes(spec.image), 'the driver supports the image')
     const bundle = this.#options.bundles.get(spec.image.slice(scheme.length))
     if (bundle === undefined) throw new FndError('bundle-not-found', { detail: spec.image })
     return bundle
   }
 
-  async #cellFor(spec: FnSpec, bundle: RunnableBundle): Promise<Cell> {
-    if (Object.entries(spec.env).some(pair => pair.join('').includes('\0'))) {
-      throw new FndError('init-failed', { detail: 'a config value holds a NUL byte' })
-    }
+  async #startProcess(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<SandboxedProcess> {
+    checkEnv(spec.env)
     try {
-      return bundle.manifest.kind === 'program'
-        ? await this.#startProgram(spec, bundle)
-        : this.#startModule(spec, bundle)
+      const root = this.#isNamespaced ? '/fn' : bundle.dir
+      const sandboxed =
+        bundle.manifest.kind === 'program'
+          ? await this.#spawnInCgroup(this.#programSpec(spec, bundle, root))
+          : this.#startModule(spec, bundle)
+      sandboxed.child.deliverTo((stream, chunk) => this.#options.output.output(id, stream, chunk))
+      return sandboxed
     } catch (cause) {
       throw startFailure(cause)
     }
   }
 
-  #startModule(spec: FnSpec, bundle: RunnableBundle): Cell {
+  #startWritable(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<ServiceProcess> {
+    return this.#withServices(all =>
+      all.run(spec, bundle, { id }, ({ root, home, tmp }) =>
+        this.#programSpec(spec, bundle, root, { HOME: home, TMPDIR: tmp }),
+      ),
+    )
+  }
+
+  #startModule(spec: FnSpec, bundle: FunctionBundle): SandboxedProcess {
     const memoryBytesMax = spec.memoryMb * mib
-    // The runtime reads how it is to compile when it starts.
+    // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
     const path = `${workerEnv.PATH}:${this.#host.sandbox.binDir}`
     const env = { ...moduleEnv, PATH: path, ...bundle.manifest.env, ...spec.env }
     const atStart = startEnvOf(bundle.manifest, env)
-    const isSpareFit = spec.network === 'host' && tsconfig === undefined && atStart === undefined
-    const spare = isSpareFit ? this.#claimSpare(bundle.dir, memoryBytesMax) : undefined
+    const canUseSpare = spec.network === 'host' && tsconfig === undefined && atStart === undefined
+    const spare = canUseSpare ? this.#claimSpare(bundle.dir, memoryBytesMax) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
-    const cell =
+    const sandboxed =
       spare ?? this.#startWorker(bundle.dir, spec.network, memoryBytesMax, { flags, env: atStart })
     const job: WorkerJob = {
-      env: { ...env, FN_LISTENER: cell.listener },
+      env: { ...env, FN_LISTENER: sandboxed.listener },
       cwd: dir,
       manifest: bundle.manifest,
       version: this.#options.version,
-      hasTickets: cell.tickets !== undefined,
+      hasTickets: sandboxed.tickets !== undefined,
     }
-    void cell.tell(`${JSON.stringify(job)}\n`)
-    return cell
+    void sandboxed.sendJob(`${JSON.stringify(job)}\n`)
+    return sandboxed
   }
 
-  /** A spare that has the bundle; undefined when there is none, or it ended just now. */
-  #claimSpare(fnDir: string, memoryBytesMax: number): Cell | undefined {
+  /** Claims a spare and attaches the bundle. Undefined if there is none, or it just exited. */
+  #claimSpare(fnDir: string, memoryBytesMax: number): SandboxedProcess | undefined {
     const spare = this.#spares.claim()
     if (spare === undefined) return undefined
     try {
@@ -301,9 +364,9 @@ export class ProcessDriver implements Driver {
     network: 'host' | 'none',
     memoryBytesMax: number | undefined,
     { flags = [], env }: { flags?: readonly string[]; env?: Env | undefined } = {},
-  ): Cell {
+  ): SandboxedProcess {
     const { fndPath, workerPath } = this.#host.sandbox
-    return this.#startCell({
+    return this.#spawn({
       name: this.#newName(),
       path: fndPath,
       // Code runs as it was deployed: Bun would fetch what an import does not find.
@@ -317,10 +380,12 @@ export class ProcessDriver implements Driver {
     })
   }
 
-  async #startProgram(spec: FnSpec, bundle: RunnableBundle): Promise<Cell> {
+  async #spawnInCgroup(spec: Omit<ProcessSpec, 'name'>): Promise<SandboxedProcess> {
+    checkEnv(spec.env)
+    if (this.#closing !== undefined) throw new FndError('shutting-down')
     const name = this.#newName()
-    const { cgroups, limits, sandbox } = this.#host
-    const creating = cgroups?.create(name, limits.pidsMax)
+    const { cgroups, limits } = this.#host
+    const creating = cgroups?.create(name, spec.pidsMax ?? limits.pidsMax)
     this.#pending.add(creating)
     let cgroup: Cgroup | undefined
     try {
@@ -328,14 +393,22 @@ export class ProcessDriver implements Driver {
     } finally {
       this.#pending.delete(creating)
     }
-    const fnDir = this.#isNamespaced ? '/fn' : bundle.dir
-    const path = join(fnDir, bundle.manifest.entry)
-    const program = {
-      name,
+    return this.#spawn({ ...spec, name }, cgroup)
+  }
+
+  #programSpec(
+    spec: FnSpec,
+    bundle: FunctionBundle,
+    root: string,
+    env?: Env,
+  ): Omit<ProcessSpec, 'name'> {
+    const { sandbox } = this.#host
+    const path = join(root, bundle.manifest.entry)
+    return {
       path,
       argv: [path],
-      env: { ...programEnv, ...unbufferedEnv(sandbox.rubyPath), ...spec.env },
-      cwd: fnDir,
+      env: { ...programEnv, ...env, ...unbufferedEnv(sandbox.rubyPath), ...spec.env },
+      cwd: root,
       fnDir: bundle.dir,
       network: spec.network,
       memoryBytesMax: spec.memoryMb * mib,
@@ -343,23 +416,28 @@ export class ProcessDriver implements Driver {
       needsInit: true,
       mayListen: spec.network === 'host',
     }
-    return this.#startCell(program, cgroup)
   }
 
   #newName(): string {
-    this.#cellCount += 1
-    return `i${this.#cellCount}`
+    this.#processCount += 1
+    return `i${this.#processCount}`
   }
 
-  #startCell(spec: CellSpec, cgroup?: Cgroup): Cell {
-    const cell = new Cell(this.#host, spec, cgroup)
-    this.#cells.add(cell)
-    void cell.gone.then(() => this.#cells.delete(cell))
-    return cell
+  #spawn(spec: ProcessSpec, cgroup?: Cgroup): SandboxedProcess {
+    const sandboxed = new SandboxedProcess(this.#host, spec, cgroup)
+    this.#processes.add(sandboxed)
+    void sandboxed.released.then(() => this.#processes.delete(sandboxed))
+    return sandboxed
   }
 
   get #isNamespaced(): boolean {
     return this.#host.sandbox.level === 'namespaces'
+  }
+}
+
+function checkEnv(env: Env): void {
+  if (Object.entries(env).some(pair => pair.join('').includes('\0'))) {
+    throw new FndError('init-failed', { detail: 'a config value contains a NUL byte' })
   }
 }
 
@@ -372,29 +450,29 @@ function socketsDirFor(runDir: string, name: string): string {
 
 const clients = { server: PlainClient, worker: WorkerClient, fdk: Client } as const
 
-/** Resolves to where it listens. Rejects with `FndError`; the cell is the caller's to stop. */
-async function untilReady(
-  cell: Cell,
+/** Waits until the function listens. Rejects with `FndError`; the caller must then stop it. */
+async function waitUntilReady(
+  sandboxed: SandboxedProcess,
   deadlineMs: number,
   signal: AbortSignal,
 ): Promise<Pick<Instance, 'connect' | 'isApp'>> {
-  const dirFd = cell.openSocketsDir()
+  const dirFd = sandboxed.openSocketsDir()
   try {
     for (let polls = 0; ; polls++) {
-      const meeting = dirFd === undefined ? undefined : meet(dirFd)
-      if (meeting?.kind === 'ready') {
-        cell.keep(meeting.fd)
-        const Kind = clients[meeting.speaker]
-        return { connect: limits => new Kind(meeting.path, limits), isApp: meeting.isApp }
+      const listener = dirFd === undefined ? undefined : findListener(dirFd)
+      if (listener?.kind === 'ready') {
+        sandboxed.keep(listener.fd)
+        const Kind = clients[listener.protocol]
+        return { connect: limits => new Kind(listener.path, limits), isApp: listener.isApp }
       }
-      if (meeting?.kind === 'refused') {
-        throw new FndError('init-failed', { detail: meeting.reason })
+      if (listener?.kind === 'refused') {
+        throw new FndError('init-failed', { detail: listener.reason })
       }
-      const port = cell.port()
+      const port = sandboxed.port()
       if (port !== undefined) {
         return { connect: limits => new PlainClient(port, limits), isApp: true }
       }
-      if (cell.child.hasEnded) throw await failureOf(cell)
+      if (sandboxed.child.hasExited) throw await failureOf(sandboxed)
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       if (performance.now() >= deadlineMs) throw new FndError('init-timeout')
       await Bun.sleep(polls < 100 ? 1 : 10)
@@ -404,30 +482,19 @@ async function untilReady(
   }
 }
 
-/** Undefined when it has ended, or the host does not say, for want of a descriptor perhaps. */
-function toldBy<T>(cell: Cell, ask: () => T): T | undefined {
-  if (cell.child.hasEnded) return undefined
-  try {
-    return ask()
-  } catch (cause) {
-    if (!isSystemError(cause)) throw cause
-    return undefined
-  }
-}
-
-/** What the host refuses fails this start, with the host's words. */
+/** Turns a system error into `init-failed`, keeping its message. */
 function startFailure(cause: unknown): unknown {
   if (!isSystemError(cause)) return cause
-  // The program itself is in the bundle, so the missing file is another.
+  // The program itself is in the bundle, so the missing file must be its interpreter.
   const isInterpreter = /^execve .*: ENOENT$/.test(cause.message)
   const why = isInterpreter ? ' (the server lacks the interpreter or loader that it names)' : ''
   return new FndError('init-failed', { detail: cause.message + why, cause })
 }
 
-async function failureOf(cell: Cell): Promise<FndError> {
-  const exit = await cell.gone
-  const end = exit.signal === null ? `exit code ${exit.code}` : exit.signal
-  const why = exit.outOfMemory ? 'out of memory, raise the memory of the function' : end
-  const { tail } = cell.child
+async function failureOf(sandboxed: SandboxedProcess): Promise<FndError> {
+  const exit = await sandboxed.released
+  const status = exit.signal === null ? `exit code ${exit.code}` : exit.signal
+  const why = exit.outOfMemory ? 'out of memory, raise the memory of the function' : status
+  const { tail } = sandboxed.child
   return new FndError('init-failed', { detail: tail === '' ? why : `${why}: ${tail}` })
 }

@@ -1,9 +1,9 @@
-/** The variables with which programs and workers start. */
-import type { Manifest } from '../../store/manifest.ts'
+/** The environment variables with which programs and workers start. */
+import type { Manifest } from '../../model/manifest.ts'
 
 export type Env = Readonly<Record<string, string>>
 
-/** What a function finds set unless its config sets it. */
+/** Defaults that a function's config can override. */
 export const workerEnv = {
   PATH: '/usr/local/bin:/usr/bin:/bin',
   HOME: '/tmp',
@@ -22,14 +22,14 @@ export const moduleEnv = { ...programEnv, NODE_ENV: 'production', BUN_BE_BUN: '1
 /** Bun's environment while it starts; the function's own replaces it. */
 export const runtimeEnv = {
   BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0',
-  // Decides which code JSX becomes; a function's own variable comes too late for that.
+  // Selects the JSX transform; a function's own variable is set too late for that.
   NODE_ENV: 'production',
   // One thread per core of a large host would use up `FND_MAX_PIDS`.
   UV_THREADPOOL_SIZE: '8',
 }
 
 const readAtStart = /^(?:NODE_(?:PATH|EXTRA_CA_CERTS)|SSL_CERT_(?:FILE|DIR)|LD_LIBRARY_PATH)$/
-/** Well below what `execve` takes of one variable, and of all. */
+/** Well below the limits of `execve` for one variable, and for all. */
 const variableBytesMax = 100_000
 const allBytesMax = 1_000_000
 
@@ -49,7 +49,7 @@ export function startEnvOf({ nativeEnv }: Pick<Manifest, 'nativeEnv'>, env: Env)
   return Object.fromEntries(fitting)
 }
 
-/** The commands `node` and `bun`, for code that starts them on a host that has neither. */
+/** The wrapper for the commands `node` and `bun`, for code that runs them on a host without. */
 export function runtimeScript(fndPath: string): string {
   return `#!/bin/sh\nBUN_BE_BUN=1 exec '${fndPath.replaceAll("'", `'\\''`)}' --no-install "$@"\n`
 }

@@ -1,7 +1,7 @@
 /**
  * Pid 1 for the namespace of a program, which cannot be relied on to reap orphans. The init only
  * sleeps, with SIGCHLD ignored: the kernel then reaps for it. It stays root, out of the program's
- * reach, and the program stays fnd's own child, so that fnd learns how it ended.
+ * reach, and the program stays fnd's own child, so that fnd gets its exit status.
  */
 import { closeSync, openSync, writeSync } from 'node:fs'
 import { constants } from 'node:os'
@@ -10,7 +10,7 @@ import { mustSyscall, reap, Script, SyscallError } from './libc.ts'
 
 export interface Spawned {
   readonly pid: number
-  /** A second child, to be killed and reaped after the first. Its end ends the namespace. */
+  /** A second child, to be killed and reaped after the first. Its exit destroys the namespace. */
   readonly initPid?: number
 }
 
@@ -31,7 +31,7 @@ export function launchWithInit(program: Script, cloneFlags: number, rootFd: numb
   const ownFd = namespaceOf('self')
   let initPid: number
   try {
-    // Changes nothing, and shows that the way back is open.
+    // A no-op that proves that fnd can return to its own namespace.
     mustSyscall('setns', ownFd, cloneNewPid)
     initPid = startInit(cloneFlags, rootFd)
   } catch (cause) {
@@ -49,7 +49,7 @@ export function launchWithInit(program: Script, cloneFlags: number, rootFd: numb
   }
 }
 
-/** In the instances' root and without the host's network where asked, as /proc/1 shows both. */
+/** The init shares the instance's root and network isolation, because /proc/1 exposes both. */
 function startInit(cloneFlags: number, rootFd: number): number {
   const fd = mustSyscall('memfd_create', 'init', closeOnExec.memory)
   try {

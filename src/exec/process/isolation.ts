@@ -11,7 +11,7 @@ export interface IsolationFacts {
   readonly network: 'host' | 'none'
 }
 
-/** What is in force, in words for `fnd doctor`. */
+/** Describes the enforced isolation, for `fnd doctor`. */
 export function isolationOf(facts: IsolationFacts): Isolation {
   const { level, limits, refusals } = facts
   const isNamespaced = level === 'namespaces'
@@ -40,7 +40,7 @@ export function isolationOf(facts: IsolationFacts): Isolation {
         true,
         facts.hasMemoryGroup
           ? 'by the kernel, in a cgroup'
-          : `watched every 100 ms, a short burst can exceed it (${refusals.cgroups})`,
+          : `polled every 100 ms, so a short burst can exceed the limit (${refusals.cgroups})`,
       ),
       measure('open-files', true, `at most ${limits.openFilesMax} descriptors`),
       measure('no-new-privileges', true, 'setuid programs give no privileges'),
@@ -51,7 +51,7 @@ export function isolationOf(facts: IsolationFacts): Isolation {
           ? 'namespaces, mounts, tracing, keys and modules are refused'
           : 'the kernel has no seccomp filters',
       ),
-      measure('left-behind', isNamespaced, because('the kernel ends all its processes with it')),
+      measure('left-behind', isNamespaced, because('all its processes are killed when it exits')),
       measure(
         'network',
         facts.network === 'none' && isNamespaced,

@@ -4,10 +4,10 @@
  * A child is described as a script: a list of system calls that runs between clone and exec, in
  * the child. The script is plain numbers in shared memory, run by fifty lines of C that Bun's
  * embedded TinyCC compiles at first use, without headers or libraries. No JavaScript runs
- * in a changed process: a thread of JavaScriptCore that stood in a half-built namespace, even
+ * in the half-configured child: a JavaScriptCore thread that ran in a half-built namespace, even
  * for microseconds, could not create the threads its collector needs, and would abort.
  *
- * Everything here runs on the main thread: PR_SET_PDEATHSIG fires when the thread that cloned ends.
+ * All of this runs on the main thread: PR_SET_PDEATHSIG fires when the thread that cloned exits.
  */
 import { cc, dlopen, FFIType, ptr } from 'bun:ffi'
 import {
@@ -23,7 +23,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { assert, StartError } from '../../errors.ts'
+import { assert, StartError } from '../../base/errors.ts'
 
 /** Numbers differ by architecture; those from 424 on are the same everywhere. */
 const numbers = {
@@ -38,6 +38,7 @@ const numbers = {
     sendto: 44,
     sendmsg: 46,
     recvmsg: 47,
+    shutdown: 48,
     bind: 49,
     getsockname: 51,
     socketpair: 53,
@@ -60,6 +61,8 @@ const numbers = {
     openat: 257,
     mkdirat: 258,
     mknodat: 259,
+    fchownat: 260,
+    fchmodat: 268,
     symlinkat: 266,
     ppoll: 271,
     unshare: 272,
@@ -90,6 +93,7 @@ const numbers = {
     sendto: 206,
     sendmsg: 211,
     recvmsg: 212,
+    shutdown: 210,
     bind: 200,
     getsockname: 204,
     socketpair: 199,
@@ -106,6 +110,8 @@ const numbers = {
     openat: 56,
     mkdirat: 34,
     mknodat: 33,
+    fchownat: 54,
+    fchmodat: 53,
     symlinkat: 36,
     ppoll: 73,
     unshare: 97,
@@ -137,7 +143,7 @@ export type Syscall = (
 ) => number
 
 /**
- * One call of a script: 8 words, number, six arguments, and `must` (1: a failure ends the child),
+ * One system call of a script is 8 words: number, six arguments, and `must` (1: exit on failure),
  * which the child overwrites with the result, negative when it failed.
  */
 const opWords = 8
@@ -178,7 +184,7 @@ static int run(void *unused) {
   return 0;
 }
 
-/* The caller sleeps (CLONE_VFORK) until the child execs or ends, so one stack serves all. Signals
+/* The caller sleeps (CLONE_VFORK) until the child execs or exits, so one stack serves all. Signals
    stay blocked in the child until its script unblocks them: a handler of the caller must not run
    on the caller's memory in another process. */
 long launch(void *script, long count, long flags, long sigprocmask_number) {
@@ -209,10 +215,12 @@ function libcName(): string {
   return existsSync(path) ? path : 'libc.so.6'
 }
 
-/** The compiler reads files only. Shared memory is there on systems whose disks are read-only. */
+/** The compiler reads only files. /dev/shm is writable even on systems with read-only disks. */
 function scratchDir(): string {
   const found = [tmpdir(), '/tmp', '/dev/shm', '/run'].find(isWritable)
-  if (found === undefined) throw new StartError('no writable directory: set TMPDIR to one')
+  if (found === undefined) {
+    throw new StartError('no writable directory for temporary files: set TMPDIR to one')
+  }
   return found
 }
 
@@ -246,7 +254,7 @@ function load() {
     },
   })
   rmSync(dir, { recursive: true })
-  // `ptr` is there on every symbol of a dlopen, though bun-types leaves it out.
+  // Every symbol of a dlopen has `ptr`, though bun-types omits it.
   const address = (symbol: unknown) => (symbol as { ptr: bigint }).ptr as unknown as null
   symbols.setup(address(libc.syscall), address(libc.clone), address(libc.__errno_location))
   return { symbols, numbers: { ...numbers[arch], ...common } }
@@ -259,7 +267,7 @@ function native(): ReturnType<typeof load> {
   return loaded
 }
 
-/** Text as C wants it. The caller keeps the buffer alive for as long as the pointer is in use. */
+/** A NUL-terminated string. The caller keeps the buffer alive while the pointer is in use. */
 function cString(text: string): Uint8Array {
   assert(!text.includes('\0'), 'a string for the kernel holds no NUL')
   return Buffer.from(`${text}\0`)
@@ -280,7 +288,7 @@ export const syscall: Syscall = (name, ...args) => {
   return Number(result)
 }
 
-/** `text` says what failed and why, with the errno's name. */
+/** The message names the system call that failed and the errno. */
 export class SyscallError extends Error {
   override readonly name = 'SyscallError'
   readonly errno: number
@@ -294,7 +302,7 @@ export class SyscallError extends Error {
   }
 }
 
-/** Whether the kernel refused something: for want of a resource, say. Everything else is a bug. */
+/** Whether a system call failed, for example for lack of a resource. Any other error is a bug. */
 export function isSystemError(cause: unknown): cause is Error {
   if (cause instanceof SyscallError) return true
   return cause instanceof Error && 'syscall' in cause && 'code' in cause
@@ -332,18 +340,18 @@ export const mustSyscall: Syscall = (name, ...args) => {
   return result
 }
 
-/** What a child does before exec, or instead of it. */
+/** The system calls that a child makes before exec, or instead of it. */
 export class Script {
   readonly #words: number[] = []
   readonly #names: string[] = []
   readonly #alive: NodeJS.TypedArray[] = []
 
-  /** A call that ends the child when it fails. */
+  /** Adds a system call whose failure makes the child exit. */
   must(name: SyscallName, ...args: readonly (number | string | NodeJS.TypedArray)[]): this {
     return this.#push(1, name, args)
   }
 
-  /** A call that may fail. */
+  /** Adds a system call whose failure is ignored. */
   maybe(name: SyscallName, ...args: readonly (number | string | NodeJS.TypedArray)[]): this {
     return this.#push(0, name, args)
   }
@@ -383,7 +391,7 @@ export class Script {
     return { pid, results }
   }
 
-  /** Where the bytes lie while this script exists. */
+  /** Returns the address of the bytes, and keeps them alive as long as this script. */
   addressOf(value: string | NodeJS.TypedArray): number {
     const buffer = typeof value === 'string' ? cString(value) : value
     this.#alive.push(buffer)
@@ -417,7 +425,7 @@ export interface WaitStatus {
   readonly signal: number | null
 }
 
-/** The end of a child, or undefined while it runs. `isBlocking` is for children that have ended. */
+/** A child's exit status, or undefined while it runs. `isBlocking` is for children that exited. */
 export function reap(pid: number, isBlocking = false): WaitStatus | undefined {
   const status = new Int32Array(1)
   const result = syscall('wait4', pid, status, isBlocking ? 0 : 1, 0)
@@ -443,7 +451,7 @@ export function makePipe({ blocks = false } = {}): {
   return { readFd, writeFd }
 }
 
-/** A file in memory with a sealed size: shrinking it would kill all who map it, by SIGBUS. */
+/** A memfd whose size is fixed by F_SEAL_*: shrinking it would send SIGBUS to all who map it. */
 export function makeSharedMemory(bytes: number): number {
   const [closeOnExec, allowSealing] = [1, 2]
   const [addSeals, sealSeals, sealShrink, sealGrow] = [1033, 1, 2, 4]

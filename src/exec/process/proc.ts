@@ -1,4 +1,4 @@
-/** Questions to /proc. A process may end between two reads: that is an answer, not a fault. */
+/** Reads process information from /proc. A process may exit between two reads; that is no error. */
 
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import type { ThreadReading } from '../pool/blocking.ts'
@@ -16,7 +16,7 @@ export function pageSize(): number {
   return pageBytes
 }
 
-/** Empty where a program with capabilities of its own may not read it. */
+/** Empty if unreadable, as it is for an executable with file capabilities. */
 function auxiliaryVector(): Uint8Array {
   try {
     return readFileSync('/proc/self/auxv')
@@ -26,7 +26,7 @@ function auxiliaryVector(): Uint8Array {
   }
 }
 
-/** Contents of a file below /proc, or undefined when its process is gone or not ours to see. */
+/** Contents of a file below /proc; undefined if its process is gone or access is denied. */
 function readProc(path: string): string | undefined {
   try {
     return readFileSync(path, 'utf8')
@@ -52,7 +52,7 @@ function residentBytes(proc: string, pid: number): number {
   return Number(resident) * pageSize()
 }
 
-/** The kernel counts CPU time for its users in hundredths of a second, whatever its own clock. */
+/** USER_HZ: /proc reports CPU time in hundredths of a second, whatever the kernel's tick rate. */
 const tickMs = 10
 
 /** The fields of a `stat` file from the third on; the second, the name, may hold anything. */
@@ -81,7 +81,7 @@ export function namespaceCpuMs(pid: number): number {
   return pidsIn(proc).reduce((sum, each) => sum + usedCpuMs(proc, each), 0)
 }
 
-/** Without the children that still run: to find those, every process of the host is looked at. */
+/** Excludes children that still run: finding them would mean scanning every process. */
 export function processCpuMs(pid: number): number {
   return usedCpuMs('/proc', pid)
 }
@@ -92,30 +92,45 @@ export function namespaceBytes(pid: number): number {
   return pidsIn(proc).reduce((sum, each) => sum + residentBytes(proc, each), 0)
 }
 
-export function processBytes(pids: readonly number[]): number {
-  return pids.reduce((sum, pid) => sum + residentBytes('/proc', pid), 0)
+interface ProcessEntry {
+  readonly pid: number
+  readonly parent: number
+  readonly session: number
+}
+
+function scanProcesses(): ProcessEntry[] {
+  return pidsIn('/proc').flatMap(pid => {
+    const [state, parent, , session] = statFields(`/proc/${pid}/stat`)
+    const isRunning = session !== undefined && state !== 'Z'
+    return isRunning ? { pid, parent: Number(parent), session: Number(session) } : []
+  })
 }
 
 /** `leader`, the processes of its session, and the descendants of all of these. */
-export function sessionPids(leader: number): number[] {
+export function sessionPids(leader: number, processes = scanProcesses()): number[] {
   const found = new Set<number>()
-  const parents = new Map<number, number>()
-  for (const pid of pidsIn('/proc')) {
-    const stat = readProc(`/proc/${pid}/stat`)
-    if (stat === undefined) continue
-    // The name, in parentheses, may hold anything.
-    const [state, parent, , session] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    if (state === 'Z') continue
-    parents.set(pid, Number(parent))
-    if (pid === leader || Number(session) === leader) found.add(pid)
-  }
-  for (let grown = true; grown; ) {
-    grown = false
-    for (const [pid, parent] of parents) {
-      if (found.has(parent) && !found.has(pid)) grown = found.add(pid).size > 0
+  for (let size = -1; size < found.size; ) {
+    size = found.size
+    for (const { pid, parent, session } of processes) {
+      if (pid === leader || session === leader || found.has(parent)) found.add(pid)
     }
   }
   return [...found]
+}
+
+const scanTtlMs = 1000
+let lastScan: { readonly processes: ProcessEntry[]; readonly atMs: number } | undefined
+
+/**
+ * Resident bytes of a session. A scan reads a file for every process of the machine, so all
+ * instances share one for a second, and a new child may go uncounted for that long.
+ */
+export function sessionBytes(leader: number): number {
+  if (lastScan === undefined || performance.now() - lastScan.atMs > scanTtlMs) {
+    lastScan = { processes: scanProcesses(), atMs: performance.now() }
+  }
+  const pids = new Set([leader, ...sessionPids(leader, lastScan.processes)])
+  return [...pids].reduce((sum, pid) => sum + residentBytes('/proc', pid), 0)
 }
 
 /** Processes that were started with this text in their environment. */
@@ -145,7 +160,7 @@ export function catchesTermination(pid: number): boolean {
   return caught !== undefined && (BigInt(`0x${caught}`) & (1n << (termination - 1n))) !== 0n
 }
 
-/** Kills each; one that is gone is what was wanted. */
+/** Sends SIGKILL to each process, ignoring those that have already exited. */
 export function killAll(pids: readonly number[]): void {
   for (const pid of pids) {
     try {

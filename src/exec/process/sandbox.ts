@@ -1,13 +1,13 @@
 /**
- * What a function process may see and use. Built from system calls that run in the child before it
- * becomes the function (`Script`), so that no untrusted instruction runs outside of them.
+ * Restricts what a function process may see and use. The restrictions are system calls that run in
+ * the child before exec (`Script`), so no untrusted instruction runs without them.
  *
  * Level `namespaces`: own root (read-only system directories, its bundle at /fn, a private /tmp),
  * own pid, ipc, uts and mount namespaces, own uid, no capabilities. The first process is pid 1 of
  * its namespace, and the kernel kills the namespace with it: nothing can be left behind.
  * Level `process`: limits only.
  *
- * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` tries it for real.
+ * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` probes for both.
  */
 
 import {
@@ -43,7 +43,7 @@ const mountRecursive = 0x4000
 const mountPrivate = 0x4_0000
 const detach = 2
 
-const here = -100
+const atCwd = -100
 const emptyPath = 0x1000
 const recursively = 0x8000
 const openPath = 0o2000000
@@ -82,6 +82,10 @@ const systemFiles = [
   '/etc/mime.types',
   '/etc/fonts',
 ]
+const serviceMountPoints = [
+  ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/'],
+  ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node'],
+]
 const devices = ['null', 'zero', 'full', 'random', 'urandom']
 const deviceLinks = [
   ['/proc/self/fd', 'fd'],
@@ -95,6 +99,14 @@ export interface ChildLimits {
   readonly pidsMax: number
   readonly openFilesMax: number
   readonly tmpBytesMax: number
+}
+
+/** The writable directories of a web service. */
+export interface Mounts {
+  /** Namespaces that they need at level `process`. */
+  readonly cloneFlags: number
+  /** `fds` is disposed of once the script has run. */
+  add(script: Script, uid: number, fds: DisposableStack): void
 }
 
 export interface ChildSpec {
@@ -117,8 +129,9 @@ export interface ChildSpec {
   readonly uid: number
   readonly needsInit?: boolean
   readonly network: 'host' | 'none'
-  /** A directory of the host that is to be /fn. */
+  /** The host directory to mount at /fn. */
   readonly fnDir: string | undefined
+  readonly mounts?: Mounts | undefined
 }
 
 /** Starts children at one level of isolation. */
@@ -132,7 +145,7 @@ export interface Sandbox {
   readonly binDir: string
   /** Returns when the child is past exec. Throws `SyscallError`. */
   spawn(child: ChildSpec): Spawned
-  /** Makes a directory of the host the /fn of a child that is running without one. */
+  /** Mounts a host directory at /fn of a running child that has none yet. */
   attach(pid: number, fnDir: string): void
   close(): void
 }
@@ -146,7 +159,7 @@ export interface SandboxOptions {
   readonly binDir: string
 }
 
-/** The strongest level that this host grants, and why it is not a stronger one. */
+/** Opens the strongest level that the host allows; `refusal` says why it is not `namespaces`. */
 export function openSandbox(options: SandboxOptions): { sandbox: Sandbox; refusal: string } {
   if (process.geteuid?.() !== 0) {
     return { sandbox: plainSandbox(options), refusal: 'fnd does not run as root' }
@@ -155,7 +168,8 @@ export function openSandbox(options: SandboxOptions): { sandbox: Sandbox; refusa
     return { sandbox: new NamespaceSandbox(options), refusal: '' }
   } catch (cause) {
     if (!(cause instanceof SyscallError)) throw cause
-    return { sandbox: plainSandbox(options), refusal: `the host refuses: ${cause.message}` }
+    const refusal = `cannot create namespaces: ${cause.message}`
+    return { sandbox: plainSandbox(options), refusal }
   }
 }
 
@@ -180,12 +194,14 @@ class PlainSandbox implements Sandbox {
   spawn(child: ChildSpec): Spawned {
     const script = new Script().must('setsid')
     for (const fd of child.cgroupFds) script.must('write', fd, '0', 1)
+    using fds = new DisposableStack()
+    child.mounts?.add(script, child.uid, fds)
     addLimits(script, child, 'process')
-    return addExec(script, child).launch(0)
+    return addExec(script, child).launch(child.mounts?.cloneFlags ?? 0)
   }
 
   attach(): void {
-    // The bundle is used where it lies.
+    // The bundle is used from its directory on the host.
   }
 
   close(): void {
@@ -199,9 +215,13 @@ class NamespaceSandbox implements Sandbox {
   readonly workerPath = '/.fnd/worker.js'
   readonly rubyPath = '/.fnd/sync.rb'
   readonly binDir = '/.fnd/bin'
+  readonly #options: SandboxOptions
   readonly #templateFd: number
+  /** The root of web services, which has more mount points. Built at first use. */
+  #serviceTemplateFd: number | undefined
 
   constructor(options: SandboxOptions) {
+    this.#options = options
     this.#templateFd = openTemplate(options)
     try {
       this.#probe()
@@ -214,18 +234,20 @@ class NamespaceSandbox implements Sandbox {
   spawn(child: ChildSpec): Spawned {
     const script = new Script().must('setsid')
     for (const fd of child.cgroupFds) script.must('write', fd, '0', 1)
+    using fds = new DisposableStack()
     const fnFd = child.fnDir === undefined ? -1 : openTree(child.fnDir)
     try {
       script.maybe('unshare', cloneNewCgroup)
-      this.#addRoot(script, child.limits.tmpBytesMax)
-      if (fnFd >= 0) script.must('move_mount', fnFd, '', here, '/fn', 4)
+      this.#addRoot(script, child.limits.tmpBytesMax, child.mounts !== undefined)
+      child.mounts?.add(script, child.uid, fds)
+      if (fnFd >= 0) script.must('move_mount', fnFd, '', atCwd, '/fn', 4)
       script.must('sethostname', 'fnd', 3)
       addLimits(script, child, 'namespaces')
       script
         .must('setgroups', 0, 0)
         .must('setresgid', child.uid, child.uid, child.uid)
         .must('setresuid', child.uid, child.uid, child.uid)
-        .must('mkdirat', here, '/tmp/iofs', 0o700)
+        .must('mkdirat', atCwd, '/tmp/iofs', 0o700)
       const net = child.network === 'none' ? cloneNewNet : 0
       const flags = cloneNewIpc | cloneNewUts | net
       addExec(script, child)
@@ -242,7 +264,7 @@ class NamespaceSandbox implements Sandbox {
     try {
       const { pid: helper } = new Script()
         .must('setns', namespaceFd, cloneNewMount)
-        .must('move_mount', fnFd, '', here, '/fn', 4)
+        .must('move_mount', fnFd, '', atCwd, '/fn', 4)
         .launch(0)
       reap(helper, true)
     } finally {
@@ -253,12 +275,14 @@ class NamespaceSandbox implements Sandbox {
 
   close(): void {
     closeSync(this.#templateFd)
+    if (this.#serviceTemplateFd !== undefined) closeSync(this.#serviceTemplateFd)
   }
 
-  #addRoot(script: Script, tmpBytesMax: number): void {
+  #addRoot(script: Script, tmpBytesMax: number, isService = false): void {
     const flags = mountNoSuid | mountNoDev
+    if (isService) this.#serviceTemplateFd ??= openTemplate(this.#options, serviceMountPoints)
     script
-      .must('setns', this.#templateFd, cloneNewMount)
+      .must('setns', (isService && this.#serviceTemplateFd) || this.#templateFd, cloneNewMount)
       .must('unshare', cloneNewMount)
       .must('mount', 'proc', '/proc', 'proc', flags | mountNoExec, 0)
       .must(
@@ -271,7 +295,7 @@ class NamespaceSandbox implements Sandbox {
       )
   }
 
-  /** A child that only sets itself up: what the host refuses shows here, not at the first call. */
+  /** Runs only the setup in a child, so that a refusal shows now and not at the first call. */
   #probe(): void {
     const script = new Script()
     this.#addRoot(script, 65_536)
@@ -280,9 +304,9 @@ class NamespaceSandbox implements Sandbox {
   }
 }
 
-/** A detached, read-only view of a directory; the descriptor is all there is of it. */
+/** Returns a descriptor for a detached, read-only mount of a directory. */
 function openTree(path: string): number {
-  const fd = syscall('open_tree', here, path, openPath | 1)
+  const fd = syscall('open_tree', atCwd, path, openPath | 1)
   if (fd < 0) throw new SyscallError(`open_tree ${path}`, fd)
   const result = syscall('mount_setattr', fd, '', emptyPath, readOnlyNoDevAttr, attrBytes)
   if (result >= 0) return fd
@@ -291,7 +315,7 @@ function openTree(path: string): number {
 }
 
 function openNamespace(pid: number): number {
-  const fd = syscall('openat', here, `/proc/${pid}/ns/mnt`, openPath, 0)
+  const fd = syscall('openat', atCwd, `/proc/${pid}/ns/mnt`, openPath, 0)
   if (fd < 0) throw new SyscallError(`open the mount namespace of ${pid}`, fd)
   return fd
 }
@@ -300,21 +324,26 @@ function openNamespace(pid: number): number {
  * Builds the root that every instance starts from, in a mount namespace of its own, and returns
  * the descriptor that keeps it. The builder shares descriptors with fnd, and nothing else.
  */
-function openTemplate(options: SandboxOptions): number {
+function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = []): number {
   mkdirSync(options.mountPoint, { recursive: true })
   const root = options.mountPoint
   const script = new Script()
-    .must('openat', here, '/proc/thread-self/ns/mnt', openPath, 0)
+    .must('openat', atCwd, '/proc/thread-self/ns/mnt', openPath, 0)
+    .must('umask', 0o22)
     .must('mount', 'none', '/', 0, mountRecursive | mountPrivate, 0)
     .must('mount', 'tmpfs', root, 'tmpfs', mountNoSuid, 'mode=0755,size=1m,nr_inodes=4096')
   for (const dir of ['etc', 'dev', 'proc', 'tmp', 'fn', '.fnd']) {
-    script.must('mkdirat', here, join(root, dir), 0o755)
+    script.must('mkdirat', atCwd, join(root, dir), 0o755)
+  }
+  for (const path of mountPoints) {
+    if (path.endsWith('/')) script.must('mkdirat', atCwd, join(root, path), 0o755)
+    else script.must('mknodat', atCwd, join(root, path), regularFile | 0o644, 0)
   }
   for (const dir of systemDirs) addSystemDir(script, root, dir)
   for (const path of [...systemFiles, ...runtimeSettings()].filter(existsSync)) {
     const names = path.split('/')
     for (let end = 3; end < names.length; end++) {
-      script.maybe('mkdirat', here, join(root, ...names.slice(0, end)), 0o755)
+      script.maybe('mkdirat', atCwd, join(root, ...names.slice(0, end)), 0o755)
     }
     addBind(script, realpathSync(path), join(root, path))
   }
@@ -322,17 +351,17 @@ function openTemplate(options: SandboxOptions): number {
   addBind(script, options.workerPath, join(root, '.fnd/worker.js'))
   addBind(script, options.rubyPath, join(root, '.fnd/sync.rb'))
   addBind(script, options.binDir, join(root, '.fnd/bin'))
-  script.must('mount_setattr', here, root, recursively, noDevAttr, attrBytes)
+  script.must('mount_setattr', atCwd, root, recursively, noDevAttr, attrBytes)
   for (const name of devices) addBind(script, `/dev/${name}`, join(root, 'dev', name))
   for (const [target, name] of deviceLinks) {
-    script.must('symlinkat', target, here, join(root, 'dev', name))
+    script.must('symlinkat', target, atCwd, join(root, 'dev', name))
   }
   script
     .must('chdir', root)
-    // The old root comes to lie on the new one, from where it is taken away (pivot_root(2)).
+    // The old root is stacked on the new one, and then unmounted (pivot_root(2)).
     .must('pivot_root', '.', '.')
     .must('umount2', '.', detach)
-    .must('mount_setattr', here, '/', recursively, readOnlyAttr, attrBytes)
+    .must('mount_setattr', atCwd, '/', recursively, readOnlyAttr, attrBytes)
   try {
     const { pid, results } = script.launch(cloneNewMount | cloneFiles)
     reap(pid, true)
@@ -357,7 +386,7 @@ function runtimeSettings(): string[] {
 function addSystemDir(script: Script, root: string, dir: string): void {
   if (!existsSync(dir)) return
   if (lstatSync(dir).isSymbolicLink()) {
-    script.must('symlinkat', readlinkSync(dir), here, join(root, dir))
+    script.must('symlinkat', readlinkSync(dir), atCwd, join(root, dir))
   } else {
     addBind(script, dir, join(root, dir))
   }
@@ -365,10 +394,10 @@ function addSystemDir(script: Script, root: string, dir: string): void {
 
 function addBind(script: Script, source: string, target: string): void {
   if (lstatSync(source).isDirectory()) {
-    script.must('mkdirat', here, target, 0o755)
+    script.must('mkdirat', atCwd, target, 0o755)
   } else {
-    script.maybe('mkdirat', here, dirname(target), 0o755)
-    script.must('mknodat', here, target, regularFile | 0o644, 0)
+    script.maybe('mkdirat', atCwd, dirname(target), 0o755)
+    script.must('mknodat', atCwd, target, regularFile | 0o644, 0)
   }
   script.must('mount', source, target, 0, mountBind | mountRecursive, 0)
 }
@@ -386,6 +415,10 @@ function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): v
   if (level === 'namespaces') {
     limit(resource.processes, child.limits.pidsMax)
     for (let cap = 0; cap <= capabilityLast; cap++) script.maybe('prctl', 24, cap, 0, 0, 0)
+  } else {
+    // A child of root keeps its capabilities, but not those that fnd has for the virtual IP.
+    const [netAdmin, netRaw] = [12, 13]
+    for (const cap of [netAdmin, netRaw]) script.maybe('prctl', 24, cap, 0, 0, 0)
   }
   // A capability that lets fnd bind port 443 without root would otherwise survive the execve.
   const [ambient, clearAll] = [47, 4]
@@ -410,7 +443,7 @@ function addExec(script: Script, child: ChildSpec): Script {
   })
   if (child.bindsFd < 0) script.must('close_range', stdio.length, 0xffff_ffff, 0)
   stdio.forEach((fd, i) => {
-    if (fd < 0) script.must('close', i).must('openat', here, '/dev/null', readWrite, 0)
+    if (fd < 0) script.must('close', i).must('openat', atCwd, '/dev/null', readWrite, 0)
   })
   const byDefault = new BigUint64Array(4)
   if (child.bindsFd >= 0) addBindWatch(script, child.bindsFd)

@@ -1,12 +1,12 @@
 /**
- * System calls that functions do not need and kernels are attacked through: namespaces and mounts
- * (which an unprivileged user namespace would open to everyone), tracing, keys, BPF, modules.
- * Everything else stays allowed: the rest of the confinement does not depend on this list.
+ * Blocks system calls that functions do not need and that expose the kernel to attack: namespaces
+ * and mounts (which an unprivileged user namespace would open to everyone), tracing, keys, BPF and
+ * modules. All others stay allowed: the rest of the sandbox does not depend on this list.
  */
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
 import type { Script } from './libc.ts'
 
-interface Numbers {
+interface SyscallNumbers {
   readonly auditArch: number
   readonly bind: number
   readonly clone: number
@@ -16,7 +16,7 @@ interface Numbers {
 /** open_tree, move_mount, fsopen, fsconfig, fsmount, fspick, io_uring_setup, mount_setattr. */
 const commonRefused = [428, 429, 430, 431, 432, 433, 425, 442]
 
-const numbersOf: Readonly<Record<'x64' | 'arm64', Numbers>> = {
+const numbersByArch: Readonly<Record<'x64' | 'arm64', SyscallNumbers>> = {
   x64: {
     auditArch: 0xc000_003e,
     bind: 49,
@@ -51,45 +51,45 @@ const notImplemented = 0x0005_0026
 const allow = 0x7fff_0000
 const kill = 0x8000_0000
 /** The system call waits until the supervising process has decided on it. */
-const ask = 0x7fc0_0000
+const notifySupervisor = 0x7fc0_0000
 
 const load = 0x20
 const jumpEqual = 0x15
 const jumpAtLeast = 0x35
 const jumpBits = 0x45
-const give = 0x06
+const returnValue = 0x06
 
 /** Offsets in `struct seccomp_data`. */
 const numberAt = 0
 const archAt = 4
 const firstArgumentAt = 16
 const thirdArgumentAt = 32
-/** Bytes of an address of IPv4, and of IPv6. */
+/** Sizes of `sockaddr_in` and `sockaddr_in6`. */
 const networkAddressBytes = [16, 28] as const
 
 type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, k: number]
 
-function filter(numbers: Numbers): Instruction[] {
+function filter(numbers: SyscallNumbers): Instruction[] {
   const refused = [...numbers.refused, ...commonRefused]
   const checks = refused.flatMap((number): Instruction[] => [
     [jumpEqual, 0, 1, number],
-    [give, 0, 0, permissionDenied],
+    [returnValue, 0, 0, permissionDenied],
   ])
   return [
     [load, 0, 0, archAt],
     [jumpEqual, 1, 0, numbers.auditArch],
-    [give, 0, 0, kill],
+    [returnValue, 0, 0, kill],
     [load, 0, 0, numberAt],
     [jumpAtLeast, 0, 1, x32Bit],
-    [give, 0, 0, permissionDenied],
+    [returnValue, 0, 0, permissionDenied],
     ...checks,
     [jumpEqual, 0, 1, clone3],
-    [give, 0, 0, notImplemented],
+    [returnValue, 0, 0, notImplemented],
     [jumpEqual, 0, 3, numbers.clone],
     [load, 0, 0, firstArgumentAt],
     [jumpBits, 0, 1, newUserNamespace],
-    [give, 0, 0, permissionDenied],
-    [give, 0, 0, allow],
+    [returnValue, 0, 0, permissionDenied],
+    [returnValue, 0, 0, allow],
   ]
 }
 
@@ -104,7 +104,7 @@ function encode(instructions: readonly Instruction[]): Buffer {
   return bytes
 }
 
-function bindFilter({ auditArch, bind }: Numbers): Instruction[] {
+function bindFilter({ auditArch, bind }: SyscallNumbers): Instruction[] {
   const [v4, v6] = networkAddressBytes
   return [
     [load, 0, 0, archAt],
@@ -114,28 +114,28 @@ function bindFilter({ auditArch, bind }: Numbers): Instruction[] {
     [load, 0, 0, thirdArgumentAt],
     [jumpEqual, 1, 0, v4],
     [jumpEqual, 0, 1, v6],
-    [give, 0, 0, ask],
-    [give, 0, 0, allow],
+    [returnValue, 0, 0, notifySupervisor],
+    [returnValue, 0, 0, allow],
   ]
 }
 
-/** Gives the child a descriptor at which its calls of `bind` are decided. */
+/** Gives the child a seccomp listener, which is notified of its calls to `bind`. */
 export function addBindFilter(script: Script): void {
   const withListener = 8
-  add(script, bindFilter(numbersHere()), withListener)
+  add(script, bindFilter(numbersForThisArch()), withListener)
 }
 
-/** Comes after `no_new_privs`, and after every call of the script that is refused from then on. */
+/** Must follow `no_new_privs`, and every system call of the script that the filter refuses. */
 export function addSeccomp(script: Script): void {
   // Without this flag, kernels before 5.16 also slow the process down against Spectre v4.
   const speculationAllowed = 4
-  add(script, filter(numbersHere()), speculationAllowed)
+  add(script, filter(numbersForThisArch()), speculationAllowed)
 }
 
-function numbersHere(): Numbers {
+function numbersForThisArch(): SyscallNumbers {
   const arch = process.arch
   assert(arch === 'x64' || arch === 'arm64', 'fnd is built for x64 and arm64')
-  return numbersOf[arch]
+  return numbersByArch[arch]
 }
 
 function add(script: Script, instructions: readonly Instruction[], flags: number): void {

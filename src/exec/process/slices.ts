@@ -1,27 +1,26 @@
 /**
- * The slices of the event loop's thread and of those that write for it: how long a thread may keep
- * a CPU before the scheduler looks for another. Since 6.12, Linux lets a thread that wakes go
- * before one that has the CPU if its own slice is the shorter one. A change waits in turn for the
- * event loops and the disks of several members; where these share CPUs with functions, or with the
- * runtime's compilers, its slowest hundredth waits for a CPU.
+ * Shortens the scheduler time slice of the event loop and of its I/O threads. Since 6.12, Linux
+ * lets a waking thread preempt the running one if its own slice is shorter. A replicated write
+ * waits in turn for the event loops and disks of several nodes; where these share CPUs with
+ * functions or JIT compilers, waiting for a CPU dominates the write's 99th percentile.
  *
- * The event loop's slice is short while the log is written, and as it was otherwise: what wakes
- * sooner runs in smaller pieces, and hot calls would take more CPU time. Threads of the pool only
- * wait for disks, and keep it. Children do not inherit it, nor a priority higher than the normal.
+ * The event loop's slice is short only while the log is being written: short slices mean more
+ * context switches, which would cost hot calls CPU time. Pool threads only wait for disks, so they
+ * keep the short slice. Children inherit neither the slice nor a raised priority.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { isSystemError, syscall } from './libc.ts'
 
-/** The shortest that there is. */
+/** The shortest slice that Linux allows. */
 const shortNs = 100_000n
-/** Two writes that are closer than this are one time of writing. */
+/** The slice stays short for this long after the last write. */
 const lingerMs = 20
-/** The pool starts threads when it needs them. */
-const poolLookMs = 10_000
+/** How often to check for new threads, which the pool starts on demand. */
+const poolCheckMs = 10_000
 /** Thread names, as the runtime sets them. */
 const poolThread = /^Bun Pool/
 
-// uapi/linux/sched/types.h: struct sched_attr, as long as kernels with slices have it.
+// uapi/linux/sched/types.h: struct sched_attr, with its size in kernels that support slices.
 const attrBytes = 56
 const attrAt = { policy: 4, flags: 8, runtime: 24 } as const
 const policies = { normal: 0, batch: 3 } as const
@@ -30,21 +29,21 @@ const resetOnFork = 1n
 export class Slices implements Disposable {
   readonly #attr = new Uint8Array(attrBytes)
   readonly #view = new DataView(this.#attr.buffer)
-  /** `none`: this system has no such slices, or somebody chose another policy for the process. */
+  /** `none`: the kernel does not support slices, or the process has another scheduling policy. */
   #state: 'none' | 'usual' | 'short'
   readonly #usualNs: bigint
   #untilMs = 0
   #poolDueMs = 0
   #timer: NodeJS.Timeout | undefined
 
-  /** Throws `StartError` like every first system call. */
+  /** May throw `StartError`, like any first use of `syscall`. */
   constructor() {
-    // Kernels without slices say 0.
+    // Kernels without slices report 0.
     this.#usualNs = this.#read(0) ? this.#view.getBigUint64(attrAt.runtime, true) : 0n
     this.#state = this.#usualNs > shortNs ? 'usual' : 'none'
   }
 
-  /** From here on, for as long as it is asked again soon. Called by the event loop's thread. */
+  /** Shortens the slice for the next `lingerMs`. Must run on the event loop's thread. */
   shorten(): void {
     if (this.#state === 'none') return
     const nowMs = performance.now()
@@ -52,9 +51,9 @@ export class Slices implements Disposable {
     if (this.#state === 'short') return
     this.#state = this.#set(0, shortNs) ? 'short' : 'none'
     if (this.#state === 'none') return
-    this.#lookIn(lingerMs)
+    this.#restoreAfter(lingerMs)
     if (nowMs < this.#poolDueMs) return
-    this.#poolDueMs = nowMs + poolLookMs
+    this.#poolDueMs = nowMs + poolCheckMs
     for (const id of poolThreads()) this.#set(id, shortNs)
   }
 
@@ -64,7 +63,7 @@ export class Slices implements Disposable {
     this.#state = 'none'
   }
 
-  /** Whether it is a policy with slices. `thread`: 0 is the calling one. */
+  /** Reads a thread's attributes (0: this thread). False if its policy has no slices. */
   #read(thread: number): boolean {
     if (syscall('sched_getattr', thread, this.#attr, attrBytes, 0) !== 0) return false
     const policy = this.#view.getUint32(attrAt.policy, true)
@@ -72,7 +71,7 @@ export class Slices implements Disposable {
   }
 
   #set(thread: number, ns: bigint): boolean {
-    // Anew each time, since priority and policy are the operator's to change.
+    // Read every time, because the operator may change priority and policy.
     if (!this.#read(thread)) return false
     const flags = this.#view.getBigUint64(attrAt.flags, true)
     this.#view.setBigUint64(attrAt.flags, flags | resetOnFork, true)
@@ -80,10 +79,10 @@ export class Slices implements Disposable {
     return syscall('sched_setattr', thread, this.#attr, 0) === 0
   }
 
-  #lookIn(ms: number): void {
+  #restoreAfter(ms: number): void {
     this.#timer = setTimeout(() => {
       const leftMs = this.#untilMs - performance.now()
-      if (leftMs > 0) return this.#lookIn(leftMs)
+      if (leftMs > 0) return this.#restoreAfter(leftMs)
       this.#state = this.#set(0, this.#usualNs) ? 'usual' : 'none'
     }, ms)
     this.#timer.unref()
@@ -91,14 +90,14 @@ export class Slices implements Disposable {
 }
 
 function poolThreads(): number[] {
-  return readdirSync('/proc/self/task').filter(isOfPool).map(Number)
+  return readdirSync('/proc/self/task').filter(isPoolThread).map(Number)
 }
 
-function isOfPool(id: string): boolean {
+function isPoolThread(id: string): boolean {
   try {
     return poolThread.test(readFileSync(`/proc/self/task/${id}/comm`, 'latin1'))
   } catch (cause) {
-    // The thread ended.
+    // The thread exited.
     if (isSystemError(cause)) return false
     throw cause
   }

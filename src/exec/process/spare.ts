@@ -1,19 +1,20 @@
 /**
- * Workers that run, confined, and wait for a function: most of a cold start is over before anybody
- * asks for it. A spare holds nothing of any function and is used once.
+ * Spare workers are started and sandboxed in advance, so that most of a cold start is done before
+ * a function needs it. A spare holds no data of any function and is used once.
  */
-import type { Cell } from './cell.ts'
+
 import { isSystemError } from './libc.ts'
+import type { SandboxedProcess } from './sandboxed-process.ts'
 
 export interface SpareOptions {
   readonly count: number
-  /** Starts one. Throws a system error when the host refuses. */
-  readonly start: () => Cell
-  /** Told once, when spares keep dying, or none can be had, and one is tried only now and then. */
+  /** Starts a spare. Throws a system error if the host refuses. */
+  readonly start: () => SandboxedProcess
+  /** Called once when spares keep exiting or failing to start, and retries become infrequent. */
   readonly onGivenUp: (detail: string) => void
 }
 
-/** A new spare waits until the start that took the last one has had the processor. */
+/** Delay before a spare is replaced, so that the start that claimed it gets the CPU first. */
 const refillMs = 150
 const failuresMax = 3
 /** Retry delay after the host lacked resources for a spare. */
@@ -21,7 +22,7 @@ const retryMs = 30_000
 
 export class Spares {
   readonly #options: SpareOptions
-  readonly #waiting: Cell[] = []
+  readonly #waiting: SandboxedProcess[] = []
   #timer: ReturnType<typeof setTimeout> | undefined
   #failures = 0
   #isClosed = false
@@ -36,21 +37,21 @@ export class Spares {
   }
 
   memoryBytes(): number {
-    return this.#waiting.reduce((sum, cell) => sum + cell.memoryBytes(), 0)
+    return this.#waiting.reduce((sum, worker) => sum + worker.memoryBytes(), 0)
   }
 
-  /** The one that has waited longest, or undefined. */
-  claim(): Cell | undefined {
-    const cell = this.#waiting.shift()
-    if (cell !== undefined) this.#refillIn(refillMs)
-    return cell
+  /** Takes the oldest spare, if there is one. */
+  claim(): SandboxedProcess | undefined {
+    const worker = this.#waiting.shift()
+    if (worker !== undefined) this.#refillIn(refillMs)
+    return worker
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
     clearTimeout(this.#timer)
-    const cells = this.#waiting.splice(0)
-    await Promise.all(cells.map(cell => cell.stop(0)))
+    const workers = this.#waiting.splice(0)
+    await Promise.all(workers.map(worker => worker.stop(0)))
   }
 
   #refillIn(delayMs: number): void {
@@ -62,35 +63,35 @@ export class Spares {
 
   #refill(): void {
     if (this.#waiting.length >= this.#options.count) return
-    const cell = this.#start()
-    if (cell === undefined) return
-    this.#waiting.push(cell)
-    void cell.gone.then(() => this.#onGone(cell))
+    const worker = this.#start()
+    if (worker === undefined) return
+    this.#waiting.push(worker)
+    void worker.released.then(() => this.#onExit(worker))
     this.#refillIn(refillMs)
   }
 
-  #start(): Cell | undefined {
+  #start(): SandboxedProcess | undefined {
     try {
       return this.#options.start()
     } catch (cause) {
       if (!isSystemError(cause)) throw cause
-      this.#failed(cause.message)
+      this.#recordFailure(cause.message)
       return undefined
     }
   }
 
-  /** Normal for one that was claimed; one that was not should have waited. */
-  #onGone(cell: Cell): void {
-    const at = this.#waiting.indexOf(cell)
+  /** An exit is normal for a spare that was claimed, and a failure for one that was waiting. */
+  #onExit(worker: SandboxedProcess): void {
+    const at = this.#waiting.indexOf(worker)
     if (at < 0) {
       this.#failures = 0
       return
     }
     this.#waiting.splice(at, 1)
-    this.#failed(cell.child.tail)
+    this.#recordFailure(worker.child.tail)
   }
 
-  #failed(detail: string): void {
+  #recordFailure(detail: string): void {
     this.#failures += 1
     if (this.#failures === failuresMax) this.#options.onGivenUp(detail)
     this.#refillIn(this.#failures >= failuresMax ? retryMs : refillMs)

@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs'
 
-/** Ruby has no switch for it, only a way to load a file first. */
+/** Ruby has no option for unbuffered output, but it can preload a file. */
 export const rubySource = 'STDOUT.sync = true\n'
 
 const stdbufPaths = ['libexec', 'lib'].map(dir => `/usr/${dir}/coreutils/libstdbuf.so`)

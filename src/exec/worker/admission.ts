@@ -10,7 +10,7 @@ export function openTickets(): void {
   closeSync(ticketsFd)
 }
 
-/** Tells fnd that the server which is about to be shown checks every call. */
+/** Notifies fnd that the server which is about to be published checks every call. */
 export function announceChecks(): void {
   if (tickets !== undefined) tickets.isChecked = true
 }
@@ -32,7 +32,7 @@ export function admitsNode(request: Pick<IncomingMessage, 'headers' | 'rawHeader
   return tickets?.take(Number(ticket)) ?? true
 }
 
-/** The answer to a recalled call. Nobody reads it: fnd has closed the connection. */
-export function recalled(): Response {
+/** The response to a recalled call. It is never read: fnd has closed the connection. */
+export function recalledResponse(): Response {
   return new Response(null, { status: 503 })
 }

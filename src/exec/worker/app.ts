@@ -1,6 +1,6 @@
-/** Recognises the apps of frameworks. Whether a project's own code routes is in its manifest. */
+/** Recognises framework apps. The manifest says whether a project's own code does routing. */
 
-/** An app object, or what describes a server: its URLs begin at its address, whatever that is. */
+/** Whether it is an app object or server options, whose URLs are relative to the mount path. */
 export function isApp(exported: Readonly<Record<string, unknown>>): boolean {
   const prototype = Object.getPrototypeOf(exported) as unknown
   const isPlain = prototype === Object.prototype || prototype === null
@@ -9,7 +9,7 @@ export function isApp(exported: Readonly<Record<string, unknown>>): boolean {
 
 /** A plain `{ fetch }`, which is written to be called and not to listen. */
 export function isWorker(exported: Readonly<Record<string, unknown>> | undefined): boolean {
-  return typeof exported?.fetch === 'function' && !isApp(exported) && !isOfApp(exported.fetch)
+  return typeof exported?.fetch === 'function' && !isApp(exported) && !isBoundToApp(exported.fetch)
 }
 
 /** An app's `fetch` on its own, or what an adapter makes of it: `req => app.fetch(req)`. */
@@ -17,11 +17,11 @@ export function isAppFetch(call: unknown): boolean {
   const text = Function.prototype.toString.call(call)
   if (!/^(?:async\s*)?(?:function\b[^(]*)?\(?req(?:uest)?\b/.test(text)) return false
   const isAdapter = /\.fetch\(req(?:uest)?[,)]|\bfetchRequestHandler\(/.test(text)
-  return isAdapter || (isOfApp(call) && /\breq(?:uest)?\.method\b/.test(text))
+  return isAdapter || (isBoundToApp(call) && /\breq(?:uest)?\.method\b/.test(text))
 }
 
 /** `fetch: app.fetch`, which is bound to its app in one way or the other. */
-export function isOfApp(call: unknown): boolean {
+export function isBoundToApp(call: unknown): boolean {
   const text = Function.prototype.toString.call(call)
   const isArrow = /^(?:async\s*)?(?:\([^)]*\)|\w+)\s*=>/.test(text)
   return text.includes('[native code]') || (isArrow && /\bthis\b/.test(text))

@@ -1,4 +1,4 @@
-/** What a server would know of its caller if it did not listen on a unix socket. */
+/** Restores the client's address and URL, which a server on a Unix socket cannot see. */
 
 /** The address from which fnd was called. */
 export function peerOf(forwardedFor: string | null | undefined): string | undefined {
@@ -6,7 +6,7 @@ export function peerOf(forwardedFor: string | null | undefined): string | undefi
 }
 
 /** Gives `url` the caller's scheme and host. In place: a copy could not be upgraded. */
-export function withTypedUrl(request: Request): Request {
+export function withOriginalUrl(request: Request): Request {
   const value = request.headers.get('fnd-url')
   return value === null ? request : Object.defineProperty(request, 'url', { value })
 }

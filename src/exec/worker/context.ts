@@ -1,11 +1,11 @@
-import { callerHeaders, isTrigger } from './answer.ts'
+import { callerHeaders, isTrigger } from './contract.ts'
 
-/** The second argument of a handler. Everything is computed when it is asked for. */
+/** The second argument of a handler. Its fields are computed on access. */
 export class Context {
   readonly #request: Request
   readonly #env: Readonly<Record<string, string>>
   #status = 200
-  #answerHeaders: Headers | undefined
+  #responseHeaders: Headers | undefined
 
   constructor(request: Request, env: Readonly<Record<string, string>>) {
     this.#request = request
@@ -36,7 +36,7 @@ export class Context {
     return new Date(this.#request.headers.get('fn-deadline') ?? Number.NaN)
   }
 
-  /** Aborted when the caller goes away. */
+  /** Aborted when the caller disconnects. */
   get signal(): AbortSignal {
     return this.#request.signal
   }
@@ -69,13 +69,13 @@ export class Context {
 
   /** Several values make several headers, which only cookies need. */
   setHeader(name: string, value: string | readonly string[]): void {
-    this.#answerHeaders ??= new Headers()
-    if (typeof value === 'string') return this.#answerHeaders.set(name, value)
-    this.#answerHeaders.delete(name)
-    for (const one of value) this.#answerHeaders.append(name, one)
+    this.#responseHeaders ??= new Headers()
+    if (typeof value === 'string') return this.#responseHeaders.set(name, value)
+    this.#responseHeaders.delete(name)
+    for (const one of value) this.#responseHeaders.append(name, one)
   }
 
-  static answerOf(ctx: Context): { readonly status: number; readonly headers: Headers } {
-    return { status: ctx.#status, headers: ctx.#answerHeaders ?? new Headers() }
+  static responseOf(ctx: Context): { readonly status: number; readonly headers: Headers } {
+    return { status: ctx.#status, headers: ctx.#responseHeaders ?? new Headers() }
   }
 }

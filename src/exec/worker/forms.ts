@@ -1,14 +1,14 @@
 /**
- * What a module offers to be called: each platform has its own form, and people bring them all. The
- * exports say which it is; where two forms look alike, the names of the parameters decide.
+ * Detects how a module wants to be called; each platform has its own form of handler. The exports
+ * decide which it is, and where two forms look alike, the names of the parameters do.
  */
 
 import type { RequestListener, Server } from 'node:http'
-import type { Manifest } from '../../store/manifest.ts'
-import { answerResponse, answerValue, callerRequest, inputFrom, type Stamp } from './answer.ts'
-import { isApp, isAppFetch, isOfApp } from './app.ts'
-import { withTypedUrl } from './caller.ts'
+import type { Manifest } from '../../model/manifest.ts'
+import { isApp, isAppFetch, isBoundToApp } from './app.ts'
+import { withOriginalUrl } from './caller.ts'
 import { Context } from './context.ts'
+import { callerRequest, encodeResponse, encodeValue, type FdkInfo, inputFrom } from './contract.ts'
 import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
 import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
@@ -16,11 +16,11 @@ import { WorkerEntrypoint } from './platform.ts'
 import { eventCaller, methodsCaller, methodsOf, requestCaller, waitUntil } from './routes.ts'
 import { serviceWorker } from './service-worker.ts'
 
-export type Answer = Response | Promise<Response>
-export type Handle = (request: Request) => Answer
+export type HandlerResult = Response | Promise<Response>
+export type Handle = (request: Request) => HandlerResult
 
 /**
- * A handler for the worker's own server, or a server of the code's. `plain` handlers get the
+ * A handler for the worker's own server, or the function's own server. `plain` handlers get the
  * caller's request as it is, which saves two translations; the others get calls of http-stream.
  * All but `function` have routes of their own.
  */
@@ -31,9 +31,9 @@ interface HandlerForm {
   readonly kind: 'function' | 'app' | 'plain'
 }
 
-export interface FormParts {
+export interface FormDeps {
   readonly env: Readonly<Record<string, string>>
-  readonly stamp: Stamp
+  readonly stamp: FdkInfo
   readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced' | 'routes' | 'takes' | 'start'>
   /** Loads a package that the module's own code can load. */
   readonly load: (name: string) => Promise<Record<string, unknown>>
@@ -42,22 +42,22 @@ export interface FormParts {
 type Exports = Readonly<Record<string, unknown>>
 
 /** Undefined for a module that exports nothing to call. */
-export async function formOf(module: Exports, parts: FormParts): Promise<Form | undefined> {
-  const old = oldFormOf(module.default, parts)
+export async function formOf(module: Exports, deps: FormDeps): Promise<Form | undefined> {
+  const old = oldFormOf(module.default, deps)
   if (old !== undefined) return old
   // Fastify's launcher serves a plugin, which looks like a function of an input.
-  if (parts.manifest.start?.entry.includes('/fastify-cli/')) return undefined
-  const { FUNCTION_TARGET: name } = parts.env
+  if (deps.manifest.start?.entry.includes('/fastify-cli/')) return undefined
+  const { FUNCTION_TARGET: name } = deps.env
   // Google's own launcher reads this variable by itself.
-  const handler = name && parts.manifest.start === undefined && namedOf(module)[name]
-  if (handler) return formOfNamed({ handler }, parts)
+  const handler = name && deps.manifest.start === undefined && namedOf(module)[name]
+  if (handler) return formOfNamed({ handler }, deps)
   for (const exported of candidatesOf(module)) {
-    const form = await formOfExport(exported instanceof Promise ? await exported : exported, parts)
+    const form = await formOfExport(exported instanceof Promise ? await exported : exported, deps)
     if (form !== undefined) return form
   }
   // An FDK program opens its socket itself, whatever it exports for its tests.
-  if (parts.manifest.form === 'fdk') return undefined
-  return formOfNamed(namedOf(module), parts)
+  if (deps.manifest.form === 'fdk') return undefined
+  return formOfNamed(namedOf(module), deps)
 }
 
 /** CommonJS has its exports in the default one. */
@@ -65,43 +65,43 @@ function namedOf(module: Exports): Exports {
   return { ...(module.default as Exports | undefined), ...module }
 }
 
-/** Bundles of fnd 0.1 keep its two forms: an app among them has routes for the whole URL. */
-function oldFormOf(exported: unknown, parts: FormParts): Form | undefined {
-  const { traced, entry } = parts.manifest
+/** Bundles from fnd 0.1 keep its two forms, in which an app routes on the whole URL. */
+function oldFormOf(exported: unknown, deps: FormDeps): Form | undefined {
+  const { traced, entry } = deps.manifest
   if (traced === true || entry !== 'index.js') return undefined
   if (typeof exported === 'function') {
-    return { handle: inputCaller(exported as Method, parts), kind: 'function' }
+    return { handle: inputCaller(exported as Method, deps), kind: 'function' }
   }
   const fetch = (exported as Exports | undefined)?.fetch
-  return typeof fetch === 'function' ? webForm(fetch.bind(exported), parts, false) : undefined
+  return typeof fetch === 'function' ? webForm(fetch.bind(exported), deps, false) : undefined
 }
 
-async function formOfNamed(named: Exports, parts: FormParts): Promise<Form | undefined> {
+async function formOfNamed(named: Exports, deps: FormDeps): Promise<Form | undefined> {
   // Google, Firebase and the Serverless Framework let a function have any name.
   const functions = new Set(Object.values(named).filter(one => typeof one === 'function'))
   const [only] = functions.size === 1 ? functions : []
   const handler = named.handler ?? named.lambdaHandler
-  if (isWebHandler(handler)) return appForm(requestCaller(handler), parts)
-  if (isLambdaHandler(handler)) return lambdaForm(handler, parts)
+  if (isWebHandler(handler)) return appForm(requestCaller(handler), deps)
+  if (isLambdaHandler(handler)) return lambdaForm(handler, deps)
   const methods = methodsOf(named)
   if (methods !== undefined) {
-    const call = methodsCaller(methods, parts.manifest.entry)
-    return [...functions].some(isAppFetch) ? appForm(call, parts) : webForm(call, parts, false)
+    const call = methodsCaller(methods, deps.manifest.entry)
+    return [...functions].some(isAppFetch) ? appForm(call, deps) : webForm(call, deps, false)
   }
   const listener = [handler, only].find(isRequestListener)
   const fetch = typeof named.fetch === 'function' ? { fetch: named.fetch } : undefined
   const form = await formOfExport(
     listener ?? named.app ?? serviceWorker() ?? onlyApp(named) ?? fetch,
-    parts,
+    deps,
   )
-  return form ?? (takesEvent(only) ? lambdaForm(only, parts) : undefined)
+  return form ?? (takesEvent(only) ? lambdaForm(only, deps) : undefined)
 }
 
 /** An app or a server under a name of its own. */
 function onlyApp({ default: _, ...named }: Exports): unknown {
   const isOne = (one: unknown) => {
     const has = (name: string) => typeof (one as Exports | undefined)?.[name] === 'function'
-    // Clients of databases have `listen` too.
+    // Database clients have `listen` too.
     const isOfNode = has('listen') && ['handle', 'callback', 'inject', 'setTimeout'].some(has)
     return isOfNode || (has('fetch') && has('route'))
   }
@@ -114,7 +114,7 @@ function isWebHandler(call: unknown): call is Method {
   return /^[^(]*\(_?req.*\b(?:new Response|Response\.(?:json|redirect))\(/s.test(String(call))
 }
 
-function lambdaForm(handler: LambdaHandler, { env, stamp }: FormParts): HandlerForm {
+function lambdaForm(handler: LambdaHandler, { env, stamp }: FormDeps): HandlerForm {
   return { handle: lambdaCaller(handler, env, stamp), kind: 'app' }
 }
 
@@ -125,52 +125,52 @@ function candidatesOf(module: Exports): readonly unknown[] {
   return inner === undefined ? [exported] : [exported, inner]
 }
 
-async function formOfExport(exported: unknown, parts: FormParts): Promise<Form | undefined> {
+async function formOfExport(exported: unknown, deps: FormDeps): Promise<Form | undefined> {
   const app = exported as Exports | undefined | null
   if (app === undefined || app === null) return undefined
-  if (Object.hasOwn(app, 'createCaller')) return trpcForm(app, parts)
+  if (Object.hasOwn(app, 'createCaller')) return trpcForm(app, deps)
   const own = ownServerOf(app)
   if (own !== undefined) return own
-  if (typeof app.fetch === 'function') return fetchForm(app, parts)
-  const listener = await listenerOf(app, parts)
+  if (typeof app.fetch === 'function') return fetchForm(app, deps)
+  const listener = await listenerOf(app, deps)
   if (listener !== undefined) return { listener }
   if (app.prototype instanceof WorkerEntrypoint && 'fetch' in app.prototype) {
     const Entrypoint = exported as new (ctx: unknown, env: unknown) => { fetch: Method }
-    return appForm((request, env, ctx) => new Entrypoint(ctx, env).fetch(request), parts)
+    return appForm((request, env, ctx) => new Entrypoint(ctx, env).fetch(request), deps)
   }
   if (typeof exported !== 'function' || /^class\b/.test(String(exported))) return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
-  return isAppFetch(call) ? appForm(call, parts) : functionForm(call, parts)
+  return isAppFetch(call) ? appForm(call, deps) : functionForm(call, deps)
 }
 
-function functionForm(call: Method, parts: FormParts): Form {
-  const { takes, routes = false } = parts.manifest
-  const input = inputCaller(call, parts)
-  const invokeUrl = invokeUrlOf(parts.env)
+function functionForm(call: Method, deps: FormDeps): Form {
+  const { takes, routes = false } = deps.manifest
+  const input = inputCaller(call, deps)
+  const invokeUrl = invokeUrlOf(deps.env)
   const unless = (fields: RegExp, other: Handle, isRouted = false): Form => ({
     handle: async request => ((await hasField(request, fields)) ? input : other)(request),
     kind: isRouted ? 'app' : 'function',
   })
   const withEvent = () => {
     const handler = eventCaller(call)
-    const settings = { ...parts.env }
-    return inputCaller(request => handler(request, settings), parts, asRequest)
+    const settings = { ...deps.env }
+    return inputCaller(request => handler(request, settings), deps, asRequest)
   }
   const asRequest = async (request: Request) => callerRequest(request, invokeUrl)
   switch (takes) {
     case 'request':
-      return webForm(requestCaller(call), parts, routes)
+      return webForm(requestCaller(call), deps, routes)
     case 'event':
       return { handle: withEvent(), kind: routes ? 'app' : 'function' }
     case 'either':
-      return unless(/^(?:url|method|headers|body)$/, inputCaller(call, parts, asRequest))
+      return unless(/^(?:url|method|headers|body)$/, inputCaller(call, deps, asRequest))
     case 'either-event':
       return unless(/^request$/, withEvent(), routes)
     case 'either-lambda':
       return unless(
         /Parameters$|^(?:rawPath|routeKey|httpMethod|requestContext)$/,
-        lambdaForm(call, parts).handle,
+        lambdaForm(call, deps).handle,
         true,
       )
     default:
@@ -180,10 +180,10 @@ function functionForm(call: Method, parts: FormParts): Form {
 
 type Method = (...args: unknown[]) => unknown
 
-async function trpcForm(router: Exports, parts: FormParts): Promise<Form> {
-  const { fetchRequestHandler } = await parts.load('@trpc/server/adapters/fetch')
+async function trpcForm(router: Exports, deps: FormDeps): Promise<Form> {
+  const { fetchRequestHandler } = await deps.load('@trpc/server/adapters/fetch')
   const fetch: Method = req => (fetchRequestHandler as Method)({ endpoint: '', req, router })
-  return appForm(fetch, parts)
+  return appForm(fetch, deps)
 }
 
 /** Exports whose WebSockets or routes work only in the server that they were written for. */
@@ -202,13 +202,13 @@ function ownServerOf(app: Exports): ServerForm | undefined {
 /** Apps of Node's frameworks, and servers that do not listen yet. */
 async function listenerOf(
   app: Exports,
-  parts: FormParts,
+  deps: FormDeps,
 ): Promise<RequestListener | Server | undefined> {
   const has = (...names: string[]) => names.every(name => typeof app[name] === 'function')
   const isCallable = typeof app === 'function'
   // Express's `Router` needs an app around it.
   if (isCallable && has('handle', 'use', 'route') && !has('listen')) {
-    const express = (await parts.load('express')) as unknown as () => { use: Method }
+    const express = (await deps.load('express')) as unknown as () => { use: Method }
     return express().use(app) as RequestListener
   }
   // Express and Connect.
@@ -222,7 +222,7 @@ async function listenerOf(
   }
   // h3 before its version 2.
   if (Array.isArray(app.stack) && has('use', 'handler')) {
-    return ((await parts.load('h3')).toNodeListener as Method)(app) as RequestListener
+    return ((await deps.load('h3')).toNodeListener as Method)(app) as RequestListener
   }
   // Hapi and Restify keep their server in a field.
   const server = [app, app.listener, app.server].find(isServer)
@@ -236,32 +236,32 @@ function isServer(value: unknown): value is Server {
   return typeof server?.listen === 'function' && typeof server.emit === 'function'
 }
 
-/** `({ url }) => …` may take apart a request or an input, so each call's JSON has to decide. */
+/** `({ url }) => …` may destructure a request or an input, so each call's JSON has to decide. */
 async function hasField(request: Request, fields: RegExp): Promise<boolean> {
   const mayBeJson = /^$|[/+]json\s*(?:;|$)/i.test(request.headers.get('content-type') ?? '')
   const input = mayBeJson ? await inputFrom(request.clone() as Request) : undefined
   return input instanceof Object && Object.keys(input).some(name => fields.test(name))
 }
 
-function invokeUrlOf(env: FormParts['env']): string {
+function invokeUrlOf(env: FormDeps['env']): string {
   return `http://localhost/invoke/${env.FN_FN_ID ?? ''}`
 }
 
-/** fnd's own form: the input, read, and a context. */
-function inputCaller(call: Method, { env, stamp }: FormParts, read = inputFrom): Handle {
+/** fnd's own form: the handler gets the parsed input and a context. */
+function inputCaller(call: Method, { env, stamp }: FormDeps, read = inputFrom): Handle {
   return async request => {
     const ctx = new Context(request, env)
     const value = await call(await read(request), ctx)
-    const { status, headers } = Context.answerOf(ctx)
-    return answerValue(value, status, headers, stamp)
+    const { status, headers } = Context.responseOf(ctx)
+    return encodeValue(value, status, headers, stamp)
   }
 }
 
-function fetchForm(app: Exports, parts: FormParts): Form {
+function fetchForm(app: Exports, deps: FormDeps): Form {
   const fetch = app.fetch as Method
   const call: Method = (request, env, ctx) => fetch.call(app, request, env, ctx)
-  if (isApp(app)) return appForm(call, parts)
-  return webForm(call, parts, parts.manifest.routes ?? isOfApp(fetch))
+  if (isApp(app)) return appForm(call, deps)
+  return webForm(call, deps, deps.manifest.routes ?? isBoundToApp(fetch))
 }
 
 /** The third argument of a Worker's `fetch`. */
@@ -273,29 +273,29 @@ const executionContext = {
   props: {},
 }
 
-function mustResponse(value: unknown): Response {
+function requireResponse(value: unknown): Response {
   if (value instanceof Response) return value
   throw new TypeError('fetch must return a Response')
 }
 
-/** A framework's app, whose URLs begin at its address. */
-function appForm(call: Method, { env }: FormParts): Form {
+/** A framework's app, whose URLs are relative to its mount path. */
+function appForm(call: Method, { env }: FormDeps): Form {
   const settings = { ...env }
   const handle: Handle = request => {
-    const value = call(withTypedUrl(request), settings, executionContext)
-    return value instanceof Response ? value : Promise.resolve(value).then(mustResponse)
+    const value = call(withOriginalUrl(request), settings, executionContext)
+    return value instanceof Response ? value : Promise.resolve(value).then(requireResponse)
   }
   return { handle, kind: 'plain' }
 }
 
-/** A plain `fetch`, which sees the whole URL unless its address is a prefix. */
-function webForm(call: Method, { env, stamp }: FormParts, hasOwnRoutes: boolean): Form {
+/** A plain `fetch`, which sees the whole URL unless its trigger is a path prefix. */
+function webForm(call: Method, { env, stamp }: FormDeps, hasOwnRoutes: boolean): Form {
   const invokeUrl = invokeUrlOf(env)
   const settings = { ...env }
-  const answerOf = (value: unknown) => answerResponse(mustResponse(value), stamp)
+  const encode = (value: unknown) => encodeResponse(requireResponse(value), stamp)
   const handle: Handle = request => {
     const value = call(callerRequest(request, invokeUrl), settings, executionContext)
-    return value instanceof Promise ? value.then(answerOf) : answerOf(value)
+    return value instanceof Promise ? value.then(encode) : encode(value)
   }
   return { handle, kind: hasOwnRoutes ? 'app' : 'function' }
 }

@@ -1,19 +1,19 @@
 /**
- * Handlers of AWS Lambda, called as behind an HTTP API or a function URL: events of version 2.0, to
- * which the fields of version 1.0 are added where both have none of the same name.
+ * Calls AWS Lambda handlers as an HTTP API or a function URL would. Events have payload version
+ * 2.0, plus those fields of version 1.0 whose names do not conflict.
  */
 
 import type { PassThrough } from 'node:stream'
-import type { Stamp } from './answer.ts'
+import { peerOf } from './caller.ts'
+import type { FdkInfo } from './contract.ts'
 import {
-  answerResponse,
-  answerValue,
   callerRequest,
+  encodeResponse,
+  encodeValue,
   inputFrom,
   isTrigger,
   textOf,
-} from './answer.ts'
-import { peerOf } from './caller.ts'
+} from './contract.ts'
 import { isRequestListener } from './node.ts'
 
 type Env = Readonly<Record<string, string>>
@@ -25,8 +25,8 @@ export interface LambdaHandler {
   [streams]?: true
 }
 
-/** What the handler says, where it is an answer of HTTP. */
-interface HttpAnswer {
+/** A handler's result when it describes an HTTP response. */
+interface LambdaResponse {
   readonly statusCode?: number | string
   readonly headers?: Readonly<Record<string, string | number | boolean>>
   readonly multiValueHeaders?: Readonly<Record<string, readonly string[]>>
@@ -38,13 +38,13 @@ interface HttpAnswer {
 const streams = Symbol('streams')
 const prelude = Symbol('prelude')
 
-type Stream = PassThrough & { [prelude]?: HttpAnswer; setContentType?: (type: string) => void }
+type Stream = PassThrough & { [prelude]?: LambdaResponse; setContentType?: (type: string) => void }
 
-/** The global by which handlers say that they stream. */
+/** The global with which handlers declare that they stream. */
 export const awslambda = {
   streamifyResponse: (handler: LambdaHandler) => Object.assign(handler, { [streams]: true }),
   HttpResponseStream: {
-    from(stream: Stream, metadata: HttpAnswer): Stream {
+    from(stream: Stream, metadata: LambdaResponse): Stream {
       stream[prelude] = metadata
       return stream
     },
@@ -60,14 +60,14 @@ export function isLambdaHandler(call: unknown): call is LambdaHandler {
 export function takesEvent(call: unknown): call is LambdaHandler {
   if (typeof call !== 'function') return false
   const text = String(call)
-  const makesAnswer = /\bstatusCode[:,]/.test(text) && !text.includes('.listen(')
-  return streams in call || /^[^(]*\(_?event\b/.test(text) || makesAnswer
+  const buildsResponse = /\bstatusCode[:,]/.test(text) && !text.includes('.listen(')
+  return streams in call || /^[^(]*\(_?event\b/.test(text) || buildsResponse
 }
 
 export function lambdaCaller(
   handler: LambdaHandler,
   env: Env,
-  stamp: Stamp,
+  stamp: FdkInfo,
 ): (request: Request) => Promise<Response> {
   const routes = routesOf(handler)
   return async request => {
@@ -77,17 +77,17 @@ export function lambdaCaller(
       : await inputFrom(request)
     const context = contextOf(request.headers, env)
     if (handler[streams] === true)
-      return answerResponse(await streamed(handler, event, context), stamp)
-    const value = await returned(handler, event, context)
-    const isAnswer = /^\d{3}$/.test(String((value as HttpAnswer | undefined)?.statusCode))
-    if (isHttp && isAnswer) return answerResponse(responseOf(value as HttpAnswer), stamp)
+      return encodeResponse(await invokeStreaming(handler, event, context), stamp)
+    const value = await invoke(handler, event, context)
+    const isResponse = /^\d{3}$/.test(String((value as LambdaResponse | undefined)?.statusCode))
+    if (isHttp && isResponse) return encodeResponse(responseOf(value as LambdaResponse), stamp)
     const headers = new Headers({ 'content-type': 'application/json' })
-    return answerValue(value ?? null, 200, headers, stamp)
+    return encodeValue(value ?? null, 200, headers, stamp)
   }
 }
 
 /** The handler's result, from its promise or from the callback of older handlers. */
-function returned(handler: LambdaHandler, event: unknown, context: object): Promise<unknown> {
+function invoke(handler: LambdaHandler, event: unknown, context: object): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const callback: Callback = (error, value) => {
       if (error === null || error === undefined) resolve(value)
@@ -106,7 +106,7 @@ function returned(handler: LambdaHandler, event: unknown, context: object): Prom
   })
 }
 
-/** False where the handler has no way to a callback, and so is done when it returns. */
+/** False if the handler cannot reach a callback, and so is done when it returns. */
 function mayCallBack(handler: LambdaHandler): boolean {
   const text = String(handler)
   const [, context] = /^[^(]*\([\w$]+, (\w+)\)/.exec(text) ?? []
@@ -145,10 +145,10 @@ function routesOf(handler: LambdaHandler): Routes {
   })
 }
 
-/** `given` has the parameters of the function's address, as a query. */
-function routeOf(routes: Routes, asked: string, given = '') {
-  const route = routes.find(({ pattern }) => pattern.test(asked))
-  const own = Object.entries(route?.pattern.exec(asked)?.groups ?? {})
+/** `given` has the parameters of the trigger's path, as a query string. */
+function routeOf(routes: Routes, target: string, given = '') {
+  const route = routes.find(({ pattern }) => pattern.test(target))
+  const own = Object.entries(route?.pattern.exec(target)?.groups ?? {})
   const pairs = own.map(([name, value]) => `${name}=${value.replace(/[+&]/g, encodeURIComponent)}`)
   const parameters = new URLSearchParams([given, ...pairs].join('&'))
   return {
@@ -208,7 +208,7 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
     },
     ...(bytes.length === 0 ? {} : { body }),
     isBase64Encoded: bytes.length > 0 && !isText,
-    // What version 1.0 has besides, as behind REST APIs and on Netlify.
+    // Fields of version 1.0, used by REST APIs and Netlify.
     httpMethod: method,
     path,
     resource: '/{proxy+}',
@@ -232,7 +232,7 @@ function contextOf(headers: Headers, env: Env): object {
   }
 }
 
-function headersOf({ headers, multiValueHeaders, cookies }: HttpAnswer): Headers {
+function headersOf({ headers, multiValueHeaders, cookies }: LambdaResponse): Headers {
   const all = new Headers()
   for (const [name, values] of Object.entries({ ...headers, ...multiValueHeaders })) {
     all.delete(name)
@@ -243,19 +243,19 @@ function headersOf({ headers, multiValueHeaders, cookies }: HttpAnswer): Headers
   return all
 }
 
-function responseOf(answer: HttpAnswer): Response {
-  const { body = '', isBase64Encoded = false } = answer
+function responseOf(result: LambdaResponse): Response {
+  const { body = '', isBase64Encoded = false } = result
   if (Object.getPrototypeOf(body ?? '') === Object.prototype) {
     throw new TypeError('body must be a string: use JSON.stringify')
   }
-  const statusCode = Number(answer.statusCode)
+  const statusCode = Number(result.statusCode)
   const hasBody = statusCode !== 204 && statusCode !== 304
   const content = isBase64Encoded ? Buffer.from(body ?? '', 'base64') : body
-  return new Response(hasBody ? content : null, { status: statusCode, headers: headersOf(answer) })
+  return new Response(hasBody ? content : null, { status: statusCode, headers: headersOf(result) })
 }
 
-/** The answer begins with its first byte; until then the handler may say what it is. */
-async function streamed(
+/** The response begins with its first byte; until then the handler may set status and headers. */
+async function invokeStreaming(
   handler: LambdaHandler,
   event: unknown,
   context: object,
@@ -274,9 +274,9 @@ async function streamed(
     stream.destroy(error as Error)
   })
   await Promise.race([begun, done.then(() => begun)])
-  const answer = stream[prelude] ?? { headers: { 'content-type': type } }
+  const result = stream[prelude] ?? { headers: { 'content-type': type } }
   return new Response(Readable.toWeb(stream) as unknown as ReadableStream, {
-    status: Number(answer.statusCode ?? 200),
-    headers: headersOf(answer),
+    status: Number(result.statusCode ?? 200),
+    headers: headersOf(result),
   })
 }

@@ -1,47 +1,47 @@
 /**
- * Servers that the code starts itself. They ask for a port; here they get a socket of their
- * instance, so that many of them run beside each other, and fnd calls them as any proxy would.
- * Port 0 stays a real one, which cannot collide.
+ * Intercepts servers that the function starts itself. Each gets a Unix socket instead of its port,
+ * so that instances do not collide, and fnd calls it as any reverse proxy would. Port 0 stays a
+ * real port, since it cannot collide.
  */
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, existsSync, linkSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { dirname, join } from 'node:path'
-import { admits, admitsNode, recalled } from './admission.ts'
-import { peerOf, withTypedUrl } from './caller.ts'
+import { admits, admitsNode, recalledResponse } from './admission.ts'
+import { peerOf, withOriginalUrl } from './caller.ts'
 
 const socketName = 'http.sock'
 const fndPath = /^\/(?:t|r|invoke|v[12]|fnd)\//
 
-export interface ListeningOptions {
+export interface InterceptorOptions {
   /** Path of the socket that fnd looks for. */
   readonly listener: string
   readonly calls: AsyncLocalStorage<string>
-  /** Told when a call has ended. */
-  readonly ended: (callId: string) => void
+  /** Called when a call has finished. */
+  readonly onCallFinished: (callId: string) => void
 }
 
-/** An exported server: one of Node or its handler, or the way to make it listen. */
+/** An exported server: a Node server or request listener, or a function that makes it listen. */
 export type ServerForm =
   | { readonly listener: RequestListener | Server }
   | { readonly listen: (port: number) => void }
 
 type Options = Record<string, unknown>
 
-export class Listening {
-  readonly #options: ListeningOptions
+export class ServerInterceptor {
+  readonly #options: InterceptorOptions
   readonly #begun = Promise.withResolvers<void>()
   #hasBegun = false
-  #isAside = false
+  #isIgnoring = false
   #count = 0
   /** The socket of the first server on each port. */
   readonly #sockets = new Map<number, string>()
   /** The socket of the first server that is not a preload's. */
   #first: string | undefined
-  #shown: string | undefined
+  #published: string | undefined
 
-  constructor(options: ListeningOptions) {
+  constructor(options: InterceptorOptions) {
     this.#options = options
   }
 
@@ -59,10 +59,10 @@ export class Listening {
   }
 
   /** Servers that start meanwhile, such as a preload's for metrics, get no calls. */
-  async aside(load: () => Promise<unknown>): Promise<void> {
-    this.#isAside = true
+  async ignoreServersOf(load: () => Promise<unknown>): Promise<void> {
+    this.#isIgnoring = true
     await load()
-    this.#isAside = false
+    this.#isIgnoring = false
   }
 
   #begin(path: string): void {
@@ -71,12 +71,12 @@ export class Listening {
     this.#begun.resolve()
   }
 
-  /** Shows fnd the server on `$PORT`, else the first. */
-  show(): void {
+  /** Publishes to fnd the server on `$PORT`, or else the first one. */
+  publish(): void {
     const { listener } = this.#options
     const wanted = this.#sockets.get(Number(process.env.PORT)) ?? ''
-    this.#shown = existsSync(wanted) ? wanted : (this.#first ?? '')
-    linkSync(this.#shown, join(dirname(listener), socketName))
+    this.#published = existsSync(wanted) ? wanted : (this.#first ?? '')
+    linkSync(this.#published, join(dirname(listener), socketName))
     symlinkSync(socketName, listener)
   }
 
@@ -92,7 +92,7 @@ export class Listening {
     const isLocal = /^(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[?::1\]?)$/.test(String(host))
     const path = isLocal ? this.#sockets.get(Number(port)) : undefined
     // The main server often has fnd's own port, at which the code calls other functions.
-    return path === this.#shown && mayBeFnd ? undefined : path
+    return path === this.#published && mayBeFnd ? undefined : path
   }
 
   /** Intercepts `Bun.serve`. */
@@ -101,12 +101,12 @@ export class Listening {
     const replaced = (given: Options) => {
       const port = Number(given.port ?? process.env.PORT ?? 3000)
       if (given.unix !== undefined || port === 0) return serve(given as never)
-      const unix = this.#place(port)
+      const unix = this.#allocateSocket(port)
       const { port: _, hostname = 'localhost', tls: __, ...options } = given
-      const server = serve({ ...this.#withWrapped(options), idleTimeout: 0, unix } as never)
+      const server = serve({ ...this.#wrapHandlers(options), idleTimeout: 0, unix } as never)
       const reload = server.reload.bind(server)
       Object.defineProperties(server, {
-        reload: { value: (next: Options) => reload(this.#withWrapped(next) as never) },
+        reload: { value: (next: Options) => reload(this.#wrapHandlers(next) as never) },
         requestIP: { value: requestIP },
         port: { value: port },
         hostname: { value: hostname },
@@ -125,24 +125,26 @@ export class Listening {
       Server: Servers,
       ServerResponse,
     } = require('node:http') as typeof import('node:http')
-    takeAnySocket(ServerResponse.prototype)
-    const listening = this
+    acceptFakeSockets(ServerResponse.prototype)
+    const interceptor = this
     const connect = Agent.prototype.createConnection
-    Agent.prototype.createConnection = function (options, told) {
-      const path = listening.#socketAt(
+    Agent.prototype.createConnection = function (options, callback) {
+      const path = interceptor.#socketAt(
         options.host,
         options.port,
         String(options.port) === process.env.PORT,
       )
-      return connect.call(this, path === undefined ? options : { ...options, path }, told)
+      return connect.call(this, path === undefined ? options : { ...options, path }, callback)
     }
     const listen = Servers.prototype.listen as (...args: unknown[]) => Server
     Servers.prototype.listen = function (this: Server, ...args: unknown[]) {
       const port = portOf(args)
       if (port === undefined || port === 0) return listen.apply(this, args)
-      const told = args.find(one => typeof one === 'function')
+      const callback = args.find(one => typeof one === 'function')
       dropTls(this)
-      return listening.#listen(this, port, (path: string) => listen.call(this, { path }, told))
+      return interceptor.#listen(this, port, (path: string) =>
+        listen.call(this, { path }, callback),
+      )
     } as typeof Servers.prototype.listen
   }
 
@@ -160,8 +162,8 @@ export class Listening {
   }
 
   #listen(server: Server, port: number, listen: (path: string) => Server): Server {
-    const path = this.#place(port)
-    const { calls, ended } = this.#options
+    const path = this.#allocateSocket(port)
+    const { calls, onCallFinished } = this.#options
     const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
     server.emit = (event: string, ...args: unknown[]) => {
       if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
@@ -176,7 +178,7 @@ export class Listening {
       const callId = request.headers['fn-call-id'] ?? ''
       const value = peerOf(request.headers['x-forwarded-for'])
       Object.defineProperty(request.socket, 'remoteAddress', { value, configurable: true })
-      response.once('close', () => ended(callId))
+      response.once('close', () => onCallFinished(callId))
       return calls.run(callId, emit, event, ...args)
     }
     server.address = () => ({ address: '0.0.0.0', family: 'IPv4', port })
@@ -187,43 +189,41 @@ export class Listening {
     return listen(path)
   }
 
-  #place(port: number): string {
+  #allocateSocket(port: number): string {
     this.#count += 1
     const path = join(dirname(this.#options.listener), `${this.#count}.sock`)
     if (!existsSync(this.#sockets.get(port) ?? '')) this.#sockets.set(port, path)
-    // A server that only tried its port is closed again, and its socket is gone.
-    if (!this.#isAside && !existsSync(this.#first ?? '')) this.#first = path
+    // A server that only probed its port has closed again, and its socket is gone.
+    if (!this.#isIgnoring && !existsSync(this.#first ?? '')) this.#first = path
     return path
   }
 
-  #withWrapped(options: Options): Options {
+  #wrapHandlers(options: Options): Options {
     return {
       ...options,
-      fetch: this.#wrapped(options.fetch),
-      routes: this.#wrapped(options.routes),
+      fetch: this.#wrap(options.fetch),
+      routes: this.#wrap(options.routes),
     }
   }
 
   /** Wraps a handler, or each one in a table of paths or methods. */
-  #wrapped(route: unknown): unknown {
+  #wrap(route: unknown): unknown {
     if (typeof route === 'function') {
       const { calls } = this.#options
       const run = (request: Request, server: unknown) => route.call(server, request, server)
       return (request: Request, server: unknown) => {
-        if (!admits(request.headers)) return recalled()
+        if (!admits(request.headers)) return recalledResponse()
         const callId = request.headers.get('fn-call-id') ?? ''
-        return calls.run(callId, run, withTypedUrl(request), server)
+        return calls.run(callId, run, withOriginalUrl(request), server)
       }
     }
     if (typeof route !== 'object' || route === null) return route
     if (![Object.prototype, null].includes(Object.getPrototypeOf(route))) return route
-    return Object.fromEntries(
-      Object.entries(route).map(([name, one]) => [name, this.#wrapped(one)]),
-    )
+    return Object.fromEntries(Object.entries(route).map(([name, one]) => [name, this.#wrap(one)]))
   }
 }
 
-/** TLS ends at fnd, which calls in plain HTTP. Bun keeps a server's certificate under a symbol. */
+/** fnd terminates TLS and calls in plain HTTP. Bun keeps a server's certificate under a symbol. */
 function dropTls(server: Server): void {
   const key = Object.getOwnPropertySymbols(server).find(one => one.description === 'tls')
   if (key !== undefined) Reflect.set(server, key, null)
@@ -236,10 +236,10 @@ function requestIP({ headers }: Request): Bun.SocketAddress | null {
 }
 
 /**
- * Adapters for Lambda write an answer to an object that only looks like a socket, which is enough
- * for Node.
+ * Lambda adapters write a response to an object that only resembles a socket. Node accepts that,
+ * so the methods that Bun needs are added.
  */
-function takeAnySocket(prototype: ServerResponse): void {
+function acceptFakeSockets(prototype: ServerResponse): void {
   const assign = prototype.assignSocket
   prototype.assignSocket = function (this: ServerResponse, socket) {
     const given = socket as unknown as Record<string, unknown>

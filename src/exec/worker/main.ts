@@ -1,21 +1,21 @@
 /**
  * The program that runs a JavaScript function: an HTTP server on the instance's socket, and the
  * bundle behind it. It starts before it knows its function (a spare), reads one line of JSON from
- * stdin, imports the bundle, and shows its socket. It trusts nothing it imports, and fnd trusts
- * nothing it says: whatever isolates the function was done before this program began.
+ * stdin, imports the bundle, and publishes its socket. It is not a security boundary: fnd does not
+ * trust it, and the sandbox is complete before this program begins.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, closeSync, openSync, readSync, renameSync, symlinkSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { basename, dirname, join } from 'node:path'
-import type { Manifest } from '../../store/manifest.ts'
-import { admits, announceChecks, openTickets, recalled } from './admission.ts'
-import { answerError } from './answer.ts'
+import type { Manifest } from '../../model/manifest.ts'
+import { admits, announceChecks, openTickets, recalledResponse } from './admission.ts'
 import { isWorker } from './app.ts'
+import { encodeError } from './contract.ts'
 import { installDeno } from './deno.ts'
-import { type Answer, formOf, type Handle } from './forms.ts'
-import { Listening } from './listen.ts'
+import { formOf, type Handle, type HandlerResult } from './forms.ts'
+import { ServerInterceptor } from './listen.ts'
 import { CallOutput } from './output.ts'
 import { becomeClusterWorker, installPlatform } from './platform.ts'
 import { installRuntime } from './runtime.ts'
@@ -41,18 +41,18 @@ let handle: Handle = () => refuse('This instance is not ready')
 let isPlain = false
 
 function refuse(detail: string): Response {
-  return answerError(400, 'Invalid method', detail, stamp)
+  return encodeError(400, 'Invalid method', detail, stamp)
 }
 
 function failure(error: unknown): Response {
   console.error('Error in function:', error)
   const message = 'Exception in function, consult logs for details'
-  return answerError(502, message, String(error), stamp)
+  return encodeError(502, message, String(error), stamp)
 }
 
 function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
   const { headers } = request
-  if (!admits(headers)) return recalled()
+  if (!admits(headers)) return recalledResponse()
   const callId = headers.get('fn-call-id') ?? ''
   const isHandshake = request.method === 'GET' && headers.has('upgrade')
   if (!isPlain) {
@@ -64,14 +64,14 @@ function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
   return serveHandshake(request, server, () => calls.run(callId, runCall, request, callId))
 }
 
-function runCall(request: Request, callId: string): Answer {
+function runCall(request: Request, callId: string): HandlerResult {
   try {
-    const answer = handle(request)
-    if (answer instanceof Response) {
+    const result = handle(request)
+    if (result instanceof Response) {
       output.end(callId)
-      return answer
+      return result
     }
-    return answer.then(
+    return result.then(
       response => {
         output.end(callId)
         return response
@@ -105,11 +105,11 @@ function listenerOf(env: Readonly<Record<string, string | undefined>>): string {
   return (env.FN_LISTENER ?? '').replace(/^unix:/, '')
 }
 
-/** The name of the socket tells fnd how to call (`rendezvous.ts`). */
+/** The name of the socket selects the protocol that fnd uses (`listener.ts`). */
 const socketNames = { function: 'fnd.sock', app: 'app.sock', plain: 'http.sock' } as const
 const ownSocketName = socketNames.function
 
-/** Bound at once, shown (by the symlink) when the function is there. */
+/** Binds the socket at once; it is published by a symlink once the function is loaded. */
 function listen(listener: string) {
   const path = join(dirname(listener), ownSocketName)
   const options = {
@@ -161,26 +161,32 @@ async function main(): Promise<void> {
 async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<void> {
   const listener = listenerOf(env)
   process.chdir(join(cwd, manifest.cwd ?? ''))
-  const listening = new Listening({ listener, calls, ended: callId => output.end(callId) })
-  installRuntime(listening)
+  const interceptor = new ServerInterceptor({
+    listener,
+    calls,
+    onCallFinished: callId => output.end(callId),
+  })
+  installRuntime(interceptor)
   if (manifest.platform !== undefined) installPlatform[manifest.platform]()
   if (manifest.clustered === true) becomeClusterWorker()
-  listening.installBun()
+  interceptor.installBun()
   // Loading `node:http` would add to the cold start of every function.
-  if (manifest.listens === true) listening.installNode()
+  if (manifest.listens === true) interceptor.installNode()
   const entry = join(cwd, manifest.entry)
   setArguments(entry, manifest.args)
   if (manifest.main === true) Object.assign(Bun, { main: entry })
-  for (const path of manifest.preloads ?? []) await listening.aside(() => import(join(cwd, path)))
-  // A server may take calls before its module is through, which it may never be.
+  for (const path of manifest.preloads ?? [])
+    await interceptor.ignoreServersOf(() => import(join(cwd, path)))
+  // A server may take calls before its module has finished loading, which it may never do.
   const module = await Promise.race([
     manifest.deno === true ? importForDeno(entry) : import(entry),
-    listening.begun.then(() => Bun.sleep(settleMs)),
+    interceptor.begun.then(() => Bun.sleep(settleMs)),
   ])
   const load = (name: string) => loadPackage(name, entry)
-  const parts = { env, stamp, load, manifest }
-  const isServing = listening.hasBegun && (listening.hasDefaultPort || !isWorker(module?.default))
-  const form = isServing ? undefined : await formOf(module ?? {}, parts)
+  const deps = { env, stamp, load, manifest }
+  const isServing =
+    interceptor.hasBegun && (interceptor.hasDefaultPort || !isWorker(module?.default))
+  const form = isServing ? undefined : await formOf(module ?? {}, deps)
   if (form !== undefined && 'handle' in form) {
     handle = form.handle
     isPlain = form.kind === 'plain'
@@ -193,13 +199,13 @@ async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<v
   }
   await own.stop(true)
   if (form !== undefined) {
-    // The app may listen by itself in a moment, when its database is there.
+    // The app may listen by itself in a moment, for example once its database is connected.
     const waitMs = willListen(await Bun.file(entry).text()) ? listenMsMax : settleMs
-    await Promise.race([listening.begun, idle(), Bun.sleep(waitMs)])
-    if (!listening.hasBegun) await listening.serve(form)
-  } else await untilListening(listening, cwd, manifest)
+    await Promise.race([interceptor.begun, idle(), Bun.sleep(waitMs)])
+    if (!interceptor.hasBegun) await interceptor.serve(form)
+  } else await waitUntilListening(interceptor, cwd, manifest)
   announceChecks()
-  listening.show()
+  interceptor.publish()
 }
 
 function setArguments(file: string, args: readonly string[] = []): void {
@@ -226,7 +232,7 @@ interface Stoppable {
   stop(isForced: boolean): unknown
 }
 
-/** How long after a module is loaded a server is waited for, or a module after its server. */
+/** How long to wait for a server after its module has loaded, or for a module after its server. */
 const settleMs = 100
 const listenMsMax = 2000
 
@@ -236,38 +242,38 @@ function willListen(code: string): boolean {
   return /^(?![ \t]*[/*]).*\.listen\(/m.test(code) && !guard.test(code)
 }
 
-/** Settles when the process has nothing left to do, and would end. */
+/** Settles when the event loop is empty, and the process would exit. */
 function idle(): Promise<void> {
   return new Promise(resolve => process.once('beforeExit', () => resolve()))
 }
 
 /**
- * The program listens by itself, or leaves that to another which loads it. One that uses Fn's own
- * FDK shows its socket itself, so that this waits for ever.
+ * Waits until the program listens, by itself or through a launcher that loads it. A program that
+ * uses Fn's FDK publishes its socket itself, so this never resolves for it.
  */
-async function untilListening(
-  listening: Listening,
+async function waitUntilListening(
+  interceptor: ServerInterceptor,
   cwd: string,
   { start }: WorkerJob['manifest'],
 ): Promise<void> {
   process.on('unhandledRejection', () => {
-    if (!listening.hasBegun) process.exit(1)
+    if (!interceptor.hasBegun) process.exit(1)
   })
-  // A module that keeps a connection open never falls idle.
+  // A module that keeps a connection open never becomes idle.
   const waits = start === undefined ? [idle()] : [idle(), Bun.sleep(settleMs)]
   const isIdle = Promise.race(waits).then(() => true)
-  if (!(await Promise.race([listening.begun, isIdle]))) return
-  if (start === undefined) return giveUpSoon()
+  if (!(await Promise.race([interceptor.begun, isIdle]))) return
+  if (start === undefined) return exitWithoutHandler()
   const file = join(cwd, start.entry)
   setArguments(file, start.args)
   Object.assign(Bun, { main: file })
   await import(file)
-  void idle().then(giveUpSoon)
-  await listening.begun
+  void idle().then(exitWithoutHandler)
+  await interceptor.begun
 }
 
-/** A rejection that nobody handles is told only now, and says more than this. */
-async function giveUpSoon(): Promise<void> {
+/** Waits a tick first, so that an unhandled rejection, which explains more, is reported instead. */
+async function exitWithoutHandler(): Promise<void> {
   await Bun.sleep(1)
   console.error('The module exports nothing to call, and does not listen.')
   console.error('If it has several handlers, name one with --config FUNCTION_TARGET=<export>.')

@@ -1,8 +1,8 @@
-/** Handlers of Node, `(request, response)`, with what Vercel and Google add to both. */
+/** Node handlers, `(request, response)`, with the helpers that Vercel and Google add to both. */
 
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { join } from 'node:path'
-import { textOf as decoded } from './answer.ts'
+import { textOf as decoded } from './contract.ts'
 
 type Call = (...args: unknown[]) => unknown
 
@@ -17,7 +17,7 @@ function parametersOf(call: unknown): readonly (string | undefined)[] {
   return [first, second]
 }
 
-/** Whether the second parameter is an answer to write to, and no context. */
+/** Whether the second parameter is a response to write to, rather than a context. */
 export function isRequestListener(call: unknown): call is Call {
   if (typeof call !== 'function') return false
   const [, second] = parametersOf(call)
@@ -27,7 +27,7 @@ export function isRequestListener(call: unknown): call is Call {
   return new RegExp(uses).test(textOf(call))
 }
 
-/** Whether the handler wants the body read for it. One that does not say may wrap one that does. */
+/** Whether the handler expects a parsed body. `maybe`: it may wrap another handler that does. */
 function wantsBody(call: Call): 'yes' | 'no' | 'maybe' {
   const text = textOf(call)
   if (/\.(?:on|pipe|setEncoding)\(|\bfor await\b/.test(text)) return 'no'
@@ -35,30 +35,30 @@ function wantsBody(call: Call): 'yes' | 'no' | 'maybe' {
 }
 
 /** Vercel's limit. */
-const unaskedBytesMax = 4_500_000
+const autoParsedBytesMax = 4_500_000
 
 /** Uploads and open-ended texts stay streams. */
 function isSmallData({ headers }: IncomingMessage): boolean {
   const { 'content-type': type = '', 'content-length': length } = headers
   const isParsed = /^application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)\b/i.test(type)
   if (length === undefined) return isParsed
-  return (isParsed || /^text\//i.test(type)) && Number(length) <= unaskedBytesMax
+  return (isParsed || /^text\//i.test(type)) && Number(length) <= autoParsedBytesMax
 }
 
 export function withHelpers(call: Call): RequestListener {
   const wants = wantsBody(call)
   return (request, response) => {
-    addAnswers(response)
-    addExpressAnswers(response as Answering)
-    addParts(request)
+    addResponseHelpers(response)
+    addExpressHelpers(response as HelperResponse)
+    addRequestHelpers(request)
     const run = async () => {
       const isRead = wants === 'yes' || (wants === 'maybe' && isSmallData(request))
       if (isRead && !(await addBody(request)) && wants === 'yes')
         return void response.writeHead(400).end('Invalid JSON')
       const value = await call(request, response)
-      // As micro has it: what is returned is the answer, unless there was one.
+      // As in micro, the return value is the response, unless one was already sent.
       if (isData(value) && !response.headersSent && !response.writableEnded) {
-        ;(response as Answering).send(value)
+        ;(response as HelperResponse).send(value)
       }
     }
     run().catch(error => {
@@ -69,25 +69,25 @@ export function withHelpers(call: Call): RequestListener {
   }
 }
 
-/** Not the timer or stream that an arrow function happens to return before it has answered. */
+/** Excludes the timer or stream that an arrow function happens to return before it responds. */
 function isData(value: unknown): boolean {
   if (typeof value !== 'object') return typeof value === 'string'
   if (value === null || Array.isArray(value) || value instanceof Uint8Array) return true
   return Object.getPrototypeOf(value) === Object.prototype
 }
 
-interface Answering extends ServerResponse {
-  status(code: number): Answering
-  set(name: string | Record<string, string>, value?: string): Answering
-  type(type: string): Answering
-  sendStatus(code: number): Answering
-  send(value: unknown): Answering
-  json(value: unknown): Answering
-  redirect(status: number | string, url?: string): Answering
+interface HelperResponse extends ServerResponse {
+  status(code: number): HelperResponse
+  set(name: string | Record<string, string>, value?: string): HelperResponse
+  type(type: string): HelperResponse
+  sendStatus(code: number): HelperResponse
+  send(value: unknown): HelperResponse
+  json(value: unknown): HelperResponse
+  redirect(status: number | string, url?: string): HelperResponse
 }
 
-function addAnswers(plain: ServerResponse): void {
-  const response = plain as Answering
+function addResponseHelpers(plain: ServerResponse): void {
+  const response = plain as HelperResponse
   response.status = code => {
     response.statusCode = code
     return response
@@ -125,7 +125,7 @@ function addAnswers(plain: ServerResponse): void {
 type CookieOptions = Omit<Bun.CookieInit, 'name' | 'value'>
 
 /** Google's handlers are written for Express. */
-function addExpressAnswers(response: Answering): void {
+function addExpressHelpers(response: HelperResponse): void {
   const cookie = (name: string, value: string, { maxAge, ...options }: CookieOptions = {}) => {
     const age = maxAge === undefined ? {} : { maxAge: Math.floor(maxAge / 1000) }
     const line = new Bun.Cookie(name, String(value), { ...options, ...age }).toString()
@@ -148,8 +148,8 @@ function addExpressAnswers(response: Answering): void {
   })
 }
 
-/** Made when they are asked for. */
-function addParts(request: IncomingMessage): void {
+/** Adds the request helpers, each computed on first access. */
+function addRequestHelpers(request: IncomingMessage): void {
   const lazily = (name: string, make: () => unknown) =>
     Object.defineProperty(request, name, {
       configurable: true,
@@ -164,7 +164,7 @@ function addParts(request: IncomingMessage): void {
   lazily('query', () => fieldsOf(request.url?.replace(/^[^?]*/, '')))
   lazily('path', () => request.url?.split('?')[0])
   const header = (name: string) => request.headers[name.toLowerCase()]
-  const typed = () => new URL(String(header('fnd-url') ?? `http://${header('host')}`))
+  const originalUrl = () => new URL(String(header('fnd-url') ?? `http://${header('host')}`))
   lazily('get', () => header)
   lazily('header', () => header)
   lazily('is', () => (type: string) => {
@@ -173,14 +173,14 @@ function addParts(request: IncomingMessage): void {
   })
   lazily('originalUrl', () => request.url)
   lazily('ip', () => request.socket.remoteAddress)
-  lazily('protocol', () => typed().protocol.slice(0, -1))
-  lazily('hostname', () => typed().hostname)
+  lazily('protocol', () => originalUrl().protocol.slice(0, -1))
+  lazily('hostname', () => originalUrl().hostname)
   lazily('cookies', () => {
     return Object.fromEntries(new Bun.CookieMap(request.headers.cookie ?? ''))
   })
 }
 
-/** A name that is repeated has a list. */
+/** A repeated name gets an array of values. */
 function fieldsOf(query = ''): Record<string, unknown> {
   const fields = new URLSearchParams(query)
   const all = [...new Set(fields.keys())].map(name => {

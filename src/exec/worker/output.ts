@@ -1,14 +1,14 @@
 /**
  * Output of a worker, attributed to calls: each whole line becomes `\x1e<call id>\x1f<line>\n` on
  * its descriptor, a line outside of any call has no prefix. Writes block while fnd does not read,
- * which holds back the function that writes and nobody else.
+ * which slows down only the function that writes.
  */
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { closeSync, openSync, writeSync } from 'node:fs'
 
 const partBytesMax = 64 * 1024
 
-/** What one call has written of a line that has not ended, by descriptor. */
+/** Unfinished lines, by descriptor and call. */
 const parts = new Map<string, string>()
 
 export class CallOutput {
@@ -34,7 +34,7 @@ export class CallOutput {
     writeLines(fd, callId, end === all.length - 1 ? all.slice(0, -1) : all)
   }
 
-  /** The call has ended: what it left of a line is a line. */
+  /** Flushes the unfinished lines of a finished call. */
   end(callId: string): void {
     if (parts.size > 0) this.#flush(callId)
   }
@@ -52,7 +52,7 @@ export class CallOutput {
     }
   }
 
-  /** Puts this in the way of `console` and of the standard streams. */
+  /** Intercepts `console` and the standard streams. */
   install(): void {
     const { format } = require('node:util') as typeof import('node:util')
     const print =
@@ -74,7 +74,7 @@ export class CallOutput {
     this.#wrap('stderr', 2)
   }
 
-  /** The stream is made when a function first asks for it: most never do. */
+  /** The stream is created on first access, since most functions never use it. */
   #wrap(name: 'stdout' | 'stderr', fd: 1 | 2): void {
     let stream: object | undefined
     const make = (): object => {
@@ -98,14 +98,14 @@ export class CallOutput {
 }
 
 /**
- * Bun made its own stream when that was replaced, and the descriptor non-blocking with it. A new
- * open file is blocking again, so that a function is held back and loses nothing.
+ * Replacing the stream makes Bun create its own, which sets the descriptor to non-blocking. A newly
+ * opened file is blocking again, so that a function gets backpressure and loses no output.
  */
 function reopen(fd: 1 | 2): void {
-  const fresh = openSync(`/proc/self/fd/${fd}`, 'w')
+  const reopened = openSync(`/proc/self/fd/${fd}`, 'w')
   closeSync(fd)
-  openSync(`/proc/self/fd/${fresh}`, 'w')
-  closeSync(fresh)
+  openSync(`/proc/self/fd/${reopened}`, 'w')
+  closeSync(reopened)
 }
 
 function writeLines(fd: 1 | 2, callId: string, text: string): void {
@@ -117,7 +117,7 @@ function writeLines(fd: 1 | 2, callId: string, text: string): void {
     try {
       at += writeSync(fd, bytes, at)
     } catch (cause) {
-      // A function may have made the descriptor non-blocking; fnd still holds it back.
+      // A function may have made the descriptor non-blocking; backpressure still applies.
       if ((cause as NodeJS.ErrnoException).code !== 'EAGAIN') throw cause
       Bun.sleepSync(1)
     }

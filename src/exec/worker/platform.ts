@@ -1,4 +1,4 @@
-/** Globals and variables for code of one platform. Other code would take them for that platform. */
+/** Platform-specific globals, installed only on demand: other code would misdetect its platform. */
 import { readFileSync } from 'node:fs'
 import { waitUntil } from './routes.ts'
 
@@ -9,7 +9,7 @@ function lambda(): void {
   env.AWS_LAMBDA_FUNCTION_MEMORY_SIZE ??= env.FN_MEMORY
 }
 
-/** Its instances have `fetch`. Each request gets one of its own. */
+/** The base class of Cloudflare entry points. Each request gets its own instance. */
 export class WorkerEntrypoint {
   constructor(ctx: unknown, env: unknown) {
     Object.assign(this, { ctx, env })
@@ -46,7 +46,7 @@ function moduleOf(path: string): unknown {
   return path.endsWith('.bin') ? new Uint8Array(bytes).buffer : bytes.toString()
 }
 
-/** The pool starts as many instances as are needed, in place of the primary. */
+/** Makes `node:cluster` report a worker, since fnd's pool takes the role of the primary. */
 export function becomeClusterWorker(): void {
   const { EventEmitter } = require('node:events') as typeof import('node:events')
   const worker = Object.assign(new EventEmitter(), { id: 1, process })

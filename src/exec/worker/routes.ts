@@ -1,4 +1,4 @@
-/** Functions named after methods, `GET`, `POST` …, as Next.js, SvelteKit and Astro have them. */
+/** Handlers named after methods (`GET`, `POST` …), as in Next.js, SvelteKit and Astro. */
 import { peerOf } from './caller.ts'
 
 const names = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'] as const
@@ -20,7 +20,7 @@ export function methodsOf(exports: Readonly<Record<string, unknown>>): Methods |
 
 const pagesHandlers = new WeakSet<Handler>()
 
-/** `next()` calls the rest of the chain. No static site follows its end. */
+/** `next()` calls the rest of the chain, which ends in a 404 because there is no static site. */
 function pagesHandler([first, ...rest]: readonly Handler[]): Handler {
   if (first === undefined) return () => new Response('Not found', { status: 404 })
   const following = pagesHandler(rest)
@@ -33,12 +33,12 @@ function pagesHandler([first, ...rest]: readonly Handler[]): Handler {
   return handler
 }
 
-/** A default function of one object that holds the request. */
+/** Adapts a default export that takes an event object with the request in it. */
 export function eventCaller(handler: Handler): Handler {
   return (request, env) => callWithEvent(handler, request as Request, env, false)
 }
 
-/** A default function of the request. Netlify's has a context where others have `env`. */
+/** Adapts a default export that takes the request. Netlify passes a context instead of `env`. */
 export function requestCaller(call: (...args: unknown[]) => unknown): typeof call {
   const text = String(call)
   if (/^[^(]*\([\w$]+,\s*(?:(?:context|ctx)\b|\{[^}]*\b(?:params|ip|geo|cookies)\b)/.test(text)) {
@@ -113,13 +113,13 @@ async function callWithEvent(
     ip: clientAddress,
     geo: {},
     fetch,
-    cookies: isAstro ? wrapping(cookiesOf(jar, url)) : cookiesOf(jar, url),
+    cookies: isAstro ? wrapCookieValues(cookiesOf(jar, url)) : cookiesOf(jar, url),
     setHeaders: (more: object) => void Object.assign(headers, more),
     clientAddress,
     getClientAddress: () => clientAddress,
     redirect: Response.redirect,
   }
-  const response = await Promise.try(handler, event, undefined).catch(thrownAnswer)
+  const response = await Promise.try(handler, event, undefined).catch(thrownResponse)
   const cookies = jar.toSetCookieHeaders()
   const more = Object.entries(headers)
   if (!(response instanceof Response) || cookies.length + more.length === 0) return response
@@ -130,8 +130,8 @@ async function callWithEvent(
   return own
 }
 
-/** SvelteKit's `redirect()` and `error()` throw their answers, as objects that are no errors. */
-function thrownAnswer(thrown: unknown): Response {
+/** SvelteKit's `redirect()` and `error()` throw their responses, as objects that are not errors. */
+function thrownResponse(thrown: unknown): Response {
   const { status, location, body } = Object(thrown)
   if (!/^(?:Redirect|HttpError)$/.test(thrown?.constructor.name ?? '') || thrown instanceof Error) {
     throw thrown
@@ -163,7 +163,7 @@ function cookiesOf(jar: Bun.CookieMap, url: URL) {
 }
 
 /** Astro and Next.js wrap a cookie's value in an object. */
-function wrapping(cookies: ReturnType<typeof cookiesOf>): object {
+function wrapCookieValues(cookies: ReturnType<typeof cookiesOf>): object {
   const get = (name: string) => {
     const value = cookies.get(name)
     if (value === undefined) return undefined
@@ -186,7 +186,7 @@ const nextFields: PropertyDescriptorMap = {
   },
   cookies: {
     get(this: Request) {
-      return wrapping(cookiesOf(jarOf(this), new URL(this.url)))
+      return wrapCookieValues(cookiesOf(jarOf(this), new URL(this.url)))
     },
   },
 }

@@ -1,26 +1,26 @@
-/** What the code finds besides what Bun offers, so that it runs as where it comes from. */
+/** Adds globals and fixes to Bun, so that code runs as on the platform that it was written for. */
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { awslambda } from './lambda.ts'
-import type { Listening } from './listen.ts'
+import type { ServerInterceptor } from './listen.ts'
 import { installFetchEvents } from './service-worker.ts'
 import { WebSocketPair } from './websocket.ts'
 
-export function installRuntime(listening: Listening): void {
+export function installRuntime(interceptor: ServerInterceptor): void {
   Object.assign(globalThis, { awslambda, WebSocketPair })
-  installFetch(listening)
+  installFetch(interceptor)
   installFetchEvents()
   if (process.pid === 1) process.on('SIGCHLD', reapLater)
 }
 
 /**
- * Bun decodes the body of an answer and leaves the header that says how it was encoded. Code that
- * passes the answer on would promise its caller what is no longer so.
+ * Bun decompresses a response body but keeps its Content-Encoding header. Code that forwards the
+ * response would send a header that no longer matches the body.
  */
-function installFetch(listening: Listening): void {
+function installFetch(interceptor: ServerInterceptor): void {
   const fetch = globalThis.fetch
   const decoding = async (input: string | URL | Request, init?: BunFetchRequestInit) => {
-    const unix = listening.socketOfUrl(input)
+    const unix = interceptor.socketOfUrl(input)
     const response = await fetch(input, unix === undefined ? init : { unix, ...init })
     if (response.headers.has('content-encoding') && init?.decompress !== false) {
       response.headers.delete('content-encoding')
@@ -35,18 +35,18 @@ function installFetch(listening: Listening): void {
 const reapAfterMs = 200
 let isReaping = false
 
-/** The first process of a namespace inherits those whose parents ended, and is to see them off. */
+/** Pid 1 of a namespace inherits orphaned processes, and must reap them. */
 function reapLater(): void {
   if (isReaping) return
   isReaping = true
   const timer = setTimeout(() => {
     isReaping = false
-    for (const pid of endedChildren()) reap(pid)
+    for (const pid of zombieChildren()) reap(pid)
   }, reapAfterMs)
   timer.unref()
 }
 
-function endedChildren(): readonly number[] {
+function zombieChildren(): readonly number[] {
   const pids = readdirSync('/proc').filter(name => /^\d+$/.test(name))
   return pids.map(Number).filter(pid => {
     try {
@@ -76,7 +76,7 @@ function loadWait(): NonNullable<typeof wait> {
     try {
       return dlopen(name, { waitpid: { args, returns: FFIType.i32 } }).symbols.waitpid
     } catch {
-      // The other libc, then.
+      // Try the other libc.
     }
   }
   return () => undefined

@@ -1,6 +1,6 @@
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
 
-/** The worker as one JavaScript text. `build.ts` puts a module with the finished text in place. */
+/** The worker as one script. In the executable, `build.ts` replaces this with the built text. */
 export async function workerSource(): Promise<string> {
   const built = await Bun.build({
     entrypoints: [new URL('./main.ts', import.meta.url).pathname],

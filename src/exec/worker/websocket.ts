@@ -1,7 +1,7 @@
 /** WebSockets for `fetch` handlers: Cloudflare's `WebSocketPair`, and Deno's upgrade. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Server, ServerWebSocket, WebSocketHandler } from 'bun'
-import { callerHeaders } from './answer.ts'
+import { callerHeaders } from './contract.ts'
 
 type Socket = ServerWebSocket<FunctionSocket>
 
@@ -15,9 +15,9 @@ export class FunctionSocket extends EventTarget {
   readyState: number = states.connecting
   protocol = ''
   #socket: Socket | undefined
-  /** What the handler did before it returned its response. */
+  /** Operations that the handler made before it returned its response. */
   readonly #early: ((socket: Socket) => void)[] = []
-  /** Makes output of listeners belong to the call that opened the socket. */
+  /** Attributes the output of listeners to the call that opened the socket. */
   readonly #inCall = AsyncLocalStorage.snapshot()
 
   constructor() {
@@ -59,7 +59,7 @@ export class FunctionSocket extends EventTarget {
   }
 
   static readonly handler: WebSocketHandler<FunctionSocket> = {
-    // fnd watches the caller.
+    // fnd pings the caller.
     idleTimeout: 0,
     // No message is dropped: what waits counts against the function's memory.
     backpressureLimit: 0,
@@ -79,7 +79,7 @@ export class FunctionSocket extends EventTarget {
   }
 }
 
-/** The first end stands for the caller's, and is only good for the `Response`. */
+/** The first element stands for the client's end, and is only useful in the `Response`. */
 export class WebSocketPair {
   readonly 0 = {}
   readonly 1 = new FunctionSocket()

@@ -10,18 +10,22 @@ import {
 
 export interface ServeOptions {
   readonly handle: Handler
-  /** Told when a handler or the body of its response fails. */
+  /** Called when a handler or the body of its response fails. */
   readonly onError: (error: unknown) => void
   readonly headBytesMax: number
-  /** How long a connection may be silent; 0 = no limit. */
+  /** How long a connection may transfer nothing; 0 = no limit. */
   readonly idleMs: number
+  /** How long a connection may stay open without a request; absent or 0 = no limit. */
+  readonly keepAliveMs?: number
+  /** While this returns true, each response asks its client to close the connection. */
+  readonly isShedding?: (() => boolean) | undefined
 }
 
 export interface Connection {
   readonly isBusy: boolean
   /** Called every `sweepMs`, so that no request needs a timer. */
   sweep(): void
-  /** Tells the client to send no further requests, where the protocol can. */
+  /** Signals the client to send no further requests, if the protocol can. */
   goAway?(): void
   destroy(): void
 }
@@ -33,11 +37,11 @@ export interface ServerContext extends ServeOptions {
 
 export const sweepMs = 500
 
-function bare(status: number): RawResponse {
+function emptyResponse(status: number): RawResponse {
   return { status, lines: '', body: noBytes, length: 0 }
 }
 
-/** Runs the handler, and calls `send` once, never within this call. */
+/** Runs the handler, and calls `send` once, never synchronously. */
 export function dispatch(
   { handle, onError }: ServeOptions,
   request: ServerRequest,
@@ -45,16 +49,16 @@ export function dispatch(
 ): void {
   const fail = (error: unknown) => {
     if (!request.signal.aborted) onError(error)
-    send(bare(500))
+    send(emptyResponse(500))
   }
-  const answer = (response: AnyResponse) => {
+  const respond = (response: AnyResponse) => {
     if (response instanceof Response) toRawResponse(response).then(send, fail)
     else send(response)
   }
-  // `OPTIONS *` asks about the server and no resource; health checks of proxies send it.
+  // `OPTIONS *` addresses the server, not a resource; health checks of proxies send it.
   const isPing = request.method === 'OPTIONS' && !request.url.includes('/', 'https://'.length)
   try {
-    Promise.resolve(isPing ? bare(200) : handle(request)).then(answer, fail)
+    Promise.resolve(isPing ? emptyResponse(200) : handle(request)).then(respond, fail)
   } catch (error) {
     queueMicrotask(() => fail(error))
   }

@@ -3,24 +3,31 @@ import { isExpected } from '../relay.ts'
 import { headEnd } from '../wire.ts'
 import { type Connection, dispatch, type ServerContext, sweepMs } from './connections.ts'
 import { ServerRequest } from './request.ts'
-import { RequestBody } from './request-body.ts'
-import { isHopeless, parseRequestHead, type RequestFault, type Scheme } from './request-head.ts'
-import { cancel, hasNoBody, pump, type RawResponse, refusalOf } from './response.ts'
+import { type InterimSender, RequestBody } from './request-body.ts'
+import {
+  isInvalidPrefix,
+  parseRequestHead,
+  type RequestErrorKind,
+  type Scheme,
+} from './request-head.ts'
+import { cancel, hasNoBody, pump, type RawResponse, requestErrorResponse } from './response.ts'
 import { statusAndDate } from './status-line.ts'
 import type { Receiver, Transport } from './transport.ts'
 
 const nothing: Buffer = Buffer.alloc(0)
-/** Every response begins so, whatever its status will be. */
+/** Every response begins with these bytes, whatever its status. */
 const probe = 'HTTP/1.1 '
-/** The time for a head once it has begun, and for the rest of a body that was answered early. */
+/** The timeout for a head once it has begun, and for the rest of a body after an early response. */
 const leftoverMsMax = 60_000
-/** How long a response may pause when its client has ended its side, and cannot be probed. */
-const doubtMsMax = 1000
+/** How long a response may pause if its client has half-closed and cannot be probed. */
+const halfClosedMsMax = 1000
 
-/** How far the response to the current request is. */
+const proxyHeaders = ['x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'forwarded', 'via']
+
+/** The progress of the response to the current request. */
 type Phase = 'idle' | 'awaited' | 'probed' | 'chunked' | 'unframed' | 'sent' | 'over'
 
-export class Http1Connection implements Connection, Receiver {
+export class Http1Connection implements Connection, Receiver, InterimSender {
   readonly #server: ServerContext
   readonly #transport: Transport
   readonly #address: string
@@ -36,9 +43,9 @@ export class Http1Connection implements Connection, Receiver {
   #isHttp10 = false
   #isKeepAlive = false
   #hasClientEnded = false
-  #isInDoubt = false
+  #mayBeDisconnected = false
   #progress = -1
-  #silentMs = 0
+  #inactiveMs = 0
   #leftoverMs = 0
 
   constructor(server: ServerContext, transport: Transport, address: string, scheme: Scheme) {
@@ -63,19 +70,19 @@ export class Http1Connection implements Connection, Receiver {
   }
 
   /**
-   * A client that half-closes and one that has left both send FIN, but only the second resets the
-   * connection when it gets data. So bytes are sent ahead that the response has in any case.
+   * A client that half-closes and one that has disconnected both send FIN, but only the second
+   * resets the connection when it gets data. So bytes that any response needs are sent early.
    */
   ended(): void {
     if (this.#upgraded !== undefined) return this.#upgraded.ended()
     this.#hasClientEnded = true
-    if (this.#body !== undefined) this.#end()
+    if (this.#body !== undefined) this.#close()
     // Pipelined requests may still wait for their turn.
     else if (this.#phase === 'idle') this.#readHead()
     else if (this.#phase === 'awaited') {
       this.#phase = 'probed'
       this.#transport.write(probe)
-    } else if (this.#phase === 'unframed') this.#isInDoubt = true
+    } else if (this.#phase === 'unframed') this.#mayBeDisconnected = true
     // The size of the next chunk gets a leading zero.
     else if (this.#phase === 'chunked') this.#transport.write('0')
   }
@@ -87,25 +94,36 @@ export class Http1Connection implements Connection, Receiver {
   }
 
   destroy(): void {
-    // A reset would take with it what the kernel has not delivered yet.
+    // A reset would discard what the kernel has not delivered yet.
     if (this.isBusy || this.#transport.drained() !== undefined) this.#transport.destroy()
-    else this.#end()
+    else this.#close()
   }
 
   sweep(): void {
     if (this.#upgraded !== undefined) return
     const { progress } = this.#transport
-    this.#silentMs = progress === this.#progress ? this.#silentMs + sweepMs : 0
+    this.#inactiveMs = progress === this.#progress ? this.#inactiveMs + sweepMs : 0
     this.#progress = progress
     const hasLeftover = !this.isBusy && (this.#input.length > 0 || this.#body !== undefined)
     if (hasLeftover) this.#leftoverMs += sweepMs
-    const { idleMs } = this.#server
-    const isIdle = idleMs > 0 && this.#silentMs >= idleMs && this.#request?.isHeld !== true
+    const { idleMs, keepAliveMs = 0 } = this.#server
+    const isUnused = keepAliveMs > 0 && this.#inactiveMs >= keepAliveMs && !this.isBusy
+    const isIdle = idleMs > 0 && this.#inactiveMs >= idleMs && this.#request?.isHeld !== true
     const isGone =
-      this.#isInDoubt && this.#silentMs >= doubtMsMax && this.#transport.drained() === undefined
-    if (!isIdle && !isGone && this.#leftoverMs <= leftoverMsMax) return
+      this.#mayBeDisconnected &&
+      this.#inactiveMs >= halfClosedMsMax &&
+      this.#transport.drained() === undefined
+    if (!isIdle && !isUnused && !isGone && this.#leftoverMs <= leftoverMsMax) return
     if (this.#phase === 'idle' && this.#input.length > 0) this.#refuse('slow')
     else this.destroy()
+  }
+
+  sendInterim(status: 100 | 103, lines: string): void {
+    if (this.#phase !== 'awaited' || this.#isHttp10) return
+    if (status === 100) return this.#transport.write('HTTP/1.1 100 Continue\r\n\r\n')
+    // Some proxies, such as nginx before 1.29, take a 103 for the final response.
+    const isProxied = proxyHeaders.some(name => this.#request?.headers.has(name))
+    if (!isProxied) this.#transport.write(`HTTP/1.1 103 Early Hints\r\n${lines}\r\n`)
   }
 
   #readHead(): void {
@@ -127,13 +145,13 @@ export class Http1Connection implements Connection, Receiver {
     this.#isHttp10 = head.isHttp10
     this.#isKeepAlive = head.isKeepAlive
     const body = head.framing === 0 ? undefined : new RequestBody(head.framing, this.#transport)
-    const request = new ServerRequest(head, this.#address, body)
+    const request = new ServerRequest(head, this.#address, body, this)
     this.#request = request
     this.#phase = 'awaited'
     this.#input = end === input.length ? nothing : input.subarray(end)
     if (body !== undefined) {
       const waits = !head.isHttp10 && head.headers.get('expect')?.toLowerCase() === '100-continue'
-      if (waits) this.#transport.write('HTTP/1.1 100 Continue\r\n\r\n')
+      if (waits) body.deferContinue(this)
       this.#feed(body, this.#input)
     }
     this.#holdPipeline()
@@ -147,11 +165,11 @@ export class Http1Connection implements Connection, Receiver {
 
   #awaitHead(): void {
     const input = this.#input
-    if (input.length > 0 && isHopeless(input.toString('latin1', this.#scanned))) {
+    if (input.length > 0 && isInvalidPrefix(input.toString('latin1', this.#scanned))) {
       return this.#refuse('syntax')
     }
     this.#scanned = Math.max(0, input.length - 3)
-    if (this.#hasClientEnded) this.#end()
+    if (this.#hasClientEnded) this.#close()
     else this.#transport.resume()
   }
 
@@ -162,17 +180,17 @@ export class Http1Connection implements Connection, Receiver {
     if (rest !== 'more') this.#leftoverMs = 0
     if (rest !== 'bad') return
     if (this.#phase === 'awaited') this.#refuse('chunk')
-    else this.#end()
+    else this.#close()
   }
 
-  /** Where the next request would begin is unknown, so the connection ends. */
-  #refuse(fault: RequestFault): void {
-    const response = refusalOf(fault)
+  /** The start of the next request is unknown, so the connection is closed. */
+  #refuse(kind: RequestErrorKind): void {
+    const response = requestErrorResponse(kind)
     this.#isKeepAlive = false
     const head = this.#headOf(response, `Content-Length: ${response.length}\r\n`)
     const method = this.#request?.method ?? this.#input.toString('latin1', 0, 5).trimEnd()
     this.#transport.write(head, method === 'HEAD' ? nothing : (response.body as Uint8Array))
-    this.#end()
+    this.#close()
   }
 
   readonly #send = (response: RawResponse): void => {
@@ -180,18 +198,25 @@ export class Http1Connection implements Connection, Receiver {
     const { status, body, length, upgrade } = response
     if (upgrade !== undefined) return this.#upgrade(response, upgrade)
     if (request === undefined) return cancel(body)
+    if (this.#body?.awaitsContinue === true) {
+      if (status < 300) this.#body.sendContinue()
+      // The client may or may not send the refused body, so the next request cannot be found.
+      else this.#isKeepAlive = false
+    }
     if (hasNoBody(status) || request.method === 'HEAD') {
       cancel(body)
-      const isTold = length !== undefined && !hasNoBody(status)
-      this.#transport.write(this.#headOf(response, isTold ? `Content-Length: ${length}\r\n` : ''))
+      const hasLength = length !== undefined && !hasNoBody(status)
+      this.#transport.write(
+        this.#headOf(response, hasLength ? `Content-Length: ${length}\r\n` : ''),
+      )
     } else if (body instanceof Uint8Array) {
       this.#transport.write(this.#headOf(response, `Content-Length: ${body.length}\r\n`), body)
     } else return void this.#stream(response, body, request.signal)
-    this.#sent()
+    this.#finishResponse()
   }
 
   #headOf({ status, lines }: RawResponse, framing: string): string {
-    if (this.#server.isStopping) this.#isKeepAlive = false
+    if (this.#server.isStopping || this.#server.isShedding?.()) this.#isKeepAlive = false
     const kept = this.#isHttp10 ? 'Connection: keep-alive\r\n\r\n' : '\r\n'
     const last = this.#isKeepAlive ? kept : 'Connection: close\r\n\r\n'
     const head = statusAndDate(status, Date.now()) + lines + framing + last
@@ -215,22 +240,22 @@ export class Http1Connection implements Connection, Receiver {
     }).catch(error => {
       if (!isExpected(error)) this.#server.onError(error)
     })
-    // Without framing, only a reset tells the client that something is missing.
-    if (isWhole !== true) return isUntilClose ? transport.destroy() : this.#end()
+    // Without framing, only a reset shows the client that the body is truncated.
+    if (isWhole !== true) return isUntilClose ? transport.destroy() : this.#close()
     if (isChunked) transport.write('0\r\n\r\n')
-    this.#sent()
+    this.#finishResponse()
   }
 
-  #sent(): void {
+  #finishResponse(): void {
     if (this.#request === undefined) return
     this.#phase = 'sent'
-    this.#isInDoubt = false
+    this.#mayBeDisconnected = false
     this.#body?.drop()
     const drained = this.#transport.drained()
-    if (drained !== undefined) return void drained.then(() => this.#sent())
+    if (drained !== undefined) return void drained.then(() => this.#finishResponse())
     this.#request = undefined
     this.#phase = 'idle'
-    if (!this.#isKeepAlive) this.#end()
+    if (!this.#isKeepAlive) this.#close()
     else if (this.#input.length === 0) this.#awaitHead()
     // A long pipeline of quick requests must not keep other connections waiting.
     else setImmediate(() => this.#phase === 'idle' && this.#readHead())
@@ -238,7 +263,7 @@ export class Http1Connection implements Connection, Receiver {
 
   #upgrade(response: RawResponse, upgrade: NonNullable<RawResponse['upgrade']>): void {
     if (this.#phase !== 'awaited' || this.#body !== undefined) {
-      this.#end()
+      this.#close()
       return upgrade(this.#transport).closed()
     }
     this.#request = undefined
@@ -250,7 +275,7 @@ export class Http1Connection implements Connection, Receiver {
     this.#input = nothing
   }
 
-  #end(): void {
+  #close(): void {
     this.#abort()
     this.#transport.end()
   }

@@ -12,9 +12,16 @@ import { isHopByHop } from '../headers.ts'
 import { isExpected } from '../relay.ts'
 import { type Connection, dispatch, type ServerContext, sweepMs } from './connections.ts'
 import { ServerRequest } from './request.ts'
-import { RequestBody } from './request-body.ts'
-import { parseRequestHead, type RequestFault, type RequestHead } from './request-head.ts'
-import { cancel, hasNoBody, pairsOf, pump, type RawResponse, refusalOf } from './response.ts'
+import { type InterimSender, RequestBody } from './request-body.ts'
+import { parseRequestHead, type RequestErrorKind, type RequestHead } from './request-head.ts'
+import {
+  cancel,
+  hasNoBody,
+  pairsOf,
+  pump,
+  type RawResponse,
+  requestErrorResponse,
+} from './response.ts'
 import { lingerMs } from './transport.ts'
 
 const windowBytes = 256 * 1024
@@ -36,14 +43,15 @@ class Http2Connection implements Connection {
   readonly #session: ServerHttp2Session
   readonly #address: string
   readonly #requests = new Set<ServerRequest>()
-  #silentMs = 0
+  #inactiveMs = 0
+  #unusedMs = 0
 
   constructor(server: ServerContext, session: ServerHttp2Session, address: string) {
     this.#server = server
     this.#session = session
     this.#address = address
     server.connections.add(this)
-    // No more than the window of a stream: Bun stops renewing that of streams otherwise.
+    // With a larger window than a stream's, Bun stops sending window updates for streams.
     session.setLocalWindowSize(windowBytes)
     session.on('close', () => server.connections.delete(this))
     session.on('error', () => session.destroy())
@@ -57,10 +65,15 @@ class Http2Connection implements Connection {
   }
 
   sweep(): void {
-    const { idleMs } = this.#server
+    const { idleMs, keepAliveMs = 0 } = this.#server
+    this.#unusedMs = this.isBusy ? 0 : this.#unusedMs + sweepMs
+    if (keepAliveMs > 0 && this.#unusedMs > keepAliveMs) {
+      if (this.#unusedMs > keepAliveMs + lingerMs) this.destroy()
+      else this.goAway()
+    }
     if (idleMs === 0 || this.#requests.values().some(request => request.isHeld)) return
-    if (this.#silentMs >= idleMs) this.destroy()
-    this.#silentMs += sweepMs
+    if (this.#inactiveMs >= idleMs) this.destroy()
+    this.#inactiveMs += sweepMs
   }
 
   goAway(): void {
@@ -72,42 +85,44 @@ class Http2Connection implements Connection {
   }
 
   #accept(stream: ServerHttp2Stream, fields: IncomingHttpHeaders, hasBody: boolean): void {
-    this.#silentMs = 0
+    this.#inactiveMs = 0
+    this.#unusedMs = 0
     // A reset shows as `close`.
     stream.on('error', () => undefined)
     const head = headOf(fields, hasBody, this.#server.headBytesMax)
     if (typeof head === 'string') {
-      const refusal = refusalOf(head)
+      const refusal = requestErrorResponse(head)
       stream.resume().respond(fieldsOf(refusal, refusal.length))
       return void stream.end(refusal.body)
     }
     const body = head.framing === 0 ? undefined : this.#receive(stream, head.framing)
+    const interim = new StreamInterim(stream)
     if (body === undefined) stream.resume()
-    else if (fields.expect?.toLowerCase() === '100-continue') {
-      stream.additionalHeaders({ ':status': 100 })
-    }
-    const request = new ServerRequest(head, this.#address, body)
+    else if (fields.expect?.toLowerCase() === '100-continue') body.deferContinue(interim)
+    const request = new ServerRequest(head, this.#address, body, interim)
     this.#requests.add(request)
-    let isAnswered = false
+    let hasResponded = false
     stream.on('close', () => {
       this.#requests.delete(request)
       body?.drop()
-      if (!isAnswered) request.abort()
+      if (!hasResponded) request.abort()
     })
     const send = async (response: RawResponse) => {
+      if (response.status < 300) body?.sendContinue()
       const isEarly = body !== undefined && head.framing !== 'chunked' && !stream.readableEnded
       if (isEarly && response.status < 300 && response.body instanceof Uint8Array) {
         await skipUpload(stream, body)
       }
       try {
-        isAnswered =
+        hasResponded =
           !stream.destroyed && !stream.closed && (await this.#send(stream, request, response))
       } catch (error) {
         if (!isExpected(error)) this.#server.onError(error)
       }
       body?.drop()
       cancel(response.body)
-      if (!isAnswered) stream.destroy(new Error('the response broke off'))
+      if (this.#server.isShedding?.()) this.goAway()
+      if (!hasResponded) stream.destroy(new Error('the response was aborted'))
     }
     dispatch(this.#server, request, response => void send(response))
   }
@@ -116,17 +131,17 @@ class Http2Connection implements Connection {
     const isUnsized = framing === 'chunked'
     const body = new RequestBody(isUnsized ? Number.POSITIVE_INFINITY : framing, stream)
     stream.on('data', (bytes: Buffer) => {
-      this.#silentMs = 0
+      this.#inactiveMs = 0
       body.feed(Buffer.from(bytes))
     })
     stream.on('end', () => (isUnsized && !stream.aborted ? body.complete() : body.drop()))
     return body
   }
 
-  /** False when the body broke off. */
+  /** False if the body was truncated. */
   async #send(stream: ServerHttp2Stream, request: ServerRequest, response: RawResponse) {
     const { status, body, length } = response
-    this.#silentMs = 0
+    this.#inactiveMs = 0
     if (hasNoBody(status) || status === 205 || request.method === 'HEAD') {
       stream.respond(fieldsOf(response, hasNoBody(status) ? undefined : length), {
         endStream: true,
@@ -137,7 +152,7 @@ class Http2Connection implements Connection {
     } else {
       stream.respond(fieldsOf(response, length))
       const write = (piece: Uint8Array) => {
-        this.#silentMs = 0
+        this.#inactiveMs = 0
         return new Promise<void>(resolve => stream.write(piece, () => resolve()))
       }
       if (!(await pump(body, response, request.signal, write))) return false
@@ -147,7 +162,21 @@ class Http2Connection implements Connection {
   }
 }
 
-/** curl 7 hangs when a success comes before its upload has ended, and fails at a reset. */
+class StreamInterim implements InterimSender {
+  readonly #stream: ServerHttp2Stream
+
+  constructor(stream: ServerHttp2Stream) {
+    this.#stream = stream
+  }
+
+  sendInterim(status: 100 | 103, lines: string): void {
+    const stream = this.#stream
+    if (stream.destroyed || stream.closed || stream.headersSent) return
+    stream.additionalHeaders(fieldsOf({ status, lines }, undefined))
+  }
+}
+
+/** curl 7 hangs if a success arrives before its upload has finished, and fails on a reset. */
 async function skipUpload(stream: ServerHttp2Stream, body: RequestBody): Promise<void> {
   body.drop()
   const signal = AbortSignal.timeout(lingerMs)
@@ -158,7 +187,7 @@ function headOf(
   fields: IncomingHttpHeaders,
   hasBody: boolean,
   bytesMax: number,
-): RequestHead | RequestFault {
+): RequestHead | RequestErrorKind {
   const host = fields[':authority'] ?? fields.host ?? ''
   const lines = [`${fields[':method']} ${fields[':path']} HTTP/1.1`, `host: ${host}`]
   for (const [name, values = []] of Object.entries(fields)) {
@@ -171,7 +200,10 @@ function headOf(
   return text.length > bytesMax ? 'size' : parseRequestHead(text, 'https')
 }
 
-function fieldsOf({ status, lines }: RawResponse, length: number | undefined) {
+function fieldsOf(
+  { status, lines }: Pick<RawResponse, 'status' | 'lines'>,
+  length: number | undefined,
+) {
   // `Headers` joins repeated fields, some of which `node:http2` would throw at.
   const fields = new Headers(pairsOf(lines))
   fields.delete('http2-settings')

@@ -1,14 +1,19 @@
-/** The body of a request while it arrives. A stream is made only for those who ask for one. */
+/** Buffers the body of a request as it arrives. A stream is created only on demand. */
 import { ChunkedDecoder } from '../wire.ts'
 import type { Transport } from './transport.ts'
 
-/** Unread bytes at which the client is held back. */
+/** Unread bytes at which the connection is paused. */
 const windowBytes = 256 * 1024
 /** What a piece costs besides its bytes, so that tiny pieces fill the window too. */
 const pieceOverhead = 256
 const nothing = Buffer.alloc(0)
 
 type Flow = Pick<Transport, 'pause' | 'resume'>
+
+/** Sends interim (1xx) responses, if the client supports them. */
+export interface InterimSender {
+  sendInterim(status: 100 | 103, lines: string): void
+}
 
 export class RequestBody {
   readonly #flow: Flow
@@ -19,15 +24,17 @@ export class RequestBody {
   #state: 'arriving' | 'complete' | 'dropped' = 'arriving'
   #wake: (() => void) | undefined
   #stream: ReadableStream<Uint8Array> | undefined
+  /** Set while the client waits for `100 Continue`. */
+  #interim: InterimSender | undefined
 
-  /** A body of infinite length is ended by `complete`. */
+  /** A body of infinite length is finished by calling `complete`. */
   constructor(framing: number | 'chunked', flow: Flow) {
     this.#flow = flow
     this.#decoder = framing === 'chunked' ? new ChunkedDecoder() : undefined
     this.#left = framing === 'chunked' ? 0 : framing
   }
 
-  /** Takes over `bytes`, which a reader may free. At the end, returns what follows. */
+  /** Takes ownership of `bytes`. Once the body is complete, returns the bytes that follow it. */
   feed(bytes: Buffer): Buffer | 'more' | 'bad' {
     const decoder = this.#decoder
     let own = Math.min(this.#left, bytes.length)
@@ -42,9 +49,24 @@ export class RequestBody {
     // The body is copied, not what follows it: that may be thousands of further requests.
     if (own > 0) this.#add(rest === 0 ? piece : new Uint8Array(piece))
     if (step !== 'end') return step
-    // While further requests wait, it is for the connection to ask for more.
+    // If pipelined requests follow, the connection decides when to resume reading.
     this.#settle('complete', rest === 0)
     return rest === 0 ? nothing : bytes.subarray(-rest)
+  }
+
+  /** Defers `100 Continue` until the body is read, so that a refused upload is never sent. */
+  deferContinue(interim: InterimSender): void {
+    this.#interim = interim
+  }
+
+  get awaitsContinue(): boolean {
+    return this.#interim !== undefined
+  }
+
+  /** Sends `100 Continue`, if the client is waiting for it. */
+  sendContinue(): void {
+    this.#interim?.sendInterim(100, '')
+    this.#interim = undefined
   }
 
   complete(): void {
@@ -56,7 +78,7 @@ export class RequestBody {
     this.#settle('dropped')
   }
 
-  /** The body, if it has arrived in one piece that nobody has read. */
+  /** The body, if it has arrived in one piece and is still unread. */
   get whole(): Uint8Array | undefined {
     const isWhole = this.#state === 'complete' && this.#pieces.length === 1
     return isWhole && this.#stream === undefined ? this.#pieces[0] : undefined
@@ -105,12 +127,13 @@ export class RequestBody {
 
   async #next(): Promise<Uint8Array | undefined> {
     while (this.#pieces.length === 0 && this.#state === 'arriving') {
+      this.sendContinue()
       await new Promise<void>(resolve => {
         this.#wake = resolve
         this.#flow.resume()
       })
     }
-    if (this.#state === 'dropped') throw new DOMException('The request broke off', 'AbortError')
+    if (this.#state === 'dropped') throw new DOMException('The request was aborted', 'AbortError')
     const piece = this.#pieces.shift()
     if (piece !== undefined) this.#unreadBytes -= piece.length + pieceOverhead
     return piece

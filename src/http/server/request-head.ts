@@ -17,8 +17,8 @@ export interface RequestHead {
   readonly isKeepAlive: boolean
 }
 
-export const requestFaults = {
-  syntax: [400, 'This is not HTTP/1.1'],
+export const requestErrors = {
+  syntax: [400, 'The request is not valid HTTP/1.1'],
   target: [400, 'The request target must be a path or a URL'],
   header: [400, 'A header line is malformed'],
   host: [400, 'Host must be given once, as a name or address with an optional port'],
@@ -30,11 +30,11 @@ export const requestFaults = {
   size: [431, ''],
   method: [501, 'The method is unknown; methods are in capitals'],
   tunnel: [501, 'CONNECT is not supported: fnd opens no tunnels'],
-  coding: [501, 'Only the transfer coding chunked is known'],
-  version: [505, 'fnd speaks HTTP/1.1'],
+  coding: [501, 'Only the transfer coding chunked is supported'],
+  version: [505, 'The HTTP version is not supported; use HTTP/1.1'],
 } as const
 
-export type RequestFault = keyof typeof requestFaults
+export type RequestErrorKind = keyof typeof requestErrors
 
 /** Fields by their lower-case names. A list, because `Headers` costs a hot call microseconds. */
 export class RequestHeaders {
@@ -72,7 +72,7 @@ export class RequestHeaders {
   }
 }
 
-/** The methods that the servers of Bun and Node take; they hang up on all others. */
+/** The methods that the servers of Bun and Node accept; they close the connection on others. */
 const methods = new Set(
   `ACL BIND CHECKOUT COPY DELETE GET HEAD LINK LOCK M-SEARCH MERGE MKACTIVITY MKCALENDAR
   MKCOL MOVE NOTIFY OPTIONS PATCH POST PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT SEARCH
@@ -84,7 +84,7 @@ const headerLine = /[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*\r\n/y
 const versionLength = ' HTTP/1.1\r\n'.length
 
 /** `text` is Latin-1, with the end of each line, and without the final empty one. */
-export function parseRequestHead(text: string, scheme: Scheme): RequestHead | RequestFault {
+export function parseRequestHead(text: string, scheme: Scheme): RequestHead | RequestErrorKind {
   requestLine.lastIndex = 0
   if (!requestLine.test(text)) return 'syntax'
   const lineEnd = requestLine.lastIndex
@@ -111,12 +111,12 @@ export function parseRequestHead(text: string, scheme: Scheme): RequestHead | Re
   return { method, url, headers, framing, isHttp10, isKeepAlive }
 }
 
-/** Whether an unfinished head can no longer become one, as a TLS handshake cannot. */
-export function isHopeless(text: string): boolean {
+/** Whether an unfinished head is already invalid, as the start of a TLS handshake is. */
+export function isInvalidPrefix(text: string): boolean {
   return /[^\t\r\n -~\x80-\xff]|[^\r]\n/.test(text)
 }
 
-function parseHeaders(text: string, from: number): RequestHeaders | RequestFault {
+function parseHeaders(text: string, from: number): RequestHeaders | RequestErrorKind {
   const headers = new RequestHeaders()
   for (let at = from, count = 0; at < text.length; at = headerLine.lastIndex, count++) {
     if (count === headersMax) return 'size'
@@ -149,7 +149,10 @@ function nameOf(text: string, from: number, to: number): string {
   return lower
 }
 
-function framingOf(headers: RequestHeaders, isHttp10: boolean): number | 'chunked' | RequestFault {
+function framingOf(
+  headers: RequestHeaders,
+  isHttp10: boolean,
+): number | 'chunked' | RequestErrorKind {
   const length = headers.get('content-length')
   const coding = headers.get('transfer-encoding')
   if (length !== null) return coding === null && /^\d{1,15}$/.test(length) ? +length : 'length'

@@ -1,5 +1,5 @@
-/** A request as calls see it, and its form as the web's `Request` for the router. */
-import type { RequestBody } from './request-body.ts'
+/** The lightweight request of the call path, and its conversion to a `Request` for the router. */
+import type { InterimSender, RequestBody } from './request-body.ts'
 import type { RequestHead, RequestHeaders } from './request-head.ts'
 
 export type HeaderReader = Pick<RequestHeaders, 'get' | 'has' | 'forEach'>
@@ -23,14 +23,16 @@ export class ServerRequest implements HttpRequest {
   /** Suspends the idle timeout of its connection. */
   isHeld = false
   readonly #body: RequestBody | undefined
-  #leaving: AbortController | undefined
+  readonly #interim: InterimSender | undefined
+  #abortController: AbortController | undefined
 
-  constructor(head: RequestHead, address: string, body?: RequestBody) {
+  constructor(head: RequestHead, address: string, body?: RequestBody, interim?: InterimSender) {
     this.method = head.method
     this.url = head.url
     this.headers = head.headers
     this.address = address
     this.#body = body
+    this.#interim = interim
   }
 
   get body(): ReadableStream<Uint8Array> | null {
@@ -41,15 +43,20 @@ export class ServerRequest implements HttpRequest {
     return this.#body?.bytes() ?? Promise.resolve(new Uint8Array())
   }
 
-  /** Fires when the client leaves before it has its whole answer. */
+  /** Fires when the client disconnects before the response is complete. */
   get signal(): AbortSignal {
-    this.#leaving ??= new AbortController()
-    return this.#leaving.signal
+    this.#abortController ??= new AbortController()
+    return this.#abortController.signal
+  }
+
+  /** Sends `103 Early Hints` with these header lines. */
+  sendEarlyHints(lines: string): void {
+    this.#interim?.sendInterim(103, lines)
   }
 
   abort(): void {
-    this.#leaving ??= new AbortController()
-    this.#leaving.abort()
+    this.#abortController ??= new AbortController()
+    this.#abortController.abort()
   }
 
   toWeb(): Request {
@@ -61,7 +68,7 @@ export class ServerRequest implements HttpRequest {
   }
 }
 
-/** Makes no signal until one is asked for. */
+/** Creates its signal only on first access. */
 class RoutedRequest extends Request {
   readonly original: ServerRequest
 
@@ -90,7 +97,7 @@ function originalOf(request: HttpRequest): ServerRequest | undefined {
   return request instanceof RoutedRequest ? request.original : undefined
 }
 
-/** The same object for a request before and behind the router. */
+/** Returns the same object for a request before and after the router. */
 export function asReceived(request: HttpRequest): HttpRequest {
   return originalOf(request) ?? request
 }
@@ -99,7 +106,7 @@ export function clientAddress(request: HttpRequest): string {
   return originalOf(request)?.address ?? ''
 }
 
-/** Suspends the idle timeout of the request's connection, at most until its answer is sent. */
+/** Suspends the idle timeout of the request's connection, at most until its response is sent. */
 export function holdConnection(request: HttpRequest, isHeld = true): void {
   const original = originalOf(request)
   if (original !== undefined) original.isHeld = isHeld

@@ -2,12 +2,12 @@
 import { isHopByHop } from '../headers.ts'
 import { free } from '../relay.ts'
 import type { ServerRequest } from './request.ts'
-import { type RequestFault, requestFaults } from './request-head.ts'
+import { type RequestErrorKind, requestErrors } from './request-head.ts'
 import type { Receiver, Transport } from './transport.ts'
 
 export interface RawResponse {
   readonly status: number
-  /** Valid header lines in Latin-1, each ended by `\r\n`; none for framing, and no `Date`. */
+  /** Valid header lines in Latin-1, each with its `\r\n`; no framing headers, and no `Date`. */
   readonly lines: string
   readonly body: Uint8Array | ReadableStream<Uint8Array>
   /** The length of a stream, if known; for HEAD, of the body that is left out. */
@@ -34,14 +34,14 @@ export function pairsOf(lines: string): [string, string][] {
   ])
 }
 
-export function refusalOf(fault: RequestFault): RawResponse {
-  const [status, message] = requestFaults[fault]
+export function requestErrorResponse(kind: RequestErrorKind): RawResponse {
+  const [status, message] = requestErrors[kind]
   if (message === '') return { status, lines: '', body: noBytes, length: 0 }
   const body = Buffer.from(JSON.stringify({ message }))
   return { status, lines: 'content-type: application/json\r\n', body, length: body.length }
 }
 
-/** Marks a `Response` with what it was made of, which spares reading it as a stream. */
+/** Links a `Response` to its raw source, so that its body need not be read as a stream. */
 const source = Symbol('source')
 type Marked = Response & { [source]?: RawResponse }
 
@@ -77,20 +77,20 @@ export async function toRawResponse(response: AnyResponse): Promise<RawResponse>
   return { status, lines, body, length: known === undefined ? undefined : Number(known) }
 }
 
-/** `Headers` hides the case of names, which scripts rely on: that in `lines`, or else Fn's. */
+/** `Headers` loses the case of names, which scripts rely on. Uses that in `lines`, or else Fn's. */
 function spellingOf(lines: string): (name: string) => string {
   const lower = `\n${lines.toLowerCase()}`
   return name => {
     const at = lower.indexOf(`\n${name}:`)
     if (at !== -1) return lines.slice(at, at + name.length)
-    return capitalised(name)
+    return capitalise(name)
   }
 }
 
 const capitals = new Map<string, string>()
 const capitalsMax = 256
 
-function capitalised(name: string): string {
+function capitalise(name: string): string {
   let known = capitals.get(name)
   if (known === undefined) {
     known = name.replace(/\b[a-z]/g, letter => letter.toUpperCase())
@@ -101,14 +101,14 @@ function capitalised(name: string): string {
 
 const readyBytesMax = 16 * 1024 * 1024
 
-/** A `Response` hides whether it holds text or a stream; text is there without any IO. */
+/** A `Response` hides whether it holds text or a stream; text can be read without waiting. */
 async function wholeIfReady(body: ReadableStream<Uint8Array>): Promise<RawResponse['body']> {
   const reader = body.getReader()
-  const late = new Promise<undefined>(resolve => setImmediate(resolve, undefined))
+  const nextTurn = new Promise<undefined>(resolve => setImmediate(resolve, undefined))
   const ready: Uint8Array[] = []
   let next = reader.read()
   for (let bytes = 0; bytes < readyBytesMax; next = reader.read()) {
-    const part = await Promise.race([next, late])
+    const part = await Promise.race([next, nextTurn])
     if (part === undefined) break
     if (part.done) return Buffer.concat(ready)
     ready.push(part.value)
@@ -116,11 +116,11 @@ async function wholeIfReady(body: ReadableStream<Uint8Array>): Promise<RawRespon
   }
   // A failure shows when this read is awaited, not as an unhandled rejection.
   next.catch(() => undefined)
-  const asked = [next]
+  const pendingReads = [next]
   return new ReadableStream<Uint8Array>({
     start: sink => sink.enqueue(Buffer.concat(ready.splice(0))),
     pull: async sink => {
-      const part = await (asked.pop() ?? reader.read())
+      const part = await (pendingReads.pop() ?? reader.read())
       if (part.done) sink.close()
       else sink.enqueue(part.value)
     },
@@ -128,12 +128,12 @@ async function wholeIfReady(body: ReadableStream<Uint8Array>): Promise<RawRespon
   })
 }
 
-/** Ends a body that nobody will get, and so nobody needs to hear that it had failed. */
+/** Cancels a body that will not be sent, and ignores its errors. */
 export function cancel(body: Uint8Array | { cancel(): Promise<void> }): void {
   if ('cancel' in body) body.cancel().catch(() => undefined)
 }
 
-/** Sends a streamed body at the pace of `send`. False when it was cut short or overran. */
+/** Sends a streamed body at the pace of `send`. False if it was aborted or had the wrong length. */
 export async function pump(
   body: ReadableStream<Uint8Array>,
   { length, ownsPieces }: RawResponse,

@@ -8,16 +8,18 @@ export type ServerOptions = ServeOptions & PortOptions
 
 export interface HttpServer {
   readonly port: number
+  /** The listening socket. */
+  readonly fd: number
   /**
    * Closes the port, and resolves when no request is under way. Open connections are served once
-   * more, because a request may be on its way; forced, they are ended at once.
+   * more, because a request may be in transit; with `isForced` they are closed at once.
    */
   stop(isForced?: boolean): Promise<void>
 }
 
 const stopPollMs = 50
 
-/** Rejects when the address cannot be had. */
+/** Rejects if the address cannot be bound. */
 export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
   const server: ServerContext = { ...options, connections: new Set(), isStopping: false }
   const { connections } = server
@@ -30,7 +32,8 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
     if (server.isStopping && connections.size === 0) clearInterval(sweep)
   }, sweepMs).unref()
   return {
-    port: listener.port,
+    port: options.port || listener.port,
+    fd: listener.fd,
     async stop(isForced = false) {
       if (!server.isStopping) listener.stop()
       server.isStopping = true
@@ -45,7 +48,7 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
   }
 }
 
-function openPlainPort(server: ServerContext, { hostname, port }: PortOptions) {
+function openPlainPort(server: ServerContext, { hostname, port, fd }: PortOptions) {
   const socket = TcpTransport.handlers((transport, address) => {
     new Http1Connection(server, transport, address.replace(/^::ffff:/, ''), 'http')
   })
@@ -53,5 +56,8 @@ function openPlainPort(server: ServerContext, { hostname, port }: PortOptions) {
     server.onError(error)
     failed.terminate()
   }
-  return Bun.listen({ hostname, port, exclusive: true, allowHalfOpen: true, socket })
+  // Bun's types lack `fd`, both as an option and as a property.
+  const address = { hostname, port, ...(fd === undefined ? {} : { fd }) }
+  const listener = Bun.listen({ ...address, exclusive: true, allowHalfOpen: true, socket })
+  return listener as typeof listener & { readonly fd: number }
 }

@@ -1,4 +1,4 @@
-/** The `Transport` over a stream of Node's: a TLS socket, or a socket behind its PROXY header. */
+/** A `Transport` over a Node stream: a TLS socket, or a socket after its PROXY header. */
 import type { Duplex } from 'node:stream'
 import { noBytes } from './response.ts'
 import { lingerMs, type Receiver, type Transport } from './transport.ts'
@@ -10,17 +10,19 @@ export class StreamTransport implements Transport {
   progress = 0
   readonly #stream: Duplex
   #writes = 0
+  #isClosed = false
   #drained: PromiseWithResolvers<void> | undefined
 
   constructor(stream: Duplex) {
     this.#stream = stream
     stream.on('data', (bytes: Buffer) => {
       this.progress += 1
-      if (stream.writable) this.receiver?.data(owned(bytes))
+      if (stream.writable) this.receiver?.data(copyIfShared(bytes))
     })
     stream.on('end', () => stream.writable && this.receiver?.ended())
     stream.on('error', () => stream.destroy())
     stream.on('close', () => {
+      this.#isClosed = true
       this.#drained?.resolve()
       this.receiver?.closed()
     })
@@ -32,11 +34,11 @@ export class StreamTransport implements Transport {
     for (const part of body.length > joinedBytesMax ? parts : [Buffer.concat(parts)]) {
       if (part.length === 0 || !this.#stream.writable) continue
       this.#writes += 1
-      this.#stream.write(part, this.#written)
+      this.#stream.write(part, this.#onWritten)
     }
   }
 
-  readonly #written = () => {
+  readonly #onWritten = () => {
     this.progress += 1
     this.#writes -= 1
     if (this.#writes > 0) return
@@ -45,7 +47,8 @@ export class StreamTransport implements Transport {
   }
 
   drained(): Promise<void> | undefined {
-    if (this.#writes === 0 || this.#stream.destroyed) return undefined
+    // A destroyed stream drops writes at once: a sender that did not wait for `close` would spin.
+    if (this.#isClosed || (this.#writes === 0 && !this.#stream.destroyed)) return undefined
     this.#drained ??= Promise.withResolvers()
     return this.#drained.promise
   }
@@ -71,7 +74,7 @@ export class StreamTransport implements Transport {
   }
 }
 
-/** A copy where a stream's chunk shares its memory with others. */
-function owned(bytes: Buffer): Buffer {
+/** Copies a chunk if it shares its memory with others. */
+function copyIfShared(bytes: Buffer): Buffer {
   return bytes.length === bytes.buffer.byteLength ? bytes : Buffer.from(bytes)
 }

@@ -1,4 +1,4 @@
-/** Terminates TLS. New certificates apply from the next handshake on; open connections go on. */
+/** Terminates TLS. New certificates apply to new handshakes; open connections are unaffected. */
 import type { Socket } from 'node:net'
 import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
 import type { ServerContext } from './connections.ts'
@@ -34,19 +34,26 @@ export class TlsTerminator {
   }
 
   accept(server: ServerContext, plain: Socket, address: string): void {
+    this.secure(plain, server.idleMs || handshakeMsMax, socket => {
+      if (socket.alpnProtocol === 'h2') serveHttp2(server, socket, address)
+      else new Http1Connection(server, new StreamTransport(socket), address, 'https')
+    })
+  }
+
+  /** Calls `serve` after the handshake, and drops a connection that does not finish it in time. */
+  secure(plain: Socket, timeoutMs: number, serve: (socket: TLSSocket) => void): void {
     const socket = new TLSSocket(plain, {
       isServer: true,
       secureContext: this.#contextOf(''),
       SNICallback: (name, done) => done(null, this.#contextOf(name.toLowerCase())),
       ALPNProtocols: this.#protocols,
     })
-    const timer = setTimeout(() => socket.destroy(), server.idleMs || handshakeMsMax).unref()
+    const timer = setTimeout(() => socket.destroy(), timeoutMs).unref()
     socket.on('error', () => socket.destroy()).once('close', () => clearTimeout(timer))
     socket.once('secure', () => {
       clearTimeout(timer)
       socket.allowHalfOpen = socket.alpnProtocol !== 'h2'
-      if (socket.alpnProtocol === 'h2') serveHttp2(server, socket, address)
-      else new Http1Connection(server, new StreamTransport(socket), address, 'https')
+      serve(socket)
     })
   }
 

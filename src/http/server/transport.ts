@@ -1,4 +1,4 @@
-/** A client's connection as bytes, with backpressure both ways; and that for plain TCP. */
+/** A client's connection as bytes with backpressure both ways, and its implementation for TCP. */
 import type { Socket, SocketHandler } from 'bun'
 
 export interface Receiver {
@@ -21,14 +21,16 @@ export interface Transport {
   resume(): void
   /**
    * Sends what is unsent and closes. Input is discarded for a while, because closing with unread
-   * bytes would reset the connection before the client has its answer (RFC 9112 §9.6).
+   * bytes would reset the connection before the client has its response (RFC 9112 §9.6).
    */
   end(): void
   destroy(): void
 }
 
 export const lingerMs = 5000
-/** Short responses are put together here: each would otherwise leave a buffer to the collector. */
+/** TCP keepalive probes begin after this idle time, so that a vanished client is detected. */
+export const probeAfterMs = 60_000
+/** Short responses are assembled here, to avoid allocating a buffer for each. */
 const scratch = Buffer.alloc(32 * 1024)
 
 export class TcpTransport implements Transport {
@@ -47,6 +49,7 @@ export class TcpTransport implements Transport {
   ): SocketHandler<TcpTransport> {
     return {
       open: socket => {
+        socket.setKeepAlive(true, probeAfterMs)
         socket.data = new TcpTransport(socket)
         accept(socket.data, socket.remoteAddress ?? '')
       },

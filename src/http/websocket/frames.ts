@@ -25,7 +25,7 @@ export interface Message {
   readonly payload: Buffer
 }
 
-export type FrameFault = 'malformed' | 'not-utf8' | 'too-large'
+export type FrameError = 'malformed' | 'not-utf8' | 'too-large'
 
 const finalBit = 0x80
 const maskBit = 0x80
@@ -34,7 +34,7 @@ const shortBytesMax = 125
 
 /**
  * As a client fnd masks with zeros: masks protect proxies that might take frames for HTTP, and
- * there is none before a function.
+ * there is none between fnd and a function.
  */
 export function frameHead(opcode: number, length: number, sender: Sender): Buffer {
   const extra = length <= shortBytesMax ? 0 : length <= 0xffff ? 2 : 8
@@ -110,7 +110,7 @@ function unmask(payload: Buffer, key: Buffer): void {
   for (let at = 0; at < payload.length; at++) payload[at] = (payload[at] ?? 0) ^ (key[at & 3] ?? 0)
 }
 
-function checked(opcode: number, payload: Buffer): Message | FrameFault {
+function validateMessage(opcode: number, payload: Buffer): Message | FrameError {
   if (opcode === opcodes.close && payload.length > 0) {
     const code = payload.length < 2 ? 0 : payload.readUInt16BE(0)
     const isDefined = (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014)
@@ -137,7 +137,7 @@ export class MessageReader {
   }
 
   /** Reads one frame. Undefined when more bytes are needed. */
-  next(): Message | 'fragment' | FrameFault | undefined {
+  next(): Message | 'fragment' | FrameError | undefined {
     const { bytes } = this.#unread
     const head = headOf(bytes, this.#sender)
     if (typeof head !== 'object') return head
@@ -147,12 +147,12 @@ export class MessageReader {
     if (bytes.length < start + length) return undefined
     const payload = this.#unread.take(start + length).subarray(start)
     if (start > head.start) unmask(payload, bytes.subarray(head.start, start))
-    if (opcode >= opcodes.close) return checked(opcode, payload)
+    if (opcode >= opcodes.close) return validateMessage(opcode, payload)
     const begun = this.#opcode
     if ((opcode === opcodes.continuation) === (begun === undefined)) return 'malformed'
-    if (isFinal && begun === undefined) return checked(opcode, payload)
+    if (isFinal && begun === undefined) return validateMessage(opcode, payload)
     this.#fragments.push(payload)
     this.#opcode = isFinal ? undefined : (begun ?? opcode)
-    return isFinal ? checked(begun ?? opcode, this.#fragments.take()) : 'fragment'
+    return isFinal ? validateMessage(begun ?? opcode, this.#fragments.take()) : 'fragment'
   }
 }

@@ -1,8 +1,8 @@
 /**
  * A WebSocket is a call whose two bodies are frames, so it is placed, forwarded between nodes and
- * counted like any other. This is how such a call, and the reply that accepts it, are recognised.
+ * counted like any other. This file recognises such a call, and the response that accepts it.
  */
-import type { OutgoingBody, Reply } from '../exchange.ts'
+import type { FnResponse, OutgoingBody } from '../client/exchange.ts'
 
 /** Begins the header lines of a handshake. No caller can forge it: both are hop-by-hop. */
 export const upgradeLines = 'upgrade: websocket\r\nconnection: Upgrade\r\n'
@@ -13,6 +13,6 @@ export function isHandshake(
   return call.body instanceof ReadableStream && call.headers.startsWith(upgradeLines)
 }
 
-export function isAccepted({ headers }: Reply): boolean {
+export function isAccepted({ headers }: FnResponse): boolean {
   return headers[0] === 'fn-http-status' && headers[1] === '101'
 }

@@ -1,9 +1,9 @@
 /**
- * Joins a caller's WebSocket to the frames of a function, message by message, so that fnd can close
- * it in good order at any time. Either side is held back while the other does not read.
+ * Relays a WebSocket between a caller and a function, message by message, so that fnd can close it
+ * cleanly at any time. Backpressure applies in both directions.
  */
 import { free, isExpected } from '../relay.ts'
-import { cancel } from '../server/response.ts'
+import { cancel, noBytes } from '../server/response.ts'
 import type { Receiver, Transport } from '../server/transport.ts'
 import {
   clientFrame,
@@ -16,10 +16,15 @@ import {
 
 /** Frames that wait for the function before the caller's socket is paused. */
 const windowBytes = 256 * 1024
-/** How long a function has to end the connection after it was sent a close frame. */
+/** How long a function has to close the connection after it was sent a close frame. */
 const closeWaitMs = 1000
-/** A caller that is silent for one period is pinged, and after two it is dropped. */
-const pingEveryMs = 60_000
+const checkEveryMs = 10_000
+/** An idle caller is pinged at every second check: proxies drop connections after 30 to 60 s. */
+const checksPerPing = 2
+/** A caller that is unresponsive for three minutes is disconnected. */
+const unresponsiveChecksMax = 18
+/** How long a caller has to read the last frames. */
+const flushWaitMs = 60_000
 /** Frames read before other connections get a turn: one piece may hold 80,000 empty ones. */
 const framesPerTurn = 128
 const goingAway = closePayload(closeCodes.goingAway)
@@ -33,11 +38,13 @@ export class Tunnel implements Receiver {
   /** Set while the connection is open. */
   #caller: Transport | undefined
   #pinger: Timer | undefined
-  #silentPeriods = 0
+  #idleChecks = 0
+  /** Like `#idleChecks`, but excludes checks during which fnd had paused reading. */
+  #unresponsiveChecks = 0
   /** Frames of the caller wait for the next turn, and its socket is paused meanwhile. */
   #hasBacklog = false
   #hasCallerEnded = false
-  /** The last ping that is unanswered; earlier ones need no pong (RFC 6455 §5.5.3). */
+  /** The last ping without a pong; earlier ones need none (RFC 6455 §5.5.3). */
   #ping: Buffer | undefined
 
   constructor() {
@@ -56,12 +63,12 @@ export class Tunnel implements Receiver {
     )
   }
 
-  /** Relays the function's frames until either side has ended. */
+  /** Relays the function's frames until either side closes. */
   async run(caller: Transport, frames: ReadableStream<Uint8Array>): Promise<void> {
     const incoming = frames.getReader() as ReadableStreamDefaultReader<Uint8Array>
     this.#incoming = incoming
     this.#caller = caller
-    this.#pinger = setInterval(() => this.#checkCaller(), pingEveryMs).unref()
+    this.#pinger = setInterval(() => this.#checkCaller(), checkEveryMs).unref()
     const messages = new MessageReader('server')
     try {
       for (let read = await incoming.read(); !read.done; read = await incoming.read()) {
@@ -71,20 +78,21 @@ export class Tunnel implements Receiver {
         while (!this.#deliver(messages)) await new Promise(setImmediate)
         await caller.drained()
       }
-      this.#close(closePayload(closeCodes.failed, 'the function ended the connection'))
+      this.#close(closePayload(closeCodes.failed, 'the function closed the connection'))
     } catch (error) {
       if (!isExpected(error)) throw error
       this.restart()
     }
   }
 
-  /** Tells the caller to connect again. */
+  /** Closes with 1012, which prompts the caller to reconnect. */
   restart(): void {
     this.#close(closePayload(closeCodes.restart, 'service restart'))
   }
 
   data(bytes: Buffer): void {
-    this.#silentPeriods = 0
+    this.#idleChecks = 0
+    this.#unresponsiveChecks = 0
     this.#fromCaller.push(bytes)
     if (!this.#hasBacklog) this.#readCaller()
   }
@@ -108,7 +116,7 @@ export class Tunnel implements Receiver {
   }
 
   #resume(): void {
-    if (!this.#hasBacklog && !this.#isHeldBack) this.#caller?.resume()
+    if (!this.#hasBacklog && !this.#isBackpressured) this.#caller?.resume()
   }
 
   /** Handles the caller's frames for one turn. False when more may be left. */
@@ -132,7 +140,7 @@ export class Tunnel implements Receiver {
       if (message === undefined) return true
       if (message === 'fragment') continue
       if (message === 'too-large') {
-        this.#close(closePayload(closeCodes[message], 'the function sent too much at once'))
+        this.#close(closePayload(closeCodes[message], 'the function sent an oversized message'))
       } else if (typeof message === 'string') {
         this.#close(closePayload(closeCodes.failed, 'the function sent a malformed frame'))
       } else if (message.opcode === opcodes.close) this.#close(message.payload)
@@ -151,14 +159,15 @@ export class Tunnel implements Receiver {
     this.#ping = undefined
   }
 
-  get #isHeldBack(): boolean {
+  get #isBackpressured(): boolean {
     return (this.#sink?.desiredSize ?? 1) <= 0
   }
 
   #checkCaller(): void {
-    if (!this.#isHeldBack) this.#silentPeriods += 1
-    if (this.#silentPeriods === 2) this.#toCaller(opcodes.ping, new Uint8Array())
-    else if (this.#silentPeriods > 2) this.#caller?.destroy()
+    this.#idleChecks += 1
+    if (!this.#isBackpressured) this.#unresponsiveChecks += 1
+    if (this.#unresponsiveChecks >= unresponsiveChecksMax) this.#caller?.destroy()
+    else if (this.#idleChecks % checksPerPing === 0) this.#toCaller(opcodes.ping, noBytes)
   }
 
   #toCaller(opcode: number, payload: Uint8Array): void {
@@ -167,7 +176,7 @@ export class Tunnel implements Receiver {
 
   #toFunction(opcode: number, payload: Uint8Array): void {
     this.#sink?.enqueue(clientFrame(opcode, payload))
-    if (this.#isHeldBack) this.#caller?.pause()
+    if (this.#isBackpressured) this.#caller?.pause()
   }
 
   #close(forCaller: Buffer, forFunction = forCaller): void {
@@ -177,7 +186,7 @@ export class Tunnel implements Receiver {
     this.#caller = undefined
     clearInterval(this.#pinger)
     caller.end()
-    if (caller.drained() !== undefined) setTimeout(() => caller.destroy(), pingEveryMs).unref()
+    if (caller.drained() !== undefined) setTimeout(() => caller.destroy(), flushWaitMs).unref()
     this.#toFunction(opcodes.close, forFunction)
     setTimeout(() => this.#incoming && cancel(this.#incoming), closeWaitMs).unref()
   }

@@ -10,12 +10,12 @@ export function freeBytesOf(dir: string): number {
  * Caches the free space of the filesystem, since a `statfs` for each write would cost some percent
  * of its CPU time.
  *
- * A positive result holds for `lookMs`, or until log and state may have used 1/`spentShare` of
+ * A positive result holds for `cacheMs`, or until log and state may have used 1/`spentShare` of
  * `freeBytesMin`. Other processes may fill the disk meanwhile; then LMDB and SQLite refuse the
  * write and nothing is lost. A negative result is not cached, so a node resumes as soon as there is
  * space.
  */
-const lookMs = 100
+const cacheMs = 100
 const spentShare = 16
 /**
  * A generous estimate of an entry's disk overhead: pages of the log, and each table or index page
@@ -25,29 +25,28 @@ const entryBytes = 64 * 1024
 
 export class FreeSpace {
   readonly #freeBytesMin: number
-  readonly #look: () => number
+  readonly #readFreeBytes: () => number
   #freeBytes = 0
   #spentBytes = 0
-  #lookedMs = Number.NEGATIVE_INFINITY
+  #readAtMs = Number.NEGATIVE_INFINITY
 
-  /** `look` asks the filesystem how many bytes are free. */
-  constructor(freeBytesMin: number, look: () => number) {
+  constructor(freeBytesMin: number, readFreeBytes: () => number) {
     this.#freeBytesMin = freeBytesMin
-    this.#look = look
+    this.#readFreeBytes = readFreeBytes
   }
 
   has(bytes: number, nowMs: number): boolean {
     const isFresh =
-      nowMs - this.#lookedMs < lookMs && this.#spentBytes < this.#freeBytesMin / spentShare
+      nowMs - this.#readAtMs < cacheMs && this.#spentBytes < this.#freeBytesMin / spentShare
     if (isFresh && this.#freeBytes - this.#spentBytes >= bytes) return true
-    return this.look(nowMs) >= bytes
+    return this.refresh(nowMs) >= bytes
   }
 
-  /** Asks the filesystem for its free bytes, bypassing the cache. */
-  look(nowMs: number): number {
-    this.#freeBytes = this.#look()
+  /** Reads the filesystem's free bytes, bypassing the cache. */
+  refresh(nowMs: number): number {
+    this.#freeBytes = this.#readFreeBytes()
     this.#spentBytes = 0
-    this.#lookedMs = nowMs
+    this.#readAtMs = nowMs
     return this.#freeBytes
   }
 

@@ -12,11 +12,11 @@ import {
 } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { StartError } from '../../errors.ts'
-import { fsyncDir, writeAll } from '../fsync.ts'
+import { StartError } from '../../base/errors.ts'
+import { fsyncDir, writeAll } from '../../base/fsync.ts'
 import { sectorBytes } from './journal-sectors.ts'
-import type { JournalFiles, Written } from './ports.ts'
-import { cure } from './records.ts'
+import type { JournalFiles, WriteCallback } from './ports.ts'
+import { recoveryHint } from './records.ts'
 
 const fileNames = ['log-0.journal', 'log-1.journal'] as const
 const pageBytes = 4096
@@ -27,12 +27,12 @@ const zerosBytes = 64 * 1024
  * Creates or replaces the files, durably and fully allocated, so that later writes cannot find the
  * disk full. Rejects with `StartError`.
  */
-export async function makeJournalFiles(dir: string, fileBytes: number): Promise<void> {
+export async function createJournalFiles(dir: string, fileBytes: number): Promise<void> {
   try {
     for (const name of fileNames) await writeZeros(join(dir, name), fileBytes)
   } catch (cause) {
     const { message } = cause as Error
-    throw new StartError(`The log's journal cannot be made in ${dir} (${message}).`, { cause })
+    throw new StartError(`The log's journal cannot be created in ${dir} (${message}).`, { cause })
   }
   await fsyncDir(dir)
 }
@@ -46,13 +46,13 @@ export class SyncedJournalFiles implements JournalFiles {
   constructor(dir: string, fileBytes: number) {
     this.fileBytes = fileBytes
     this.#paths = fileNames.map(name => join(dir, name))
-    for (const path of this.#paths) mustHaveLength(path, fileBytes)
+    for (const path of this.#paths) checkFileSize(path, fileBytes)
     const sector = this.memory(sectorBytes)
-    this.#fds = this.#paths.map(path => openThrough(path, sector))
+    this.#fds = this.#paths.map(path => openForSyncWrites(path, sector))
   }
 
   read(): readonly Uint8Array[] {
-    return this.#paths.map(path => readable(() => readFileSync(path)))
+    return this.#paths.map(path => withReadErrorHint(() => readFileSync(path)))
   }
 
   /** Page-aligned memory, as direct I/O requires. */
@@ -62,7 +62,7 @@ export class SyncedJournalFiles implements JournalFiles {
     return memory.subarray(excess === 0 ? 0 : pageBytes - excess).subarray(0, length)
   }
 
-  write(file: 0 | 1, sectors: Uint8Array, at: number, done: Written): void {
+  write(file: 0 | 1, sectors: Uint8Array, at: number, done: WriteCallback): void {
     const fd = this.#fds[file] as number
     write(fd, sectors, 0, sectors.length, at, (error, written) => {
       if (error !== null) done(error)
@@ -97,7 +97,7 @@ async function writeZeros(path: string, length: number): Promise<void> {
  * Opens a file for synchronous writes, with direct I/O where filesystem and disk support it: that
  * is a sixth faster, and takes a quarter less CPU time.
  */
-function openThrough(path: string, sector: Uint8Array): number {
+function openForSyncWrites(path: string, sector: Uint8Array): number {
   const flags = constants.O_RDWR | constants.O_DSYNC
   let fd: number | undefined
   try {
@@ -111,17 +111,21 @@ function openThrough(path: string, sector: Uint8Array): number {
   }
 }
 
-function mustHaveLength(path: string, fileBytes: number): void {
-  const { size } = readable(() => statSync(path))
+function checkFileSize(path: string, fileBytes: number): void {
+  const { size } = withReadErrorHint(() => statSync(path))
   if (size === fileBytes) return
-  throw new StartError(`${path} has ${size} bytes, and not ${fileBytes}: it is damaged. ${cure}`)
+  throw new StartError(
+    `${path} has ${size} bytes instead of ${fileBytes}: it is damaged. ${recoveryHint}`,
+  )
 }
 
-function readable<T>(read: () => T): T {
+function withReadErrorHint<T>(read: () => T): T {
   try {
     return read()
   } catch (cause) {
     const { message } = cause as Error
-    throw new StartError(`The log's journal cannot be read (${message}). ${cure}`, { cause })
+    throw new StartError(`The log's journal cannot be read (${message}). ${recoveryHint}`, {
+      cause,
+    })
   }
 }

@@ -1,36 +1,36 @@
 /**
  * The format of the journal's files. Pure.
  *
- * A file is a row of sectors of 512 bytes, each of which a disk writes whole or not at all. A write
- * of the journal takes whole sectors, one behind the other, and no sector of another write: u32
- * CRC-32C of what follows in the sector, u32 its position in its write, f64 number of the write,
- * u32 length of what is written, then that or a part of it. Numbers are little endian. A sector of
- * zeros was never written.
+ * A file is a sequence of 512-byte sectors, each of which a disk writes atomically. A journal write
+ * occupies consecutive sectors and shares none with another write. A sector holds, little-endian:
+ * u32 CRC-32C of the rest of the sector, u32 position within the write, f64 write number, u32 total
+ * length of the write, then its part of the payload. An all-zero sector was never written.
  *
- * Numbers go up by one with each write, and a write begins when the one before it is on the disk.
- * So only the last write can be torn, and its sectors tell: each is whole, or as it was before,
- * with a lower number. Anything else is damage, also in the last write, which a checksum over all
- * of it could not tell from a torn one.
+ * Write numbers are consecutive, and a write starts only after the previous one is durable. So only
+ * the last write can be torn, and that is detectable: each of its sectors is either valid, or
+ * unchanged with a lower number. Anything else is corruption, even in the last write. One checksum
+ * over the whole write could not distinguish the two.
  */
-import { StartError } from '../../errors.ts'
-import { crc32c } from '../../raft/crc32c.ts'
-import { cure } from './records.ts'
+
+import { crc32c } from '../../base/crc32c.ts'
+import { StartError } from '../../base/errors.ts'
+import { recoveryHint } from './records.ts'
 
 export const sectorBytes = 512
 const headerBytes = 20
 const partBytes = sectorBytes - headerBytes
 /** Offset of the first byte that the checksum covers. */
-const sumFrom = 4
+const checksumFrom = 4
 
 export interface JournalWrite {
   readonly number: number
   readonly bytes: Uint8Array
 }
 
-export interface Scan {
-  /** The consecutive writes after `settled`. */
+export interface JournalScan {
+  /** The consecutive writes after `checkpointed`. */
   readonly writes: readonly JournalWrite[]
-  /** The highest number in use, if only by a write that is torn; at least `settled`. */
+  /** The highest number in use, even by a torn write; at least `checkpointed`. */
   readonly lastNumber: number
 }
 
@@ -41,26 +41,26 @@ interface Sector {
   readonly bytes: Uint8Array
 }
 
-/** How many sectors a write of so many bytes takes. */
+/** How many sectors a write of `length` bytes occupies. */
 export function sectorCount(length: number): number {
   return Math.max(1, Math.ceil(length / partBytes))
 }
 
 /** A reusable buffer for encoding writes. */
-export interface SectorRoom {
+export interface SectorBuffer {
   readonly bytes: Uint8Array
   readonly view: DataView
 }
 
-export function sectorRoom(bytes: Uint8Array): SectorRoom {
+export function sectorBuffer(bytes: Uint8Array): SectorBuffer {
   return { bytes, view: new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength) }
 }
 
-/** Encodes a write at the start of `room`; returns the part that it used. */
-export function encodeSectors({ number, bytes }: JournalWrite, room: SectorRoom): Uint8Array {
+/** Encodes a write at the start of `buffer`; returns the part that it used. */
+export function encodeSectors({ number, bytes }: JournalWrite, buffer: SectorBuffer): Uint8Array {
   const count = sectorCount(bytes.length)
-  const sectors = room.bytes.subarray(0, count * sectorBytes)
-  const { view } = room
+  const sectors = buffer.bytes.subarray(0, count * sectorBytes)
+  const { view } = buffer
   for (let part = 0; part < count; part++) {
     const at = part * sectorBytes
     const payload = count === 1 ? bytes : bytes.subarray(part * partBytes, (part + 1) * partBytes)
@@ -69,20 +69,20 @@ export function encodeSectors({ number, bytes }: JournalWrite, room: SectorRoom)
     view.setUint32(at + 16, bytes.length, true)
     sectors.set(payload, at + headerBytes)
     sectors.fill(0, at + headerBytes + payload.length, at + sectorBytes)
-    view.setUint32(at, crc32c(sectors, at + sumFrom, at + sectorBytes), true)
+    view.setUint32(at, crc32c(sectors, at + checksumFrom, at + sectorBytes), true)
   }
   return sectors
 }
 
 /**
- * Finds the writes after number `settled`. They begin at the start of one file and may continue at
- * the start of the other. Throws `StartError` on corruption.
+ * Finds the writes after number `checkpointed`. They begin at the start of one file and may
+ * continue at the start of the other. Throws `StartError` on corruption.
  */
-export function scanJournal(files: readonly Uint8Array[], settled: number): Scan {
+export function scanJournal(files: readonly Uint8Array[], checkpointed: number): JournalScan {
   const writes: JournalWrite[] = []
-  const expected = () => settled + writes.length + 1
-  const begins = () => files.find(file => partAt(file, 0, expected(), 0) !== undefined)
-  for (let file = begins(); file !== undefined; file = begins()) {
+  const expected = () => checkpointed + writes.length + 1
+  const findStartFile = () => files.find(file => partAt(file, 0, expected(), 0) !== undefined)
+  for (let file = findStartFile(); file !== undefined; file = findStartFile()) {
     let at = 0
     for (;;) {
       const write = writeAt(file, at, expected())
@@ -90,12 +90,12 @@ export function scanJournal(files: readonly Uint8Array[], settled: number): Scan
       writes.push(write)
       at += sectorCount(write.bytes.length)
     }
-    // The write begins here, but is torn.
+    // The file's first write is torn.
     if (at === 0) break
   }
-  const lastNumber = Math.max(...files.map(file => highestNumber(file, settled)))
+  const lastNumber = Math.max(...files.map(file => highestNumber(file, checkpointed)))
   if (lastNumber > expected()) {
-    throw damaged(`lacks write ${expected()}, but holds write ${lastNumber}`)
+    throw corruptionError(`lacks write ${expected()}, but holds write ${lastNumber}`)
   }
   return { writes, lastNumber }
 }
@@ -105,27 +105,27 @@ function writeAt(file: Uint8Array, from: number, number: number): JournalWrite |
   const first = partAt(file, from, number, 0)
   if (first === undefined) return undefined
   const bytes = new Uint8Array(first.length)
-  let isWhole = true
+  let isComplete = true
   // A torn write is read to its end too, since none of its sectors may be corrupt.
   for (let part = 0; part < sectorCount(first.length); part++) {
     const found = partAt(file, from + part, number, part)
-    if (found === undefined) isWhole = false
+    if (found === undefined) isComplete = false
     else bytes.set(found.bytes.subarray(0, first.length - part * partBytes), part * partBytes)
   }
-  return isWhole ? { number, bytes } : undefined
+  return isComplete ? { number, bytes } : undefined
 }
 
-/** One sector's part of write `number`; undefined when the sector belongs to an older write. */
-function partAt(file: Uint8Array, at: number, number: number, part: number): Sector | undefined {
+/** One sector's part of the write numbered `wanted`; undefined if it belongs to an older write. */
+function partAt(file: Uint8Array, at: number, wanted: number, part: number): Sector | undefined {
   const sector = sectorAt(file, at)
-  if (sector === 'damaged') throw damaged(`has a damaged sector in write ${number}`)
-  return sector?.number === number && sector.part === part ? sector : undefined
+  if (sector === 'damaged') throw corruptionError(`has a damaged sector in write ${wanted}`)
+  return sector?.number === wanted && sector.part === part ? sector : undefined
 }
 
-/** At least `settled`. */
-function highestNumber(file: Uint8Array, settled: number): number {
+/** The highest write number in the file, and at least `checkpointed`. */
+function highestNumber(file: Uint8Array, checkpointed: number): number {
   const view = new DataView(file.buffer, file.byteOffset, file.byteLength)
-  let highest = settled
+  let highest = checkpointed
   for (let at = 0; (at + 1) * sectorBytes <= file.length; at++) {
     // Only sectors that would raise the result need their checksum verified.
     if (view.getFloat64(at * sectorBytes + 8, true) <= highest) continue
@@ -135,12 +135,12 @@ function highestNumber(file: Uint8Array, settled: number): number {
   return highest
 }
 
-/** Undefined where nothing was ever written, or behind the end. */
+/** Undefined if the sector was never written, or is past the end of the file. */
 function sectorAt(file: Uint8Array, at: number): Sector | 'damaged' | undefined {
   const bytes = file.subarray(at * sectorBytes, (at + 1) * sectorBytes)
   if (bytes.every(byte => byte === 0)) return undefined
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  if (view.getUint32(0, true) !== crc32c(bytes, sumFrom)) return 'damaged'
+  if (view.getUint32(0, true) !== crc32c(bytes, checksumFrom)) return 'damaged'
   return {
     part: view.getUint32(4, true),
     number: view.getFloat64(8, true),
@@ -149,6 +149,6 @@ function sectorAt(file: Uint8Array, at: number): Sector | 'damaged' | undefined 
   }
 }
 
-function damaged(what: string): StartError {
-  return new StartError(`The log's journal ${what}: it is damaged. ${cure}`)
+function corruptionError(what: string): StartError {
+  return new StartError(`The log's journal ${what}: it is damaged. ${recoveryHint}`)
 }

@@ -3,18 +3,18 @@
  * sectors and one flush. They alternate: while one is checkpointed into LMDB the other is written,
  * and a checkpointed file is overwritten (log.ts).
  */
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
 import {
   encodeSectors,
+  type JournalScan,
   type JournalWrite,
-  type Scan,
-  type SectorRoom,
+  type SectorBuffer,
   scanJournal,
+  sectorBuffer,
   sectorBytes,
   sectorCount,
-  sectorRoom,
 } from './journal-sectors.ts'
-import type { JournalFiles, Written } from './ports.ts'
+import type { JournalFiles, WriteCallback } from './ports.ts'
 
 /** Size of each file: one checkpoint of a few milliseconds per few thousand small writes. */
 export const journalBytes = 2 * 1024 * 1024
@@ -31,32 +31,32 @@ export interface OpenJournal {
 export class Journal {
   readonly #files: JournalFiles
   /** Buffer of the current write. */
-  readonly #room: SectorRoom
+  readonly #buffer: SectorBuffer
   /** Number of the last write in each file. */
   readonly #last: [number, number]
   readonly #fileSectors: number
-  #settled: number
+  #checkpointed: number
   #number: number
   #active: 0 | 1 = 0
   /** The next sector of the active file. */
   #at = 0
 
-  /** Also returns the writes after `settled`, the last one in LMDB. Throws `StartError`. */
-  static open(files: JournalFiles, settled: number): OpenJournal {
-    const scan = scanJournal(files.read(), settled)
-    return { journal: new Journal(files, settled, scan), writes: scan.writes }
+  /** Also returns the writes after `checkpointed`, the last one in LMDB. Throws `StartError`. */
+  static open(files: JournalFiles, checkpointed: number): OpenJournal {
+    const scan = scanJournal(files.read(), checkpointed)
+    return { journal: new Journal(files, checkpointed, scan), writes: scan.writes }
   }
 
-  private constructor(files: JournalFiles, settled: number, { lastNumber }: Scan) {
+  private constructor(files: JournalFiles, checkpointed: number, { lastNumber }: JournalScan) {
     this.#files = files
     this.#fileSectors = files.fileBytes / sectorBytes
-    const roomBytes = (sectorCount(files.fileBytes / largeShare) + 1) * sectorBytes
-    this.#room = sectorRoom(files.memory(roomBytes))
-    this.#settled = settled
+    const bufferBytes = (sectorCount(files.fileBytes / largeShare) + 1) * sectorBytes
+    this.#buffer = sectorBuffer(files.memory(bufferBytes))
+    this.#checkpointed = checkpointed
     this.#number = lastNumber
     // Nothing may follow a torn write, so both files count as full until the next checkpoint.
     this.#last = [lastNumber, lastNumber]
-    if (lastNumber === settled) return
+    if (lastNumber === checkpointed) return
     this.#at = this.#fileSectors
     // The previous process may have died before its flush. Its writes count from now on, even while
     // LMDB has no space for them.
@@ -68,51 +68,51 @@ export class Journal {
     return this.#number
   }
 
-  get isSettled(): boolean {
-    return this.#settled === this.#number
+  get isCheckpointed(): boolean {
+    return this.#checkpointed === this.#number
   }
 
-  /** Whether so many bytes are too many for one write. */
+  /** Whether a write of `length` bytes should bypass the journal. */
   isLarge(length: number): boolean {
     return length > (this.#fileSectors * sectorBytes) / largeShare
   }
 
-  /** Whether the file in use has room for so many bytes. */
+  /** Whether the active file has space for `length` bytes. */
   fits(length: number, mayUseReserve: boolean): boolean {
     const reserved = mayUseReserve ? 0 : this.#fileSectors / reserveShare
     return this.#at + sectorCount(length) <= this.#fileSectors - reserved
   }
 
   /** Whether the other file is fully checkpointed. */
-  get canTurn(): boolean {
-    return this.#last[this.#active === 0 ? 1 : 0] <= this.#settled
+  get canRotate(): boolean {
+    return this.#last[this.#active === 0 ? 1 : 0] <= this.#checkpointed
   }
 
   /** Switches to the other file. */
-  turn(): void {
-    assert(this.canTurn, 'only a checkpointed file is overwritten')
+  rotate(): void {
+    assert(this.canRotate, 'only a checkpointed file is overwritten')
     this.#active = this.#active === 0 ? 1 : 0
     this.#at = 0
   }
 
   /**
-   * `done` is called in a later turn, when it is on the disk. After an error what follows on the
-   * disk is not known, and nothing more may be written. One at a time.
+   * Calls `done` in a later turn, once the write is durable. After an error the file's contents are
+   * unknown, and nothing more may be written. One write at a time.
    */
-  append(bytes: Uint8Array, done: Written): void {
-    assert(this.fits(bytes.length, true), 'a write does not go beyond its file')
+  append(bytes: Uint8Array, done: WriteCallback): void {
+    assert(this.fits(bytes.length, true), 'a write fits in its journal file')
     this.#number += 1
     this.#last[this.#active] = this.#number
-    const sectors = encodeSectors({ number: this.#number, bytes }, this.#room)
+    const sectors = encodeSectors({ number: this.#number, bytes }, this.#buffer)
     const at = this.#at * sectorBytes
     this.#at += sectorCount(bytes.length)
     this.#files.write(this.#active, sectors, at, done)
   }
 
   /** Records that all writes up to `number` are in LMDB. */
-  settle(number: number): void {
-    this.#settled = number
-    if (this.isSettled) this.#at = 0
+  markCheckpointed(number: number): void {
+    this.#checkpointed = number
+    if (this.isCheckpointed) this.#at = 0
   }
 
   close(): void {

@@ -1,8 +1,8 @@
 /** The log's records in LMDB. */
 import { join } from 'node:path'
-import { StartError } from '../../errors.ts'
-import { explained, openEnvironment } from '../lmdb-file.ts'
-import { LmdbRecords } from '../lmdb-records.ts'
+import { StartError } from '../../base/errors.ts'
+import { openEnvironment, withCorruptionHint } from '../disk/lmdb-file.ts'
+import { LmdbRecords } from '../disk/lmdb-records.ts'
 import { freeBytesOf } from './free-space.ts'
 import type { LogRecords } from './ports.ts'
 import type { LogKey } from './records.ts'
@@ -20,7 +20,7 @@ export class LmdbLog extends LmdbRecords<LogKey> implements LogRecords {
     const root = openEnvironment<LogKey>(path, freeBytesOf(dir))
     try {
       // Builds before 0.1.0 kept the log in a named database, which would look like an empty log.
-      const [name] = explained(() => [...root.getKeys({ start: 'entries', limit: 1 })])
+      const [name] = withCorruptionHint(() => [...root.getKeys({ start: 'entries', limit: 1 })])
       if (name === 'entries') {
         throw new StartError(`${path} is older than fnd 0.1.0. Start 0.1.0 once to convert it.`)
       }

@@ -1,43 +1,46 @@
 /**
  * The log: a write-ahead journal in front of LMDB (tree.ts). A journal write needs one flush, half
  * of what an LMDB transaction needs (bench/flush.ts). When one of the journal's two files is full,
- * it is checkpointed (`settle`) into LMDB in one transaction while the other is written. A large
- * write, or one that replaces the log by a snapshot, goes straight to LMDB together with all
- * earlier writes.
+ * it is checkpointed into LMDB in one transaction while the other is written. A large write, or one
+ * that replaces the log by a snapshot, goes straight to LMDB together with all earlier writes.
  *
  * Entries that are not checkpointed are also kept in memory, so the journal is read only at start.
  * Each checkpoint stores the number of its last journal write, so that none is replayed twice.
  */
-import { assert, FndError, StartError } from '../../errors.ts'
+import { assert, FndError, StartError } from '../../base/errors.ts'
+import type { Entry, HardState } from '../../raft/core/types.ts'
 import type { Identity, LogStore, LogWrite, Scheduler } from '../../raft/ports.ts'
-import type { Entry, HardState } from '../../raft/types.ts'
 import { FreeSpace, freeBytesOf } from './free-space.ts'
-import { follows } from './hard-state.ts'
+import { mayFollow } from './hard-state.ts'
 import { Journal, journalBytes } from './journal.ts'
-import { makeJournalFiles, SyncedJournalFiles } from './journal-files.ts'
+import { createJournalFiles, SyncedJournalFiles } from './journal-files.ts'
 import type { JournalWrite } from './journal-sectors.ts'
 import type { JournalFiles } from './ports.ts'
-import { cure, decodeTurn, encodeTurn } from './records.ts'
-import { LogTree, type LogTreeOptions, lacks } from './tree.ts'
+import { decodeJournalWrite, encodeJournalWrite, recoveryHint } from './records.ts'
+import { LogTree, type LogTreeOptions, missingEntriesMessage } from './tree.ts'
 
 /** Entries that a leader has accepted may use the reserve down to a quarter. */
 const reserveShare = 4
+const deletionShare = 16
 
 export interface JournaledLogOptions extends LogTreeOptions {
   /**
-   * `hasRoom` is false while the filesystem has less room than this, so that there is always
+   * `hasRoom` is false while the filesystem has less free space than this, so that there is always
    * enough to apply what the log accepted. Writes are refused at a quarter of it.
    */
   readonly freeBytesMin: number
+  /** Entries that help to free space are accepted down to a sixteenth of `freeBytesMin`. */
+  readonly isDeletion?: (bytes: Uint8Array) => boolean
   /** Size of each journal file, fixed for a directory; 2 MiB by default. */
   readonly journalBytes?: number
 }
 
 /** The log's dependencies, which the simulation replaces (test/sim). */
-export interface LogParts {
+export interface JournaledLogDeps {
   readonly tree: LogTree
   readonly files: JournalFiles
   readonly freeBytesMin: number
+  readonly isDeletion?: JournaledLogOptions['isDeletion']
   /** Free space of the filesystem. */
   readonly freeBytes: () => number
   readonly scheduler: Pick<Scheduler, 'monotonicMs' | 'soon'>
@@ -45,7 +48,7 @@ export interface LogParts {
 
 type Done = (error: FndError | undefined) => void
 
-interface UnderWay {
+interface PendingWrite {
   readonly write: LogWrite
   readonly done: (error: Error | undefined) => void
 }
@@ -53,20 +56,21 @@ interface UnderWay {
 export class JournaledLog implements LogStore {
   readonly #tree: LogTree
   readonly #journal: Journal
-  readonly #room: FreeSpace
+  readonly #freeSpace: FreeSpace
   readonly #freeBytesMin: number
-  readonly #scheduler: LogParts['scheduler']
+  readonly #isDeletion: JournaledLogDeps['isDeletion']
+  readonly #scheduler: JournaledLogDeps['scheduler']
   #hardState: HardState
-  /** The entries from `#tailFirst` on, whatever the tree has there. */
+  /** The entries from `#tailFirst` on. They override those in the tree. */
   #tail: Entry[] = []
   #tailFirst: number
   /** Entries up to this index are removed by the next checkpoint. */
   #dropThrough = 0
   /** Lowest index written since the current checkpoint began. */
   #writtenFrom = Number.POSITIVE_INFINITY
-  #isSettling = false
-  #underWay: UnderWay | undefined
-  #onSettled: (() => void) | undefined
+  #isCheckpointing = false
+  #pending: PendingWrite | undefined
+  #onCheckpointed: (() => void) | undefined
   #onWritten: (() => void) | undefined
   #state: 'open' | 'closed' | 'failed' = 'open'
   /** The error of a failed LMDB write. */
@@ -74,16 +78,16 @@ export class JournaledLog implements LogStore {
 
   /** Opens or creates the log in an existing directory. Rejects with `StartError`. */
   static async open(options: JournaledLogOptions): Promise<JournaledLog> {
-    const { dir, freeBytesMin, journalBytes: fileBytes = journalBytes } = options
+    const { dir, freeBytesMin, isDeletion, journalBytes: fileBytes = journalBytes } = options
     const tree = await LogTree.open(options)
     let files: JournalFiles | undefined
     try {
-      await makeJournal(tree, dir, fileBytes)
+      await ensureJournal(tree, dir, fileBytes)
       files = new SyncedJournalFiles(dir, fileBytes)
       const scheduler = eventLoop
       const freeBytes = () => freeBytesOf(dir)
-      const log = new JournaledLog({ tree, files, freeBytesMin, freeBytes, scheduler })
-      const error = await new Promise<FndError | undefined>(done => log.settle(done))
+      const log = new JournaledLog({ tree, files, freeBytesMin, isDeletion, freeBytes, scheduler })
+      const error = await new Promise<FndError | undefined>(done => log.checkpoint(done))
       // On a full disk the entries stay in the journal, and in memory.
       if (error !== undefined && error.code !== 'disk-full') throw error
       return log
@@ -94,17 +98,18 @@ export class JournaledLog implements LogStore {
     }
   }
 
-  /** Replays the journal into memory; `settle` then checkpoints it. Throws `StartError`. */
-  constructor({ tree, files, freeBytesMin, freeBytes, scheduler }: LogParts) {
-    const { journal, writes } = Journal.open(files, tree.settled ?? 0)
+  /** Replays the journal into memory; call `checkpoint` afterwards. Throws `StartError`. */
+  constructor({ tree, files, freeBytesMin, isDeletion, freeBytes, scheduler }: JournaledLogDeps) {
+    const { journal, writes } = Journal.open(files, tree.checkpointed ?? 0)
     this.#tree = tree
     this.#journal = journal
-    this.#room = new FreeSpace(freeBytesMin, freeBytes)
+    this.#freeSpace = new FreeSpace(freeBytesMin, freeBytes)
     this.#freeBytesMin = freeBytesMin
+    this.#isDeletion = isDeletion
     this.#scheduler = scheduler
     this.#hardState = tree.hardState
     this.#tailFirst = tree.lastIndex + 1
-    this.#restore(writes)
+    this.#replay(writes)
   }
 
   get identity(): Identity {
@@ -148,48 +153,57 @@ export class JournaledLog implements LogStore {
   }
 
   write(write: LogWrite, done: (error: Error | undefined) => void): void {
-    assert(this.#underWay === undefined, 'one write at a time')
+    assert(this.#pending === undefined, 'one write at a time')
     assert(this.#state !== 'closed', 'a closed log is not written')
-    this.#mustFollow(write)
-    this.#underWay = { write, done }
+    this.#assertValidWrite(write)
+    this.#pending = { write, done }
     this.#begin(write)
   }
 
-  readonly #written: Done = error => {
-    const done = this.#underWay?.done
-    this.#underWay = undefined
+  readonly #finishWrite: Done = error => {
+    const done = this.#pending?.done
+    this.#pending = undefined
     done?.(error)
     const onWritten = this.#onWritten
     this.#onWritten = undefined
     onWritten?.()
   }
 
-  hasRoom(): boolean {
-    return this.#room.has(this.#freeBytesMin, this.#scheduler.monotonicMs())
+  hasRoom(bytes?: Uint8Array): boolean {
+    const isDeletion = bytes !== undefined && this.#isDeletion?.(bytes) === true
+    const needed = this.#freeBytesMin / (isDeletion ? deletionShare : 1)
+    return this.#freeSpace.has(needed, this.#scheduler.monotonicMs())
+  }
+
+  #hasRoomForAll(entries: readonly Entry[]): boolean {
+    return (
+      entries.length > 0 &&
+      entries.every(entry => entry.kind === 'normal' && this.hasRoom(entry.bytes))
+    )
   }
 
   /**
    * Checkpoints the journal after the current write; calls `done` at once if it is empty. With
    * `FndError` `disk-full` the journal stays as it is. Nothing is written meanwhile.
    */
-  settle(done: Done): void {
+  checkpoint(done: Done): void {
     // A member with a full disk does not wait for its current write, which already has a number.
-    if (this.#underWay !== undefined) {
-      assert(this.#onWritten === undefined, 'the end comes once')
-      this.#onWritten = () => this.settle(done)
+    if (this.#pending !== undefined) {
+      assert(this.#onWritten === undefined, 'only one checkpoint waits for a write')
+      this.#onWritten = () => this.checkpoint(done)
       return
     }
-    this.#whenSettled(() => {
-      if (this.#state === 'failed' || this.#journal.isSettled) done(this.#failure)
-      else this.#settle(done)
+    this.#afterCheckpoint(() => {
+      if (this.#state === 'failed' || this.#journal.isCheckpointed) done(this.#failure)
+      else this.#checkpoint(done)
     })
   }
 
   /** Checkpoints first, if the disk has space. Rejects when that fails. */
   async close(): Promise<void> {
     if (this.#state === 'closed') return
-    const error = await new Promise<FndError | undefined>(done => this.settle(done))
-    // After a failure lmdb may hold its own locks for ever; the process is about to end anyway.
+    const error = await new Promise<FndError | undefined>(done => this.checkpoint(done))
+    // After a failure lmdb may hold its locks forever; the process is about to exit anyway.
     if (this.#state === 'open') await this.#tree.close()
     this.#state = 'closed'
     this.#journal.close()
@@ -197,19 +211,19 @@ export class JournaledLog implements LogStore {
   }
 
   /** Asserts Raft's invariants on a write. */
-  #mustFollow({ entries, hardState, reset }: LogWrite): void {
+  #assertValidWrite({ entries, hardState, reset }: LogWrite): void {
     const old = this.#hardState
-    assert(follows(hardState, old), 'no term, commit or vote is undone')
-    assert(reset === undefined || reset.index >= old.commit, 'no snapshot undoes what is committed')
+    assert(mayFollow(hardState, old), 'no term, commit or vote is undone')
+    assert(reset === undefined || reset.index >= old.commit, 'no snapshot undoes a commit')
     let index = entries[0]?.index ?? this.firstIndex
     const end = reset === undefined ? this.lastIndex : reset.index
     const begin = reset === undefined ? old.commit : reset.index
     assert(entries.length === 0 || index <= end + 1, 'entries are appended without gaps')
-    assert(entries.length === 0 || index > begin, 'what is committed is never overwritten')
+    assert(entries.length === 0 || index > begin, 'committed entries are never overwritten')
     let term = reset === undefined ? (this.term(index - 1) ?? 0) : reset.term
     for (const entry of entries) {
       assert(entry.index === index, 'entries are appended without gaps')
-      assert(entry.term >= term && entry.term <= hardState.term, 'terms never fall in a log')
+      assert(entry.term >= term && entry.term <= hardState.term, 'terms never decrease in a log')
       term = entry.term
       index += 1
     }
@@ -218,89 +232,90 @@ export class JournaledLog implements LogStore {
   #begin(write: LogWrite): void {
     const refusal = this.#refusal(write)
     if (refusal !== undefined) return this.#refuse(refusal)
-    const bytes = encodeTurn(write)
-    const isOfSnapshot = write.reset !== undefined || write.isInstalled === true
-    if (isOfSnapshot || this.#journal.isLarge(bytes.length)) this.#writeToTree(write)
+    const bytes = encodeJournalWrite(write)
+    const isSnapshotWrite = write.reset !== undefined || write.isInstalled === true
+    if (isSnapshotWrite || this.#journal.isLarge(bytes.length)) this.#writeToTree(write)
     else if (this.#journal.fits(bytes.length, write.entries.length === 0)) this.#append(bytes)
-    else this.#makeWay(bytes)
+    else this.#freeJournalSpace(bytes)
   }
 
   #refuse(refusal: FndError): void {
-    this.#scheduler.soon(() => this.#written(refusal))
+    this.#scheduler.soon(() => this.#finishWrite(refusal))
   }
 
   #refusal({ entries, reset }: LogWrite): FndError | undefined {
     if (this.#state === 'failed') return new FndError('store-failed')
-    // A vote or a step of the commit takes no room to speak of, and dropping entries gives some.
+    // A vote or a commit index takes negligible space, and dropping entries frees some.
     if (entries.length === 0 && reset === undefined) return undefined
     const nowMs = this.#scheduler.monotonicMs()
-    if (!this.#room.has(this.#freeBytesMin / reserveShare, nowMs)) return new FndError('disk-full')
+    const hasReserve = this.#freeSpace.has(this.#freeBytesMin / reserveShare, nowMs)
+    if (!hasReserve && !this.#hasRoomForAll(entries)) return new FndError('disk-full')
     let bytes = 0
     for (const entry of entries) bytes += entry.bytes.length
-    this.#room.spend(entries.length, bytes)
+    this.#freeSpace.spend(entries.length, bytes)
     return undefined
   }
 
   /** Appends the current write to the journal. */
   #append(bytes: Uint8Array): void {
-    this.#journal.append(bytes, this.#appended)
+    this.#journal.append(bytes, this.#handleAppended)
   }
 
-  readonly #appended = (cause: Error | undefined): void => {
+  readonly #handleAppended = (cause: Error | undefined): void => {
     if (cause !== undefined) {
       // After a failed flush a later one may falsely succeed.
       this.#state = 'failed'
-      return this.#written(new FndError('store-failed', { cause }))
+      return this.#finishWrite(new FndError('store-failed', { cause }))
     }
-    if (this.#underWay !== undefined) this.#keep(this.#underWay.write)
-    this.#written(undefined)
+    if (this.#pending !== undefined) this.#addToTail(this.#pending.write)
+    this.#finishWrite(undefined)
   }
 
   /** Frees journal space for a write that does not fit the active file. */
-  #makeWay(bytes: Uint8Array): void {
-    this.#whenSettled(() => {
-      if (this.#journal.canTurn) {
-        this.#settle(() => undefined)
-        this.#journal.turn()
+  #freeJournalSpace(bytes: Uint8Array): void {
+    this.#afterCheckpoint(() => {
+      if (this.#journal.canRotate) {
+        this.#checkpoint(() => undefined)
+        this.#journal.rotate()
         return this.#append(bytes)
       }
       // Writes whose checkpoint failed earlier are included in this one.
-      this.#settle(error => {
+      this.#checkpoint(error => {
         if (error === undefined) this.#append(bytes)
-        else this.#written(error)
+        else this.#finishWrite(error)
       })
     })
   }
 
-  #whenSettled(run: () => void): void {
-    if (!this.#isSettling) return run()
-    assert(this.#onSettled === undefined, 'a write or the end of all waits, and not both')
-    this.#onSettled = run
+  #afterCheckpoint(run: () => void): void {
+    if (!this.#isCheckpointing) return run()
+    assert(this.#onCheckpointed === undefined, 'only one operation waits for a checkpoint')
+    this.#onCheckpointed = run
   }
 
   /** Checkpoints the whole journal into LMDB. */
-  #settle(done: Done): void {
+  #checkpoint(done: Done): void {
     const { number } = this.#journal
     const entries = [...this.#tail]
     this.#writtenFrom = Number.POSITIVE_INFINITY
-    this.#isSettling = true
+    this.#isCheckpointing = true
     const write = { entries, hardState: this.#hardState, dropThrough: this.#dropThrough }
     this.#commitToTree(write, number, error => {
-      this.#isSettling = false
+      this.#isCheckpointing = false
       if (error === undefined) {
         const last = entries.at(-1)?.index ?? this.#tailFirst - 1
-        this.#forgetBelow(Math.min(last + 1, this.#writtenFrom))
+        this.#dropTailBelow(Math.min(last + 1, this.#writtenFrom))
       }
       done(error)
-      const onSettled = this.#onSettled
-      this.#onSettled = undefined
-      onSettled?.()
+      const onCheckpointed = this.#onCheckpointed
+      this.#onCheckpointed = undefined
+      onCheckpointed?.()
     })
   }
 
   /** Writes straight to LMDB, together with everything in the journal. */
   #writeToTree(write: LogWrite): void {
-    this.#whenSettled(() => {
+    this.#afterCheckpoint(() => {
       const first = write.reset === undefined ? (write.entries[0]?.index ?? Infinity) : 0
       const before = this.#tail.filter(({ index }) => index < first)
       const { number } = this.#journal
@@ -311,18 +326,18 @@ export class JournaledLog implements LogStore {
           this.#tail = []
           this.#tailFirst = this.#tree.lastIndex + 1
         }
-        this.#written(error)
+        this.#finishWrite(error)
       })
     })
   }
 
-  #commitToTree(write: LogWrite, number: number, done: Done): void {
+  #commitToTree(write: LogWrite, writeNumber: number, done: Done): void {
     if (this.#state === 'failed') {
       // The write before this one failed, and after that a transaction may falsely succeed.
       return this.#scheduler.soon(() => done(new FndError('store-failed')))
     }
-    this.#tree.write(write, number, error => {
-      if (error === undefined) this.#journal.settle(number)
+    this.#tree.write(write, writeNumber, error => {
+      if (error === undefined) this.#journal.markCheckpointed(writeNumber)
       else if (error.code !== 'disk-full') {
         this.#state = 'failed'
         this.#failure = error
@@ -331,7 +346,7 @@ export class JournaledLog implements LogStore {
     })
   }
 
-  #keep({ entries, hardState, dropThrough }: LogWrite): void {
+  #addToTail({ entries, hardState, dropThrough }: LogWrite): void {
     this.#hardState = hardState
     // Set only now: the entries to drop are committed by this hard state, not by the previous one.
     this.#dropThrough = dropThrough
@@ -343,37 +358,41 @@ export class JournaledLog implements LogStore {
     for (const entry of entries) this.#tail.push(entry)
   }
 
-  #forgetBelow(index: number): void {
+  #dropTailBelow(index: number): void {
     if (index <= this.#tailFirst) return
     this.#tail.splice(0, index - this.#tailFirst)
     this.#tailFirst = index
   }
 
-  #restore(writes: readonly JournalWrite[]): void {
+  #replay(writes: readonly JournalWrite[]): void {
     for (const { number, bytes } of writes) {
-      const { entries, hardState } = decodeTurn(bytes, `write ${number}`)
+      const { entries, hardState } = decodeJournalWrite(bytes, `write ${number}`)
       const first = entries[0]?.index ?? this.lastIndex + 1
-      if (first > this.lastIndex + 1) throw new StartError(lacks(this.lastIndex + 1, first - 1))
-      if (!follows(hardState, this.#hardState) || first <= this.#hardState.commit) {
-        throw new StartError(`The log's journal contradicts the log: it is damaged. ${cure}`)
+      if (first > this.lastIndex + 1)
+        throw new StartError(missingEntriesMessage(this.lastIndex + 1, first - 1))
+      if (!mayFollow(hardState, this.#hardState) || first <= this.#hardState.commit) {
+        throw new StartError(
+          `The log's journal contradicts the log: it is damaged. ${recoveryHint}`,
+        )
       }
-      this.#keep({ entries, hardState, dropThrough: 0 })
+      this.#addToTail({ entries, hardState, dropThrough: 0 })
     }
     const { commit } = this.#hardState
-    if (this.lastIndex < commit) throw new StartError(lacks(this.lastIndex + 1, commit))
+    if (this.lastIndex < commit)
+      throw new StartError(missingEntriesMessage(this.lastIndex + 1, commit))
   }
 }
 
-/** A log that is new, or of a version without a journal, gets one. */
-async function makeJournal(tree: LogTree, dir: string, fileBytes: number): Promise<void> {
-  if (tree.settled !== undefined) return
-  await makeJournalFiles(dir, fileBytes)
+/** Creates the journal for a new log, or for one written by a version without a journal. */
+async function ensureJournal(tree: LogTree, dir: string, fileBytes: number): Promise<void> {
+  if (tree.checkpointed !== undefined) return
+  await createJournalFiles(dir, fileBytes)
   const write = { entries: [], hardState: tree.hardState, dropThrough: 0 }
   const error = await new Promise<FndError | undefined>(done => tree.write(write, 0, done))
   if (error !== undefined) throw error
 }
 
-const eventLoop: LogParts['scheduler'] = {
+const eventLoop: JournaledLogDeps['scheduler'] = {
   monotonicMs: () => performance.now(),
   soon: run => void setImmediate(run),
 }

@@ -1,8 +1,8 @@
 /**
- * The log's storage interfaces. Everything is synchronous or ends in a callback, so that a
+ * The log's storage interfaces. Everything is synchronous or takes a callback, so that a
  * simulation can decide what happens when (test/sim).
  */
-import type { FndError } from '../../errors.ts'
+import type { FndError } from '../../base/errors.ts'
 import type { LogKey } from './records.ts'
 
 /** A transactional key-value store: LMDB (lmdb.ts). */
@@ -12,9 +12,9 @@ export interface LogRecords {
   /** Keys of all segments, ascending. Throws `StartError` when they cannot be read. */
   segmentKeys(): Iterable<readonly [first: number, last: number]>
   /**
-   * One transaction. `done` is called in a later turn, when it is on the disk; until then records
-   * are read as they were. With `FndError` `disk-full` nothing of it was kept, with any other
-   * nothing may be written any more. One at a time.
+   * Writes one transaction, and calls `done` in a later turn once it is durable; until then reads
+   * see the old records. After `FndError` `disk-full` none of it was stored. After any other error
+   * nothing more may be written. One write at a time.
    */
   write(change: RecordChange, done: (error: FndError | undefined) => void): void
   /** Must not be called during a write. */
@@ -32,17 +32,17 @@ export interface JournalFiles {
   readonly fileBytes: number
   /** The contents of both files. Throws `StartError`. */
   read(): readonly Uint8Array[]
-  /** Memory that `write` can write from. */
+  /** Allocates a buffer suitable for `write`. */
   memory(length: number): Uint8Array
   /**
-   * Whole sectors, at this offset in bytes. `done` is called in a later turn, when they are on the
-   * disk. After an error what follows on the disk is not known. One at a time.
+   * Writes whole sectors at byte offset `at`, and calls `done` in a later turn once they are
+   * durable. After an error the file's contents are unknown. One write at a time.
    */
-  write(file: 0 | 1, sectors: Uint8Array, at: number, done: Written): void
+  write(file: 0 | 1, sectors: Uint8Array, at: number, done: WriteCallback): void
   /** Makes the current contents durable. */
   flush(): void
   /** Must not be called during a write. */
   close(): void
 }
 
-export type Written = (error: Error | undefined) => void
+export type WriteCallback = (error: Error | undefined) => void

@@ -1,18 +1,21 @@
 /**
- * The log's records as bytes. Numbers are little endian; each record has a checksum over all of it
- * but its first eight bytes.
+ * The binary format of the log's records. Numbers are little-endian. Each record has a checksum
+ * over everything after its first eight bytes.
  *
- * Record 1, of one value: u8 version, 3 bytes zero, u32 CRC-32C, f64 index, f64 term, bytes.
- * Hard state by itself: a record of the commit as index, the term, and the vote as a f64; version
- * 1, or 3 when the number of the last write of the journal that is in LMDB follows, as a f64.
- * Segment, the entries of one write and the hard state as of it: u8 version, 3 bytes zero, u32
- * CRC-32C, f64 index of the first, u32 count, u32 zero, f64 term, f64 vote, f64 commit; for each
- * entry f64 term, u32 end of its bytes, u8 kind, 3 bytes zero; then the bytes of all.
+ * Value record (version 1): u8 version, 3 zero bytes, u32 CRC-32C, f64 index, f64 term, payload.
+ *
+ * Hard state: a value record whose index is the commit index and whose payload is the vote as f64.
+ * In version 3 the number of the last checkpointed journal write follows, as f64.
+ *
+ * Segment (version 2), the entries of one write and the hard state at that time: u8 version, 3 zero
+ * bytes, u32 CRC-32C, f64 first index, u32 count, u32 zero, f64 term, f64 vote, f64 commit; for
+ * each entry f64 term, u32 end offset of its payload, u8 kind, 3 zero bytes; then all payloads.
  */
-import { StartError } from '../../errors.ts'
-import { crc32c } from '../../raft/crc32c.ts'
+
+import { crc32c } from '../../base/crc32c.ts'
+import { StartError } from '../../base/errors.ts'
+import type { Entry, EntryKind, HardState } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
-import type { Entry, EntryKind, HardState } from '../../raft/types.ts'
 
 const recordVersion = 1
 const segmentVersion = 2
@@ -22,21 +25,22 @@ const headerBytes = 24
 const segmentHeaderBytes = 48
 const entryHeaderBytes = 16
 /** Offset of the first byte that the checksum covers. */
-const sumFrom = 8
+const checksumFrom = 8
 
 /**
- * A segment ends when it is this long, so that reading one entry does not read very many, and so
- * that old entries leave although newer ones must stay.
+ * Segments are bounded so that reading one entry does not read very many, and so that old entries
+ * can be compacted while newer ones stay.
  */
 const segmentBytesMax = 256 * 1024
 const segmentEntriesMax = 1000
 
 const kinds: readonly EntryKind[] = ['normal', 'conf', 'conf-v2']
 
-export const cure =
-  'What this node held is not safe to use: other members may count on what it promised. Remove ' +
-  'its data directory and let it join the cluster as a new node (fnd serve --join); a node that ' +
-  'was alone is restored from a backup.'
+/** Appended to every message about corrupt data. */
+export const recoveryHint =
+  "This node's data is not safe to use, because other members may rely on writes that it lost. " +
+  'Remove its data directory and let it join the cluster as a new node (fnd serve --join). ' +
+  'If it is the only node, restore it from a backup.'
 
 /**
  * Key of a record in LMDB's root database: a segment's first and last index, or a name. Other keys
@@ -64,16 +68,16 @@ export function encodeRecord(
   view.setFloat64(8, index, true)
   view.setFloat64(16, term, true)
   record.set(bytes, headerBytes)
-  return sealed(record, view)
+  return addChecksum(record, view)
 }
 
-/** `name` is for the message of the `StartError` that it throws at damage. */
+/** Throws `StartError` if the record is corrupt; `name` identifies it in the message. */
 export function decodeRecord(
   record: Uint8Array,
   name: string,
   versions: readonly number[] = [recordVersion],
 ): ValueRecord {
-  const view = checked(record, versions, headerBytes, name)
+  const view = verifyRecord(record, versions, headerBytes, name)
   return {
     index: view.getFloat64(8, true),
     term: view.getFloat64(16, true),
@@ -104,29 +108,29 @@ export function encodeSegment(entries: readonly Entry[], hardState: HardState): 
     view.setUint8(at + 12, kinds.indexOf(kind))
     at += entryHeaderBytes
   }
-  return sealed(record, view)
+  return addChecksum(record, view)
 }
 
 export interface Segment {
   readonly entries: readonly Entry[]
-  /** As of the write that left the segment as it is. */
+  /** The hard state of the write that last changed the segment. */
   readonly hardState: HardState
 }
 
-/** As `decodeRecord`, of the segment at this key. The entries' bytes are views of `record`. */
+/** Decodes the segment stored at this key. The entries' bytes are views of `record`. */
 export function decodeSegment(record: Uint8Array, first: number, last: number): Segment {
   const name = first === last ? `entry ${first}` : `entries ${first} to ${last}`
-  const segment = segmentIn(record, name)
+  const segment = parseSegment(record, name)
   const { entries } = segment
   if (entries[0]?.index === first && entries.at(-1)?.index === last) return segment
   throw new StartError(
-    `The log's record of ${name} is that of ${entries.length} entries from ` +
-      `${entries[0]?.index} on: it is damaged. ${cure}`,
+    `The log's record of ${name} holds ${entries.length} entries from ` +
+      `${entries[0]?.index} on: it is damaged. ${recoveryHint}`,
   )
 }
 
-function segmentIn(record: Uint8Array, name: string): Segment {
-  const view = checked(record, [segmentVersion], segmentHeaderBytes, name)
+function parseSegment(record: Uint8Array, name: string): Segment {
+  const view = verifyRecord(record, [segmentVersion], segmentHeaderBytes, name)
   const first = view.getFloat64(8, true)
   const count = view.getUint32(16, true)
   const entries: Entry[] = []
@@ -172,13 +176,13 @@ export function textRecord(text: string): Uint8Array {
   return encodeRecord({ index: 0, term: 0, bytes: new TextEncoder().encode(text) })
 }
 
-/** `settled` is undefined where there is no journal yet. */
-export interface HardRecord {
+/** `settled` is the number of the last checkpointed journal write; undefined without a journal. */
+export interface HardStateRecord {
   readonly hardState: HardState
   readonly settled: number | undefined
 }
 
-export function encodeHard({ hardState, settled }: HardRecord): Uint8Array {
+export function encodeHardState({ hardState, settled }: HardStateRecord): Uint8Array {
   const { term, vote, commit } = hardState
   const bytes = new Uint8Array(settled === undefined ? 8 : 16)
   const view = new DataView(bytes.buffer)
@@ -188,7 +192,7 @@ export function encodeHard({ hardState, settled }: HardRecord): Uint8Array {
   return encodeRecord({ index: commit, term, bytes }, version)
 }
 
-export function decodeHard(record: Uint8Array, name: string): HardRecord {
+export function decodeHardState(record: Uint8Array, name: string): HardStateRecord {
   const { index, term, bytes } = decodeRecord(record, name, [recordVersion, journaledVersion])
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const hardState = { term, vote: view.getFloat64(0, true), commit: index }
@@ -197,15 +201,15 @@ export function decodeHard(record: Uint8Array, name: string): HardRecord {
 }
 
 /** Encodes one write for the journal: a segment, or a hard state alone. */
-export function encodeTurn({ entries, hardState }: Segment): Uint8Array {
+export function encodeJournalWrite({ entries, hardState }: Segment): Uint8Array {
   return entries.length > 0
     ? encodeSegment(entries, hardState)
-    : encodeHard({ hardState, settled: undefined })
+    : encodeHardState({ hardState, settled: undefined })
 }
 
-export function decodeTurn(record: Uint8Array, name: string): Segment {
-  if (record[0] === segmentVersion) return segmentIn(record, name)
-  return { entries: [], hardState: decodeHard(record, name).hardState }
+export function decodeJournalWrite(record: Uint8Array, name: string): Segment {
+  if (record[0] === segmentVersion) return parseSegment(record, name)
+  return { entries: [], hardState: decodeHardState(record, name).hardState }
 }
 
 export function baseRecord({ index, term }: Base): Uint8Array {
@@ -222,7 +226,7 @@ export function firstRecords(
   return [
     ['identity', textRecord(JSON.stringify(identity))],
     ['base', baseRecord(base)],
-    ['hard', encodeHard({ hardState, settled })],
+    ['hard', encodeHardState({ hardState, settled })],
   ]
 }
 
@@ -230,22 +234,21 @@ export function textOf(bytes: Uint8Array): string {
   return new TextDecoder().decode(bytes)
 }
 
-function sealed(record: Uint8Array, view: DataView): Uint8Array {
-  view.setUint32(4, crc32c(record, sumFrom), true)
+function addChecksum(record: Uint8Array, view: DataView): Uint8Array {
+  view.setUint32(4, crc32c(record, checksumFrom), true)
   return record
 }
 
-function checked(
+function verifyRecord(
   record: Uint8Array,
   versions: readonly number[],
   headerBytes: number,
   name: string,
 ): DataView {
   const view = new DataView(record.buffer, record.byteOffset, record.byteLength)
-  if (record.length < headerBytes || view.getUint32(4, true) !== crc32c(record, sumFrom)) {
+  if (record.length < headerBytes || view.getUint32(4, true) !== crc32c(record, checksumFrom)) {
     throw new StartError(
-      `The log's record of ${name} does not have its checksum: the disk gave back something ` +
-        `else than was written. ${cure}`,
+      `The log's record of ${name} failed its checksum: it is damaged. ${recoveryHint}`,
     )
   }
   const version = view.getUint8(0)

@@ -1,7 +1,4 @@
-/**
- * The terms of consecutive entries, as runs: a log has few of them, and `term` is asked all the
- * time.
- */
+/** Run-length encoded terms of consecutive entries: a log has few, and they are read often. */
 export class Terms {
   /** Where each run begins, ascending. A run ends where the next begins. */
   readonly #starts: number[] = []

@@ -1,36 +1,35 @@
 /**
- * The log in LMDB. One write is one transaction: entries, hard state, the base, how far the journal
- * is in it, and the removal of entries that are old or overwritten. LMDB gives atomicity, so that
- * there is no torn tail to repair: whatever is missing or has another checksum is damage, and the
- * log does not open or read.
+ * The log in LMDB. One transaction writes entries, hard state, base and the journal's checkpoint
+ * number, and removes compacted or overwritten entries. LMDB is atomic, so there is no torn tail to
+ * repair: a missing record or a checksum mismatch is corruption, and opening or reading fails.
  *
  * Entries are kept in segments, one value for many, keyed by the first and last index: that takes a
  * third less time than a value for each. Old entries are removed by whole segments. The entry
  * before the first is the base, of which index and term stay known.
  *
- * Logs of versions without a journal have one transaction for each write, and the newest hard state
- * may be the one in their last segment, which is that of the write that left it.
+ * Versions without a journal used one transaction per write. In their logs the newest hard state
+ * may be the one in the last segment.
  */
-import { assert, type FndError, StartError } from '../../errors.ts'
+import { assert, type FndError, StartError } from '../../base/errors.ts'
+import { fsyncDir } from '../../base/fsync.ts'
+import type { Entry, HardState } from '../../raft/core/types.ts'
 import type { Identity, LogWrite } from '../../raft/ports.ts'
-import type { Entry, HardState } from '../../raft/types.ts'
-import { fsyncDir } from '../fsync.ts'
-import { explained } from '../lmdb-file.ts'
+import { withCorruptionHint } from '../disk/lmdb-file.ts'
 import { laterOf } from './hard-state.ts'
 import { LmdbLog } from './lmdb.ts'
 import type { LogRecords, RecordChange } from './ports.ts'
 import {
   type Base,
   baseRecord,
-  cure,
-  decodeHard,
+  decodeHardState,
   decodeRecord,
   decodeSegment,
-  encodeHard,
+  encodeHardState,
   encodeSegment,
   firstRecords,
   keyOf,
   type LogKey,
+  recoveryHint,
   type Segment,
   segmentsOf,
   textOf,
@@ -43,7 +42,7 @@ export interface LogTreeOptions {
   readonly dir: string
   /** Called only when the log is new. */
   readonly identity: () => Identity | Promise<Identity>
-  /** Where a new log begins, for a state that is there already; index and term 0 unless given. */
+  /** The base of a new log, for a state that already exists. Defaults to index and term 0. */
   readonly base?: Base
 }
 
@@ -56,7 +55,7 @@ interface Span {
 interface Plan {
   readonly removed: readonly Span[]
   readonly added: readonly (readonly Entry[])[]
-  /** How many segments leave at the front, and how many stay before those added. */
+  /** How many segments are dropped at the front, and how many precede the added ones. */
   readonly dropCount: number
   readonly keepCount: number
   readonly base: Base
@@ -69,7 +68,7 @@ export class LogTree {
   #hardState: HardState = { term: 0, vote: 0, commit: 0 }
   #base: Base = { index: 0, term: 0 }
   #installing = ''
-  #settled: number | undefined
+  #checkpointed: number | undefined
   #lastIndex = 0
   /** Ascending and without gaps, as in the file. */
   readonly #segments: Span[] = []
@@ -86,9 +85,9 @@ export class LogTree {
       const error = await new Promise<FndError | undefined>(done => records.write(change, done))
       if (error !== undefined) throw error
       await fsyncDir(dir)
-      const made = LogTree.load(records)
-      assert(made !== undefined, 'what was made is there')
-      return made
+      const created = LogTree.load(records)
+      assert(created !== undefined, 'a newly created log can be loaded')
+      return created
     } catch (error) {
       await records.close()
       throw error
@@ -98,7 +97,7 @@ export class LogTree {
   /** Loads an existing log; undefined if there is none. Throws `StartError`. */
   static load(records: LogRecords): LogTree | undefined {
     const tree = new LogTree(records)
-    return explained(() => tree.#load()) ? tree : undefined
+    return withCorruptionHint(() => tree.#load()) ? tree : undefined
   }
 
   private constructor(records: LogRecords) {
@@ -130,9 +129,9 @@ export class LogTree {
     return this.#terms.at(index)
   }
 
-  /** Number of the last write of the journal that is in here; undefined before there is one. */
-  get settled(): number | undefined {
-    return this.#settled
+  /** Number of the last journal write checkpointed into LMDB; undefined without a journal. */
+  get checkpointed(): number | undefined {
+    return this.#checkpointed
   }
 
   /** Like `LogStore.read`, for entries before `endIndex`. */
@@ -155,9 +154,8 @@ export class LogTree {
   }
 
   /**
-   * `done` is called in a later turn, when it is on the disk; until then this is read as it was.
-   * With `FndError` `disk-full` nothing of it was kept, with any other nothing may be written any
-   * more. `settled` is the last write of the journal that it brings. One at a time.
+   * Writes one transaction, with the guarantees of `LogRecords.write`. `settled` is the number of
+   * the last journal write that it includes.
    */
   write(write: LogWrite, settled: number, done: (error: FndError | undefined) => void): void {
     assert(!this.#isWriting, 'one write at a time')
@@ -165,7 +163,7 @@ export class LogTree {
     this.#isWriting = true
     this.#records.write(this.#change(write, plan, settled), error => {
       this.#isWriting = false
-      if (error === undefined) this.#keep(write, plan, settled)
+      if (error === undefined) this.#updateIndex(write, plan, settled)
       done(error)
     })
   }
@@ -178,7 +176,7 @@ export class LogTree {
     const { hardState, reset, isInstalled } = write
     const put: [LogKey, Uint8Array][] = []
     for (const entries of added) put.push([keyOf(entries), encodeSegment(entries, hardState)])
-    put.push(['hard', encodeHard({ hardState, settled })])
+    put.push(['hard', encodeHardState({ hardState, settled })])
     if (base !== this.#base) put.push(['base', baseRecord(base)])
     if (reset !== undefined) put.push(['installing', textRecord(reset.data)])
     else if (isInstalled === true) put.push(['installing', textRecord('')])
@@ -187,7 +185,7 @@ export class LogTree {
 
   #plan({ entries, reset, dropThrough }: LogWrite): Plan {
     const segments = this.#segments
-    const isShort = (segment: Span) => segment.last < (entries[0]?.index ?? Infinity)
+    const precedesWrite = (segment: Span) => segment.last < (entries[0]?.index ?? Infinity)
     if (reset !== undefined) {
       const lastIndex = reset.index + entries.length
       const base = { index: reset.index, term: reset.term }
@@ -195,7 +193,7 @@ export class LogTree {
       return { removed: [...segments], added, dropCount: 0, keepCount: 0, base, lastIndex }
     }
     let keepCount = segments.length
-    while (keepCount > 0 && !isShort(segments[keepCount - 1] as Span)) keepCount -= 1
+    while (keepCount > 0 && !precedesWrite(segments[keepCount - 1] as Span)) keepCount -= 1
     let dropCount = 0
     let base = this.#base
     while (dropCount < keepCount && (segments[dropCount]?.last ?? Infinity) <= dropThrough)
@@ -203,7 +201,7 @@ export class LogTree {
     const dropped = segments[dropCount - 1]
     if (dropped !== undefined) base = { index: dropped.last, term: this.term(dropped.last) ?? 0 }
     const cut = segments.slice(keepCount)
-    const kept = this.#remains(cut[0], entries[0])
+    const kept = this.#survivingEntries(cut[0], entries[0])
     return {
       removed: [...segments.slice(0, dropCount), ...cut],
       added: segmentsOf([...kept, ...entries]),
@@ -214,17 +212,17 @@ export class LogTree {
     }
   }
 
-  /** The entries of segment `cut` before the first new one: they are written again. */
-  #remains(cut: Span | undefined, firstNew: Entry | undefined): readonly Entry[] {
+  /** The entries of segment `cut` before the first new one, which must be rewritten. */
+  #survivingEntries(cut: Span | undefined, firstNew: Entry | undefined): readonly Entry[] {
     if (cut === undefined || firstNew === undefined || cut.first >= firstNew.index) return []
     return this.#segment(cut).entries.slice(0, firstNew.index - cut.first)
   }
 
   /** Updates the in-memory index after a transaction became durable. */
-  #keep(write: LogWrite, plan: Plan, settled: number): void {
+  #updateIndex(write: LogWrite, plan: Plan, settled: number): void {
     const { entries, reset } = write
     this.#hardState = write.hardState
-    this.#settled = settled
+    this.#checkpointed = settled
     this.#installing = reset?.data ?? (write.isInstalled === true ? '' : this.#installing)
     this.#segments.length = plan.keepCount
     if (plan.dropCount > 0) this.#segments.splice(0, plan.dropCount)
@@ -257,7 +255,7 @@ export class LogTree {
 
   #segment({ first, last }: Span): Segment {
     const record = this.#records.get([first, last])
-    if (record === undefined) throw new StartError(lacks(first, last))
+    if (record === undefined) throw new StartError(missingEntriesMessage(first, last))
     return decodeSegment(record, first, last)
   }
 
@@ -270,17 +268,19 @@ export class LogTree {
     if (hard === undefined || identity === undefined || base === undefined) {
       const isNew = hard === undefined && identity === undefined && base === undefined
       if (isNew && this.#segments.length === 0) return false
-      throw new StartError(`The log lacks its hard state or identity: it is damaged. ${cure}`)
+      throw new StartError(
+        `The log lacks its hard state or identity: it is damaged. ${recoveryHint}`,
+      )
     }
-    const { hardState, settled } = decodeHard(hard, 'hard')
+    const { hardState, settled } = decodeHardState(hard, 'hard')
     this.#hardState = this.#latest(hardState)
-    this.#settled = settled
+    this.#checkpointed = settled
     this.#identity = JSON.parse(textOf(identity.bytes))
     this.#base = { index: base.index, term: base.term }
     this.#installing = textOf(this.#value('installing')?.bytes ?? new Uint8Array())
-    this.#lastIndex = this.#mustBeWhole()
+    this.#lastIndex = this.#verifyContiguous()
     this.#terms.push(base.index, base.term)
-    this.#learnTerms(0, this.#segments.length - 1)
+    this.#loadTerms(0, this.#segments.length - 1)
     return true
   }
 
@@ -290,32 +290,34 @@ export class LogTree {
     if (last === undefined) return own
     const found = laterOf(own, this.#segment(last).hardState)
     if (found !== undefined) return found
-    throw new StartError(`The log's hard states contradict each other: it is damaged. ${cure}`)
+    throw new StartError(
+      `The log's hard states contradict each other: it is damaged. ${recoveryHint}`,
+    )
   }
 
-  /** Returns the last index. */
-  #mustBeWhole(): number {
+  /** Checks that no entries are missing, and returns the last index. */
+  #verifyContiguous(): number {
     let last = this.#base.index
     for (const segment of this.#segments) {
       const isNext = segment.first === last + 1 && segment.last >= segment.first
-      if (!isNext) throw new StartError(lacks(last + 1, segment.first - 1))
+      if (!isNext) throw new StartError(missingEntriesMessage(last + 1, segment.first - 1))
       last = segment.last
     }
     const { commit } = this.#hardState
-    if (last < commit) throw new StartError(lacks(last + 1, commit))
+    if (last < commit) throw new StartError(missingEntriesMessage(last + 1, commit))
     return last
   }
 
-  /** Terms never fall, so between two segments of one term all have that term. */
-  #learnTerms(from: number, to: number): void {
+  /** Bisects: terms never decrease, so all segments between two of one term have that term. */
+  #loadTerms(from: number, to: number): void {
     const [low, high] = [this.#segments[from], this.#segments[to]]
     if (low === undefined || high === undefined || from > to) return
     const { entries } = this.#segment(low)
     for (const { index, term } of entries) this.#terms.push(index, term)
     if (from === to || entries.at(-1)?.term === this.#segment(high).entries.at(-1)?.term) return
     const middle = (from + 1 + to) >> 1
-    this.#learnTerms(from + 1, middle)
-    this.#learnTerms(middle + 1, to)
+    this.#loadTerms(from + 1, middle)
+    this.#loadTerms(middle + 1, to)
   }
 
   #value(name: string) {
@@ -324,6 +326,6 @@ export class LogTree {
   }
 }
 
-export function lacks(first: number, last: number): string {
-  return `The log lacks entries between ${first} and ${last}: it is damaged. ${cure}`
+export function missingEntriesMessage(first: number, last: number): string {
+  return `The log lacks entries between ${first} and ${last}: it is damaged. ${recoveryHint}`
 }

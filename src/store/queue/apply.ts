@@ -1,13 +1,13 @@
 /**
- * The queue's state machine: rows and a command to rows and a result. Pure and deterministic, as
- * `apply` of the state (state/apply.ts).
+ * The queue's state machine: applies a command to the rows and returns a result. Pure and
+ * deterministic, like state/apply.ts.
  */
 
 import type {
   AttemptEnd,
   ChangeResult,
-  KeepResult,
-  Kept,
+  EnqueuedCall,
+  EnqueueResult,
   Limits,
   NewCall,
   QueueChanges,
@@ -15,43 +15,43 @@ import type {
   QueueLimit,
   QueueResult,
 } from './commands.ts'
-import { type Attempt, calls, fns, isEnded, type QueueRows } from './rows.ts'
-import { Work } from './work.ts'
+import { type Attempt, calls, fns, isFinished, type QueueRows } from './rows.ts'
+import { QueueTransaction } from './transaction.ts'
 
-/** How long an idempotency key counts, by the leaders' time. */
+/** TTL of an idempotency key, measured by the time that leaders stamp into commands. */
 const idempotencyMs = 24 * 3_600_000
-/** Attempts that a call remembers; older ones are only counted. */
+/** Attempts recorded per call; older ones are only counted. */
 const attemptsMax = 25
 const errorLengthMax = 500
 /** Expired rows that one `sweep` removes. */
 const sweptMax = 1000
 
-export interface Applied {
+export interface QueueApplyResult {
   readonly result: QueueResult
   readonly changes: QueueChanges
 }
 
-export function applyToQueue(rows: QueueRows, command: QueueCommand): Applied {
-  const work = new Work(rows, command.atMs)
-  work.sweep(command.type === 'sweep' ? sweptMax : undefined)
-  const result = resultOf(work, command)
-  work.done()
-  return { result, changes: work.changes }
+export function applyToQueue(rows: QueueRows, command: QueueCommand): QueueApplyResult {
+  const tx = new QueueTransaction(rows, command.atMs)
+  tx.sweep(command.type === 'sweep' ? sweptMax : undefined)
+  const result = runCommand(tx, command)
+  tx.saveTotals()
+  return { result, changes: tx.changes }
 }
 
-function resultOf(work: Work, command: QueueCommand): QueueResult {
+function runCommand(tx: QueueTransaction, command: QueueCommand): QueueResult {
   switch (command.type) {
     case 'keep':
-      return keep(work, command.calls, command.limits)
+      return enqueue(tx, command.calls, command.limits)
     case 'end':
-      work.makeRoom(0, command.limits)
-      return command.ends.map(end => endAttempt(work, end, command.limits))
+      tx.evict(0, command.limits)
+      return command.ends.map(end => endAttempt(tx, end, command.limits))
     case 'cancel':
-      return command.ids.map(id => cancel(work, id, command.keepMs))
+      return command.ids.map(id => cancel(tx, id, command.keepMs))
     case 'redrive':
-      return command.ids.map(id => redrive(work, id, command.limits))
+      return command.ids.map(id => redrive(tx, id, command.limits))
     case 'drop':
-      return command.ids.map(id => drop(work, id))
+      return command.ids.map(id => drop(tx, id))
     case 'sweep':
       return []
   }
@@ -59,16 +59,16 @@ function resultOf(work: Work, command: QueueCommand): QueueResult {
 
 // Enqueueing.
 
-function keep(work: Work, given: readonly NewCall[], limits: Limits): KeepResult {
-  const plan = planFor(work, given, limits)
+function enqueue(tx: QueueTransaction, given: readonly NewCall[], limits: Limits): EnqueueResult {
+  const plan = planFor(tx, given, limits)
   if (!plan.ok) return plan
   let bytes = 0
   for (const [at, { request }] of given.entries())
     if (plan.calls[at]?.isNew) bytes += bytesOf(request)
-  work.makeRoom(bytes, limits)
+  tx.evict(bytes, limits)
   for (const [at, kept] of plan.calls.entries()) {
     const call = given[at]
-    if (kept.isNew && call !== undefined) keepOne(work, call)
+    if (kept.isNew && call !== undefined) enqueueOne(tx, call)
   }
   return plan
 }
@@ -79,16 +79,16 @@ export function preview(
   call: NewCall,
   limits: Limits,
   atMs: number,
-): KeepResult {
-  return planFor(new Work(rows as QueueRows, atMs), [call], limits)
+): EnqueueResult {
+  return planFor(new QueueTransaction(rows as QueueRows, atMs), [call], limits)
 }
 
 /** Checks the calls of a command in order, without storing any. */
-function planFor(work: Work, given: readonly NewCall[], limits: Limits): KeepResult {
-  const planned = new Planned(work, limits)
-  const kept: Kept[] = []
+function planFor(tx: QueueTransaction, given: readonly NewCall[], limits: Limits): EnqueueResult {
+  const plan = new EnqueuePlan(tx, limits)
+  const kept: EnqueuedCall[] = []
   for (const [at, call] of given.entries()) {
-    const found = planned.add(call)
+    const found = plan.add(call)
     if (typeof found === 'string') return { ok: false, call: at, reason: found }
     kept.push(found)
   }
@@ -96,25 +96,25 @@ function planFor(work: Work, given: readonly NewCall[], limits: Limits): KeepRes
 }
 
 /** Calls of one command count against the limits together. */
-class Planned {
-  readonly #work: Work
+class EnqueuePlan {
+  readonly #tx: QueueTransaction
   readonly #limits: Limits
   readonly #ids = new Set<string>()
   readonly #keys = new Map<string, { readonly id: string; readonly request: string }>()
   readonly #waiting = new Map<string, number>()
   #bytes = 0
 
-  constructor(work: Work, limits: Limits) {
-    this.#work = work
+  constructor(tx: QueueTransaction, limits: Limits) {
+    this.#tx = tx
     this.#limits = limits
   }
 
-  add(call: NewCall): Kept | QueueLimit | 'key-reused' {
+  add(call: NewCall): EnqueuedCall | QueueLimit | 'key-reused' {
     const { id, fnId, idempotency, request } = call
-    const { rows, totals } = this.#work
+    const { rows, totals } = this.#tx
     if (idempotency !== undefined) {
       const { key } = idempotency
-      const earlier = this.#keys.get(key) ?? this.#work.idempotencyOf(key)
+      const earlier = this.#keys.get(key) ?? this.#tx.idempotencyOf(key)
       const isReused = earlier !== undefined && earlier.request !== idempotency.request
       if (isReused) return 'key-reused'
       if (earlier !== undefined) return { id: earlier.id, isNew: false }
@@ -137,11 +137,11 @@ class Planned {
   }
 }
 
-function keepOne(work: Work, call: NewCall): void {
+function enqueueOne(tx: QueueTransaction, call: NewCall): void {
   const { id, fnId, dueMs, orderKey, idempotency, request } = call
-  const keptMs = work.totals.nowMs
-  const bytes = work.keepRequest(id, fnId, request)
-  const row = work.enter(id, {
+  const keptMs = tx.totals.nowMs
+  const bytes = tx.storeRequest(id, fnId, request)
+  const row = tx.enqueue(id, {
     fnId,
     state: 'held',
     seq: 0,
@@ -155,70 +155,70 @@ function keepOne(work: Work, call: NewCall): void {
     bytes,
     attempts: [],
   })
-  work.rows.put(calls, id, row)
+  tx.rows.put(calls, id, row)
   if (idempotency === undefined) return
-  work.keepIdempotencyKey(idempotency.key, id, idempotency.request, idempotencyMs)
+  tx.storeIdempotencyKey(idempotency.key, id, idempotency.request, idempotencyMs)
 }
 
 function bytesOf({ head, body, file }: NewCall['request']): number {
   return head.length + body.length + (file?.bytes ?? 0)
 }
 
-// Ends of attempts.
+// Results of attempts.
 
-function endAttempt(work: Work, end: AttemptEnd, limits: Limits): ChangeResult {
-  const row = work.rows.get(calls, end.id)
+function endAttempt(tx: QueueTransaction, end: AttemptEnd, limits: Limits): ChangeResult {
+  const row = tx.rows.get(calls, end.id)
   if (row === undefined) return 'unknown'
-  if (isEnded(row)) return 'ended'
+  if (isFinished(row)) return 'ended'
   if (row.state === 'held' || row.attempt !== end.attempt) return 'stale'
   const { startedMs, endedMs, nodeId, status } = end
   const error = end.error.slice(0, errorLengthMax)
-  const made: Attempt = { startedMs, endedMs, nodeId, status, error }
-  const attempts = [...row.attempts, made].slice(-attemptsMax)
+  const attempt: Attempt = { startedMs, endedMs, nodeId, status, error }
+  const attempts = [...row.attempts, attempt].slice(-attemptsMax)
   if (end.outcome === 'retry' || end.outcome === 'lost') {
-    work.withdraw(row)
+    tx.withdraw(row)
     const attemptsBefore = row.attemptsBefore + (end.outcome === 'lost' ? 1 : 0)
     const next = { ...row, attempts, attemptsBefore, attempt: row.attempt + 1, dueMs: end.dueMs }
-    work.rows.put(calls, end.id, work.offer(end.id, next))
+    tx.rows.put(calls, end.id, tx.offer(end.id, next))
     return 'ok'
   }
-  // Nothing evicts failed calls, so their responses are kept only while half of the room is free.
-  const isTight = work.totals.bytes - work.totals.doneBytes > limits.bytesMax / 2
-  const answer = end.outcome === 'failed' && isTight ? undefined : end.answer
-  work.end(end.id, { ...row, attempts }, end.outcome, end.keepMs, answer)
+  // Failed calls are never evicted, so their responses are stored only if half the space is free.
+  const isLowOnSpace = tx.totals.bytes - tx.totals.doneBytes > limits.bytesMax / 2
+  const response = end.outcome === 'failed' && isLowOnSpace ? undefined : end.answer
+  tx.finish(end.id, { ...row, attempts }, end.outcome, end.keepMs, response)
   for (const call of end.followUps) {
-    if (work.rows.get(calls, call.id) === undefined) keepOne(work, call)
+    if (tx.rows.get(calls, call.id) === undefined) enqueueOne(tx, call)
   }
   return 'ok'
 }
 
-function cancel(work: Work, id: string, keepMs: number): ChangeResult {
-  const row = work.rows.get(calls, id)
+function cancel(tx: QueueTransaction, id: string, keepMs: number): ChangeResult {
+  const row = tx.rows.get(calls, id)
   if (row === undefined) return 'unknown'
-  if (isEnded(row)) return 'ended'
-  work.end(id, row, 'cancelled', keepMs)
+  if (isFinished(row)) return 'ended'
+  tx.finish(id, row, 'cancelled', keepMs)
   return 'ok'
 }
 
-// Operations on calls that have ended.
+// Operations on finished calls.
 
-function redrive(work: Work, id: string, limits: Limits): ChangeResult {
-  const row = work.rows.get(calls, id)
+function redrive(tx: QueueTransaction, id: string, limits: Limits): ChangeResult {
+  const row = tx.rows.get(calls, id)
   if (row === undefined) return 'unknown'
-  if (!isEnded(row)) return 'waiting'
-  if (work.totals.waiting >= limits.waitingMax) return 'queue-full'
+  if (!isFinished(row)) return 'waiting'
+  if (tx.totals.waiting >= limits.waitingMax) return 'queue-full'
   const { attempt } = row
-  const revived = work.revive(id, row)
-  const dueMs = work.totals.nowMs
+  const revived = tx.revive(id, row)
+  const dueMs = tx.totals.nowMs
   const next = { ...revived, dueMs, attempt: attempt + 1, attemptsBefore: attempt }
-  work.rows.put(calls, id, work.enter(id, next))
+  tx.rows.put(calls, id, tx.enqueue(id, next))
   return 'ok'
 }
 
-function drop(work: Work, id: string): ChangeResult {
-  const row = work.rows.get(calls, id)
+function drop(tx: QueueTransaction, id: string): ChangeResult {
+  const row = tx.rows.get(calls, id)
   if (row === undefined) return 'unknown'
-  if (!isEnded(row)) return 'waiting'
-  work.forget(id, row)
+  if (!isFinished(row)) return 'waiting'
+  tx.remove(id, row)
   return 'ok'
 }

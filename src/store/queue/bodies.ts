@@ -7,8 +7,8 @@ import { createHash, randomBytes } from 'node:crypto'
 import { mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { FndError } from '../../errors.ts'
-import { fsyncDir, writeAll } from '../fsync.ts'
+import { FndError } from '../../base/errors.ts'
+import { fsyncDir, writeAll } from '../../base/fsync.ts'
 import type { FileRef } from './commands.ts'
 
 const namePattern = /^[0-9a-f]{64}$/
@@ -18,8 +18,10 @@ export class Bodies {
   readonly #dir: string
   readonly #drafts: string
   readonly #isUsed: (hash: string) => boolean
+  /** New files that were renamed into place but whose directory is not fsynced yet. */
+  readonly #unsynced = new Set<string>()
 
-  /** `isUsed` says whether the queue has a call that needs this file. */
+  /** `isUsed` returns whether a queued call refers to the file. */
   constructor(dir: string, isUsed: (hash: string) => boolean) {
     this.#dir = dir
     this.#drafts = join(dir, draftsName)
@@ -29,8 +31,8 @@ export class Bodies {
   }
 
   /**
-   * Keeps what `stream` yields. Rejects with `FndError` `request-too-large`, `disk-full`, or
-   * what `check` throws; then no file stays.
+   * Stores what `stream` yields. Rejects with `FndError` `request-too-large`, `disk-full`, or
+   * whatever `check` throws, and then leaves no file behind.
    */
   async put(
     stream: AsyncIterable<Uint8Array>,
@@ -39,10 +41,12 @@ export class Bodies {
   ): Promise<FileRef> {
     const draft = join(this.#drafts, randomBytes(12).toString('hex'))
     try {
-      const ref = await written(stream, draft, bytesMax)
+      const ref = await writeAndHash(stream, draft, bytesMax)
       check?.(ref)
+      if (this.sizeOf(ref.hash) === undefined) this.#unsynced.add(ref.hash)
       renameSync(draft, join(this.#dir, ref.hash))
       await fsyncDir(this.#dir)
+      this.#unsynced.delete(ref.hash)
       return ref
     } catch (cause) {
       await rm(draft, { force: true })
@@ -51,11 +55,17 @@ export class Bodies {
     }
   }
 
-  /** Whether the file is here. Also renews its grace period, since no call may name it yet. */
-  keep(hash: string): boolean {
-    if (this.sizeOf(hash) === undefined) return false
+  /** Returns whether the file exists, and renews its grace period: no call may refer to it yet. */
+  touch(hash: string): boolean {
+    if (this.sizeOf(hash) === undefined || this.#unsynced.has(hash)) return false
     utimesSync(join(this.#dir, hash), new Date(), new Date())
     return true
+  }
+
+  /** Lists the files that are durable on this node. */
+  async listStored(): Promise<Set<string>> {
+    const names = await readdir(this.#dir)
+    return new Set(names.filter(name => name !== draftsName && !this.#unsynced.has(name)))
   }
 
   sizeOf(hash: string): number | undefined {
@@ -63,7 +73,7 @@ export class Bodies {
     return statSync(join(this.#dir, hash), { throwIfNoEntry: false })?.size
   }
 
-  /** The stream fails when the file is not here. */
+  /** The stream fails if this node does not have the file. */
   read(hash: string): ReadableStream<Uint8Array> {
     return Bun.file(join(this.#dir, hash)).stream()
   }
@@ -83,7 +93,7 @@ export class Bodies {
 }
 
 /** Writes and fsyncs a file; its directory is not fsynced. */
-async function written(
+async function writeAndHash(
   stream: AsyncIterable<Uint8Array>,
   path: string,
   bytesMax: number,

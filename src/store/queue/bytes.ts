@@ -3,7 +3,7 @@
  * bytes after their length. Integers are handled byte by byte, which is faster than the methods of
  * `Buffer`.
  */
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
 
 const uint32Values = 2 ** 32
 const uint48Max = 2 ** 48 - 1
@@ -12,18 +12,18 @@ const slabBytes = 256 * 1024
 
 export class ByteWriter {
   #bytes = Buffer.allocUnsafe(slabBytes)
-  /** Where the record begins that is being written. */
+  /** Start of the record being written. */
   #start = 0
   #at = 0
 
   u8(value: number): this {
-    this.#need(1)
+    this.#reserve(1)
     this.#bytes[this.#at++] = value
     return this
   }
 
   u32(value: number): this {
-    this.#need(4)
+    this.#reserve(4)
     this.#put32(value)
     return this
   }
@@ -31,7 +31,7 @@ export class ByteWriter {
   /** For timestamps and counters that only grow. */
   u48(value: number): this {
     assert(value >= 0 && value <= uint48Max, 'a number fits its field')
-    this.#need(6)
+    this.#reserve(6)
     this.#put32(value % uint32Values)
     const high = Math.floor(value / uint32Values)
     this.#bytes[this.#at++] = high
@@ -41,18 +41,18 @@ export class ByteWriter {
 
   text(text: string): this {
     // One UTF-16 unit takes at most three bytes of UTF-8.
-    this.#need(4 + 3 * text.length)
+    this.#reserve(4 + 3 * text.length)
     const length = text === '' ? 0 : this.#bytes.write(text, this.#at + 4, 'utf8')
     this.#put32(length)
     this.#at += length
     return this
   }
 
-  piece(piece: Uint8Array): this {
-    this.#need(4 + piece.length)
-    this.#put32(piece.length)
-    if (piece.length > 0) this.#bytes.set(piece, this.#at)
-    this.#at += piece.length
+  blob(blob: Uint8Array): this {
+    this.#reserve(4 + blob.length)
+    this.#put32(blob.length)
+    if (blob.length > 0) this.#bytes.set(blob, this.#at)
+    this.#at += blob.length
     return this
   }
 
@@ -71,15 +71,15 @@ export class ByteWriter {
     bytes[this.#at++] = value >>> 24
   }
 
-  #need(count: number): void {
+  #reserve(count: number): void {
     if (this.#at + count <= this.#bytes.length) return
-    const begun = this.#bytes.subarray(this.#start, this.#at)
-    const length = begun.length + count
+    const partial = this.#bytes.subarray(this.#start, this.#at)
+    const length = partial.length + count
     const fresh = Buffer.allocUnsafe(length > slabBytes / 2 ? 2 * length : slabBytes)
-    fresh.set(begun)
+    fresh.set(partial)
     this.#bytes = fresh
     this.#start = 0
-    this.#at = begun.length
+    this.#at = partial.length
   }
 }
 
@@ -122,7 +122,7 @@ export class ByteReader {
   }
 
   /** Returns a view, which keeps the whole source alive. */
-  piece(): Uint8Array {
+  blob(): Uint8Array {
     const length = this.u32()
     const at = this.#take(length)
     return length === 0 ? noBytes : this.#bytes.subarray(at, at + length)
@@ -131,7 +131,7 @@ export class ByteReader {
   #take(count: number): number {
     const at = this.#at
     this.#at += count
-    if (this.#at > this.#bytes.length) throw new RangeError('a record of the queue ends early')
+    if (this.#at > this.#bytes.length) throw new RangeError('a queue record is truncated')
     return at
   }
 }

@@ -1,11 +1,14 @@
-/** The queue's commands and their results. No effects. */
+/**
+ * The queue's commands and their results. Field names and string values are part of the format:
+ * commands are forwarded between nodes, and the JSON of each result goes into the queue's hash.
+ */
 
-/** A request or an answer. Its head is opaque to the store. */
+/** A request or a response. Its head is opaque to the store. */
 export interface Content {
   readonly head: Uint8Array
   /** Empty when the body is in a file. */
   readonly body: Uint8Array
-  /** The body by its SHA-256 and its length, when it is too long for an entry. */
+  /** Refers to the body's file, if the body is too long for a log entry. */
   readonly file?: FileRef | undefined
 }
 
@@ -20,7 +23,7 @@ export interface NewCall {
   readonly fnId: string
   /** The earliest time to run; a past time means at once. */
   readonly dueMs: number
-  /** Calls of a function with the same key run one after the other, as they came; `''` for none. */
+  /** A function's calls with the same key run one at a time, in order of arrival; `''` for none. */
   readonly orderKey: string
   readonly idempotency?: Idempotency | undefined
   readonly request: Content
@@ -37,35 +40,36 @@ export interface Idempotency {
 }
 
 export interface Limits {
-  /** Calls that wait, of all functions. */
+  /** Limit of waiting calls across all functions. */
   readonly waitingMax: number
-  /** Limit of all stored bytes, for waiting and ended calls. */
+  /** Limit of all stored bytes, for waiting and finished calls. */
   readonly bytesMax: number
   readonly idempotencyMax: number
   /** Limit of stored successful calls. The oldest are evicted, also when bytes run short. */
   readonly doneMax: number
 }
 
-/** How an attempt ended, and with it the call, unless it is to run again. */
+/** The result of an attempt. It finishes the call unless the call is to be retried. */
 export interface AttemptEnd {
   readonly id: string
   /** The call's `attempt` when it was dispatched. */
   readonly attempt: number
   /** `lost` is a retry that does not count against the call's attempts: it may never have begun. */
   readonly outcome: 'done' | 'failed' | 'retry' | 'lost'
-  /** When it is to run again. */
+  /** When to retry. */
   readonly dueMs: number
-  /** How long the result is retained after the end. */
+  /** How long the result is retained after the call finishes. */
   readonly keepMs: number
   readonly startedMs: number
   readonly endedMs: number
   readonly nodeId: number
-  /** HTTP status of the answer; 0 when there was none. */
+  /** HTTP status of the response; 0 if there was none. */
   readonly status: number
   /** Why the attempt failed; `''` on success. */
   readonly error: string
+  /** The function's response. */
   readonly answer?: Content | undefined
-  /** Calls that are enqueued with a final end, whatever the limits: nobody could be refused. */
+  /** Calls to enqueue when this one finishes. They bypass the limits: no caller could retry. */
   readonly followUps: readonly NewCall[]
 }
 
@@ -81,6 +85,7 @@ export type QueueCommand =
       readonly limits: Limits
       readonly calls: readonly NewCall[]
     }
+  /** Records the results of attempts. */
   | {
       readonly type: 'end'
       readonly atMs: number
@@ -94,30 +99,30 @@ export type QueueCommand =
       readonly keepMs: number
       readonly ids: readonly string[]
     }
-  /** Calls that ended run again, with the same request. */
+  /** Runs finished calls again, with the same request. */
   | {
       readonly type: 'redrive'
       readonly atMs: number
       readonly limits: Limits
       readonly ids: readonly string[]
     }
-  /** Forgets calls that ended. */
+  /** Deletes finished calls. */
   | { readonly type: 'drop'; readonly atMs: number; readonly ids: readonly string[] }
   /** Removes expired rows. Other commands do so too, a few at a time. */
   | { readonly type: 'sweep'; readonly atMs: number }
 
 /**
- * Which limit was reached: calls of the function that wait, calls that wait in all, bytes in all,
- * or idempotency keys.
+ * The limit that was reached: the function's waiting calls, all waiting calls, total bytes, or
+ * idempotency keys.
  */
 export type QueueLimit = 'function-full' | 'queue-full' | 'bytes-full' | 'idempotency-full'
 
-export type KeepResult =
-  | { readonly ok: true; readonly calls: readonly Kept[] }
+export type EnqueueResult =
+  | { readonly ok: true; readonly calls: readonly EnqueuedCall[] }
   /** `call` is the index of the refused call in the command. Nothing was stored. */
   | { readonly ok: false; readonly call: number; readonly reason: QueueLimit | 'key-reused' }
 
-export interface Kept {
+export interface EnqueuedCall {
   /** The earlier call's id, if the idempotency key was used before. */
   readonly id: string
   /** False for a duplicate. */
@@ -127,11 +132,11 @@ export interface Kept {
 /** The result for one id of a command. */
 export type ChangeResult =
   | 'ok'
-  /** There is no such call, or not any more. */
+  /** The call does not exist, or no longer does. */
   | 'unknown'
-  /** The call has ended already. */
+  /** The call has already finished. */
   | 'ended'
-  /** The call has not ended, so it cannot be dropped or redriven. */
+  /** The call has not finished, so it cannot be dropped or redriven. */
   | 'waiting'
   /** The attempt is not the call's current one. */
   | 'stale'
@@ -140,13 +145,13 @@ export type ChangeResult =
 /** One for each id, in order. */
 export type ChangeResults = readonly ChangeResult[]
 
-export type QueueResult = KeepResult | ChangeResults
+export type QueueResult = EnqueueResult | ChangeResults
 
 /** The effects of a command, for listeners that track the queue in memory. */
 export interface QueueChanges {
   /** Functions with a new call to dispatch, and when the first is due; 0 for now. */
   readonly offered: ReadonlyMap<string, number>
-  /** Calls that ended. */
+  /** Calls that finished. */
   readonly endedIds: readonly string[]
   /** A snapshot was installed, so everything may have changed. */
   readonly isReset: boolean

@@ -1,65 +1,34 @@
-/**
- * The queue as a state machine of the log, beside that of the state. Its rows are on the disk as of
- * some entry; what was applied since is in memory, and a start applies it again from the log. So
- * nothing has to be flushed for an answer, and thousands of changes are one transaction, which a
- * thread writes while the next ones come.
- */
-import { assert, FndError, StartError } from '../../errors.ts'
+/** The queue as a second state machine of the log. Changes are written in the background. */
+import { assert, FndError, StartError } from '../../base/errors.ts'
 import type { CommittedEntry, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
+import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
 import { applyToQueue } from './apply.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
+import { encodeWithChecksum, verifyChecksum } from './checksum.ts'
 import type { QueueChanges, QueueResult } from './commands.ts'
-import { decodeEntry, isOfQueue } from './entry.ts'
-import { Layers } from './layers.ts'
+import { decodeEntry, isQueueEntry } from './entry.ts'
 import type { QueueRecords } from './ports.ts'
 import type { QueueRows } from './rows.ts'
-import { sealed, unsealed } from './seal.ts'
-
-export interface QueueDbLimits {
-  /** Rows, bytes and entries in memory after which they are written. */
-  readonly rowsMax: number
-  readonly bytesMax: number
-  readonly entriesMax: number
-  /** Applying stalls when memory holds this multiple of those limits. */
-  readonly heldFactor: number
-  /** Retry delay after the disk was full. */
-  readonly retryMs: number
-}
-
-export const queueDbLimits: QueueDbLimits = {
-  rowsMax: 4096,
-  bytesMax: 4 * 1024 * 1024,
-  entriesMax: 1000,
-  heldFactor: 4,
-  retryMs: 1000,
-}
+import { WriteBackCache } from './write-back-cache.ts'
 
 export interface QueueDbOptions {
   readonly records: QueueRecords
   readonly scheduler: Scheduler
-  readonly limits?: Partial<QueueDbLimits>
-}
-
-type Flushed = (error: Error | undefined, durableIndex: number) => void
-
-interface Waiting {
-  /** The applied index when the request was made. */
-  readonly index: number
-  readonly done: Flushed
+  readonly limits?: Partial<WriteBackLimits>
 }
 
 /** The queue's position in the log. */
-interface Point {
+interface LogPosition {
   readonly index: number
   /** Running hash over every entry of the queue and its result. */
   readonly hash: bigint
 }
 
-const pointWriter = new ByteWriter()
-const pointKey = 'm'
+const positionWriter = new ByteWriter()
+const positionKey = 'm'
 const formatVersion = 1
-const firstPoint: Point = { index: 0, hash: 0n }
+const initialPosition: LogPosition = { index: 0, hash: 0n }
 
 const noRecords: QueueRecords = { get: busy, keys: busy, write: busy, close: async () => undefined }
 
@@ -68,36 +37,34 @@ function busy(): never {
 }
 
 export class QueueDb {
-  readonly #scheduler: QueueDbOptions['scheduler']
-  readonly #limits: QueueDbLimits
+  readonly #writeBack: WriteBack<LogPosition>
   #records: QueueRecords
-  #rows: Layers
-  #at: Point = firstPoint
-  /** The position that is durable. */
-  #durable: Point = firstPoint
-  #state: 'idle' | 'writing' | 'full' | 'failed' = 'idle'
-  #fault: Error | undefined
-  /** When the disk was full. */
-  #fullMs = 0
-  #waiting: Waiting[] = []
+  #rows: WriteBackCache
   #onChanges: ((changes: QueueChanges) => void) | undefined
 
-  /** Throws `StartError` when the records are damaged, or of a newer version. */
+  /** Throws `StartError` if the records are corrupt or from a newer version. */
   constructor({ records, scheduler, limits }: QueueDbOptions) {
-    this.#scheduler = scheduler
-    this.#limits = { ...queueDbLimits, ...limits }
+    this.#writeBack = new WriteBack({
+      scheduler,
+      limits,
+      initial: initialPosition,
+      changes: () => this.#rows,
+      write: (at, isRetry, done) => this.#write(at, isRetry, done),
+      onDurable: () => this.#rows.dropFrozen(),
+    })
     this.#records = records
-    this.#rows = new Layers(records)
+    this.#rows = new WriteBackCache(records)
     this.#load()
   }
 
   get appliedIndex(): number {
-    return this.#at.index
+    return this.#writeBack.at.index
   }
 
-  /** Equal on all nodes at the same index; `''` before there was anything in the queue. */
+  /** Equal on all nodes at the same index; `''` if the queue was never used. */
   get hash(): string {
-    return this.#at.hash === 0n ? '' : this.#at.hash.toString(16).padStart(16, '0')
+    const { hash } = this.#writeBack.at
+    return hash === 0n ? '' : hash.toString(16).padStart(16, '0')
   }
 
   /** False while a snapshot is being installed. */
@@ -109,55 +76,33 @@ export class QueueDb {
     return this.#rows
   }
 
-  /** One listener, told after each entry, before `apply` returns, and by `become`. */
+  /** Sets the only listener. It is called after each entry, during `apply`, and by `attach`. */
   onChanges(listener: (changes: QueueChanges) => void): void {
     this.#onChanges = listener
   }
 
-  /**
-   * Throws `FndError` `write-overload` or `disk-full` while too much waits for the disk; any other
-   * error is fatal. If it returns, the next `apply` is accepted.
-   */
-  mustHaveRoom(): void {
-    if (this.#fault !== undefined) throw this.#fault
-    const { rowsMax, bytesMax, heldFactor } = this.#limits
-    const isMuch =
-      this.#rows.count >= rowsMax * heldFactor || this.#rows.bytes >= bytesMax * heldFactor
-    if (!isMuch) return
-    this.#writeIfDue()
-    if (this.#state === 'writing') throw new FndError('write-overload')
-    if (this.#state === 'full') throw new FndError('disk-full')
+  checkCapacity(): void {
+    this.#writeBack.checkCapacity()
   }
 
   /** An entry at or below the applied index is skipped; its result is undefined. */
   apply(entries: readonly CommittedEntry[]): readonly (QueueResult | undefined)[] {
-    const [old, fresh] = splitAt(entries, this.#at.index)
+    const [old, fresh] = splitAt(entries, this.#writeBack.at.index)
     const results: (QueueResult | undefined)[] = old.map(() => undefined)
     for (const entry of fresh) {
-      assert(entry.index === this.#at.index + 1, 'entries are applied without gaps')
+      assert(entry.index === this.#writeBack.at.index + 1, 'entries are applied without gaps')
       results.push(this.#applyOne(entry))
     }
-    this.#writeIfDue()
+    this.#writeBack.writeIfDue()
     return results
   }
 
-  /** `done` with the index up to which everything survives a loss of power, in a later turn. */
-  flush(done: Flushed): void {
-    const { index } = this.#at
-    if (this.#state === 'failed' || index === this.#durable.index) {
-      return this.#scheduler.soon(() => done(this.#fault, index))
-    }
-    this.#waiting.push({ index, done })
-    if (this.#state !== 'writing') this.#write()
+  flush(done: FlushCallback): void {
+    this.#writeBack.flush(done)
   }
 
-  /** `done` when all that is applied is on the disk, however long there is no room for it. */
   whenDurable(done: (error: Error | undefined) => void): void {
-    const { index } = this.#at
-    this.flush((error, durableIndex) => {
-      if (error !== undefined || durableIndex >= index) return done(error)
-      this.#scheduler.after(this.#limits.retryMs, () => this.whenDurable(done))
-    })
+    this.#writeBack.whenDurable(done)
   }
 
   /**
@@ -165,47 +110,40 @@ export class QueueDb {
    * replaced. Durable after the next flush.
    */
   rebase(index: number): void {
-    this.#at = { ...this.#at, index }
-    this.#durable = { ...this.#durable, index: -1 }
+    this.#writeBack.rebase(index)
   }
 
-  /** Releases the records; reads get `write-overload` until `become`. */
+  /** Releases the records; reads get `write-overload` until `attach`. */
   detach(): void {
-    assert(this.#state !== 'writing', 'nothing is under way')
     this.#records = noRecords
-    this.#rows = new Layers(noRecords)
+    this.#rows = new WriteBackCache(noRecords)
   }
 
   /** Switches to the records of an installed snapshot. */
-  become(records: QueueRecords): void {
+  attach(records: QueueRecords): void {
     this.#records = records
-    this.#rows = new Layers(records)
-    if (this.#state === 'full') this.#state = 'idle'
+    this.#rows = new WriteBackCache(records)
     this.#load()
     this.#onChanges?.({ offered: new Map(), endedIds: [], isReset: true })
   }
 
   #applyOne({ index, kind, bytes }: CommittedEntry): QueueResult | undefined {
-    if (kind !== 'normal' || !isOfQueue(bytes)) {
-      this.#at = { index, hash: this.#at.hash }
+    if (kind !== 'normal' || !isQueueEntry(bytes)) {
+      this.#writeBack.at = { index, hash: this.#writeBack.at.hash }
       return undefined
     }
     const { result, changes } = applyToQueue(this.#rows, decodeEntry(bytes))
     const text = `${index} ${JSON.stringify(result)}`
-    const hash = Bun.hash.xxHash64(text, Bun.hash.xxHash64(bytes, this.#at.hash))
-    this.#at = { index, hash }
+    const hash = Bun.hash.xxHash64(text, Bun.hash.xxHash64(bytes, this.#writeBack.at.hash))
+    this.#writeBack.at = { index, hash }
     this.#onChanges?.(changes)
     return result
   }
 
   #load(): void {
-    const bytes = this.#records.get(pointKey)
-    if (bytes === undefined) {
-      this.#at = firstPoint
-      this.#durable = firstPoint
-      return
-    }
-    const reader = new ByteReader(unsealed(bytes, pointKey))
+    const bytes = this.#records.get(positionKey)
+    if (bytes === undefined) return this.#writeBack.reset(initialPosition)
+    const reader = new ByteReader(verifyChecksum(bytes, positionKey))
     const version = reader.u8()
     if (version > formatVersion) {
       throw new StartError(
@@ -213,60 +151,15 @@ export class QueueDb {
           'was used by a newer fnd: start that version or a later one.',
       )
     }
-    this.#at = { index: reader.u48(), hash: BigInt(reader.text()) }
-    this.#durable = this.#at
+    this.#writeBack.reset({ index: reader.u48(), hash: BigInt(reader.text()) })
   }
 
-  // Writing to the disk.
-
-  #writeIfDue(): void {
-    const { rowsMax, bytesMax, entriesMax, retryMs } = this.#limits
-    if (this.#state === 'writing' || this.#state === 'failed') return
-    const isDue =
-      this.#durable.index < 0 ||
-      this.#rows.count >= rowsMax ||
-      this.#rows.bytes >= bytesMax ||
-      this.#at.index - this.#durable.index >= entriesMax
-    if (!isDue) return
-    const isTooSoon =
-      this.#state === 'full' && this.#scheduler.monotonicMs() - this.#fullMs < retryMs
-    if (!isTooSoon) this.#write()
-  }
-
-  #write(): void {
-    const at = this.#state === 'full' ? this.#written : this.#at
-    const change = this.#state === 'full' ? this.#rows.frozen() : this.#rows.freeze()
-    this.#written = at
-    this.#state = 'writing'
-    const point = sealed(pointWriter, writer =>
+  #write(at: LogPosition, isRetry: boolean, done: (error: FndError | undefined) => void): void {
+    const change = isRetry ? this.#rows.frozen() : this.#rows.freeze()
+    const position = encodeWithChecksum(positionWriter, writer =>
       writer.u8(formatVersion).u48(at.index).text(at.hash.toString()),
     )
-    const put = [...change.put, [pointKey, point] as const]
-    this.#records.write({ removed: change.removed, put }, error => this.#ended(at, error))
-  }
-
-  /** The position of the current transaction, or of the one that found the disk full. */
-  #written: Point = firstPoint
-
-  #ended(at: Point, error: FndError | undefined): void {
-    if (error === undefined) {
-      this.#rows.melt()
-      this.#durable = at
-      this.#state = 'idle'
-      this.#tell(at.index)
-      if (this.#waiting.length > 0) this.#write()
-      return
-    }
-    this.#state = error.code === 'disk-full' ? 'full' : 'failed'
-    if (this.#state === 'full') this.#fullMs = this.#scheduler.monotonicMs()
-    else this.#fault = error
-    this.#tell(Number.POSITIVE_INFINITY)
-  }
-
-  /** Notifies the waiters whose index is now durable. */
-  #tell(index: number): void {
-    const told = this.#waiting.filter(waiting => waiting.index <= index)
-    this.#waiting = this.#waiting.filter(waiting => waiting.index > index)
-    for (const { done } of told) done(this.#fault, this.#durable.index)
+    const put = [...change.put, [positionKey, position] as const]
+    this.#records.write({ removed: change.removed, put }, done)
   }
 }

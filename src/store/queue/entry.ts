@@ -1,17 +1,17 @@
 /**
- * Commands of the queue as entries of the log: a byte of 128 or more that says which, the leader's
- * time, and the fields. Commands of the state are JSON behind a byte below 128 (state/codec.ts).
+ * Encodes queue commands as log entries: a type byte from 128 to 191, the leader's time, and the
+ * fields. State commands are JSON after a byte below 128 (state/codec.ts).
  */
-import { StartError } from '../../errors.ts'
+import { StartError } from '../../base/errors.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
 import type { AttemptEnd, Content, Limits, NewCall, QueueCommand } from './commands.ts'
 
-/** All members must understand commands of this version before one of the queue is proposed. */
+/** The command version that all members must support before a queue command is proposed. */
 export const queueVersion = 4
 
-/** A longer body goes into a file, of which the entry has the hash. */
+/** A longer body is stored in a file, and the entry holds its hash. */
 export const inlineBytesMax = 64 * 1024
-/** Calls that are kept, ended or changed by one command. */
+/** Limit of calls that one command enqueues, finishes or changes. */
 export const callsMax = 1000
 
 const kinds: Readonly<Record<QueueCommand['type'], number>> = {
@@ -24,9 +24,10 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
 }
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 
-/** Whether an entry is a command of the queue; an empty one is not. */
-export function isOfQueue(bytes: Uint8Array): boolean {
-  return (bytes[0] ?? 0) >= 128
+/** Whether an entry holds a queue command; an empty entry does not. */
+export function isQueueEntry(bytes: Uint8Array): boolean {
+  const kind = bytes[0] ?? 0
+  return kind >= 128 && kind < 192
 }
 
 /** Shared, since the log releases its entries soon. */
@@ -60,7 +61,7 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
   return writer.take()
 }
 
-/** Throws `StartError` at a kind it does not know: to guess would make this node differ. */
+/** Throws `StartError` for an unknown kind, since guessing could make this replica diverge. */
 export function decodeEntry(bytes: Uint8Array): QueueCommand {
   const reader = new ByteReader(bytes)
   const kind = reader.u8()
@@ -80,7 +81,7 @@ export function decodeEntry(bytes: Uint8Array): QueueCommand {
       return { type: 'sweep', atMs }
   }
   throw new StartError(
-    `The log holds a command of the queue of kind ${kind}, which this fnd does not know. The ` +
+    `The log holds a queue command of kind ${kind}, which this fnd does not know. The ` +
       'data directory was used by a newer fnd: start that version or a later one.',
   )
 }
@@ -161,15 +162,15 @@ function readEnd(reader: ByteReader): AttemptEnd {
 
 export function writeContent(writer: ByteWriter, { head, body, file }: Content): void {
   writer
-    .piece(head)
-    .piece(body)
+    .blob(head)
+    .blob(body)
     .text(file?.hash ?? '')
   if (file !== undefined) writer.u48(file.bytes)
 }
 
 export function readContent(reader: ByteReader): Content {
-  const head = reader.piece()
-  const body = reader.piece()
+  const head = reader.blob()
+  const body = reader.blob()
   const hash = reader.text()
   return { head, body, file: hash === '' ? undefined : { hash, bytes: reader.u48() } }
 }

@@ -2,8 +2,8 @@
 
 import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
-import { openEnvironment } from '../lmdb-file.ts'
-import { LmdbRecords } from '../lmdb-records.ts'
+import { openEnvironment } from '../disk/lmdb-file.ts'
+import { LmdbRecords } from '../disk/lmdb-records.ts'
 import { freeBytesOf } from '../log/free-space.ts'
 import type { QueueRecords } from './ports.ts'
 

@@ -1,16 +1,16 @@
 /** The queue's storage interface, which the simulation replaces. */
-import type { FndError } from '../../errors.ts'
+import type { FndError } from '../../base/errors.ts'
 
 /** A transactional key-value store with ASCII keys: LMDB (lmdb.ts). */
 export interface QueueRecords {
   /** Throws `StartError` when it cannot be read. */
   get(key: string): Uint8Array | undefined
-  /** Ascending, from `from` on: those that begin with `start`, at most `max`. */
+  /** Up to `max` keys with the prefix `start`, ascending from `from`. */
   keys(from: string, start: string, max: number): readonly string[]
   /**
-   * One transaction. `done` is called in a later turn, when it is on the disk; until then records
-   * may be read as before or as after it. With `FndError` `disk-full` nothing of it was kept, with
-   * any other nothing may be written any more. One at a time.
+   * Writes one transaction, and calls `done` in a later turn once it is durable; until then reads
+   * may see the old or the new records. After `FndError` `disk-full` none of it was stored. After
+   * any other error nothing more may be written. One write at a time.
    */
   write(change: RecordWrite, done: (error: FndError | undefined) => void): void
   /** Must not be called during a write. */

@@ -1,11 +1,11 @@
-/** The durable queue as the rest of fnd uses it: what it holds (reads.ts), and how to change it. */
+/** The durable queue's interface for the rest of fnd: reads (reads.ts) and proposals. */
 
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
 import type { Group } from '../../raft/group.ts'
 import { preview } from './apply.ts'
 import type { Bodies } from './bodies.ts'
 import type {
-  KeepResult,
+  EnqueueResult,
   Limits,
   NewCall,
   QueueChanges,
@@ -16,7 +16,7 @@ import type { QueueDb } from './db.ts'
 import { callsMax, encodeEntry, queueVersion } from './entry.ts'
 import { QueueReads } from './reads.ts'
 
-export interface QueueParts {
+export interface QueueDeps {
   readonly db: QueueDb
   readonly group: Pick<Group, 'propose'>
   /** The command version that the cluster uses. */
@@ -29,48 +29,48 @@ export interface QueueParts {
 const keyPattern = /^[!-~]{1,128}$/
 
 export class Queue extends QueueReads {
-  readonly #parts: QueueParts
+  readonly #deps: QueueDeps
   readonly #listeners = new Set<(changes: QueueChanges) => void>()
 
-  constructor(parts: QueueParts) {
-    super(parts.db)
-    this.#parts = parts
-    parts.db.onChanges(changes => {
+  constructor(deps: QueueDeps) {
+    super(deps.db)
+    this.#deps = deps
+    deps.db.onChanges(changes => {
       for (const listener of this.#listeners) listener(changes)
     })
   }
 
-  /** Bodies that are too long for a command: put there first, on a majority of nodes. */
+  /** Bodies too long for a command. They must be stored on a majority before it is proposed. */
   get bodies(): Bodies {
-    return this.#parts.bodies
+    return this.#deps.bodies
   }
 
   /** Size of the queue's file. */
   get fileBytes(): number {
-    return this.#parts.fileBytes()
+    return this.#deps.fileBytes()
   }
 
-  /** The result that enqueueing a call would have, by this replica. */
-  preview(call: NewCall, limits: Limits): KeepResult {
-    return preview(this.#parts.db.rows, call, limits, Date.now())
+  /** The result that enqueueing a call would have, according to this replica. */
+  preview(call: NewCall, limits: Limits): EnqueueResult {
+    return preview(this.#deps.db.rows, call, limits, Date.now())
   }
 
   get isReadable(): boolean {
-    return this.#parts.db.isReadable
+    return this.#deps.db.isReadable
   }
 
   /**
-   * Resolves when the command is durable on a majority and applied here. Rejects with `FndError`:
-   * `no-leader` when this member does not lead, `upgrade-pending`, `request-too-large`, or any
+   * Resolves once the command is committed and applied locally. Rejects with `FndError`:
+   * `no-leader` if this member is not the leader, `upgrade-pending`, `request-too-large`, or any
    * other error of a proposal. A full queue is a result, which names the limit.
    */
   async propose(command: QueueCommand): Promise<{ index: number; result: QueueResult }> {
-    const { group, clusterVersion } = this.#parts
+    const { group, clusterVersion } = this.#deps
     if (clusterVersion() < queueVersion) {
       const detail = `the queue needs version ${queueVersion}, not ${clusterVersion()}`
       throw new FndError('upgrade-pending', { detail })
     }
-    mustFit(command)
+    validateCommand(command)
     const { index, result } = await group.propose(encodeEntry(command))
     // The state machine of such entries is `QueueDb`.
     return { index, result: result as QueueResult }
@@ -84,11 +84,11 @@ export class Queue extends QueueReads {
 }
 
 /** A command may come from another node, and a key that LMDB refuses would stop all nodes. */
-function mustFit(command: QueueCommand): void {
-  if (!fits(command)) throw new FndError('invalid-field', { field: 'command' })
+function validateCommand(command: QueueCommand): void {
+  if (!isValid(command)) throw new FndError('invalid-field', { field: 'command' })
 }
 
-function fits(command: QueueCommand): boolean {
+function isValid(command: QueueCommand): boolean {
   switch (command.type) {
     case 'sweep':
       return true

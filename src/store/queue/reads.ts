@@ -1,12 +1,11 @@
 /**
- * Reads of the queue, as of the last entry that was applied here. Calls that wait take no memory:
- * everything is read when it is asked for, a few rows at a time.
+ * Reads of the queue as of the last locally applied entry. Waiting calls take no memory: rows are
+ * read on demand, a few at a time.
  */
 
 import type { Content } from './commands.ts'
 import type { QueueDb } from './db.ts'
 import {
-  answers,
   type CallRow,
   calls,
   due,
@@ -18,6 +17,7 @@ import {
   noTotals,
   numberFrom,
   requests,
+  responses,
   type Table,
   type Totals,
   totals,
@@ -27,12 +27,12 @@ import {
 export interface DueCall {
   readonly id: string
   readonly dueMs: number
-  readonly place: string
+  readonly position: string
 }
 
 export interface ListedCall {
   readonly id: string
-  readonly place: string
+  readonly position: string
 }
 
 export interface FnInQueue extends FnRow {
@@ -58,16 +58,16 @@ export class QueueReads {
     return this.#rows().get(requests, id)
   }
 
-  /** The stored answer of a call that has ended, if there was one. */
-  answer(id: string): Content | undefined {
-    return this.#rows().get(answers, id)
+  /** The stored response of a finished call, if there is one. */
+  response(id: string): Content | undefined {
+    return this.#rows().get(responses, id)
   }
 
   // Calls to dispatch.
 
   /**
-   * A function's due calls, in order. Dispatched calls are listed until they end, so the caller
-   * continues `after` the last `place`. New calls may sort before it; a change announces them.
+   * A function's due calls, in order. Dispatched calls are listed until they finish, so the caller
+   * continues `after` the last `position`. New calls may sort before it; a change announces them.
    */
   due(fnId: string, nowMs: number, max: number, after = ''): readonly DueCall[] {
     const rows = this.#rows()
@@ -78,7 +78,7 @@ export class QueueReads {
     for (const key of rows.keys(due, start, after === '' ? start : `${after} `, max)) {
       const dueMs = numberFrom(key, start.length)
       if (dueMs > untilMs) return found
-      found.push({ id: rows.get(due, key) ?? '', dueMs, place: key })
+      found.push({ id: rows.get(due, key) ?? '', dueMs, position: key })
     }
     return found
   }
@@ -100,6 +100,15 @@ export class QueueReads {
     return this.#keysOf(files)
   }
 
+  hasFile(hash: string): boolean {
+    return this.#rows().get(files, hash) !== undefined
+  }
+
+  /** The ids of all calls, read a page at a time. */
+  *callIds(): Iterable<string> {
+    for (const key of this.#keysOf(listed)) yield this.#rows().get(listed, key) ?? ''
+  }
+
   *#keysOf(table: Table<unknown>): Generator<string> {
     for (let from = ''; ; ) {
       const keys = this.#rows().keys(table, '', from, pageMax)
@@ -111,14 +120,14 @@ export class QueueReads {
 
   // Lists.
 
-  /** A function's calls, the newest first. The next page is `after` the last `place`. */
+  /** A function's calls, newest first. The next page is `after` the last `position`. */
   list(fnId: string, which: 'all' | 'failed', max: number, after = ''): readonly ListedCall[] {
     const rows = this.#rows()
     const table = which === 'all' ? listed : failed
     const start = `${fnId} `
     return rows
       .keys(table, start, after === '' ? start : `${start}${after} `, max)
-      .map(key => ({ id: rows.get(table, key) ?? '', place: key.slice(start.length) }))
+      .map(key => ({ id: rows.get(table, key) ?? '', position: key.slice(start.length) }))
   }
 
   get totals(): Totals {

@@ -1,15 +1,15 @@
 /**
- * The rows of the queue, each under a key that begins with the letter of its table. Keys are ASCII,
- * and times and numbers in them have one length, so that their order is that of the texts.
+ * The queue's tables. Each key begins with its table's one-letter prefix. Keys are ASCII, and times
+ * and numbers in them have a fixed width, so that they sort as strings.
  */
 import { ByteReader, type ByteWriter } from './bytes.ts'
 import type { Content } from './commands.ts'
 import { readContent, writeContent } from './entry.ts'
 
 export interface Table<Row> {
-  readonly letter: string
+  readonly prefix: string
   /** Rows of this table are inserted, never overwritten. */
-  readonly isFresh: boolean
+  readonly isInsertOnly: boolean
   encode(row: Row, writer: ByteWriter): void
   decode(bytes: Uint8Array): Row
 }
@@ -19,13 +19,13 @@ export interface QueueRows {
   get<Row>(table: Table<Row>, key: string): Row | undefined
   put<Row>(table: Table<Row>, key: string, row: Row): void
   remove(table: Table<unknown>, key: string): void
-  /** Ascending: those that begin with `start`, from `from` on, at most `max`. */
+  /** Up to `max` keys with the prefix `start`, ascending from `from`. */
   keys(table: Table<unknown>, start: string, from: string, max: number): readonly string[]
 }
 
 /**
- * `held`: a call with the same order key is before it. Whether a call that waits runs just now is
- * known by the leader alone.
+ * `held`: the call is blocked by an earlier one with the same order key. Only the leader knows
+ * whether a `waiting` call is running right now.
  */
 export type CallState = 'waiting' | 'held' | 'done' | 'failed' | 'cancelled'
 
@@ -34,6 +34,7 @@ export interface CallRow {
   readonly state: CallState
   /** Sequence number among all calls; a redrive assigns a new one. */
   readonly seq: number
+  /** When the call was enqueued. */
   readonly keptMs: number
   readonly dueMs: number
   readonly orderKey: string
@@ -41,9 +42,9 @@ export interface CallRow {
   readonly attempt: number
   /** Attempts that do not count against its limit: those before a redrive, and lost ones. */
   readonly attemptsBefore: number
-  /** 0 while it has not ended. */
+  /** 0 until the call finishes. */
   readonly endedMs: number
-  /** When the record expires; 0 while the call has not ended. */
+  /** When the record expires; 0 until the call finishes. */
   readonly untilMs: number
   /** The call's size against the limits, including its contents. */
   readonly bytes: number
@@ -51,7 +52,7 @@ export interface CallRow {
   readonly attempts: readonly Attempt[]
 }
 
-export function isEnded({ state }: CallRow): boolean {
+export function isFinished({ state }: CallRow): boolean {
   return state !== 'waiting' && state !== 'held'
 }
 
@@ -65,7 +66,7 @@ export interface Attempt {
 
 /** Counters of a function, which exist while it has calls in the queue. */
 export interface FnRow {
-  /** Calls that are to run, those that run included. */
+  /** Unfinished calls, including running ones. */
   readonly waiting: number
   readonly failed: number
   readonly bytes: number
@@ -88,10 +89,10 @@ export interface Totals {
   readonly lastSeq: number
   readonly waiting: number
   readonly failed: number
-  /** Calls that ended well, or were cancelled. */
+  /** Calls that succeeded or were cancelled. */
   readonly done: number
   readonly bytes: number
-  /** The part of `bytes` that such calls take, and give up for new ones. */
+  /** The part of `bytes` used by those calls, which can be evicted. */
   readonly doneBytes: number
   readonly idempotencyKeys: number
   /** No row expires before this time. */
@@ -113,8 +114,8 @@ export const noTotals: Totals = {
 const states: readonly CallState[] = ['waiting', 'held', 'done', 'failed', 'cancelled']
 
 export const calls: Table<CallRow> = {
-  letter: 'c',
-  isFresh: false,
+  prefix: 'c',
+  isInsertOnly: false,
   encode(row, writer) {
     writer.u8(states.indexOf(row.state)).text(row.fnId)
     writer.u48(row.seq).u48(row.keptMs).u48(row.dueMs)
@@ -150,27 +151,27 @@ export const calls: Table<CallRow> = {
   },
 }
 
-function contentTable(letter: string): Table<Content> {
+function contentTable(prefix: string): Table<Content> {
   return {
-    letter,
-    isFresh: true,
+    prefix,
+    isInsertOnly: true,
     encode: (row, writer) => writeContent(writer, row),
     decode: bytes => readContent(new ByteReader(bytes)),
   }
 }
 
-/** By the call's id. */
+/** Keyed by call id. */
 export const requests = contentTable('q')
-export const answers = contentTable('a')
+export const responses = contentTable('a')
 
-/** A table of numbers under names. */
+/** A table whose rows consist of the named numbers, encoded in this order. */
 function numbersTable<Name extends string>(
-  letter: string,
+  prefix: string,
   names: readonly Name[],
 ): Table<Readonly<Record<Name, number>>> {
   return {
-    letter,
-    isFresh: false,
+    prefix,
+    isInsertOnly: false,
     encode(row, writer) {
       // The largest number of all stands for "never", and takes more than 48 bits.
       for (const name of names) writer.u48(Math.min(row[name], never))
@@ -187,14 +188,20 @@ const never = 2 ** 48 - 1
 export const fns: Table<FnRow> = numbersTable('f', ['waiting', 'failed', 'bytes'])
 export const files: Table<FileRow> = numbersTable('x', ['count', 'bytes'])
 export const totals: Table<Totals> = numbersTable('t', [
-  ...(['nowMs', 'lastSeq', 'waiting', 'failed', 'done', 'bytes', 'idempotencyKeys'] as const),
+  'nowMs',
+  'lastSeq',
+  'waiting',
+  'failed',
+  'done',
+  'bytes',
+  'idempotencyKeys',
   'sweepMs',
   'doneBytes',
 ])
 
 export const idempotencyKeys: Table<IdempotencyRow> = {
-  letter: 'k',
-  isFresh: false,
+  prefix: 'k',
+  isInsertOnly: false,
   encode: ({ id, request, untilMs }, writer) => {
     writer.text(id).text(request).u48(untilMs)
   },
@@ -205,10 +212,10 @@ export const idempotencyKeys: Table<IdempotencyRow> = {
 }
 
 /** An index: a table whose values are strings. */
-function indexTable(letter: string): Table<string> {
+function indexTable(prefix: string): Table<string> {
   return {
-    letter,
-    isFresh: true,
+    prefix,
+    isInsertOnly: true,
     encode: (text, writer) => {
       writer.text(text)
     },
@@ -216,22 +223,33 @@ function indexTable(letter: string): Table<string> {
   }
 }
 
-/** Calls to be given out, by function, due time and place: their ids. */
+/** Ids of the calls to dispatch, by function, due time and sequence number. */
 export const due = indexTable('w')
-/** All calls, by function, the newest first: their ids. */
+/** Ids of all calls, by function, newest first. */
 export const listed = indexTable('l')
-/** Calls with an order key, by function, key and place: their ids. */
+/** Ids of the calls with an order key, by function, key and sequence number. */
 export const ordered = indexTable('o')
-/** Calls that failed, by function, the newest first: their ids. */
+/** Ids of failed calls, by function, newest first. */
 export const failed = indexTable('g')
-/** Calls that ended well, by the time at which they are forgotten: their ids. */
+/** Ids of successful and cancelled calls, by expiry time. */
 export const finished = indexTable('h')
-/** Other rows by their time of expiry: the letter of their table, and their key. */
+/** Table prefix and key of other expiring rows, by expiry time. */
 export const expiring = indexTable('e')
 
 export const tables: readonly Table<unknown>[] = [
-  ...[calls, requests, answers, fns, files, totals, idempotencyKeys],
-  ...[due, listed, ordered, failed, finished, expiring],
+  calls,
+  requests,
+  responses,
+  fns,
+  files,
+  totals,
+  idempotencyKeys,
+  due,
+  listed,
+  ordered,
+  failed,
+  finished,
+  expiring,
 ]
 
 const digits = 10

@@ -1,7 +1,7 @@
 /**
- * A backup is a tar: `backup.json`, its SHA-256 as `sha256sum` writes it, the state as one database
- * file, and what else belongs to it: keys, and the tars of bundles. `backup.json` has the hash of
- * each, and each is checked when it is written and when it is read.
+ * Writes and reads backups. A backup is a tar of `backup.json`, its SHA-256 in `sha256sum` format,
+ * the state as one database file, keys, and bundles as tars or frames. `backup.json` lists the hash
+ * of each file, which is verified both on writing and on reading.
  */
 import { createReadStream, readFileSync } from 'node:fs'
 import { chmod, rm } from 'node:fs/promises'
@@ -9,15 +9,16 @@ import { dirname, join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Pack } from 'tar-stream'
-import { FndError } from '../../errors.ts'
+import { FndError } from '../../base/errors.ts'
 import { describeSnapshot } from './file.ts'
 import type { TakenSnapshot } from './snapshots.ts'
 
-const formatVersion = 1
+/** Format 2 has trees. A backup without them keeps format 1, which older releases read. */
+const formatVersion = 2
 const headName = 'backup.json'
-const sumName = 'backup.json.sha256'
+const checksumName = 'backup.json.sha256'
 const statePath = 'store/state.db'
-const bundlePattern = /^bundles\/(sha256-([0-9a-f]{64}))\.tar$/
+const bundlePattern = /^bundles\/(sha256-[0-9a-f]{64})\.(?:tar|tree)$/
 /** Generous: the tar comes from the operator, so the limits only guard against mistakes. */
 const unpackLimits = { bytesMax: 1024 ** 4, filesMax: 100_000 }
 
@@ -29,7 +30,7 @@ export interface BackupOrigin {
   readonly createdMs: number
 }
 
-/** A file of the backup, read when its turn comes: it may be larger than memory. */
+/** A file of the backup, streamed on demand because it may be larger than memory. */
 export interface BackupPart {
   /** Relative to the data directory, such as `secrets.key`. */
   readonly path: string
@@ -66,7 +67,7 @@ export function partOfBundle(
   return { path: `bundles/${hash}.tar`, bytes, sha256: hash.slice('sha256-'.length), chunks }
 }
 
-/** A body of a call that is a file of its own. */
+/** A queued call's body that is stored as a file. */
 export function partOfBody(
   hash: string,
   bytes: number,
@@ -75,15 +76,18 @@ export function partOfBody(
   return { path: `bodies/${hash}`, bytes, sha256: hash, chunks }
 }
 
-/** The hash of the bundle whose tar this is. Undefined for other files. */
+/** The hash of the bundle that this file holds. Undefined for other files. */
 export function bundleHashOf({ path }: BackupFile): string | undefined {
   return bundlePattern.exec(path)?.[1]
 }
 
+export function isTreePart({ path }: BackupFile): boolean {
+  return path.endsWith('.tree')
+}
+
 /**
- * The bytes of the backup. The snapshot and what the parts read must stay until they were read. The
- * iteration throws when one of them is not what it was, so that no backup that is damaged ends as
- * if it were whole.
+ * Streams the backup. The snapshot and the parts' files must exist until they have been read. The
+ * iteration throws if one fails its hash, so that a corrupt backup never looks complete.
  */
 export async function* exportBackup(
   snapshot: TakenSnapshot,
@@ -95,23 +99,24 @@ export async function* exportBackup(
   const state = { path: statePath, bytes, sha256, chunks: () => createReadStream(path) }
   const all: BackupPart[] = [state, ...parts]
   const files = all.map(part => ({ path: part.path, bytes: part.bytes, sha256: part.sha256 }))
-  const head: BackupHead = { ...origin, format: formatVersion, index, term, missing, files }
+  const format = files.some(isTreePart) ? formatVersion : 1
+  const head: BackupHead = { ...origin, format, index, term, missing, files }
   const text = `${JSON.stringify(head, null, 2)}\n`
   const tar = (await import('tar-stream')).default.pack()
-  // The library's own iterator would wait for ever for a reader that goes away.
+  // The library's own iterator would wait forever if the reader disconnects.
   const out = tar.pipe(new PassThrough())
-  const gone = new AbortController()
+  const aborter = new AbortController()
   const first = [
     partOfBytes(headName, Buffer.from(text)),
-    partOfBytes(sumName, Buffer.from(`${sha256Of(text)}  ${headName}\n`)),
+    partOfBytes(checksumName, Buffer.from(`${sha256Of(text)}  ${headName}\n`)),
   ]
-  const packing = packAll(tar, [...first, ...all], gone.signal).catch(cause => {
+  const packing = packAll(tar, [...first, ...all], aborter.signal).catch(cause => {
     out.destroy(cause as Error)
   })
   try {
     for await (const chunk of out) yield chunk as Uint8Array
   } finally {
-    gone.abort()
+    aborter.abort()
     tar.destroy()
     await packing
   }
@@ -124,12 +129,17 @@ async function packAll(
 ): Promise<void> {
   for (const part of parts) {
     const entry = tar.entry({ name: part.path, mode: 0o600, size: part.bytes })
-    await pipeline(Readable.from(checked(part), { highWaterMark: 1 }), entry, { signal })
+    await pipeline(Readable.from(verifyChunks(part), { highWaterMark: 1 }), entry, { signal })
   }
   tar.finalize()
 }
 
-async function* checked({ path, bytes, sha256, chunks }: BackupPart): AsyncGenerator<Uint8Array> {
+async function* verifyChunks({
+  path,
+  bytes,
+  sha256,
+  chunks,
+}: BackupPart): AsyncGenerator<Uint8Array> {
   const hasher = new Bun.CryptoHasher('sha256')
   let seen = 0
   for await (const chunk of chunks()) {
@@ -138,60 +148,64 @@ async function* checked({ path, bytes, sha256, chunks }: BackupPart): AsyncGener
     yield chunk
   }
   if (seen === bytes && hasher.digest('hex') === sha256) return
-  throw new FndError('backup-failed', { detail: `${path} on this node does not have its hash` })
+  throw new FndError('backup-failed', { detail: `${path} on this node does not match its hash` })
 }
 
 /**
  * Unpacks a backup into `dir`, which must be empty, and checks every file in it. Rejects with
- * `FndError` `backup-invalid`, also for one of a newer fnd.
+ * `FndError` `backup-invalid`, including for a backup from a newer fnd.
  */
 export async function importBackup(
   stream: AsyncIterable<Uint8Array>,
   dir: string,
 ): Promise<BackupHead> {
-  const { unpack } = await import('../unpack.ts')
+  const { unpack } = await import('../bundles/unpack.ts')
   const { files } = await unpack(stream, dir, unpackLimits).catch(cause => {
     if ((cause as { code?: string }).code !== 'bundle-invalid') throw cause
     throw invalid((cause as FndError).detail ?? 'not a readable tar', cause)
   })
-  const head = mustHead(dir, files)
-  const known = new Set([headName, sumName, ...head.files.map(({ path }) => path)])
+  const head = readHead(dir, files)
+  const known = new Set([headName, checksumName, ...head.files.map(({ path }) => path)])
   for (const path of files.keys()) if (!known.has(path)) throw invalid(`${path} is not listed`)
   if (!known.has(statePath)) throw invalid('it holds no state')
   for (const { path, bytes, sha256 } of head.files) {
     const given = files.get(path)
     if (given === undefined) throw invalid(`${path} is missing`)
     if (given.bytes !== bytes || (await sha256OfFile(join(dir, path))) !== sha256) {
-      throw invalid(`${path} does not have its hash`)
+      throw invalid(`${path} does not match its hash`)
     }
     await chmod(join(dir, path), 0o600)
     if (path.includes('/')) await chmod(join(dir, dirname(path)), 0o700)
   }
   const { index, term } = describeSnapshot(join(dir, statePath))
-  if (index !== head.index || term !== head.term) throw invalid('the state is of another index')
-  for (const name of [headName, sumName]) await rm(join(dir, name), { force: true })
+  if (index !== head.index || term !== head.term) {
+    throw invalid(`the state's log index does not match ${headName}`)
+  }
+  for (const name of [headName, checksumName]) await rm(join(dir, name), { force: true })
   return head
 }
 
-function mustHead(dir: string, files: ReadonlyMap<string, unknown>): BackupHead {
-  if (!files.has(headName) || !files.has(sumName)) throw invalid(`it has no ${headName}`)
+function readHead(dir: string, files: ReadonlyMap<string, unknown>): BackupHead {
+  if (!files.has(headName) || !files.has(checksumName)) throw invalid(`it has no ${headName}`)
   const text = readFileSync(join(dir, headName), 'utf8')
-  const sum = readFileSync(join(dir, sumName), 'utf8')
-  if (sum !== `${sha256Of(text)}  ${headName}\n`) throw invalid(`${headName} has another hash`)
-  const head = headFrom(text)
-  if (head.format !== formatVersion) {
+  const sum = readFileSync(join(dir, checksumName), 'utf8')
+  if (sum !== `${sha256Of(text)}  ${headName}\n`) {
+    throw invalid(`${headName} does not match its hash`)
+  }
+  const head = parseHead(text)
+  if (head.format !== 1 && head.format !== formatVersion) {
     throw invalid(`its format is ${head.format}, this fnd knows ${formatVersion}; use a newer fnd`)
   }
-  const isWhole = Array.isArray(head.files) && Array.isArray(head.missing)
-  if (!isWhole) throw invalid(`${headName} does not list its files`)
+  const hasFileLists = Array.isArray(head.files) && Array.isArray(head.missing)
+  if (!hasFileLists) throw invalid(`${headName} does not list its files`)
   return head
 }
 
-function headFrom(text: string): BackupHead {
+function parseHead(text: string): BackupHead {
   try {
     return JSON.parse(text)
   } catch (cause) {
-    throw invalid(`${headName} is no JSON`, cause)
+    throw invalid(`${headName} is not valid JSON`, cause)
   }
 }
 

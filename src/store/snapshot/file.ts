@@ -1,15 +1,15 @@
 /**
- * A snapshot is a whole database in one file, written by `VACUUM INTO`: its metadata is in its own
- * rows. It is called `<index>-<term>-<SHA-256>`, which is what raft carries as its `data`, and what
- * a receiver checks.
+ * A snapshot is a whole database in one file, written by `VACUUM INTO`, with its metadata in its
+ * own rows. Its name, `<index>-<term>-<SHA-256>`, is Raft's snapshot `data`, and the receiver
+ * verifies the file against it.
  */
 import { Database } from 'bun:sqlite'
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { FndError, StartError } from '../../errors.ts'
-import type { ConfState } from '../../raft/types.ts'
-import { fsyncDirSync } from '../fsync.ts'
-import { cure } from '../log/records.ts'
+import { FndError, StartError } from '../../base/errors.ts'
+import { fsyncDirSync } from '../../base/fsync.ts'
+import type { ConfState } from '../../raft/core/types.ts'
+import { recoveryHint } from '../log/records.ts'
 import { commandVersion } from '../state/codec.ts'
 import { decodeConfState, schemaVersion } from '../state/schema.ts'
 
@@ -20,7 +20,7 @@ export interface SnapshotName {
 }
 
 /** A snapshot's metadata. */
-export interface Described {
+export interface SnapshotMetadata {
   readonly index: number
   readonly term: number
   readonly confState: ConfState
@@ -36,7 +36,9 @@ export function snapshotName({ index, term, sha256 }: SnapshotName): string {
 /** Throws `FndError` if the name is malformed. */
 export function snapshotNameFrom(text: string): SnapshotName {
   const [, index, term, sha256] = /^(\d{1,16})-(\d{1,16})-([0-9a-f]{64})$/.exec(text) ?? []
-  if (sha256 === undefined) throw new FndError('snapshot-invalid', { detail: 'its name' })
+  if (sha256 === undefined) {
+    throw new FndError('snapshot-invalid', { detail: 'its name is malformed' })
+  }
   return { index: Number(index), term: Number(term), sha256 }
 }
 
@@ -44,18 +46,19 @@ export function snapshotNameFrom(text: string): SnapshotName {
  * Reads a snapshot's metadata. Throws `FndError` `snapshot-invalid` if the file is not a snapshot,
  * or is from a newer fnd.
  */
-export function describeSnapshot(path: string): Described {
+export function describeSnapshot(path: string): SnapshotMetadata {
   try {
     using db = new Database(path, { readonly: true })
     const version = db.query<{ user_version: number }, []>('PRAGMA user_version').get()
     const found = version?.user_version ?? 0
-    if (found > schemaVersion) throw newer(`schema ${found}`)
+    if (found > schemaVersion) throw newerVersionError(`schema ${found}`)
     const row = db
       .query<Record<string, string | number | Uint8Array>, []>('SELECT * FROM meta')
       .get()
     if (row === null) throw new FndError('snapshot-invalid', { detail: 'it has no meta row' })
     const clusterVersion = Number(row.cluster_version)
-    if (clusterVersion > commandVersion) throw newer(`version ${clusterVersion} of commands`)
+    if (clusterVersion > commandVersion)
+      throw newerVersionError(`command version ${clusterVersion}`)
     return {
       index: Number(row.applied_index),
       term: Number(row.applied_term),
@@ -69,20 +72,20 @@ export function describeSnapshot(path: string): Described {
   }
 }
 
-function newer(what: string): FndError {
+function newerVersionError(what: string): FndError {
   return new FndError('snapshot-invalid', {
-    detail: `${what} is of a newer fnd; upgrade this node`,
+    detail: `${what} is from a newer fnd; upgrade this node`,
   })
 }
 
 /** The error for a staged snapshot that is missing or incomplete. */
-export function cannotInstall(path: string, fault: string): StartError {
-  return new StartError(`The snapshot ${path} cannot be installed: ${fault}. ${cure}`)
+export function cannotInstall(path: string, problem: string): StartError {
+  return new StartError(`The snapshot ${path} cannot be installed: ${problem}. ${recoveryHint}`)
 }
 
 /** Checks the whole file, and returns why it cannot be used as the state. */
-export function faultOf(path: string): string | undefined {
-  if (!existsSync(path)) return 'it is not there'
+export function findSnapshotProblem(path: string): string | undefined {
+  if (!existsSync(path)) return 'the file does not exist'
   try {
     using db = new Database(path, { readonly: true })
     const row = db.query<{ quick_check: string }, []>('PRAGMA quick_check(1)').get()
@@ -93,14 +96,14 @@ export function faultOf(path: string): string | undefined {
 }
 
 /**
- * Puts the file in the place of a database that nobody writes or opens meanwhile. SQLite would take
- * a WAL that it finds beside a database for that database's own, so the old one goes first, for
- * good. Open connections keep reading the old database, and closing them does not harm the new one:
- * SQLite sees that its file was moved.
+ * Replaces a database, which must not be written or opened meanwhile, with the staged file. The old
+ * WAL is durably removed first, because SQLite would apply it to the new database. Open connections
+ * keep reading the old database, and closing them does not harm the new one: SQLite detects that
+ * its file was moved.
  */
 export function swapIn(staged: string, path: string): void {
   const dir = dirname(path)
-  for (const end of ['-wal', '-shm']) rmSync(path + end, { force: true })
+  for (const suffix of ['-wal', '-shm']) rmSync(path + suffix, { force: true })
   fsyncDirSync(dir)
   renameSync(staged, path)
   fsyncDirSync(dir)

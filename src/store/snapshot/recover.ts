@@ -1,37 +1,44 @@
 /**
- * Begins a cluster anew from the state of one node: after a majority was lost, or from a backup. It
- * gets another id, so that members of the old one cannot come back into it by accident. Offline:
+ * Starts a new cluster from one node's state, after the loss of a majority or from a backup. The
+ * cluster gets a new id, so that members of the old one cannot rejoin by accident. Runs offline:
  * the caller holds the lock of the data directory.
  */
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { FndError, StartError } from '../../errors.ts'
+import { FndError, StartError } from '../../base/errors.ts'
+import { fsyncDir } from '../../base/fsync.ts'
 import type { CommittedEntry, Identity, StateMachine } from '../../raft/ports.ts'
-import { DiskThread } from '../disk-work.ts'
-import { fsyncDir } from '../fsync.ts'
+import { DiskThread } from '../disk/thread-client.ts'
 import { JournaledLog } from '../log/log.ts'
-import type { Base } from '../log/records.ts'
+import { type Base, recoveryHint } from '../log/records.ts'
 import { LogTree } from '../log/tree.ts'
 import { catchUp, Machines } from '../machine.ts'
 import { queueVersion } from '../queue/entry.ts'
 import { QueueFile } from '../queue/file.ts'
+import { QueueReads } from '../queue/reads.ts'
+import { RedisFile } from '../redis/file.ts'
 import { StateDb } from '../state/db.ts'
-import { cutQueue } from './parts.ts'
+import type { Tx } from '../state/rows.ts'
+import { cutSections, sections } from './sections.ts'
 
 export interface RecoverOptions {
-  /** Holds `state.db`, and `log.mdb` unless it is of a backup. */
+  /** Holds `state.db`, and `log.mdb` unless it comes from a backup. */
   readonly storeDir: string
   readonly clusterId: string
   /** The data directory's uuid; an existing log's takes precedence. */
   readonly uuid: string
+  /** Changes the rows with which the new cluster begins. The old members are still among them. */
+  readonly amend?: (tx: Tx, nodeId: number) => void
 }
 
-export interface Recovered {
+export interface RecoverResult {
   readonly identity: Identity
   readonly index: number
   readonly term: number
   /** Entries of the log that were not applied yet; some may never have been acknowledged. */
   readonly appliedCount: number
+  /** Queued calls that have not finished. */
+  readonly waitingCalls: number
 }
 
 const readBytesMax = 1024 * 1024
@@ -39,29 +46,28 @@ const retryMs = 2
 const attemptsMax = 2000
 
 /**
- * Makes this node the only member. Everything in its log is applied: what was acknowledged may be
- * there without this node's knowing that it was committed. Repeat it after a crash: until it is
- * done the node has no majority and changes nothing. Rejects with `StartError` at damage, and with
- * `FndError` `disk-full`.
+ * Makes this node the only member. Its whole log is applied, because it may hold acknowledged
+ * entries that this node does not know to be committed. Safe to repeat after a crash: until it
+ * completes, the node has no majority and changes nothing. Rejects with `StartError` on corruption,
+ * or with `FndError` `disk-full`.
  */
-export async function recoverStore(options: RecoverOptions): Promise<Recovered> {
+export async function recoverStore(options: RecoverOptions): Promise<RecoverResult> {
   const { storeDir, clusterId } = options
   const path = join(storeDir, 'state.db')
   using thread = new DiskThread()
-  await takeQueueOut(path, thread)
+  await splitOffSections(path, thread)
   using db = new StateDb(path, { thread })
   const stagedDir = join(storeDir, 'staged')
   await using queue = new QueueFile({ dir: storeDir, stagedDir, thread })
-  const machine = new Machines(db, queue.db, queue.install)
+  await using redis = new RedisFile({ dir: storeDir, stagedDir, thread })
+  const machine = new Machines(db, [queue, redis])
   let own = { nodeId: db.idFor(options.uuid), uuid: options.uuid }
   const before = db.appliedIndex
   if (existsSync(join(storeDir, 'log.mdb'))) {
     const log = await JournaledLog.open({ dir: storeDir, identity: noIdentity, freeBytesMin: 0 })
     try {
-      await finishInstall(log, machine)
-      if (db.clusterVersion < queueVersion) await queue.beginAt(db.appliedIndex)
-      catchUp(log, queue.db, db.appliedIndex)
-      await applyRest(log, machine)
+      await resumeMachines(log, machine, { db, queue, redis })
+      await applyRemaining(log, machine)
       own = log.identity
     } finally {
       await log.close()
@@ -69,33 +75,39 @@ export async function recoverStore(options: RecoverOptions): Promise<Recovered> 
   }
   const identity = { clusterId, nodeId: own.nodeId, uuid: own.uuid }
   const { appliedIndex: index, appliedTerm: term } = db
-  // The log goes only when it is not needed any more: a flush alone leaves out what has no room.
+  // The log may be discarded only once everything is durable; on a full disk a flush is partial.
   db.settle()
   queue.db.rebase(index)
-  if ((await flushed(machine)) < index) throw new FndError('disk-full')
-  // First the log: with it and the old configuration the node waits for members that are not there.
+  redis.db.rebase(index)
+  if ((await flushMachine(machine)) < index) throw new FndError('disk-full')
+  // The log goes first: after a crash, the old configuration keeps the node waiting for a quorum.
   await recoverLog(storeDir, identity, { index, term })
-  db.forceAlone({ id: identity.nodeId, uuid: identity.uuid }, Date.now())
-  await flushed(db)
-  return { identity, index, term, appliedCount: index - before }
+  db.amend(tx => options.amend?.(tx, identity.nodeId))
+  db.forceSingleMember({ id: identity.nodeId, uuid: identity.uuid }, Date.now())
+  await flushMachine(db)
+  const waitingCalls = new QueueReads(queue.db).totals.waiting
+  return { identity, index, term, appliedCount: index - before, waitingCalls }
 }
 
-/** A backup has the queue behind the state, as every snapshot. */
-async function takeQueueOut(snapshot: string, thread: DiskThread): Promise<void> {
-  const queue = join(dirname(snapshot), 'queue.mdb')
-  if (existsSync(queue)) return
-  const answer = await thread.whenDone({ kind: 'part', snapshot, queue: `${queue}.new` })
-  if (!answer.ok) throw new StartError(`${snapshot} cannot be read: ${answer.message}`)
-  if (answer.bytes > 0) renameSync(`${queue}.new`, queue)
-  cutQueue(snapshot)
+/** Moves each section into its own file; in a backup, as in any snapshot, they follow the state. */
+async function splitOffSections(snapshot: string, thread: DiskThread): Promise<void> {
+  // Only a backup lacks the queue's file, and it is the last to be moved.
+  if (existsSync(join(dirname(snapshot), 'queue.mdb'))) return
+  for (const section of sections) {
+    const path = join(dirname(snapshot), `${section}.mdb`)
+    const response = await thread.run({ kind: 'part', snapshot, section, target: `${path}.new` })
+    if (!response.ok) throw new StartError(`${snapshot} cannot be read: ${response.message}`)
+    if (response.bytes > 0) renameSync(`${path}.new`, path)
+  }
+  cutSections(snapshot)
 }
 
-/** Puts an empty log that begins behind `base` in the place of the one in `dir`, on the disk. */
+/** Durably replaces the log in `dir` with an empty one that starts after `base`. */
 export async function recoverLog(dir: string, identity: Identity, base: Base): Promise<void> {
   const fresh = join(dir, 'log.new')
   rmSync(fresh, { recursive: true, force: true })
   mkdirSync(fresh, { mode: 0o700 })
-  // Without a journal: the next start makes one, in the place of that of the old log.
+  // The new log has no journal; the next start creates one, replacing the old log's.
   const tree = await LogTree.open({ dir: fresh, identity: () => identity, base })
   await tree.close()
   rmSync(join(dir, 'log.mdb-lock'), { force: true })
@@ -104,7 +116,24 @@ export async function recoverLog(dir: string, identity: Identity, base: Base): P
   rmSync(fresh, { recursive: true, force: true })
 }
 
-/** Installs a snapshot of which the log does not know that it was installed. */
+/** Brings the other machines level with the state, as a start must before it applies entries. */
+export async function resumeMachines(
+  log: JournaledLog,
+  machine: Machines,
+  { db, queue, redis }: { db: StateDb; queue: QueueFile; redis: RedisFile },
+): Promise<void> {
+  redis.db.beginReplay(log, db.appliedIndex)
+  await finishInstall(log, machine)
+  // The directory was written by a version without a queue.
+  if (db.clusterVersion < queueVersion) await queue.beginAt(db.appliedIndex)
+  catchUp(log, queue.db, db.appliedIndex)
+  catchUp(log, redis.db, db.appliedIndex, 'Redis store')
+  if (db.hasRedis && !redis.isUsed) {
+    throw new StartError(`${redis.path} is missing or empty, but held Redis keys. ${recoveryHint}`)
+  }
+}
+
+/** Completes a snapshot install that the log has not recorded as finished. */
 export async function finishInstall(
   log: JournaledLog,
   machine: Pick<StateMachine, 'install'>,
@@ -123,12 +152,12 @@ export async function finishInstall(
   })
 }
 
-async function applyRest(log: JournaledLog, machine: StateMachine): Promise<void> {
+async function applyRemaining(log: JournaledLog, machine: StateMachine): Promise<void> {
   const { confState } = machine
   for (let index = machine.appliedIndex + 1; index <= log.lastIndex; ) {
     const entries = log.read(index, readBytesMax)
-    // Whatever the configuration was to become: it is about to be this node alone.
-    await applied(
+    // Configuration changes are ignored, since this node is about to become the only member.
+    await applyWithRetry(
       machine,
       entries.map(entry => ({ ...entry, confState })),
     )
@@ -136,22 +165,25 @@ async function applyRest(log: JournaledLog, machine: StateMachine): Promise<void
   }
 }
 
-/** The end of a checkpoint of our own may hold it up for some milliseconds. */
-async function applied(machine: StateMachine, entries: readonly CommittedEntry[]): Promise<void> {
+/** Retries while a WAL checkpoint holds the write lock, which takes a few milliseconds. */
+async function applyWithRetry(
+  machine: StateMachine,
+  entries: readonly CommittedEntry[],
+): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
       machine.apply(entries)
       return
     } catch (error) {
-      const isHeldUp = (error as { code?: unknown }).code === 'write-overload'
-      if (!isHeldUp || attempt === attemptsMax) throw error
+      const isLocked = (error as { code?: unknown }).code === 'write-overload'
+      if (!isLocked || attempt === attemptsMax) throw error
       await Bun.sleep(retryMs)
     }
   }
 }
 
-/** Resolves with the index up to which everything is on the disk. */
-function flushed(machine: StateMachine): Promise<number> {
+/** Resolves with the index up to which everything is durable. */
+function flushMachine(machine: StateMachine): Promise<number> {
   return new Promise((resolve, reject) => {
     machine.flush((error, index) => (error === undefined ? resolve(index) : reject(error)))
   })

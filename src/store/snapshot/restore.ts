@@ -1,18 +1,17 @@
 /**
- * Makes a data directory from a backup. Everything is prepared below `<data>/.restoring`, on the
- * same filesystem whether or not the data directory is a mount, and moved up when it is whole. For
- * as long as that name is there the directory is no data directory: no server starts on it, and
- * restoring again begins anew.
+ * Builds a data directory from a backup. Everything is prepared in `<data>/.restoring`, which is on
+ * the same filesystem even if the data directory is a mount point, and moved up once complete.
+ * While that directory exists no server starts, and another restore starts from scratch.
  */
 import { createReadStream, existsSync, mkdirSync, readdirSync } from 'node:fs'
 import { rename, rm, rmdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { FndError, StartError } from '../../errors.ts'
-import { Bundles } from '../bundles.ts'
-import { fsyncDir, makeDir } from '../fsync.ts'
-import { DataLock, lockFiles } from '../lock.ts'
-import { type BackupHead, bundleHashOf, importBackup } from './backup.ts'
-import { type Recovered, recoverStore } from './recover.ts'
+import { basename, dirname, join } from 'node:path'
+import { FndError, StartError } from '../../base/errors.ts'
+import { fsyncDir, makeDir } from '../../base/fsync.ts'
+import { Bundles } from '../bundles/bundles.ts'
+import { DataLock, lockFiles } from '../disk/lock.ts'
+import { type BackupHead, bundleHashOf, importBackup, isTreePart } from './backup.ts'
+import { type RecoverOptions, type RecoverResult, recoverStore } from './recover.ts'
 
 const draftName = '.restoring'
 /** Entries of a restored directory. The store is moved last: without it no server starts. */
@@ -22,45 +21,45 @@ const bundleLimits = { bytesMax: 1024 ** 4, filesMax: 1_000_000 }
 
 export interface RestoredStore {
   readonly head: BackupHead
-  readonly recovered: Recovered
+  readonly recovered: RecoverResult
 }
 
 /** Throws `StartError` when a restore into this directory was not finished. */
-export function mustNotBeHalfRestored(dataDir: string): void {
+export function checkNoUnfinishedRestore(dataDir: string): void {
   if (!existsSync(join(dataDir, draftName))) return
   throw new StartError(
-    `${dataDir} is being restored, or was when that broke off: run fnd restore again, with the ` +
+    `A restore into ${dataDir} is running or was interrupted: run fnd restore again, with the ` +
       'same --data.',
   )
 }
 
 /**
- * A cluster of its own with this node as the only member. `dataDir` is missing or empty; what was
- * not there before is removed when this rejects: with `FndError` `backup-invalid` or `disk-full`,
- * or with `StartError` when the directory is in use.
+ * Restores a backup as a new single-node cluster. `dataDir` must be missing or empty. On failure it
+ * removes what it created, and rejects with `FndError` `backup-invalid` or `disk-full`, or with
+ * `StartError` if the directory is in use.
  */
 export async function restoreBackup(
   stream: AsyncIterable<Uint8Array>,
   dataDir: string,
-  identity: { readonly clusterId: string; readonly uuid: string },
+  options: Omit<RecoverOptions, 'storeDir'>,
 ): Promise<RestoredStore> {
   // Checked before anything is created, and again under the lock.
-  mustBeFree(dataDir)
-  const isOurs = !existsSync(dataDir)
+  checkRestoreTarget(dataDir)
+  const isNewDir = !existsSync(dataDir)
   await makeDir(dataDir, 0o711)
   try {
     using _lock = new DataLock(dataDir)
-    mustBeFree(dataDir)
+    checkRestoreTarget(dataDir)
     await clear(dataDir)
     try {
-      return await restoreInto(stream, dataDir, identity)
+      return await restoreInto(stream, dataDir, options)
     } catch (cause) {
       await clear(dataDir)
       for (const name of lockFiles) await rm(join(dataDir, name), { force: true })
-      throw asFull(cause)
+      throw mapDiskFull(cause)
     }
   } catch (cause) {
-    if (isOurs && readdirSync(dataDir).length === 0) await rmdir(dataDir)
+    if (isNewDir && readdirSync(dataDir).length === 0) await rmdir(dataDir)
     throw cause
   }
 }
@@ -68,14 +67,14 @@ export async function restoreBackup(
 async function restoreInto(
   stream: AsyncIterable<Uint8Array>,
   dataDir: string,
-  identity: { readonly clusterId: string; readonly uuid: string },
+  options: Omit<RecoverOptions, 'storeDir'>,
 ): Promise<RestoredStore> {
   const draft = join(dataDir, draftName)
   mkdirSync(draft, { mode: 0o700 })
   await fsyncDir(dataDir)
   const head = await importBackup(stream, draft)
   await unpackBundles(draft, head)
-  const recovered = await recoverStore({ storeDir: join(draft, 'store'), ...identity })
+  const recovered = await recoverStore({ storeDir: join(draft, 'store'), ...options })
   for (const name of restoredNames) {
     const path = join(draft, name)
     if (existsSync(path)) await rename(path, join(dataDir, name))
@@ -87,24 +86,28 @@ async function restoreInto(
   return { head, recovered }
 }
 
-/** The tars become bundles, as if each had been deployed. */
+/** Stores the bundles as if each had been deployed. A tree needs the objects of those before it. */
 async function unpackBundles(dataDir: string, head: BackupHead): Promise<void> {
-  const hashes = head.files.flatMap(file => bundleHashOf(file) ?? [])
-  if (hashes.length === 0) return
+  if (!head.files.some(bundleHashOf)) return
   const dir = join(dataDir, 'bundles')
   const packed = join(dataDir, 'bundles.packed')
   await rename(dir, packed)
   await using bundles = new Bundles(dir)
-  for (const hash of hashes) {
-    const path = join(packed, `${hash}.tar`)
-    await bundles.put(hash, createReadStream(path), bundleLimits)
+  for (const file of head.files) {
+    const hash = bundleHashOf(file)
+    if (hash === undefined) continue
+    const path = join(packed, basename(file.path))
+    if (!isTreePart(file)) await bundles.put(hash, createReadStream(path), bundleLimits)
+    else if ((await bundles.putTree(hash, createReadStream(path), bundleLimits)).ids.length > 0) {
+      throw new FndError('backup-invalid', { detail: `${file.path} is incomplete` })
+    }
     // Removed at once, so that only one bundle at a time takes double space.
     await rm(path)
   }
   await rmdir(packed)
 }
 
-/** Removes what a restore makes. The draft last: until then nobody takes the rest for data. */
+/** Removes what a restore created. The draft goes last, since it marks the rest as incomplete. */
 async function clear(dataDir: string): Promise<void> {
   if (!existsSync(join(dataDir, draftName))) return
   for (const name of [...restoredNames, draftName]) {
@@ -113,7 +116,7 @@ async function clear(dataDir: string): Promise<void> {
   await fsyncDir(dataDir)
 }
 
-/** Whether a backup may be restored there: nothing but the remains of one that broke off. */
+/** Whether the directory is missing, empty, or holds only the remains of an interrupted restore. */
 export function isFreeToRestore(dataDir: string): boolean {
   if (!existsSync(dataDir)) return true
   const names = new Set(readdirSync(dataDir))
@@ -122,13 +125,13 @@ export function isFreeToRestore(dataDir: string): boolean {
   return names.size === 0
 }
 
-function mustBeFree(dataDir: string): void {
+function checkRestoreTarget(dataDir: string): void {
   if (isFreeToRestore(dataDir)) return
-  const message = `${dataDir} is not empty; a backup never replaces what is there`
+  const message = `${dataDir} is not empty; restore into a new or empty directory`
   throw new FndError('backup-invalid', { message })
 }
 
-function asFull(cause: unknown): unknown {
+function mapDiskFull(cause: unknown): unknown {
   const { code } = cause as { code?: string }
   const isFull = code === 'ENOSPC' || code === 'EDQUOT' || code === 'SQLITE_FULL'
   return isFull ? new FndError('disk-full', { cause }) : cause

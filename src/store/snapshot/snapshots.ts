@@ -6,16 +6,14 @@ import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync, statfsSync, statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { FndError } from '../../errors.ts'
-import type { DiskAnswer, DiskRequest } from '../disk-tasks.ts'
-import { DiskThread } from '../disk-work.ts'
-import { type Described, describeSnapshot, snapshotName } from './file.ts'
+import { FndError } from '../../base/errors.ts'
+import type { DiskRequest, DiskResponse } from '../disk/tasks.ts'
+import { DiskThread } from '../disk/thread-client.ts'
+import { describeSnapshot, type SnapshotMetadata, snapshotName } from './file.ts'
+import { type Section, sections } from './sections.ts'
 
-/**
- * The file is removed when it is disposed. To remove a gigabyte may take half a second, in which
- * the event loop goes on.
- */
-export interface TakenSnapshot extends Described, AsyncDisposable {
+/** Disposing removes the file, asynchronously: deleting a gigabyte may take half a second. */
+export interface TakenSnapshot extends SnapshotMetadata, AsyncDisposable {
   /** The name that Raft carries: see `snapshotName`. */
   readonly name: string
   readonly path: string
@@ -25,34 +23,35 @@ export interface TakenSnapshot extends Described, AsyncDisposable {
   readonly bundles: readonly string[]
 }
 
-export interface CopiedQueue {
-  /** Size of the queue's file. */
+export interface SectionSource {
+  /** Size of the machine's file. */
   readonly bytes: number
-  /** At least as new as it was before the call; false, and no file, when nothing was ever in it. */
+  /** Copies at least everything applied before the call; false, and no file, if never used. */
   copyTo(path: string): Promise<boolean>
 }
 
 export interface SnapshotsOptions {
   /** Path of the state machine's database. */
   readonly database: string
-  /** Settles what was applied: a copy holds only what is settled. */
+  /** Commits the state machine's open transaction, since a copy sees only committed data. */
   readonly settle: () => void
-  /** None: a snapshot is of the state alone. */
-  readonly queue?: CopiedQueue
-  /** For files on the same disk; whatever is in it is removed. */
+  /** Without these, snapshots hold only the state. */
+  readonly queue?: SectionSource
+  readonly redis?: SectionSource
+  /** The directory for snapshot files, on the same disk. Its contents are removed. */
   readonly dir: string
-  /** None is begun that would leave less room than this: changes would be refused meanwhile. */
+  /** A snapshot is refused if it would leave less free space, since changes would then fail. */
   readonly freeBytesMin?: number
   /** The state machine's thread, so that a copy and a swap never overlap. */
   readonly thread?: DiskThread
 }
 
-type Answered = DiskAnswer & { readonly ok: true }
+type DiskSuccess = DiskResponse & { readonly ok: true }
 
 export class Snapshots {
   readonly #database: string
   readonly #settle: () => void
-  readonly #queue: CopiedQueue | undefined
+  readonly #sources: Pick<SnapshotsOptions, Section>
   readonly #dir: string
   readonly #freeBytesMin: number
   readonly #thread: DiskThread
@@ -65,7 +64,7 @@ export class Snapshots {
     this.#thread = thread
     this.#database = database
     this.#settle = settle
-    this.#queue = options.queue
+    this.#sources = options
     this.#dir = dir
     rmSync(dir, { recursive: true, force: true })
     mkdirSync(dir, { recursive: true, mode: 0o700 })
@@ -87,51 +86,55 @@ export class Snapshots {
   async #take(): Promise<TakenSnapshot> {
     const path = join(this.#dir, `${randomBytes(8).toString('hex')}.db`)
     const remove = () => rm(path, { force: true })
-    this.#mustHaveRoom()
+    this.#checkFreeSpace()
     this.#settle()
     try {
-      const state = await this.#asked({ kind: 'vacuum', database: this.#database, copy: path })
-      const { bytes, sha256, bundles } = await this.#withQueue(path, state)
-      const described = describeSnapshot(path)
-      const name = snapshotName({ ...described, sha256 })
-      return { ...described, name, path, bytes, sha256, bundles, [Symbol.asyncDispose]: remove }
+      const state = await this.#runOnThread({
+        kind: 'vacuum',
+        database: this.#database,
+        copy: path,
+      })
+      const { bytes, sha256, bundles } = await this.#withSections(path, state)
+      const metadata = describeSnapshot(path)
+      const name = snapshotName({ ...metadata, sha256 })
+      return { ...metadata, name, path, bytes, sha256, bundles, [Symbol.asyncDispose]: remove }
     } catch (cause) {
       await remove()
-      await rm(queueOf(path), { force: true })
+      for (const section of sections) await rm(`${path}.${section}`, { force: true })
       throw cause
     }
   }
 
-  #mustHaveRoom(): void {
+  #checkFreeSpace(): void {
     const { bavail, bsize } = statfsSync(this.#dir)
-    // The queue is there twice while it is put behind the state.
-    const queueBytes = 2 * (this.#queue?.bytes ?? 0)
-    const bytes = sizeOf(this.#database) + sizeOf(`${this.#database}-wal`) + queueBytes
+    // A section's copy exists twice while it is appended to the state.
+    const { queue, redis } = this.#sources
+    const sectionBytes = 2 * ((queue?.bytes ?? 0) + (redis?.bytes ?? 0))
+    const bytes = sizeOf(this.#database) + sizeOf(`${this.#database}-wal`) + sectionBytes
     if (bavail * bsize >= bytes + this.#freeBytesMin) return
     const detail = `a copy of the state needs ${bytes} bytes, besides the reserve for changes`
     throw new FndError('disk-full', { detail })
   }
 
   /**
-   * The queue is copied later than the state, and so may be ahead of it: a node that installs both
-   * is sent the entries after the state's index, of which the queue skips what it has.
+   * Sections are copied later than the state, and so may be ahead of it: a node that installs the
+   * snapshot is sent the entries after the state's index, of which each machine skips what it has.
    */
-  async #withQueue(snapshot: string, state: Answered): Promise<Answered> {
-    const queue = queueOf(snapshot)
-    if ((await this.#queue?.copyTo(queue)) !== true) return state
-    return this.#asked({ kind: 'join', snapshot, queue })
+  async #withSections(snapshot: string, state: DiskSuccess): Promise<DiskSuccess> {
+    const files: [Section, string][] = []
+    for (const section of sections) {
+      const path = `${snapshot}.${section}`
+      if (await this.#sources[section]?.copyTo(path)) files.push([section, path])
+    }
+    return files.length === 0 ? state : this.#runOnThread({ kind: 'join', snapshot, files })
   }
 
-  async #asked(request: DiskRequest): Promise<Answered> {
-    const answer = await this.#thread.whenDone(request)
-    if (answer.ok) return answer
-    const isFull = answer.code === 'SQLITE_FULL' || answer.code === 'ENOSPC'
-    throw new FndError(isFull ? 'disk-full' : 'snapshot-failed', { detail: answer.message })
+  async #runOnThread(request: DiskRequest): Promise<DiskSuccess> {
+    const response = await this.#thread.run(request)
+    if (response.ok) return response
+    const isFull = response.code === 'SQLITE_FULL' || response.code === 'ENOSPC'
+    throw new FndError(isFull ? 'disk-full' : 'snapshot-failed', { detail: response.message })
   }
-}
-
-function queueOf(snapshot: string): string {
-  return `${snapshot}.queue`
 }
 
 function sizeOf(path: string): number {

@@ -1,34 +1,33 @@
 /**
- * Snapshots that this node receives. A whole one lies in the directory under its name, which holds
- * its hash; what is on its way has `.part` behind it. Nothing is ever taken from here that was not
- * hashed whole after its last byte was on the disk.
+ * Stages the snapshots that this node receives. A partial one has the suffix `.part`. It is renamed
+ * to its plain name, which includes its hash, only once it is durable and that hash was verified.
  */
 import { mkdirSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from 'node:fs'
 import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { FndError } from '../../errors.ts'
-import type { Snapshot } from '../../raft/types.ts'
-import { DiskThread } from '../disk-work.ts'
-import { fsyncDir, writeAll } from '../fsync.ts'
+import { FndError } from '../../base/errors.ts'
+import { fsyncDir, writeAll } from '../../base/fsync.ts'
+import type { Snapshot } from '../../raft/core/types.ts'
+import { DiskThread } from '../disk/thread-client.ts'
 import { describeSnapshot, snapshotName, snapshotNameFrom } from './file.ts'
 import { contentsOf } from './frames.ts'
 
-const partEnd = '.part'
-/** A snapshot that was staged is being installed or about to be while the next ones arrive. */
-const wholeMax = 3
+const partSuffix = '.part'
+/** Complete snapshots to retain: one may be about to be installed while newer ones arrive. */
+const completeMax = 3
 
 export interface StagingOptions {
-  /** Where the state machine looks for what it installs. */
+  /** The directory from which the state machine installs snapshots. */
   readonly dir: string
   /** The log's `installing`: everything else in the directory is removed. */
   readonly keep: string
-  /** Snapshots are refused that would leave less room than this. */
+  /** A snapshot is refused if it would leave less free space than this. */
   readonly freeBytesMin: number
   /** Hashes what was received. */
   readonly thread?: DiskThread
 }
 
-export interface Offer {
+export interface SnapshotOffer {
   readonly name: string
   /** Size of the whole snapshot. */
   readonly bytes: number
@@ -51,21 +50,23 @@ export class Staging {
   /** The offset at which the sender may resume. */
   receivedBytes(name: string): number {
     snapshotNameFrom(name)
-    return sizeOf(join(this.#dir, name)) ?? sizeOf(join(this.#dir, name + partEnd)) ?? 0
+    return sizeOf(join(this.#dir, name)) ?? sizeOf(join(this.#dir, name + partSuffix)) ?? 0
   }
 
   /**
-   * Takes the frames of the snapshot from `fromOffset` on, which is what `receivedBytes` told.
-   * Resolves when it may be installed, which survives a power loss. Rejects with `FndError`:
-   * `snapshot-invalid`, `disk-full`, `write-overload` while another one arrives.
+   * Stores the snapshot's frames from `fromOffset` on, which must equal `receivedBytes`. Resolves
+   * once it is durable and ready to install. Rejects with `FndError`: `snapshot-invalid`,
+   * `disk-full`, or `write-overload` while another snapshot is being received.
    */
   async receive(
-    offer: Offer,
+    offer: SnapshotOffer,
     fromOffset: number,
     stream: AsyncIterable<Uint8Array>,
   ): Promise<Snapshot> {
     const { index, term } = snapshotNameFrom(offer.name)
-    if (this.#isReceiving) throw new FndError('write-overload', { detail: 'another snapshot' })
+    if (this.#isReceiving) {
+      throw new FndError('write-overload', { detail: 'another snapshot is being received' })
+    }
     this.#isReceiving = true
     try {
       const path = join(this.#dir, offer.name)
@@ -81,28 +82,33 @@ export class Staging {
     }
   }
 
-  async #receive(offer: Offer, fromOffset: number, stream: AsyncIterable<Uint8Array>) {
-    const part = join(this.#dir, offer.name + partEnd)
-    await this.#makeRoom(offer)
+  async #receive(offer: SnapshotOffer, fromOffset: number, stream: AsyncIterable<Uint8Array>) {
+    const part = join(this.#dir, offer.name + partSuffix)
+    await this.#prune(offer)
     if (fromOffset !== (sizeOf(part) ?? 0)) {
-      throw new FndError('snapshot-invalid', { detail: `it does not go on at ${fromOffset}` })
+      throw new FndError('snapshot-invalid', { detail: `cannot resume at byte ${fromOffset}` })
     }
     const file = await open(part, 'a+', 0o600)
     try {
       let bytes = fromOffset
-      for await (const piece of contentsOf(stream)) {
-        bytes += piece.length
-        if (bytes > offer.bytes) throw new FndError('snapshot-invalid', { detail: 'too long' })
-        await writeAll(file, piece)
+      for await (const chunk of contentsOf(stream)) {
+        bytes += chunk.length
+        if (bytes > offer.bytes) {
+          throw new FndError('snapshot-invalid', {
+            detail: 'it is too long for its announced size',
+          })
+        }
+        await writeAll(file, chunk)
       }
       if (bytes < offer.bytes) {
-        throw new FndError('snapshot-invalid', { detail: `${bytes} of ${offer.bytes} bytes` })
+        const detail = `received only ${bytes} of ${offer.bytes} bytes`
+        throw new FndError('snapshot-invalid', { detail })
       }
       await file.sync()
     } finally {
       await file.close()
     }
-    await this.#mustBeWhatItIsCalled(part, offer.name).catch(async cause => {
+    await this.#verifyAgainstName(part, offer.name).catch(async cause => {
       // A corrupt transfer must not be resumed.
       await rm(part, { force: true })
       throw cause
@@ -112,28 +118,28 @@ export class Staging {
   }
 
   /** Removes abandoned partial transfers, and all but the newest complete snapshots. */
-  async #makeRoom({ name, bytes }: Offer): Promise<void> {
-    const whole: string[] = []
+  async #prune({ name, bytes }: SnapshotOffer): Promise<void> {
+    const complete: string[] = []
     for (const other of readdirSync(this.#dir)) {
-      if (!other.endsWith(partEnd)) whole.push(other)
-      else if (other !== name + partEnd) await rm(join(this.#dir, other))
+      if (!other.endsWith(partSuffix)) complete.push(other)
+      else if (other !== name + partSuffix) await rm(join(this.#dir, other))
     }
-    const age = (other: string) => statSync(join(this.#dir, other)).mtimeMs
-    whole.sort((a, b) => age(b) - age(a))
-    for (const old of whole.slice(wholeMax - 1)) await rm(join(this.#dir, old))
+    const modifiedMs = (other: string) => statSync(join(this.#dir, other)).mtimeMs
+    complete.sort((a, b) => modifiedMs(b) - modifiedMs(a))
+    for (const old of complete.slice(completeMax - 1)) await rm(join(this.#dir, old))
     const { bavail, bsize } = statfsSync(this.#dir)
     if (bavail * bsize - bytes < this.#freeBytesMin) throw new FndError('disk-full')
   }
 
-  /** Throws `FndError` `snapshot-invalid` when hash, index or term are not those of the name. */
-  async #mustBeWhatItIsCalled(path: string, name: string): Promise<void> {
-    const hashed = await this.#thread.whenDone({ kind: 'hash', path })
+  /** Throws `FndError` `snapshot-invalid` if the file's hash, index or term differs from `name`. */
+  async #verifyAgainstName(path: string, name: string): Promise<void> {
+    const hashed = await this.#thread.run({ kind: 'hash', path })
     if (!hashed.ok) throw new FndError('snapshot-invalid', { detail: hashed.message })
     if (hashed.sha256 !== snapshotNameFrom(name).sha256) {
-      throw new FndError('snapshot-invalid', { detail: 'it does not have its hash' })
+      throw new FndError('snapshot-invalid', { detail: 'it does not match its hash' })
     }
     if (snapshotName({ ...describeSnapshot(path), sha256: hashed.sha256 }) !== name) {
-      throw new FndError('snapshot-invalid', { detail: 'it is not of the index in its name' })
+      throw new FndError('snapshot-invalid', { detail: 'its index or term differs from its name' })
     }
   }
 }

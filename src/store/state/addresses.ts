@@ -1,16 +1,31 @@
-/** Which trigger answers at an address: by its exact source, by a pattern, or at a host's name. */
+/** Finds the trigger for an address: by exact source, by path pattern, or by host name. */
 
-import { methodsOverlap } from './methods.ts'
-import type { Trigger } from './objects.ts'
-import { type Pattern, PatternTree, parametersOf, patternOf, wholePattern } from './patterns.ts'
-import { triggerSettings } from './settings.ts'
+import { type Host, wildcardOf } from '../../model/hosts.ts'
+import { methodsOverlap } from '../../model/methods.ts'
+import type { Trigger } from '../../model/objects.ts'
+import {
+  type Pattern,
+  PatternTree,
+  parametersOf,
+  patternOf,
+  wholePattern,
+} from '../../model/patterns.ts'
+import { triggerSettings } from '../../model/settings.ts'
 
-/** A trigger with what its annotations say, read once. */
-interface Place {
+/** A trigger with its methods, parsed once from its annotations. */
+interface TriggerEntry {
   readonly id: string
   readonly trigger: Trigger
   readonly methods: readonly string[] | undefined
+  readonly redirectTo?: string | undefined
 }
+
+export interface HostClash {
+  readonly host: Host
+  readonly owner: Trigger
+}
+
+export type AddressClash = 'source' | HostClash
 
 export interface FoundTrigger {
   readonly trigger: Trigger
@@ -18,21 +33,33 @@ export interface FoundTrigger {
   readonly prefix: string | undefined
   /** `id=7&name=a%20b`, `''` for none. */
   readonly parameters: string
+  /** Set if the trigger only redirects this host to another name. */
+  readonly redirectTo?: string | undefined
 }
 
 export class Addresses {
-  /** App id → source → trigger, of all that stand for one path and any method. */
+  /** App id → source → trigger, for triggers with a literal path and no method restriction. */
   readonly #exact = new Map<string, Map<string, Trigger>>()
-  /** App id → all others. */
-  readonly #patterns = new Map<string, PatternTree<Place>>()
-  readonly #hosts = new Map<string, PatternTree<Place>>()
+  /** App id → all other triggers. */
+  readonly #patterns = new Map<string, PatternTree<TriggerEntry>>()
+  readonly #hosts = new Map<string, PatternTree<TriggerEntry>>()
+  /** The part of `#hosts` that only redirects. */
+  readonly #redirects = new Map<string, PatternTree<TriggerEntry>>()
+  /** Host name → trigger id → trigger. */
+  readonly #hostTriggers = new Map<string, Map<string, Trigger>>()
 
   put(trigger: Trigger): void {
-    const { host, methods } = triggerSettings(trigger.annotations)
-    const place: Place = { id: trigger.id, trigger, methods }
-    if (host !== undefined) treeOf(this.#hosts, host.name).add(host.pattern, place)
+    const { hosts, methods } = triggerSettings(trigger.annotations)
+    const candidate: TriggerEntry = { id: trigger.id, trigger, methods }
+    for (const host of hosts) {
+      const { redirectTo } = host
+      treeOf(this.#hosts, host.name).add(host.pattern, { ...candidate, redirectTo })
+      if (redirectTo !== undefined) treeOf(this.#redirects, host.name).add(host.pattern, candidate)
+      const triggers = this.#hostTriggers.get(host.name) ?? new Map()
+      this.#hostTriggers.set(host.name, triggers.set(trigger.id, trigger))
+    }
     const pattern = patternIn(trigger, methods)
-    if (pattern !== undefined) return treeOf(this.#patterns, trigger.appId).add(pattern, place)
+    if (pattern !== undefined) return treeOf(this.#patterns, trigger.appId).add(pattern, candidate)
     const sources = this.#exact.get(trigger.appId)
     if (sources !== undefined) sources.set(trigger.source, trigger)
     else this.#exact.set(trigger.appId, new Map([[trigger.source, trigger]]))
@@ -40,12 +67,17 @@ export class Addresses {
 
   remove(trigger: Trigger): void {
     const { id, appId, source, annotations } = trigger
-    const { host, methods } = triggerSettings(annotations)
-    if (host !== undefined) removeFrom(this.#hosts, host.name, host.pattern, id)
+    const { hosts, methods } = triggerSettings(annotations)
+    for (const host of hosts) {
+      removeFrom(this.#redirects, host.name, host.pattern, id)
+      removeFrom(this.#hosts, host.name, host.pattern, id)
+      if (this.#hosts.has(host.name)) this.#hostTriggers.get(host.name)?.delete(id)
+      else this.#hostTriggers.delete(host.name)
+    }
     const pattern = patternIn(trigger, methods)
     if (pattern !== undefined) return removeFrom(this.#patterns, appId, pattern, id)
     const sources = this.#exact.get(appId)
-    // Another may have taken the source in the same batch.
+    // Another trigger may have taken the source in the same batch.
     if (sources?.get(source)?.id === id) sources.delete(source)
     if (sources?.size === 0) this.#exact.delete(appId)
   }
@@ -58,35 +90,48 @@ export class Addresses {
     return this.#hosts.size > 0
   }
 
-  /** `path` as it was sent, below the app. */
+  /** `path` is the raw request path below the app. */
   match(appId: string, method: string, path: string): FoundTrigger | undefined {
-    return found(this.#patterns.get(appId), method, path)
+    return findTrigger(this.#patterns.get(appId), method, path)
   }
 
   matchHost(host: string, method: string, path: string): FoundTrigger | undefined {
-    return found(this.#hosts.get(host), method, path)
+    return (
+      findTrigger(this.#hosts.get(host), method, path) ??
+      findTrigger(this.#hosts.get(wildcardOf(host)), method, path)
+    )
+  }
+
+  hasRedirect(host: string): boolean {
+    return this.#redirects.has(host)
   }
 
   hostNames(): string[] {
     return [...this.#hosts.keys()]
   }
 
+  triggersAtHost(host: string): Trigger[] {
+    return [...(this.#hostTriggers.get(host)?.values() ?? [])]
+  }
+
   hasHost(host: string): boolean {
     return this.#hosts.has(host)
   }
 
-  /** Where another trigger answers that would hide this one, or be hidden by it. */
-  clashOf(trigger: Trigger, ignoredIds?: ReadonlySet<string>): 'source' | 'host' | undefined {
-    const { host, methods } = triggerSettings(trigger.annotations)
-    const isRival = (place: Place) =>
-      place.id !== trigger.id &&
-      !ignoredIds?.has(place.id) &&
-      methodsOverlap(trigger.annotations, place.trigger.annotations)
-    const atHost = host && this.#hosts.get(host.name)?.alike(host.pattern)
-    if (atHost?.some(isRival) === true) return 'host'
+  /** Whether another trigger would shadow this one or be shadowed by it, and by which address. */
+  clashOf(trigger: Trigger, ignoredIds?: ReadonlySet<string>): AddressClash | undefined {
+    const { hosts, methods } = triggerSettings(trigger.annotations)
+    const isConflicting = (candidate: TriggerEntry) =>
+      candidate.id !== trigger.id &&
+      !ignoredIds?.has(candidate.id) &&
+      methodsOverlap(trigger.annotations, candidate.trigger.annotations)
+    for (const host of hosts) {
+      const owner = this.#hosts.get(host.name)?.alike(host.pattern).find(isConflicting)?.trigger
+      if (owner !== undefined) return { host, owner }
+    }
     const pattern = patternIn(trigger, methods)
     const below = pattern && this.#patterns.get(trigger.appId)?.alike(pattern)
-    return below?.some(isRival) === true ? 'source' : undefined
+    return below?.some(isConflicting) === true ? 'source' : undefined
   }
 }
 
@@ -97,24 +142,25 @@ function patternIn(
   return patternOf(source) ?? (methods === undefined ? undefined : wholePattern(source))
 }
 
-function takes({ methods }: Place, method: string): boolean {
+function acceptsMethod({ methods }: TriggerEntry, method: string): boolean {
   if (methods === undefined || methods.includes(method)) return true
   return method === 'HEAD' && methods.includes('GET')
 }
 
-function found(
-  tree: PatternTree<Place> | undefined,
+function findTrigger(
+  tree: PatternTree<TriggerEntry> | undefined,
   method: string,
   path: string,
 ): FoundTrigger | undefined {
   if (tree === undefined) return undefined
-  const entry = tree.match(path, place => takes(place, method))
+  const entry = tree.match(path, candidate => acceptsMethod(candidate, method))
   if (entry === undefined) return undefined
   const { pattern, value } = entry
   return {
     trigger: value.trigger,
     prefix: pattern.isPrefix ? firstSegments(path, pattern.segments.length) : undefined,
     parameters: parametersOf(pattern, path),
+    redirectTo: value.redirectTo,
   }
 }
 
@@ -124,12 +170,12 @@ function firstSegments(path: string, count: number): string {
   return end === -1 ? path : path.slice(0, end)
 }
 
-type Trees = Map<string, PatternTree<Place>>
+type Trees = Map<string, PatternTree<TriggerEntry>>
 
-function treeOf(trees: Trees, key: string): PatternTree<Place> {
+function treeOf(trees: Trees, key: string): PatternTree<TriggerEntry> {
   const known = trees.get(key)
   if (known !== undefined) return known
-  const tree = new PatternTree<Place>()
+  const tree = new PatternTree<TriggerEntry>()
   trees.set(key, tree)
   return tree
 }

@@ -1,12 +1,12 @@
-import type { ErrorCode } from '../../errors.ts'
-import type { App, Fn, Node, Trigger } from './objects.ts'
+import type { ErrorCode } from '../../base/errors.ts'
+import type { App, Fn, Node, Trigger } from '../../model/objects.ts'
 
-/** What applying a command came to: the object as it is now, or the conflict, as a value. */
+/** The result of a command: the resulting object, or a conflict. Its JSON is in the state hash. */
 export type Outcome =
   | { readonly ok: true; readonly object: App | Fn | Trigger | Node | null }
   | { readonly ok: false; readonly code: ErrorCode }
 
-/** A row that a command changed; `null` says that it is gone. Feeds what is kept in memory. */
+/** A row that a command changed; `null` if it was deleted. Updates the in-memory views. */
 export type Change =
   | { readonly kind: 'app'; readonly id: string; readonly row: App | null }
   | { readonly kind: 'fn'; readonly id: string; readonly row: Fn | null }
@@ -17,6 +17,6 @@ export type Change =
 
 export interface Applied {
   readonly outcome: Outcome
-  /** Every row that changed or went, in the order it happened. Empty when nothing changed. */
+  /** Every changed or deleted row, in order. Empty if nothing changed. */
   readonly changes: readonly Change[]
 }

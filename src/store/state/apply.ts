@@ -2,7 +2,7 @@
  * Applies one command to the rows, by the rule of its kind. Every node that applies the same log
  * holds the same rows and gives the same outcomes.
  */
-import { assert } from '../../errors.ts'
+import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Command, ObjectCommand } from './commands.ts'
 import { done } from './kind.ts'

@@ -1,16 +1,17 @@
-import { FndError, StartError } from '../../errors.ts'
-import { commandVersionGiven } from '../../version.ts'
+import { FndError, StartError } from '../../base/errors.ts'
+import { commandVersionGiven } from '../../base/version.ts'
 import type { Command } from './commands.ts'
 import { ruleOf } from './kinds.ts'
 
 /**
  * A command in the log: one byte of version, then JSON in UTF-8. A version says which kinds of
- * commands exist and what they mean, so it must be raised with every new kind or changed meaning.
+ * commands exist and what they mean, so it must be raised in every release that has a new kind, a
+ * changed meaning, or a new entry in `features.ts` or `bundles/features.ts`.
  */
-const ownVersion = 5
+export const ownCommandVersion = 6
 
-/** The newest version that this fnd understands; a build may stand for a later fnd. */
-export const commandVersion = commandVersionGiven ?? ownVersion
+/** The newest version that this fnd understands. A test build may simulate a later fnd. */
+export const commandVersion = commandVersionGiven ?? ownCommandVersion
 
 /** The version of a new cluster. Never changed: a node may replay the log from its first entry. */
 export const firstClusterVersion = 3
@@ -19,15 +20,19 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 /**
- * The cluster must be at this version before the command may be proposed. Infinite for a kind that
- * this fnd does not know: a node of a later version may have sent it here.
+ * The version from which nodes can apply the command; `featuresOf` adds what its values need.
+ * Infinite for an unknown kind, which a node of a later version may have forwarded.
  */
 export function versionNeeded(command: Command): number {
   if ('patch' in command && 'emptyConfig' in command.patch) return 4
-  if (command.type === 'batch') return 4
-  // A note is always of the next version, so that an upgrade can be tried.
-  if (command.type === 'cluster.note') return commandVersionGiven ?? ownVersion + 1
-  return ruleOf(command.type)?.since ?? Number.POSITIVE_INFINITY
+  return versionOfKind(command.type)
+}
+
+export function versionOfKind(type: Command['type']): number {
+  if (type === 'batch') return 4
+  // `cluster.note` always needs the next version, so that upgrades can be tested.
+  if (type === 'cluster.note') return commandVersionGiven ?? ownCommandVersion + 1
+  return ruleOf(type)?.since ?? Number.POSITIVE_INFINITY
 }
 
 /**
@@ -45,17 +50,17 @@ export function encodeCommand(command: Command, clusterVersion: number): Uint8Ar
   return encoder.encode(version + JSON.stringify(command))
 }
 
-/** Throws on a version it does not know: to guess would make this node differ from the others. */
+/** Throws for an unknown version, since guessing could make this replica diverge. */
 export function decodeCommand(bytes: Uint8Array): Command {
-  mustKnow(bytes[0] ?? 0)
-  // All of it, and then the rest of the text: a view of the bytes would cost more than both.
+  checkCommandVersion(bytes[0] ?? 0)
+  // Decoding everything and slicing the string is cheaper than creating a view of the bytes.
   const command: Command = JSON.parse(decoder.decode(bytes).slice(1))
-  if (command.type === 'cluster.version') mustKnow(command.version)
+  if (command.type === 'cluster.version') checkCommandVersion(command.version)
   return command
 }
 
 /** Throws `StartError` when this fnd does not understand commands of that version. */
-export function mustKnow(version: number): void {
+export function checkCommandVersion(version: number): void {
   if (version >= 1 && version <= commandVersion) return
   throw new StartError(
     `The log holds a command of version ${version}, this fnd knows versions up to ` +

@@ -1,7 +1,7 @@
 /**
- * Whether a value is a command that can be applied. What comes from another node may be anything,
- * and a command that makes `apply` throw would end every node that reads the log, at every start:
- * so a leader looks before it logs. Conflicts with the rows are found by `apply`. Pure.
+ * Validates the shape of a command before the leader appends it. Input from another node may be
+ * anything, and a command that makes `apply` throw would crash every replica, at every start.
+ * Conflicts with existing rows are detected by `apply`. Pure.
  */
 import { fits, isObject } from './checks.ts'
 import type { Command } from './commands.ts'
@@ -9,7 +9,7 @@ import { ruleOf } from './kinds.ts'
 
 export const batchMax = 5000
 
-/** An unknown type passes: it may be of a later fnd, and the codec refuses it in those words. */
+/** An unknown type passes: it may be from a later fnd, and the codec reports `upgrade-pending`. */
 export function mayBeCommand(value: unknown): value is Command {
   if (!isObject(value) || typeof value.type !== 'string') return false
   if (value.type !== 'batch') return fits(value, ruleOf(value.type)?.shape ?? {})

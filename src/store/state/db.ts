@@ -1,46 +1,50 @@
 /**
  * The state machine on SQLite. One transaction holds rows, index and state hash, so that no entry
- * is ever applied twice or in part. It stays open over many batches until it is settled, since a
- * commit takes a dozen system calls and writes each page that changed, as often for one batch as
- * for a hundred. All reads are on the same connection, which sees what is in it.
+ * is ever applied twice or in part. It stays open over many batches until it is settled, because a
+ * commit costs a dozen system calls and writes every changed page, for one batch as for a hundred.
+ * All reads use the same connection, so they see the uncommitted changes.
  *
- * WAL with `synchronous=NORMAL`: a power loss may take the newest transactions but never corrupts
- * (sqlite.org/wal.html), and the log replays what was taken, as it replays what was not settled.
- * That is why the log may be truncated only after `flush`. Whatever takes long by its nature,
- * checkpoints and the swap of whole files, is done by a thread, so that no heartbeat waits for it.
+ * WAL with `synchronous=NORMAL`: a power loss may drop the newest transactions but never corrupts
+ * (sqlite.org/wal.html). The log replays them, like unsettled entries, so it may be truncated only
+ * after `flush`. Slow operations (checkpoints, file swaps) run in a thread, so that no heartbeat
+ * waits for them.
  */
 import { Database, type Statement } from 'bun:sqlite'
 import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { assert, FndError, StartError } from '../../errors.ts'
+import { assert, FndError, StartError } from '../../base/errors.ts'
+import type { ConfState } from '../../raft/core/types.ts'
 import type { CommittedEntry, StateMachine } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
-import type { ConfState } from '../../raft/types.ts'
-import { DiskThread, type DiskWork } from '../disk-work.ts'
-import { isOfQueue } from '../queue/entry.ts'
+import { DiskThread, type DiskWork } from '../disk/thread-client.ts'
+import { isQueueEntry } from '../queue/entry.ts'
+import { isRedisBegin, isRedisEntry } from '../redis/entry.ts'
 import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Change, Outcome } from './applied.ts'
 import { apply } from './apply.ts'
-import { commandVersion, decodeCommand, mustKnow } from './codec.ts'
+import { checkCommandVersion, commandVersion, decodeCommand } from './codec.ts'
 import type { Row, SqlValue, Tx } from './rows.ts'
 import { decodeConfState, encodeConfState, firstConfState, prepareSchema } from './schema.ts'
 import { Wal } from './wal.ts'
 
 /**
- * How long opening waits for another that holds the file, such as somebody's `sqlite3`. Nothing
- * waits later: it would hold the whole process, and the caller of `apply` tries again.
+ * How long opening waits for another lock holder, such as an `sqlite3` shell. Later operations do
+ * not wait, since that would block the whole process; the caller of `apply` retries instead.
  */
 const openTimeoutMs = 100
 const restoreTimeoutMs = 1000
 
 /**
- * Pages that the open transaction changed stay in memory up to this many, 64 MiB; SQLite's own
- * bound is 2 MiB. It writes them to the WAL when it needs room for others, also for those of a
- * query, and on a full disk it is the query that fails, and takes the transaction with it.
+ * Dirty pages of the open transaction stay in memory up to this count (64 MiB; SQLite's default is
+ * 2 MiB). Beyond it SQLite spills them to the WAL, even during a query, and on a full disk that
+ * query then fails and rolls the transaction back.
  */
 const spillPages = 16_384
 
-/** Receives what one batch changed, in the turn in which it became durable here. */
+/** Marks, in SQLite's header, a state that has Redis rows beside it. */
+const hasRedisId = 1
+
+/** Receives the changes of one batch, in the turn in which it is applied. */
 export type ChangesListener = (changes: readonly Change[]) => void
 
 export interface StateDbOptions {
@@ -50,8 +54,8 @@ export interface StateDbOptions {
   readonly stagedDir?: string
 }
 
-/** How far the state has come. */
-interface Point {
+/** The state's position in the log. */
+interface LogPosition {
   readonly index: number
   readonly term: number
   /** The hash over every entry and its result. */
@@ -70,13 +74,13 @@ export class StateDb implements StateMachine, Disposable {
   #db: Database
   /** An in-memory database has no WAL. */
   #wal: Wal | undefined
-  #at: Point = { index: 0, term: 0, hash: new Uint8Array(32), confState: firstConfState }
-  /** The point of the last commit. */
+  #at: LogPosition = { index: 0, term: 0, hash: new Uint8Array(32), confState: firstConfState }
+  /** The position of the last commit. */
   #settled = this.#at
   /** The entries in the open transaction. */
   #unsettled: CommittedEntry[] = []
-  /** Set when applied entries can no longer be read; the process must then end. */
-  #fault: Error | undefined
+  /** Set when applied entries can no longer be read; the process must then exit. */
+  #fatalError: Error | undefined
   #clusterVersion = 0
   #nextNodeId = 0
   #onChanges: ChangesListener | undefined
@@ -120,6 +124,10 @@ export class StateDb implements StateMachine, Disposable {
     return this.#clusterVersion
   }
 
+  get hasRedis(): boolean {
+    return this.#tx.get('PRAGMA application_id')?.application_id === hasRedisId
+  }
+
   get nextNodeId(): number {
     return this.#nextNodeId
   }
@@ -130,19 +138,19 @@ export class StateDb implements StateMachine, Disposable {
   }
 
   /**
-   * Reads outside a command see the state as of the last applied batch. The same object serves
+   * Reads outside a command see the state as of the last applied batch. The object stays valid
    * after `install`.
    */
   get rows(): Pick<Tx, 'get' | 'all'> {
     return this.#rows
   }
 
-  /** One listener, told after the transaction committed and before `apply` returns. */
+  /** Sets the only listener. It is called for each batch, before `apply` returns. */
   onChanges(listener: ChangesListener): void {
     this.#onChanges = listener
   }
 
-  /** One listener, told when a snapshot took the place of all; nothing changes until `done`. */
+  /** Sets the only listener for snapshot installs. Nothing is applied until it calls `done`. */
   onReset(listener: (done: () => void) => void): void {
     this.#onReset = listener
   }
@@ -154,17 +162,17 @@ export class StateDb implements StateMachine, Disposable {
   apply(entries: readonly CommittedEntry[]): readonly (Outcome | undefined)[] {
     const [old, fresh] = splitAt(entries, this.#at.index)
     if (fresh.length === 0) return old.map(() => undefined)
-    this.#mustBeSound()
-    let applied: Applied
+    this.#throwIfFailed()
+    let applied: BatchResult
     try {
       this.#begin()
       applied = this.#applyAll(fresh)
     } catch (cause) {
-      throw this.#restore() ?? refusalOf(cause)
+      throw this.#restore() ?? mapSqliteError(cause)
     }
     this.#at = applied.at
     for (const entry of fresh) this.#unsettled.push(entry)
-    if (applied.isOfCluster) this.#readCluster()
+    if (applied.hasClusterCommand) this.#readCluster()
     this.#onChanges?.(applied.changes)
     // A checkpoint needs a moment without an open write transaction.
     if (this.#wal?.isCheckpointing === true) this.#commit()
@@ -173,7 +181,7 @@ export class StateDb implements StateMachine, Disposable {
   }
 
   settle(): void {
-    this.#mustBeSound()
+    this.#throwIfFailed()
     const error = this.#commit()
     if (error !== undefined) throw error
   }
@@ -188,9 +196,9 @@ export class StateDb implements StateMachine, Disposable {
   }
 
   /**
-   * A crash at any point leaves either the old state and the snapshot, or the new state: the same
-   * call then goes on or finds that nothing is left to do. `done` with a `StartError` when the
-   * snapshot is neither there nor installed, or damaged.
+   * A crash at any point leaves either the old state and the snapshot, or the new state, so the
+   * call can be repeated. Passes a `StartError` to `done` if the snapshot is corrupt, or is neither
+   * staged nor installed.
    */
   install(data: string, done: (error: Error | undefined) => void): void {
     const { index } = snapshotNameFrom(data)
@@ -199,11 +207,11 @@ export class StateDb implements StateMachine, Disposable {
       void rm(staged, { force: true }).then(() => done(undefined), done)
       return
     }
-    // The thread puts it in the place of a database that nobody writes.
+    // The swap requires that no write transaction is open.
     const error = this.#commit()
     if (error !== undefined) return void setImmediate(() => done(error))
-    this.#thread.ask({ kind: 'swap', database: this.#path, staged }, answer => {
-      if (!answer.ok) return done(cannotInstall(staged, answer.message))
+    this.#thread.submit({ kind: 'swap', database: this.#path, staged }, response => {
+      if (!response.ok) return done(cannotInstall(staged, response.message))
       this.#close()
       try {
         this.#db = this.#open()
@@ -211,31 +219,31 @@ export class StateDb implements StateMachine, Disposable {
         return done(error as Error)
       }
       this.#readMeta()
-      assert(this.#at.index === index, 'a snapshot is of the index in its name')
-      this.#thread.ask({ kind: 'release' }, () => {
+      assert(this.#at.index === index, "a snapshot's index matches its name")
+      this.#thread.submit({ kind: 'release' }, () => {
         if (this.#onReset === undefined) done(undefined)
         else this.#onReset(() => done(undefined))
       })
     })
   }
 
-  /** The id of the node of this uuid, or the next one that is free. */
+  /** The id of the node with this uuid, or the next free id. */
   idFor(uuid: string): number {
     const row = this.#tx.get('SELECT id FROM nodes WHERE uuid = ?', uuid)
     return Number(row?.id ?? this.#tx.get('SELECT next_node_id FROM meta')?.next_node_id)
   }
 
   /**
-   * Makes this node the only member, against what the log says: the others belong to a cluster
-   * that was given up. Only offline.
+   * Makes this node the only member, overriding the log, because the other members belong to an
+   * abandoned cluster. Offline only.
    */
-  forceAlone(own: { readonly id: number; readonly uuid: string }, nowMs: number): void {
-    assert(this.#unsettled.length === 0, 'what was applied is settled')
+  forceSingleMember(own: { readonly id: number; readonly uuid: string }, nowMs: number): void {
+    assert(this.#unsettled.length === 0, 'all applied entries are settled')
     const { id, uuid } = own
     const confState = { ...firstConfState, voters: [id] }
     this.#db.transaction(() => {
       this.#tx.run('DELETE FROM nodes WHERE id <> ?', id)
-      // A member has a row, or it counts as removed. Its next start fills in where it is.
+      // A member without a row counts as removed. The next start fills in its addresses.
       this.#tx.run(
         `INSERT INTO nodes VALUES (?, ?, '', '', '', '', ?, 'active', ?)
          ON CONFLICT (id) DO UPDATE SET state = 'active'`,
@@ -250,6 +258,13 @@ export class StateDb implements StateMachine, Disposable {
     this.#readMeta()
   }
 
+  /** Changes rows without a log entry. Offline only, for the initial state of a new cluster. */
+  amend(change: (tx: Tx) => void): void {
+    assert(this.#unsettled.length === 0, 'all applied entries are settled')
+    this.#db.transaction(() => change(this.#tx))()
+    this.#readMeta()
+  }
+
   [Symbol.dispose](): void {
     this.#close()
     this.#ownThread?.[Symbol.dispose]()
@@ -257,9 +272,9 @@ export class StateDb implements StateMachine, Disposable {
 
   // Transactions.
 
-  #mustBeSound(): void {
-    const fault = this.#fault ?? this.#wal?.fault
-    if (fault !== undefined) throw fault
+  #throwIfFailed(): void {
+    const error = this.#fatalError ?? this.#wal?.fatalError
+    if (error !== undefined) throw error
   }
 
   /**
@@ -267,7 +282,7 @@ export class StateDb implements StateMachine, Disposable {
    * SQLite undo the whole transaction (sqlite.org/lang_transaction.html).
    */
   #read<T>(query: () => T): T {
-    if (this.#fault !== undefined) throw this.#fault
+    if (this.#fatalError !== undefined) throw this.#fatalError
     try {
       return query()
     } catch (cause) {
@@ -278,42 +293,43 @@ export class StateDb implements StateMachine, Disposable {
 
   #begin(): void {
     if (this.#db.inTransaction) return
-    assert(this.#unsettled.length === 0, 'the transaction holds what is not settled')
+    assert(this.#unsettled.length === 0, 'unsettled entries are in an open transaction')
     this.#tx.run('BEGIN IMMEDIATE')
-    if (this.#wal?.isBeginning === true) throw new FndError('write-overload')
+    if (this.#wal?.isWritingHeader === true) throw new FndError('write-overload')
   }
 
   /** Runs in the open transaction, and changes only rows. */
-  #applyAll(entries: readonly CommittedEntry[]): Applied {
+  #applyAll(entries: readonly CommittedEntry[]): BatchResult {
     let { index, term, hash, confState } = this.#at
     const outcomes: (Outcome | undefined)[] = []
     const changes: Change[] = []
-    let isOfCluster = false
+    let hasClusterCommand = false
     for (const entry of entries) {
       index += 1
       assert(entry.index === index, 'entries are applied without gaps')
       if (isConf(entry)) confState = entry.confState
       term = entry.term
-      // Entries of the queue change no rows here, and the queue has a hash of its own.
-      if (entry.kind === 'normal' && isOfQueue(entry.bytes)) {
+      // Entries of the other machines change no rows here, and those have hashes of their own.
+      if (entry.kind === 'normal' && (isQueueEntry(entry.bytes) || isRedisEntry(entry.bytes))) {
+        if (isRedisBegin(entry.bytes)) this.#db.run(`PRAGMA application_id = ${hasRedisId}`)
         outcomes.push(undefined)
         continue
       }
       const command = hasCommand(entry) ? decodeCommand(entry.bytes) : undefined
-      if (command !== undefined && /^(node|cluster)\./.test(command.type)) isOfCluster = true
-      const applied = command === undefined ? nothing : apply(this.#tx, command)
+      if (command !== undefined && /^(node|cluster)\./.test(command.type)) hasClusterCommand = true
+      const applied = command === undefined ? noCommandResult : apply(this.#tx, command)
       hash = nextHash(hash, entry, applied.outcome)
       outcomes.push(applied.outcome)
       for (const change of applied.changes) changes.push(change)
     }
-    return { at: { index, term, hash, confState }, outcomes, changes, isOfCluster }
+    return { at: { index, term, hash, confState }, outcomes, changes, hasClusterCommand }
   }
 
-  /** Ends the transaction. With an error everything is as it was, and still to be settled. */
+  /** Commits the transaction. After an error the entries stay applied but unsettled. */
   #commit(): Error | undefined {
-    if (this.#fault !== undefined) return this.#fault
+    if (this.#fatalError !== undefined) return this.#fatalError
     if (!this.#db.inTransaction) {
-      assert(this.#unsettled.length === 0, 'the transaction holds what is not settled')
+      assert(this.#unsettled.length === 0, 'unsettled entries are in an open transaction')
       return undefined
     }
     const { index, term, hash, confState } = this.#at
@@ -328,30 +344,33 @@ export class StateDb implements StateMachine, Disposable {
       )
       this.#tx.run('COMMIT')
     } catch (cause) {
-      return this.#restore() ?? refusalOf(cause)
+      return this.#restore() ?? mapSqliteError(cause)
     }
     this.#settled = this.#at
     this.#unsettled = []
-    this.#wal?.grew()
+    this.#wal?.checkpointIfDue()
     return undefined
   }
 
   /**
-   * Makes the rows again what they were before a statement failed. SQLite undoes the whole
-   * transaction when a commit fails, and may do so at other errors, but what was applied has been
-   * seen. So it is applied again, which takes no room on the disk. Returns why it cannot be.
+   * Restores the rows after a failed statement. SQLite rolls back the whole transaction when a
+   * commit fails, and may do so on other errors, but readers have already seen the applied entries.
+   * So they are applied again, which needs no disk space. Returns an error if that fails.
    */
   #restore(): Error | undefined {
     try {
       if (this.#db.inTransaction) this.#tx.run('ROLLBACK')
-      if (this.#unsettled.length > 0) this.#applyAgain()
+      if (this.#unsettled.length > 0) this.#reapply()
     } catch (cause) {
-      this.#fault = new Error('What was applied is lost until the next start', { cause })
+      this.#fatalError = new Error(
+        'Applied entries were rolled back and cannot be reapplied; restart fnd to replay the log',
+        { cause },
+      )
     }
-    return this.#fault
+    return this.#fatalError
   }
 
-  #applyAgain(): void {
+  #reapply(): void {
     const { hash } = this.#at
     this.#at = this.#settled
     // The thread may have been waiting for the lock, which it holds for milliseconds.
@@ -406,7 +425,7 @@ export class StateDb implements StateMachine, Disposable {
   #readMeta(): void {
     const row = this.#tx.get('SELECT * FROM meta')
     assert(row?.state_hash instanceof Uint8Array, 'the database holds its meta row')
-    mustKnow(Number(row.cluster_version))
+    checkCommandVersion(Number(row.cluster_version))
     this.#at = {
       index: Number(row.applied_index),
       term: Number(row.applied_term),
@@ -424,17 +443,17 @@ export class StateDb implements StateMachine, Disposable {
   }
 }
 
-interface Applied {
-  readonly at: Point
+interface BatchResult {
+  readonly at: LogPosition
   readonly outcomes: readonly (Outcome | undefined)[]
   readonly changes: readonly Change[]
-  readonly isOfCluster: boolean
+  readonly hasClusterCommand: boolean
 }
 
-const nothing = { outcome: undefined, changes: [] }
+const noCommandResult = { outcome: undefined, changes: [] }
 
 /** Maps an error of SQLite to the one that `apply` and `settle` throw. */
-function refusalOf(cause: unknown): Error {
+function mapSqliteError(cause: unknown): Error {
   const { code } = cause as { code?: string }
   if (code === 'SQLITE_FULL') return new FndError('disk-full', { cause })
   if (code?.startsWith('SQLITE_BUSY')) return new FndError('write-overload', { cause })
@@ -443,16 +462,16 @@ function refusalOf(cause: unknown): Error {
 
 function isConf(entry: CommittedEntry): entry is CommittedEntry & { confState: ConfState } {
   if (entry.kind !== 'conf' && entry.kind !== 'conf-v2') return false
-  assert(entry.confState !== undefined, 'a change of the configuration says what it led to')
+  assert(entry.confState !== undefined, 'a configuration entry carries its resulting configuration')
   return true
 }
 
-/** A leader begins its term with an entry of no bytes. */
+/** The empty entry that starts a leader's term has no command. */
 function hasCommand(entry: CommittedEntry): boolean {
   return !isConf(entry) && entry.bytes.length > 0
 }
 
-/** Made once, and filled for each entry. */
+/** Reused for every entry. */
 const indexBytes = new Uint8Array(8)
 const indexView = new DataView(indexBytes.buffer)
 const hasher = new Bun.CryptoHasher('sha256')

@@ -2,7 +2,7 @@
  * A kind of row: its table, the commands that change it, and its queries. Each kind is one file in
  * `kinds/`, listed in `kinds.ts`.
  */
-import type { ErrorCode } from '../../errors.ts'
+import type { ErrorCode } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Shape } from './checks.ts'
 import type { Rows, Tx } from './rows.ts'
@@ -21,7 +21,7 @@ export interface Kind {
 export interface Rule<C> {
   /** The cluster version from which the command may be proposed. */
   readonly since: number
-  /** Checked before a command from another node is logged; `apply` must not throw on what fits. */
+  /** Checked before a forwarded command is appended; `apply` must not throw on a valid shape. */
   readonly shape: Shape
   /**
    * Deterministic: no clock, no randomness, no unordered SELECT. Finds every conflict before its

@@ -4,6 +4,9 @@ import { apps } from './kinds/apps.ts'
 import { certificates } from './kinds/certificates.ts'
 import { fns } from './kinds/fns.ts'
 import { nodes } from './kinds/nodes.ts'
+import { pause } from './kinds/pause.ts'
+import { recoveries } from './kinds/recoveries.ts'
+import { redis } from './kinds/redis.ts'
 import { registries } from './kinds/registries.ts'
 import { secrets } from './kinds/secrets.ts'
 import { triggers } from './kinds/triggers.ts'
@@ -19,6 +22,9 @@ const kinds = [
   registries,
   certificates,
   nodes,
+  pause,
+  recoveries,
+  redis,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

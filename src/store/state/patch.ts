@@ -3,9 +3,9 @@
  * absent field keeps its value, and `updatedMs` moves to `atMs` only when something changed.
  */
 
+import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import type { Applied } from './applied.ts'
 import * as is from './checks.ts'
-import type { Annotations, App, Config, Fn, Trigger } from './objects.ts'
 import { sortedMap } from './rows.ts'
 
 type Strings = Readonly<Record<string, string>>
@@ -55,14 +55,14 @@ export function mergeAnnotations(old: Strings, patch: Strings | undefined): Stri
   return merge(old, patch, value => value === '""' || value === 'null')
 }
 
-/** The map itself when the patch changes nothing of it. */
+/** Returns `old` itself if the patch changes nothing. */
 function merge(
   old: Strings,
   patch: Strings | undefined,
   isRemoval: (value: string) => boolean,
 ): Strings {
   if (patch === undefined) return old
-  // Lists and own fields, because `__proto__` and `constructor` are ordinary keys here.
+  // Uses entry lists and own properties, because `__proto__` and `constructor` are valid keys.
   const fields: [string, string][] = []
   let isChanged = false
   for (const key of Object.keys(old)) {

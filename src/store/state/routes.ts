@@ -1,10 +1,11 @@
-import { assert } from '../../errors.ts'
-import { Addresses, type FoundTrigger } from './addresses.ts'
+import { assert } from '../../base/errors.ts'
+import { pathOf } from '../../http/url.ts'
+import type { App, Fn, Trigger } from '../../model/objects.ts'
+import { type AddressClash, Addresses, type FoundTrigger } from './addresses.ts'
 import type { Change } from './applied.ts'
 import { appFrom } from './kinds/apps.ts'
 import { fnFrom } from './kinds/fns.ts'
 import { triggerFrom } from './kinds/triggers.ts'
-import type { App, Fn, Trigger } from './objects.ts'
 import type { Row, SqlValue, Tx } from './rows.ts'
 import type { FnRoute, FoundRoute, Routes } from './state.ts'
 
@@ -32,7 +33,7 @@ export class RouteTable implements Routes {
 
   /** Reads the whole state; later changes come through `update`. */
   constructor(rows?: Pick<Tx, 'all'>) {
-    if (rows !== undefined) for (const _ of this.#reading(rows));
+    if (rows !== undefined) for (const _ of this.#load(rows));
   }
 
   fnById(id: string): FnRoute | undefined {
@@ -58,7 +59,7 @@ export class RouteTable implements Routes {
   }
 
   fnByPath(app: App, method: string, path: string): FoundRoute | undefined {
-    return this.#found(this.#addresses.match(app.id, method, path))
+    return this.#toRoute(this.#addresses.match(app.id, method, path))
   }
 
   get hasHosts(): boolean {
@@ -69,30 +70,39 @@ export class RouteTable implements Routes {
     return this.#addresses.hostNames()
   }
 
+  triggersAtHost(name: string): Trigger[] {
+    return this.#addresses.triggersAtHost(name)
+  }
+
   isHost(name: string): boolean {
     return this.#addresses.hasHost(name)
   }
 
   fnByHost(name: string, method: string, path: string): FoundRoute | undefined {
-    return this.#found(this.#addresses.matchHost(name, method, path))
+    return this.#toRoute(this.#addresses.matchHost(name, method, path))
   }
 
-  addressClash(trigger: Trigger, ignoredIds?: ReadonlySet<string>): 'source' | 'host' | undefined {
+  redirectOf(name: string, method: string, url: string): string | undefined {
+    if (!this.#addresses.hasRedirect(name)) return undefined
+    return this.#addresses.matchHost(name, method, pathOf(url))?.redirectTo
+  }
+
+  addressClash(trigger: Trigger, ignoredIds?: ReadonlySet<string>): AddressClash | undefined {
     return this.#addresses.clashOf(trigger, ignoredIds)
   }
 
-  #found(found: FoundTrigger | undefined): FoundRoute | undefined {
+  #toRoute(found: FoundTrigger | undefined): FoundRoute | undefined {
     const route = found === undefined ? undefined : this.#fns.get(found.trigger.fnId)
     if (found === undefined || route === undefined) return undefined
     return { route, prefix: found.prefix, parameters: found.parameters }
   }
 
-  /** Every route, for parts that start after the table was built. */
+  /** Every route, for components that start after the table was built. */
   all(): Iterable<FnRoute> {
     return this.#fns.values()
   }
 
-  /** The listener hears of each function after the table changed. Returns the way to stop. */
+  /** Subscribes to changes of functions, reported after the update. Returns an unsubscriber. */
   onChange(listener: RouteListener): () => void {
     this.#listeners.add(listener)
     return () => {
@@ -100,26 +110,25 @@ export class RouteTable implements Routes {
     }
   }
 
-  /** Takes the changes of one applied batch, then tells the listeners. */
+  /** Applies the changes of one batch, then notifies the listeners. */
   update(changes: readonly Change[]): void {
-    const told: RouteChange[] = []
+    const routeChanges: RouteChange[] = []
     for (const change of changes) {
-      if (change.kind === 'app') this.#updateApp(change.id, change.row, told)
-      else if (change.kind === 'fn') this.#updateFn(change.id, change.row, told)
+      if (change.kind === 'app') this.#updateApp(change.id, change.row, routeChanges)
+      else if (change.kind === 'fn') this.#updateFn(change.id, change.row, routeChanges)
       else if (change.kind === 'trigger') this.#updateTrigger(change.id, change.row)
     }
-    for (const change of told) for (const listener of this.#listeners) listener(change)
+    for (const change of routeChanges) for (const listener of this.#listeners) listener(change)
   }
 
   /**
-   * Reads the whole state anew, where another took its place, in small steps: each step of the
-   * iterator is short. What is looked up meanwhile is found in the old state, until all of the new
-   * one is read. Routes that are as before stay the same objects; the listeners are told of the
-   * others. No `update` may come before the end.
+   * Reloads the whole table after a snapshot install, in short iterator steps. Lookups see the old
+   * table until the new one is complete. Unchanged routes keep their identity; listeners are
+   * notified of the others. `update` must not be called until the iterator finishes.
    */
   *reset(rows: Pick<Tx, 'all'>): Generator<undefined, void> {
     const fresh = new RouteTable()
-    yield* fresh.#reading(rows)
+    yield* fresh.#load(rows)
     const old = this.#fns
     const sameApps = new Set<App>()
     for (const [id, app] of fresh.#apps) {
@@ -127,26 +136,26 @@ export class RouteTable implements Routes {
       if (before !== undefined && isSame(before, app)) sameApps.add(app)
       yield
     }
-    const told: RouteChange[] = []
+    const routeChanges: RouteChange[] = []
     for (const [fnId, after] of fresh.#fns) {
       const before = old.get(fnId)
       const isKept = before !== undefined && sameApps.has(after.app) && isSame(before.fn, after.fn)
       if (isKept) fresh.#fns.set(fnId, before)
-      else told.push({ fnId, before, after })
+      else routeChanges.push({ fnId, before, after })
       yield
     }
     for (const [fnId, before] of old) {
-      if (!fresh.#fns.has(fnId)) told.push({ fnId, before, after: undefined })
+      if (!fresh.#fns.has(fnId)) routeChanges.push({ fnId, before, after: undefined })
       yield
     }
-    this.#become(fresh)
-    for (const change of told) {
+    this.#replaceWith(fresh)
+    for (const change of routeChanges) {
       for (const listener of this.#listeners) listener(change)
       yield
     }
   }
 
-  #become(other: RouteTable): void {
+  #replaceWith(other: RouteTable): void {
     this.#apps = other.#apps
     this.#appIdByName = other.#appIdByName
     this.#fns = other.#fns
@@ -155,7 +164,7 @@ export class RouteTable implements Routes {
     this.#addresses = other.#addresses
   }
 
-  *#reading(rows: Pick<Tx, 'all'>): Generator<undefined, void> {
+  *#load(rows: Pick<Tx, 'all'>): Generator<undefined, void> {
     for (const page of pages(rows, 'apps')) {
       for (const row of page) this.#putApp(appFrom(row))
       yield
@@ -170,7 +179,7 @@ export class RouteTable implements Routes {
     }
   }
 
-  #updateApp(id: string, row: App | null, told: RouteChange[]): void {
+  #updateApp(id: string, row: App | null, routeChanges: RouteChange[]): void {
     if (row === null) {
       const old = this.#apps.get(id)
       // The name may belong to another app by now: one batch can delete and create.
@@ -186,14 +195,14 @@ export class RouteTable implements Routes {
       if (before === undefined) continue
       const after: FnRoute = { app: row, fn: before.fn }
       this.#fns.set(fnId, after)
-      told.push({ fnId, before, after })
+      routeChanges.push({ fnId, before, after })
     }
   }
 
-  #updateFn(id: string, row: Fn | null, told: RouteChange[]): void {
+  #updateFn(id: string, row: Fn | null, routeChanges: RouteChange[]): void {
     const before = this.#fns.get(id)
     if (row !== null) {
-      told.push({ fnId: id, before, after: this.#putFn(row) })
+      routeChanges.push({ fnId: id, before, after: this.#putFn(row) })
       return
     }
     if (before === undefined) return
@@ -201,7 +210,7 @@ export class RouteTable implements Routes {
     const siblings = this.#fnIdsByApp.get(before.fn.appId)
     siblings?.delete(id)
     if (siblings?.size === 0) this.#fnIdsByApp.delete(before.fn.appId)
-    told.push({ fnId: id, before, after: undefined })
+    routeChanges.push({ fnId: id, before, after: undefined })
   }
 
   #updateTrigger(id: string, row: Trigger | null): void {
@@ -236,9 +245,9 @@ export class RouteTable implements Routes {
 }
 
 const pageRowsMax = 100
-const pageCharsAim = 200_000
+const pageCharsTarget = 200_000
 
-/** All rows of a table, some at a time: fewer where they are large. */
+/** Yields all rows of a table in pages, with smaller pages for large rows. */
 function* pages(
   rows: Pick<Tx, 'all'>,
   table: 'apps' | 'fns' | 'triggers',
@@ -252,11 +261,11 @@ function* pages(
     yield page
     after = String(last.id)
     const chars = page.reduce((sum, row) => sum + charsOf(row.config) + charsOf(row.annotations), 0)
-    limit = chars < pageCharsAim ? Math.min(limit * 2, pageRowsMax) : Math.ceil(limit / 4)
+    limit = chars < pageCharsTarget ? Math.min(limit * 2, pageRowsMax) : Math.ceil(limit / 4)
   }
 }
 
-/** Rows come with their fields in one order and sorted maps, so their text decides. */
+/** Rows have a fixed field order and sorted maps, so their JSON can be compared. */
 function isSame<T extends App | Fn>(a: T, b: T): boolean {
   return JSON.stringify(a) === JSON.stringify(b)
 }

@@ -24,13 +24,13 @@ export type Rows = Pick<Tx, 'get' | 'all'>
 
 export function text(row: Row, column: string): string {
   const value = row[column]
-  if (typeof value !== 'string') throw new TypeError(`column ${column} holds text`)
+  if (typeof value !== 'string') throw new TypeError(`expected text in column ${column}`)
   return value
 }
 
 export function number(row: Row, column: string): number {
   const value = row[column]
-  if (typeof value !== 'number') throw new TypeError(`column ${column} holds a number`)
+  if (typeof value !== 'number') throw new TypeError(`expected a number in column ${column}`)
   return value
 }
 

@@ -1,7 +1,7 @@
-/** The tables of the state, and how those of earlier versions become them. */
+/** Creates the state's tables, and migrates those of earlier versions. */
 import type { Database } from 'bun:sqlite'
-import { StartError } from '../../errors.ts'
-import type { ConfState } from '../../raft/types.ts'
+import { StartError } from '../../base/errors.ts'
+import type { ConfState } from '../../raft/core/types.ts'
 import { firstClusterVersion } from './codec.ts'
 import { tablesSql } from './kinds.ts'
 
@@ -11,7 +11,7 @@ import { tablesSql } from './kinds.ts'
  */
 export const schemaVersion = 3
 
-/** A cluster begins as its first node alone. */
+/** A new cluster has its first node as the only voter. */
 export const firstConfState: ConfState = {
   voters: [1],
   votersOutgoing: [],
@@ -32,7 +32,7 @@ CREATE TABLE meta (
 ) STRICT;
 INSERT INTO meta VALUES (1, 0, 0, zeroblob(32));`
 
-/** Makes or migrates the tables. Throws `StartError` when they are of a later version. */
+/** Creates or migrates the tables. Throws `StartError` if they are from a later version. */
 export function prepareSchema(db: Database, path: string): void {
   const row = db.query<{ user_version: number }, []>('PRAGMA user_version').get()
   const found = row?.user_version ?? 0

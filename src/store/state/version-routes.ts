@@ -6,13 +6,13 @@ import { type Version, withContent } from './kinds/versions.ts'
 import type { RouteTable } from './routes.ts'
 import type { FnRoute, Reads } from './state.ts'
 
-interface Loaded {
+interface LoadedVersions {
   readonly routes: ReadonlyMap<string, FnRoute>
   /** One entry for each percent of the calls that does not go to the current version. */
   readonly slots: readonly FnRoute[]
 }
 
-/** `after` is undefined when the version is gone. */
+/** `after` is undefined if the version was deleted. */
 type Listener = (id: string, after: FnRoute | undefined) => void
 
 export function versionRouteId(fnId: string, version: number): string {
@@ -22,7 +22,7 @@ export function versionRouteId(fnId: string, version: number): string {
 export class VersionRoutes {
   readonly #routes: RouteTable
   readonly #reads: Pick<Reads, 'versions' | 'splitFns'>
-  readonly #loaded = new Map<string, Loaded>()
+  readonly #loaded = new Map<string, LoadedVersions>()
   readonly #listeners: Listener[] = []
   #split: ReadonlySet<string> = new Set()
 
@@ -33,7 +33,7 @@ export class VersionRoutes {
     routes.onChange(({ fnId }) => this.#reload(fnId))
   }
 
-  /** To be called when the table of versions changed. */
+  /** Reloads which functions split their traffic. Call it when the versions table changes. */
   readShares(): void {
     this.#split = new Set(this.#reads.splitFns())
   }
@@ -54,17 +54,26 @@ export class VersionRoutes {
     return this.#load(route.fn.id)?.slots[Math.floor(Math.random() * 100)] ?? route
   }
 
+  /** The version that a visitor had, if it still gets calls. 0 stands for the current one. */
+  chooseAgain(route: FnRoute, version: number): FnRoute {
+    if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
+    const slots = this.#load(route.fn.id)?.slots ?? []
+    if (version === 0 && slots.length < 100) return route
+    const id = versionRouteId(route.fn.id, version)
+    return slots.find(slot => slot.id === id) ?? this.choose(route)
+  }
+
   chooseById(id: string): FnRoute | undefined {
     const route = this.byId(id)
     return route && this.choose(route)
   }
 
-  #load(fnId: string): Loaded | undefined {
+  #load(fnId: string): LoadedVersions | undefined {
     const known = this.#loaded.get(fnId)
     if (known !== undefined) return known
     const current = this.#routes.fnById(fnId)
     if (current === undefined) return undefined
-    const loaded = loadedFrom(current, this.#reads.versions(current.fn))
+    const loaded = buildVersionRoutes(current, this.#reads.versions(current.fn))
     this.#loaded.set(fnId, loaded)
     return loaded
   }
@@ -79,7 +88,7 @@ export class VersionRoutes {
   }
 }
 
-function loadedFrom({ app, fn }: FnRoute, versions: readonly Version[]): Loaded {
+function buildVersionRoutes({ app, fn }: FnRoute, versions: readonly Version[]): LoadedVersions {
   // Only the current version is kept warm.
   const { 'fnd.io/min-instances': _, ...annotations } = fn.annotations
   const routes = new Map<string, FnRoute>()

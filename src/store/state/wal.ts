@@ -1,16 +1,15 @@
 /**
- * The WAL of the state: made durable and kept short without anybody's waiting for the disk in the
- * event loop. SQLite's own checkpoints would run inside of a commit (`wal_autocheckpoint`), with
- * two flushes of the disk.
+ * Syncs and checkpoints the state's WAL without blocking the event loop. SQLite's automatic
+ * checkpoints (`wal_autocheckpoint`) would run inside a commit, with two fsyncs.
  */
 import { closeSync, fstatSync, fsync, openSync } from 'node:fs'
-import type { DiskWork } from '../disk-work.ts'
+import type { DiskWork } from '../disk/thread-client.ts'
 
-/** A checkpoint is begun whenever the WAL has grown by that much: 1000 pages, as SQLite does. */
+/** A checkpoint starts whenever the WAL has grown by this much: 1000 pages, as in SQLite. */
 const checkpointBytes = 4 * 1024 * 1024
 
-/** Reasons for which a checkpoint is only tried again later. */
-const isPassing = (code: string | undefined) => /^SQLITE_(FULL|BUSY|IOERR_SHM)/.test(code ?? '')
+/** Errors after which a checkpoint is simply retried later. */
+const isTransient = (code: string | undefined) => /^SQLITE_(FULL|BUSY|IOERR_SHM)/.test(code ?? '')
 
 export class Wal {
   readonly #database: string
@@ -20,10 +19,9 @@ export class Wal {
   #isCheckpointing = false
   #syncs = 0
   #isClosed = false
-  /** Why nothing is durable any more. */
-  #fault: Error | undefined
+  #fatalError: Error | undefined
 
-  /** The database is open, so that there is a WAL beside it until this is closed. */
+  /** The database must be open, so that its WAL file exists until this is closed. */
   constructor(database: string, thread: DiskWork) {
     this.#database = database
     this.#thread = thread
@@ -31,48 +29,50 @@ export class Wal {
     this.#fd = openSync(`${database}-wal`, 'r')
   }
 
-  /** A checkpoint failed, and the process must end, because a later one may falsely succeed. */
-  get fault(): Error | undefined {
-    return this.#fault
+  /** Set if a checkpoint failed. The process must exit, because a later one may falsely succeed. */
+  get fatalError(): Error | undefined {
+    return this.#fatalError
   }
 
-  /** The thread is at it, and needs a moment in which nobody writes. */
+  /** Whether the thread is checkpointing, for which it needs a moment without a writer. */
   get isCheckpointing(): boolean {
     return this.#isCheckpointing
   }
 
   /**
    * The WAL is empty and the thread is about to write its header, which waits for the disk.
-   * Asked with SQLite's lock for writing held, so that it stays so.
+   * Read this while holding SQLite's write lock, so that the result stays true.
    */
-  get isBeginning(): boolean {
+  get isWritingHeader(): boolean {
     return this.#isCheckpointing && fstatSync(this.#fd).size === 0
   }
 
   /**
    * Makes everything that was committed before the call durable: it is in the WAL, or in the
-   * database by a checkpoint, which flushes it before the WAL is begun anew.
+   * database by a checkpoint, which fsyncs it before the WAL is reset.
    */
   sync(done: (error: Error | undefined) => void): void {
     this.#syncs += 1
     fsync(this.#fd, error => {
       this.#syncs -= 1
       if (this.#isClosed && this.#syncs === 0) closeSync(this.#fd)
-      done(error ?? this.#fault)
+      done(error ?? this.#fatalError)
     })
   }
 
-  /** After a commit. */
-  grew(): void {
+  /** Call after each commit. */
+  checkpointIfDue(): void {
     if (this.#isCheckpointing || fstatSync(this.#fd).size < this.#dueBytes) return
     this.#isCheckpointing = true
-    this.#thread.ask({ kind: 'checkpoint', database: this.#database }, answer => {
+    this.#thread.submit({ kind: 'checkpoint', database: this.#database }, response => {
       this.#isCheckpointing = false
       if (this.#isClosed) return
       // Pages that a reader kept in the WAL are tried again at the next checkpoint.
       this.#dueBytes = fstatSync(this.#fd).size + checkpointBytes
-      if (answer.ok || isPassing(answer.code)) return
-      this.#fault = new Error(`The checkpoint of ${this.#database} failed: ${answer.message}`)
+      if (response.ok || isTransient(response.code)) return
+      this.#fatalError = new Error(
+        `The checkpoint of ${this.#database} failed: ${response.message}`,
+      )
     })
   }
 

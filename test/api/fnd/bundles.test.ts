@@ -34,7 +34,7 @@ async function put(hash: string, body: Uint8Array<ArrayBuffer> | ReadableStream<
   return { status: response.status, body: (await response.json()) as { code?: string } }
 }
 
-test('a bundle goes up as a stream, twice if need be, and is described', async () => {
+test('a bundle is uploaded as a stream, idempotently, and can be described', async () => {
   const { bytes, hash } = await archiveOf(program)
   expect((await api.call('HEAD', `/fnd/v1/bundles/${hash}`)).status).toBe(404)
   const pieces = new ReadableStream<Uint8Array>({
@@ -50,7 +50,7 @@ test('a bundle goes up as a stream, twice if need be, and is described', async (
   expect(read.body).toMatchObject({ hash, manifest })
 })
 
-test('a wrong name, a wrong hash, no tar, and too much are refused', async () => {
+test('an invalid name, a wrong hash, and a non-tar or oversized body are rejected', async () => {
   const { bytes, hash } = await archiveOf({ ...program, 'other.js': '1' })
   const other = `sha256-${'0'.repeat(64)}`
   const big = await archiveOf({ ...program, big: 'x'.repeat(200_000) })
@@ -70,7 +70,7 @@ test('a wrong name, a wrong hash, no tar, and too much are refused', async () =>
   expect((await api.call('GET', `/fnd/v1/bundles/${hash}`)).body.code).toBe('bundle-not-found')
 })
 
-test('an uploader that goes away leaves nothing, and is no fault of ours', async () => {
+test('an aborted upload leaves nothing behind, and is not a server error', async () => {
   const { bytes, hash } = await archiveOf({ ...program, 'third.js': '1' })
   const broken = new ReadableStream<Uint8Array>({
     pull: controller => {

@@ -20,7 +20,7 @@ async function entriesOf(change: () => Promise<unknown>): Promise<number> {
   return (await index()) - before
 }
 
-test('while older nodes are there, the same is done one by one', async () => {
+test('with older nodes in the cluster, a deploy is applied step by step', async () => {
   const fields = { app: 'old', name: 'a', has_trigger: true, is_app: true }
   expect(await entriesOf(() => deploy(fields))).toBe(3)
   const { status, body } = await deploy(fields)
@@ -32,7 +32,7 @@ test('while older nodes are there, the same is done one by one', async () => {
   ])
 })
 
-test('app, function and address are one entry of the log, or none', async () => {
+test('app, function and trigger are written atomically, in one log entry', async () => {
   await api.store.state.propose({ type: 'cluster.version', version: commandVersion })
   const fields = { app: 'shop', name: 'pay', has_trigger: true, source: '/pay' }
   expect(await entriesOf(() => deploy(fields))).toBe(1)
@@ -48,17 +48,17 @@ test('app, function and address are one entry of the log, or none', async () => 
     ],
   ] as const
   for (const [given, status, field] of refusals) {
-    let answer = { status: 0, body: { field: '' } }
+    let response = { status: 0, body: { field: '' } }
     expect(
       await entriesOf(async () => {
-        answer = await deploy(given)
+        response = await deploy(given)
       }),
     ).toBe(0)
-    expect([answer.status, answer.body.field]).toEqual([status, field])
+    expect([response.status, response.body.field]).toEqual([status, field])
   }
 })
 
-test('deploys of one function at the same time all come to the same objects', async () => {
+test('concurrent deploys of one function all return the same objects', async () => {
   const answers = await Promise.all(
     Array.from({ length: 5 }, () => deploy({ app: 'busy', name: 'f', has_trigger: true })),
   )

@@ -1,4 +1,4 @@
-/** The resources of a cluster: their shapes, their refusals, and that each wish arrives. */
+/** The cluster resources: their JSON, their errors, and that each action reaches the cluster. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
 import { ClusterFixture } from '../cluster-fixture.ts'
 import { type Harness, openApi } from '../harness.ts'
@@ -19,7 +19,7 @@ beforeEach(() => {
 })
 
 describe('nodes', () => {
-  test('the list has everything of each, and null where nothing is known', async () => {
+  test('the list has every field of each node, and null for unknown values', async () => {
     const { status, body } = await api.call('GET', '/fnd/v1/nodes')
     expect(status).toBe(200)
     expect(body).toMatchObject({ seen_by: 1, leader_id: 1 })
@@ -34,17 +34,19 @@ describe('nodes', () => {
       address: '10.0.0.2:8081',
       api_url: 'http://10.0.0.2:8080',
       version: '0.1.0',
+      commit: 'ae7da61',
       command_version: 3,
       lag: null,
       rtt_ms: 1.25,
       silent_ms: null,
       problem: 'connection refused',
       skew_ms: -3,
+      files_missing: null,
       joined_at: '2026-11-20T10:14:50.102Z',
     })
   })
 
-  test('without a leader the list still answers', async () => {
+  test('the list works without a leader', async () => {
     cluster.leaderId = undefined
     const { status, body } = await api.call('GET', '/fnd/v1/nodes')
     expect({ status, leader: body.leader_id }).toEqual({ status: 200, leader: null })
@@ -62,7 +64,7 @@ describe('nodes', () => {
     }
   })
 
-  test('wishes reach the cluster, and tell what became of the node', async () => {
+  test('actions reach the cluster and return the updated node', async () => {
     const wish = async (what: string) => (await api.call('POST', `/fnd/v1/nodes/2/${what}`)).body
     expect(await wish('drain')).toMatchObject({ id: 2, state: 'draining' })
     expect(await wish('undrain')).toMatchObject({ id: 2, state: 'active' })
@@ -71,12 +73,12 @@ describe('nodes', () => {
     expect(cluster.asked).toEqual(['drain 2', 'undrain 2', 'promote 2', 'demote 2'])
   })
 
-  test('a body that nobody asked for does no harm, one that is no JSON is refused', async () => {
+  test('an unexpected body is ignored, but invalid JSON is rejected', async () => {
     expect((await api.call('POST', '/fnd/v1/nodes/2/drain', {})).status).toBe(200)
     expect((await api.call('POST', '/fnd/v1/nodes/2/drain', 'x')).body.code).toBe('invalid-json')
   })
 
-  test('removal is accepted, by force only when told so', async () => {
+  test('removal is accepted, and forced only with force=true', async () => {
     const { status, body } = await api.call('DELETE', '/fnd/v1/nodes/3')
     expect({ status, state: body.state }).toEqual({ status: 202, state: 'leaving' })
     await api.call('DELETE', '/fnd/v1/nodes/2?force=true')
@@ -88,7 +90,7 @@ describe('nodes', () => {
     expect((await api.call('DELETE', '/fnd/v1/nodes/9')).status).toBe(404)
   })
 
-  test('refusals keep their status, and say when to ask again', async () => {
+  test('errors keep their status and Retry-After', async () => {
     const refusal = async (code: typeof cluster.failure) => {
       cluster.failure = code
       const { status, headers, body } = await api.call('POST', '/fnd/v1/nodes/3/promote')
@@ -100,7 +102,7 @@ describe('nodes', () => {
     expect(await refusal('outcome-unknown')).toEqual([503, 'outcome-unknown', '1'])
   })
 
-  test('leadership goes to whom it is wished to, or to whoever fits', async () => {
+  test('leadership is transferred to the named node, or to any suitable one', async () => {
     const path = '/fnd/v1/nodes/transfer'
     expect((await api.call('POST', path, { to: 3 })).body).toEqual({ leader_id: 3 })
     expect((await api.call('POST', path)).body).toEqual({ leader_id: 2 })
@@ -111,7 +113,7 @@ describe('nodes', () => {
     }
   })
 
-  test('who waits to join, and who may', async () => {
+  test('pending nodes are listed and approved', async () => {
     const waiting = await api.call('GET', '/fnd/v1/nodes/pending')
     const one = {
       fingerprint: 'ab12-cd34',
@@ -134,7 +136,7 @@ describe('nodes', () => {
 })
 
 describe('tokens and leaving', () => {
-  test('a token lives a day, or as long as is asked for', async () => {
+  test('a token is valid for a day, or for the requested TTL', async () => {
     const made = await api.call('POST', '/fnd/v1/token')
     expect(made.body).toEqual({
       token: 'fnd-abc.1.def',
@@ -149,7 +151,7 @@ describe('tokens and leaving', () => {
     }
   })
 
-  test('leaving is accepted, or refused by the last one', async () => {
+  test('leaving is accepted, except on the last node', async () => {
     expect((await api.call('POST', '/fnd/v1/leave')).status).toBe(202)
     cluster.failure = 'last-node'
     expect((await api.call('POST', '/fnd/v1/leave')).body.code).toBe('last-node')
@@ -182,7 +184,7 @@ test('status has the cluster as this node sees it', async () => {
   })
 })
 
-test('strangers get nowhere', async () => {
+test('every route requires the admin token', async () => {
   const routes = [
     ['GET', '/fnd/v1/nodes'],
     ['GET', '/fnd/v1/nodes/1'],

@@ -1,7 +1,8 @@
 import { expect, test } from 'bun:test'
+import { Authorizer } from '../../../src/api/auth.ts'
 import { noteApi } from '../../../src/api/fnd/note.ts'
-import { systemClock } from '../../../src/clock.ts'
-import { IdSource } from '../../../src/ids.ts'
+import { systemClock } from '../../../src/base/clock.ts'
+import { IdSource } from '../../../src/base/ids.ts'
 import type { Outcome } from '../../../src/store/state/applied.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import type { State } from '../../../src/store/state/state.ts'
@@ -9,12 +10,12 @@ import { openApi } from '../harness.ts'
 
 const path = '/fnd/v1/cluster/note'
 
-test('only a build that stands for the next version of fnd has the route', async () => {
+test('only a build that simulates the next version of fnd has the route', async () => {
   await using api = await openApi()
   expect((await api.call('POST', path, { text: 'x' })).status).toBe(404)
 })
 
-test('its text goes to the state, and nothing else does', async () => {
+test('only the text is proposed', async () => {
   await using api = await openApi()
   const proposed: Command[] = []
   const propose = async (command: Command): Promise<Outcome> => {
@@ -25,7 +26,12 @@ test('its text goes to the state, and nothing else does', async () => {
     config: api.config,
     clock: systemClock,
     ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    authorize: () => undefined,
+    authorizer: new Authorizer({
+      adminToken: undefined,
+      jwtKey: '',
+      publicUrl: '',
+      corsOrigins: [],
+    }),
     state: { propose } as unknown as State,
   })
   const answerTo = (body: object) =>

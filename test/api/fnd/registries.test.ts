@@ -48,18 +48,18 @@ describe('credentials of a registry', () => {
     ['password', { username: 'ada', password: 1 }],
     ['username', { username: { x: 'secret-text' }, password: 'secret-text' }],
     ['password', { username: 'ada', password: 'secret-text'.repeat(2000) }],
-  ])('a wrong %s is named, and no secret is repeated: %#', async (field, body) => {
-    const answer = await api.call('PUT', pathOf('r.example'), body)
-    expect(answer).toMatchObject({ status: 400, body: { field } })
-    expect(answer.text + api.logLines.join('')).not.toContain('secret-text')
+  ])('an invalid %s is named, and no secret is echoed: %#', async (field, body) => {
+    const response = await api.call('PUT', pathOf('r.example'), body)
+    expect(response).toMatchObject({ status: 400, body: { field } })
+    expect(response.text + api.logLines.join('')).not.toContain('secret-text')
     expect((await api.call('GET', pathOf('r.example'))).status).toBe(404)
   })
 
   test.each(['a%20b', '%2Fb', 'r.example:port', '-', `${'a'.repeat(256)}`])(
     'for %s are refused',
     async host => {
-      const answer = await api.call('PUT', pathOf(host), login)
-      expect(answer).toMatchObject({ status: 400, body: { code: 'registry-invalid' } })
+      const response = await api.call('PUT', pathOf(host), login)
+      expect(response).toMatchObject({ status: 400, body: { code: 'registry-invalid' } })
     },
   )
 
@@ -73,7 +73,7 @@ describe('credentials of a registry', () => {
 })
 
 describe('images', () => {
-  test('are counted, and prepared for an app that there is', async () => {
+  test('are counted, and pulled for an existing app', async () => {
     expect((await api.call('GET', '/fnd/v1/images')).body).toEqual({
       images: 0,
       bytes: 0,
@@ -111,12 +111,12 @@ describe('fnd.io/digest', () => {
       })
     ).body
 
-  test('is dropped when the image changes and it does not', async () => {
+  test('is dropped when only the image changes', async () => {
     const fn = await newFn('one')
     const put = (body: object) => api.call('PUT', `/v2/fns/${fn.id}`, body)
     expect((await put({ memory: 256 })).body.annotations['fnd.io/digest']).toBe(digest)
     expect((await put({ image: 'hello:1' })).body.annotations['fnd.io/digest']).toBe(digest)
-    // Fn's tools send back all that they got.
+    // Fn's tools send back every field that they received.
     const moved = (await put({ ...fn, image: 'hello:2' })).body
     expect([moved.image, moved.annotations]).toEqual(['hello:2', undefined])
   })

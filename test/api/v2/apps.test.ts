@@ -63,18 +63,18 @@ describe('POST /v2/apps refuses', () => {
   ]
   for (const [what, body, status, message] of cases) {
     test(what, async () => {
-      const answer = await api.call('POST', '/v2/apps', body)
-      expect([answer.status, answer.body.message]).toEqual([status, message])
-      expect(answer.headers.get('content-type')).toBe('application/json; charset=utf-8')
-      expect(answer.text.endsWith('}\n')).toBe(true)
-      expect(typeof answer.body.code).toBe('string')
+      const response = await api.call('POST', '/v2/apps', body)
+      expect([response.status, response.body.message]).toEqual([status, message])
+      expect(response.headers.get('content-type')).toBe('application/json; charset=utf-8')
+      expect(response.text.endsWith('}\n')).toBe(true)
+      expect(typeof response.body.code).toBe('string')
     })
   }
 
   test('a name that exists', async () => {
     const { name } = await create()
-    const answer = await api.call('POST', '/v2/apps', { name })
-    expect([answer.status, answer.body.message]).toEqual([409, 'App already exists'])
+    const response = await api.call('POST', '/v2/apps', { name })
+    expect([response.status, response.body.message]).toEqual([409, 'App already exists'])
   })
 })
 
@@ -145,8 +145,8 @@ describe('annotations', () => {
   ]
   for (const [what, annotations, message] of refused) {
     test(`create refuses ${what}`, async () => {
-      const answer = await api.call('POST', '/v2/apps', { name: freshName(), annotations })
-      expect([answer.status, answer.body.message]).toEqual([400, message])
+      const response = await api.call('POST', '/v2/apps', { name: freshName(), annotations })
+      expect([response.status, response.body.message]).toEqual([400, message])
     })
   }
 
@@ -157,13 +157,13 @@ describe('annotations', () => {
     expect(made.text).toContain(`"annotations":${values}`)
     const read = await api.call('GET', `/v2/apps/${made.body.id}`)
     expect(read.text).toContain(`"annotations":${values}`)
-    // What a client that keeps the text writes back is what was there.
+    // A client that preserves the text writes back the same value.
     const put = await api.call('PUT', `/v2/apps/${made.body.id}`, read.text)
     expect(put.text).toContain(`"annotations":${values}`)
     expect(put.body.updated_at).toBe(made.body.updated_at)
   })
 
-  test('128 bytes of key and 512 of value are the most', async () => {
+  test('a key may have at most 128 bytes, and a value 512', async () => {
     const annotations = { ['k'.repeat(128)]: 'x'.repeat(510) }
     expect((await create({ annotations })).annotations).toEqual(annotations)
   })
@@ -172,8 +172,8 @@ describe('annotations', () => {
     const keys = (from: number, to: number) =>
       Object.fromEntries(Array.from({ length: to - from }, (_, at) => [`k${from + at}`, 1]))
     const { id } = await create({ annotations: keys(0, 60) })
-    const answer = await api.call('PUT', `/v2/apps/${id}`, { annotations: keys(60, 101) })
-    expect(answer.body.code).toBe('annotation-too-many')
+    const response = await api.call('PUT', `/v2/apps/${id}`, { annotations: keys(60, 101) })
+    expect(response.body.code).toBe('annotation-too-many')
     const swap = { ...keys(60, 101), k0: '' }
     expect((await api.call('PUT', `/v2/apps/${id}`, { annotations: swap })).status).toBe(200)
   })
@@ -202,7 +202,7 @@ describe('PUT /v2/apps/:id', () => {
     expect(body.created_at).toBe(app.created_at)
   })
 
-  test('moves updated_at only when something changed', async () => {
+  test('changes updated_at only when something changed', async () => {
     const app = await create({ config: { a: '1' } })
     await Bun.sleep(2)
     const same = await api.call('PUT', `/v2/apps/${app.id}`, app)
@@ -214,8 +214,8 @@ describe('PUT /v2/apps/:id', () => {
   test('refuses another id, another name, an unknown id, and what create refuses', async () => {
     const app = await create()
     const put = async (id: string, body: object) => {
-      const answer = await api.call('PUT', `/v2/apps/${id}`, body)
-      return [answer.status, answer.body.message]
+      const response = await api.call('PUT', `/v2/apps/${id}`, body)
+      return [response.status, response.body.message]
     }
     expect(await put(app.id, { id: 'other' })).toEqual([
       400,
@@ -247,19 +247,19 @@ describe('ids in paths', () => {
   for (const id of ids) {
     for (const method of ['GET', 'PUT', 'DELETE']) {
       test(`${method} ${id.slice(0, 20)}: 404`, async () => {
-        const answer = await api.call(method, `/v2/apps/${id}`, method === 'PUT' ? {} : undefined)
-        expect([answer.status, answer.body.message]).toEqual([404, 'App not found'])
+        const response = await api.call(method, `/v2/apps/${id}`, method === 'PUT' ? {} : undefined)
+        expect([response.status, response.body.message]).toEqual([404, 'App not found'])
       })
     }
   }
 
-  test('DELETE answers 204 with no body, and takes functions and triggers along', async () => {
+  test('DELETE responds 204 without a body, and deletes functions and triggers too', async () => {
     const { id } = await create()
     const fn = await api.call('POST', '/v2/fns', { app_id: id, name: 'f', image: 'i' })
     const trigger = { app_id: id, fn_id: fn.body.id, name: 't', type: 'http', source: '/t' }
     const made = await api.call('POST', '/v2/triggers', trigger)
-    const answer = await api.call('DELETE', `/v2/apps/${id}`)
-    expect([answer.status, answer.text]).toEqual([204, ''])
+    const response = await api.call('DELETE', `/v2/apps/${id}`)
+    expect([response.status, response.text]).toEqual([204, ''])
     expect((await api.call('GET', `/v2/fns/${fn.body.id}`)).status).toBe(404)
     expect((await api.call('GET', `/v2/triggers/${made.body.id}`)).status).toBe(404)
   })
@@ -281,7 +281,7 @@ describe('GET /v2/apps', () => {
     expect((await own.call('GET', '/v2/apps?name=C')).body).toEqual({ items: [] })
   })
 
-  test('30 a page unless asked otherwise, 100 at most', async () => {
+  test('a page has 30 apps by default, and at most 100', async () => {
     await using own = await openApi()
     for (let index = 0; index < 101; index++) {
       await own.call('POST', '/v2/apps', { name: `n${index}` })
@@ -303,8 +303,8 @@ describe('GET /v2/apps', () => {
 
   for (const cursor of ['%20', 'a', '%2B%2B%2B%2B', 'YQ==', '_w']) {
     test(`cursor ${cursor}: 400`, async () => {
-      const answer = await api.call('GET', `/v2/apps?cursor=${cursor}`)
-      expect([answer.status, answer.body.code]).toEqual([400, 'invalid-cursor'])
+      const response = await api.call('GET', `/v2/apps?cursor=${cursor}`)
+      expect([response.status, response.body.code]).toEqual([400, 'invalid-cursor'])
     })
   }
 })
@@ -312,7 +312,7 @@ describe('GET /v2/apps', () => {
 describe('fnd.io settings of an app', () => {
   const key = 'fnd.io/invoke-key'
 
-  test('an invoke key is never shown, and what is shown leaves it unchanged', async () => {
+  test('an invoke key is never returned, and writing back its placeholder keeps it', async () => {
     const secret = 'correct horse battery'
     const app = await create({ annotations: { [key]: secret } })
     expect(app.annotations).toEqual({ [key]: '***' })
@@ -330,15 +330,15 @@ describe('fnd.io settings of an app', () => {
   for (const value of ['fifteen letters', 1e17, ['x'.repeat(20)], true]) {
     test(`refuses the key ${JSON.stringify(value)}`, async () => {
       const annotations = { [key]: value }
-      const answer = await api.call('POST', '/v2/apps', { name: freshName(), annotations })
-      expect([answer.status, answer.body.code]).toEqual([400, 'invalid-field'])
-      expect(answer.body.field).toBe(`annotations.${key}`)
+      const response = await api.call('POST', '/v2/apps', { name: freshName(), annotations })
+      expect([response.status, response.body.code]).toEqual([400, 'invalid-field'])
+      expect(response.body.field).toBe(`annotations.${key}`)
     })
   }
 
-  test('refuses a setting that it does not know', async () => {
+  test('rejects an unknown setting', async () => {
     const annotations = { 'fnd.io/concurrency': 2 }
-    const answer = await api.call('POST', '/v2/apps', { name: freshName(), annotations })
-    expect(answer.status).toBe(400)
+    const response = await api.call('POST', '/v2/apps', { name: freshName(), annotations })
+    expect(response.status).toBe(400)
   })
 })

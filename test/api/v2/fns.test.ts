@@ -50,8 +50,8 @@ describe('POST /v2/fns refuses (in this order)', () => {
   ]
   for (const [what, fields, status, message] of cases) {
     test(what, async () => {
-      const answer = await api.call('POST', '/v2/fns', valid(fields))
-      expect([answer.status, answer.body.message]).toEqual([status, message])
+      const response = await api.call('POST', '/v2/fns', valid(fields))
+      expect([response.status, response.body.message]).toEqual([status, message])
     })
   }
 
@@ -62,8 +62,8 @@ describe('POST /v2/fns refuses (in this order)', () => {
 
   test('a name that exists in the app', async () => {
     const fn = await create()
-    const answer = await api.call('POST', '/v2/fns', valid({ name: fn.name }))
-    expect([answer.status, answer.body.message]).toEqual([
+    const response = await api.call('POST', '/v2/fns', valid({ name: fn.name }))
+    expect([response.status, response.body.message]).toEqual([
       409,
       'Fn with specified name already exists',
     ])
@@ -71,7 +71,7 @@ describe('POST /v2/fns refuses (in this order)', () => {
 })
 
 describe('POST /v2/fns accepts', () => {
-  test('the least, with defaults, the shape of the app, and where to call', async () => {
+  test("a minimal function, and returns defaults, the app's shape and the URL", async () => {
     const fn = await create({ memory: 0, timeout: 0, idle_timeout: 0, shape: 'ignored' })
     expect(fn).toMatchObject({ memory: 128, timeout: 30, idle_timeout: 30, config: {} })
     expect(fn.shape).toBe('GENERIC_ARM')
@@ -88,7 +88,7 @@ describe('POST /v2/fns accepts', () => {
 })
 
 describe('PUT /v2/fns/:id', () => {
-  test('merges; zero leaves alone; name, app and shape are ignored', async () => {
+  test('merges fields, ignores zeros, and ignores name, app and shape', async () => {
     const fn = await create({ config: { a: '1', b: '1' }, annotations: { x: 1 }, timeout: 7 })
     const { status, body } = await api.call('PUT', `/v2/fns/${fn.id}`, {
       ...fn,
@@ -138,10 +138,10 @@ describe('PUT /v2/fns/:id', () => {
     expect((await api.call('GET', `/v2/fns/${fn.id}`)).body.config).toEqual({})
   })
 
-  test('another id in the body: 400, and nothing changes (a bug of the real server)', async () => {
+  test('another id in the body gets 400 and changes nothing (a bug in Fn)', async () => {
     const [one, two] = [await create(), await create()]
-    const answer = await api.call('PUT', `/v2/fns/${one.id}`, { id: two.id, image: 'changed' })
-    expect([answer.status, answer.body.message]).toEqual([
+    const response = await api.call('PUT', `/v2/fns/${one.id}`, { id: two.id, image: 'changed' })
+    expect([response.status, response.body.message]).toEqual([
       400,
       'Fn ID in path does not match that in body',
     ])
@@ -149,11 +149,11 @@ describe('PUT /v2/fns/:id', () => {
     expect((await api.call('GET', `/v2/fns/${two.id}`)).body).toEqual(two)
   })
 
-  test('a null annotation deletes its key (the real server hangs)', async () => {
+  test('a null annotation deletes its key (Fn hangs)', async () => {
     const fn = await create({ annotations: { gone: 1, stays: 2 } })
     const body = { annotations: { gone: null } }
-    const answer = await api.call('PUT', `/v2/fns/${fn.id}`, body)
-    expect(answer.body.annotations).toEqual({ stays: 2 })
+    const response = await api.call('PUT', `/v2/fns/${fn.id}`, body)
+    expect(response.body.annotations).toEqual({ stays: 2 })
   })
 
   const faults: readonly [object, string][] = [
@@ -164,8 +164,8 @@ describe('PUT /v2/fns/:id', () => {
   for (const [body, message] of faults) {
     test(`refuses ${JSON.stringify(body)}`, async () => {
       const { id } = await create()
-      const answer = await api.call('PUT', `/v2/fns/${id}`, body)
-      expect([answer.status, answer.body.message]).toEqual([400, message])
+      const response = await api.call('PUT', `/v2/fns/${id}`, body)
+      expect([response.status, response.body.message]).toEqual([400, message])
     })
   }
 })
@@ -174,8 +174,8 @@ describe('GET and DELETE', () => {
   for (const method of ['GET', 'PUT', 'DELETE']) {
     for (const id of ['unknown', '%C3%A9', '%FF', 'x'.repeat(256)]) {
       test(`${method} ${id.slice(0, 9)}: 404`, async () => {
-        const answer = await api.call(method, `/v2/fns/${id}`, method === 'PUT' ? {} : undefined)
-        expect([answer.status, answer.body.message]).toEqual([404, 'Fn not found'])
+        const response = await api.call(method, `/v2/fns/${id}`, method === 'PUT' ? {} : undefined)
+        expect([response.status, response.body.message]).toEqual([404, 'Fn not found'])
       })
     }
   }
@@ -187,7 +187,7 @@ describe('GET and DELETE', () => {
     expect([unknown.status, unknown.body]).toEqual([200, { items: [] }])
   })
 
-  test('a list filters by name, and says where to call', async () => {
+  test('a list filters by name, and has the invoke URL', async () => {
     const fn = await create()
     const { body } = await api.call('GET', `/v2/fns?app_id=${appId}&name=${fn.name}`)
     expect(body).toEqual({ items: [fn] })
@@ -219,12 +219,12 @@ describe('fnd.io settings of a function', () => {
   ]
   for (const [key, value] of refused) {
     test(`refuses ${key} = ${JSON.stringify(value)}`, async () => {
-      const answer = await api.call('POST', '/v2/fns', valid({ annotations: { [key]: value } }))
-      expect([answer.status, answer.body.field]).toEqual([400, `annotations.${key}`])
+      const response = await api.call('POST', '/v2/fns', valid({ annotations: { [key]: value } }))
+      expect([response.status, response.body.field]).toEqual([400, `annotations.${key}`])
     })
   }
 
-  test('takes those in range, and shows them', async () => {
+  test('accepts values in range, and returns them', async () => {
     const annotations = {
       'fnd.io/concurrency': 1000,
       'fnd.io/min-instances': 0,
@@ -237,7 +237,7 @@ describe('fnd.io settings of a function', () => {
   test('min-instances above max-instances is refused, also across an update', async () => {
     const { id } = await create({ annotations: { 'fnd.io/max-instances': 2 } })
     const annotations = { 'fnd.io/min-instances': 3 }
-    const answer = await api.call('PUT', `/v2/fns/${id}`, { annotations })
-    expect([answer.status, answer.body.field]).toEqual([400, 'annotations'])
+    const response = await api.call('PUT', `/v2/fns/${id}`, { annotations })
+    expect([response.status, response.body.field]).toEqual([400, 'annotations'])
   })
 })

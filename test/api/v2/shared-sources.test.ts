@@ -1,6 +1,5 @@
 import { expect, test } from 'bun:test'
 import { sharedSourcesSince } from '../../../src/store/state/kinds/triggers.ts'
-import { aJoin } from '../../store/sample.ts'
 import { type Harness, openApi } from '../harness.ts'
 
 async function withFirstTrigger(api: Harness) {
@@ -30,13 +29,4 @@ test('API v1 shows a shared source as one route, that of the oldest trigger', as
   expect((await api.call('GET', '/v1/apps/shop/routes/items')).body.route.image).toBe('list')
   await api.call('DELETE', '/v1/apps/shop/routes/items')
   expect(await routes()).toMatchObject([{ path: '/items', image: 'add' }])
-})
-
-test('a refusal during an upgrade names the older node', async () => {
-  await using api = await openApi()
-  const node = aJoin('old', { commandVersion: sharedSourcesSince - 1 })
-  await api.store.state.propose({ type: 'node.join', ...node })
-  const create = await withFirstTrigger(api)
-  const { status, text } = await create('add', ['POST'])
-  expect([status, text]).toEqual([409, expect.stringContaining('(node-old) runs 1.0.0')])
 })

@@ -74,12 +74,12 @@ describe('POST /v2/triggers refuses (in this order)', () => {
   ]
   for (const [what, fields, status, message] of cases) {
     test(what, async () => {
-      const answer = await api.call('POST', '/v2/triggers', valid(fields()))
-      expect([answer.status, answer.body.message]).toEqual([status, message])
+      const response = await api.call('POST', '/v2/triggers', valid(fields()))
+      expect([response.status, response.body.message]).toEqual([status, message])
     })
   }
 
-  test('a source that is taken, and a name that is taken in its function', async () => {
+  test('a source that is in use, and a name that its function already has', async () => {
     const { source, name } = await create()
     const bySource = await api.call('POST', '/v2/triggers', valid({ source }))
     expect([bySource.status, bySource.body.message]).toEqual([409, sourceTaken])
@@ -92,7 +92,7 @@ describe('POST /v2/triggers refuses (in this order)', () => {
 describe('POST, GET and list', () => {
   const zero = '0001-01-01T00:00:00.000Z'
 
-  test('zero times are none; the URL is shown', async () => {
+  test('zero times count as absent, and the URL is returned', async () => {
     const trigger = await create({ created_at: zero, updated_at: zero })
     expect(trigger.annotations).toEqual({
       'fnproject.io/trigger/httpEndpoint': `http://fnd.test:8080/t/app${trigger.source}`,
@@ -103,9 +103,9 @@ describe('POST, GET and list', () => {
     expect((await api.call('GET', path)).body).toEqual({ items: [trigger] })
   })
 
-  test('a list needs an app, and answers once', async () => {
-    const answer = await api.call('GET', '/v2/triggers?fn_id=x')
-    expect([answer.status, answer.body.message]).toEqual([400, 'Missing App ID on Trigger'])
+  test('a list requires an app, and sends only one response', async () => {
+    const response = await api.call('GET', '/v2/triggers?fn_id=x')
+    expect([response.status, response.body.message]).toEqual([400, 'Missing App ID on Trigger'])
   })
 
   test('a list filters by function', async () => {
@@ -115,7 +115,7 @@ describe('POST, GET and list', () => {
     expect(body.items.every((item: { fn_id: string }) => item.fn_id === otherFnId)).toBe(true)
   })
 
-  test('by source: it follows the type with a slash of its own', async () => {
+  test('lookup by source: the source keeps its leading slash after the type', async () => {
     const trigger = await create({ source: '/deep/a b' })
     const base = `/v2/runner/apps/${appId}/triggerBySource`
     const found = await api.call('GET', `${base}/http//deep/a%20b`)
@@ -133,7 +133,7 @@ describe('POST, GET and list', () => {
   })
 })
 
-test('pages lose none of several triggers of one name', async () => {
+test('pagination skips none of several triggers with the same name', async () => {
   const app = (await api.call('POST', '/v2/apps', { name: 'namesakes' })).body.id
   for (const fn of ['a', 'b', 'c']) {
     const fields = { app_id: app, fn_id: await fnIn(app, fn) }
@@ -166,7 +166,7 @@ describe('PUT /v2/triggers/:id', () => {
     expect(body).toMatchObject({ type: 'http', app_id: appId, annotations: { a: 1 } })
   })
 
-  test('refuses what create refuses (the real server does not look)', async () => {
+  test('rejects what create rejects (Fn does not check)', async () => {
     const [taken, trigger] = [await create(), await create()]
     const cases: readonly [object, number, string][] = [
       [{ id: taken.id }, 400, 'ID in path does not match ID in body'],
@@ -178,8 +178,8 @@ describe('PUT /v2/triggers/:id', () => {
       [{ name: 'a b' }, 400, 'Invalid name for Trigger'],
     ]
     for (const [body, status, message] of cases) {
-      const answer = await api.call('PUT', `/v2/triggers/${trigger.id}`, body)
-      expect([answer.status, answer.body.message]).toEqual([status, message])
+      const response = await api.call('PUT', `/v2/triggers/${trigger.id}`, body)
+      expect([response.status, response.body.message]).toEqual([status, message])
     }
     expect((await api.call('GET', `/v2/triggers/${trigger.id}`)).body).toEqual(trigger)
     expect((await api.call('GET', `/v2/triggers/${taken.id}`)).body).toEqual(taken)
@@ -188,8 +188,8 @@ describe('PUT /v2/triggers/:id', () => {
   for (const method of ['GET', 'PUT', 'DELETE']) {
     test(`${method} of an unknown id: 404`, async () => {
       const body = method === 'PUT' ? {} : undefined
-      const answer = await api.call(method, '/v2/triggers/unknown', body)
-      expect([answer.status, answer.body.message]).toEqual([404, 'Trigger not found'])
+      const response = await api.call(method, '/v2/triggers/unknown', body)
+      expect([response.status, response.body.message]).toEqual([404, 'Trigger not found'])
     })
   }
 

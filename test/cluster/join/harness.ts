@@ -1,29 +1,29 @@
-/** A member that takes nodes in, with a real listener and files of its own. */
+/** Starts a member that accepts joining nodes, with a real listener and its own files. */
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Authority } from '../../../src/cluster/join/authority.ts'
+import { ClusterCa } from '../../../src/cluster/join/ca.ts'
 import type { JoinOptions, JoinStep } from '../../../src/cluster/join/client.ts'
 import type { JoinRequest } from '../../../src/cluster/join/messages.ts'
 import {
   JoinServer,
   type JoinServerOptions,
-  type Leader,
+  type KnownLeader,
 } from '../../../src/cluster/join/server.ts'
 import { type PeerSettings, startPeer, type TestPeer } from '../harness.ts'
 
 export interface JoinMember extends TestPeer {
-  readonly authority: Authority
+  readonly ca: ClusterCa
   readonly server: JoinServer
   readonly requests: JoinRequest[]
-  leader: Leader
+  leader: KnownLeader
   stop(): void
 }
 
 export interface MemberSettings {
   readonly clusterId?: string
   readonly nodeId?: number
-  readonly authority?: Authority
+  readonly ca?: ClusterCa
   readonly join?: Partial<JoinServerOptions>
   readonly peer?: Partial<PeerSettings>
 }
@@ -32,17 +32,20 @@ export function tempDir(): string {
   return mkdtempSync(join(tmpdir(), 'fnd-cluster-'))
 }
 
-export async function firstAuthority(clusterId = 'test', nodeId = 1): Promise<Authority> {
+export async function createFirstCa(clusterId = 'test', nodeId = 1): Promise<ClusterCa> {
   const wallMs = () => Date.now()
-  return await Authority.open({ dataDir: tempDir(), clusterId, nodeId, wallMs, isFirst: true })
+  return await ClusterCa.open({ dataDir: tempDir(), clusterId, nodeId, wallMs, isFirst: true })
 }
 
 export async function startMember(settings: MemberSettings = {}): Promise<JoinMember> {
   const { clusterId = 'test', nodeId = 1 } = settings
-  const authority = settings.authority ?? (await firstAuthority(clusterId, nodeId))
+  const ca = settings.ca ?? (await createFirstCa(clusterId, nodeId))
   const requests: JoinRequest[] = []
   const server = new JoinServer({
-    ...{ clusterId, authority, wallMs: () => Date.now(), addresses: () => [] },
+    clusterId,
+    ca,
+    wallMs: () => Date.now(),
+    addresses: () => [],
     leader: () => member.leader,
     propose: async request => {
       requests.push(request)
@@ -55,7 +58,9 @@ export async function startMember(settings: MemberSettings = {}): Promise<JoinMe
   })
   const peer = await startPeer({
     ...settings.peer,
-    ...{ clusterId, nodeId, authority: authority.pair },
+    clusterId,
+    nodeId,
+    authority: ca.pair,
     events: { joiner: (link, hello) => server.serve(link, hello), ...settings.peer?.events },
   })
   const stop = () => {
@@ -64,7 +69,7 @@ export async function startMember(settings: MemberSettings = {}): Promise<JoinMe
   }
   const member: JoinMember = {
     ...peer,
-    authority,
+    ca,
     server,
     requests,
     leader: { kind: 'self' },
@@ -80,9 +85,16 @@ export function joinOptions(
   const steps: JoinStep[] = []
   return {
     targets: ports.map(port => ({ host: '127.0.0.1', port })),
-    ...{ token: '', uuid: 'u-1', name: 'second', apiUrl: 'http://127.0.0.1:8090' },
-    ...{ address: '127.0.0.1:8091', version: '0.1.0', commandVersion: 2 },
-    ...{ wallMs: () => Date.now(), onProgress: step => steps.push(step), patienceMs: 20_000 },
+    token: '',
+    uuid: 'u-1',
+    name: 'second',
+    apiUrl: 'http://127.0.0.1:8090',
+    address: '127.0.0.1:8091',
+    version: '0.1.0',
+    commandVersion: 2,
+    wallMs: () => Date.now(),
+    onProgress: step => steps.push(step),
+    timeoutMs: 20_000,
     ...more,
     steps,
   }

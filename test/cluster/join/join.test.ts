@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { X509Certificate } from 'node:crypto'
+import { FndError } from '../../../src/base/errors.ts'
 import { joinCluster } from '../../../src/cluster/join/client.ts'
 import { mintToken } from '../../../src/cluster/join/token.ts'
 import { peerNameOf } from '../../../src/cluster/link/identity.ts'
-import { FndError } from '../../../src/errors.ts'
 import {
-  firstAuthority,
+  createFirstCa,
   type JoinMember,
   joinOptions,
   type MemberSettings,
@@ -36,36 +36,36 @@ async function refusalOf(promise: Promise<unknown>): Promise<FndError> {
 const inAnHour = () => Date.now() + 3_600_000
 
 describe('a node joins', () => {
-  test('with a token, and gets all that makes a member', async () => {
+  test('with a token, and receives all that a member needs', async () => {
     const first = await member()
-    const token = mintToken(first.authority.pair, inAnHour())
+    const token = mintToken(first.ca.pair, inAnHour())
     const result = await joinCluster(joinOptions([first.peers.port], { token }))
     expect(result.clusterId).toBe('test')
     expect(result.nodeId).toBe(11)
     expect(result.adminToken).toBe('admin')
     expect(Buffer.from(result.secretsKey, 'base64')).toEqual(Buffer.from([1, 2, 255]))
     expect(result.nodes).toEqual([{ id: 1 }])
-    expect(result.authority).toEqual(first.authority.pair)
+    expect(result.authority).toEqual(first.ca.pair)
     const certificate = new X509Certificate(result.certificate)
     expect(peerNameOf(certificate)).toEqual({ clusterId: 'test', nodeId: 11 })
     const { token: _token, ...request } = first.requests[0] ?? { token: '' }
     expect(request).toMatchObject({ uuid: 'u-1', name: 'second', address: '127.0.0.1:8091' })
   })
 
-  test('from this machine without one', async () => {
+  test('from the same machine without a token', async () => {
     const first = await member()
     const result = await joinCluster(joinOptions([first.peers.port]))
     expect(result.nodeId).toBe(11)
   })
 
-  test('by way of a member that is not the leader', async () => {
+  test('through a member that is not the leader', async () => {
     const leader = await member()
-    const follower = await member({ nodeId: 2, authority: leader.authority })
+    const follower = await member({ nodeId: 2, ca: leader.ca })
     follower.leader = { kind: 'other', address: leader.peers.address }
     const result = await joinCluster(joinOptions([follower.peers.port]))
     expect(result.nodeId).toBe(11)
     expect(follower.requests).toEqual([])
-    // What the follower vouched for reached the leader as a token.
+    // The follower sent its approval to the leader as a token.
     expect(leader.requests[0]?.token).toStartWith('fnd-')
   })
 
@@ -78,16 +78,16 @@ describe('a node joins', () => {
     expect((await joining).nodeId).toBe(11)
   })
 
-  test('though the first address leads nowhere', async () => {
+  test('although the first address is unreachable', async () => {
     const first = await member()
     const gone = await member()
     gone.stop()
     const options = joinOptions([gone.peers.port, first.peers.port])
     expect((await joinCluster(options)).nodeId).toBe(11)
-    expect(options.steps[0]).toMatchObject({ kind: 'trying', reason: 'nothing listens there' })
+    expect(options.steps[0]).toMatchObject({ kind: 'trying', reason: 'connection refused' })
   })
 
-  test('though the leader failed to commit at first', async () => {
+  test("although the leader's first commit failed", async () => {
     let tries = 0
     const propose = async () => {
       if (tries++ === 0) throw new FndError('write-overload')
@@ -98,29 +98,29 @@ describe('a node joins', () => {
   })
 })
 
-describe('a node is turned away', () => {
-  test('with a token of another cluster, before it said anything', async () => {
+describe('a join fails', () => {
+  test("with another cluster's token, before the node has sent anything", async () => {
     const first = await member()
-    const other = await firstAuthority('other')
+    const other = await createFirstCa('other')
     const token = mintToken(other.pair, inAnHour())
     const error = await refusalOf(joinCluster(joinOptions([first.peers.port], { token })))
     expect(error.code).toBe('join-refused')
-    expect(error.message).toContain('of another cluster than the join token')
+    expect(error.message).toContain('a different cluster than the join token')
     expect(first.requests).toEqual([])
   })
 
-  test('with a token that expired, was changed, or is none', async () => {
+  test('with an expired, altered or malformed token', async () => {
     const first = await member()
     const { port } = first.peers
-    const expired = mintToken(first.authority.pair, Date.now() - 1000)
-    const good = mintToken(first.authority.pair, inAnHour())
+    const expired = mintToken(first.ca.pair, Date.now() - 1000)
+    const good = mintToken(first.ca.pair, inAnHour())
     const [hash, expiry, mac = ''] = good.split('.')
     const later = (Number.parseInt(expiry ?? '', 36) + 1).toString(36)
     const flipped = mac.startsWith('A') ? `B${mac.slice(1)}` : `A${mac.slice(1)}`
     const cases = [
       [expired, 'expired at'],
-      [`${hash}.${later}.${mac}`, 'was changed or cut'],
-      [`${hash}.${expiry}.${flipped}`, 'was changed or cut'],
+      [`${hash}.${later}.${mac}`, 'was altered or truncated'],
+      [`${hash}.${expiry}.${flipped}`, 'was altered or truncated'],
       ['fnd-x', 'not a join token'],
     ] as const
     for (const [token, sentence] of cases) {
@@ -131,9 +131,9 @@ describe('a node is turned away', () => {
     expect(first.requests).toEqual([])
   })
 
-  test('when its clock is wrong', async () => {
+  test("when the node's clock is wrong", async () => {
     const first = await member()
-    const token = mintToken(first.authority.pair, inAnHour())
+    const token = mintToken(first.ca.pair, inAnHour())
     for (const [shiftMs, word] of [
       [45_000, 'ahead of'],
       [-45_000, 'behind'],
@@ -144,7 +144,7 @@ describe('a node is turned away', () => {
     }
   })
 
-  test('by the words of the cluster', async () => {
+  test("with the cluster's error message", async () => {
     const propose = async () => {
       throw new FndError('app-exists', { detail: 'x' })
     }
@@ -161,22 +161,22 @@ describe('a node is turned away', () => {
     await server.stop(true)
   })
 
-  test('with a request that is wrong, naming the field', async () => {
+  test('with an invalid request, naming the field', async () => {
     const first = await member()
     const error = await refusalOf(joinCluster(joinOptions([first.peers.port], { name: 'a\nb' })))
     expect(error.message).toContain('name is not 1 to 255 printable characters')
   })
 
-  test('when nobody answers', async () => {
+  test('when no member responds', async () => {
     const gone = await member()
     gone.stop()
-    const options = joinOptions([gone.peers.port], { patienceMs: 300 })
+    const options = joinOptions([gone.peers.port], { timeoutMs: 300 })
     const error = await refusalOf(joinCluster(options))
     expect(error.code).toBe('join-unreachable')
-    expect(error.message).toContain('nothing listens there')
+    expect(error.message).toContain('connection refused')
   })
 
-  test('when it is given up', async () => {
+  test('when it is aborted', async () => {
     const first = await member()
     first.leader = { kind: 'none' }
     const controller = new AbortController()
@@ -190,7 +190,7 @@ describe('a node is turned away', () => {
   })
 })
 
-test('approving somebody who does not wait is an error', async () => {
+test('approving a node that is not waiting is an error', async () => {
   const first = await member()
   await expect(first.server.approve('nobody')).rejects.toThrow('No node with this fingerprint')
 })

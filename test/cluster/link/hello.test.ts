@@ -5,15 +5,24 @@ import {
   type Hello,
   hostOf,
   isLoopbackHost,
-  judgeHello,
   parseEndpoint,
   parseHello,
+  validateHello,
 } from '../../../src/cluster/link/hello.ts'
 import { seeded } from '../../seed.ts'
 
 const hello: Hello = {
-  ...{ purpose: 'raft', protocolMin: 1, protocolMax: 1, clusterId: 'test', nodeId: 1, groupId: 1 },
-  ...{ incarnation: 'x', commandVersion: 2, version: '0.1.0', address: '10.0.0.1:8081', wallMs: 5 },
+  purpose: 'raft',
+  protocolMin: 1,
+  protocolMax: 1,
+  clusterId: 'test',
+  nodeId: 1,
+  groupId: 1,
+  incarnation: 'x',
+  commandVersion: 2,
+  version: '0.1.0',
+  address: '10.0.0.1:8081',
+  wallMs: 5,
 }
 
 describe('addresses', () => {
@@ -39,7 +48,7 @@ describe('addresses', () => {
     }
   })
 
-  test('of the loopback are known in each spelling', () => {
+  test('on loopback are recognised in every spelling', () => {
     const loopback = [
       '127.0.0.1:1',
       '127.9.9.9:1',
@@ -54,10 +63,10 @@ describe('addresses', () => {
 })
 
 describe('a hello', () => {
-  test('is known from anything else', () => {
+  test('is distinguished from any other value', () => {
     expect(parseHello(hello)).toEqual(hello)
-    const without = Object.keys(hello).map(name => ({ ...hello, [name]: undefined }))
-    expect(without.filter(wrong => parseHello(wrong) !== undefined)).toEqual([])
+    const incomplete = Object.keys(hello).map(name => ({ ...hello, [name]: undefined }))
+    expect(incomplete.filter(wrong => parseHello(wrong) !== undefined)).toEqual([])
     const wrong = [{ purpose: 'x' }, { nodeId: -1 }, { nodeId: 1.5 }, { clusterId: 'a/b' }]
     expect(wrong.filter(part => parseHello({ ...hello, ...part }) !== undefined)).toEqual([])
     fc.assert(
@@ -66,10 +75,10 @@ describe('a hello', () => {
     )
   })
 
-  test('of a later version with more fields is understood', () => {
+  test('from a later version with extra fields is accepted', () => {
     const theirs = parseHello({ ...hello, nodeId: 2, protocolMax: 7, zone: 'a' }) as Hello
     const name = { clusterId: 'test', nodeId: 2 }
-    const sight = { remoteAddress: '10.0.0.2', localAddress: '10.0.0.1', strangeName: undefined }
-    expect(judgeHello(hello, theirs, { ...sight, name })).toBeUndefined()
+    const observed = { remoteAddress: '10.0.0.2', localAddress: '10.0.0.1', strangeName: undefined }
+    expect(validateHello(hello, theirs, { ...observed, name })).toBeUndefined()
   })
 })

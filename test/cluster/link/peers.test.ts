@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from 'bun:test'
+import { FndError } from '../../../src/base/errors.ts'
 import { connectTls } from '../../../src/cluster/link/transport.ts'
-import { FndError } from '../../../src/errors.ts'
+import { until } from '../../until.ts'
 import {
   credentialsOf,
   introduce,
@@ -10,7 +11,6 @@ import {
   startPeer,
   stopAll,
   type TestPeer,
-  until,
 } from '../harness.ts'
 
 let running: readonly TestPeer[] = []
@@ -38,7 +38,7 @@ async function failureOf(promise: Promise<unknown>): Promise<FndError> {
 }
 
 describe('messages', () => {
-  test('arrive in order, a thousand of them', async () => {
+  test('arrive in order when a thousand are sent', async () => {
     const [first, second] = await pair()
     for (let index = 1; index <= 1000; index++) {
       first.peers.send([messageTo(2, index)])
@@ -51,7 +51,7 @@ describe('messages', () => {
     expect(second.received[41]).toEqual({ from: 1, message: messageTo(2, 42) })
   })
 
-  test('states tell of a connection and its round trip', async () => {
+  test('peer states report the connection and its round-trip time', async () => {
     const [first] = await pair()
     await until(() => first.peers.states()[0]?.rttMs !== undefined)
     const [state] = first.peers.states()
@@ -72,24 +72,24 @@ describe('calls', () => {
     },
   }
 
-  test('bring head and body there and back', async () => {
+  test('carry a head and a body in both directions', async () => {
     const [first] = await pair({ handlers: { calls } })
     const body = crypto.getRandomValues(new Uint8Array(60_000))
-    const answer = await first.peers.call(2, 'echo', { x: [1, 'ü'] }, { body })
-    expect(answer.head).toEqual({ from: 1, head: { x: [1, 'ü'] } })
-    expect(Buffer.compare(answer.body, body)).toBe(0)
+    const response = await first.peers.call(2, 'echo', { x: [1, 'ü'] }, { body })
+    expect(response.head).toEqual({ from: 1, head: { x: [1, 'ü'] } })
+    expect(Buffer.compare(response.body, body)).toBe(0)
   })
 
-  test('an error arrives as what it was', async () => {
+  test('an error is passed to the caller unchanged', async () => {
     const [first] = await pair({ handlers: { calls } })
     const error = await failureOf(first.peers.call(2, 'fail', {}))
     expect([error.code, error.detail, error.field]).toEqual(['app-not-found', 'shop', 'app'])
   })
 })
 
-describe('a peer that is gone', () => {
-  test('is told, and is found again at another address', async () => {
-    const { authority, all } = await startCluster(2)
+describe('a disconnected peer', () => {
+  test('is reported, and is found again at another address', async () => {
+    const { ca, all } = await startCluster(2)
     const [first, second] = all as unknown as Pair
     running = [first]
     second.peers.stop()
@@ -97,7 +97,7 @@ describe('a peer that is gone', () => {
     await until(() => first.unreachable.includes(2))
     first.peers.send([messageTo(2, 1)])
     expect(first.peers.states()[0]?.dropped).toBeGreaterThan(0)
-    const again = await startPeer({ authority, nodeId: 2 })
+    const again = await startPeer({ authority: ca, nodeId: 2 })
     running = [first, again]
     // The restarted node dials the first, which learns the new address from its hello.
     again.peers.setMembers([{ id: 1, address: first.peers.address }])
@@ -108,7 +108,7 @@ describe('a peer that is gone', () => {
     expect(first.problems[0]?.nodeId).toBe(2)
   })
 
-  test('a call that was not sent says so, one that was says that it may have been', async () => {
+  test('fails calls with errors that say whether they may have been sent', async () => {
     let isCalled = false
     const calls = {
       hang: () => {
@@ -127,11 +127,11 @@ describe('a peer that is gone', () => {
     const after = await failureOf(first.peers.call(2, 'hang', {}))
     expect(after.code).toBe('peer-unreachable')
     expect(after.retryAfterS).toBe(1)
-    expect(after.message).toContain('node 2: nothing listens there')
+    expect(after.message).toContain('node 2: connection refused')
     expect((await failureOf(first.peers.call(9, 'hang', {}))).message).toContain('not a member')
   })
 
-  test('that was removed is not listened to any more', async () => {
+  test('is ignored once it was removed', async () => {
     const [first, second] = await pair()
     first.peers.setMembers([])
     await until(() => second.unreachable.includes(1))
@@ -141,22 +141,25 @@ describe('a peer that is gone', () => {
   })
 })
 
-test('a member that is first heard of by its hello is answered', async () => {
-  const { authority, all } = await startCluster(1)
-  const [second, first] = [await startPeer({ authority, nodeId: 2 }), all[0] as TestPeer]
-  const met = await startPeer({
-    ...{ authority, nodeId: 3 },
-    events: { hello: (id, { address }) => met.peers.setMembers([{ id, address }]) },
+test('a member that is first known from its hello gets responses', async () => {
+  const { ca, all } = await startCluster(1)
+  const [second, first] = [await startPeer({ authority: ca, nodeId: 2 }), all[0] as TestPeer]
+  const discovered = await startPeer({
+    authority: ca,
+    nodeId: 3,
+    events: { hello: (id, { address }) => discovered.peers.setMembers([{ id, address }]) },
   })
-  running = [first, second, met]
-  second.peers.setMembers([{ id: 3, address: met.peers.address }])
-  await until(() => met.peers.states().some(({ id, isConnected }) => id === 2 && isConnected))
-  expect(met.peers.states()[0]?.lastHeardMs).toBeGreaterThan(0)
-  met.peers.send([messageTo(2, 1)])
+  running = [first, second, discovered]
+  second.peers.setMembers([{ id: 3, address: discovered.peers.address }])
+  await until(() =>
+    discovered.peers.states().some(({ id, isConnected }) => id === 2 && isConnected),
+  )
+  expect(discovered.peers.states()[0]?.lastReceivedMs).toBeGreaterThan(0)
+  discovered.peers.send([messageTo(2, 1)])
   await until(() => second.received.length === 1)
 })
 
-describe('calls at their bounds', () => {
+describe('calls in edge cases', () => {
   const calls = {
     echo: async (_call: unknown, body: Uint8Array) => ({ head: null, body: new Uint8Array(body) }),
     bug: async () => {
@@ -164,23 +167,23 @@ describe('calls at their bounds', () => {
     },
   }
 
-  test('large ones, many at a time, in both directions', async () => {
+  test('succeed when large, concurrent and in both directions', async () => {
     const [first, second] = await pair({ handlers: { calls } })
     const body = new Uint8Array(40 * 1024 * 1024).fill(7)
     const large = await first.peers.call(2, 'echo', {}, { body, timeoutMs: 60_000 })
     expect(Buffer.compare(large.body, body)).toBe(0)
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       Array.from({ length: 500 }, (_, at) => {
         const [from, to] = at % 2 === 0 ? ([first, 2] as const) : ([second, 1] as const)
         return from.peers.call(to, 'echo', {}, { body: new Uint8Array([at & 255]) })
       }),
     )
-    expect(answers.map(answer => answer.body[0])).toEqual(
+    expect(responses.map(response => response.body[0])).toEqual(
       Array.from({ length: 500 }, (_, at) => at & 255),
     )
   })
 
-  test('start in the order in which they were sent, whatever their size', async () => {
+  test('start in the order sent, whatever their size', async () => {
     const started: number[] = []
     const note = async (_call: unknown, body: Uint8Array) => ({ head: started.push(body.length) })
     const [first] = await pair({ handlers: { calls: { note } } })
@@ -190,7 +193,7 @@ describe('calls at their bounds', () => {
     expect(started).toEqual(sizes)
   })
 
-  test('unknown methods and bugs are answered', async () => {
+  test('get an error response for unknown methods and handler bugs', async () => {
     const [first, second] = await pair({ handlers: { calls } })
     const unknown = await failureOf(first.peers.call(2, 'toString', {}))
     expect([unknown.code, unknown.detail]).toEqual(['peer-method-unknown', 'toString'])
@@ -199,9 +202,9 @@ describe('calls at their bounds', () => {
   })
 })
 
-test('clocks that differ are told once, and in the state', async () => {
-  const { authority, all } = await startCluster(1)
-  const second = await startPeer({ authority, nodeId: 2, wallMs: () => Date.now() + 60_000 })
+test('clock skew is reported once, and shown in the peer state', async () => {
+  const { ca, all } = await startCluster(1)
+  const second = await startPeer({ authority: ca, nodeId: 2, wallMs: () => Date.now() + 60_000 })
   const first = all[0] as TestPeer
   running = [first, second]
   introduce(running)
@@ -211,14 +214,14 @@ test('clocks that differ are told once, and in the state', async () => {
   expect(Math.round((second.peers.states()[0]?.skewMs ?? 0) / 10_000)).toBe(-6)
 })
 
-test('certificates change while messages and calls go on', async () => {
+test('messages and calls continue while certificates are replaced', async () => {
   const calls = { ping: async () => ({ head: 'pong' }) }
-  const { authority, all } = await startCluster(2, { handlers: { calls } })
+  const { ca, all } = await startCluster(2, { handlers: { calls } })
   const [first, second] = all as unknown as Pair
   running = [first, second]
   let sent = 0
   const certificateSeen = async () => {
-    const credentials = await credentialsOf(authority, 'test', 1)
+    const credentials = await credentialsOf(ca, 'test', 1)
     const options = { host: '127.0.0.1', port: second.peers.port, credentials, timeoutMs: 5000 }
     const outcome = await connectTls({ ...options, check: () => undefined })
     if (!outcome.ok) throw new Error(outcome.reason)
@@ -228,7 +231,7 @@ test('certificates change while messages and calls go on', async () => {
   }
   const shown: (string | undefined)[] = [await certificateSeen()]
   for (let round = 0; round < 5; round++) {
-    const renewal = credentialsOf(authority, 'test', 2).then(credentials =>
+    const renewal = credentialsOf(ca, 'test', 2).then(credentials =>
       second.peers.renew(credentials),
     )
     for (let burst = 0; burst < 20; burst++) {
@@ -242,7 +245,7 @@ test('certificates change while messages and calls go on', async () => {
   expect(new Set(shown).size).toBe(6)
   expect([...first.unreachable, ...second.unreachable]).toEqual([])
   expect(first.peers.states()[0]?.dropped).toBe(0)
-  // Connections from here on are made with the new ones, in both directions.
+  // New connections use the new certificates, in both directions.
   second.peers.setMembers([])
   introduce(running)
   await until(() => running.every(isConnectedToAll))

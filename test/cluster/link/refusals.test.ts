@@ -1,30 +1,31 @@
-/** Refusals of peers over real sockets, and their messages. */
+/** Tests which peers are refused over real sockets, and with which messages. */
+
 import { afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import type { AuthorityPair } from '../../../src/cluster/join/certificates.ts'
-import { makeAuthority } from '../../../src/cluster/join/certificates.ts'
-import { type Dialed, dial, type Self } from '../../../src/cluster/link/connection.ts'
+import type { CaKeyPair } from '../../../src/cluster/join/certificates.ts'
+import { createCa } from '../../../src/cluster/join/certificates.ts'
+import { type DialResult, dial, type LocalNode } from '../../../src/cluster/link/connection.ts'
 import { frameHeadBytes, frameKinds, makeFrame } from '../../../src/cluster/link/frames.ts'
 import { type Hello, protocolMax, protocolMin } from '../../../src/cluster/link/hello.ts'
 import { type Credentials, connectTls, type Link } from '../../../src/cluster/link/transport.ts'
 import { encodeMessages } from '../../../src/raft/wire.ts'
 import { seeded } from '../../seed.ts'
+import { until } from '../../until.ts'
 import {
   credentialsOf,
   messageTo,
   type PeerSettings,
   startPeer,
   type TestPeer,
-  until,
 } from '../harness.ts'
 
-let authority: AuthorityPair
-let stranger: AuthorityPair
+let ca: CaKeyPair
+let stranger: CaKeyPair
 let running: TestPeer[] = []
 
 beforeAll(async () => {
-  authority = await makeAuthority('test', Date.now())
-  stranger = await makeAuthority('test', Date.now())
+  ca = await createCa('test', Date.now())
+  stranger = await createCa('test', Date.now())
 })
 
 afterEach(() => {
@@ -33,7 +34,7 @@ afterEach(() => {
 })
 
 async function start(settings: Partial<PeerSettings> = {}): Promise<TestPeer> {
-  const peer = await startPeer({ authority, nodeId: 1, ...settings })
+  const peer = await startPeer({ authority: ca, nodeId: 1, ...settings })
   running.push(peer)
   return peer
 }
@@ -45,15 +46,22 @@ interface Caller {
   readonly purpose?: 'raft' | 'calls' | 'stream'
 }
 
-/** Says hello as node 2, or as what is told. */
-async function callAs(peer: TestPeer, caller: Caller = {}): Promise<Dialed> {
-  const credentials = caller.credentials ?? (await credentialsOf(authority, 'test', 2))
-  const self: Self = {
+/** Sends a hello as node 2, unless overridden. */
+async function callAs(peer: TestPeer, caller: Caller = {}): Promise<DialResult> {
+  const credentials = caller.credentials ?? (await credentialsOf(ca, 'test', 2))
+  const self: LocalNode = {
     credentials: () => credentials,
     wallMs: () => Date.now(),
     hello: () => ({
-      ...{ protocolMin, protocolMax, clusterId: 'test', nodeId: 2, groupId: 1 },
-      ...{ incarnation: 'x', commandVersion: 2, version: '0.1.0', address: '127.0.0.1:9' },
+      protocolMin,
+      protocolMax,
+      clusterId: 'test',
+      nodeId: 2,
+      groupId: 1,
+      incarnation: 'x',
+      commandVersion: 2,
+      version: '0.1.0',
+      address: '127.0.0.1:9',
       ...caller.hello,
     }),
   }
@@ -64,27 +72,27 @@ async function callAs(peer: TestPeer, caller: Caller = {}): Promise<Dialed> {
   return await dial(self, { address: peer.peers.address, nodeId, purpose, onReady })
 }
 
-function reasonOf(dialed: Dialed): string {
+function reasonOf(dialed: DialResult): string {
   expect(dialed.ok).toBe(false)
   return dialed.ok ? '' : dialed.reason
 }
 
-describe('a node that calls is refused', () => {
-  test('not when all is right', async () => {
+describe('an incoming peer is refused', () => {
+  test('unless everything is valid', async () => {
     const peer = await start()
     const dialed = await callAs(peer)
     expect(dialed.ok && dialed.hello.nodeId).toBe(1)
     expect(peer.hellos[0]?.nodeId).toBe(2)
   })
 
-  test('with a certificate that names the cluster, but is by another authority', async () => {
+  test('with a certificate that names the cluster but is from another CA', async () => {
     const peer = await start()
     const credentials = {
       ...(await credentialsOf(stranger, 'test', 2)),
-      authority: authority.certificate,
+      ca: ca.certificate,
     }
     const reason = reasonOf(await callAs(peer, { credentials }))
-    expect(reason).toContain('its authority did not sign it')
+    expect(reason).toContain('its CA did not sign it')
     expect(peer.refused[0]?.code).toBe('wrong-cluster')
     expect(peer.hellos).toEqual([])
   })
@@ -92,72 +100,76 @@ describe('a node that calls is refused', () => {
   test('without a certificate', async () => {
     const peer = await start()
     const credentials = {
-      ...{ authority: authority.certificate, certificate: undefined, key: undefined },
+      ca: ca.certificate,
+      certificate: undefined,
+      key: undefined,
     }
-    expect(reasonOf(await callAs(peer, { credentials }))).toContain('joins first: start it with')
+    expect(reasonOf(await callAs(peer, { credentials }))).toContain('join first: start it with')
     expect(peer.refused[0]?.code).toBe('no-certificate')
   })
 
   test('also after this node has renewed its own certificate', async () => {
     const peer = await start()
-    await peer.peers.renew(await credentialsOf(authority, 'test', 1))
+    await peer.peers.renew(await credentialsOf(ca, 'test', 1))
     expect((await callAs(peer)).ok).toBe(true)
     const credentials = {
       ...(await credentialsOf(stranger, 'test', 2)),
-      authority: authority.certificate,
+      ca: ca.certificate,
     }
-    expect(reasonOf(await callAs(peer, { credentials }))).toContain('its authority did not sign it')
+    expect(reasonOf(await callAs(peer, { credentials }))).toContain('its CA did not sign it')
     expect(peer.refused[0]?.code).toBe('wrong-cluster')
   })
 
-  test('with a certificate that has expired', async () => {
+  test('with an expired certificate', async () => {
     const peer = await start()
-    const credentials = await credentialsOf(authority, 'test', 2, -1000)
-    expect(reasonOf(await callAs(peer, { credentials }))).toContain('out of date')
+    const credentials = await credentialsOf(ca, 'test', 2, -1000)
+    expect(reasonOf(await callAs(peer, { credentials }))).toContain('has expired')
   })
 
   test('with the certificate of another node', async () => {
     const peer = await start()
     const dialed = await callAs(peer, { hello: { nodeId: 3 } })
-    expect(reasonOf(dialed)).toContain('certificate is that of node 2')
+    expect(reasonOf(dialed)).toContain('certificate belongs to node 2')
   })
 
   test('with the certificate of this node: its data directory was copied', async () => {
     const peer = await start()
-    const credentials = await credentialsOf(authority, 'test', 1)
+    const credentials = await credentialsOf(ca, 'test', 1)
     const dialed = await callAs(peer, { credentials, hello: { nodeId: 1 } })
     expect(reasonOf(dialed)).toContain('Both ends are node 1')
   })
 
-  test('when it says that it is of another cluster, or has a certificate of one', async () => {
+  test('when its hello or its certificate names another cluster', async () => {
     const peer = await start()
-    const said = await callAs(peer, { hello: { clusterId: 'other' } })
-    // Our own judgement of the welcome is the same: whichever comes first.
-    expect(reasonOf(said)).toContain('Two clusters meet here')
-    const other = await makeAuthority('other', Date.now())
+    const byHello = await callAs(peer, { hello: { clusterId: 'other' } })
+    // Our own check of the welcome gives the same error, so either may come first.
+    expect(reasonOf(byHello)).toContain('belong to different clusters')
+    const other = await createCa('other', Date.now())
     const credentials = {
       ...(await credentialsOf(other, 'other', 2)),
-      authority: authority.certificate,
+      ca: ca.certificate,
     }
     expect(reasonOf(await callAs(peer, { credentials }))).toContain('Clusters do not merge')
   })
 
-  test('when it speaks too old or too new a protocol', async () => {
+  test('when its protocol version is too old or too new', async () => {
     const peer = await start()
     const old = { protocolMin: 0, protocolMax: protocolMin - 1, version: '0.0.9' }
     expect(reasonOf(await callAs(peer, { hello: old }))).toBe(
-      'fnd 0.0.9 of node 2 is too old to speak with fnd 0.1.0 of node 1: upgrade node 2.',
+      'fnd 0.0.9 on node 2 is too old to connect to fnd 0.1.0 on node 1: upgrade node 2.',
     )
     const young = { protocolMin: protocolMax + 1, protocolMax: protocolMax + 2, version: '9.0.0' }
     expect(reasonOf(await callAs(peer, { hello: young }))).toEndWith('upgrade node 1.')
   })
 
-  test('when it is of another group', async () => {
+  test('when it belongs to another Raft group', async () => {
     const peer = await start()
-    expect(reasonOf(await callAs(peer, { hello: { groupId: 2 } }))).toContain('knows group 1 only')
+    expect(reasonOf(await callAs(peer, { hello: { groupId: 2 } }))).toContain(
+      'supports only Raft group 1',
+    )
   })
 
-  test('when it is no member any more, in the words of the node', async () => {
+  test("when it is no longer a member, with the node's message", async () => {
     const message = 'Node 2 was removed from the cluster. Empty its data directory and join again.'
     const peer = await start({ events: { admit: () => ({ code: 'not-member', message }) } })
     const dialed = await callAs(peer)
@@ -171,7 +183,7 @@ describe('a node that calls is refused', () => {
   test('when it sends messages instead of a hello', async () => {
     const joiners: Link[] = []
     const second = await start({ nodeId: 3, events: { joiner: link => joiners.push(link) } })
-    const credentials = { authority: undefined, certificate: undefined, key: undefined }
+    const credentials = { ca: undefined, certificate: undefined, key: undefined }
     const { host, port } = { host: '127.0.0.1', port: second.peers.port }
     const options = { host, port, credentials, timeoutMs: 5000, check: () => undefined }
     const connected = await connectTls(options)
@@ -182,24 +194,24 @@ describe('a node that calls is refused', () => {
   })
 })
 
-describe('a node that is called is refused', () => {
-  test('when its certificate is by another authority, before it sees ours', async () => {
+describe('a dialled peer is refused', () => {
+  test('when its certificate is from another CA, before it sees ours', async () => {
     const peer = await start({ credentials: await credentialsOf(stranger, 'test', 1) })
-    expect(reasonOf(await callAs(peer))).toContain('its authority did not sign it')
+    expect(reasonOf(await callAs(peer))).toContain('its CA did not sign it')
     expect([...peer.refused, ...peer.hellos]).toEqual([])
   })
 
-  test('when it is of another cluster', async () => {
-    const other = await makeAuthority('other', Date.now())
+  test('when it belongs to another cluster', async () => {
+    const other = await createCa('other', Date.now())
     const peer = await start({ authority: other, clusterId: 'other' })
-    expect(reasonOf(await callAs(peer))).toContain('Two clusters meet here, test and other')
+    expect(reasonOf(await callAs(peer))).toContain('different clusters, test and other')
     expect([...peer.refused, ...peer.hellos]).toEqual([])
   })
 
-  test('when it is another node than the one that was meant', async () => {
+  test('when it is not the intended node', async () => {
     const peer = await start()
     expect(reasonOf(await callAs(peer, { nodeId: 4 }))).toContain(
-      'node 1 answers there, not node 4',
+      'node 1 responds at that address, not node 4',
     )
     expect(peer.hellos).toEqual([])
   })
@@ -212,9 +224,9 @@ describe('a node that is called is refused', () => {
   })
 })
 
-describe('bytes that are no protocol', () => {
+describe('invalid bytes', () => {
   async function connected(peer: TestPeer): Promise<Link> {
-    const credentials = await credentialsOf(authority, 'test', 2)
+    const credentials = await credentialsOf(ca, 'test', 2)
     const { port } = peer.peers
     const options = { host: '127.0.0.1', port, credentials, timeoutMs: 5000 }
     const outcome = await connectTls({ ...options, check: () => undefined })
@@ -222,27 +234,27 @@ describe('bytes that are no protocol', () => {
     return outcome.link
   }
 
-  test('before the hello end the connection and nothing else', async () => {
+  test('before the hello close only that connection', async () => {
     const peer = await start()
-    const hurt = async (bytes: Uint8Array) => {
+    const sendInvalid = async (bytes: Uint8Array) => {
       const link = await connected(peer)
       link.write(bytes)
       link.close()
       await until(() => !link.isOpen)
     }
     const huge = new Uint8Array([0xff, 0xff, 0xff, 0x7f, frameKinds.hello])
-    await hurt(huge)
-    await hurt(huge.subarray(0, 3))
-    await fc.assert(fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), hurt), seeded(30))
+    await sendInvalid(huge)
+    await sendInvalid(huge.subarray(0, 3))
+    await fc.assert(fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), sendInvalid), seeded(30))
     expect((await callAs(peer)).ok).toBe(true)
     expect(peer.bugs).toEqual([])
   })
 
-  test('after it, too', async () => {
+  test('after the hello close only that connection', async () => {
     const peer = await start()
     const purposes = ['raft', 'calls', 'stream'] as const
     const kinds = Object.values(frameKinds)
-    const hurt = async (purpose: (typeof purposes)[number], bytes: Uint8Array) => {
+    const sendInvalid = async (purpose: (typeof purposes)[number], bytes: Uint8Array) => {
       const dialed = await callAs(peer, { purpose })
       if (!dialed.ok) throw new Error(dialed.reason)
       dialed.link.write(bytes)
@@ -253,12 +265,12 @@ describe('bytes that are no protocol', () => {
       .tuple(fc.constantFrom(...kinds), fc.uint8Array({ maxLength: 100 }))
       .map(([kind, payload]) => makeFrame(kind, payload))
     const bytes = fc.oneof(fc.uint8Array({ maxLength: 200 }), frame)
-    await fc.assert(fc.asyncProperty(fc.constantFrom(...purposes), bytes, hurt), seeded(40))
+    await fc.assert(fc.asyncProperty(fc.constantFrom(...purposes), bytes, sendInvalid), seeded(40))
     expect((await callAs(peer)).ok).toBe(true)
     expect(peer.bugs).toEqual([])
   })
 
-  test('in a batch of messages end the connection', async () => {
+  test('in a batch of messages close the connection', async () => {
     const peer = await start()
     const dialed = await callAs(peer)
     if (!dialed.ok) throw new Error(dialed.reason)
@@ -270,7 +282,7 @@ describe('bytes that are no protocol', () => {
     expect(peer.received).toEqual([])
   })
 
-  test('without TLS end the connection', async () => {
+  test('without TLS close the connection', async () => {
     const peer = await start()
     let isClosed = false
     await Bun.connect({
@@ -290,12 +302,13 @@ describe('bytes that are no protocol', () => {
     expect((await callAs(peer)).ok).toBe(true)
   })
 
-  test('or none at all: connections that say nothing keep nobody out', async () => {
+  test('or no bytes: idle connections do not lock other peers out', async () => {
     const peer = await start()
     let closed = 0
     const open = () =>
       Bun.connect({
-        ...{ hostname: '127.0.0.1', port: peer.peers.port },
+        hostname: '127.0.0.1',
+        port: peer.peers.port,
         socket: {
           data: () => undefined,
           close: () => {
@@ -303,27 +316,27 @@ describe('bytes that are no protocol', () => {
           },
         },
       })
-    const silent = await Promise.all(Array.from({ length: 400 }, open))
-    await until(() => closed === 400 - 256, 'the oldest to go')
+    const idleSockets = await Promise.all(Array.from({ length: 400 }, open))
+    await until(() => closed === 400 - 256, 'the oldest connections are closed')
     expect((await callAs(peer)).ok).toBe(true)
     expect(closed).toBe(400 - 255)
-    for (const socket of silent) socket.end()
+    for (const socket of idleSockets) socket.end()
   })
 })
 
-test('a member that sends nonsense is named, and its connection is closed', async () => {
+test('a member that violates the protocol is named and disconnected', async () => {
   const wrong: [string, Uint8Array][] = [
     ['an unknown kind of frame, 99', Buffer.from([1, 0, 0, 0, 99])],
-    ['a bad request', makeFrame(frameKinds.open, new Uint8Array(3))],
-    ['a bad request', makeFrame(frameKinds.request, new Uint8Array(9))],
-    ['a bad request', makeFrame(frameKinds.joined)],
+    ['a malformed request', makeFrame(frameKinds.open, new Uint8Array(3))],
+    ['a malformed request', makeFrame(frameKinds.request, new Uint8Array(9))],
+    ['a malformed request', makeFrame(frameKinds.joined)],
   ]
   const peer = await start()
   for (const [what, bytes] of wrong) {
     const dialed = await callAs(peer, { purpose: 'calls' })
     if (!dialed.ok) throw new Error(dialed.reason)
     dialed.link.write(bytes)
-    await until(() => !dialed.link.isOpen, 'the connection to be closed')
-    expect(peer.nonsense.pop()).toEqual({ nodeId: 2, what })
+    await until(() => !dialed.link.isOpen, 'the connection is closed')
+    expect(peer.protocolErrors.pop()).toEqual({ nodeId: 2, what })
   }
 })

@@ -1,11 +1,12 @@
-/** Both ends of an exchange, on a network that delivers only what a test lets through. */
+/** Tests both sides of an exchange, on a network that delivers only what the test allows. */
+
 import { expect, mock, test } from 'bun:test'
 import { services } from '../../../src/cluster/link/exchange-frames.ts'
 import { type FrameKind, frameHeadBytes } from '../../../src/cluster/link/frames.ts'
-import { IncomingRequests, type Served } from '../../../src/cluster/link/requests-in.ts'
+import { type IncomingRequest, IncomingRequests } from '../../../src/cluster/link/requests-in.ts'
 import { OutgoingRequests } from '../../../src/cluster/link/requests-out.ts'
 import type { Link } from '../../../src/cluster/link/transport.ts'
-import { until } from '../harness.ts'
+import { until } from '../../until.ts'
 
 function linkInto(frames: Buffer[]): Link {
   const write = (frame: Buffer) => frames.push(frame)
@@ -22,15 +23,21 @@ function deliver(frames: Buffer[], to: IncomingRequests | OutgoingRequests): voi
 function exchange() {
   const [up, down]: [Buffer[], Buffer[]] = [[], []]
   const [ran, released, ended] = [mock(), mock(), mock()]
-  let queued: Served | undefined
-  const handler = (served: Served) => {
+  let queued: IncomingRequest | undefined
+  const handler = (served: IncomingRequest) => {
     queued = served
-    served.waits()
+    served.notifyQueued()
   }
   const server = new IncomingRequests(linkInto(down), 1, new Map([[services.invoke, handler]]))
   const client = new OutgoingRequests(linkInto(up), 'node 2', mock())
-  const call = { requestHead: '', requestBody: null, waitsThere() {}, replied() {}, ended }
-  client.ask(services.invoke, call)
+  const call = {
+    requestHead: '',
+    requestBody: null,
+    onPeerQueued() {},
+    onPeerResponse() {},
+    onPeerFinished: ended,
+  }
+  client.request(services.invoke, call)
   const steps = {
     up() {
       deliver(up, server)
@@ -40,7 +47,7 @@ function exchange() {
     slot() {
       const served = queued
       queued = undefined
-      served?.confirm(() => (served.begins() ? ran() : released()))
+      served?.confirm(() => (served.tryStart() ? ran() : released()))
     },
     giveUp: () => client.closed('cut'),
   }
@@ -51,7 +58,7 @@ function exchange() {
   return { ...steps, ran, released, ended, [Symbol.dispose]: close }
 }
 
-test('in no order of events does a call start that the client may send elsewhere', () => {
+test('in no order of events does a call start that the client may retry elsewhere', () => {
   const names = ['up', 'down', 'slot', 'giveUp'] as const
   const length = 6
   const outcomes = new Set<string>()
@@ -61,13 +68,13 @@ test('in no order of events does a call start that the client may send elsewhere
       call[names[Number(digit)] ?? 'up']()
     }
     call.giveUp()
-    const here = call.ended.mock.calls[0]?.[1] ? 'kept' : 'sent elsewhere'
-    outcomes.add(`${call.ran.mock.calls.length} runs, ${here}`)
+    const clientState = call.ended.mock.calls[0]?.[1] ? 'kept' : 'sent elsewhere'
+    outcomes.add(`${call.ran.mock.calls.length} runs, ${clientState}`)
   }
   expect([...outcomes].sort()).toEqual(['0 runs, kept', '0 runs, sent elsewhere', '1 runs, kept'])
 })
 
-test('a client gives a queued call up only when the peer is silent', async () => {
+test('a client abandons a queued call only when the peer is unresponsive', async () => {
   using call = exchange()
   for (let turns = 0; turns < 20; turns += 1) {
     call.up()
@@ -79,7 +86,7 @@ test('a client gives a queued call up only when the peer is silent', async () =>
   expect(call.ended.mock.calls).toMatchObject([[{ code: 'peer-unreachable' }, false]])
 })
 
-test('a slot is given back when the client does not confirm in time', async () => {
+test('a slot is released when the client does not confirm in time', async () => {
   using call = exchange()
   call.up()
   call.slot()

@@ -1,7 +1,8 @@
 import { afterEach, describe, expect, test } from 'bun:test'
-import { makeAuthority } from '../../../src/cluster/join/certificates.ts'
+import { FndError } from '../../../src/base/errors.ts'
+import { createCa } from '../../../src/cluster/join/certificates.ts'
 import type { PeerHandlers } from '../../../src/cluster/link/types.ts'
-import { FndError } from '../../../src/errors.ts'
+import { until } from '../../until.ts'
 import {
   introduce,
   isConnectedToAll,
@@ -9,7 +10,6 @@ import {
   startPeer,
   stopAll,
   type TestPeer,
-  until,
 } from '../harness.ts'
 
 let running: readonly TestPeer[] = []
@@ -36,30 +36,32 @@ async function failureOf(promise: Promise<unknown>): Promise<FndError> {
 
 const mib = 1024 * 1024
 
-/** How much is on its way at most: made by the one side, and not yet taken by the other. */
+/** Measures the peak bytes in flight: produced by one side and not yet consumed by the other. */
 class Flow {
-  made = 0
+  produced = 0
   taken = 0
-  most = 0
-  isLeft = false
+  peak = 0
+  isClosed = false
 
   async *source(bytes: number, chunkBytes = 300_000): AsyncGenerator<Uint8Array> {
     try {
-      while (this.made < bytes) {
-        const chunk = new Uint8Array(Math.min(chunkBytes, bytes - this.made)).fill(this.made % 251)
-        this.made += chunk.length
+      while (this.produced < bytes) {
+        const chunk = new Uint8Array(Math.min(chunkBytes, bytes - this.produced)).fill(
+          this.produced % 251,
+        )
+        this.produced += chunk.length
         yield chunk
-        // A source that never waits for anything would not let timers run.
+        // A source that never yields would starve the timers.
         await Bun.sleep(0)
       }
     } finally {
-      this.isLeft = true
+      this.isClosed = true
     }
   }
 
   take(chunk: Uint8Array): void {
     this.taken += chunk.length
-    this.most = Math.max(this.most, this.made - this.taken)
+    this.peak = Math.max(this.peak, this.produced - this.taken)
   }
 }
 
@@ -69,11 +71,11 @@ async function hashOf(body: AsyncIterable<Uint8Array>): Promise<string> {
   return hasher.digest('hex')
 }
 
-/** What the kernels of both ends and both buffers hold together, generously. */
-const onItsWayMax = 24 * mib
+/** A generous bound on what the kernel and user-space buffers of both sides hold. */
+const inFlightMax = 24 * mib
 
 describe('downloads', () => {
-  test('bring everything, once and in order', async () => {
+  test('deliver all bytes once and in order', async () => {
     const flow = new Flow()
     const [first] = await pair({
       downloads: {
@@ -83,10 +85,10 @@ describe('downloads', () => {
     const { head, body } = await first.peers.download(2, 'file', { name: 'x' })
     expect(head).toEqual({ from: 1, head: { name: 'x' } })
     expect(await hashOf(body)).toBe(await hashOf(new Flow().source(5 * mib)))
-    expect(flow.isLeft).toBe(true)
+    expect(flow.isClosed).toBe(true)
   })
 
-  test('of 200 MB wait for a slow reader, who may pause for long', async () => {
+  test('of 200 MB wait for a slow reader, even through long pauses', async () => {
     const flow = new Flow()
     const [first] = await pair({
       downloads: { file: async () => ({ head: null, body: flow.source(200e6) }) },
@@ -96,21 +98,21 @@ describe('downloads', () => {
     for await (const chunk of body) {
       flow.take(chunk)
       if (chunks === 0) {
-        // Until the sender can send no more: then it has stopped making.
-        let made = -1
-        while (made !== flow.made) {
-          made = flow.made
+        // Waits until backpressure has stopped the source.
+        let produced = -1
+        while (produced !== flow.produced) {
+          produced = flow.produced
           await Bun.sleep(200)
         }
-        expect(flow.made).toBeLessThan(onItsWayMax)
+        expect(flow.produced).toBeLessThan(inFlightMax)
       }
       if (++chunks % 20 === 0) await Bun.sleep(1)
     }
     expect(flow.taken).toBe(200e6)
-    expect(flow.most).toBeLessThan(onItsWayMax)
+    expect(flow.peak).toBeLessThan(inFlightMax)
   }, 60_000)
 
-  test('whose reader leaves stop', async () => {
+  test('stop when the reader cancels', async () => {
     const flow = new Flow()
     const [first] = await pair({
       downloads: { file: async () => ({ head: null, body: flow.source(1e12) }) },
@@ -120,10 +122,10 @@ describe('downloads', () => {
       flow.take(chunk)
       if (flow.taken > mib) break
     }
-    await until(() => flow.isLeft, 'the source to be left')
+    await until(() => flow.isClosed, 'the source is closed')
   })
 
-  test('that fail before or while they are sent, say why', async () => {
+  test('report why they failed, before or during the transfer', async () => {
     const [first, second] = await pair({
       downloads: {
         none: async () => {
@@ -155,7 +157,7 @@ describe('downloads', () => {
     expect((await failureOf(first.peers.download(2, 'other', {}))).code).toBe('peer-method-unknown')
   })
 
-  test('that are cut short throw', async () => {
+  test('throw when they are truncated', async () => {
     const [first, second] = await pair({
       downloads: { file: async () => ({ head: null, body: new Flow().source(1e12) }) },
     })
@@ -168,12 +170,12 @@ describe('downloads', () => {
 })
 
 describe('uploads', () => {
-  test('bring everything, and the answer back', async () => {
+  test('deliver all bytes and return the response', async () => {
     const [first] = await pair({
       uploads: { file: async ({ head }, body) => ({ head, hash: await hashOf(body) }) },
     })
-    const answer = await first.peers.upload(2, 'file', 'h', new Flow().source(5 * mib))
-    expect(answer).toEqual({ head: 'h', hash: await hashOf(new Flow().source(5 * mib)) })
+    const response = await first.peers.upload(2, 'file', 'h', new Flow().source(5 * mib))
+    expect(response).toEqual({ head: 'h', hash: await hashOf(new Flow().source(5 * mib)) })
     const empty = await first.peers.upload(2, 'file', 'h', new Flow().source(0))
     expect(empty).toEqual({ head: 'h', hash: await hashOf(new Flow().source(0)) })
   })
@@ -193,10 +195,10 @@ describe('uploads', () => {
       },
     })
     expect(await first.peers.upload(2, 'file', {}, flow.source(60e6))).toBe(60e6)
-    expect(flow.most).toBeLessThan(onItsWayMax)
+    expect(flow.peak).toBeLessThan(inFlightMax)
   }, 60_000)
 
-  test('that the reader does not want whole end with its answer or its error', async () => {
+  test("finish with the reader's response or error if it stops early", async () => {
     const flows = [new Flow(), new Flow(), new Flow()] as const
     const [first] = await pair({
       uploads: {
@@ -218,11 +220,11 @@ describe('uploads', () => {
     expect(full.code).toBe('disk-full')
     const unread = await failureOf(first.peers.upload(2, 'unread', {}, flows[2].source(1e12)))
     expect(unread.code).toBe('bundle-too-large')
-    const isOver = ({ isLeft, made }: Flow) => isLeft || made === 0
-    await until(() => flows.every(isOver), 'the sources to be left, or never begun')
+    const isOver = ({ isClosed: isLeft, produced }: Flow) => isLeft || produced === 0
+    await until(() => flows.every(isOver), 'each source is closed or was never started')
   })
 
-  test('whose source fails end, at the reader too', async () => {
+  test('fail on both sides when the source fails', async () => {
     let outcome: unknown
     const [first] = await pair({
       uploads: {
@@ -237,10 +239,10 @@ describe('uploads', () => {
       throw new RangeError('the source failed')
     })()
     await expect(first.peers.upload(2, 'file', {}, source)).rejects.toThrow('the source failed')
-    await until(() => outcome === 'peer-outcome-unknown', 'the reader to hear of it')
+    await until(() => outcome === 'peer-outcome-unknown', 'the reader gets the error')
   })
 
-  test('do not hold up messages and calls', async () => {
+  test('do not block messages and calls', async () => {
     const [first, second] = await pair({
       calls: { ping: async () => ({ head: 'pong' }) },
       uploads: {
@@ -251,28 +253,29 @@ describe('uploads', () => {
         },
       },
     })
-    const upload = first.peers.upload(2, 'file', {}, new Flow().source(50e6))
-    let slowestMs = 0
-    for (let at = 0; at < 50; at++) {
-      const startedMs = performance.now()
-      expect((await first.peers.call(2, 'ping', {})).head).toBe('pong')
-      slowestMs = Math.max(slowestMs, performance.now() - startedMs)
-    }
-    expect(await upload).toBe(50e6)
-    expect(slowestMs).toBeLessThan(5000)
+    // The upload runs at full speed until the calls finish, so they cannot wait for it.
+    let pongs = 0
+    let sentBytes = 0
+    const source = (async function* () {
+      for (; pongs < 50; sentBytes += 65_536) yield new Uint8Array(65_536)
+    })()
+    const upload = first.peers.upload(2, 'file', {}, source)
+    await until(() => sentBytes > 0, 'the upload has started')
+    for (; pongs < 50; pongs++) expect((await first.peers.call(2, 'ping', {})).head).toBe('pong')
+    expect(await upload).toBe(sentBytes)
     expect(second.bugs).toEqual([])
   }, 60_000)
 })
 
-test('with a node of the protocol before this one, calls and transfers go both ways', async () => {
+test('calls and transfers work both ways with a node of the previous protocol', async () => {
   const handlers: Partial<PeerHandlers> = {
     calls: { size: async (_call, body) => ({ head: body.length }) },
     uploads: { file: async (_call, body) => await hashOf(body) },
     downloads: { file: async () => ({ head: 'h', body: new Flow().source(3 * mib) }) },
   }
-  const authority = await makeAuthority('test', Date.now())
-  const old = await startPeer({ authority, nodeId: 1, handlers, protocolMax: 1 })
-  const young = await startPeer({ authority, nodeId: 2, handlers })
+  const ca = await createCa('test', Date.now())
+  const old = await startPeer({ authority: ca, nodeId: 1, handlers, protocolMax: 1 })
+  const young = await startPeer({ authority: ca, nodeId: 2, handlers })
   running = [old, young]
   introduce(running)
   await until(() => running.every(isConnectedToAll))

@@ -1,13 +1,13 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
+import { FndError } from '../../../src/base/errors.ts'
 import {
   decodeLines,
   encodeLines,
   encodeNewest,
   linesFrom,
 } from '../../../src/cluster/logs/lines.ts'
-import { FndError } from '../../../src/errors.ts'
-import type { LogLine } from '../../../src/exec/output/call-log.ts'
+import type { LogLine } from '../../../src/exec/logs/call-log.ts'
 
 const anyLine: fc.Arbitrary<LogLine> = fc.record({
   callId: fc.constantFrom('', '01TEST00000000000000000001'),
@@ -23,8 +23,8 @@ async function* cut(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Array>
   for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size)
 }
 
-describe('lines between nodes', () => {
-  test('arrive as they were sent, in whatever pieces', async () => {
+describe('log lines between nodes', () => {
+  test('arrive unchanged, however they are split', async () => {
     await fc.assert(
       fc.asyncProperty(someLines, fc.integer({ min: 1, max: 50 }), async (lines, size) => {
         const bytes = encodeLines(lines)
@@ -35,7 +35,7 @@ describe('lines between nodes', () => {
     )
   })
 
-  test('are the newest that fit', () => {
+  test('are limited to the newest that fit', () => {
     fc.assert(
       fc.property(someLines, fc.nat(2000), (lines, bytesMax) => {
         const { bytes, isCut } = encodeNewest(lines, bytesMax)
@@ -49,7 +49,7 @@ describe('lines between nodes', () => {
     )
   })
 
-  test('nonsense is refused, and held no longer than a line may be', async () => {
+  test('invalid input is refused, and buffered only up to the line limit', async () => {
     const encoder = new TextEncoder()
     for (const text of ['{', 'null', '7', '[]', '["1",2,0,"",""]', '[1,1e300,0,"",""]']) {
       expect(() => decodeLines(encoder.encode(`${text}\n`), 'f')).toThrow(FndError)

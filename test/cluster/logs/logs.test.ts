@@ -1,7 +1,8 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { ClusterLogs } from '../../../src/cluster/logs/logs.ts'
 import type { NodeLine } from '../../../src/cluster/logs/merge.ts'
-import { CallOutput } from '../../../src/exec/output/output.ts'
+import { CallOutput } from '../../../src/exec/logs/output.ts'
+import { until } from '../../until.ts'
 import { MemoryNet } from '../memory-peers.ts'
 
 const encoder = new TextEncoder()
@@ -11,7 +12,7 @@ interface World {
   readonly net: MemoryNet
   readonly logs: ClusterLogs
   print(node: number, text: string): void
-  /** A node that has forgotten everything, as after a restart. */
+  /** Replaces a node by one without logs, as after a restart. */
   restart(node: number): void
 }
 
@@ -40,19 +41,14 @@ function worldOf(nodes: number): World {
 
 const textsOf = (lines: readonly NodeLine[]) => lines.map(({ node, text }) => `${node} ${text}`)
 
-async function until(holds: () => boolean): Promise<void> {
-  for (let tries = 0; tries < 1000 && !holds(); tries += 1) await Bun.sleep(10)
-  expect(holds()).toBe(true)
-}
-
 let end: (() => void) | undefined
 afterEach(() => {
   end?.()
   end = undefined
 })
 
-describe('what is kept on several nodes', () => {
-  test('of a function: the newest lines of all, by time', async () => {
+describe('logs stored on several nodes', () => {
+  test('for a function are the newest lines of all nodes, by time', async () => {
     const { logs, print } = worldOf(3)
     for (const [at, node] of [2, 1, 3, 3, 2].entries()) {
       print(node, `line ${at}`)
@@ -65,17 +61,17 @@ describe('what is kept on several nodes', () => {
     expect((await logs.ofFn('other', 2)).lines).toEqual([])
   })
 
-  test('of a call: wherever it ran', async () => {
+  test('for a call are found wherever it ran', async () => {
     const { logs, print } = worldOf(3)
     print(3, 'of the call')
     const found = await logs.ofCall(callId(3))
     expect([textsOf(found.lines), found.isKnown]).toEqual([['3 of the call'], true])
-    const silent = await logs.ofCall(callId(2))
-    expect([silent.lines, silent.isKnown]).toEqual([[], true])
+    const withoutLines = await logs.ofCall(callId(2))
+    expect([withoutLines.lines, withoutLines.isKnown]).toEqual([[], true])
     expect((await logs.ofCall(callId(9))).isKnown).toBe(false)
   })
 
-  test('a node that cannot be asked, or that is too old, is named', async () => {
+  test('name a node that is unreachable or too old', async () => {
     const { logs, net, print } = worldOf(4)
     net.isolate(2)
     net.add(4, { calls: {}, uploads: {}, downloads: {} })
@@ -93,19 +89,19 @@ describe('what is kept on several nodes', () => {
 describe('following several nodes', () => {
   async function followed(world: World): Promise<string[]> {
     const seen: string[] = []
-    const past = await world.logs.ofFn('f', 10)
-    seen.push(...textsOf(past.lines))
-    end = world.logs.follow(past, lines => void seen.push(...textsOf(lines)))
+    const stored = await world.logs.ofFn('f', 10)
+    seen.push(...textsOf(stored.lines))
+    end = world.logs.follow(stored, lines => void seen.push(...textsOf(lines)))
     return seen
   }
 
-  test('no line is lost or doubled between the past and what comes', async () => {
+  test('no line is lost or duplicated between stored and live lines', async () => {
     const world = worldOf(3)
     for (const node of [1, 2, 3]) world.print(node, 'before')
-    const past = await world.logs.ofFn('f', 10)
+    const stored = await world.logs.ofFn('f', 10)
     for (const node of [1, 2, 3]) world.print(node, 'between')
-    const seen = textsOf(past.lines)
-    end = world.logs.follow(past, lines => void seen.push(...textsOf(lines)))
+    const seen = textsOf(stored.lines)
+    end = world.logs.follow(stored, lines => void seen.push(...textsOf(lines)))
     for (const node of [1, 2, 3]) world.print(node, 'after')
     await until(() => seen.length >= 9)
     await Bun.sleep(20)
@@ -116,9 +112,9 @@ describe('following several nodes', () => {
     }
   })
 
-  test('a node that was cut off is told of, and goes on where it was', async () => {
+  test('a node that was cut off is reported, and resumes where it stopped', async () => {
     const world = worldOf(2)
-    // Room for four lines, and a part of the next.
+    // There is room for four lines and part of the next.
     world.net.link(2, 1, { kind: 'cuts', afterBytes: 300 })
     const seen = await followed(world)
     const printed = Array.from({ length: 10 }, (_, at) => `line ${at}`)
@@ -129,13 +125,13 @@ describe('following several nodes', () => {
     await until(() => seen.includes('2 line 9'))
     const own = seen.filter(text => text.startsWith('2 '))
     expect(own).toEqual(printed.map(text => `2 ${text}`))
-    const told = seen
+    const notices = seen
       .filter(text => text.startsWith('1 '))
-      .map(text => /missing|answers/.exec(text))
-    expect(told.slice(0, 2).map(match => match?.[0])).toEqual(['missing', 'answers'])
+      .map(text => /missing|reachable again/.exec(text))
+    expect(notices.slice(0, 2).map(match => match?.[0])).toEqual(['missing', 'reachable again'])
   })
 
-  test('a node that started anew, and one that joins, are followed', async () => {
+  test('restarted and newly joined nodes are followed', async () => {
     const world = worldOf(2)
     const seen = await followed(world)
     world.print(2, 'old')
@@ -148,13 +144,13 @@ describe('following several nodes', () => {
     await until(() => seen.includes('3 new'))
   })
 
-  test('a reader that does not read holds back each node, not their functions', async () => {
+  test('a stalled reader applies backpressure to nodes, not to functions', async () => {
     const world = worldOf(3)
-    const past = await world.logs.ofFn('f', 0)
+    const stored = await world.logs.ofFn('f', 0)
     const isWanted = Promise.withResolvers<void>()
     const seen: string[] = []
     let batches = 0
-    end = world.logs.follow(past, async lines => {
+    end = world.logs.follow(stored, async lines => {
       batches += 1
       seen.push(...textsOf(lines))
       await isWanted.promise

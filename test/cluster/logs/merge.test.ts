@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { type NodeLines, newestOf } from '../../../src/cluster/logs/merge.ts'
-import type { LogLine } from '../../../src/exec/output/call-log.ts'
+import type { LogLine } from '../../../src/exec/logs/call-log.ts'
 
 function line(timeMs: number, number: number): LogLine {
   return { callId: 'c', fnId: 'f', timeMs, stream: 'stdout', text: String(number), number }
@@ -17,7 +17,7 @@ const seen = (lines: readonly { node: number; timeMs: number; number: number }[]
   lines.map(({ node, timeMs, number }) => [timeMs, node, number])
 
 describe('the newest lines of several nodes', () => {
-  test('are those of one list, sorted by time, where clocks only go forward', () => {
+  test('equal one list sorted by time, if clocks are monotonic', () => {
     fc.assert(
       fc.property(fc.array(times, { maxLength: 5 }), fc.nat(40), (all, count) => {
         const sources = sourcesOf(all.map(each => each.toSorted((a, b) => a - b)))
@@ -30,7 +30,7 @@ describe('the newest lines of several nodes', () => {
     )
   })
 
-  test('keep the order of each node, whatever its clock did', () => {
+  test("keep each node's order, even if its clock jumps", () => {
     fc.assert(
       fc.property(fc.array(times, { maxLength: 5 }), all => {
         const merged = newestOf(sourcesOf(all), Number.POSITIVE_INFINITY)
@@ -42,7 +42,7 @@ describe('the newest lines of several nodes', () => {
     )
   })
 
-  test('end where those of a node were cut', () => {
+  test("go back only as far as a truncated node's lines", () => {
     const [whole, cut] = sourcesOf([
       [1, 2, 5, 7],
       [4, 6],

@@ -1,6 +1,6 @@
-/** What an operator is told, case by case. */
+/** Tests the advice that an operator gets in each state of a cluster. */
 import { describe, expect, test } from 'bun:test'
-import { advise, type Findings } from '../../../src/cluster/members/advice.ts'
+import { type AdviceInput, advise } from '../../../src/cluster/members/advice.ts'
 import type { NodeReport } from '../../../src/cluster/members/control.ts'
 
 function node(id: number, fields: Partial<NodeReport> = {}): NodeReport {
@@ -25,7 +25,7 @@ function node(id: number, fields: Partial<NodeReport> = {}): NodeReport {
   }
 }
 
-function findings(nodes: readonly NodeReport[], fields: Partial<Findings> = {}): Findings {
+function findings(nodes: readonly NodeReport[], fields: Partial<AdviceInput> = {}): AdviceInput {
   return {
     selfId: 1,
     leaderId: 1,
@@ -34,14 +34,19 @@ function findings(nodes: readonly NodeReport[], fields: Partial<Findings> = {}):
     nodes,
     votersMax: 5,
     backlog: 0,
-    isStarved: false,
     ...fields,
   }
 }
 
-const codes = (found: Findings) => advise(found).warnings.map(warning => warning.code)
+const codes = (found: AdviceInput) => advise(found).warnings.map(warning => warning.code)
 
-test('all is well with one node, three, and four', () => {
+test('a wiped node is distinguished from one that is not running', () => {
+  const nodes = [node(1), node(2), node(3, { health: 'down' })]
+  const hintOf = (maybeWiped: number[]) => advise(findings(nodes, { maybeWiped })).warnings[0]?.hint
+  expect(hintOf([])).toStartWith('start fnd there')
+  expect(hintOf([3])).toMatch(/probably wiped.*without --join.*rm --force 3/)
+})
+test('healthy clusters of one, three and four nodes get no advice', () => {
   for (const nodes of [
     [node(1)],
     [node(1), node(2), node(3)],
@@ -56,19 +61,19 @@ describe('without a majority', () => {
     leaderId: undefined,
   })
 
-  test('the first thing said is how many are missing, and what to do', () => {
+  test('the first finding says how many are missing and what to do', () => {
     const { health, votersAlive, quorum, warnings } = advise(lost)
     expect({ health, votersAlive, quorum }).toEqual({
       health: 'no-quorum',
       votersAlive: 1,
       quorum: 2,
     })
-    expect(warnings[0]?.message).toBe('1 of 3 voters can be reached from here, 2 are needed')
+    expect(warnings[0]?.message).toBe('1 of 3 voters can be reached from this node, 2 are needed')
     expect(warnings[0]?.hint).toContain('n2 (node 2, 10.0.0.2:8081), n3 (node 3, 10.0.0.3:8081)')
     expect(warnings[0]?.hint).toContain('fnd recover')
   })
 
-  test('nothing is advised that would take a majority', () => {
+  test('no advice requires a majority', () => {
     for (const { hint } of advise(lost).warnings) expect(hint).not.toContain('nodes rm')
   })
 
@@ -80,7 +85,7 @@ describe('without a majority', () => {
 })
 
 describe('with a majority', () => {
-  test('a voter that is down, and that no other may be lost', () => {
+  test('a voter that is down is reported, with the lost fault tolerance', () => {
     const down = node(3, { health: 'down', problem: 'connection refused' })
     const { health, warnings } = advise(findings([node(1), node(2), down]))
     expect(health).toBe('degraded')
@@ -89,7 +94,7 @@ describe('with a majority', () => {
     expect(warnings[0]?.hint).toContain('fnd nodes rm --force 3')
   })
 
-  test('a learner that is down costs no spare', () => {
+  test('a learner that is down does not reduce fault tolerance', () => {
     const nodes = [node(1), node(2), node(3), node(4, { role: 'learner', health: 'down' })]
     expect(codes(findings(nodes))).toEqual(['node-down'])
   })
@@ -100,26 +105,43 @@ describe('with a majority', () => {
     ['replaced', { state: 'replaced', health: 'down' }, 'node-replaced'],
     ['ahead in time', { skewMs: 5000 }, 'clock-skew'],
     ['behind in time', { skewMs: -5000 }, 'clock-skew'],
-  ] satisfies [string, Partial<NodeReport>, string][])('a node that is %s', (_, fields, code) => {
+  ] satisfies [string, Partial<NodeReport>, string][])('reports a %s node', (_, fields, code) => {
     const nodes = [node(1), node(2), node(3), node(4, { role: 'learner', ...fields })]
     expect(codes(findings(nodes))).toEqual([code])
   })
 
-  test('a drained node is as its operator wants it', () => {
+  test('a drained node is not reported', () => {
     expect(codes(findings([node(1), node(2), node(3, { state: 'draining' })]))).toEqual([])
   })
 
-  test('two voters, and one voter of several nodes', () => {
+  test('two voters, or one voter among several nodes, are reported', () => {
     expect(codes(findings([node(1), node(2)]))).toEqual(['no-spare'])
     const learner = node(2, { role: 'learner' })
     expect(codes(findings([node(1), learner]))).toEqual(['one-voter'])
     expect(codes(findings([node(1), learner], { votersMax: 1 }))).toEqual([])
   })
 
-  test('an election, and changes that pile up', () => {
+  test('an election and a backlog of changes are reported', () => {
     const three = [node(1), node(2), node(3)]
     expect(codes(findings(three, { leaderId: undefined }))).toEqual(['no-leader'])
     expect(codes(findings(three, { backlog: 50_000 }))).toEqual(['apply-backlog'])
-    expect(codes(findings(three, { isStarved: true }))).toEqual(['disk-full'])
   })
+})
+
+test.each([
+  [[0, 9000, 9100], [1]],
+  [
+    [0, 1500, -1500],
+    [2, 3],
+  ],
+  [[0, 1900, 0], []],
+])('with clock offsets of %j ms, nodes %j are reported', (skews, wrong) => {
+  const nodes = skews.map((skewMs, at) => node(at + 1, { skewMs }))
+  expect(advise(findings(nodes)).warnings.flatMap(warning => warning.nodes)).toEqual(wrong)
+})
+
+test('differences in release or command version are reported', () => {
+  for (const fields of [{ version: '2' }, { commandVersion: 2 }]) {
+    expect(codes(findings([node(1), node(2), node(3, fields)]))).toEqual(['mixed-versions'])
+  }
 })

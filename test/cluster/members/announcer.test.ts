@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { Announcer } from '../../../src/cluster/members/announcer.ts'
+import type { Node } from '../../../src/model/objects.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
-import type { Node } from '../../../src/store/state/objects.ts'
 
 const own = {
   uuid: 'u',
@@ -12,7 +12,7 @@ const own = {
   peerAddress: '127.0.0.1:8081',
 }
 
-/** What a node of this id proposes, of which no row is there. */
+/** Returns what a node with this id proposes when it has no row. */
 function announcedBy(nodeId: number, nextNodeId: number, isVoter: boolean): Command[] {
   const proposed: Command[] = []
   const rows = {
@@ -27,12 +27,12 @@ function announcedBy(nodeId: number, nextNodeId: number, isVoter: boolean): Comm
   return proposed
 }
 
-test('a node without a row makes itself known, unless it was removed', () => {
+test('a node without a row announces itself, unless it was removed', () => {
   const [first] = announcedBy(1, 1, true)
   expect(first).toMatchObject({ type: 'node.join', id: 1, uuid: 'u' })
   expect(announcedBy(2, 5, false)).toEqual([])
 })
 
-test('the only node of a cluster that was restored or recovered makes itself known', () => {
+test('the only node of a restored or recovered cluster announces itself', () => {
   expect(announcedBy(4, 5, true)).toMatchObject([{ type: 'node.join', id: 4 }])
 })

@@ -1,7 +1,7 @@
 /**
- * Random lives of a cluster: nodes join, die, come back, are wiped, drain and leave, and the
- * autopilot does what it does. After each of its steps the new configuration must be one that the
- * living can work with, and with nothing else happening it must come to rest.
+ * Runs the autopilot on random histories in which nodes join, die, return, are wiped, drain and
+ * leave. After each step the live nodes must form a quorum of the new configuration, and without
+ * further events the autopilot must converge.
  */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
@@ -14,9 +14,9 @@ import {
   planDemotion,
   planPromotion,
 } from '../../../src/cluster/members/autopilot.ts'
-import type { NodeState } from '../../../src/store/state/objects.ts'
+import type { NodeState } from '../../../src/model/objects.ts'
 import { seeded } from '../../seed.ts'
-import { changed, done, fine, rowOf, settleView, viewOf } from './autopilot-world.ts'
+import { applyChanges, done, fine, rowOf, settleView, viewOf } from './autopilot-world.ts'
 
 const dead: NodeHealth = { silentMs: 90_000, healthyForMs: undefined, lag: 50 }
 const suspect: NodeHealth = { silentMs: 9000, healthyForMs: undefined, lag: 50 }
@@ -30,7 +30,7 @@ type Event =
   | { readonly type: 'wipe'; readonly at: number }
   | { readonly type: 'forget'; readonly at: number }
   | { readonly type: 'voters'; readonly max: number }
-  | { readonly type: 'wish'; readonly at: number; readonly wish: 'promote' | 'demote' }
+  | { readonly type: 'request'; readonly at: number; readonly action: 'promote' | 'demote' }
   | { readonly type: 'run' }
 
 const at = fc.nat(30)
@@ -58,16 +58,16 @@ const event: fc.Arbitrary<Event> = fc.oneof(
   {
     weight: 2,
     arbitrary: fc.record({
-      type: fc.constant('wish' as const),
+      type: fc.constant('request' as const),
       at,
-      wish: fc.constantFrom('promote' as const, 'demote' as const),
+      action: fc.constantFrom('promote' as const, 'demote' as const),
     }),
   },
   { weight: 6, arbitrary: fc.constant({ type: 'run' } as const) },
 )
 
 /** The leader's view; `leaderId` is 0 while none can be elected. */
-function elected(view: AutopilotView): AutopilotView {
+function electLeader(view: AutopilotView): AutopilotView {
   const { voters } = view.confState
   const alive = voters.filter(id => healthOf(view, id).healthyForMs !== undefined)
   const isLed = alive.includes(view.leaderId)
@@ -116,7 +116,7 @@ class World {
   #touch(event: Exclude<Event, { type: 'join' | 'voters' | 'run' }>, id: number, was: NodeState) {
     switch (event.type) {
       case 'health':
-        // A wiped node's old self does not come back.
+        // The old identity of a wiped node never returns.
         if (was !== 'replaced') {
           this.view = { ...this.view, health: new Map(this.view.health).set(id, event.health) }
         }
@@ -134,10 +134,10 @@ class World {
       case 'forget':
         this.view = { ...this.view, rows: this.view.rows.filter(row => row.id !== id) }
         break
-      case 'wish': {
+      case 'request': {
         if (this.view.leaderId === 0) break
-        const wish = event.wish === 'promote' ? planPromotion : planDemotion
-        const planned = wish(this.view, id)
+        const planRequest = event.action === 'promote' ? planPromotion : planDemotion
+        const planned = planRequest(this.view, id)
         if (planned.ok) {
           const action = { type: 'change', change: planned.change, reason: '' } as const
           const after = done(this.view, action)
@@ -147,7 +147,7 @@ class World {
         break
       }
     }
-    this.view = elected(this.view)
+    this.view = electLeader(this.view)
   }
 }
 
@@ -155,7 +155,7 @@ function healthyOf(view: AutopilotView, voters: readonly number[]): number[] {
   return voters.filter(id => id === view.leaderId || healthOf(view, id).healthyForMs !== undefined)
 }
 
-function isLiving(view: AutopilotView, id: number): boolean {
+function isAlive(view: AutopilotView, id: number): boolean {
   return id === view.leaderId || healthOf(view, id).silentMs < 60_000
 }
 
@@ -165,8 +165,8 @@ function tolerance(view: AutopilotView): number {
   return healthyOf(view, voters).length - majority(voters.length)
 }
 
-/** `asked`: whom an operator promotes need not have been well for long. */
-function checkVoters(before: AutopilotView, after: AutopilotView, asked = 0): void {
+/** `requested`: a node that an operator promotes need not have been healthy for long. */
+function checkVoters(before: AutopilotView, after: AutopilotView, requested = 0): void {
   const { voters } = after.confState
   expect(voters.length).toBeGreaterThan(0)
   expect(voters).toContain(before.leaderId)
@@ -174,7 +174,7 @@ function checkVoters(before: AutopilotView, after: AutopilotView, asked = 0): vo
   for (const id of voters.filter(one => !before.confState.voters.includes(one))) {
     const { lag, healthyForMs } = healthOf(before, id)
     expect(before.rows.find(row => row.id === id)?.state).toBe('active')
-    expect(healthyForMs).toBeGreaterThanOrEqual(id === asked ? 0 : 2000)
+    expect(healthyForMs).toBeGreaterThanOrEqual(id === requested ? 0 : 2000)
     expect(lag).toBeLessThanOrEqual(1000)
   }
 }
@@ -193,30 +193,30 @@ function check(before: AutopilotView, action: Action, after: AutopilotView): voi
   }
   if (action.type !== 'change') return
   const [old, next] = [before.confState.voters, after.confState.voters]
-  expect(changed(before.confState, action.change.changes)).toEqual(after.confState)
+  expect(applyChanges(before.confState, action.change.changes)).toEqual(after.confState)
   checkVoters(before, after)
   const isAnyDeparting = old.some(id => stateOf(id) === 'leaving')
   const isOverfull = old.length > before.settings.votersMax
   const isAnyDraining = old.some(id => stateOf(id) === 'draining')
-  // Unless asked to, the autopilot never weakens the cluster.
+  // The autopilot never reduces fault tolerance unless an operator requests it.
   if (!isAnyDeparting && !isOverfull && !isAnyDraining) {
     expect(tolerance(after)).toBeGreaterThanOrEqual(tolerance(before))
   }
-  // Nor does it drop a living voter that wants to stay, save to make the number odd.
+  // It drops a live, active voter only to make the number of voters odd.
   const dropped = old.filter(id => !next.includes(id))
-  const willing = dropped.filter(id => stateOf(id) === 'active' && isLiving(before, id))
-  if (willing.length > 0 && !isOverfull) expect(next.length % 2).toBe(1)
+  const activeDropped = dropped.filter(id => stateOf(id) === 'active' && isAlive(before, id))
+  if (activeDropped.length > 0 && !isOverfull) expect(next.length % 2).toBe(1)
   if (next.length < old.length && before.settings.votersMax > 1) {
-    const able = old.filter(id => stateOf(id) === 'active' && isLiving(before, id))
-    const kept = next.filter(id => isLiving(before, id))
+    const able = old.filter(id => stateOf(id) === 'active' && isAlive(before, id))
+    const kept = next.filter(id => isAlive(before, id))
     expect(kept.length).toBeGreaterThanOrEqual(
       majority(Math.min(able.length, before.settings.votersMax)),
     )
   }
 }
 
-/** With everybody well and nobody leaving, the configuration is the one that is wanted. */
-function checkRested(view: AutopilotView): void {
+/** With all nodes healthy and none leaving, the configuration must be the desired one. */
+function checkConverged(view: AutopilotView): void {
   const ids = view.rows.map(row => row.id).sort((a, b) => a - b)
   const { voters, learners } = view.confState
   expect([...voters, ...learners].sort((a, b) => a - b)).toEqual(ids)
@@ -226,7 +226,7 @@ function checkRested(view: AutopilotView): void {
   expect(voters.length).toBe(wanted)
 }
 
-test('nodes that come and go for a moment move nobody', () => {
+test('brief outages do not change the voters', () => {
   const momentary = fc.constantFrom(fine, suspect, behind, young)
   fc.assert(
     fc.property(
@@ -245,25 +245,25 @@ test('nodes that come and go for a moment move nobody', () => {
   )
 })
 
-test('random lives', () => {
+test('random histories keep a quorum and converge', () => {
   fc.assert(
     fc.property(fc.array(event, { minLength: 5, maxLength: 60 }), events => {
       const world = new World()
       for (const one of events) world.apply(one)
       if (world.view.leaderId !== 0) {
-        const rested = settleView(world.view, check)
-        expect(settleView(rested.view).steps).toEqual([])
-        world.view = rested.view
+        const converged = settleView(world.view, check)
+        expect(settleView(converged.view).steps).toEqual([])
+        world.view = converged.view
       }
-      // Everybody comes back and wants to stay: then all is as it should be.
+      // All nodes return and stay, so the cluster must reach the desired configuration.
       const rows = world.view.rows
         .filter(row => row.state !== 'replaced' && row.state !== 'leaving')
         .map(row => ({ ...row, state: 'active' as const }))
       const health = new Map([...world.view.health.keys()].map(id => [id, fine] as const))
-      const view = elected({ ...world.view, health })
+      const view = electLeader({ ...world.view, health })
       if (view.leaderId === 0 || rows.length === 0) return
       if (!rows.some(row => view.confState.voters.includes(row.id))) return
-      checkRested(settleView({ ...view, rows }, check).view)
+      checkConverged(settleView({ ...view, rows }, check).view)
     }),
     seeded(3000),
   )

@@ -1,4 +1,4 @@
-/** A naive cluster: it does at once what the autopilot asks for, and nothing else. */
+/** A naive cluster that executes the autopilot's steps at once, and does nothing else. */
 import {
   type Action,
   type AutopilotSettings,
@@ -6,10 +6,10 @@ import {
   type NodeHealth,
   plan,
 } from '../../../src/cluster/members/autopilot.ts'
-import type { ConfState, SingleChange } from '../../../src/raft/types.ts'
-import type { Node, NodeState } from '../../../src/store/state/objects.ts'
+import type { Node, NodeState } from '../../../src/model/objects.ts'
+import type { ConfState, SingleChange } from '../../../src/raft/core/types.ts'
 
-export interface Given {
+export interface Scenario {
   readonly voters: readonly number[]
   readonly learners?: readonly number[]
   /** Rows 1 to n. */
@@ -45,29 +45,29 @@ export function rowOf(id: number, state: NodeState = 'active', commandVersion = 
   }
 }
 
-export function viewOf(given: Given): AutopilotView {
-  const ids = Array.from({ length: given.rows }, (_, at) => at + 1)
+export function viewOf(scenario: Scenario): AutopilotView {
+  const ids = Array.from({ length: scenario.rows }, (_, at) => at + 1)
   const health = new Map<number, NodeHealth>()
-  for (const id of ids) health.set(id, { ...fine, ...given.health?.[id] })
-  const learners = given.learners ?? []
+  for (const id of ids) health.set(id, { ...fine, ...scenario.health?.[id] })
+  const learners = scenario.learners ?? []
   return {
-    leaderId: given.leader ?? 1,
-    rows: ids.map(id => rowOf(id, given.states?.[id], given.commandVersions?.[id])),
+    leaderId: scenario.leader ?? 1,
+    rows: ids.map(id => rowOf(id, scenario.states?.[id], scenario.commandVersions?.[id])),
     confState: {
-      voters: [...given.voters],
+      voters: [...scenario.voters],
       votersOutgoing: [],
       learners: [...learners],
       learnersNext: [],
       autoLeave: false,
     },
-    isBusy: given.isBusy ?? false,
+    isBusy: scenario.isBusy ?? false,
     health,
     commandVersion: 3,
-    settings: { ...settings, votersMax: given.votersMax ?? settings.votersMax },
+    settings: { ...settings, votersMax: scenario.votersMax ?? settings.votersMax },
   }
 }
 
-export function changed(conf: ConfState, changes: readonly SingleChange[]): ConfState {
+export function applyChanges(conf: ConfState, changes: readonly SingleChange[]): ConfState {
   const voters = new Set(conf.voters)
   const learners = new Set(conf.learners)
   for (const { type, nodeId } of changes) {
@@ -83,7 +83,7 @@ export function changed(conf: ConfState, changes: readonly SingleChange[]): Conf
 export function done(view: AutopilotView, action: Action): AutopilotView {
   switch (action.type) {
     case 'change':
-      return { ...view, confState: changed(view.confState, action.change.changes) }
+      return { ...view, confState: applyChanges(view.confState, action.change.changes) }
     case 'transfer':
       return { ...view, leaderId: action.to }
     case 'remove-row':
@@ -105,9 +105,9 @@ export interface Settled {
   readonly steps: Action[]
 }
 
-/** Plays until nothing is left to do. Throws when there is no end. */
-export function settle(given: Given): Settled {
-  return settleView(viewOf(given))
+/** Executes steps until none is left. Throws if the autopilot does not converge. */
+export function settle(scenario: Scenario): Settled {
+  return settleView(viewOf(scenario))
 }
 
 export function settleView(

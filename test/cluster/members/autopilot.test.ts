@@ -1,4 +1,4 @@
-/** Which node becomes a voter, case by case; `autopilot-model.test.ts` plays what comes to mind. */
+/** Tests which nodes become voters; `autopilot-model.test.ts` covers random histories. */
 import { describe, expect, test } from 'bun:test'
 import {
   type Action,
@@ -6,15 +6,15 @@ import {
   planDemotion,
   planPromotion,
 } from '../../../src/cluster/members/autopilot.ts'
-import { type Given, settle, viewOf } from './autopilot-world.ts'
+import { type Scenario, settle, viewOf } from './autopilot-world.ts'
 
-/** What the cluster ends as, in words: `1,2,3+4` are voters and learners, the leader starred. */
-function ends(given: Given): string {
-  return settle(given).text
+/** Formats the final configuration: `1,2,3+4` is voters + learners, and `*` marks the leader. */
+function finalConfig(scenario: Scenario): string {
+  return settle(scenario).text
 }
 
-function stepsOf(given: Given): Action[] {
-  return settle(given).steps
+function stepsOf(scenario: Scenario): Action[] {
+  return settle(scenario).steps
 }
 
 describe('the number of voters', () => {
@@ -29,15 +29,17 @@ describe('the number of voters', () => {
     [{ voters: [1], rows: 9, votersMax: 7 }, '*1,2,3,4,5,6,7+8,9'],
     [{ voters: [1, 2, 3, 4, 5, 6, 7], rows: 7, votersMax: 5 }, '*1,2,3,4,5+6,7'],
     [{ voters: [1, 2, 3, 4, 5], rows: 5, votersMax: 1 }, '*1+2,3,4,5'],
-  ] satisfies [Given, string][])('%j ends as %s', (given, end) => {
-    expect(ends(given)).toBe(end)
+  ] satisfies [Scenario, string][])('%j converges to %s', (scenario, end) => {
+    expect(finalConfig(scenario)).toBe(end)
   })
 
-  test('a leader with a high number stays a voter', () => {
-    expect(ends({ voters: [1, 2, 3, 4, 5], rows: 5, votersMax: 3, leader: 5 })).toBe('1,2,*5+3,4')
+  test('a leader with a high id stays a voter', () => {
+    expect(finalConfig({ voters: [1, 2, 3, 4, 5], rows: 5, votersMax: 3, leader: 5 })).toBe(
+      '1,2,*5+3,4',
+    )
   })
 
-  test('several voters come in one joint change', () => {
+  test('several voters are added in one joint change', () => {
     const steps = stepsOf({ voters: [1], rows: 3, learners: [2, 3] })
     expect(steps).toHaveLength(1)
     expect(steps[0]).toMatchObject({
@@ -57,18 +59,20 @@ describe('the number of voters', () => {
     ['silent', { silentMs: 5000, healthyForMs: undefined }],
     ['back for a moment only', { healthyForMs: 10 }],
   ])('a learner that is %s is not promoted', (_, health) => {
-    expect(ends({ voters: [1], rows: 3, learners: [2, 3], health: { 3: health } })).toBe('*1+2,3')
+    expect(finalConfig({ voters: [1], rows: 3, learners: [2, 3], health: { 3: health } })).toBe(
+      '*1+2,3',
+    )
   })
 })
 
 const dead = { silentMs: 3_600_000, healthyForMs: undefined, lag: 9 }
 const suspect = { silentMs: 20_000, healthyForMs: undefined, lag: 9 }
 
-describe('a voter that is lost', () => {
-  test('a learner replaces a dead voter in one step', () => {
-    const given = { voters: [1, 2, 3], rows: 4, learners: [4], health: { 3: dead } }
-    expect(ends(given)).toBe('*1,2,4+3')
-    expect(stepsOf(given)).toMatchObject([
+describe('a lost voter', () => {
+  test('is replaced by a learner in one step', () => {
+    const scenario = { voters: [1, 2, 3], rows: 4, learners: [4], health: { 3: dead } }
+    expect(finalConfig(scenario)).toBe('*1,2,4+3')
+    expect(stepsOf(scenario)).toMatchObject([
       {
         change: {
           changes: [
@@ -80,34 +84,34 @@ describe('a voter that is lost', () => {
     ])
   })
 
-  test('not before it is dead', () => {
-    const given = { voters: [1, 2, 3], rows: 4, learners: [4], health: { 3: suspect } }
-    expect(ends(given)).toBe('*1,2,3+4')
+  test('is not replaced before it counts as dead', () => {
+    const scenario = { voters: [1, 2, 3], rows: 4, learners: [4], health: { 3: suspect } }
+    expect(finalConfig(scenario)).toBe('*1,2,3+4')
   })
 
-  test('without a learner it stays a voter', () => {
-    expect(ends({ voters: [1, 2, 3], rows: 3, health: { 3: dead } })).toBe('*1,2,3')
+  test('stays a voter if there is no learner', () => {
+    expect(finalConfig({ voters: [1, 2, 3], rows: 3, health: { 3: dead } })).toBe('*1,2,3')
     const five = { voters: [1, 2, 3, 4, 5], rows: 5, health: { 4: dead, 5: dead } }
-    expect(ends(five)).toBe('*1,2,3,4,5')
+    expect(finalConfig(five)).toBe('*1,2,3,4,5')
   })
 
-  test('two dead, one learner: one is replaced', () => {
+  test('with two dead voters and one learner, one is replaced', () => {
     const health = { 4: dead, 5: dead }
-    const given = { voters: [1, 2, 3, 4, 5], rows: 6, learners: [6], health }
-    expect(ends(given)).toBe('*1,2,3,4,6+5')
+    const scenario = { voters: [1, 2, 3, 4, 5], rows: 6, learners: [6], health }
+    expect(finalConfig(scenario)).toBe('*1,2,3,4,6+5')
   })
 
-  test('a wiped node is replaced by its new self, and its row goes', () => {
+  test('a wiped node is replaced by its new identity, and its row is deleted', () => {
     const health = { 3: dead }
     const states = { 3: 'replaced' } as const
-    expect(ends({ voters: [1, 2, 3], rows: 4, health, states })).toBe('*1,2,4')
+    expect(finalConfig({ voters: [1, 2, 3], rows: 4, health, states })).toBe('*1,2,4')
     const alone = { voters: [1, 2, 3], rows: 3, health, states }
-    expect(ends(alone)).toBe('*1,2,3')
+    expect(finalConfig(alone)).toBe('*1,2,3')
     // Rows 1, 2 and 4 are left.
     expect(settle({ voters: [1, 2, 3], rows: 4, health, states }).rowIds).toEqual([1, 2, 4])
   })
 
-  test('nothing is done where no majority is heard', () => {
+  test('nothing changes while no majority is reachable', () => {
     const health = { 2: dead, 3: dead }
     const view = viewOf({ voters: [1, 2, 3], rows: 4, learners: [4], health })
     expect(plan(view)).toBeUndefined()
@@ -115,33 +119,38 @@ describe('a voter that is lost', () => {
 })
 
 describe('leaving and draining', () => {
-  test('a follower leaves, and its row goes', () => {
-    const given = { voters: [1, 2, 3], rows: 4, learners: [4], states: { 3: 'leaving' } } as const
-    expect(ends(given)).toBe('*1,2,4')
-    expect(settle(given).rowIds).toEqual([1, 2, 4])
+  test('a follower leaves, and its row is deleted', () => {
+    const scenario = {
+      voters: [1, 2, 3],
+      rows: 4,
+      learners: [4],
+      states: { 3: 'leaving' },
+    } as const
+    expect(finalConfig(scenario)).toBe('*1,2,4')
+    expect(settle(scenario).rowIds).toEqual([1, 2, 4])
   })
 
-  test('the leader hands over first', () => {
-    const given = { voters: [1, 2, 3, 4, 5], rows: 5, states: { 1: 'leaving' } } as const
-    expect(stepsOf(given).map(step => step.type)).toEqual(['transfer', 'change', 'remove-row'])
-    expect(ends(given)).toBe('*2,3,4+5')
+  test('the leader transfers leadership first', () => {
+    const scenario = { voters: [1, 2, 3, 4, 5], rows: 5, states: { 1: 'leaving' } } as const
+    expect(stepsOf(scenario).map(step => step.type)).toEqual(['transfer', 'change', 'remove-row'])
+    expect(finalConfig(scenario)).toBe('*2,3,4+5')
   })
 
-  test('of three, one that leaves leaves two: none is left alone', () => {
-    expect(ends({ voters: [1, 2, 3], rows: 3, states: { 3: 'leaving' } })).toBe('*1,2')
-    expect(ends({ voters: [1, 2], rows: 2 })).toBe('*1,2')
-    expect(ends({ voters: [1, 2], rows: 3 })).toBe('*1,2,3')
+  test('when one of three leaves, both others stay voters', () => {
+    expect(finalConfig({ voters: [1, 2, 3], rows: 3, states: { 3: 'leaving' } })).toBe('*1,2')
+    expect(finalConfig({ voters: [1, 2], rows: 2 })).toBe('*1,2')
+    expect(finalConfig({ voters: [1, 2], rows: 3 })).toBe('*1,2,3')
   })
 
-  test('of two, one may leave; also the leader', () => {
-    expect(ends({ voters: [1, 2], rows: 2, states: { 2: 'leaving' } })).toBe('*1')
-    expect(ends({ voters: [1, 2], rows: 2, states: { 1: 'leaving' } })).toBe('*2')
+  test('either of two nodes may leave, including the leader', () => {
+    expect(finalConfig({ voters: [1, 2], rows: 2, states: { 2: 'leaving' } })).toBe('*1')
+    expect(finalConfig({ voters: [1, 2], rows: 2, states: { 1: 'leaving' } })).toBe('*2')
   })
 
-  test('the only voter hands over to a learner by way of two voters', () => {
-    const given = { voters: [1], rows: 2, learners: [2], states: { 1: 'leaving' } } as const
-    expect(ends(given)).toBe('*2')
-    expect(stepsOf(given).map(step => step.type)).toEqual([
+  test('the only voter hands over to a learner through a two-voter step', () => {
+    const scenario = { voters: [1], rows: 2, learners: [2], states: { 1: 'leaving' } } as const
+    expect(finalConfig(scenario)).toBe('*2')
+    expect(stepsOf(scenario).map(step => step.type)).toEqual([
       'change',
       'transfer',
       'change',
@@ -150,48 +159,48 @@ describe('leaving and draining', () => {
   })
 
   test('the last node cannot leave', () => {
-    expect(ends({ voters: [1], rows: 1, states: { 1: 'leaving' } })).toBe('*1')
+    expect(finalConfig({ voters: [1], rows: 1, states: { 1: 'leaving' } })).toBe('*1')
   })
 
   test('a node that is needed for the quorum stays until another is back', () => {
-    const given = { voters: [1, 2, 3], rows: 3, health: { 3: dead }, states: { 2: 'leaving' } }
-    expect(ends(given as Given)).toBe('*1,2,3')
+    const scenario = { voters: [1, 2, 3], rows: 3, health: { 3: dead }, states: { 2: 'leaving' } }
+    expect(finalConfig(scenario as Scenario)).toBe('*1,2,3')
   })
 
-  test('a dead node that an operator removes goes without a successor', () => {
-    const given = { voters: [1, 2, 3], rows: 3, health: { 3: dead }, states: { 3: 'leaving' } }
-    expect(ends(given as Given)).toBe('*1,2')
+  test('an operator can remove a dead node without a replacement', () => {
+    const scenario = { voters: [1, 2, 3], rows: 3, health: { 3: dead }, states: { 3: 'leaving' } }
+    expect(finalConfig(scenario as Scenario)).toBe('*1,2')
   })
 
-  test('a member without a row is taken out', () => {
-    expect(ends({ voters: [1, 2, 3], rows: 2 })).toBe('*1,2')
-    expect(ends({ voters: [1], learners: [2], rows: 1 })).toBe('*1')
+  test('a member without a row is removed', () => {
+    expect(finalConfig({ voters: [1, 2, 3], rows: 2 })).toBe('*1,2')
+    expect(finalConfig({ voters: [1], learners: [2], rows: 1 })).toBe('*1')
   })
 
-  test('a draining voter gives its vote to a learner, and keeps it where there is none', () => {
+  test('a draining voter is swapped with a learner, if there is one', () => {
     const states = { 3: 'draining' } as const
-    expect(ends({ voters: [1, 2, 3], rows: 4, learners: [4], states })).toBe('*1,2,4+3')
-    expect(ends({ voters: [1, 2, 3], rows: 3, states })).toBe('*1,2,3')
+    expect(finalConfig({ voters: [1, 2, 3], rows: 4, learners: [4], states })).toBe('*1,2,4+3')
+    expect(finalConfig({ voters: [1, 2, 3], rows: 3, states })).toBe('*1,2,3')
   })
 
-  test('a draining leader hands over, and does not get it back', () => {
-    const given = { voters: [1, 2, 3], rows: 3, states: { 1: 'draining' } } as const
-    expect(ends(given)).toBe('1,*2,3')
+  test('a draining leader transfers leadership and does not regain it', () => {
+    const scenario = { voters: [1, 2, 3], rows: 3, states: { 1: 'draining' } } as const
+    expect(finalConfig(scenario)).toBe('1,*2,3')
   })
 
-  test('five with one dead and one leaving become three', () => {
-    const given = {
+  test('five voters with one dead and one leaving become three', () => {
+    const scenario = {
       voters: [1, 2, 3, 4, 5],
       rows: 5,
       health: { 4: dead },
       states: { 5: 'leaving' },
     } as const
-    expect(ends(given)).toBe('*1,2,3+4')
+    expect(finalConfig(scenario)).toBe('*1,2,3+4')
   })
 })
 
-describe('the version of commands', () => {
-  test('is raised when every node understands it', () => {
+describe('the command version', () => {
+  test('is raised when every node supports it', () => {
     const newer = { 1: 4, 2: 4, 3: 4 }
     expect(stepsOf({ voters: [1, 2, 3], rows: 3, commandVersions: newer })).toMatchObject([
       { type: 'raise-version', version: 4 },
@@ -203,10 +212,10 @@ describe('the version of commands', () => {
   })
 })
 
-describe('wishes of an operator', () => {
+describe('operator requests', () => {
   const four = { voters: [1, 2, 3], rows: 4, learners: [4] }
 
-  test('promote swaps the worst voter out, and it stays so', () => {
+  test('promote swaps out the worst voter, and is not undone', () => {
     const planned = planPromotion(viewOf(four), 4)
     expect(planned).toMatchObject({
       ok: true,
@@ -217,10 +226,10 @@ describe('wishes of an operator', () => {
         ],
       },
     })
-    expect(ends({ voters: [1, 2, 4], rows: 4, learners: [3] })).toBe('*1,2,4+3')
+    expect(finalConfig({ voters: [1, 2, 4], rows: 4, learners: [3] })).toBe('*1,2,4+3')
   })
 
-  test('demote lets a learner take the vote, and it stays so', () => {
+  test('demote swaps in a learner, and is not undone', () => {
     const planned = planDemotion(viewOf(four), 2)
     expect(planned).toMatchObject({
       ok: true,
@@ -231,7 +240,7 @@ describe('wishes of an operator', () => {
         ],
       },
     })
-    expect(ends({ voters: [1, 3, 4], rows: 4, learners: [2] })).toBe('*1,3,4+2')
+    expect(finalConfig({ voters: [1, 3, 4], rows: 4, learners: [2] })).toBe('*1,3,4+2')
     expect(planDemotion(viewOf({ voters: [1, 2], rows: 2 }), 2)).toMatchObject({
       change: { changes: [{ type: 'add-learner', nodeId: 2 }] },
     })
@@ -245,8 +254,8 @@ describe('wishes of an operator', () => {
     [{ ...four, health: { 4: dead } }, 4, 'node-unreachable'],
     [{ ...four, health: { 4: { lag: 5000 } } }, 4, 'node-behind'],
     [{ voters: [1], rows: 2, learners: [2] }, 2, 'voters-even'],
-  ] satisfies [Given, number, string][])('promote, %j, %d: %s', (given, id, refusal) => {
-    expect(planPromotion(viewOf(given), id)).toMatchObject({ ok: false, refusal })
+  ] satisfies [Scenario, number, string][])('promote, %j, %d: %s', (scenario, id, refusal) => {
+    expect(planPromotion(viewOf(scenario), id)).toMatchObject({ ok: false, refusal })
   })
 
   test.each([
@@ -256,7 +265,7 @@ describe('wishes of an operator', () => {
     [four, 1, 'node-is-leader'],
     [{ voters: [1, 2, 3], rows: 3 }, 2, 'no-successor'],
     [{ voters: [1, 2, 3], rows: 4, learners: [4], health: { 4: dead } }, 2, 'no-successor'],
-  ] satisfies [Given, number, string][])('demote, %j, %d: %s', (given, id, refusal) => {
-    expect(planDemotion(viewOf(given), id)).toMatchObject({ ok: false, refusal })
+  ] satisfies [Scenario, number, string][])('demote, %j, %d: %s', (scenario, id, refusal) => {
+    expect(planDemotion(viewOf(scenario), id)).toMatchObject({ ok: false, refusal })
   })
 })

@@ -1,18 +1,18 @@
 /**
- * Members over one shared configuration and one shared table of rows: everything is agreed on at
- * once. What a group really does is shown on real processes; here it is what `Members` asks for.
+ * Runs `Members` on one shared configuration and table of rows, so every change commits at once.
+ * These tests check what `Members` requests; tests on real processes check what Raft does.
  */
 import pino from 'pino'
+import { FndError } from '../../../src/base/errors.ts'
 import { Forwarder, type ProposalPort } from '../../../src/cluster/forward.ts'
 import type { PeerHandlers, Peers } from '../../../src/cluster/link/types.ts'
 import { Members } from '../../../src/cluster/members/members.ts'
-import type { SeenPeer } from '../../../src/cluster/members/report.ts'
-import { FndError } from '../../../src/errors.ts'
-import type { ConfState, CoreStatus, ProgressStatus } from '../../../src/raft/types.ts'
+import type { ObservedPeer } from '../../../src/cluster/members/report.ts'
+import type { Node, NodeState } from '../../../src/model/objects.ts'
+import type { ConfState, CoreStatus, ProgressStatus } from '../../../src/raft/core/types.ts'
 import type { Outcome } from '../../../src/store/state/applied.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
-import type { Node, NodeState } from '../../../src/store/state/objects.ts'
-import { changed, rowOf } from './autopilot-world.ts'
+import { applyChanges, rowOf } from './autopilot-world.ts'
 
 export const config = { votersMax: 5, voterDeadAfterMs: 1000, electionTimeoutMs: 100 }
 
@@ -35,16 +35,16 @@ export class World implements AsyncDisposable {
   index = 10
   commandVersion = 3
   readonly nodes = new Map<number, TestNode>()
-  /** Nodes that hear and answer nobody. */
+  /** Nodes that neither receive nor respond. */
   readonly down = new Set<number>()
-  /** Nodes that are heard, and that nobody can connect to. */
-  readonly deaf = new Set<number>()
+  /** Nodes that can send, but accept no connections. */
+  readonly inboundBlocked = new Set<number>()
   readonly lags = new Map<number, number>()
   /** This many leadership transfers fail. */
   lostTransfers = 0
-  /** Nodes that do not take leadership over, and that were asked to. */
-  readonly unwilling = new Set<number>()
-  readonly asked: number[] = []
+  /** Nodes that fail to take over leadership, and the targets of attempted transfers. */
+  readonly failingTransferees = new Set<number>()
+  readonly transferTargets: number[] = []
   readonly out: number[] = []
   readonly commands: { readonly by: number; readonly command: Command }[] = []
   readonly waiting = new Map<string, { name: string }>()
@@ -59,20 +59,24 @@ export class World implements AsyncDisposable {
       name: `node${id}`,
       raft: {
         status: () => this.core(id),
-        isStarved: () => false,
         transfer: to => {
-          if (this.asked.at(-1) !== to) this.asked.push(to)
-          if (this.unwilling.has(to)) return
+          if (this.transferTargets.at(-1) !== to) this.transferTargets.push(to)
+          if (this.failingTransferees.has(to)) return
           if (this.lostTransfers > 0) this.lostTransfers -= 1
           else this.lead(to)
         },
         proposeConf: async change => {
           this.#mustLead(id)
-          this.conf = changed(this.conf, change.changes)
+          this.conf = applyChanges(this.conf, change.changes)
           this.changed()
         },
       },
       rows: this.#rowsPort(id),
+      files: {
+        change: ({ propose }) => propose().then(() => undefined),
+        missingOn: () => undefined,
+        lost: async () => [],
+      },
       peers: this.#peers(id),
       joins: {
         pending: () =>
@@ -173,7 +177,7 @@ export class World implements AsyncDisposable {
         const outcome: Outcome = { ok: true, object: null }
         return { index: this.index, outcome }
       },
-      tellCommit: () => undefined,
+      sendCommitIndex: () => undefined,
       onChange: listener => {
         this.#listeners.add(listener)
         return () => this.#listeners.delete(listener)
@@ -211,19 +215,19 @@ export class World implements AsyncDisposable {
     }
   }
 
-  #peers(from: number): Pick<Peers, 'call'> & { states(): SeenPeer[] } {
+  #peers(from: number): Pick<Peers, 'call'> & { states(): ObservedPeer[] } {
     const isCut = (to: number) => this.down.has(from) || this.down.has(to)
     return {
-      states: (): SeenPeer[] =>
+      states: (): ObservedPeer[] =>
         [...this.nodes.keys()]
           .filter(id => id !== from)
           .map(id => ({
             id,
             address: `10.0.0.${id}:8081`,
-            isConnected: !isCut(id) && !this.deaf.has(id),
-            problem: this.deaf.has(id) ? 'nothing listens there' : undefined,
+            isConnected: !isCut(id) && !this.inboundBlocked.has(id),
+            problem: this.inboundBlocked.has(id) ? 'connection refused' : undefined,
             rttMs: 1,
-            lastHeardMs: isCut(id) ? 0 : performance.now(),
+            lastReceivedMs: isCut(id) ? 0 : performance.now(),
             skewMs: 0,
           })),
       call: async (to, method, head, options = {}) => {
@@ -231,23 +235,17 @@ export class World implements AsyncDisposable {
         const handler = this.nodes.get(to)?.calls[method]
         if (handler === undefined) throw new FndError('peer-unreachable')
         const body = options.body ?? new Uint8Array()
-        const answer = await handler({ from, method, head: JSON.parse(JSON.stringify(head)) }, body)
-        const text = JSON.stringify(answer.head)
-        return { head: JSON.parse(text), body: answer.body ?? new Uint8Array() }
+        const response = await handler(
+          { from, method, head: JSON.parse(JSON.stringify(head)) },
+          body,
+        )
+        const text = JSON.stringify(response.head)
+        return { head: JSON.parse(text), body: response.body ?? new Uint8Array() }
       },
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { members } of this.nodes.values()) await members[Symbol.asyncDispose]()
-  }
-}
-
-/** Waits for a condition, for as long as a busy machine may need. */
-export async function eventually(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  const endMs = performance.now() + 30_000
-  while (!(await isSo())) {
-    if (performance.now() > endMs) throw new Error('it did not come true')
-    await Bun.sleep(10)
   }
 }

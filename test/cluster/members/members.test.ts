@@ -1,13 +1,15 @@
-/** What operators can ask of any node, and what the leader does of its own accord. */
+/** Tests operator requests to any node, and what the leader does on its own. */
+
 import { expect, test } from 'bun:test'
-import type { ErrorCode } from '../../../src/errors.ts'
-import { eventually, World } from './members-world.ts'
+import type { ErrorCode } from '../../../src/base/errors.ts'
+import { until } from '../../until.ts'
+import { World } from './members-world.ts'
 
 async function worldOf(count: number): Promise<World> {
   const world = new World()
   for (let id = 1; id <= count; id++) world.add(id)
   const wanted = count % 2 === 0 ? count - 1 : count
-  await eventually(() => world.conf.voters.length === wanted)
+  await until(() => world.conf.voters.length === wanted)
   return world
 }
 
@@ -18,7 +20,7 @@ async function codeOf(work: Promise<unknown>): Promise<ErrorCode | 'none'> {
   )
 }
 
-test('nodes that joined become voters, an odd number of them', async () => {
+test('joined nodes are promoted to an odd number of voters', async () => {
   await using world = await worldOf(4)
   expect(world.conf).toMatchObject({ voters: [1, 2, 3], learners: [4] })
   const status = await world.node(2).members.status()
@@ -35,7 +37,7 @@ test('nodes that joined become voters, an odd number of them', async () => {
   })
 })
 
-test('any node tells of all, with what only the leader knows', async () => {
+test('any node lists all nodes, with data that only the leader has', async () => {
   await using world = await worldOf(4)
   world.lags.set(3, 5000)
   const { seenBy, leaderId, nodes } = await world.node(2).members.nodes()
@@ -48,11 +50,11 @@ test('any node tells of all, with what only the leader knows', async () => {
   ])
 })
 
-test('a node that is cut off still answers, and says what is wrong', async () => {
+test('a node that is cut off still responds, and reports the problem', async () => {
   await using world = await worldOf(3)
   world.down.add(3)
   const { members } = world.node(3)
-  await eventually(async () => (await members.status()).health === 'no-quorum')
+  await until(async () => (await members.status()).health === 'no-quorum')
   const status = await members.status()
   expect(status).toMatchObject({ leaderId: undefined, votersAlive: 1, quorum: 2 })
   expect(status.warnings[0]).toMatchObject({ code: 'no-quorum' })
@@ -63,8 +65,8 @@ test('a node that is cut off still answers, and says what is wrong', async () =>
   expect(await codeOf(world.node(3).forwarder.propose({ type: 'app.delete', id: 'a' }))).toBe(
     'no-quorum',
   )
-  // The others see one down, and go on.
-  await eventually(async () => (await world.node(1).members.status()).warnings.length > 0)
+  // The others see one node down, and continue.
+  await until(async () => (await world.node(1).members.status()).warnings.length > 0)
   const rest = await world.node(1).members.status()
   expect(rest.health).toBe('degraded')
   expect(rest.warnings.map(warning => warning.code)).toEqual(['voter-down', 'no-spare'])
@@ -73,11 +75,11 @@ test('a node that is cut off still answers, and says what is wrong', async () =>
 test('a dead voter is replaced by a learner', async () => {
   await using world = await worldOf(4)
   world.down.add(2)
-  await eventually(() => world.conf.voters.includes(4))
+  await until(() => world.conf.voters.includes(4))
   expect(world.conf).toMatchObject({ voters: [1, 3, 4], learners: [2] })
 })
 
-test('leadership is handed over, from whichever node it is asked', async () => {
+test('leadership is transferred, whichever node gets the request', async () => {
   await using world = await worldOf(3)
   expect(await world.node(3).members.transfer(2)).toBe(2)
   expect(world.leader).toBe(2)
@@ -90,66 +92,66 @@ test('leadership is handed over, from whichever node it is asked', async () => {
   expect(await codeOf(world.node(1).members.transfer(9))).toBe('node-not-found')
 })
 
-test('a voter that does not take leadership is left for another, if none was named', async () => {
+test('a failed transfer tries another voter, if no target was named', async () => {
   await using world = await worldOf(5)
-  for (const id of [2, 3, 4]) world.unwilling.add(id)
+  for (const id of [2, 3, 4]) world.failingTransferees.add(id)
   expect(await world.node(3).members.transfer(undefined)).toBe(5)
-  expect(world.asked).toEqual([2, 3, 4, 5])
-  world.unwilling.add(1)
+  expect(world.transferTargets).toEqual([2, 3, 4, 5])
+  world.failingTransferees.add(1)
   expect(await codeOf(world.node(3).members.transfer(1))).toBe('transfer-failed')
-  expect(world.asked).toEqual([2, 3, 4, 5, 1])
-  // Each of them in turn, until it is given up.
+  expect(world.transferTargets).toEqual([2, 3, 4, 5, 1])
+  // Each voter is tried in turn, until the transfer is abandoned.
   expect(await codeOf(world.node(3).members.transfer(undefined))).toBe('transfer-failed')
-  expect(world.asked.slice(5, 10)).toEqual([2, 3, 4, 1, 2])
+  expect(world.transferTargets.slice(5, 10)).toEqual([2, 3, 4, 1, 2])
   expect(world.leader).toBe(5)
 })
 
-test('promote and demote swap two nodes, and refuse what cannot be', async () => {
+test('promote and demote swap two nodes, and refuse impossible requests', async () => {
   await using world = await worldOf(4)
   await world.node(2).members.promote(4)
   expect(world.conf.voters).toEqual([1, 2, 4])
-  await eventually(async () => (await codeOf(world.node(3).members.demote(4))) === 'none')
+  await until(async () => (await codeOf(world.node(3).members.demote(4))) === 'none')
   expect(world.conf.voters).toEqual([1, 2, 3])
   expect(await codeOf(world.node(2).members.demote(1))).toBe('node-is-leader')
   expect(await codeOf(world.node(2).members.promote(2))).toBe('node-is-voter')
 })
 
-test('a drained leader hands over, and undrain takes it back in', async () => {
+test('a drained leader transfers leadership, and undrain reactivates it', async () => {
   await using world = await worldOf(3)
   await world.node(2).members.drain(1)
-  await eventually(() => world.leader !== 1)
+  await until(() => world.leader !== 1)
   expect(world.conf.voters).toEqual([1, 2, 3])
   await world.node(2).members.undrain(1)
   expect(world.rows.map(row => row.state)).toEqual(['active', 'active', 'active'])
 })
 
-test('the leader leaves: it hands over, is taken out, and ends', async () => {
+test('a leaving leader transfers leadership, is removed, and exits', async () => {
   await using world = await worldOf(4)
   await world.node(1).members.leave()
-  await eventually(() => world.out.length > 0)
+  await until(() => world.out.length > 0)
   expect(world.out).toEqual([1])
   expect(world.rows.map(row => row.id)).toEqual([2, 3, 4])
   expect(world.conf).toMatchObject({ voters: [2, 3, 4], learners: [] })
 })
 
-test('a node that is removed ends by itself', async () => {
+test('a removed node exits by itself', async () => {
   await using world = await worldOf(3)
   await world.node(2).members.remove(3, false)
-  await eventually(() => world.out.includes(3))
+  await until(() => world.out.includes(3))
   expect(world.rows.map(row => row.id)).toEqual([1, 2])
   expect(world.conf.voters).toEqual([1, 2])
 })
 
-test('a node that cannot be reached is removed by force only', async () => {
+test('an unreachable node is removed only by force', async () => {
   await using world = await worldOf(3)
   world.down.add(3)
-  await eventually(async () => {
+  await until(async () => {
     const { nodes } = await world.node(1).members.nodes()
     return nodes[2]?.health === 'down'
   })
   expect(await codeOf(world.node(2).members.remove(3, false))).toBe('node-unreachable')
   await world.node(2).members.remove(3, true)
-  await eventually(() => world.rows.length === 2)
+  await until(() => world.rows.length === 2)
   expect(world.conf.voters).toEqual([1, 2])
   expect(await codeOf(world.node(2).members.remove(3, true))).toBe('node-not-found')
 })
@@ -160,7 +162,7 @@ test('the last node does not leave', async () => {
   expect(await codeOf(world.node(1).members.remove(1, true))).toBe('last-node')
 })
 
-test('a node that waits to join is approved by way of any node', async () => {
+test('a node that waits to join is approved through any node', async () => {
   await using world = await worldOf(3)
   world.waiting.set('ab:cd', { name: 'new' })
   const { members } = world.node(2)
@@ -170,31 +172,31 @@ test('a node that waits to join is approved by way of any node', async () => {
   expect((await members.mintToken(5)).token).toBe('fnd-2')
 })
 
-test('the version of commands follows the oldest node', async () => {
+test('the command version follows the oldest node', async () => {
   await using world = await worldOf(3)
   world.rows = world.rows.map(row => ({ ...row, commandVersion: row.id === 2 ? 4 : 5 }))
-  await eventually(() => world.commandVersion === 4)
+  await until(() => world.commandVersion === 4)
 })
 
-test('what no node asks is refused', async () => {
+test('malformed peer requests are refused', async () => {
   await using world = await worldOf(1)
   const call = world.node(1).calls.cluster
   for (const head of [null, 1, {}, { op: 'x' }, { op: 'approve' }, { op: 'row', id: 'a' }]) {
-    const answer = call?.({ from: 2, method: 'cluster', head }, new Uint8Array())
-    expect(await codeOf(answer ?? Promise.resolve())).toBe('peer-method-unknown')
+    const response = call?.({ from: 2, method: 'cluster', head }, new Uint8Array())
+    expect(await codeOf(response ?? Promise.resolve())).toBe('peer-method-unknown')
   }
 })
 
-test('who is heard and cannot be sent to is no voter', async () => {
+test('a node that accepts no connections is not promoted', async () => {
   await using world = await worldOf(1)
-  world.deaf.add(2).add(3)
+  world.inboundBlocked.add(2).add(3)
   world.add(2)
   world.add(3)
-  await eventually(() => world.conf.learners.length === 2)
+  await until(() => world.conf.learners.length === 2)
   await Bun.sleep(1500)
   expect(world.conf.voters).toEqual([1])
   const { nodes } = await world.node(1).members.nodes()
   expect(nodes.map(({ health }) => health)).toEqual(['up', 'down', 'down'])
-  world.deaf.clear()
-  await eventually(() => world.conf.voters.length === 3)
+  world.inboundBlocked.clear()
+  await until(() => world.conf.voters.length === 3)
 })

@@ -1,7 +1,7 @@
-/** How far behind a node is said to be. */
+/** Tests the replication lag that is reported for a node. */
 import { expect, test } from 'bun:test'
 import { lagOf } from '../../../src/cluster/members/report.ts'
-import type { CoreStatus, ProgressStatus } from '../../../src/raft/types.ts'
+import type { CoreStatus, ProgressStatus } from '../../../src/raft/core/types.ts'
 
 const followed: ProgressStatus = {
   state: 'replicate',
@@ -42,7 +42,7 @@ test('the lag of a follower is in entries, and infinite while it needs a snapsho
   expect(lagOf(2, leaderWith({}))).toBe(10)
   expect(lagOf(2, leaderWith({ state: 'probe' }))).toBe(10)
   expect(lagOf(2, leaderWith({ match: 120 }))).toBe(0)
-  // A hundred entries may be a gigabyte of state, of which it has nothing yet.
+  // A hundred entries may stand for a gigabyte of state that it does not have yet.
   expect(lagOf(2, leaderWith({ match: 0, state: 'probe' }))).toBe(Number.POSITIVE_INFINITY)
   expect(lagOf(2, leaderWith({ state: 'snapshot' }))).toBe(Number.POSITIVE_INFINITY)
   expect(lagOf(3, leaderWith({}))).toBe(Number.POSITIVE_INFINITY)

@@ -1,18 +1,18 @@
-/** Puts a bridge in front of real processes that speak the older formats. */
+/** Puts a bridge in front of real processes that use the older formats. */
 
 import { afterEach } from 'bun:test'
 import { join } from 'node:path'
-import type { FndError } from '../../../src/errors.ts'
-import { Bridge } from '../../../src/exec/docker/bridge.ts'
-import { Refusal } from '../../../src/exec/docker/refusal.ts'
-import type { OneShot, Stdio } from '../../../src/exec/docker/talk.ts'
+import type { FndError } from '../../../src/base/errors.ts'
+import { Bridge } from '../../../src/exec/docker/stdio/bridge.ts'
+import { StdioErrorResponse } from '../../../src/exec/docker/stdio/format-error.ts'
+import type { OneShot, Stdio } from '../../../src/exec/docker/stdio/protocol.ts'
 import type { Exit, FnSpec } from '../../../src/exec/driver.ts'
-import type { Exchanger, OutgoingBody, Reply } from '../../../src/http/exchange.ts'
-import type { ExchangeFault } from '../../../src/http/exchange-error.ts'
+import type { Exchanger, FnResponse, OutgoingBody } from '../../../src/http/client/exchange.ts'
+import type { ExchangeFailure } from '../../../src/http/client/exchange-error.ts'
 import { specOf } from '../../contract/driver.ts'
 
 const closers: (() => void | Promise<void>)[] = []
-/** To be called by each file of tests. */
+/** Must be called by each test file. */
 export function useBridges(): void {
   afterEach(async () => {
     for (const close of closers.splice(0).reverse()) await close()
@@ -91,45 +91,52 @@ interface Outcome {
   readonly length: number | undefined
   readonly body: Buffer
   readonly refusal: FndError | undefined
-  readonly fault: ExchangeFault | null
+  readonly fault: ExchangeFailure | null
 }
 
-/** Makes a call and waits for its end, whatever it is. */
+/** Makes a call and waits until it finishes, with any outcome. */
 export async function call(
   client: Exchanger,
   request: Partial<OutgoingBody> & { readonly head?: string } = {},
 ): Promise<Outcome> {
-  let reply: Reply | undefined
+  let response: FnResponse | undefined
   let body: Promise<Buffer> = Promise.resolve(Buffer.alloc(0))
-  const fault = await new Promise<ExchangeFault | null>(resolve => {
+  const fault = await new Promise<ExchangeFailure | null>(resolve => {
     client.exchange(
       request.head ?? headOf('/t/demo/about'),
       { body: null, length: undefined, ...request },
       {
-        replied: got => {
-          reply = got
-          body = collected(got.body)
+        onResponse: got => {
+          response = got
+          body = collectBody(got.body)
         },
-        exchangeEnded: (_, why) => resolve(why),
+        onExchangeFinished: (_, why) => resolve(why),
       },
     )
   })
   const bytes = await body
   const headers: Record<string, string> = {}
-  for (let i = 0; i < (reply?.headers.length ?? 0); i += 2) {
-    headers[reply?.headers[i] ?? ''] = reply?.headers[i + 1] ?? ''
+  for (let i = 0; i < (response?.headers.length ?? 0); i += 2) {
+    headers[response?.headers[i] ?? ''] = response?.headers[i + 1] ?? ''
   }
-  const refusal = reply instanceof Refusal ? reply.error : undefined
-  return { status: reply?.status ?? 0, headers, length: reply?.length, body: bytes, refusal, fault }
+  const refusal = response instanceof StdioErrorResponse ? response.error : undefined
+  return {
+    status: response?.status ?? 0,
+    headers,
+    length: response?.length,
+    body: bytes,
+    refusal,
+    fault,
+  }
 }
 
-async function collected(body: Reply['body']): Promise<Buffer> {
+async function collectBody(body: FnResponse['body']): Promise<Buffer> {
   if (body instanceof Uint8Array) return Buffer.from(body)
   const pieces: Buffer[] = []
   try {
     for await (const piece of body) pieces.push(Buffer.from(piece))
   } catch {
-    // The fault of the exchange says why.
+    // The exchange's error gives the reason.
   }
   return Buffer.concat(pieces)
 }
@@ -163,7 +170,7 @@ export interface Cold {
   readonly runs: { readonly child: Child; readonly signal: AbortSignal }[]
 }
 
-/** A process per call that runs a shell script. */
+/** Opens a bridge that runs a shell script for each call. */
 export function openCold(
   script: string,
   overrides: Partial<FnSpec> = {},
@@ -172,7 +179,7 @@ export function openCold(
   const runs: Cold['runs'] = []
   const oneShot: OneShot = {
     run: async (env, signal) => {
-      const child = spawn(['busybox', 'sh', '-c', script], env)
+      const child = spawn(['sh', '-c', script], env)
       runs.push({ child, signal })
       signal.addEventListener('abort', () => child.kill('SIGKILL'))
       const exited = exitOf(child).then(own => ({ ...own, ...exit }))

@@ -1,14 +1,16 @@
-/** The connection to a daemon that is none, breaks off, or hangs: nothing of it may end fnd. */
+/** Tests that fnd survives a daemon that is invalid, disconnects or hangs. */
+
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { readConfig } from '../../../src/config.ts'
-import { assert, FndError } from '../../../src/errors.ts'
+import { assert, FndError } from '../../../src/base/errors.ts'
+import { readConfig } from '../../../src/config/config.ts'
 import { createOptions } from '../../../src/exec/docker/container-spec.ts'
-import { DockerRefusal, Engine, type EngineState } from '../../../src/exec/docker/engine.ts'
-import { eventually, specOf } from '../../contract/driver.ts'
+import { DockerError, Engine, type EngineState } from '../../../src/exec/docker/engine.ts'
+import { specOf } from '../../contract/driver.ts'
+import { until } from '../../until.ts'
 
 const open: { engine?: Engine; server?: Server } = {}
 let dir = ''
@@ -24,14 +26,16 @@ afterEach(() => {
   rmSync(dir, { recursive: true })
 })
 
-/** A fake daemon that handles each request with `answer`. */
-async function listener(answer: (socket: Socket, request: string) => void): Promise<string> {
+/** Starts a fake daemon that handles each request with `respond`. */
+async function startFakeDaemon(
+  respond: (socket: Socket, request: string) => void,
+): Promise<string> {
   const path = join(dir, 'docker.sock')
   const server = createServer(socket => {
     connections.add(socket)
     socket.on('close', () => connections.delete(socket))
     socket.on('error', () => undefined)
-    socket.on('data', bytes => answer(socket, String(bytes)))
+    socket.on('data', bytes => respond(socket, String(bytes)))
   })
   open.server = server
   await new Promise<void>(resolve => server.listen(path, resolve))
@@ -53,85 +57,88 @@ const half = `${head}Content-Length: 99\r\n\r\n{"a":`
 
 const refusers: Record<string, (socket: Socket) => void> = {
   'closes at once': socket => void socket.destroy(),
-  'ends its side': socket => void socket.end(),
+  'closes its side': socket => void socket.end(),
   'speaks another protocol': socket => void socket.end('SSH-2.0-OpenSSH\r\n'),
-  'sends elsewhere': socket =>
+  redirects: socket =>
     void socket.end('HTTP/1.1 301 Moved\r\nLocation: https://x/\r\nContent-Length: 0\r\n\r\n'),
   'breaks off in the head': socket => {
     socket.write('HTTP/1.1 200 O')
     setTimeout(() => socket.destroy(), 10)
   },
 }
-for (const [what, answer] of Object.entries(refusers)) {
-  test(`what listens ${what}: unavailable`, async () => {
-    const { engine, states } = engineOn({ DOCKER_HOST: `unix://${await listener(answer)}` })
-    const cause = await engine.ask(docker => docker.info()).catch(cause => cause)
+for (const [what, respond] of Object.entries(refusers)) {
+  test(`a listener that ${what} counts as unavailable`, async () => {
+    const { engine, states } = engineOn({ DOCKER_HOST: `unix://${await startFakeDaemon(respond)}` })
+    const cause = await engine.request(docker => docker.info()).catch(cause => cause)
     expect(cause).toBeInstanceOf(FndError)
     expect(cause.code).toBe('docker-unavailable')
     expect(cause.message).toContain(join(dir, 'docker.sock'))
-    await eventually(() => states.at(-1)?.kind === 'down', 'the daemon is known as down')
+    await until(() => states.at(-1)?.kind === 'down', 'the daemon is marked down')
   })
 }
 
-test('an answer that breaks off, or is none, ends in time', async () => {
-  let reply = half
-  const path = await listener((socket, request) => {
+test('a truncated or invalid response fails in time', async () => {
+  let response = half
+  let breaksOff = true
+  const path = await startFakeDaemon((socket, request) => {
     if (request.includes('/_ping')) return void socket.write(ok('OK'))
-    socket.write(reply)
-    setTimeout(() => socket.destroy(), 10)
+    socket.write(response)
+    // After a complete response the client may reuse the connection, and would race its close.
+    if (breaksOff) setTimeout(() => socket.destroy(), 10)
   })
   const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
-  const info = () => engine.ask(docker => docker.info(), 300)
-  await expect(info()).rejects.toThrow('no answer in 0.3 s')
+  const info = () => engine.request(docker => docker.info(), 300)
+  await expect(info()).rejects.toThrow('no response in 0.3 s')
   expect(engine.state.kind).toBe('up')
-  reply = 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{"a":\r\n'
-  await expect(info()).rejects.toThrow('no answer')
-  reply = 'HTTP/1.1 500 Bad\r\nContent-Length: 0\r\n\r\n'
-  await expect(info()).rejects.toBeInstanceOf(DockerRefusal)
-  reply = ok('<html>')
+  response = 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{"a":\r\n'
+  await expect(info()).rejects.toThrow('no response in 0.3 s')
+  breaksOff = false
+  response = 'HTTP/1.1 500 Bad\r\nContent-Length: 0\r\n\r\n'
+  await expect(info()).rejects.toBeInstanceOf(DockerError)
+  response = ok('<html>')
   await info()
   expect((await engine.facts().catch(cause => cause)).version).toBeUndefined()
 })
 
-test('a daemon that hangs is found down, keeps no connection, and may come back', async () => {
+test('a hanging daemon is marked down, keeps no connection, and can recover', async () => {
   let isHanging = true
-  const path = await listener(socket => {
+  const path = await startFakeDaemon(socket => {
     if (!isHanging) socket.write(ok('{}'))
   })
   const { engine, states } = engineOn({ DOCKER_HOST: `unix://${path}` })
-  const asks = Array.from({ length: 20 }, () =>
-    engine.ask(docker => docker.getContainer('x').inspect()).catch(cause => cause.code),
+  const requests = Array.from({ length: 20 }, () =>
+    engine.request(docker => docker.getContainer('x').inspect()).catch(cause => cause.code),
   )
-  expect(new Set(await Promise.all(asks))).toEqual(new Set(['docker-unavailable']))
+  expect(new Set(await Promise.all(requests))).toEqual(new Set(['docker-unavailable']))
   expect(engine.state.kind).toBe('down')
-  await eventually(() => connections.size <= 1, 'only a probe is connected')
-  const atOnce = engine.ask(docker => docker.info())
+  await until(() => connections.size <= 1, 'only a probe is connected')
+  const atOnce = engine.request(docker => docker.info())
   await expect(atOnce).rejects.toThrow(path)
   isHanging = false
-  await eventually(() => states.at(-1)?.kind === 'up', 'the daemon is back')
-  await engine.ask(docker => docker.getContainer('x').inspect())
+  await until(() => states.at(-1)?.kind === 'up', 'the daemon is back')
+  await engine.request(docker => docker.getContainer('x').inspect())
 }, 20_000)
 
-test('a bug in what is asked is no fault of the daemon', async () => {
-  const path = await listener(socket => void socket.write(ok('{}')))
+test('a bug in a request does not mark the daemon down', async () => {
+  const path = await startFakeDaemon(socket => void socket.write(ok('{}')))
   const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
-  const bug = engine.ask(async () => {
+  const bug = engine.request(async () => {
     const nothing = undefined as unknown as { name: string }
     return nothing.name
   })
   await expect(bug).rejects.toBeInstanceOf(TypeError)
 })
 
-test('certificates that cannot be read or are none: unavailable, and read anew', async () => {
+test('unreadable or invalid certificates give unavailable, and are read again', async () => {
   const certs = join(dir, 'certs')
   const env = { DOCKER_HOST: 'tcp://127.0.0.1:1', DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }
   const { engine } = engineOn(env)
-  const info = () => engine.ask(docker => docker.info())
+  const info = () => engine.request(docker => docker.info())
   await expect(info()).rejects.toThrow('ca.pem')
   mkdirSync(certs)
   for (const name of ['ca', 'cert', 'key']) writeFileSync(join(certs, `${name}.pem`), 'none')
   let text = ''
-  await eventually(() => {
+  await until(() => {
     void info().catch(cause => {
       assert(cause instanceof FndError, 'it is the fault of the world')
       text = cause.message
@@ -140,7 +147,7 @@ test('certificates that cannot be read or are none: unavailable, and read anew',
   }, 'the new files were read')
 }, 20_000)
 
-test('where no daemon was named and none is there, one may come', async () => {
+test('a daemon that starts later at the default address is found', async () => {
   const read = readConfig({}, { DOCKER_HOST: `unix://${join(dir, 'docker.sock')}` })
   assert(read.ok, 'the configuration of a test is valid')
   const states: EngineState[] = []
@@ -148,9 +155,9 @@ test('where no daemon was named and none is there, one may come', async () => {
   const engine = new Engine({ config, onState: state => states.push(state) })
   open.engine = engine
   expect(engine.state.kind).toBe('absent')
-  await expect(engine.ask(docker => docker.ping())).rejects.toThrow('there is none at')
-  await listener(socket => void socket.write(ok('{}')))
-  await engine.ask(docker => docker.ping())
+  await expect(engine.request(docker => docker.ping())).rejects.toThrow('no daemon at')
+  await startFakeDaemon(socket => void socket.write(ok('{}')))
+  await engine.request(docker => docker.ping())
   expect(states).toEqual([{ kind: 'up' }])
 })
 
@@ -158,22 +165,32 @@ test.each([
   ['1.41', '1.12', 'v1.41'],
   ['1.52', '1.44', 'v1.51'],
   ['1.100', '1.60', 'v1.60'],
-])('a daemon with the API %s, down to %s, is asked in %s', async (newest, oldest, version) => {
-  const path = await listener((socket, request) => {
+])('a daemon with API %s and minimum %s gets requests in %s', async (newest, oldest, version) => {
+  const path = await startFakeDaemon((socket, request) => {
     const body = JSON.stringify({ MinAPIVersion: oldest, path: request.split(' ')[1] })
     socket.write(ok(body).replace('\r\n', `\r\nApi-Version: ${newest}\r\n`))
   })
   const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
-  expect((await engine.ask(docker => docker.info())).path).toBe(`/${version}/info`)
+  expect((await engine.request(docker => docker.info())).path).toBe(`/${version}/info`)
 })
 
-test('a daemon with SELinux is asked to label the directory for the socket', async () => {
-  const path = await listener(socket => socket.write(ok('{"SecurityOptions":["name=selinux"]}')))
+test('a daemon with SELinux is made to label the socket directory', async () => {
+  const path = await startFakeDaemon(socket =>
+    socket.write(ok('{"SecurityOptions":["name=selinux"]}')),
+  )
   const { engine, config } = engineOn({ DOCKER_HOST: `unix://${path}` })
   const { HostConfig } = createOptions({
-    ...{ spec: specOf('i'), image: 'i', containerId: 'c', nodeId: 'n', env: {}, network: 'none' },
-    ...{ config: config.docker, limits: config.exec, userProcessesMax: undefined },
-    ...{ iofsSource: '/data/iofs/a', daemon: await engine.facts() },
+    spec: specOf('i'),
+    image: 'i',
+    containerId: 'c',
+    nodeId: 'n',
+    env: {},
+    network: 'none',
+    config: config.docker,
+    limits: config.exec,
+    userProcessesMax: undefined,
+    iofsSource: '/data/iofs/a',
+    daemon: await engine.facts(),
   })
   expect(HostConfig?.Binds).toEqual(['/data/iofs/a:/tmp/iofs:Z'])
 })

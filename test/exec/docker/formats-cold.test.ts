@@ -1,7 +1,8 @@
-/** `default`: a process for each call. */
+/** Tests the format `default`, which runs a process for each call. */
+
 import { describe, expect, test } from 'bun:test'
-import { FndError } from '../../../src/errors.ts'
-import { eventually } from '../../contract/driver.ts'
+import { FndError } from '../../../src/base/errors.ts'
+import { until } from '../../until.ts'
 import {
   bytesOf,
   call,
@@ -16,7 +17,7 @@ import {
 useBridges()
 
 describe('default', () => {
-  test('each call has a process of its own', async () => {
+  test('each call has its own process', async () => {
     const { client, runs } = openCold('tr a-z A-Z')
     for (const text of ['one', 'two', '']) {
       const outcome = await call(client, { body: Buffer.from(text) })
@@ -29,7 +30,7 @@ describe('default', () => {
     expect(runs).toHaveLength(3)
   })
 
-  test('the environment says what the call is', async () => {
+  test('the environment describes the call', async () => {
     const { client } = openCold(
       'echo $FN_METHOD $FN_PATH $FN_CALL_ID $FN_HEADER_X_OWN $FN_FORMAT',
       {
@@ -41,7 +42,7 @@ describe('default', () => {
     expect(body.toString()).toBe('PATCH /a/b 01CALL own default\n')
   })
 
-  test('the environment of IronFunctions', async () => {
+  test('the IronFunctions dialect gets its own environment', async () => {
     const script = 'echo $METHOD $ROUTE $HEADER_X_OWN $MY_KEY; cat'
     const { client } = openCold(script, { dialect: 'iron', env: { 'my-key': 'v' } })
     const path = '/t/demo/a/b?payload=hello'
@@ -55,9 +56,9 @@ describe('default', () => {
     const { client } = openCold('cat')
     const body = bytesOf(5 * mib)
     for (const length of [body.length, undefined]) {
-      const answer = await call(client, { body: streamOf([body]), length })
-      expect(answer.length).toBeUndefined()
-      expect(answer.body.equals(body)).toBe(true)
+      const response = await call(client, { body: streamOf([body]), length })
+      expect(response.length).toBeUndefined()
+      expect(response.body.equals(body)).toBe(true)
     }
   })
 
@@ -65,13 +66,13 @@ describe('default', () => {
     const { client } = openCold('echo done')
     const body = bytesOf(4 * mib)
     for (let i = 0; i < 2; i++) {
-      const answer = await call(client, { body: streamOf([body]), length: body.length })
-      expect(answer).toMatchObject({ status: 200, fault: null })
-      expect(answer.body.toString()).toBe('done\n')
+      const response = await call(client, { body: streamOf([body]), length: body.length })
+      expect(response).toMatchObject({ status: 200, fault: null })
+      expect(response.body.toString()).toBe('done\n')
     }
   })
 
-  test('a failure is told with its exit code', async () => {
+  test('a failure is reported with its exit code', async () => {
     const { client } = openCold('echo half; exit 3')
     const { status, refusal, body } = await call(client)
     expect({ status, body: body.length }).toEqual({ status: 502, body: 0 })
@@ -79,44 +80,44 @@ describe('default', () => {
     expect(refusal?.message).toBe('function failed: exit code 3')
   })
 
-  test('a failure behind long output breaks the answer off', async () => {
+  test('a failure after long output aborts the response', async () => {
     const { client } = openCold('head -c 200000 /dev/zero; exit 3')
     const outcome = await call(client)
     expect(outcome).toMatchObject({ status: 200, fault: 'closed' })
   })
 
-  test('running out of memory is told', async () => {
+  test('running out of memory is reported', async () => {
     const { client } = openCold('kill -9 $$', {}, { outOfMemory: true })
     expect((await call(client)).refusal?.code).toBe('function-out-of-memory')
   })
 
-  test('a signal is told', async () => {
+  test('death by a signal is reported', async () => {
     const { client } = openCold('kill -9 $$')
     expect((await call(client)).refusal?.message).toBe('function failed: SIGKILL')
   })
 
-  test('a caller that leaves ends the process', async () => {
+  test('the process is killed when its caller disconnects', async () => {
     const { client, runs } = openCold('exec sleep 1000')
     const exchange = client.exchange(
       headOf('/t/demo/x'),
       { body: null, length: undefined },
-      { replied: () => undefined, exchangeEnded: () => undefined },
+      { onResponse: () => undefined, onExchangeFinished: () => undefined },
     )
-    await eventually(() => runs.length === 1, 'the process runs')
+    await until(() => runs.length === 1, 'the process runs')
     exchange.abort('timed-out')
     expect(await runs[0]?.child.exited).toBe(137)
   })
 
-  test('closing ends the processes of calls', async () => {
+  test('closing kills the processes of running calls', async () => {
     const { client, bridge, runs } = openCold('exec sleep 1000')
     const outcome = call(client)
-    await eventually(() => runs.length === 1, 'the process runs')
+    await until(() => runs.length === 1, 'the process runs')
     bridge.close()
     expect((await outcome).fault).toBe('closed')
     expect(await runs[0]?.child.exited).toBe(137)
   })
 
-  test('a container that cannot be had is told as it is', async () => {
+  test('the error of a container that cannot start is passed on', async () => {
     const error = new FndError('init-failed', { detail: 'no such file' })
     const { client } = openWith({ run: () => Promise.reject(error) })
     const { status, refusal } = await call(client)
@@ -124,7 +125,7 @@ describe('default', () => {
     expect(refusal).toMatchObject({ code: 'init-failed', message: error.message })
   })
 
-  test('output that breaks off does not pass for the whole', async () => {
+  test('truncated output is not treated as complete', async () => {
     const stdout = new ReadableStream<Uint8Array>({
       start: controller => {
         controller.enqueue(Buffer.from('half'))

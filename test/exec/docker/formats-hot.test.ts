@@ -1,7 +1,8 @@
-/** `http` and `json`: call after call over stdin and stdout of one process. */
+/** Tests the formats `http` and `json`: consecutive calls over stdin and stdout of one process. */
+
 import { describe, expect, test } from 'bun:test'
-import type { ExchangeFault } from '../../../src/http/exchange-error.ts'
-import { eventually } from '../../contract/driver.ts'
+import type { ExchangeFailure } from '../../../src/http/client/exchange-error.ts'
+import { until } from '../../until.ts'
 import {
   bytesOf,
   call,
@@ -18,7 +19,7 @@ import {
 useBridges()
 
 describe('http', () => {
-  test('calls go one after the other over one process', async () => {
+  test('consecutive calls use one process', async () => {
     const { client } = openHot('http')
     for (let i = 0; i < 3; i++) {
       const head = headOf('/t/demo/about?q=1', ['fn-http-h-x-own: a', 'content-type: a/b'], 'PUT')
@@ -33,7 +34,7 @@ describe('http', () => {
     }
   })
 
-  test('status and headers are the caller’s', async () => {
+  test("the function's status and headers reach the caller", async () => {
     const { client } = openHot('http')
     const triggered = await call(client, { head: headOf('/t/demo/status') })
     expect(triggered).toMatchObject({ status: 200, length: 3, fault: null })
@@ -52,7 +53,7 @@ describe('http', () => {
     ['empty', '', undefined],
     ['chunked', 'abcdefg', 'text/plain; charset=utf-8'],
     ['bare', 'ok', 'text/plain; charset=utf-8'],
-  ])('an answer that is %s', async (act, text, type) => {
+  ])('a response that is %s is read', async (act, text, type) => {
     const { client } = openHot('http')
     const { body, headers, fault } = await call(client, { head: headOf(`/t/demo/${act}`) })
     expect({ text: body.toString(), type: headers['content-type'], fault }).toEqual({
@@ -64,7 +65,7 @@ describe('http', () => {
     expect(next.fault).toBeNull()
   })
 
-  test('a body without a length', async () => {
+  test('a request body without a length is passed on', async () => {
     const { client } = openHot('http')
     const short = streamOf([Buffer.from('a'), Buffer.from('bc')])
     const one = await call(client, { head: headOf('/t/demo/about'), body: short })
@@ -78,38 +79,38 @@ describe('http', () => {
     expect(three.body.toString()).toBe('x')
   })
 
-  test('large bodies go both ways', async () => {
+  test('large bodies pass in both directions', async () => {
     const { client } = openHot('http')
     const body = bytesOf(5 * mib)
     for (let i = 0; i < 2; i++) {
       const head = headOf('/t/demo/echo')
-      const answer = await call(client, { head, body: streamOf([body]), length: body.length })
-      expect(answer.length).toBe(body.length)
-      expect(answer.body.equals(body)).toBe(true)
+      const response = await call(client, { head, body: streamOf([body]), length: body.length })
+      expect(response.length).toBe(body.length)
+      expect(response.body.equals(body)).toBe(true)
     }
   })
 
-  test('an answer may last until the container ends', async () => {
+  test('a response may last until the container exits', async () => {
     const { client, bridge } = openHot('http')
     const { body, headers, length, fault } = await call(client, { head: headOf('/t/demo/close') })
     expect({ text: body.toString(), fault }).toEqual({ text: 'until the end', fault: null })
     expect([headers['content-type'], length]).toEqual(['a/b', undefined])
-    expect(await bridge.broken).toBe('its output ended')
+    expect(await bridge.broken).toBe('stdout was closed')
   })
 
   test.each([
     ['garbage', 'function-response-invalid', /^invalid http response .*"hello, I am no HTTP"$/],
     ['head', 'function-headers-too-large', /too large$/],
-  ])('%s is refused, and the container is unfit', async (act, code, words) => {
+  ])('%s is refused, and the container is unfit', async (act, code, expectedText) => {
     const { client, bridge } = openHot('http')
     const { status, refusal } = await call(client, { head: headOf(`/t/demo/${act}`) })
     expect({ status, code: refusal?.code }).toEqual({ status: 500, code } as never)
-    expect(refusal?.message).toMatch(words)
+    expect(refusal?.message).toMatch(expectedText)
     await bridge.broken
     expect((await call(client)).fault).toBe('closed')
   })
 
-  test('a chunk that is none', async () => {
+  test('an invalid chunk fails the response', async () => {
     const { client, bridge } = openHot('http')
     const { refusal } = await call(client, { head: headOf('/t/demo/bad-chunk') })
     expect(refusal?.message).toContain('malformed chunked encoding')
@@ -119,20 +120,20 @@ describe('http', () => {
   test.each([
     ['half', 200],
     ['exit', 0],
-  ])('a container that ends mid-call (%s) breaks the connection', async (act, status) => {
+  ])('a container that exits mid-call (%s) breaks the connection', async (act, status) => {
     const { client, bridge } = openHot('http')
     const outcome = await call(client, { head: headOf(`/t/demo/${act}`) })
     expect(outcome).toMatchObject({ fault: 'closed', refusal: undefined })
-    // Whether the head of half an answer comes before its end does, is up to the client.
+    // The client decides whether the head of a partial response is delivered before the failure.
     expect([0, status]).toContain(outcome.status)
     await bridge.broken
   })
 
-  test('more than an answer makes the container unfit', async () => {
+  test('extra bytes after a response make the container unfit', async () => {
     const { client, bridge } = openHot('http')
     const { body } = await call(client, { head: headOf('/t/demo/more') })
     expect(body.toString()).toBe('ok')
-    expect(await bridge.broken).toBe('it wrote more than its answer')
+    expect(await bridge.broken).toBe('unexpected output after the response')
     expect((await call(client)).fault).toBe('closed')
   })
 
@@ -140,23 +141,23 @@ describe('http', () => {
     const { client, bridge } = openHot('http')
     const head = headOf('/t/demo/late')
     expect((await call(client, { head, body: Buffer.from('a') })).body.toString()).toBe('a')
-    expect(await bridge.broken).toBe('it wrote to stdout while there was no call')
+    expect(await bridge.broken).toBe('unexpected output between calls')
   })
 
-  test('the end of an idle container is noticed', async () => {
+  test('the exit of an idle container is detected', async () => {
     const { client, bridge, child } = openHot('http')
     await call(client)
     child.kill('SIGKILL')
-    expect(await bridge.broken).toBe('its output ended')
+    expect(await bridge.broken).toBe('stdout was closed')
   })
 
-  test('a caller that leaves makes the container unfit', async () => {
+  test('a caller that disconnects makes the container unfit', async () => {
     const { client, bridge, child } = openHot('http')
     const request = { body: Buffer.from('x'), length: undefined }
-    let fault: ExchangeFault | null = null
+    let fault: ExchangeFailure | null = null
     const exchange = client.exchange(headOf('/t/demo/hang'), request, {
-      replied: () => undefined,
-      exchangeEnded: (_, why) => {
+      onResponse: () => undefined,
+      onExchangeFinished: (_, why) => {
         fault = why
       },
     })
@@ -168,13 +169,13 @@ describe('http', () => {
     await Bun.sleep(50)
     expect(isBroken).toBe(false)
     exchange.abort('aborted')
-    expect(await broken).toBe('the caller left in the middle of a call')
+    expect(await broken).toBe('the caller disconnected during a call')
     expect(fault).toBe('aborted' as never)
     child.kill()
     expect((await call(client)).fault).toBe('closed')
   })
 
-  test('closing breaks a call off', async () => {
+  test('closing aborts a running call', async () => {
     const { client, bridge } = openHot('http')
     const outcome = call(client, { head: headOf('/t/demo/hang') })
     await Bun.sleep(50)
@@ -182,13 +183,13 @@ describe('http', () => {
     expect((await outcome).fault).toBe('closed')
   })
 
-  test('a limit on the answer’s body holds', async () => {
+  test('the limit on the response body is enforced', async () => {
     const { client } = openHot('http', {}, { ...limits, bodyBytesMax: 1000 })
     const outcome = await call(client, { head: headOf('/t/demo/echo'), body: bytesOf(2000) })
     expect(outcome.fault).toBe('body-too-large')
   })
 
-  test('a function that reads slowly holds the caller back', async () => {
+  test('a function that reads slowly applies backpressure to the caller', async () => {
     let taken = 0
     const gate = Promise.withResolvers<void>()
     const stdout = new TransformStream<Uint8Array, Uint8Array>()
@@ -210,21 +211,21 @@ describe('http', () => {
       },
     })
     const outcome = call(client, { head: headOf('/t/demo/echo'), body, length })
-    await eventually(() => sent > 0, 'some of the body is sent')
+    await until(() => sent > 0, 'some of the body is sent')
     await Bun.sleep(300)
     expect(sent).toBeLessThan(16 * mib)
     gate.resolve()
-    await eventually(() => taken > length, 'all of it arrives')
+    await until(() => taken > length, 'the whole body arrives')
     const writer = stdout.writable.getWriter()
     await writer.write(Buffer.from('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'))
     expect((await outcome).body.toString()).toBe('ok')
   })
 })
 
-describe('the http of IronFunctions', () => {
+describe('the http format of IronFunctions', () => {
   const spec = { dialect: 'iron', env: { 'my-key': 'v' } } as const
 
-  test('has its environment in headers, and only the body counts', async () => {
+  test('passes the environment in headers, and uses only the response body', async () => {
     const { client } = openHot('http', spec)
     const request = { head: headOf('/t/demo/path', ['fn-http-h-act: status']), body: null }
     const { headers, body } = await call(client, request)
@@ -240,7 +241,7 @@ describe('the http of IronFunctions', () => {
     expect(seen.headers).toContainEqual(['Task-Id', '01CALL'])
   })
 
-  test('takes a payload from the query of a GET, and refuses endless bodies', async () => {
+  test('takes the payload of a GET from its query, and refuses endless bodies', async () => {
     const { client } = openHot('http', spec)
     const get = await call(client, { head: headOf('/t/demo/x?payload=hi%20you', [], 'GET') })
     expect(JSON.parse(get.body.toString()).body).toBe('hi you')
@@ -252,12 +253,12 @@ describe('the http of IronFunctions', () => {
 })
 
 describe('json', () => {
-  const said = (act: string) => ({ body: Buffer.from(act) })
+  const withBody = (act: string) => ({ body: Buffer.from(act) })
 
-  test('calls go one after the other over one process', async () => {
+  test('consecutive calls use one process', async () => {
     const { client } = openHot('json')
     for (let i = 0; i < 3; i++) {
-      const { body } = await call(client, said('about'))
+      const { body } = await call(client, withBody('about'))
       expect(JSON.parse(body.toString())).toMatchObject({
         call_id: '01CALL',
         body: 'about',
@@ -266,30 +267,30 @@ describe('json', () => {
     }
   })
 
-  test('status, headers and body', async () => {
+  test('status, headers and body reach the caller', async () => {
     const { client } = openHot('json')
-    const { headers, body } = await call(client, said('status'))
+    const { headers, body } = await call(client, withBody('status'))
     expect(body.toString()).toBe('tea "}{" \\')
     expect(headers).toMatchObject({
       'content-type': 'x/y',
       'fn-http-status': '418',
       'Fn-Http-H-X-Own': 'b',
     })
-    const untyped = await call(client, said('untyped'))
+    const untyped = await call(client, withBody('untyped'))
     expect(untyped.headers['content-type']).toBe('text/plain; charset=utf-8')
-    expect((await call(client, said('pieces'))).body.toString()).toBe('slow ä')
+    expect((await call(client, withBody('pieces'))).body.toString()).toBe('slow ä')
   })
 
-  test('bodies of a megabyte', async () => {
+  test('bodies of a megabyte pass', async () => {
     const { client } = openHot('json')
     const body = Buffer.from('ä"\\\n'.repeat(200_000))
     for (const sent of [body, streamOf([body])]) {
-      const answer = await call(client, { body: sent })
-      expect(answer.body.equals(body)).toBe(true)
+      const response = await call(client, { body: sent })
+      expect(response.body.equals(body)).toBe(true)
     }
   })
 
-  test('a body over the bound is refused, and the container stays', async () => {
+  test('a body over the limit is refused, and the container is kept', async () => {
     const { client } = openHot('json')
     const pieces = Array.from({ length: 17 }, () => bytesOf(mib))
     for (const length of [undefined, 17 * mib]) {
@@ -300,40 +301,40 @@ describe('json', () => {
       expect(outcome).toMatchObject({ status: 502, fault: null })
       expect(outcome.refusal).toMatchObject({ code: 'request-body-too-large', status: 413 })
     }
-    expect((await call(client, said('untyped'))).body.toString()).toBe('text')
+    expect((await call(client, withBody('untyped'))).body.toString()).toBe('text')
   })
 
   test.each([
     ['garbage', /^invalid json response from function err: invalid character 'h' looking/],
     ['broken', /^invalid json response from function err: .+/],
     ['list', /^invalid json response from function err: "body" must be a string$/],
-  ])('%s is refused, and the container is unfit', async (act, words) => {
+  ])('%s is refused, and the container is unfit', async (act, expectedText) => {
     const { client, bridge } = openHot('json')
-    const { status, refusal } = await call(client, said(act))
+    const { status, refusal } = await call(client, withBody(act))
     expect(status).toBe(500)
     expect(refusal).toMatchObject({ code: 'function-response-invalid', status: 502 })
-    expect(refusal?.message).toMatch(words)
+    expect(refusal?.message).toMatch(expectedText)
     await bridge.broken
     expect((await call(client)).fault).toBe('closed')
   })
 
-  test('an answer over the bound', async () => {
+  test('a response over the limit is refused', async () => {
     const { client, bridge } = openHot('json')
-    const { refusal } = await call(client, said('flood'))
+    const { refusal } = await call(client, withBody('flood'))
     expect(refusal).toMatchObject({ code: 'function-body-too-large', status: 502 })
     await bridge.broken
   })
 
-  test.each(['half', 'exit'])('a container that ends mid-call (%s)', async act => {
+  test.each(['half', 'exit'])('a container that exits mid-call (%s) fails the call', async act => {
     const { client, bridge } = openHot('json')
-    const outcome = await call(client, said(act))
+    const outcome = await call(client, withBody(act))
     expect(outcome).toMatchObject({ status: 0, fault: 'closed' })
     await bridge.broken
   })
 
-  test('more than an answer makes the container unfit', async () => {
+  test('extra bytes after a response make the container unfit', async () => {
     const { client, bridge } = openHot('json')
-    expect((await call(client, said('more'))).body.toString()).toBe('one')
-    expect(await bridge.broken).toBe('it wrote more than its answer')
+    expect((await call(client, withBody('more'))).body.toString()).toBe('one')
+    expect(await bridge.broken).toBe('unexpected output after the response')
   })
 })

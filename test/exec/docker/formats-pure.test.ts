@@ -1,17 +1,24 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { FndError } from '../../../src/errors.ts'
-import { goName, ironPayload, readCall } from '../../../src/exec/docker/format-call.ts'
-import { callEnv, containerEnv } from '../../../src/exec/docker/format-env.ts'
+import { FndError } from '../../../src/base/errors.ts'
+import { goName, ironPayload, readCall } from '../../../src/exec/docker/stdio/format-call.ts'
+import { callEnv, containerEnv } from '../../../src/exec/docker/stdio/format-env.ts'
 import {
-  AnswerBodyReader,
-  AnswerHeadReader,
+  invalidResponseError,
+  StdioErrorResponse,
+} from '../../../src/exec/docker/stdio/format-error.ts'
+import {
+  ResponseBodyReader,
+  ResponseHeadReader,
   requestHead,
-} from '../../../src/exec/docker/format-http.ts'
-import { answerFrom, ObjectScanner, requestText } from '../../../src/exec/docker/format-json.ts'
-import { replyHeaders } from '../../../src/exec/docker/format-reply.ts'
-import { invalidAnswer, Refusal } from '../../../src/exec/docker/refusal.ts'
-import { sniffedType } from '../../../src/exec/docker/sniff.ts'
+} from '../../../src/exec/docker/stdio/format-http.ts'
+import {
+  ObjectScanner,
+  parseJsonResponse,
+  requestText,
+} from '../../../src/exec/docker/stdio/format-json.ts'
+import { formatResponseHeaders } from '../../../src/exec/docker/stdio/format-response.ts'
+import { sniffContentType } from '../../../src/exec/docker/stdio/sniff.ts'
 import type { FnSpec } from '../../../src/exec/driver.ts'
 import { parseHead } from '../../../src/http/wire.ts'
 import { specOf } from '../../contract/driver.ts'
@@ -55,7 +62,7 @@ const get = readCall(
 )
 
 describe('readCall', () => {
-  test('of a trigger, it has what the caller sent', () => {
+  test("returns the caller's request for a trigger call", () => {
     expect(trigger).toEqual({
       id: '01CALL',
       deadline: '2026-01-30T16:52:39Z',
@@ -74,7 +81,7 @@ describe('readCall', () => {
     })
   })
 
-  test('of an invocation, it has the invocation itself', () => {
+  test('returns the invocation itself for a direct call', () => {
     expect(invoke).toMatchObject({
       isTrigger: false,
       method: 'POST',
@@ -84,7 +91,7 @@ describe('readCall', () => {
     })
   })
 
-  test('a method that is none does not get into a request line', () => {
+  test('keeps an invalid method out of the request line', () => {
     const call = readCall(triggerHead.replace('PUT', 'GET /evil HTTP/1.1'), 'fn-1')
     expect(call.method).toBe('POST')
   })
@@ -99,18 +106,18 @@ describe('readCall', () => {
 })
 
 describe('environment', () => {
-  test('of a hot container of Fn', () => {
+  test('of a hot Fn container has no call variables', () => {
     const env = containerEnv(specFor({ format: 'http', env: { low: 'x', FN_FORMAT: 'http' } }))
     expect(env).toMatchObject({ low: 'x', FN_PATH: '/hello', FN_TMPSIZE: '0', FN_FORMAT: 'http' })
     expect(env).not.toHaveProperty('FN_CALL_ID')
   })
 
-  test('http-stream gets no more than its spec says', () => {
+  test('of http-stream is exactly that of the spec', () => {
     const spec = specOf('img')
     expect(containerEnv(spec)).toEqual({ ...spec.env })
   })
 
-  test('of a call of Fn', () => {
+  test('of an Fn call describes the call', () => {
     expect(callEnv(specFor(), trigger)).toMatchObject({
       FN_APP_NAME: 'demo',
       FN_MEMORY: '128',
@@ -128,7 +135,7 @@ describe('environment', () => {
     })
   })
 
-  test('of a call of IronFunctions: names in capitals, fnd’s own win', () => {
+  test('of an IronFunctions call has upper-case names, and fnd’s own win', () => {
     const spec = specFor({ dialect: 'iron', env: { 'my-key': 'v', 'fn-memory': '9999' } })
     const env = callEnv(spec, trigger)
     expect(env).toMatchObject({
@@ -145,12 +152,12 @@ describe('environment', () => {
     expect(Object.keys(env).filter(name => name !== name.toUpperCase())).toEqual([])
   })
 
-  test('a config name that turns into a reserved one is dropped', () => {
+  test('a config name that maps to a reserved one is dropped', () => {
     const spec = specFor({ dialect: 'iron', env: { 'fn-listener': 'x' } })
     expect(containerEnv(spec)).not.toHaveProperty('FN_LISTENER')
   })
 
-  test('the payload of IronFunctions', () => {
+  test('the IronFunctions payload comes from the query of a GET', () => {
     expect(ironPayload(invoke)).toBeUndefined()
     expect(ironPayload(trigger)?.toString()).toBe('')
     expect(ironPayload(get)?.toString()).toBe('{"a":1}')
@@ -158,7 +165,7 @@ describe('environment', () => {
 })
 
 describe('http', () => {
-  test('a request of Fn', () => {
+  test('formats an Fn request', () => {
     expect(requestHead(trigger, specFor({ format: 'http' }), 5).toString('utf8')).toBe(
       [
         'PUT /t/demo/hello/you?q=a%20b HTTP/1.1',
@@ -178,7 +185,7 @@ describe('http', () => {
     )
   })
 
-  test('HEAD is asked for as GET', () => {
+  test('HEAD is sent as GET', () => {
     const head = readCall(triggerHead.replace('PUT', 'HEAD'), 'fn-1')
     const text = requestHead(head, specFor({ format: 'http' }), undefined).toString()
     expect(text).toStartWith('GET /t/demo')
@@ -186,7 +193,7 @@ describe('http', () => {
     expect(text).toEndWith('\r\nTransfer-Encoding: chunked\r\n\r\n')
   })
 
-  test('a request of IronFunctions', () => {
+  test('formats an IronFunctions request', () => {
     const env = { key: 'two\nlines ä', 'no token': 'x' }
     const spec = specFor({ format: 'http', dialect: 'iron', env })
     const lines = requestHead(trigger, spec, 5).toString('utf8').split('\r\n')
@@ -199,10 +206,10 @@ describe('http', () => {
     expect(lines.join()).not.toContain('token')
   })
 
-  /** Reads an answer that comes in pieces of these sizes, the last one again and again. */
+  /** Reads a response in chunks of these sizes, repeating the last size. */
   function read(bytes: Buffer, sizes: readonly number[]) {
-    const head = new AnswerHeadReader(4096)
-    let body: AnswerBodyReader | undefined
+    const head = new ResponseHeadReader(4096)
+    let body: ResponseBodyReader | undefined
     const parts: Uint8Array[] = []
     let status = 0
     for (let at = 0, i = 0; at < bytes.length; i++) {
@@ -212,9 +219,9 @@ describe('http', () => {
       if (body === undefined) {
         const step = head.feed(piece)
         if (step === 'more') continue
-        if (step === 'too-large' || 'fault' in step) return step
+        if (step === 'too-large' || 'error' in step) return step
         status = step.head.status
-        body = new AnswerBodyReader(step.head.framing)
+        body = new ResponseBodyReader(step.head.framing)
         piece = step.rest
       }
       const step = body.feed(piece)
@@ -228,7 +235,7 @@ describe('http', () => {
     return 'unfinished'
   }
 
-  test('an answer is the same in whatever pieces it comes', () => {
+  test('a response is parsed the same however it is split', () => {
     const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
     const body = fc.string({ maxLength: 50 })
     const framing = fc.constantFrom('length', 'chunked')
@@ -250,21 +257,21 @@ describe('http', () => {
   })
 
   test.each([
-    ['no HTTP', 'hello world', { fault: 'malformed HTTP response "hello world"' }],
+    ['not HTTP', 'hello world', { error: 'malformed HTTP response "hello world"' }],
     [
       'no status',
       'HTTP/1.1 abc\r\n\r\n',
-      { fault: 'malformed HTTP response "HTTP/1.1 abc": its status line is none' },
+      { error: 'malformed HTTP response "HTTP/1.1 abc": invalid status line' },
     ],
     [
       'two lengths',
       'HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n',
-      { fault: 'malformed HTTP response "HTTP/1.1 200 OK": its length is none' },
+      { error: 'malformed HTTP response "HTTP/1.1 200 OK": invalid Content-Length' },
     ],
     [
       'a switch of protocols',
       'HTTP/1.1 101 X\r\n\r\n',
-      { fault: 'malformed HTTP response "HTTP/1.1 101 X": nobody asked for it' },
+      { error: 'malformed HTTP response "HTTP/1.1 101 X": no upgrade was requested' },
     ],
     ['a long head', `HTTP/1.1 200 OK\r\nA: ${'b'.repeat(5000)}`, 'too-large'],
     ['many headers', `HTTP/1.1 200 OK\r\n${'A:b\r\n'.repeat(1001)}\r\n`, 'too-large'],
@@ -276,7 +283,7 @@ describe('http', () => {
 })
 
 describe('json', () => {
-  test('a request', () => {
+  test('formats a request', () => {
     const text = requestText(trigger, Buffer.from('h\xff"\n', 'latin1'))
     expect(text).toEndWith('}\n')
     expect(text.split('\n')).toHaveLength(2)
@@ -304,7 +311,7 @@ describe('json', () => {
     expect(requestText(call, Buffer.alloc(0))).toContain('"__proto__":["a"]')
   })
 
-  test('an object ends where it ends, in whatever pieces it comes', () => {
+  test('the end of an object is found however it is split', () => {
     const objects = fc.dictionary(fc.string({ unit: 'grapheme' }), fc.jsonValue())
     const size = fc.integer({ min: 1, max: 30 })
     fc.assert(
@@ -315,7 +322,7 @@ describe('json', () => {
         for (let at = 0; at < bytes.length; at += cut) {
           const step = scanner.feed(bytes.subarray(at, at + cut))
           if (step === 'more') continue
-          if (step === 'too-large' || 'fault' in step) throw new Error('refused')
+          if (step === 'too-large' || 'error' in step) throw new Error('refused')
           const rest = Buffer.concat([step.rest, bytes.subarray(at + cut)]).toString()
           expect({ text: step.text, rest }).toEqual({ text, rest: '{next' })
           return
@@ -326,34 +333,34 @@ describe('json', () => {
     )
   })
 
-  test('no object', () => {
+  test('input that is not an object is refused', () => {
     expect(new ObjectScanner(10).feed(Buffer.from(' x'))).toEqual({
-      fault: "invalid character 'x' looking for beginning of value",
+      error: "invalid character 'x' looking for beginning of value",
     })
   })
 
-  test('an object over the bound', () => {
+  test('an object over the limit is refused', () => {
     const scanner = new ObjectScanner(10)
     expect(scanner.feed(Buffer.from('    {"a": 1'))).toBe('more')
     expect(scanner.feed(Buffer.from('23456'))).toBe('too-large')
   })
 
-  test('an answer', () => {
+  test('parses a response', () => {
     const text = JSON.stringify({
       body: 'ä',
       content_type: 'text/x; a=ä',
       protocol: { status_code: 201, headers: { 'content-type': ['gone'], A: ['1', '2'], B: '3' } },
     })
-    expect(answerFrom(text)).toEqual({
+    expect(parseJsonResponse(text)).toEqual({
       status: 201,
       headers: ['Content-Type', 'text/x; a=\xc3\xa4', 'A', '1', 'A', '2', 'B', '3'],
       body: Buffer.from('ä'),
     })
   })
 
-  test('the type may be among the headers', () => {
-    const answer = answerFrom('{"protocol": {"headers": {"content-type": ["a/b"]}}}')
-    expect(answer).toMatchObject({ status: 200, headers: ['content-type', 'a/b'] })
+  test('the content type may be among the headers', () => {
+    const response = parseJsonResponse('{"protocol": {"headers": {"content-type": ["a/b"]}}}')
+    expect(response).toMatchObject({ status: 200, headers: ['content-type', 'a/b'] })
   })
 
   test.each([
@@ -366,20 +373,20 @@ describe('json', () => {
     ['{"protocol": {"headers": {"a b": ["c"]}}}', '"protocol.headers" must'],
     ['{"protocol": {"headers": {"a": ["c\\r\\nd: e"]}}}', '"protocol.headers" must'],
     ['{"protocol": {"headers": {"a": [1]}}}', '"protocol.headers" must'],
-  ])('%s is refused', (text, fault) => {
-    const answer = answerFrom(text)
-    expect('fault' in answer ? answer.fault : '').toStartWith(fault)
+  ])('%s is refused', (text, expectedError) => {
+    const response = parseJsonResponse(text)
+    expect('error' in response ? response.error : '').toStartWith(expectedError)
   })
 
-  test('any answer that is taken makes a head that is one', () => {
+  test('any accepted response yields a valid head', () => {
     const value = fc.string({ unit: 'binary' })
     const headers = fc.dictionary(fc.string(), fc.array(value))
     fc.assert(
-      fc.property(value, headers, fc.integer(), (type, told, status) => {
-        const protocol = { status_code: status, headers: told }
-        const answer = answerFrom(JSON.stringify({ content_type: type, protocol }))
-        if ('fault' in answer) return
-        const parts = replyHeaders(trigger, answer, '')
+      fc.property(value, headers, fc.integer(), (type, given, status) => {
+        const protocol = { status_code: status, headers: given }
+        const response = parseJsonResponse(JSON.stringify({ content_type: type, protocol }))
+        if ('error' in response) return
+        const parts = formatResponseHeaders(trigger, response, '')
         const lines = parts.map((part, at) => (at % 2 === 0 ? `\r\n${part}: ` : part)).join('')
         expect(parseHead(`HTTP/1.1 200 OK${lines}`)).toHaveProperty('headers.length', parts.length)
       }),
@@ -388,36 +395,39 @@ describe('json', () => {
   })
 })
 
-describe('replies', () => {
-  const answer = {
+describe('responses', () => {
+  const response = {
     status: 404,
     headers: ['X-Own', 'a', 'connection', 'close', 'Content-Length', '9', 'content-type', 'a/b'],
   }
 
-  test('callers of triggers get headers by their prefix', () => {
-    expect(replyHeaders(trigger, answer, 'sniffed/type').join()).toBe(
+  test('callers of triggers get prefixed headers', () => {
+    expect(formatResponseHeaders(trigger, response, 'sniffed/type').join()).toBe(
       'content-type,a/b,fn-http-status,404,Fn-Http-H-X-Own,a',
     )
   })
 
-  test('others get them as they are', () => {
-    expect(replyHeaders(invoke, answer, '').join()).toBe(
+  test('other callers get the headers unchanged', () => {
+    expect(formatResponseHeaders(invoke, response, '').join()).toBe(
       'content-type,a/b,fn-http-status,404,X-Own,a',
     )
   })
 
-  test('a function that cannot say has the type that its body looks like', () => {
-    expect(replyHeaders(trigger, null, 'text/plain')).toEqual(['content-type', 'text/plain'])
+  test('a format without headers gets the sniffed content type', () => {
+    expect(formatResponseHeaders(trigger, null, 'text/plain')).toEqual([
+      'content-type',
+      'text/plain',
+    ])
   })
 
-  test('a refusal comes through with its code and words, whatever they are', () => {
+  test('a refusal keeps its code and any message', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 400 }), fc.boolean(), (why, isFit) => {
-        const error = invalidAnswer('json', why)
-        const { status, error: told } = new Refusal(error, isFit)
+        const error = invalidResponseError('json', why)
+        const { status, error: given } = new StdioErrorResponse(error, isFit)
         expect(status).toBe(isFit ? 502 : 500)
-        expect(told?.code).toBe('function-response-invalid')
-        expect(told?.message).toBe(error.message.toWellFormed())
+        expect(given?.code).toBe('function-response-invalid')
+        expect(given?.message).toBe(error.message.toWellFormed())
       }),
       seeded(),
     )
@@ -445,6 +455,6 @@ describe('sniffedType', () => {
     ['%PDF-1.4', 'application/pdf'],
     ['\xc3\xa4', 'text/plain; charset=utf-8'],
   ])('%j', (text, type) => {
-    expect(sniffedType(Buffer.from(text, 'latin1'))).toBe(type)
+    expect(sniffContentType(Buffer.from(text, 'latin1'))).toBe(type)
   })
 })

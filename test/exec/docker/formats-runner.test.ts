@@ -1,16 +1,19 @@
-/** Older formats under the runner: what callers are told, and what becomes of the instances. */
+/**
+ * Tests the older formats under the runner: what callers receive, and what happens to instances.
+ */
 
 import { afterEach, describe, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { systemClock } from '../../../src/clock.ts'
-import type { FndError } from '../../../src/errors.ts'
-import { Bridge } from '../../../src/exec/docker/bridge.ts'
-import type { OneShot } from '../../../src/exec/docker/talk.ts'
+import { systemClock } from '../../../src/base/clock.ts'
+import type { FndError } from '../../../src/base/errors.ts'
+import { IdSource } from '../../../src/base/ids.ts'
+import { Bridge } from '../../../src/exec/docker/stdio/bridge.ts'
+import type { OneShot } from '../../../src/exec/docker/stdio/protocol.ts'
 import type { Driver, FnSpec, Instance } from '../../../src/exec/driver.ts'
 import { Runner } from '../../../src/exec/runner.ts'
-import type { Reply } from '../../../src/http/exchange.ts'
-import { IdSource } from '../../../src/ids.ts'
-import { eventually, specOf } from '../../contract/driver.ts'
+import type { FnResponse } from '../../../src/http/client/exchange.ts'
+import { specOf } from '../../contract/driver.ts'
+import { until } from '../../until.ts'
 import { exitOf, headOf, limits, spawn, stdioOf, useBridges } from './bridge-harness.ts'
 
 useBridges()
@@ -109,7 +112,7 @@ function open(command: readonly string[], overrides: Partial<FnSpec>) {
   runner.define(spec)
   const call = (text: string, path = '/t/demo/about', signal = new AbortController().signal) =>
     new Promise<CallResult>(resolve => {
-      // The runner writes the first lines of a head itself.
+      // The runner writes the first lines of the head itself.
       const headers = headOf(path).split('\r\n').slice(4).join('\r\n')
       const body = Buffer.from(text)
       runner.call(spec, {
@@ -117,34 +120,34 @@ function open(command: readonly string[], overrides: Partial<FnSpec>) {
         body,
         length: undefined,
         caller: { signal },
-        answered: (_, reply) => resolve({ ok: true, reply }),
-        failed: (_, error) => resolve({ ok: false, error }),
+        onResponse: (_, response) => resolve({ ok: true, response }),
+        onFailure: (_, error) => resolve({ ok: false, error }),
       })
     })
   return { driver, runner, call }
 }
 
 type CallResult =
-  | { readonly ok: true; readonly reply: Reply }
+  | { readonly ok: true; readonly response: FnResponse }
   | { readonly ok: false; readonly error: FndError }
 
 async function textOf(result: CallResult): Promise<string> {
   if (!result.ok) return `${result.error.status} ${result.error.code}: ${result.error.message}`
-  return new Response(result.reply.body as Uint8Array<ArrayBuffer>).text()
+  return new Response(result.response.body as Uint8Array<ArrayBuffer>).text()
 }
 
 const fixture = (name: string) => ['node', join(import.meta.dir, 'fixtures', `${name}-fn.mjs`)]
 
 describe('hot', () => {
-  test('many callers at once get their own answers', async () => {
+  test('concurrent callers each get their own response', async () => {
     const { call, driver } = open(fixture('json'), { format: 'json', instancesMax: 2 })
     const texts = Array.from({ length: 40 }, (_, i) => `call ${i}`)
-    const answers = await Promise.all(texts.map(async text => textOf(await call(text))))
-    expect(answers).toEqual(texts)
+    const responses = await Promise.all(texts.map(async text => textOf(await call(text))))
+    expect(responses).toEqual(texts)
     expect(driver.started).toBeLessThanOrEqual(2)
   })
 
-  test('an invalid answer is told in Fn’s words, and a new instance starts', async () => {
+  test('an invalid response gives Fn’s error, and a new instance starts', async () => {
     const { call, driver } = open(fixture('json'), { format: 'json' })
     expect(await textOf(await call('list'))).toBe(
       '502 function-response-invalid: ' +
@@ -154,7 +157,7 @@ describe('hot', () => {
     expect(driver.started).toBe(2)
   })
 
-  test('an end in the middle of a call', async () => {
+  test('an exit in the middle of a call fails the call', async () => {
     const { call, driver } = open(fixture('http'), { format: 'http' })
     const died = '502 function-died: error receiving function response'
     expect(await textOf(await call('', '/t/demo/exit'))).toBe(died)
@@ -162,25 +165,25 @@ describe('hot', () => {
     expect(driver.started).toBe(2)
   })
 
-  test('a timeout ends the instance', async () => {
+  test('a timeout stops the instance', async () => {
     const { call, driver } = open(fixture('http'), { format: 'http', timeoutMs: 1000 })
     expect(await textOf(await call('', '/t/demo/hang'))).toBe('504 call-timeout: Timed out')
     expect(await textOf(await call('x', '/t/demo/echo'))).toBe('x')
     expect(driver.started).toBe(2)
   })
 
-  test('output between calls ends the instance before the next call', async () => {
+  test('output between calls stops the instance before the next call', async () => {
     const { call, driver, runner } = open(fixture('http'), { format: 'http' })
     expect(await textOf(await call('a', '/t/demo/late'))).toBe('a')
-    await eventually(() => runner.instancesOf('key').length === 0, 'the instance is gone')
+    await until(() => runner.instancesOf('key').length === 0, 'the instance is gone')
     expect(await textOf(await call('b', '/t/demo/echo'))).toBe('b')
     expect(driver.started).toBe(2)
   })
 })
 
 describe('cold', () => {
-  test('a container per call, one after the other in one instance', async () => {
-    const { call, driver } = open(['busybox', 'sh', '-c', 'cat; [ "$FN_PATH" != /fail ]'], {
+  test('each call gets a container, in sequence within one instance', async () => {
+    const { call, driver } = open(['sh', '-c', 'cat; [ "$FN_PATH" != /fail ]'], {
       format: 'default',
       instancesMax: 1,
     })
@@ -192,11 +195,11 @@ describe('cold', () => {
     expect(driver).toMatchObject({ started: 1, runs: 3 })
   })
 
-  test('a caller that leaves', async () => {
-    const { call, driver } = open(['busybox', 'sleep', '1000'], { format: 'default' })
+  test('a call is aborted when its caller disconnects', async () => {
+    const { call, driver } = open(['sleep', '1000'], { format: 'default' })
     const caller = new AbortController()
     const result = call('', '/t/demo/x', caller.signal)
-    await eventually(() => driver.runs === 1, 'the call runs')
+    await until(() => driver.runs === 1, 'the call runs')
     caller.abort()
     expect(await textOf(await result)).toStartWith('444 client-gone')
   })

@@ -1,8 +1,8 @@
-/** Servers in place of a daemon: one that lets nobody ask what it is, and one that is none. */
+/** Tests servers at a daemon's address: one that refuses to identify itself, and a web server. */
 import { afterAll, expect, test } from 'bun:test'
-import { FndError } from '../../../src/errors.ts'
+import { FndError } from '../../../src/base/errors.ts'
 import { Collector, specOf } from '../../contract/driver.ts'
-import { openDockerDriver } from '../../docker/docker-driver.ts'
+import { openDockerDriver } from '../../system/docker/docker-driver.ts'
 
 const proxy = Bun.serve({
   hostname: '127.0.0.1',
@@ -17,7 +17,7 @@ const proxy = Bun.serve({
 })
 afterAll(() => proxy.stop(true))
 
-test('the call fails for an image that is not there, and nothing else does', async () => {
+test('a missing image fails the call, and nothing else', async () => {
   const env = { DOCKER_HOST: `tcp://127.0.0.1:${proxy.port}` }
   await using docker = await openDockerDriver({ env, output: new Collector() })
   const spec = specOf('hello:1')
@@ -30,7 +30,7 @@ test('the call fails for an image that is not there, and nothing else does', asy
   expect(reasons[0].message).toContain('forbidden')
 })
 
-test('a web server that has a page for every path ends no node, and runs no function', async () => {
+test('a web server that serves every path runs no function and causes no crash', async () => {
   const web = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response('<html>') })
   try {
     const env = { DOCKER_HOST: `tcp://127.0.0.1:${web.port}` }

@@ -1,10 +1,11 @@
 /**
- * Our core behind the protocol of the conformance harness (PROTOCOL.md): JSON lines in, JSON lines
- * out. It translates words, and keeps the stable log of each node as the harness keeps its own.
+ * Adapts the Raft core to the harness that CI uses to run etcd's scenarios: one JSON line in, one
+ * JSON line out. It translates names, and keeps each node's stable log as the harness does.
  */
 import { createInterface } from 'node:readline'
 import {
-  type Changed,
+  applySimpleChange,
+  type ConfChangeResult,
   type ConfRefusal,
   decodeConfChange,
   emptyConf,
@@ -12,11 +13,10 @@ import {
   enterJoint,
   isLearner,
   leaveJoint,
-  simple,
   type Tracker,
-} from '../../../src/raft/confchange.ts'
-import { RaftCore } from '../../../src/raft/core.ts'
-import { committedIndex, voteResult } from '../../../src/raft/quorum.ts'
+} from '../../../src/raft/core/confchange.ts'
+import { RaftCore } from '../../../src/raft/core/core.ts'
+import { committedIndex, voteResult } from '../../../src/raft/core/quorum.ts'
 import type {
   ConfChange,
   ConfState,
@@ -28,10 +28,10 @@ import type {
   Ready,
   SingleChange,
   Snapshot,
-} from '../../../src/raft/types.ts'
+} from '../../../src/raft/core/types.ts'
 import { MemoryLog } from '../memory-log.ts'
 
-/** Words of the protocol by ours. */
+/** Maps our names to those of the protocol. */
 const kinds: Readonly<Record<EntryKind, string>> = {
   normal: 'EntryNormal',
   conf: 'EntryConfChange',
@@ -65,8 +65,8 @@ const stepErrors: Readonly<Record<string, string>> = {
   'local-message': 'raft: cannot step raft local message',
 }
 
-function ourWord<Word extends string>(words: Readonly<Record<Word, string>>, theirs: string): Word {
-  for (const word of Object.keys(words) as Word[]) if (words[word] === theirs) return word
+function ourName<Name extends string>(names: Readonly<Record<Name, string>>, theirs: string): Name {
+  for (const name of Object.keys(names) as Name[]) if (names[name] === theirs) return name
   throw new Error(`unknown word ${theirs}`)
 }
 
@@ -127,7 +127,7 @@ interface Request {
 const unlimited = { inflightMax: Number.POSITIVE_INFINITY, inflightBytesMax: Infinity }
 
 function ourChanges(changes: Request['changes']): SingleChange[] {
-  return changes.map(({ type, nodeId }) => ({ type: ourWord(changeTypes, type), nodeId }))
+  return changes.map(({ type, nodeId }) => ({ type: ourName(changeTypes, type), nodeId }))
 }
 
 function ourChange(type: string, change: TheirChange | undefined): ConfChange {
@@ -142,7 +142,7 @@ function ourChange(type: string, change: TheirChange | undefined): ConfChange {
 }
 
 function ourEntry({ term = 0, index = 0, type, data, change }: TheirEntry): Entry {
-  const kind = ourWord(kinds, type)
+  const kind = ourName(kinds, type)
   const bytes =
     kind === 'normal' ? new TextEncoder().encode(data) : encodeConfChange(ourChange(type, change))
   return { term, index, kind, bytes }
@@ -209,7 +209,7 @@ function theirReady(ready: Ready): object {
     entries: ready.entries.map(theirEntry),
     snapshot: ready.snapshot,
     committed: ready.committed.map(theirEntry),
-    messages: [...ready.messages, ...ready.answers].map(theirMessage),
+    messages: [...ready.messages, ...ready.responses].map(theirMessage),
     mustSync: ready.mustSync,
   }
 }
@@ -247,7 +247,7 @@ class Node {
     )
   }
 
-  /** The harness persists, applies and sends as soon as it has the answer. */
+  /** The harness persists, applies and sends as soon as it has the response. */
   ready(): object {
     const ready = this.core.ready()
     if (ready === undefined) return { ready: null }
@@ -265,7 +265,7 @@ function reset(): object {
   return {}
 }
 
-function takeChanged(changed: Changed): object {
+function takeChanged(changed: ConfChangeResult): object {
   if (!changed.ok) return { error: refusals[changed.reason] }
   tracker = changed.tracker
   return theirTracker(tracker)
@@ -283,7 +283,7 @@ const pureOps: Readonly<Record<string, (request: Request) => object>> = {
     return { result: votes[voteResult(incoming, outgoing ?? [], id => request.votes[id])] }
   },
   'confchange.simple': ({ changes, lastIndex }) =>
-    takeChanged(simple(tracker, ourChanges(changes), lastIndex, unlimited)),
+    takeChanged(applySimpleChange(tracker, ourChanges(changes), lastIndex, unlimited)),
   'confchange.enterJoint': ({ changes, lastIndex, autoLeave = false }) =>
     takeChanged(enterJoint(tracker, ourChanges(changes), autoLeave, lastIndex, unlimited)),
   'confchange.leaveJoint': ({ lastIndex }) =>
@@ -300,7 +300,7 @@ const nodeOps: Readonly<Record<string, (node: Node, request: Request) => object 
   propose: ({ core }, { data }) =>
     core.propose([new TextEncoder().encode(data)]).ok ? {} : { error: dropped },
   proposeConf: ({ core }, { type, change }) => {
-    const kind = ourWord(kinds, type)
+    const kind = ourName(kinds, type)
     if (kind === 'normal') throw new Error('no kind of a change')
     return core.proposeConf(kind, ourChange(type, change)).ok ? {} : { error: dropped }
   },
@@ -340,12 +340,12 @@ function handle(request: Request): object {
 
 for await (const line of createInterface({ input: process.stdin })) {
   const request = JSON.parse(line) as Request
-  let reply: object
+  let response: object
   try {
-    reply = handle(request)
+    response = handle(request)
   } catch (error) {
     console.error(error)
-    reply = { error: (error as Error).message }
+    response = { error: (error as Error).message }
   }
-  process.stdout.write(`${JSON.stringify({ seq: request.seq, ...reply })}\n`)
+  process.stdout.write(`${JSON.stringify({ seq: request.seq, ...response })}\n`)
 }

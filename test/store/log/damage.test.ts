@@ -1,16 +1,16 @@
-/** What a log does with a file that is not what it wrote. */
+/** Tests how the log handles a damaged file. */
 import { describe, expect, test } from 'bun:test'
 import { truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { open } from 'lmdb'
-import { StartError } from '../../../src/errors.ts'
-import { encodeHard, type LogKey } from '../../../src/store/log/records.ts'
+import { StartError } from '../../../src/base/errors.ts'
+import { encodeHardState, type LogKey } from '../../../src/store/log/records.ts'
 import { entriesFrom, openLog, temporaryDir, withFive, writeLog } from '../sample.ts'
 
 /** First index of a segment, or the name of another record. */
 type Key = number | string
 
-/** Changes the records behind the log's back. */
+/** Changes the records directly, bypassing the log. */
 async function tamper(dir: string, change: (records: Map<Key, Uint8Array>) => void): Promise<void> {
   const root = open<Uint8Array, LogKey>({
     path: join(dir, 'log.mdb'),
@@ -48,10 +48,10 @@ describe('damage', () => {
     ['the last entry', flip(5, 70)],
     ['a record cut short', (records: Map<Key, Uint8Array>) => records.set(3, new Uint8Array(7))],
     [
-      'a record of another place',
+      'a misplaced record',
       (records: Map<Key, Uint8Array>) => records.set(3, records.get(4) ?? new Uint8Array()),
     ],
-  ])('%s is found on reading', async (_, change) => {
+  ])('%s is detected on reading', async (_, change) => {
     using dir = temporaryDir()
     await withFive(dir.path)
     await tamper(dir.path, records => void change(records))
@@ -69,7 +69,7 @@ describe('damage', () => {
     ['in the middle', 3, 3, 3],
     ['at the front', 1, 1, 1],
     ['at the end, where it was committed', 5, 5, 5],
-  ])('a record that is missing %s is found on opening', async (_, key, first, last) => {
+  ])('a record that is missing %s is detected on opening', async (_, key, first, last) => {
     using dir = temporaryDir()
     await withFive(dir.path)
     const log = await openLog(dir.path)
@@ -80,7 +80,7 @@ describe('damage', () => {
     await expect(openLog(dir.path)).rejects.toThrow(new RegExp(`${lacks}.*new node`))
   })
 
-  test.each(['hard', 'base', 'identity'])('of %s is found on opening', async name => {
+  test.each(['hard', 'base', 'identity'])('to the %s record is detected on opening', async name => {
     using dir = temporaryDir()
     await withFive(dir.path)
     await tamper(dir.path, flip(name, 10))
@@ -92,7 +92,7 @@ describe('damage', () => {
   test.each([
     ['another vote', { term: 1, vote: 2, commit: 0 }],
     ['a later term, but an earlier commit', { term: 2, vote: 1, commit: 0 }],
-  ])('%s than the last segment says is found on opening', async (_, hardState) => {
+  ])('%s than the last segment says is detected on opening', async (_, hardState) => {
     using dir = temporaryDir()
     const log = await openLog(dir.path)
     await writeLog(log, { entries: entriesFrom(1, 2) })
@@ -100,19 +100,19 @@ describe('damage', () => {
     await log.close()
     await tamper(
       dir.path,
-      records => void records.set('hard', encodeHard({ hardState, settled: undefined })),
+      records => void records.set('hard', encodeHardState({ hardState, settled: undefined })),
     )
     await expect(openLog(dir.path)).rejects.toThrow(/hard states contradict.*new node/)
   })
 
-  test('a file that is something else is refused', async () => {
+  test('a file of another format is refused', async () => {
     using dir = temporaryDir()
     writeFileSync(join(dir.path, 'log.mdb'), 'not an environment'.repeat(1000))
     await expect(openLog(dir.path)).rejects.toThrow(/is not an LMDB environment.*damaged/)
   })
 })
 
-describe('a log that is cut short', () => {
+describe('a log that is truncated', () => {
   test.each([1, 4096, 8192, 10_000, 3 * 4096, 40_000])('to %d bytes is refused', async size => {
     using dir = temporaryDir()
     const log = await openLog(dir.path)
@@ -128,7 +128,7 @@ describe('a log that is cut short', () => {
   })
 })
 
-test('a log from before 0.1.0 is refused, and not taken for an empty one', async () => {
+test('a log from before 0.1.0 is refused, and not treated as empty', async () => {
   using dir = temporaryDir()
   const root = open({ path: join(dir.path, 'log.mdb'), noSubdir: true, overlappingSync: false })
   await root.openDB<string, number>('entries', {}).put(1, 'an entry')

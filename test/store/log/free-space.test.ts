@@ -6,27 +6,27 @@ const min = 64 * mib
 
 class Disk {
   freeBytes = 100 * mib
-  looks = 0
+  checks = 0
   readonly room = new FreeSpace(min, () => {
-    this.looks += 1
+    this.checks += 1
     return this.freeBytes
   })
 }
 
-test('a filesystem with room is asked every 100 ms', () => {
+test('a filesystem with free space is checked every 100 ms', () => {
   const disk = new Disk()
   for (let nowMs = 0; nowMs < 1000; nowMs += 10) expect(disk.room.has(min, nowMs)).toBe(true)
-  expect(disk.looks).toBe(10)
+  expect(disk.checks).toBe(10)
 })
 
-test('that it is full is noticed within 100 ms', () => {
+test('a full filesystem is detected within 100 ms', () => {
   const disk = new Disk()
   expect(disk.room.has(min, 0)).toBe(true)
   disk.freeBytes = 10
   expect(disk.room.has(min, 100)).toBe(false)
 })
 
-test('one without room is asked every time, so that the end of it is noticed at once', () => {
+test('a full filesystem is checked every time, so recovery is detected at once', () => {
   const disk = new Disk()
   disk.freeBytes = min - 1
   expect([0, 1, 2].map(nowMs => disk.room.has(min, nowMs))).toEqual([false, false, false])
@@ -34,7 +34,7 @@ test('one without room is asked every time, so that the end of it is noticed at 
   expect(disk.room.has(min, 2)).toBe(true)
 })
 
-test('what is enough for one question may be too little for another', () => {
+test('the same free space may satisfy one minimum and not another', () => {
   const disk = new Disk()
   disk.freeBytes = min / 2
   expect(disk.room.has(min / 4, 0)).toBe(true)
@@ -45,28 +45,28 @@ test('what is enough for one question may be too little for another', () => {
 test.each([
   ['many small entries', 1, 300],
   ['one that is large', 1, 3 * mib],
-])('%s never take a sixteenth of the reserve between two looks', (_, entries, bytes) => {
+])('%s never use a sixteenth of the reserve between two checks', (_, entries, bytes) => {
   const disk = new Disk()
-  let sinceLook = 0
+  let sinceCheck = 0
   for (let write = 0; write < 500; write++) {
-    const { looks } = disk
+    const { checks } = disk
     expect(disk.room.has(min, 0)).toBe(true)
-    if (disk.looks > looks) sinceLook = 0
-    expect(sinceLook).toBeLessThan(min / 16)
+    if (disk.checks > checks) sinceCheck = 0
+    expect(sinceCheck).toBeLessThan(min / 16)
     disk.room.spend(entries, bytes)
-    sinceLook += bytes * 2
+    sinceCheck += bytes * 2
   }
-  expect(disk.looks).toBeGreaterThan(1)
+  expect(disk.checks).toBeGreaterThan(1)
 })
 
-test('a look of its own counts as one', () => {
+test('an explicit refresh counts as a check', () => {
   const disk = new Disk()
-  expect(disk.room.look(0)).toBe(disk.freeBytes)
+  expect(disk.room.refresh(0)).toBe(disk.freeBytes)
   expect(disk.room.has(min, 1)).toBe(true)
-  expect(disk.looks).toBe(1)
+  expect(disk.checks).toBe(1)
 })
 
-test('what was spent since the look is not free', () => {
+test('bytes written since the last check do not count as free', () => {
   const disk = new Disk()
   disk.freeBytes = min + 10
   expect(disk.room.has(min, 0)).toBe(true)

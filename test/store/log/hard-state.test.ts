@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import type { HardState } from '../../../src/raft/types.ts'
-import { follows, laterOf } from '../../../src/store/log/hard-state.ts'
+import type { HardState } from '../../../src/raft/core/types.ts'
+import { laterOf, mayFollow } from '../../../src/store/log/hard-state.ts'
 import { seeded } from '../../seed.ts'
 
 const state = (term: number, vote: number, commit: number): HardState => ({ term, vote, commit })
@@ -27,7 +27,7 @@ test.each([
   expect(laterOf(other, one)).toBeUndefined()
 })
 
-test('of any two states in the life of a member the later is found', () => {
+test('the later of any two hard states of a member is identified', () => {
   const step = fc.record({
     isNewTerm: fc.boolean(),
     vote: fc.nat(3),
@@ -35,17 +35,20 @@ test('of any two states in the life of a member the later is found', () => {
   })
   fc.assert(
     fc.property(fc.array(step), fc.nat(), fc.nat(), (steps, one, other) => {
-      const life = [state(0, 0, 0)]
+      const history = [state(0, 0, 0)]
       for (const { isNewTerm, vote, committed } of steps) {
-        const last = life.at(-1) ?? state(0, 0, 0)
+        const last = history.at(-1) ?? state(0, 0, 0)
         const next = isNewTerm
           ? state(last.term + 1, vote, last.commit + committed)
           : state(last.term, last.vote === 0 ? vote : last.vote, last.commit + committed)
-        expect(follows(next, last)).toBe(true)
-        life.push(next)
+        expect(mayFollow(next, last)).toBe(true)
+        history.push(next)
       }
-      const [low, high] = [one % life.length, other % life.length].sort((a, b) => a - b)
-      const [earlier, later] = [life[low ?? 0] ?? state(0, 0, 0), life[high ?? 0] ?? state(0, 0, 0)]
+      const [low, high] = [one % history.length, other % history.length].sort((a, b) => a - b)
+      const [earlier, later] = [
+        history[low ?? 0] ?? state(0, 0, 0),
+        history[high ?? 0] ?? state(0, 0, 0),
+      ]
       expect(laterOf(earlier, later)).toEqual(later)
       expect(laterOf(later, earlier)).toEqual(later)
     }),

@@ -1,50 +1,50 @@
 /**
- * The journal's format: what a scan gives after crashes, and what it says to damage.
+ * Tests the journal's format: what a scan returns after crashes, and how it detects damage.
  *
- * What is guaranteed of a journal of which a bit was flipped: where the sector is of a write that
- * is not home, the last one included, the scan throws. Anywhere else it throws or gives the same.
+ * The guarantee for a flipped bit: if the sector belongs to a write that is not checkpointed,
+ * including the last write, the scan throws. Otherwise it throws or returns the same result.
  */
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { StartError } from '../../../src/errors.ts'
+import { StartError } from '../../../src/base/errors.ts'
 import {
   encodeSectors,
   type JournalWrite,
   scanJournal,
+  sectorBuffer,
   sectorBytes,
   sectorCount,
-  sectorRoom,
 } from '../../../src/store/log/journal-sectors.ts'
 import { seeded } from '../../seed.ts'
 
 const fileSectors = 12
 
-/** Places writes as journal.ts does, in memory. */
+/** Lays out writes as journal.ts does, in memory. */
 class Disk {
   readonly files = [0, 1].map(() => new Uint8Array(fileSectors * sectorBytes))
-  /** Acknowledged and not home. */
+  /** Writes that are acknowledged and not checkpointed. */
   live: JournalWrite[] = []
   settled = 0
-  /** Where each sector of a live write is. */
-  places: { file: number; at: number; number: number }[] = []
+  /** The position of each sector of a live write. */
+  positions: { file: number; at: number; number: number }[] = []
   #number = 0
   #active = 0
   #at = 0
 
-  /** `reached` says which sectors do reach the disk; all of them unless given. */
+  /** `reached` selects the sectors that reach the disk; by default all do. */
   append(length: number, reached?: (sector: number) => boolean): JournalWrite {
     const count = sectorCount(length)
     if (this.#at + count > fileSectors) this.#turn()
     const number = ++this.#number
     const write = { number, bytes: contents(number, length) }
     const room = new Uint8Array(sectorCount(write.bytes.length) * sectorBytes)
-    const sectors = encodeSectors(write, sectorRoom(room))
+    const sectors = encodeSectors(write, sectorBuffer(room))
     for (let sector = 0; sector < count; sector++) {
       if (reached?.(sector) === false) continue
       const part = sectors.subarray(sector * sectorBytes, (sector + 1) * sectorBytes)
       const at = this.#at + sector
       this.files[this.#active]?.set(part, at * sectorBytes)
-      this.places.push({ file: this.#active, at, number })
+      this.positions.push({ file: this.#active, at, number })
     }
     this.#at += count
     if (reached === undefined) this.live.push(write)
@@ -55,7 +55,7 @@ class Disk {
   settle(number: number): void {
     this.settled = number
     this.live = this.live.filter(write => write.number > number)
-    this.places = this.places.filter(place => place.number > number)
+    this.positions = this.positions.filter(position => position.number > number)
     if (this.settled === this.#number) this.#at = 0
   }
 
@@ -63,7 +63,7 @@ class Disk {
     this.settle(this.#number)
   }
 
-  /** Like a start of log.ts: checkpoints everything, and continues after the last number. */
+  /** Like the startup in log.ts: checkpoints everything, and continues after the last number. */
   recover(lastNumber: number): void {
     this.#number = lastNumber
     this.#active = 0
@@ -73,7 +73,7 @@ class Disk {
   /** Switches to the other file while this one is checkpointed. */
   #turn(): void {
     const other = this.#active === 0 ? 1 : 0
-    if (this.places.some(({ file }) => file === other)) {
+    if (this.positions.some(({ file }) => file === other)) {
       this.settleAll()
       return
     }
@@ -87,7 +87,9 @@ class Disk {
   lagging = false
 
   settleAllBut(file: number): void {
-    const numbers = this.places.filter(place => place.file !== file).map(({ number }) => number)
+    const numbers = this.positions
+      .filter(position => position.file !== file)
+      .map(({ number }) => number)
     if (numbers.length > 0) this.settle(Math.max(...numbers))
   }
 }
@@ -121,7 +123,7 @@ const step = fc.oneof(
 )
 
 describe('after crashes at any write', () => {
-  test('a scan gives what was acknowledged, and what was not only when it is whole', () => {
+  test('a scan returns acknowledged writes, and others only if complete', () => {
     let torn = 0
     fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 60, size: 'max' }), steps => {
@@ -135,10 +137,10 @@ describe('after crashes at any write', () => {
           } else {
             const { length, reached, isTwice } = given
             const count = sectorCount(length)
-            const isThere = (sector: number) => ((reached >> sector) & 1) === 1
-            const write = disk.append(length, isThere)
+            const isOnDisk = (sector: number) => ((reached >> sector) & 1) === 1
+            const write = disk.append(length, isOnDisk)
             const { live, settled } = disk
-            const whole = Array.from({ length: count }, (_, sector) => sector).every(isThere)
+            const whole = Array.from({ length: count }, (_, sector) => sector).every(isOnDisk)
             if (!whole && reached % 2 ** count > 0) torn += 1
             for (const _start of isTwice ? [1, 2] : [1]) {
               const { writes, lastNumber } = scanJournal(disk.files, settled)
@@ -160,7 +162,7 @@ describe('after crashes at any write', () => {
   })
 })
 
-/** Three live writes, one of them of several sectors, over both files and over older writes. */
+/** Builds three live writes, one of several sectors, across both files and over older writes. */
 function threeLive(lastLength: number): Disk {
   const disk = new Disk()
   for (let write = 0; write < 30; write++) disk.append(write % 3 === 0 ? 700 : 100)
@@ -170,31 +172,31 @@ function threeLive(lastLength: number): Disk {
   return disk
 }
 
-describe('a bit that was flipped', () => {
+describe('a flipped bit', () => {
   test.each([
     ['one sector', 300],
     ['three sectors', 1200],
   ])(
-    'in a live write is found, the last of %s included, elsewhere it loses nothing',
+    'is detected in live writes, even the last of %s, and is harmless elsewhere',
     (_, length) => {
       const disk = threeLive(length)
       const { files, settled, live } = disk
       const before = scanJournal(files, settled)
       expect(before.writes).toEqual(live)
       const isLive = (file: number, byte: number) =>
-        disk.places.some(
-          place => place.file === file && place.at === Math.floor(byte / sectorBytes),
+        disk.positions.some(
+          position => position.file === file && position.at === Math.floor(byte / sectorBytes),
         )
       const missed: string[] = []
       let found = 0
       for (const [nth, file] of files.entries()) {
         for (let byte = 0; byte < file.length; byte++) {
-          // Every bit of the headers, one of each byte behind them.
+          // Flips every bit of the headers, and one bit of each byte after them.
           const bits = byte % sectorBytes < 20 ? [0, 1, 2, 3, 4, 5, 6, 7] : [byte % 8]
           for (const bit of bits) {
             const mask = 1 << bit
             file[byte] = (file[byte] ?? 0) ^ mask
-            const outcome = scanned(files, settled)
+            const outcome = tryScan(files, settled)
             file[byte] = (file[byte] ?? 0) ^ mask
             if (outcome === 'found') {
               found += 1
@@ -206,29 +208,29 @@ describe('a bit that was flipped', () => {
         }
       }
       expect(missed).toEqual([])
-      expect(found).toBeGreaterThanOrEqual(disk.places.length * (20 * 8 + 492))
+      expect(found).toBeGreaterThanOrEqual(disk.positions.length * (20 * 8 + 492))
     },
     30_000,
   )
 
-  test('in any journal that a sequence of writes leaves', () => {
+  test('is detected or harmless after any sequence of writes', () => {
     fc.assert(
       fc.property(
         fc.array(lengths, { minLength: 1, maxLength: 40, size: 'max' }),
         fc.nat(),
         fc.nat(7),
-        (all, place, bit) => {
+        (all, position, bit) => {
           const disk = new Disk()
           for (const length of all) disk.append(length)
           const { files, settled } = disk
           const before = scanJournal(files, settled)
-          const byte = place % (2 * fileSectors * sectorBytes)
+          const byte = position % (2 * fileSectors * sectorBytes)
           const nth = Math.floor(byte / (fileSectors * sectorBytes))
           const file = files[nth] as Uint8Array
           const at = byte % (fileSectors * sectorBytes)
           file[at] = (file[at] ?? 0) ^ (1 << bit)
-          const outcome = scanned(files, settled)
-          const isLive = disk.places.some(
+          const outcome = tryScan(files, settled)
+          const isLive = disk.positions.some(
             live => live.file === nth && live.at === Math.floor(at / sectorBytes),
           )
           if (isLive) expect(outcome).toBe('found')
@@ -239,7 +241,7 @@ describe('a bit that was flipped', () => {
     )
   })
 
-  test('in the write that a crash tore is found where it is read, and else changes nothing', () => {
+  test('in a torn write is detected if it is read, and is harmless otherwise', () => {
     for (let reached = 0; reached < 7; reached++) {
       const disk = threeLive(300)
       disk.append(1200, sector => ((reached >> sector) & 1) === 1)
@@ -247,7 +249,7 @@ describe('a bit that was flipped', () => {
       for (const file of files) {
         for (let byte = 0; byte < file.length; byte += 3) {
           file[byte] = (file[byte] ?? 0) ^ 0x10
-          const outcome = scanned(files, settled)
+          const outcome = tryScan(files, settled)
           file[byte] = (file[byte] ?? 0) ^ 0x10
           if (outcome !== 'found') expect(outcome.writes).toEqual(live)
         }
@@ -257,7 +259,7 @@ describe('a bit that was flipped', () => {
 })
 
 describe('a write that the disk lost', () => {
-  test('in the middle is found, whatever sectors of it', () => {
+  test('is detected in the middle, whichever of its sectors are lost', () => {
     fc.assert(
       fc.property(
         fc.array(lengths, { minLength: 1, maxLength: 20, size: 'max' }),
@@ -268,70 +270,70 @@ describe('a write that the disk lost', () => {
           const disk = new Disk()
           for (const length of before) disk.append(length)
           disk.settleAll()
-          // As a disk that lies: it says that it wrote, and gives back what was there before.
+          // The disk acknowledges the write, but returns the old contents.
           const older = disk.files.map(file => Uint8Array.from(file))
           for (const length of after) disk.append(length)
           const { live, settled } = disk
           if (live.length < 2) return
           const { number, bytes } = live[which % (live.length - 1)] as JournalWrite
-          const places = disk.places.filter(place => place.number === number)
+          const positions = disk.positions.filter(position => position.number === number)
           const isLost = (sector: number) => ((lost >> sector) & 1) === 1
-          if (!places.some((_, sector) => isLost(sector))) return
-          expect(places).toHaveLength(sectorCount(bytes.length))
-          for (const [sector, { file, at }] of places.entries()) {
+          if (!positions.some((_, sector) => isLost(sector))) return
+          expect(positions).toHaveLength(sectorCount(bytes.length))
+          for (const [sector, { file, at }] of positions.entries()) {
             if (!isLost(sector)) continue
             const [from, to] = [at * sectorBytes, (at + 1) * sectorBytes]
             disk.files[file]?.set(older[file]?.subarray(from, to) ?? [], from)
           }
-          expect(scanned(disk.files, settled)).toBe('found')
+          expect(tryScan(disk.files, settled)).toBe('found')
         },
       ),
       seeded(1000),
     )
   })
 
-  test('is named', () => {
+  test('is named in the error', () => {
     const disk = threeLive(300)
-    const { file, at } = disk.places[1] ?? { file: 0, at: 0 }
+    const { file, at } = disk.positions[1] ?? { file: 0, at: 0 }
     disk.files[file]?.fill(0, at * sectorBytes, (at + 1) * sectorBytes)
     expect(() => scanJournal(disk.files, disk.settled)).toThrow(
       /lacks write 32, but holds write 33: it is damaged.*new node/,
     )
   })
 
-  test('as the last one is as if it had never been', () => {
-    // No journal can tell it from one that was under way: only the acknowledgement knows.
+  test('is treated as never written if it was the last', () => {
+    // No journal can distinguish it from a write that was in progress.
     const disk = threeLive(300)
-    const { file, at } = disk.places.at(-1) ?? { file: 0, at: 0 }
+    const { file, at } = disk.positions.at(-1) ?? { file: 0, at: 0 }
     disk.files[file]?.fill(0, at * sectorBytes, (at + 1) * sectorBytes)
     expect(scanJournal(disk.files, disk.settled).writes).toEqual(disk.live.slice(0, -1))
   })
 })
 
-describe('a journal beside a log of another time', () => {
-  test('that is older is refused once what it lacks was written over', () => {
+describe('a journal with a log', () => {
+  test('that is older is refused once the writes it lacks are overwritten', () => {
     const disk = threeLive(300)
     for (let settled = 0; settled < disk.settled; settled++) {
-      const outcome = scanned(disk.files, settled)
+      const outcome = tryScan(disk.files, settled)
       if (outcome === 'found') continue
-      // All that followed is still there.
+      // All later writes are still there.
       expect(outcome.writes[0]?.number).toBe(settled + 1)
       expect(outcome.writes.at(-1)).toEqual(disk.live.at(-1) as JournalWrite)
     }
-    expect(scanned(disk.files, 0)).toBe('found')
+    expect(tryScan(disk.files, 0)).toBe('found')
   })
 
-  test('that is newer gives nothing again', () => {
+  test('that is newer replays nothing', () => {
     const disk = threeLive(300)
     for (const [nth, { number }] of disk.live.entries()) {
-      const outcome = scanned(disk.files, number)
+      const outcome = tryScan(disk.files, number)
       if (nth === 2) expect(outcome).toEqual({ writes: [], lastNumber: number })
     }
     expect(scanJournal(disk.files, 1000)).toEqual({ writes: [], lastNumber: 1000 })
   })
 })
 
-function scanned(files: readonly Uint8Array[], settled: number) {
+function tryScan(files: readonly Uint8Array[], settled: number) {
   try {
     return scanJournal(files, settled)
   } catch (error) {

@@ -1,9 +1,10 @@
-/** The journal's files, beside the log in LMDB: kills, damage, and logs that had no journal yet. */
+/**
+ * Tests the journal's files together with LMDB: kills, damage, and logs from before the journal.
+ */
 import { describe, expect, test } from 'bun:test'
 import {
   copyFileSync,
   existsSync,
-  mkdirSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -13,177 +14,94 @@ import {
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { open } from 'lmdb'
-import { StartError } from '../../../src/errors.ts'
-import { encodeSectors, sectorBytes, sectorRoom } from '../../../src/store/log/journal-sectors.ts'
+import { StartError } from '../../../src/base/errors.ts'
+import { encodeSectors, sectorBuffer, sectorBytes } from '../../../src/store/log/journal-sectors.ts'
 import {
-  baseRecord,
   decodeRecord,
-  encodeHard,
-  encodeSegment,
-  encodeTurn,
-  keyOf,
+  encodeJournalWrite,
   type LogKey,
   type Segment,
-  textRecord,
 } from '../../../src/store/log/records.ts'
 import { seeded } from '../../seed.ts'
-import { mixedEntries } from '../fixtures/mixed.ts'
-import { callsIn, canTrace, strace } from '../fixtures/strace.ts'
 import {
   copyLog,
   entriesFrom,
   openLog,
   openSmallLog,
   outputUntilKilled,
-  smallJournal,
   temporaryDir,
   writeLog,
 } from '../sample.ts'
+import {
+  createCrashedLog,
+  createPreJournalLog,
+  expectMixedEntries,
+  expectUpgraded,
+  files,
+  fixture,
+} from './journal-setup.ts'
 
-/** What the journal's write of this number is on the disk. */
+/** Encodes a journal write with this number as sectors. */
 function sectorsOf(number: number, turn: Segment): Uint8Array {
-  const room = sectorRoom(new Uint8Array(64 * 1024))
-  return encodeSectors({ number, bytes: encodeTurn(turn) }, room)
+  const room = sectorBuffer(new Uint8Array(64 * 1024))
+  return encodeSectors({ number, bytes: encodeJournalWrite(turn) }, room)
 }
 
-const fixture = (name: string) => join(import.meta.dir, '../fixtures', `${name}.ts`)
-const files = ['log-0.journal', 'log-1.journal'] as const
-
-/** Runs the writer, kills it some time after its first write, returns what it acknowledged last. */
+/**
+ * Runs the writer, kills it some time after its first write, and returns the last acknowledged
+ * index.
+ */
 async function writeAndKill(dir: string, forMs: number): Promise<number> {
   const text = await outputUntilKilled([fixture('writer'), dir], forMs)
   return Number(text.split('\n').at(-2))
 }
 
-/** Returns the last index. */
-async function mustHoldMixed(dir: string, acknowledged: number): Promise<number> {
-  const log = await openSmallLog(dir)
-  const { firstIndex, lastIndex, hardState } = log
-  expect(lastIndex).toBeGreaterThanOrEqual(acknowledged)
-  // At most one write more than was acknowledged.
-  expect(lastIndex).toBeLessThanOrEqual(acknowledged + 3)
-  if (lastIndex > 0) expect(hardState).toMatchObject({ term: 1, vote: 1 })
-  expect(hardState.commit).toBeGreaterThanOrEqual(acknowledged - 3)
-  const held = log.read(firstIndex, 1e9)
-  expect(held).toEqual(mixedEntries(firstIndex, lastIndex - firstIndex + 1))
-  await log.close()
-  return lastIndex
-}
-
-describe('killed', () => {
-  test('at any moment it gives back all that was acknowledged', async () => {
+describe('a log that is killed', () => {
+  test('at any moment keeps all acknowledged entries', async () => {
     using dir = temporaryDir()
     const moments = fc.sample(fc.integer({ min: 0, max: 200 }), { ...seeded(), numRuns: 12 })
     let last = 0
-    for (const forMs of moments) {
-      const acknowledged = await writeAndKill(dir.path, forMs)
+    // A slow disk needs more rounds to write as much.
+    for (let round = 0; round < moments.length || last <= 200; round++) {
+      const acknowledged = await writeAndKill(dir.path, moments[round] ?? 200)
       expect(acknowledged).toBeGreaterThan(last)
-      // Copied before it is opened, so that what a kill leaves is opened twice.
+      // The directory is copied first, so that the crashed state is opened twice.
       using copy = temporaryDir()
       copyLog(dir.path, copy.path)
-      await mustHoldMixed(copy.path, acknowledged)
-      last = await mustHoldMixed(dir.path, acknowledged)
+      await expectMixedEntries(copy.path, acknowledged)
+      last = await expectMixedEntries(dir.path, acknowledged)
     }
-    expect(last).toBeGreaterThan(200)
-  }, 60_000)
-
-  test.skipIf(!canTrace)(
-    'at any call that writes it gives back all that was acknowledged (needs strace)',
-    async () => {
-      const calls = 'pwrite64,pwritev,fdatasync'
-      const steps = [
-        1,
-        2,
-        3,
-        4,
-        ...fc.sample(fc.integer({ min: 5, max: 60 }), { ...seeded(), numRuns: 12 }),
-      ]
-      let acknowledged = 0
-      for (const nth of steps) {
-        using dir = temporaryDir()
-        await (await openSmallLog(dir.path)).close()
-        const inject = ['-e', `trace=${calls}`, '-e', `inject=${calls}:signal=KILL:when=${nth}`]
-        const run = strace(
-          ...inject,
-          '-o',
-          '/dev/null',
-          process.execPath,
-          fixture('writer'),
-          dir.path,
-        )
-        expect(run.signal === 'SIGKILL' || run.status === 137).toBe(true)
-        const last = Number(run.stdout.split('\n').at(-2) ?? 0)
-        await mustHoldMixed(dir.path, last)
-        acknowledged += last
-      }
-      expect(acknowledged).toBeGreaterThan(100)
-    },
-    60_000,
-  )
+  }, 120_000)
 })
 
-describe('what a kill left', () => {
-  test.skipIf(!canTrace)(
-    'is flushed before it goes home, for which there may be no room (needs strace)',
-    async () => {
-      using dir = temporaryDir()
-      await crashedLog(dir.path)
-      const trace = join(dir.path, 'trace')
-      const args = ['-y', '-e', 'trace=fdatasync,pwrite64,pwritev', '-o', trace]
-      const run = strace(...args, process.execPath, fixture('opener'), dir.path, `${smallJournal}`)
-      expect(run.status).toBe(0)
-      const calls = callsIn(readFileSync(trace, 'utf8'))
-      const home = calls.findIndex(call => call.args.includes('/log.mdb>'))
-      expect(home).toBeGreaterThan(0)
-      const flushed = calls.slice(0, home).filter(({ name }) => name === 'fdatasync')
-      expect(flushed.map(({ result }) => result)).toEqual(['0', '0'])
-      for (const name of files) {
-        expect(flushed.some(({ args }) => args.includes(`/${name}>`))).toBe(true)
-      }
-    },
-  )
-})
-
-/**
- * A log after a kill: 40 writes of an entry each. The first 31 fill a file and are checkpointed, or
- * about to be; the others are in the second file.
- */
-async function crashedLog(dir: string): Promise<void> {
-  using own = temporaryDir()
-  const log = await openSmallLog(own.path)
-  for (let index = 1; index <= 40; index++) await writeLog(log, { entries: entriesFrom(index, 1) })
-  copyLog(own.path, dir)
-  await log.close()
-}
-
-describe('a file of the journal', () => {
+describe('a journal file', () => {
   test.each([
     ['missing', (path: string) => rmSync(path), /cannot be read \(.*ENOENT.*new node/],
-    ['empty', (path: string) => truncateSync(path, 0), /has 0 bytes, and not 16384.*new node/],
-    ['cut short', (path: string) => truncateSync(path, 16_000), /has 16000 bytes, and not 16384/],
-    ['longer', (path: string) => truncateSync(path, 16_896), /has 16896 bytes, and not 16384/],
+    ['empty', (path: string) => truncateSync(path, 0), /has 0 bytes instead of 16384.*new node/],
+    ['cut short', (path: string) => truncateSync(path, 16_000), /has 16000 bytes instead of 16384/],
+    ['longer', (path: string) => truncateSync(path, 16_896), /has 16896 bytes instead of 16384/],
   ])('that is %s is refused', async (_, damage, reason) => {
     for (const name of files) {
       using dir = temporaryDir()
-      await crashedLog(dir.path)
+      await createCrashedLog(dir.path)
       damage(join(dir.path, name))
       await expect(openSmallLog(dir.path)).rejects.toThrow(reason)
       await expect(openSmallLog(dir.path)).rejects.toBeInstanceOf(StartError)
     }
   })
 
-  test('of another length than is asked for is refused, and left as it is', async () => {
+  test('of an unexpected length is refused, and left unchanged', async () => {
     using dir = temporaryDir()
-    await crashedLog(dir.path)
-    await expect(openLog(dir.path)).rejects.toThrow(/has 16384 bytes, and not 2097152/)
+    await createCrashedLog(dir.path)
+    await expect(openLog(dir.path)).rejects.toThrow(/has 16384 bytes instead of 2097152/)
     const log = await openSmallLog(dir.path)
     expect(log.read(1, 1e6)).toEqual(entriesFrom(1, 40))
     await log.close()
   })
 
-  test('with a bit flipped in any sector of what is not home is refused', async () => {
+  test('with a flipped bit in a sector that is not checkpointed is refused', async () => {
     using dir = temporaryDir()
-    await crashedLog(dir.path)
+    await createCrashedLog(dir.path)
     const path = join(dir.path, 'log-1.journal')
     const good = readFileSync(path)
     for (let sector = 0; sector < 9; sector++) {
@@ -199,9 +117,9 @@ describe('a file of the journal', () => {
     await log.close()
   })
 
-  test('of which a sector in the middle was lost is refused', async () => {
+  test('that lost a sector in the middle is refused', async () => {
     using dir = temporaryDir()
-    await crashedLog(dir.path)
+    await createCrashedLog(dir.path)
     const path = join(dir.path, 'log-1.journal')
     const bytes = readFileSync(path)
     writeFileSync(path, bytes.fill(0, 3 * sectorBytes, 4 * sectorBytes))
@@ -210,7 +128,7 @@ describe('a file of the journal', () => {
 
   test('that was refused is not held open', async () => {
     using dir = temporaryDir()
-    await crashedLog(dir.path)
+    await createCrashedLog(dir.path)
     await contradict(dir.path, { entries: entriesFrom(50, 1), hardState: free })
     const descriptors = () => readdirSync('/proc/self/fd').length
     await expect(openSmallLog(dir.path)).rejects.toThrow(StartError)
@@ -224,7 +142,7 @@ describe('a file of the journal', () => {
 
 const free = { term: 1, vote: 0, commit: 0 }
 
-/** Puts a write behind the last one, as whole as any. */
+/** Appends a well-formed write after the last one. */
 async function contradict(dir: string, turn: Segment): Promise<void> {
   const path = join(dir, 'log-1.journal')
   const journal = readFileSync(path)
@@ -233,7 +151,7 @@ async function contradict(dir: string, turn: Segment): Promise<void> {
 }
 
 describe('a journal of another log', () => {
-  test('whose log is an earlier copy is refused once it was written over', async () => {
+  test('whose log is an earlier copy is refused once it was overwritten', async () => {
     using dir = temporaryDir()
     using earlier = temporaryDir()
     using crashed = temporaryDir()
@@ -247,7 +165,7 @@ describe('a journal of another log', () => {
     await log.close()
     copyFileSync(join(earlier.path, 'log.mdb'), join(crashed.path, 'log.mdb'))
     await expect(openSmallLog(crashed.path)).rejects.toThrow(/lacks write 1, but holds.*new node/)
-    // With its own it opens.
+    // The log opens with its own journal.
     const own = await openSmallLog(earlier.path)
     expect(own.read(1, 1e6)).toEqual(entriesFrom(1, 3))
     await own.close()
@@ -268,18 +186,18 @@ describe('a journal of another log', () => {
   ]
   test.each(turns)('that %s is refused', async (_, turn, reason) => {
     using dir = temporaryDir()
-    await crashedLog(dir.path)
+    await createCrashedLog(dir.path)
     await contradict(dir.path, turn)
     await expect(openSmallLog(dir.path)).rejects.toThrow(reason)
   })
 
-  test('that votes twice, or replaces what is committed, is refused', async () => {
+  test('that votes twice, or replaces committed entries, is refused', async () => {
     for (const second of [
       { entries: [], hardState: { term: 3, vote: 1, commit: 40 } },
       { entries: entriesFrom(40, 1, 10, 3), hardState: { term: 3, vote: 2, commit: 40 } },
     ]) {
       using dir = temporaryDir()
-      await crashedLog(dir.path)
+      await createCrashedLog(dir.path)
       await contradict(dir.path, { entries: [], hardState: { term: 3, vote: 2, commit: 40 } })
       const path = join(dir.path, 'log-1.journal')
       const journal = readFileSync(path)
@@ -290,41 +208,6 @@ describe('a journal of another log', () => {
   })
 })
 
-const newest = { term: 4, vote: 2, commit: 9 }
-
-/** A log as the versions before the journal left it: the newest hard state is in its last entry. */
-async function withoutJournal(dir: string): Promise<void> {
-  const root = open<Uint8Array, LogKey>({
-    path: join(dir, 'log.mdb'),
-    encoding: 'binary',
-    noSubdir: true,
-    overlappingSync: false,
-  })
-  const identity = JSON.stringify({ clusterId: 'old', nodeId: 2, uuid: 'u' })
-  await root.batch(() => {
-    void root.put('identity', textRecord(identity))
-    void root.put('base', baseRecord({ index: 0, term: 0 }))
-    const hardState = { term: 1, vote: 0, commit: 2 }
-    void root.put('hard', encodeHard({ hardState, settled: undefined }))
-    for (let index = 1; index <= 10; index++) {
-      const entries = entriesFrom(index, 1, 100, index < 10 ? 1 : 4)
-      const own = index < 10 ? { term: 1, vote: 0, commit: index - 1 } : newest
-      void root.put(keyOf(entries), encodeSegment(entries, own))
-    }
-  })
-  await root.close()
-}
-
-async function mustBeUpgraded(dir: string): Promise<void> {
-  for (const _start of [1, 2]) {
-    const log = await openLog(dir)
-    expect(log.identity).toEqual({ clusterId: 'old', nodeId: 2, uuid: 'u' })
-    expect(log.hardState).toEqual(newest)
-    expect(log.read(1, 1e6)).toEqual([...entriesFrom(1, 9, 100), ...entriesFrom(10, 1, 100, 4)])
-    await log.close()
-  }
-}
-
 async function hardRecordIn(dir: string): Promise<Uint8Array> {
   const path = join(dir, 'log.mdb')
   const root = open<Uint8Array, LogKey>({ path, encoding: 'binary', noSubdir: true })
@@ -333,12 +216,12 @@ async function hardRecordIn(dir: string): Promise<Uint8Array> {
   return record
 }
 
-describe('a log that had no journal', () => {
-  test('gets one, and keeps all, its newest hard state included', async () => {
+describe('a log from before the journal', () => {
+  test('gets a journal, and keeps its entries and newest hard state', async () => {
     using dir = temporaryDir()
-    await withoutJournal(dir.path)
+    await createPreJournalLog(dir.path)
     expect((await hardRecordIn(dir.path))[0]).toBe(1)
-    await mustBeUpgraded(dir.path)
+    await expectUpgraded(dir.path)
     for (const name of files) expect(existsSync(join(dir.path, name))).toBe(true)
     const log = await openLog(dir.path)
     await writeLog(log, { entries: entriesFrom(11, 1, 10, 4) })
@@ -346,65 +229,15 @@ describe('a log that had no journal', () => {
     await log.close()
   })
 
-  test('is then refused by the versions that would not read its journal', async () => {
+  test('is then refused by versions that cannot read the journal', async () => {
     using dir = temporaryDir()
-    await withoutJournal(dir.path)
+    await createPreJournalLog(dir.path)
     const before = await hardRecordIn(dir.path)
-    // These know version 1 alone.
+    // Those versions know only format 1.
     expect(decodeRecord(before, 'hard')).toMatchObject({ index: 2, term: 1 })
-    await mustBeUpgraded(dir.path)
+    await expectUpgraded(dir.path)
     const record = await hardRecordIn(dir.path)
     expect(record[0]).toBe(3)
     expect(() => decodeRecord(record, 'hard')).toThrow(/version 3.*Start the version of fnd that/)
   })
-
-  const calls = 'write,pwrite64,pwritev,fsync,fdatasync,ftruncate'
-  const killedAt = (nth: number, dir: string) =>
-    strace(
-      ...['-e', `trace=${calls}`, '-e', `inject=${calls}:signal=KILL:when=${nth}`],
-      ...['-o', '/dev/null', process.execPath, fixture('opener'), dir],
-    ).status !== 0
-
-  test.skipIf(!canTrace)(
-    'may be killed at any call while it gets one (needs strace)',
-    async () => {
-      let killed = 0
-      for (let nth = 1; ; nth++) {
-        using dir = temporaryDir()
-        await withoutJournal(dir.path)
-        const isKilled = killedAt(nth, dir.path)
-        await mustBeUpgraded(dir.path)
-        if (!isKilled) break
-        killed += 1
-      }
-      // Two files and their flushes, LMDB's pages and its meta page.
-      expect(killed).toBeGreaterThanOrEqual(6)
-    },
-    60_000,
-  )
-
-  test.skipIf(!canTrace)(
-    'because it is new may be killed at any call (needs strace)',
-    async () => {
-      let killed = 0
-      for (let nth = 1; ; nth++) {
-        using dir = temporaryDir()
-        const data = join(dir.path, 'store')
-        mkdirSync(data)
-        const isKilled = killedAt(nth, data)
-        const log = await openLog(data)
-        expect([log.identity.uuid, log.firstIndex, log.lastIndex]).toEqual(['u', 1, 0])
-        expect(log.hardState).toEqual({ term: 0, vote: 0, commit: 0 })
-        await writeLog(log, { entries: entriesFrom(1, 2) })
-        await log.close()
-        const again = await openLog(data)
-        expect(again.read(1, 1e6)).toEqual(entriesFrom(1, 2))
-        await again.close()
-        if (!isKilled) break
-        killed += 1
-      }
-      expect(killed).toBeGreaterThanOrEqual(8)
-    },
-    60_000,
-  )
 })

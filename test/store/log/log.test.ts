@@ -28,7 +28,7 @@ function openTree(dir: string): Promise<LogTree> {
 }
 
 describe('the log', () => {
-  test('gives back what was written, after a restart too', async () => {
+  test('returns what was written, also after a restart', async () => {
     using dir = temporaryDir()
     await withFive(dir.path)
     const log = await openLog(dir.path)
@@ -40,7 +40,7 @@ describe('the log', () => {
     await log.close()
   })
 
-  test('takes short writes home together, and is cut and dropped amid that', async () => {
+  test('checkpoints small writes together, and can be truncated in between', async () => {
     using dir = temporaryDir()
     let log = await openSmallLog(dir.path)
     for (let index = 1; index <= 500; index++) {
@@ -49,13 +49,13 @@ describe('the log', () => {
     }
     expect(log.read(1, 1e6)).toEqual(entriesFrom(1, 500))
     await log.close()
-    // One for each file of the journal that was full, and one at the end.
+    // There is one segment for each full journal file, and one for the rest.
     expect((await segmentsIn(dir.path)).length).toBeGreaterThan(10)
     expect((await segmentsIn(dir.path)).length).toBeLessThanOrEqual(500 / 31 + 1)
 
     log = await openSmallLog(dir.path)
     expect(log.read(1, 1e6)).toEqual(entriesFrom(1, 500))
-    // Another leader's entries, then old ones leave by whole segments.
+    // Another leader's entries are written, then old ones are dropped by whole segments.
     await writeLog(log, { entries: entriesFrom(400, 2, 10, 2) })
     const kept = [...entriesFrom(1, 399), ...entriesFrom(400, 2, 10, 2)]
     expect(log.read(1, 1e6)).toEqual(kept)
@@ -104,7 +104,7 @@ describe('the log', () => {
     await again.close()
   })
 
-  test('lives beside databases of other parts in the same environment', async () => {
+  test('shares its LMDB environment with other databases', async () => {
     using dir = temporaryDir()
     const names = ['0', 'a', 'entr', 'queue', 'zzz']
     const openOthers = () => {
@@ -125,7 +125,7 @@ describe('the log', () => {
     await log.close()
   })
 
-  test('is read as it was until a write is done, also what that write removes', async () => {
+  test('returns the old contents until a write completes, even entries it drops', async () => {
     using dir = temporaryDir()
     const log = await openSmallLog(dir.path)
     for (let last = 5; last <= 150; last += 5) {
@@ -133,7 +133,7 @@ describe('the log', () => {
       // A write of this size goes straight to LMDB, and is then read from its file.
       const entries = entriesFrom(last - 4, 5, 60_000)
       const written = writeLog(log, { entries, hardState, dropThrough: last - 40 })
-      // Meanwhile the transaction is over, and nobody was told.
+      // The transaction has committed meanwhile, but its callback has not run.
       await new Promise(setImmediate)
       Bun.sleepSync(15)
       if (last > 5) expect(log.read(log.firstIndex, 1).length).toBe(1)
@@ -143,7 +143,7 @@ describe('the log', () => {
     await log.close()
   })
 
-  test('is read as it was while what it holds goes home and old entries leave', async () => {
+  test('returns consistent entries during checkpoints and truncation', async () => {
     using dir = temporaryDir()
     const log = await openSmallLog(dir.path)
     const firsts = new Set<number>()
@@ -164,10 +164,10 @@ describe('the log', () => {
     await log.close()
   })
 
-  test('drops nothing that the hard state on the disk has not committed', async () => {
+  test('drops only entries that the hard state on disk has committed', async () => {
     using dir = temporaryDir()
     const log = await openSmallLog(dir.path)
-    // At home, but not known to be committed; then the journal gets full.
+    // The entries are checkpointed but not known to be committed; then the journal fills up.
     const kept = { term: 1, vote: 1, commit: 0 }
     await writeLog(log, { entries: entriesFrom(1, 5, 2000), hardState: kept })
     for (let write = 0; write < 31; write++) await writeLog(log, {})
@@ -180,7 +180,7 @@ describe('the log', () => {
       copyLog(dir.path, crashed.path)
       const tree = await openTree(crashed.path)
       expect(tree.firstIndex - 1).toBeLessThanOrEqual(tree.hardState.commit)
-      settled = tree.settled ?? 0
+      settled = tree.checkpointed ?? 0
       await tree.close()
     }
     await log.close()
@@ -189,7 +189,7 @@ describe('the log', () => {
     await again.close()
   })
 
-  test('an empty log knows where it is', async () => {
+  test('an empty log keeps its position', async () => {
     using dir = temporaryDir()
     await withFive(dir.path)
     const log = await openLog(dir.path)
@@ -213,21 +213,23 @@ describe('the log', () => {
   test('drops old entries by whole segments', async () => {
     using dir = temporaryDir()
     /** Old entries are removed by a checkpoint, such as the one at close. */
-    const writeHome = async (write: Partial<LogWrite>) => {
+    const writeAndCheckpoint = async (write: Partial<LogWrite>) => {
       const log = await openLog(dir.path)
       await writeLog(log, write)
       await log.close()
       return [log.firstIndex, log.lastIndex]
     }
-    await writeHome({ entries: entriesFrom(1, 5) })
-    await writeHome({ entries: entriesFrom(6, 5) })
-    expect(await writeHome({ entries: entriesFrom(11, 1), dropThrough: 8 })).toEqual([6, 11])
+    await writeAndCheckpoint({ entries: entriesFrom(1, 5) })
+    await writeAndCheckpoint({ entries: entriesFrom(6, 5) })
+    expect(await writeAndCheckpoint({ entries: entriesFrom(11, 1), dropThrough: 8 })).toEqual([
+      6, 11,
+    ])
     const log = await openLog(dir.path)
     for (let first = 12; first < 30_000; first += 1000) {
       await writeLog(log, { entries: entriesFrom(first, 1000, 1) })
     }
     await log.close()
-    expect(await writeHome({ dropThrough: 29_000 })).toEqual([28_012, 30_011])
+    expect(await writeAndCheckpoint({ dropThrough: 29_000 })).toEqual([28_012, 30_011])
   })
 
   test('calls back in a later turn', async () => {
@@ -247,13 +249,13 @@ describe('the log', () => {
     ['a gap', { entries: entriesFrom(7, 1) }, /without gaps/],
     ['a gap inside', { entries: [...entriesFrom(6, 1), ...entriesFrom(8, 1)] }, /without gaps/],
     ['what is committed', { entries: entriesFrom(3, 1, 1, 9) }, /never overwritten/],
-    ['a term that falls', { entries: entriesFrom(6, 1, 1, 0) }, /terms never fall/],
+    ['a term that falls', { entries: entriesFrom(6, 1, 1, 0) }, /terms never decrease/],
     ['a lower term', { hardState: { term: 0, vote: 1, commit: 3 } }, /no term, commit or vote/],
     ['a lower commit', { hardState: { term: 1, vote: 1, commit: 2 } }, /no term, commit or vote/],
     ['a second vote', { hardState: { term: 1, vote: 2, commit: 3 } }, /no term, commit or vote/],
     ['a snapshot of long ago', { reset: { index: 2, term: 1, data: 's' } }, /no snapshot undoes/],
   ]
-  test.each(refused)('does not write %s', async (_, write, truth) => {
+  test.each(refused)('refuses to write %s', async (_, write, truth) => {
     using dir = temporaryDir()
     await withFive(dir.path)
     const log = await openLog(dir.path)
@@ -267,8 +269,8 @@ describe('the log', () => {
 
   test.each([
     ['into the journal', 10],
-    ['home at once', 5000],
-  ])('is closed after the write that is under way, %s', async (_, length) => {
+    ['written straight to LMDB', 5000],
+  ])('closes after the write in progress, %s', async (_, length) => {
     using dir = temporaryDir()
     const log = await openSmallLog(dir.path)
     await writeLog(log, { entries: entriesFrom(1, 1) })
@@ -280,7 +282,7 @@ describe('the log', () => {
     await again.close()
   })
 
-  test('takes one write at a time', async () => {
+  test('accepts one write at a time', async () => {
     using dir = temporaryDir()
     const log = await openLog(dir.path)
     const first = writeLog(log, { entries: entriesFrom(1, 1) })

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import type { Entry } from '../../../src/raft/types.ts'
-import { decodeTurn, encodeTurn } from '../../../src/store/log/records.ts'
+import type { Entry } from '../../../src/raft/core/types.ts'
+import { decodeJournalWrite, encodeJournalWrite } from '../../../src/store/log/records.ts'
 import { seeded } from '../../seed.ts'
 
 const length = fc.oneof(fc.nat(300), fc.integer({ min: 16_000, max: 17_000 }))
@@ -12,20 +12,22 @@ const turn = fc
     hardState: { term: 7, vote, commit: first - 1 },
     entries: entries.map(
       ([size, value, kind], at): Entry => ({
-        ...{ index: first + at, term: 3, kind },
+        index: first + at,
+        term: 3,
+        kind,
         bytes: new Uint8Array(size).fill(value),
       }),
     ),
   }))
 
-test('a turn comes out as it went in, whatever is written and read after it', () => {
+test('a journal write round-trips, unaffected by later encoding and decoding', () => {
   fc.assert(
     fc.property(turn, turn, (one, other) => {
-      const record = encodeTurn(one)
-      const decoded = decodeTurn(record, 'one')
-      decodeTurn(encodeTurn(other), 'other')
+      const record = encodeJournalWrite(one)
+      const decoded = decodeJournalWrite(record, 'one')
+      decodeJournalWrite(encodeJournalWrite(other), 'other')
       expect(decoded).toEqual(one)
-      expect(decodeTurn(record, 'one')).toEqual(one)
+      expect(decodeJournalWrite(record, 'one')).toEqual(one)
     }),
     seeded(),
   )

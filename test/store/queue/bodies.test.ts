@@ -17,18 +17,18 @@ async function textOf(bodies: Bodies): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bodies.read(hash))).toString()
 }
 
-test('a body is kept under its hash, once', async () => {
+test('a body is stored once, under its hash', async () => {
   using dir = temporaryDir()
   const bodies = new Bodies(dir.path, () => false)
-  expect(bodies.keep(hash)).toBe(false)
+  expect(bodies.touch(hash)).toBe(false)
   expect(await bodies.put(inPieces(), 100)).toEqual({ hash, bytes: content.length })
   expect(await bodies.put(inPieces(), 100)).toEqual({ hash, bytes: content.length })
   expect(await textOf(bodies)).toBe('a long body')
-  expect([bodies.keep(hash), bodies.sizeOf(hash)]).toEqual([true, content.length])
+  expect([bodies.touch(hash), bodies.sizeOf(hash)]).toEqual([true, content.length])
   expect(bodies.sizeOf('../lock.db')).toBeUndefined()
 })
 
-test('one that is too long, or another than expected, leaves nothing', async () => {
+test('a body that is too long, or fails its check, leaves nothing', async () => {
   using dir = temporaryDir()
   const bodies = new Bodies(dir.path, () => false)
   await expect(bodies.put(inPieces(), 5)).rejects.toMatchObject({ code: 'request-too-large' })
@@ -39,7 +39,7 @@ test('one that is too long, or another than expected, leaves nothing', async () 
   expect(readdirSync(dir.path, { recursive: true })).toEqual(['drafts'])
 })
 
-test('what no call needs goes after a while', async () => {
+test('bodies that no call needs are removed after a while', async () => {
   using dir = temporaryDir()
   const used = new Set([hash])
   const bodies = new Bodies(dir.path, name => used.has(name))
@@ -49,7 +49,7 @@ test('what no call needs goes after a while', async () => {
   await bodies.collect(1000)
   expect(existsSync(path)).toBe(true)
   used.clear()
-  expect(bodies.keep(hash)).toBe(true)
+  expect(bodies.touch(hash)).toBe(true)
   await bodies.collect(1000)
   expect(existsSync(path)).toBe(true)
   utimesSync(path, 1, 1)

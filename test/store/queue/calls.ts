@@ -21,14 +21,23 @@ export function aCall(id: string, changes: Partial<NewCall> = {}): NewCall {
 
 export function anEnd(id: string, changes: Partial<AttemptEnd> = {}): AttemptEnd {
   return {
-    ...{ id, attempt: 1, outcome: 'done', dueMs: 0, keepMs: 3_600_000, startedMs: 1, endedMs: 2 },
-    ...{ nodeId: 1, status: 200, error: '', followUps: [] },
+    id,
+    attempt: 1,
+    outcome: 'done',
+    dueMs: 0,
+    keepMs: 3_600_000,
+    startedMs: 1,
+    endedMs: 2,
+    nodeId: 1,
+    status: 200,
+    error: '',
+    followUps: [],
     answer: { head: encoder.encode('{}'), body: encoder.encode(`answer to ${id}`) },
     ...changes,
   }
 }
 
-/** A store of a cluster whose members all know the queue. */
+/** Opens a store in a cluster whose members all support the queue. */
 export async function openQueueing(
   dataDir: string,
   options: Partial<StoreOptions> = {},
@@ -38,7 +47,7 @@ export async function openQueueing(
   }
   const store = await openAlone({ dataDir, onFatal, ...options })
   if (store.state.clusterVersion() < commandVersion) {
-    await store.state.proposeHere({ type: 'cluster.version', version: commandVersion })
+    await store.state.proposeLocally({ type: 'cluster.version', version: commandVersion })
   }
   return store
 }

@@ -1,4 +1,4 @@
-/** A process that keeps calls, killed amid its work. */
+/** Tests killing a process while it enqueues calls. */
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import fc from 'fast-check'
@@ -8,13 +8,13 @@ import { openQueueing } from './calls.ts'
 
 const keeper = join(import.meta.dir, '../fixtures/keeper.ts')
 
-test('kill -9 loses no call that was kept, and no end', async () => {
+test('kill -9 loses no acknowledged call or result', async () => {
   using dir = temporaryDir()
   const moments = fc.sample(fc.integer({ min: 0, max: 500 }), { ...seeded(), numRuns: 8 })
   const kept: string[] = []
   const ended = new Set<string>()
   for (const [round, forMs] of moments.entries()) {
-    // Every other time the log is cut behind what is flushed, all the time.
+    // In every other round, the log is continually truncated up to the flushed index.
     const trailing = round % 2 === 0 ? '10' : '10000'
     const text = await outputUntilKilled([keeper, dir.path, `r${round}`, trailing], forMs)
     for (const line of text.split('\n').slice(1, -1)) {
@@ -26,7 +26,7 @@ test('kill -9 loses no call that was kept, and no end', async () => {
     const { queue } = store
     for (const id of kept) {
       const state = queue.call(id)?.state
-      // An end may be there of which nobody was told.
+      // A result may be stored without having been acknowledged.
       if (ended.has(id)) expect(`${id} ${state}`).toBe(`${id} done`)
       else expect(['waiting', 'done']).toContain(state ?? 'lost')
       expect(queue.call(`${id}-second`)?.state).toBe('waiting')

@@ -1,10 +1,10 @@
-/** The queue's records in memory: what a crash leaves is what was written whole. */
-import type { FndError } from '../../../src/errors.ts'
+/** The queue's records in memory. A crash keeps only completed writes. */
+import type { FndError } from '../../../src/base/errors.ts'
 import type { QueueRecords, RecordWrite } from '../../../src/store/queue/ports.ts'
 
 export class MemoryRecords implements QueueRecords {
   readonly rows = new Map<string, Uint8Array>()
-  /** Ends the write that is under way, with an error or well. */
+  /** Completes the write in progress, with or without an error. */
   finish: ((error?: FndError) => void) | undefined
 
   get(key: string): Uint8Array | undefined {

@@ -1,10 +1,10 @@
-/** The queue as anybody would write it who has few calls and much time: a list, searched whole. */
+/** A naive model of the queue: a list that is searched linearly. */
 import type {
   AttemptEnd,
   ChangeResult,
   Content,
-  KeepResult,
-  Kept,
+  EnqueuedCall,
+  EnqueueResult,
   Limits,
   NewCall,
   QueueCommand,
@@ -39,19 +39,19 @@ export class NaiveQueue {
   }
 
   /** Bytes that cannot be evicted. */
-  get #firmBytes(): number {
-    const firm = new NaiveQueue()
-    firm.calls = this.calls.filter(call => isOpen(call) || call.state === 'failed')
-    return firm.bytes
+  get #unevictableBytes(): number {
+    const unevictable = new NaiveQueue()
+    unevictable.calls = this.calls.filter(call => isOpen(call) || call.state === 'failed')
+    return unevictable.bytes
   }
 
-  /** Hashes of those that calls need. */
+  /** Hashes of the files that calls need. */
   get files(): string[] {
     const all = this.calls.flatMap(({ given, answer }) => [given.request.file, answer?.file])
     return [...new Set(all.flatMap(file => file?.hash ?? []))].sort()
   }
 
-  /** Ids in the order in which they are given out. */
+  /** Returns ids in dispatch order. */
   due(fnId: string, nowMs: number): string[] {
     return this.calls
       .filter(call => call.state === 'waiting' && call.given.fnId === fnId && call.dueMs <= nowMs)
@@ -91,13 +91,13 @@ export class NaiveQueue {
     }
   }
 
-  #keep(given: readonly NewCall[], limits: Limits): KeepResult {
+  #keep(given: readonly NewCall[], limits: Limits): EnqueueResult {
     const before = { calls: this.calls, keys: this.keys, seq: this.#lastSeq }
-    const room = limits.bytesMax - this.#firmBytes
+    const room = limits.bytesMax - this.#unevictableBytes
     const bytesBefore = this.bytes
     this.calls = [...this.calls]
     this.keys = [...this.keys]
-    const kept: Kept[] = []
+    const kept: EnqueuedCall[] = []
     let added = 0
     for (const [at, call] of given.entries()) {
       const found = this.#keepOne(call, limits, room - added)
@@ -118,7 +118,7 @@ export class NaiveQueue {
     call: NewCall,
     limits: Limits,
     room: number,
-  ): Kept | (KeepResult & { ok: false })['reason'] {
+  ): EnqueuedCall | (EnqueueResult & { ok: false })['reason'] {
     const { id, fnId, idempotency } = call
     const earlier = this.keys.find(({ key }) => key === idempotency?.key)
     if (earlier !== undefined && earlier.request !== idempotency?.request) return 'key-reused'
@@ -134,11 +134,16 @@ export class NaiveQueue {
       if (this.keys.length >= limits.idempotencyMax) return 'idempotency-full'
       this.keys.push({ ...idempotency, id, untilMs: this.nowMs + dayMs })
     }
-    const made: NaiveCall = {
+    const created: NaiveCall = {
       given: call,
-      ...{ state: 'held', seq: 0, dueMs: call.dueMs, attempt: 1, untilMs: 0, answer: undefined },
+      state: 'held',
+      seq: 0,
+      dueMs: call.dueMs,
+      attempt: 1,
+      untilMs: 0,
+      answer: undefined,
     }
-    this.#enter(made)
+    this.#enter(created)
     return { id, isNew: true }
   }
 
@@ -169,7 +174,8 @@ export class NaiveQueue {
         call.dueMs = Math.max(end.dueMs, this.nowMs)
         return 'ok'
       }
-      if (end.outcome === 'done' || this.#firmBytes <= limits.bytesMax / 2) call.answer = end.answer
+      if (end.outcome === 'done' || this.#unevictableBytes <= limits.bytesMax / 2)
+        call.answer = end.answer
       this.#finish(call, end.outcome, end.keepMs)
       for (const next of end.followUps) this.#keepOne({ ...next, waitingMax: 1e9 }, noLimits, 1e9)
       return 'ok'

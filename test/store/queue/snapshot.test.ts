@@ -1,4 +1,4 @@
-/** Snapshots, backups and a cluster begun anew hold the queue beside the state. */
+/** Tests that snapshots, backups and recovery include the queue as well as the state. */
 import { expect, test } from 'bun:test'
 import { copyFileSync, mkdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ const identity = { clusterId: 'anew', uuid: 'u' }
 
 async function fill(store: Store): Promise<void> {
   const { queue } = store
-  await store.state.proposeHere({ type: 'app.create', app: anApp('A') })
+  await store.state.proposeLocally({ type: 'app.create', app: anApp('A') })
   const calls = Array.from({ length: 300 }, (_, nth) => aCall(`c${nth}`))
   await queue.propose({ type: 'keep', atMs: 1000, limits, calls })
   await queue.propose({ type: 'end', atMs: 1001, limits, ends: [anEnd('c7')] })
@@ -24,11 +24,11 @@ function mustBeFull({ queue, state }: Store): void {
   expect(state.app('A')?.id).toBe('A')
   expect(queue.totals).toMatchObject({ waiting: 299, done: 1 })
   expect(queue.due('f', 2000, 1000)).toHaveLength(299)
-  expect(Buffer.from(queue.answer('c7')?.body ?? []).toString()).toBe('answer to c7')
+  expect(Buffer.from(queue.response('c7')?.body ?? []).toString()).toBe('answer to c7')
   expect(Buffer.from(queue.request('c299')?.body ?? []).toString()).toBe('body of c299')
 }
 
-async function mustGoOn(store: Store): Promise<void> {
+async function expectUsable(store: Store): Promise<void> {
   const { queue } = store
   const given = { type: 'keep' as const, atMs: 3000, limits, calls: [aCall('later')] }
   expect((await queue.propose(given)).result).toEqual({
@@ -38,7 +38,7 @@ async function mustGoOn(store: Store): Promise<void> {
   expect(queue.totals.waiting).toBe(300)
 }
 
-test('a snapshot brings both to another node', async () => {
+test('a snapshot transfers the state and the queue to another node', async () => {
   using from = temporaryDir()
   using to = temporaryDir()
   await using store = await openQueueing(from.path)
@@ -56,7 +56,7 @@ test('a snapshot brings both to another node', async () => {
   expect(other.status().stateHash).toBe(store.status().stateHash)
 }, 60_000)
 
-test('without calls it is the database alone, as versions without a queue know it', async () => {
+test('a snapshot without calls is only the database, as older versions expect', async () => {
   using dir = temporaryDir()
   await using store = await openQueueing(dir.path)
   await using snapshot = await store.snapshots.take()
@@ -64,7 +64,7 @@ test('without calls it is the database alone, as versions without a queue know i
   expect(snapshot.bytes).toBe(statSync(snapshot.path).size)
 })
 
-test('a backup restores both, and the log goes on behind them', async () => {
+test('a backup restores the state and the queue, and the log continues', async () => {
   using from = temporaryDir()
   using to = temporaryDir()
   await using store = await openQueueing(from.path)
@@ -77,10 +77,10 @@ test('a backup restores both, and the log goes on behind them', async () => {
   await using restored = await openQueueing(dataDir)
   mustBeFull(restored)
   expect(restored.queue.bodies.sizeOf(hash)).toBe(bytes)
-  await mustGoOn(restored)
+  await expectUsable(restored)
 }, 60_000)
 
-test('a cluster that is begun anew from one node has both', async () => {
+test('a cluster recovered from one node has the state and the queue', async () => {
   using dir = temporaryDir()
   const store = await openQueueing(dir.path)
   await fill(store)
@@ -89,7 +89,7 @@ test('a cluster that is begun anew from one node has both', async () => {
   await recoverStore({ storeDir: join(dir.path, 'store'), ...identity })
   await using recovered = await openQueueing(dir.path)
   mustBeFull(recovered)
-  await mustGoOn(recovered)
+  await expectUsable(recovered)
 }, 60_000)
 
 async function* inPieces(text: string): AsyncGenerator<Uint8Array> {

@@ -10,8 +10,8 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { Bundles } from '../../../src/store/bundles.ts'
-import { DataLock } from '../../../src/store/lock.ts'
+import { Bundles } from '../../../src/store/bundles/bundles.ts'
+import { DataLock } from '../../../src/store/disk/lock.ts'
 import { openStore } from '../../../src/store/replica.ts'
 import {
   type BackupPart,
@@ -33,7 +33,7 @@ const parts = [
 ]
 const invalid = { code: 'backup-invalid', status: 400 }
 
-/** A backup of a state of two apps. */
+/** Creates a backup of a state with two apps. */
 async function backup(dir: string, more: readonly BackupPart[] = []) {
   const database = join(dir, 'state.db')
   using db = new StateDb(database)
@@ -50,8 +50,8 @@ async function* inPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < bytes.length; at += 10_000) yield bytes.subarray(at, at + 10_000)
 }
 
-/** The backup with its files changed by hand. */
-async function repacked(dir: string, bytes: Uint8Array, change: (folder: string) => void) {
+/** Unpacks the backup, changes its files, and packs it again. */
+async function repack(dir: string, bytes: Uint8Array, change: (folder: string) => void) {
   const folder = join(dir, `changed-${readdirSync(dir).length}`)
   mkdirSync(folder)
   writeFileSync(join(dir, 'backup.tar'), bytes)
@@ -63,7 +63,7 @@ async function repacked(dir: string, bytes: Uint8Array, change: (folder: string)
 }
 
 describe('a backup', () => {
-  test('is a tar that other tools read and check', async () => {
+  test('is a tar that other tools can read and verify', async () => {
     using dir = temporaryDir()
     const { bytes, taken } = await backup(dir.path)
     const folder = join(dir.path, 'folder')
@@ -82,7 +82,7 @@ describe('a backup', () => {
     expect(readFileSync(join(folder, 'cluster/ca.key'), 'utf8')).toBe('another\n')
   })
 
-  test('becomes a data directory of one member of another cluster', async () => {
+  test('is restored as the only member of a new cluster', async () => {
     using dir = temporaryDir()
     const { bytes, stateHash } = await backup(dir.path)
     const dataDir = join(dir.path, 'data')
@@ -102,13 +102,13 @@ describe('a backup', () => {
     const log = await openLog(join(dataDir, 'store'))
     expect(log.identity).toEqual({ clusterId: 'new', nodeId: 1, uuid: 'fresh' })
     await log.close()
-    // And serves.
+    // The restored store accepts changes.
     await using store = await openAlone({ dataDir, onFatal: () => undefined })
     const outcome = await store.state.propose({ type: 'app.create', app: anApp('C') })
     expect(outcome).toMatchObject({ ok: true })
   })
 
-  test('brings bundles along, which are there again as they were deployed', async () => {
+  test('includes bundles, which are restored as they were deployed', async () => {
     using dir = temporaryDir()
     const tar = await tarOf([['big.bin', Buffer.alloc(3_000_000, 7)]])
     const hash = nameOf(tar)
@@ -120,28 +120,28 @@ describe('a backup', () => {
     ])
     await using bundles = new Bundles(join(dataDir, 'bundles'))
     expect(readFileSync(join(bundles.get(hash)?.dir ?? '', 'big.bin'))[9]).toBe(7)
-    expect(bundles.keep(hash)).toBe(true)
+    expect(bundles.touch(hash)).toBe(true)
     const chunks: Uint8Array[] = []
     for await (const chunk of bundles.tar(hash)?.chunks ?? []) chunks.push(chunk)
     expect(Buffer.concat(chunks).equals(tar)).toBe(true)
   })
 
-  test('of a file that was damaged on this node does not end as if it were whole', async () => {
+  test('fails if a local file is damaged', async () => {
     using dir = temporaryDir()
     const tar = await tarOf([['a', Buffer.alloc(100_000, 7)]])
     const damaged = Buffer.from(tar)
-    spoilBytes(damaged)
+    corruptBytes(damaged)
     const part = partOfBundle(nameOf(tar), tar.length, () => inPieces(damaged))
     await expect(backup(dir.path, [part])).rejects.toMatchObject({ code: 'backup-failed' })
   })
 
-  test('whose restoring broke off is restored again, and not started before', async () => {
+  test('whose restore was interrupted must be restored again before a start', async () => {
     using dir = temporaryDir()
     const { bytes } = await backup(dir.path)
     const dataDir = join(dir.path, 'data')
     const identity = { clusterId: 'new', uuid: 'fresh' }
     await restoreBackup(inPieces(bytes), dataDir, identity)
-    // As if the process had ended between its last two steps.
+    // Simulates a crash between the last two steps.
     mkdirSync(join(dataDir, '.restoring', 'store'), { recursive: true })
     const starting = openStore({ dataDir, onFatal: () => undefined })
     await expect(starting).rejects.toThrow(/run fnd restore again/)
@@ -168,7 +168,7 @@ describe('a backup', () => {
     await restoreBackup(inPieces(bytes), dataDir, { clusterId: 'c', uuid: 'u' })
   })
 
-  test('is not restored over anything', async () => {
+  test('is not restored over existing data', async () => {
     using dir = temporaryDir()
     const { bytes } = await backup(dir.path)
     const refused = restoreBackup(inPieces(bytes), dir.path, { clusterId: 'c', uuid: 'u' })
@@ -177,25 +177,25 @@ describe('a backup', () => {
   })
 
   const changes: [string, (folder: string) => void][] = [
-    ['a byte of the state', folder => spoil(join(folder, 'store/state.db'))],
-    ['a byte of a secret', folder => spoil(join(folder, 'secrets.key'))],
-    ['a byte of its head', folder => spoil(join(folder, 'backup.json'))],
+    ['a byte of the state', folder => corruptFile(join(folder, 'store/state.db'))],
+    ['a byte of a secret', folder => corruptFile(join(folder, 'secrets.key'))],
+    ['a byte of its head', folder => corruptFile(join(folder, 'backup.json'))],
     ['a file too few', folder => spawnSync('rm', [join(folder, 'secrets.key')])],
     ['a file too many', folder => writeFileSync(join(folder, 'more'), 'x')],
     ['no head', folder => spawnSync('rm', [join(folder, 'backup.json')])],
-    ['a later format', folder => newHead(folder, { format: 2 })],
+    ['a later format', folder => newHead(folder, { format: 3 })],
     ['a head of another state', folder => newHead(folder, { index: 3 })],
-    ['a head that is no JSON', folder => newText(folder, 'hello')],
+    ['a head that is not JSON', folder => newText(folder, 'hello')],
   ]
   test.each(changes)('with %s is refused, and leaves nothing', async (_, change) => {
     using dir = temporaryDir()
     const { bytes } = await backup(dir.path)
-    const bad = await repacked(dir.path, bytes, change)
+    const bad = await repack(dir.path, bytes, change)
     const dataDir = join(dir.path, 'data')
     const refused = restoreBackup(inPieces(bad), dataDir, { clusterId: 'c', uuid: 'u' })
     await expect(refused).rejects.toMatchObject(invalid)
     expect(existsSync(dataDir)).toBe(false)
-    // What was there before stays.
+    // The previous contents are kept.
     mkdirSync(dataDir)
     mkdirSync(join(dataDir, 'lost+found'))
     const again = restoreBackup(inPieces(bad), dataDir, { clusterId: 'c', uuid: 'u' })
@@ -203,7 +203,7 @@ describe('a backup', () => {
     expect(readdirSync(dataDir)).toEqual(['lost+found'])
   })
 
-  test('that is cut short anywhere is refused', async () => {
+  test('that is truncated anywhere is refused', async () => {
     using dir = temporaryDir()
     const { bytes } = await backup(dir.path)
     for (const part of [0, 0.01, 0.3, 0.6, 0.97]) {
@@ -214,7 +214,7 @@ describe('a backup', () => {
     }
   })
 
-  test('whose reader goes away ends', async () => {
+  test('stops when its reader cancels', async () => {
     using dir = temporaryDir()
     const database = join(dir.path, 'state.db')
     using db = new StateDb(database)
@@ -230,7 +230,7 @@ describe('a backup', () => {
   })
 })
 
-test('a backup whose snapshot is gone does not end as if it were whole', async () => {
+test('a backup fails if its snapshot is gone', async () => {
   using dir = temporaryDir()
   const { taken } = await backup(dir.path)
   const reading = async () => {
@@ -239,14 +239,14 @@ test('a backup whose snapshot is gone does not end as if it were whole', async (
   await expect(reading()).rejects.toThrow(/ENOENT/)
 })
 
-function spoilBytes(bytes: Uint8Array): void {
+function corruptBytes(bytes: Uint8Array): void {
   const at = bytes.length >> 1
   bytes[at] = (bytes[at] ?? 0) ^ 1
 }
 
-function spoil(path: string): void {
+function corruptFile(path: string): void {
   const bytes = readFileSync(path)
-  spoilBytes(bytes)
+  corruptBytes(bytes)
   writeFileSync(path, bytes)
 }
 

@@ -14,7 +14,7 @@ function open(dir: string) {
   const db = new StateDb(database)
   const add = (name: string) =>
     db.apply([entryOf(db.appliedIndex + 1, { type: 'app.create', app: anApp(name) }, 7)])
-  /** False when a checkpoint was just being ended. */
+  /** Returns false if a checkpoint was just finishing. */
   const tryToAdd = (name: string) => {
     try {
       return add(name).length > 0
@@ -29,12 +29,12 @@ function open(dir: string) {
 }
 
 describe('a snapshot', () => {
-  test('is of one moment, and says of which', async () => {
+  test('is consistent, and records its index', async () => {
     using dir = temporaryDir()
     const { db, add, tryToAdd, snapshots } = open(dir.path)
     for (let at = 0; at < 500; at++) add(`A${at}`)
     const taking = snapshots.take()
-    // Changes go on meanwhile.
+    // Changes continue meanwhile.
     let more = 0
     while ((await Promise.race([taking, Bun.sleep(1)])) === undefined) {
       if (tryToAdd(`B${more}`)) more += 1
@@ -57,7 +57,7 @@ describe('a snapshot', () => {
     db[Symbol.dispose]()
   })
 
-  test('of the same state is the same bytes, so that a broken transfer can go on', async () => {
+  test('of the same state has the same bytes, so that a transfer can resume', async () => {
     using dir = temporaryDir()
     const { db, add, snapshots } = open(dir.path)
     add('A')
@@ -71,7 +71,7 @@ describe('a snapshot', () => {
     db[Symbol.dispose]()
   })
 
-  test('that cannot be taken leaves nothing, and the next one succeeds', async () => {
+  test('that fails leaves nothing, and the next one succeeds', async () => {
     using dir = temporaryDir()
     const { db, add, snapshots } = open(dir.path)
     add('A')
@@ -87,7 +87,7 @@ describe('a snapshot', () => {
     db[Symbol.dispose]()
   })
 
-  test('of an earlier process is removed', () => {
+  test('from an earlier process is removed', () => {
     using dir = temporaryDir()
     mkdirSync(join(dir.path, 'snapshots'))
     writeFileSync(join(dir.path, 'snapshots', 'left.db'), 'x')
@@ -97,17 +97,17 @@ describe('a snapshot', () => {
   })
 })
 
-describe('what is no snapshot', () => {
+describe('invalid snapshots', () => {
   const invalid = expect.objectContaining({ code: 'snapshot-invalid' })
 
   test.each(['', '1-2', '../1-2-aa', `1-2-${'g'.repeat(64)}`, `1-2-${'a'.repeat(64)}/`])(
-    'is not named %p',
+    'the name %p is refused',
     name => {
       expect(() => snapshotNameFrom(name)).toThrow(invalid)
     },
   )
 
-  test('is found by what it says of itself', () => {
+  test('are detected by their contents and versions', () => {
     using dir = temporaryDir()
     const path = join(dir.path, 'file')
     writeFileSync(path, 'something else '.repeat(1000))

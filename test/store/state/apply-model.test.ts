@@ -1,11 +1,11 @@
-/** Random commands against a second, dumber implementation, and against themselves. */
+/** Tests random commands against a naive model, and against their own replay. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
+import type { App, Fn, Node, RegistryLogin, Trigger } from '../../../src/model/objects.ts'
 import type { Change, Outcome } from '../../../src/store/state/applied.ts'
 import type { Command, ObjectCommand } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import type { App, Fn, Node, RegistryLogin, Trigger } from '../../../src/store/state/objects.ts'
 import { RouteTable } from '../../../src/store/state/routes.ts'
 import { seeded } from '../../seed.ts'
 import { aFn, aJoin, anApp, aTrigger, entryOf } from '../sample.ts'
@@ -26,7 +26,7 @@ const annotations = fc.dictionary(
 const source = fc.constantFrom('/', '/a', '/b')
 const atMs = fc.integer({ min: 2000, max: 2003 })
 
-/** Weighted so that there is mostly something to clash with. */
+/** Weighted so that there usually is an object to conflict with. */
 const single: fc.Arbitrary<Command> = fc.oneof(
   {
     weight: 3,
@@ -139,7 +139,7 @@ const command = fc.oneof({ weight: 9, arbitrary: single }, { weight: 1, arbitrar
 
 type Strings = Readonly<Record<string, string>>
 
-/** Arrays searched from end to end, and no rule shared with the real one. */
+/** Uses linear searches, and shares no code with the real implementation. */
 class Model {
   apps: App[] = []
   fns: Fn[] = []
@@ -158,13 +158,20 @@ class Model {
       case 'certificate.delete':
       case 'acme.account':
         throw new Error(`${given.type} is tested in tls/acme.test.ts`)
+      case 'redis.enable':
+      case 'redis.rotate':
+      case 'redis.flush':
+      case 'redis.disable':
+        throw new Error(`${given.type} is tested in test/redis`)
+      case 'queue.resume':
+        throw new Error(`${given.type} is tested in drill.test.ts`)
       case 'batch': {
         const { apps, fns, triggers, registries } = this
         const before = structuredClone({ apps, fns, triggers, registries })
         const outcomes = given.commands.values().map(one => this.run(one))
-        const fault = outcomes.find(outcome => outcome !== 'ok')
-        if (fault !== undefined) Object.assign(this, before)
-        return fault ?? 'ok'
+        const failure = outcomes.find(outcome => outcome !== 'ok')
+        if (failure !== undefined) Object.assign(this, before)
+        return failure ?? 'ok'
       }
       case 'app.create': {
         const { app } = given
@@ -302,9 +309,9 @@ class Model {
     if (fn === undefined) return 'fn-not-found'
     if (fn.appId !== trigger.appId) return 'trigger-fn-not-owned'
     if (others.some(other => other.source === trigger.source)) return 'trigger-source-exists'
-    const isNamesake = (other: Trigger) =>
+    const hasSameName = (other: Trigger) =>
       other.fnId === trigger.fnId && other.name === trigger.name
-    return others.some(isNamesake) ? 'trigger-exists' : undefined
+    return others.some(hasSameName) ? 'trigger-exists' : undefined
   }
 }
 
@@ -360,7 +367,7 @@ function runAll(commands: readonly Command[], batch: number) {
   return { db, routes, rows, outcomes }
 }
 
-/** What a reader of changes alone would hold. */
+/** The state as rebuilt from the reported changes alone. */
 function mirror(rows: Map<string, unknown>, change: Change): void {
   if (change.row === null) rows.delete(`${change.kind} ${change.id}`)
   else rows.set(`${change.kind} ${change.id}`, change.row)
@@ -410,7 +417,7 @@ test('apply agrees with the model, with the changes it reports, and with a repla
   )
 })
 
-/** The table fed by changes and the one read from the rows answer alike. */
+/** Checks that the incrementally updated table matches one loaded from the rows. */
 function mustMatchRoutes(fed: RouteTable, read: RouteTable, model: Model): void {
   for (const app of model.apps) {
     expect(fed.appByName(app.name)).toEqual(app)

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { StartError } from '../../../src/errors.ts'
+import { StartError } from '../../../src/base/errors.ts'
 import type { Change, Outcome } from '../../../src/store/state/applied.ts'
 import {
   commandVersion,
@@ -12,7 +12,7 @@ import { StateDb } from '../../../src/store/state/db.ts'
 import { type Queries, queriesOf } from '../../../src/store/state/kinds.ts'
 import { aFn, anApp, aTrigger, entryOf } from '../sample.ts'
 
-class Bench implements Disposable {
+class Harness implements Disposable {
   readonly db = new StateDb(':memory:')
   readonly queries = queriesOf(this.db.rows)
   changes: readonly Change[] = []
@@ -72,7 +72,7 @@ const conflicts: [string, Command, string][] = [
     'annotation-too-many',
   ],
   ['removing an unknown app', { type: 'app.delete', id: 'C' }, 'app-not-found'],
-  ['a function of no app', { type: 'fn.create', fn: aFn('X', 'C') }, 'app-not-found'],
+  ['a function of a missing app', { type: 'fn.create', fn: aFn('X', 'C') }, 'app-not-found'],
   [
     'a function of a taken name',
     { type: 'fn.create', fn: aFn('X', 'A', { name: 'fn-F' }) },
@@ -87,12 +87,12 @@ const conflicts: [string, Command, string][] = [
   ],
   ['removing an unknown function', { type: 'fn.delete', id: 'X' }, 'fn-not-found'],
   [
-    'a trigger of no app',
+    'a trigger of a missing app',
     { type: 'trigger.create', trigger: aTrigger('X', 'C', 'F') },
     'app-not-found',
   ],
   [
-    'a trigger of no function',
+    'a trigger of a missing function',
     { type: 'trigger.create', trigger: aTrigger('X', 'A', 'X') },
     'fn-not-found',
   ],
@@ -122,7 +122,7 @@ const conflicts: [string, Command, string][] = [
     'trigger-not-found',
   ],
   [
-    'moving a trigger to no function',
+    'moving a trigger to a missing function',
     { type: 'trigger.update', id: 'T', ...patch, patch: { fnId: 'X' } },
     'fn-not-found',
   ],
@@ -151,11 +151,11 @@ const conflicts: [string, Command, string][] = [
 
 describe('conflicts', () => {
   test.each(conflicts)('%s is refused and changes nothing', (_, command, code) => {
-    using bench = new Bench(...twoApps)
-    const before = JSON.stringify(allRows(bench.queries))
-    expect(bench.run(command)).toEqual({ ok: false, code } as Outcome)
-    expect(bench.changes).toEqual([])
-    expect(JSON.stringify(allRows(bench.queries))).toBe(before)
+    using harness = new Harness(...twoApps)
+    const before = JSON.stringify(allRows(harness.queries))
+    expect(harness.run(command)).toEqual({ ok: false, code } as Outcome)
+    expect(harness.changes).toEqual([])
+    expect(JSON.stringify(allRows(harness.queries))).toBe(before)
   })
 })
 
@@ -170,12 +170,12 @@ function allRows(queries: Queries): unknown[] {
 }
 
 describe('merging', () => {
-  test('a key replaces or adds, and the empty text deletes', () => {
-    using bench = new Bench({
+  test('a key is replaced or added, and an empty string deletes it', () => {
+    using harness = new Harness({
       type: 'app.create',
       app: anApp('A', { config: { b: '1', a: '2' }, annotations: { x: '1', y: '2', z: '3' } }),
     })
-    const outcome = bench.run({
+    const outcome = harness.run({
       type: 'app.update',
       id: 'A',
       atMs: 2000,
@@ -192,15 +192,15 @@ describe('merging', () => {
       updatedMs: 2000,
     })
     expect(outcome).toEqual({ ok: true, object: expected })
-    expect(bench.queries.app('A')).toEqual(expected)
-    expect(bench.changes).toEqual([{ kind: 'app', id: 'A', row: expected }])
+    expect(harness.queries.app('A')).toEqual(expected)
+    expect(harness.changes).toEqual([{ kind: 'app', id: 'A', row: expected }])
   })
 
   test('a variable can be empty', () => {
-    using bench = new Bench({ type: 'app.create', app: anApp('A', { config: { b: '1' } }) })
+    using harness = new Harness({ type: 'app.create', app: anApp('A', { config: { b: '1' } }) })
     const patch = { config: { a: '2' }, emptyConfig: ['__proto__', 'b'] }
-    bench.run({ type: 'app.update', id: 'A', atMs: 2000, patch })
-    const config = Object.entries(bench.queries.app('A')?.config ?? {})
+    harness.run({ type: 'app.update', id: 'A', atMs: 2000, patch })
+    const config = Object.entries(harness.queries.app('A')?.config ?? {})
     expect(config).toEqual([
       ['__proto__', ''],
       ['a', '2'],
@@ -208,75 +208,75 @@ describe('merging', () => {
     ])
   })
 
-  test('an update that changes nothing does not move the time', () => {
-    using bench = new Bench(...twoApps)
-    const outcome = bench.run({
+  test('an update that changes nothing keeps the timestamp', () => {
+    using harness = new Harness(...twoApps)
+    const outcome = harness.run({
       type: 'fn.update',
       id: 'F',
       atMs: 2000,
       patch: { image: 'example/hello:1', memoryMb: 128, config: { absent: '' }, annotations: {} },
     })
     expect(outcome).toEqual({ ok: true, object: aFn('F', 'A') })
-    expect(bench.changes).toEqual([])
+    expect(harness.changes).toEqual([])
   })
 
-  test('names that objects of JavaScript are born with are ordinary keys', () => {
+  test('names of Object.prototype members are ordinary keys', () => {
     const config = JSON.parse('{"__proto__": "1", "constructor": "2", "10": "3", "9": "4"}')
-    using bench = new Bench({ type: 'app.create', app: anApp('A', { config }) })
-    expect(JSON.stringify(bench.queries.app('A')?.config)).toBe(
+    using harness = new Harness({ type: 'app.create', app: anApp('A', { config }) })
+    expect(JSON.stringify(harness.queries.app('A')?.config)).toBe(
       '{"9":"4","10":"3","__proto__":"1","constructor":"2"}',
     )
     const gone = JSON.parse('{"__proto__": ""}')
-    bench.run({ type: 'app.update', id: 'A', atMs: 2000, patch: { config: gone } })
-    expect(JSON.stringify(bench.queries.app('A')?.config)).toBe(
+    harness.run({ type: 'app.update', id: 'A', atMs: 2000, patch: { config: gone } })
+    expect(JSON.stringify(harness.queries.app('A')?.config)).toBe(
       '{"9":"4","10":"3","constructor":"2"}',
     )
   })
 
   test('a function has the shape of its app', () => {
-    using bench = new Bench({ type: 'app.create', app: anApp('A', { shape: 'GENERIC_ARM' }) })
-    bench.run({ type: 'fn.create', fn: aFn('F', 'A', { shape: 'GENERIC_X86' }) })
-    expect(bench.queries.fn('F')?.shape).toBe('GENERIC_ARM')
+    using harness = new Harness({ type: 'app.create', app: anApp('A', { shape: 'GENERIC_ARM' }) })
+    harness.run({ type: 'fn.create', fn: aFn('F', 'A', { shape: 'GENERIC_X86' }) })
+    expect(harness.queries.fn('F')?.shape).toBe('GENERIC_ARM')
   })
 
   test('a trigger keeps its own name and source', () => {
-    using bench = new Bench(...twoApps)
+    using harness = new Harness(...twoApps)
     const same = { name: 'trigger-T', source: '/T', fnId: 'F' }
-    const outcome = bench.run({ type: 'trigger.update', id: 'T', atMs: 2000, patch: same })
+    const outcome = harness.run({ type: 'trigger.update', id: 'T', atMs: 2000, patch: same })
     expect(outcome).toEqual({ ok: true, object: aTrigger('T', 'A', 'F') })
   })
 })
 
 describe('removal', () => {
-  test('an app takes its functions and triggers along', () => {
-    using bench = new Bench(...twoApps)
-    expect(bench.run({ type: 'app.delete', id: 'A' })).toEqual({ ok: true, object: null })
-    expect(bench.changes.map(change => `${change.kind} ${change.id}`)).toEqual([
+  test('of an app removes its functions and triggers', () => {
+    using harness = new Harness(...twoApps)
+    expect(harness.run({ type: 'app.delete', id: 'A' })).toEqual({ ok: true, object: null })
+    expect(harness.changes.map(change => `${change.kind} ${change.id}`)).toEqual([
       'trigger T',
       'trigger U',
       'fn F',
       'fn G',
       'app A',
     ])
-    expect(bench.changes.every(change => change.row === null)).toBe(true)
-    expect(bench.queries.trigger('T')).toBeUndefined()
-    expect(bench.queries.fn('H')).toBeDefined()
+    expect(harness.changes.every(change => change.row === null)).toBe(true)
+    expect(harness.queries.trigger('T')).toBeUndefined()
+    expect(harness.queries.fn('H')).toBeDefined()
   })
 
-  test('a function takes its triggers along', () => {
-    using bench = new Bench(...twoApps)
-    expect(bench.run({ type: 'fn.delete', id: 'F' })).toEqual({ ok: true, object: null })
-    expect(bench.changes.map(change => `${change.kind} ${change.id}`)).toEqual([
+  test('of a function removes its triggers', () => {
+    using harness = new Harness(...twoApps)
+    expect(harness.run({ type: 'fn.delete', id: 'F' })).toEqual({ ok: true, object: null })
+    expect(harness.changes.map(change => `${change.kind} ${change.id}`)).toEqual([
       'trigger T',
       'fn F',
     ])
-    expect(bench.queries.triggersAt('A', '/T')).toEqual([])
-    expect(bench.queries.triggersAt('A', '/U')[0]?.id).toBe('U')
+    expect(harness.queries.triggersAt('A', '/T')).toEqual([])
+    expect(harness.queries.triggersAt('A', '/U')[0]?.id).toBe('U')
   })
 })
 
-describe('the bytes of a command', () => {
-  test('come back as they were', () => {
+describe('encoded commands', () => {
+  test('round-trip unchanged', () => {
     const command: Command = { type: 'app.create', app: anApp('A', { name: 'ä\u{1f600}\0' }) }
     expect(decodeCommand(encodeCommand(command, 3))).toEqual(command)
   })
@@ -285,13 +285,13 @@ describe('the bytes of a command', () => {
     const bytes = encodeCommand({ type: 'app.delete', id: 'A' }, 3)
     bytes[0] = commandVersion + 1
     expect(() => decodeCommand(bytes)).toThrow(StartError)
-    using bench = new Bench()
+    using harness = new Harness()
     const entry = { ...entryOf(1, { type: 'app.delete', id: 'A' }), bytes }
-    expect(() => bench.db.apply([entry])).toThrow(/newer fnd/)
-    expect(bench.db.appliedIndex).toBe(0)
+    expect(() => harness.db.apply([entry])).toThrow(/newer fnd/)
+    expect(harness.db.appliedIndex).toBe(0)
   })
 
-  test('say the version that the cluster is at, as older fnds wrote them', () => {
+  test("carry the cluster's version, in the format of older releases", () => {
     const given: Command = { type: 'registry.delete', appId: 'A', host: 'h' }
     expect(encodeCommand(given, 2)[0]).toBe(2)
     expect(encodeCommand(given, 3)[0]).toBe(3)
@@ -306,7 +306,7 @@ describe('the bytes of a command', () => {
     expect(encodeCommand({ type: 'app.delete', id: 'A' }, 1)[0]).toBe(1)
   })
 
-  test('of the next version, or of a kind that is not known here, are refused', () => {
+  test('of the next version, or of an unknown kind, are refused', () => {
     const note: Command = { type: 'cluster.note', text: 'x' }
     expect(versionNeeded(note)).toBe(commandVersion + 1)
     const refused = expect.objectContaining({ code: 'upgrade-pending' })
@@ -320,7 +320,7 @@ describe('the bytes of a command', () => {
 })
 
 describe('the state machine', () => {
-  test('skips what it applied, and takes no gap', () => {
+  test('skips applied entries, and refuses a gap', () => {
     using db = new StateDb(':memory:')
     const first = entryOf(1, { type: 'app.create', app: anApp('A') })
     const second = entryOf(2, { type: 'app.delete', id: 'A' })
@@ -343,33 +343,33 @@ describe('the state machine', () => {
 })
 
 describe('lists', () => {
-  test('come in byte order of the names, and continue after one', () => {
+  test('are in byte order of the names, and continue after a cursor', () => {
     const names = ['b', 'B', 'a', 'é', '\u{1f600}', '\uffee', 'a-', 'a_', '10', '9']
-    using bench = new Bench(
+    using harness = new Harness(
       ...names.map((name, at): Command => ({ type: 'app.create', app: anApp(`${at}`, { name }) })),
     )
     const sorted = [...names].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)))
-    const all = bench.queries.apps({}, { after: '', limit: 100 })
+    const all = harness.queries.apps({}, { after: '', limit: 100 })
     expect(all.map(app => app.name)).toEqual(sorted)
     const paged: string[] = []
     for (let after = ''; ; ) {
-      const page = bench.queries.apps({}, { after, limit: 3 })
+      const page = harness.queries.apps({}, { after, limit: 3 })
       paged.push(...page.map(app => app.name))
       after = page.at(-1)?.name ?? ''
       if (page.length < 3) break
     }
     expect(paged).toEqual(sorted)
-    expect(bench.queries.apps({ name: 'é' }, { after: '', limit: 9 })).toHaveLength(1)
+    expect(harness.queries.apps({ name: 'é' }, { after: '', limit: 9 })).toHaveLength(1)
   })
 
   test('are filtered by app, function and name', () => {
-    using bench = new Bench(...twoApps)
+    using harness = new Harness(...twoApps)
     const page = { after: '', limit: 100 }
     const names = (rows: { name: string }[]) => rows.map(row => row.name)
-    expect(names(bench.queries.fns({ appId: 'A' }, page))).toEqual(['fn-F', 'fn-G'])
-    expect(names(bench.queries.fns({ appId: 'A', name: 'fn-G' }, page))).toEqual(['fn-G'])
-    expect(bench.queries.fns({ appId: 'none' }, page)).toEqual([])
-    expect(names(bench.queries.triggers({ appId: 'A', fnId: 'G' }, page))).toEqual(['trigger-U'])
-    expect(bench.queries.triggers({ appId: 'B', name: 'trigger-U' }, page)).toEqual([])
+    expect(names(harness.queries.fns({ appId: 'A' }, page))).toEqual(['fn-F', 'fn-G'])
+    expect(names(harness.queries.fns({ appId: 'A', name: 'fn-G' }, page))).toEqual(['fn-G'])
+    expect(harness.queries.fns({ appId: 'none' }, page)).toEqual([])
+    expect(names(harness.queries.triggers({ appId: 'A', fnId: 'G' }, page))).toEqual(['trigger-U'])
+    expect(harness.queries.triggers({ appId: 'B', name: 'trigger-U' }, page)).toEqual([])
   })
 })

@@ -1,4 +1,4 @@
-/** What another node sends is logged only if every node can apply it. */
+/** Tests that a command from another node is logged only if every node can apply it. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { commandVersion, versionNeeded } from '../../../src/store/state/codec.ts'
@@ -8,10 +8,10 @@ import { StateDb } from '../../../src/store/state/db.ts'
 import { seeded } from '../../seed.ts'
 import { allCommands, entryOf } from '../sample.ts'
 
-/** The commands of the version that clusters begin with. */
+/** The commands of a cluster's initial version. */
 const good = allCommands.filter(command => versionNeeded(command) <= commandVersion)
 
-test('what fnd proposes is let through, and kinds of a later version too', () => {
+test("accepts fnd's own commands, and kinds of a later version", () => {
   for (const command of allCommands)
     expect([command, mayBeCommand(command)]).toEqual([command, true])
   expect(mayBeCommand({ type: 'queue.put' })).toBe(true)
@@ -20,7 +20,7 @@ test('what fnd proposes is let through, and kinds of a later version too', () =>
   }
 })
 
-/** Every place in a command, and the command with another value there. */
+/** Yields the command with each of its values replaced in turn. */
 function* changedAt(value: unknown, other: unknown): Generator<unknown> {
   yield other
   if (typeof value !== 'object' || value === null) return
@@ -34,7 +34,7 @@ function* changedAt(value: unknown, other: unknown): Generator<unknown> {
 
 const strange = [null, true, -1, 1.5, 2 ** 60, '', 'x', [], {}, { a: 1 }, [1]]
 
-test('whatever is let through can be applied', () => {
+test('every accepted command can be applied', () => {
   using db = new StateDb(':memory:')
   const base = good.filter(({ type }) => type.endsWith('create') || type === 'node.join')
   let index = 0
@@ -57,7 +57,7 @@ test('whatever is let through can be applied', () => {
   expect(count).toBeGreaterThan(100)
 })
 
-test('any value is judged', () => {
+test('validation never throws, for any value', () => {
   fc.assert(
     fc.property(
       fc.constantFrom(...allCommands.map(({ type }) => type)),

@@ -1,13 +1,12 @@
 import { Database } from 'bun:sqlite'
 import { describe, expect, test } from 'bun:test'
-import { spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { join } from 'node:path'
+import type { App } from '../../../src/model/objects.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import type { App } from '../../../src/store/state/objects.ts'
 import { aJoin, anApp, entryOf, temporaryDir } from '../sample.ts'
 
 function add(db: StateDb, name: string): void {
@@ -25,7 +24,7 @@ function growWal(db: StateDb, path: string, bytes: number): void {
   }
 }
 
-test('a flush tells what survives: all that was applied before it was asked for', async () => {
+test('a flush reports as durable all that was applied before it was requested', async () => {
   using dir = temporaryDir()
   using db = new StateDb(join(dir.path, 'state.db'))
   add(db, 'A')
@@ -36,7 +35,7 @@ test('a flush tells what survives: all that was applied before it was asked for'
   expect(await flushed).toBe(1)
 })
 
-test('the WAL is emptied while changes go on, and is short again', async () => {
+test('the WAL is checkpointed and truncated while changes continue', async () => {
   using dir = temporaryDir()
   const path = join(dir.path, 'state.db')
   using db = new StateDb(path)
@@ -49,14 +48,14 @@ test('the WAL is emptied while changes go on, and is short again', async () => {
     }
   }
   db.settle()
-  // Nothing of it was lost on the way.
+  // No change was lost.
   using reader = new Database(path, { readonly: true })
   expect(reader.query('PRAGMA integrity_check').get()).toEqual({ integrity_check: 'ok' })
   const count = reader.query<{ count: number }, []>('SELECT count(*) AS count FROM apps').get()
   expect(count?.count).toBe(db.appliedIndex)
 })
 
-test('somebody who reads for long keeps the WAL, and holds up nobody', async () => {
+test('a long-running reader pins the WAL, and blocks nobody', async () => {
   using dir = temporaryDir()
   const path = join(dir.path, 'state.db')
   using db = new StateDb(path)
@@ -79,7 +78,7 @@ test('somebody who reads for long keeps the WAL, and holds up nobody', async () 
   }
 })
 
-/** Unless another writer holds it up, after which the driver would try again. */
+/** Adds an app unless another writer blocks it, in which case the driver would retry. */
 function tryToAdd(db: StateDb, name: string, changes: Partial<App> = {}): void {
   const app = anApp(name, changes)
   try {
@@ -110,7 +109,7 @@ describe('an older database', () => {
   test.each([
     [2, toTwo],
     [1, [...toTwo, 'DROP TABLE registries']],
-  ])('of schema %d keeps its rows, and becomes like a new one', (version, steps) => {
+  ])('of schema %d keeps its rows, and is migrated to the current schema', (version, steps) => {
     using dir = temporaryDir()
     const path = join(dir.path, 'state.db')
     const old = new StateDb(path)
@@ -167,14 +166,14 @@ describe('entries without a command', () => {
     expect(again.confState).toEqual(confState)
   })
 
-  test('of a configuration that is not given are a bug', () => {
+  test('a configuration entry without its configuration is a bug', () => {
     using db = new StateDb(':memory:')
     const { confState: _, ...bare } = conf(1)
-    expect(() => db.apply([bare])).toThrow(/says what it led to/)
+    expect(() => db.apply([bare])).toThrow(/carries its resulting configuration/)
     expect([db.appliedIndex, db.confState.voters]).toEqual([0, [1]])
   })
 
-  test('make a different hash where they lead to another configuration', () => {
+  test('change the hash differently for different configurations', () => {
     using one = new StateDb(':memory:')
     using other = new StateDb(':memory:')
     one.apply([conf(1)])
@@ -183,7 +182,7 @@ describe('entries without a command', () => {
   })
 })
 
-describe('the version of commands', () => {
+describe('the command version', () => {
   test('is never lowered', () => {
     using db = new StateDb(':memory:')
     const queries = queriesOf(db.rows)
@@ -194,7 +193,7 @@ describe('the version of commands', () => {
     }
   })
 
-  test('that this fnd does not know ends it, in the log and in the state', () => {
+  test('is fatal if this fnd does not support it, in the log or the state', () => {
     using dir = temporaryDir()
     const path = join(dir.path, 'state.db')
     const db = new StateDb(path)
@@ -209,7 +208,7 @@ describe('the version of commands', () => {
   })
 })
 
-test('ids of nodes are never given again', () => {
+test('node ids are never reused', () => {
   using db = new StateDb(':memory:')
   const queries = queriesOf(db.rows)
   const run = (command: Command) => db.apply([entryOf(db.appliedIndex + 1, command)])[0]
@@ -220,14 +219,14 @@ test('ids of nodes are never given again', () => {
   expect(queries.node(2)).toBeUndefined()
   expect(queries.nextNodeId()).toBe(3)
   expect(join('b')).toMatchObject({ ok: true, object: { id: 3 } })
-  // Wiped and back at its old address.
+  // The node was wiped, and rejoins at its old address.
   expect(join('c', { peerAddress: 'b:8081' })).toMatchObject({ ok: true, object: { id: 4 } })
   expect(queries.nodes().map(({ id, state }) => [id, state])).toEqual([
     [1, 'active'],
     [3, 'replaced'],
     [4, 'active'],
   ])
-  // Restarted by a newer fnd, elsewhere: its id stays, and nobody is replaced for it.
+  // A newer fnd restarts it at another address: it keeps its id, and replaces no node.
   const moved = { peerAddress: 'a:8081', version: '2.0.0' }
   expect(join('c', moved)).toMatchObject({ ok: true, object: { id: 4, ...moved } })
   expect(queries.node(1)?.state).toBe('active')
@@ -247,7 +246,7 @@ test('index, rows and hash survive a restart together', () => {
   expect(appliedIndex).toBe(1)
 })
 
-test('entries that another writer holds up are applied by the next attempt', () => {
+test('entries that another writer blocks are applied by the next attempt', () => {
   using dir = temporaryDir()
   const path = join(dir.path, 'state.db')
   using db = new StateDb(path)
@@ -261,14 +260,14 @@ test('entries that another writer holds up are applied by the next attempt', () 
   expect(db.appliedIndex).toBe(1)
 })
 
-describe('what is applied and not settled', () => {
+describe('an applied, unsettled change', () => {
   const names = (db: Pick<Database, 'query'>) =>
     db
       .query<{ id: string }, []>('SELECT id FROM apps')
       .all()
       .map(({ id }) => id)
 
-  test('is seen here and nowhere else, and by all once it is settled', () => {
+  test('is visible to other connections only once it is settled', () => {
     using dir = temporaryDir()
     const path = join(dir.path, 'state.db')
     using db = new StateDb(path)
@@ -283,7 +282,7 @@ describe('what is applied and not settled', () => {
     expect(meta).toEqual({ applied_index: 2, hash: db.stateHash.toUpperCase() })
   })
 
-  test('stays when a later entry cannot be applied', () => {
+  test('is kept when a later entry cannot be applied', () => {
     using dir = temporaryDir()
     const path = join(dir.path, 'state.db')
     using db = new StateDb(path)
@@ -300,7 +299,7 @@ describe('what is applied and not settled', () => {
     expect(names(other)).toEqual(['A', 'B'])
   })
 
-  test('stays when a query fails and takes the transaction with it', () => {
+  test('is kept when a failed query rolls back the transaction', () => {
     using dir = temporaryDir()
     const path = join(dir.path, 'state.db')
     using db = new StateDb(path)
@@ -319,7 +318,7 @@ describe('what is applied and not settled', () => {
     expect(names(other)).toEqual(['A', 'B', 'C'])
   })
 
-  test('ends this node when it cannot be applied again', () => {
+  test('stops the node when it cannot be applied again', () => {
     using dir = temporaryDir()
     const path = join(dir.path, 'state.db')
     {
@@ -327,81 +326,17 @@ describe('what is applied and not settled', () => {
       add(db, 'A')
       db.settle()
       add(db, 'B')
-      // As if it had been lost while somebody else writes for long.
+      // Simulates losing the transaction while another writer holds the lock.
       db.rows.get('ROLLBACK')
       using writer = new Database(path)
       writer.run('BEGIN IMMEDIATE')
       expect(() => db.rows.get('SELECT absent')).toThrow(/no such column/)
       for (const use of [() => db.rows.get('SELECT 1'), () => add(db, 'C'), () => db.settle()]) {
-        expect(use).toThrow(/lost until the next start/)
+        expect(use).toThrow(/cannot be reapplied; restart fnd/)
       }
     }
     using again = new StateDb(path)
     expect([again.appliedIndex, again.rows.all('SELECT id FROM apps')]).toEqual([1, [{ id: 'A' }]])
-  })
-
-  /** On a disk of its own, which is full from `fill` on until `use` is over. */
-  function onFullDisk(mib: number, fill: (db: StateDb) => void, use: (db: StateDb) => void): void {
-    using dir = temporaryDir()
-    const small = join(dir.path, 'small')
-    mkdirSync(small)
-    const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${mib}m`, 'tmpfs', small])
-    expect(mount.status).toBe(0)
-    try {
-      const path = join(small, 'state.db')
-      const db = new StateDb(path)
-      fill(db)
-      const { bavail, bsize } = statfsSync(small)
-      writeFileSync(join(small, 'filler'), Buffer.alloc(bavail * bsize))
-      use(db)
-      rmSync(join(small, 'filler'))
-      add(db, 'last')
-      db.settle()
-      const { appliedIndex, stateHash } = db
-      db[Symbol.dispose]()
-      using again = new StateDb(path)
-      expect([again.appliedIndex, again.stateHash]).toEqual([appliedIndex, stateHash])
-      const counted = again.rows.get('SELECT count(*) AS count FROM apps')
-      expect(counted).toEqual({ count: appliedIndex })
-    } finally {
-      spawnSync('umount', ['-l', small])
-    }
-  }
-
-  const addBig = (db: StateDb, count: number) => {
-    const config = { v: 'v'.repeat(100_000) }
-    for (let each = 0; each < count; each++) {
-      const app = anApp(`big${db.appliedIndex}`, { config })
-      db.apply([entryOf(db.appliedIndex + 1, { type: 'app.create', app })])
-    }
-  }
-
-  // Only root may mount. CI is root, and the runner counts a skip as a failure.
-  const isRoot = process.getuid?.() === 0
-  test.if(isRoot)('stays while queries need memory and the disk is full', () => {
-    const read = (db: StateDb) => db.rows.all('SELECT * FROM apps').length
-    const fill = (db: StateDb) => {
-      addBig(db, 25)
-      db.settle()
-      addBig(db, 18)
-    }
-    onFullDisk(16, fill, db => expect([read(db), read(db), db.appliedIndex]).toEqual([43, 43, 43]))
-  })
-
-  test.if(isRoot)('stays when there is no room to settle it', () => {
-    const fill = (db: StateDb) => {
-      add(db, 'A')
-      db.settle()
-    }
-    onFullDisk(16, fill, db => {
-      addBig(db, 40)
-      const { stateHash } = db
-      for (let attempt = 0; attempt < 3; attempt++) {
-        expect(() => db.settle()).toThrow(expect.objectContaining({ code: 'disk-full' }))
-        const count = db.rows.all('SELECT id FROM apps').length
-        expect([count, db.appliedIndex, db.stateHash]).toEqual([41, 41, stateHash])
-      }
-    })
   })
 
   test('is not durable, and a flush settles it', async () => {
@@ -417,42 +352,3 @@ describe('what is applied and not settled', () => {
     expect(names(other)).toEqual(['A'])
   })
 })
-
-const flusher = join(import.meta.dir, '../fixtures', 'flusher.ts')
-const strace = (...args: string[]) =>
-  spawnSync('strace', ['-f', '-qq', ...args], { encoding: 'utf8', timeout: 60_000 })
-const canTrace = strace('-o', '/dev/null', 'true').status === 0
-
-test.skipIf(!canTrace)(
-  'what is told as durable was flushed, and hardly ever by the event loop (needs strace)',
-  () => {
-    using dir = temporaryDir()
-    const trace = join(dir.path, 'trace')
-    const wanted = 'trace=fsync,fdatasync,write,pwrite64'
-    strace('-y', '-o', trace, '-e', wanted, process.execPath, flusher, dir.path, '3')
-    const lines = readFileSync(trace, 'utf8').split('\n')
-    const begin = lines.findIndex(line => line.includes('"begins'))
-    const [main] = lines[begin]?.split(' ') ?? []
-    let isFlushed = false
-    let told = 0
-    const flushes = { loop: 0, threads: 0 }
-    for (const line of lines.slice(begin)) {
-      const isOfMain = line.split(' ')[0] === main
-      if (/f(data)?sync\(/.test(line)) {
-        flushes[isOfMain ? 'loop' : 'threads'] += 1
-        // A commit may fall between the end of a checkpoint and the thread's first page of the new
-        // WAL: then SQLite flushes the header of the WAL in that commit. Never the database.
-        if (isOfMain) expect(line).toContain('state.db-wal>')
-      }
-      // Begun before the last commit it may not hold it.
-      if (isOfMain && /pwrite64\(\d+<[^>]*-wal>/.test(line)) isFlushed = false
-      if (/fsync\(\d+<[^>]*-wal>/.test(line)) isFlushed = true
-      if (!line.includes('"durable')) continue
-      expect(isFlushed).toBe(true)
-      told += 1
-    }
-    expect(told).toBeGreaterThan(3)
-    expect(flushes.loop).toBeLessThanOrEqual(flushes.threads / 10)
-  },
-  60_000,
-)

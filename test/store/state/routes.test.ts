@@ -10,9 +10,9 @@ const empty = { all: () => [] }
 function tableWith(...changes: Change[]) {
   const table = new RouteTable(empty)
   table.update(changes)
-  const told: RouteChange[] = []
-  const stop = table.onChange(change => told.push(change))
-  return { table, told, stop }
+  const notified: RouteChange[] = []
+  const stop = table.onChange(change => notified.push(change))
+  return { table, notified, stop }
 }
 
 const app = (id: string, changes = {}): Change => ({ kind: 'app', id, row: anApp(id, changes) })
@@ -29,7 +29,13 @@ const trigger = (id: string, appId: string, fnId: string, source: string): Chang
 const gone = (kind: 'app' | 'fn' | 'trigger', id: string): Change => ({ kind, id, row: null })
 
 test('a change of an app replaces the routes of its functions, and of no others', () => {
-  const { table, told } = tableWith(app('A'), app('B'), fn('F', 'A'), fn('G', 'A'), fn('H', 'B'))
+  const { table, notified } = tableWith(
+    app('A'),
+    app('B'),
+    fn('F', 'A'),
+    fn('G', 'A'),
+    fn('H', 'B'),
+  )
   const before = ['F', 'G', 'H'].map(id => table.fnById(id))
   table.update([app('A', { config: { a: '1' } })])
   const after = ['F', 'G', 'H'].map(id => table.fnById(id))
@@ -37,24 +43,24 @@ test('a change of an app replaces the routes of its functions, and of no others'
   expect(after[2]).toBe(before[2] as never)
   expect(after[0]?.app.config).toEqual({ a: '1' })
   expect(after[0]?.fn).toBe(before[0]?.fn as never)
-  expect(told).toEqual([
+  expect(notified).toEqual([
     { fnId: 'F', before: before[0], after: after[0] },
     { fnId: 'G', before: before[1], after: after[1] },
   ])
 })
 
-test('a change of a trigger leaves the route of its function as it is', () => {
-  const { table, told } = tableWith(app('A'), fn('F', 'A'), trigger('T', 'A', 'F', '/a'))
+test('a change of a trigger leaves the route of its function unchanged', () => {
+  const { table, notified } = tableWith(app('A'), fn('F', 'A'), trigger('T', 'A', 'F', '/a'))
   const route = table.fnById('F')
   const a = anApp('A')
   expect(table.fnBySource(a, '/a')).toBe(route as never)
   table.update([trigger('T', 'A', 'F', '/b')])
   expect(table.fnBySource(a, '/a')).toBeUndefined()
   expect(table.fnBySource(a, '/b')).toBe(route as never)
-  expect(told).toEqual([])
+  expect(notified).toEqual([])
 })
 
-test('two triggers that trade their sources in one batch both arrive', () => {
+test('two triggers can swap their sources in one batch', () => {
   const { table } = tableWith(
     app('A'),
     fn('F', 'A'),
@@ -75,29 +81,29 @@ test('two triggers that trade their sources in one batch both arrive', () => {
   ] as never)
 })
 
-test('a removed app takes its name along, unless another took it in the same batch', () => {
-  const { table, told } = tableWith(app('A', { name: 'x' }), fn('F', 'A'))
+test('a removed app frees its name, unless another took it in the same batch', () => {
+  const { table, notified } = tableWith(app('A', { name: 'x' }), fn('F', 'A'))
   const before = table.fnById('F')
   table.update([gone('fn', 'F'), gone('app', 'A'), app('B', { name: 'x' })])
   expect(table.appByName('x')?.id).toBe('B')
-  expect(told).toEqual([{ fnId: 'F', before, after: undefined }])
+  expect(notified).toEqual([{ fnId: 'F', before, after: undefined }])
   table.update([gone('app', 'B')])
   expect(table.appByName('x')).toBeUndefined()
 })
 
-test('a listener sees the table as it is after the batch, and can stop', () => {
-  const { table, told, stop } = tableWith(app('A'))
+test('a listener sees the table after the batch, and can unsubscribe', () => {
+  const { table, notified, stop } = tableWith(app('A'))
   const seen: (string | undefined)[] = []
   table.onChange(change => seen.push(table.fnById(change.fnId)?.fn.image))
   table.update([fn('F', 'A', { image: 'old' }), fn('F', 'A', { image: 'new' })])
   expect(seen).toEqual(['new', 'new'])
-  expect(told.map(change => change.before?.fn.image)).toEqual([undefined, 'old'] as never)
+  expect(notified.map(change => change.before?.fn.image)).toEqual([undefined, 'old'] as never)
   stop()
   table.update([gone('fn', 'F')])
-  expect(told).toHaveLength(2)
+  expect(notified).toHaveLength(2)
 })
 
-test('after a reset only what differs is told, and the rest keeps its identity', () => {
+test('a reset reports only differences, and other routes keep their identity', () => {
   using before = new StateDb(':memory:')
   using after = new StateDb(':memory:')
   const fns = ['same', 'changed', 'gone', 'added'] as const
@@ -116,13 +122,13 @@ test('after a reset only what differs is told, and the rest keeps its identity',
   fill(after, ['same', 'changed', 'added'], '/new')
   const table = new RouteTable(before.rows)
   const [same, changed, gone] = fns.map(id => table.fnById(id))
-  const told: RouteChange[] = []
-  table.onChange(change => told.push(change))
+  const notified: RouteChange[] = []
+  table.onChange(change => notified.push(change))
   let steps = 0
   for (const _ of table.reset(after.rows)) {
     steps += 1
-    // Whole until the new one is: then the listeners are told.
-    if (told.length === 0) expect(table.fnById('gone') ?? table.fnById('added')).toBeDefined()
+    // The old table stays complete until the new one is, and then listeners are notified.
+    if (notified.length === 0) expect(table.fnById('gone') ?? table.fnById('added')).toBeDefined()
   }
   expect(steps).toBeGreaterThan(5)
   expect(table.fnById('same')).toBe(same as never)
@@ -130,7 +136,7 @@ test('after a reset only what differs is told, and the rest keeps its identity',
   expect(table.fnById('gone')).toBeUndefined()
   expect(table.fnBySource(anApp('A'), '/old')).toBeUndefined()
   expect(table.fnBySource(anApp('A'), '/new')).toBe(same as never)
-  expect(told).toEqual([
+  expect(notified).toEqual([
     { fnId: 'added', before: undefined, after: table.fnById('added') },
     { fnId: 'changed', before: changed, after: table.fnById('changed') },
     { fnId: 'gone', before: gone, after: undefined },
@@ -138,13 +144,13 @@ test('after a reset only what differs is told, and the rest keeps its identity',
 })
 
 test('changes of nodes leave the table alone', () => {
-  const { table, told } = tableWith(app('A'), fn('F', 'A'))
+  const { table, notified } = tableWith(app('A'), fn('F', 'A'))
   table.update([{ kind: 'node', id: 1, row: null }])
   expect(table.fnById('F')).toBeDefined()
-  expect(told).toEqual([])
+  expect(notified).toEqual([])
 })
 
-describe('addresses that stand for many', () => {
+describe('route patterns', () => {
   const a = anApp('A')
   const at = (id: string, source: string, annotations = {}): Change => ({
     kind: 'trigger',
@@ -153,7 +159,7 @@ describe('addresses that stand for many', () => {
   })
   const fns = ['F', 'G', 'H'].map(id => fn(id, 'A'))
 
-  test('a pattern says what is its own part of the path', () => {
+  test('a match reports the prefix and the parameters of the path', () => {
     const { table } = tableWith(app('A'), ...fns, at('F', '/api/*'), at('G', '/users/:id/*'))
     const found = (path: string) => {
       const { route, ...rest } = table.fnByPath(a, 'GET', path) ?? {}
@@ -168,7 +174,7 @@ describe('addresses that stand for many', () => {
     expect(found('/api')).toEqual([undefined, {}])
   })
 
-  test('methods limit an address, and leave the others to a less exact one', () => {
+  test('methods restrict a route, and others fall through to a less specific one', () => {
     const methods = { 'fnd.io/methods': '["GET"]' }
     const { table } = tableWith(app('A'), ...fns, at('F', '/x', methods), at('G', '/*'))
     const fnFor = (method: string) => table.fnByPath(a, method, '/x')?.route.fn.id
@@ -176,7 +182,7 @@ describe('addresses that stand for many', () => {
     expect(['GET', 'HEAD', 'POST'].map(fnFor)).toEqual(['F', 'F', 'G'])
   })
 
-  test('a host name is a trigger’s own, beside its source', () => {
+  test('a trigger can have a host name in addition to its source', () => {
     const { table } = tableWith(
       app('A'),
       ...fns,
@@ -201,7 +207,7 @@ describe('addresses that stand for many', () => {
     expect(table.hasHosts).toBe(false)
   })
 
-  test('two that answer at the same addresses clash, however they read', () => {
+  test('two routes that match the same addresses conflict, however written', () => {
     const host = { 'fnd.io/host': '"shop.example"' }
     const get = { 'fnd.io/methods': '["GET"]' }
     const { table } = tableWith(app('A'), ...fns, at('F', '/users/:id', get), at('G', '/g', host))
@@ -210,7 +216,10 @@ describe('addresses that stand for many', () => {
     expect(clashOf('/users/:name')).toBe('source')
     expect(clashOf('/users/:name', { 'fnd.io/methods': '["POST"]' })).toBeUndefined()
     expect(clashOf('/users/:name/*')).toBeUndefined()
-    expect(clashOf('/h', host)).toBe('host')
+    expect(clashOf('/h', host)).toMatchObject({
+      host: { name: 'shop.example' },
+      owner: { id: 'G' },
+    })
     expect(table.addressClash(aTrigger('G', 'A', 'G', { source: '/g', annotations: host }))).toBe(
       undefined,
     )

@@ -43,7 +43,7 @@ test.each([
   expect([create('1', first), create('2', second)]).toEqual(['ok', outcome])
 })
 
-test('updates follow the same rule, and triggers come and go in any order', () => {
+test('updates follow the same rule, in any order of adding and removing', () => {
   using db = new StateDb(':memory:')
   const { run, create, update } = storeOf(db, sharedSourcesSince)
   create('1', '["GET"]')

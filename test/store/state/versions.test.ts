@@ -1,10 +1,10 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
+import type { Fn } from '../../../src/model/objects.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { currentOf, versionsKept } from '../../../src/store/state/kinds/versions.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import type { Fn } from '../../../src/store/state/objects.ts'
 import { seeded } from '../../seed.ts'
 import { aFn, anApp, entryOf } from '../sample.ts'
 
@@ -75,7 +75,7 @@ test('an update makes no version while older nodes may be members', () => {
 test.each([
   ['fn.delete', 'f', 1],
   ['app.delete', 'a', 0],
-] as const)('%s takes versions and secrets along', (type, id, left) => {
+] as const)('%s removes versions and secrets too', (type, id, left) => {
   using db = new StateDb(':memory:')
   const { run } = withFn(db)
   run({ type: 'fn.deploy', ...at, patch: { image: 'v2' } })

@@ -1,7 +1,7 @@
+import type { App } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
-import type { App } from '../objects.ts'
 import {
   hasTooManyAnnotations,
   isSame,
@@ -32,7 +32,7 @@ export type AppCommand =
   | { readonly type: 'app.delete'; readonly id: string }
 
 export interface AppPatch extends MapsPatch {
-  /** Given only to be compared: a different name is the conflict `app-name-immutable`. */
+  /** Only compared with the current name; a different one is the conflict `app-name-immutable`. */
   readonly name?: string
   /** `''` clears. */
   readonly syslogUrl?: string
@@ -135,6 +135,9 @@ function deleteApp(tx: Tx, id: string): Applied {
     changes.push({ kind: 'fn', id: String(row.id), row: null })
   }
   changes.push({ kind: 'app', id, row: null })
+  if (tx.get('SELECT 1 FROM redis_apps WHERE app_id = ?', id) !== undefined) {
+    changes.push({ kind: 'table', id: 'redis_apps' })
+  }
   // These tables were released without `ON DELETE CASCADE`.
   tx.run('DELETE FROM triggers WHERE app_id = ?', id)
   tx.run('DELETE FROM fns WHERE app_id = ?', id)
@@ -145,6 +148,13 @@ function deleteApp(tx: Tx, id: string): Applied {
 
 function appChanged(app: App): Applied {
   return { outcome: { ok: true, object: app }, changes: [{ kind: 'app', id: app.id, row: app }] }
+}
+
+/** Marks the app as changed, so that every node replaces the instances whose variables differ. */
+export function touchApp(tx: Tx, app: App, atMs: number): Change {
+  const updatedMs = Math.max(atMs, app.updatedMs + 1)
+  tx.run('UPDATE apps SET updated_ms = ? WHERE id = ?', updatedMs, app.id)
+  return { kind: 'app', id: app.id, row: { ...app, updatedMs } }
 }
 
 export function findApp(rows: Rows, id: string): App | undefined {

@@ -9,10 +9,11 @@ export interface CertificateRow {
   readonly name: string
   /** PEM; `''` until the first order succeeds. */
   readonly chain: string
+  /** The encrypted private key. */
   readonly sealedKey: string
-  /** The answer to the pending HTTP-01 challenge, `<token>.<thumbprint>`, or `''`. */
+  /** The response to the pending HTTP-01 challenge, `<token>.<thumbprint>`, or `''`. */
   readonly challenge: string
-  /** The directory that was asked last. */
+  /** The ACME directory of the last order. */
   readonly directory: string
   /** When to order next: the time of the renewal, or of the retry. */
   readonly dueMs: number
@@ -45,8 +46,13 @@ const rules: Rules<CertificateCommand> = {
     shape: {
       name: is.text,
       patch: is.partial({
-        ...{ chain: is.text, sealedKey: is.text, challenge: is.text, directory: is.text },
-        ...{ dueMs: is.count, failures: is.count, error: is.text },
+        chain: is.text,
+        sealedKey: is.text,
+        challenge: is.text,
+        directory: is.text,
+        dueMs: is.count,
+        failures: is.count,
+        error: is.text,
       }),
     },
     apply: (tx, { name, patch }) => setCertificate(tx, name, patch),
@@ -85,8 +91,14 @@ function setCertificate(tx: Tx, name: string, patch: CertificatePatch): Applied 
   const { chain = '', sealedKey = '', challenge = '', directory = '', error = '' } = row
   tx.run(
     'INSERT OR REPLACE INTO certificates VALUES (?, ?, ?, ?, ?, ?, ?, ?)',
-    ...[name, chain, sealedKey, challenge, directory],
-    ...[row.dueMs ?? 0, row.failures ?? 0, error.toWellFormed()],
+    name,
+    chain,
+    sealedKey,
+    challenge,
+    directory,
+    row.dueMs ?? 0,
+    row.failures ?? 0,
+    error.toWellFormed(),
   )
   return changed
 }

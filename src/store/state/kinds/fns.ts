@@ -1,7 +1,7 @@
+import type { Fn } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
-import type { Fn } from '../objects.ts'
 import {
   hasTooManyAnnotations,
   isSame,
@@ -93,7 +93,7 @@ function createFn(tx: Tx, given: Fn): Applied {
     image: given.image.toWellFormed(),
     config: sortedMap(Object.entries(given.config)),
     annotations: sortedMap(Object.entries(given.annotations)),
-    // A function has the shape of its app, whatever was asked for.
+    // A function has the shape of its app, whatever the request specified.
     shape: app.shape,
   }
   const taken = 'SELECT 1 FROM fns WHERE (app_id = ? AND name = ?) OR id = ?'

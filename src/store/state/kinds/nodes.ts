@@ -1,18 +1,18 @@
 /**
- * The nodes of the cluster, and its version. A row says what is wanted of a node; Raft's
- * configuration says whether it is a member.
+ * The cluster's nodes and its command version. A row holds a node's desired state; Raft's
+ * configuration decides whether it is a member.
  */
 
+import type { Node, NodeState } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
-import type { Node, NodeState } from '../objects.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 
 type NodeCommand =
   /**
-   * A node that is there already, by its uuid, has its address and versions brought up to date. A
-   * new one gets the next id; the node that had its peer address before becomes `replaced`.
+   * Updates the address and versions of a node whose uuid is known. A new node gets the next id,
+   * and any node that had its peer address becomes `replaced`.
    */
   | ({ readonly type: 'node.join' } & NodeJoin)
   | {
@@ -21,15 +21,15 @@ type NodeCommand =
       readonly atMs: number
       readonly patch: NodePatch
     }
-  /** The row goes; its id is not given again. */
+  /** Deletes the row. Its id is never reused. */
   | { readonly type: 'node.remove'; readonly id: number }
-  /** Commands up to this version may be proposed from here on. Never lowers it. */
+  /** Allows commands up to this version from now on. Never lowers the version. */
   | { readonly type: 'cluster.version'; readonly version: number }
-  /** Changes nothing: shows that a command of the next version is understood by all. */
+  /** A no-op that tests whether all nodes understand a command of the next version. */
   | { readonly type: 'cluster.note'; readonly text: string }
 
 export interface NodeJoin {
-  /** Set only for a member that has no row yet, such as the node that began the cluster. */
+  /** Set only for a member that has no row yet, such as the cluster's first node. */
   readonly id?: number
   readonly uuid: string
   readonly name: string
@@ -177,7 +177,7 @@ function putNode(tx: Tx, old: Node, patch: NodePatch): Applied {
     commandVersion: patch.commandVersion ?? old.commandVersion,
     state: patch.state ?? old.state,
   }
-  // Same fields in the same order, so their text decides.
+  // Both have the same fields in the same order, so their JSON can be compared.
   if (JSON.stringify(node) === JSON.stringify(old)) {
     return { outcome: { ok: true, object: old }, changes: [] }
   }

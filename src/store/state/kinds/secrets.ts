@@ -1,10 +1,10 @@
-/** Environment variables that cannot be read back. Commands and rows hold them sealed. */
+/** Environment variables that cannot be read back. Commands and rows hold them encrypted. */
 
 import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Rows, type Tx, text } from '../rows.ts'
-import { findApp } from './apps.ts'
+import { findApp, touchApp } from './apps.ts'
 import { findFn } from './fns.ts'
 
 export interface SecretScope {
@@ -15,6 +15,7 @@ export interface SecretScope {
 
 export interface Secret extends SecretScope {
   readonly name: string
+  /** The encrypted value. */
   readonly sealed: string
   readonly updatedMs: number
 }
@@ -22,7 +23,7 @@ export interface Secret extends SecretScope {
 interface SecretsUpdate extends SecretScope {
   readonly type: 'secrets.update'
   readonly atMs: number
-  /** Name → sealed value. */
+  /** Name → encrypted value. */
   readonly set: Readonly<Record<string, string>>
   readonly unset: readonly string[]
 }
@@ -64,7 +65,7 @@ const queries = (rows: Rows) => ({
 
 export const secrets = { tables, rules, queries }
 
-/** A secret is sealed for its place, and opens in no other. */
+/** The associated data that binds a ciphertext to one scope and name. */
 export function ownerOfSecret({ appId, fnId }: SecretScope, name: string): string {
   return JSON.stringify([appId, fnId, name])
 }
@@ -85,10 +86,7 @@ function updateSecrets(tx: Tx, command: SecretsUpdate): Applied {
   for (const [name, sealed] of Object.entries(set)) {
     tx.run('REPLACE INTO secrets VALUES (?, ?, ?, ?, ?)', appId, fnId, name, sealed, atMs)
   }
-  // The app counts as changed, so every node replaces the instances whose secrets differ now.
-  const updatedMs = Math.max(atMs, app.updatedMs + 1)
-  tx.run('UPDATE apps SET updated_ms = ? WHERE id = ?', updatedMs, appId)
-  return done([{ kind: 'app', id: appId, row: { ...app, updatedMs } }])
+  return done([touchApp(tx, app, atMs)])
 }
 
 function secretsOf(rows: Rows, { appId, fnId }: SecretScope): Secret[] {

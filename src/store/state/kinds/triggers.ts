@@ -1,9 +1,9 @@
-import type { ErrorCode } from '../../../errors.ts'
+import type { ErrorCode } from '../../../base/errors.ts'
+import { methodsOverlap } from '../../../model/methods.ts'
+import type { Annotations, Trigger } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
-import { methodsOverlap } from '../methods.ts'
-import type { Annotations, Trigger } from '../objects.ts'
 import {
   hasTooManyAnnotations,
   isSame,
@@ -81,7 +81,7 @@ const rules: Rules<TriggerCommand> = {
 
 const queries = (rows: Rows) => ({
   trigger: (id: string) => findTrigger(rows, id),
-  /** The oldest first; several where they take different methods. */
+  /** Oldest first. Several triggers share a source if their methods differ. */
   triggersAt: (appId: string, source: string) => triggersAt(rows, appId, source),
   /** Names are unique within one function only; triggers of one name are ordered by id. */
   triggers(filter: { appId: string; fnId?: string; name?: string }, page: Page): Trigger[] {
@@ -124,7 +124,7 @@ function updateTrigger(tx: Tx, { id, atMs, patch }: Update<TriggerPatch>): Appli
   const old = findTrigger(tx, id)
   if (old === undefined) return conflict('trigger-not-found')
   const merged = patchedTrigger(old, patch)
-  // Fn's server does not check this on PUT and answers 500; here as on create.
+  // Fn's server skips this check on PUT and responds with 500; fnd checks as it does on create.
   const clash = triggerClash(tx, merged)
   if (clash !== undefined) return conflict(clash)
   if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
@@ -160,7 +160,7 @@ function deleteTrigger(tx: Tx, id: string): Applied {
   return done([{ kind: 'trigger', id, row: null }])
 }
 
-/** What stands in the way of this trigger, in Fn's order of checks. */
+/** Finds the conflict that prevents this trigger, in Fn's order of checks. */
 function triggerClash(tx: Tx, trigger: Trigger): ErrorCode | undefined {
   const fn = findFn(tx, trigger.fnId)
   if (fn === undefined) return 'fn-not-found'
@@ -179,16 +179,16 @@ function triggerClash(tx: Tx, trigger: Trigger): ErrorCode | undefined {
 function isSourceTaken(tx: Tx, trigger: Trigger): boolean {
   const others = othersAtSource(tx, trigger)
   if (others.length === 0) return false
-  // Older nodes refuse every second trigger, and so did this one when it wrote an older log.
+  // Older nodes refuse a second trigger at a source, and replaying an older log must do the same.
   const version = Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
   if (version < sharedSourcesSince) return true
   return others.some(other => methodsOverlap(other.annotations, trigger.annotations))
 }
 
 /**
- * The table keeps Fn's `UNIQUE (app_id, type, source)`, since older nodes take it in snapshots and
- * refuse another schema. A row that joins others at a source gets past it by its id in `type`, a
- * column that nothing reads.
+ * The table keeps Fn's `UNIQUE (app_id, type, source)`, since older nodes receive it in snapshots
+ * and refuse another schema. A row that shares a source satisfies the constraint by adding its id
+ * to `type`, a column that is never read.
  */
 function typeColumn(tx: Tx, trigger: Trigger): string {
   return othersAtSource(tx, trigger).length === 0 ? trigger.type : `${trigger.type} ${trigger.id}`

@@ -3,16 +3,16 @@
  * changes it; its row here has no content. A function without rows here is at version 1.
  */
 
-import { assert } from '../../../errors.ts'
+import { assert } from '../../../base/errors.ts'
+import type { Fn } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, type Rules } from '../kind.ts'
-import type { Fn } from '../objects.ts'
 import { hasTooManyAnnotations, type Update } from '../patch.ts'
 import { number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
 import { type FnPatch, findFn, fnUpdateShape, patchedFn, putFn, updateFn } from './fns.ts'
 
-/** The part of a function that a rollback brings back. */
+/** The part of a function that a rollback restores. */
 export type VersionContent = Pick<
   Fn,
   'image' | 'memoryMb' | 'timeoutS' | 'idleTimeoutS' | 'config' | 'annotations'
@@ -22,9 +22,9 @@ export interface Version {
   readonly number: number
   readonly createdMs: number
   readonly isCurrent: boolean
-  /** The version that this one replaced, where a rollback leads; 0 for none. */
+  /** The version that this one replaced, and the target of a rollback; 0 for none. */
   readonly previous: number
-  /** Its share of the calls. The current version has what the others leave. */
+  /** Its share of the calls. The current version gets the remainder. */
   readonly percent: number
   readonly content: VersionContent
 }
@@ -98,7 +98,7 @@ export const versions = { tables, rules, queries }
 /** Fn's tools deploy by an update of the image, which therefore makes a version too. */
 export function isDeploy(tx: Tx, { id, patch }: Update<FnPatch>): boolean {
   if (patch.image === undefined || patch.image === findFn(tx, id)?.image) return false
-  // Older nodes keep no versions, and all nodes must count alike.
+  // Older nodes store no versions, and all replicas must number them identically.
   return Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version) >= since
 }
 
@@ -119,9 +119,9 @@ export function deployFn(tx: Tx, command: Deploy): Applied {
   if (newest.number === 1) tx.run(insert, id, 1, old.createdMs, null, null)
   if (!isRepeated) tx.run(insert, id, version, atMs, wanted.image, content)
   const before = withContent(wanted, contentOf(old))
-  const fn = percent === 0 ? before : share(tx, before, [{ version, percent }])
+  const fn = percent === 0 ? before : applyShares(tx, before, [{ version, percent }])
   dropOldest(tx, fn)
-  return changed(tx, fn, atMs)
+  return saveFn(tx, fn, atMs)
 }
 
 function setTraffic(tx: Tx, { id, atMs, shares }: Traffic): Applied {
@@ -130,14 +130,14 @@ function setTraffic(tx: Tx, { id, atMs, shares }: Traffic): Applied {
   const kept = new Set(versionsOf(tx, fn).map(one => one.number))
   if (shares.some(({ version }) => !kept.has(version))) return conflict('fn-version-not-found')
   if (shares.reduce((sum, one) => sum + one.percent, 0) > 100) return conflict('invalid-field')
-  return changed(tx, share(tx, fn, shares), atMs)
+  return saveFn(tx, applyShares(tx, fn, shares), atMs)
 }
 
 /** Returns the function with the content of the version that is current afterwards. */
-function share(tx: Tx, fn: Fn, shares: Traffic['shares']): Fn {
+function applyShares(tx: Tx, fn: Fn, shares: Traffic['shares']): Fn {
   tx.run('UPDATE versions SET percent = 0 WHERE fn_id = ? AND percent > 0', fn.id)
-  const whole = shares.find(one => one.percent === 100)
-  if (whole !== undefined) return makeCurrent(tx, fn, whole.version)
+  const fullShare = shares.find(one => one.percent === 100)
+  if (fullShare !== undefined) return makeCurrent(tx, fn, fullShare.version)
   const sql = 'UPDATE versions SET percent = ? WHERE fn_id = ? AND number = ? AND image NOT NULL'
   for (const { version, percent } of shares) tx.run(sql, percent, fn.id, version)
   return fn
@@ -165,8 +165,8 @@ function dropOldest(tx: Tx, fn: Fn): void {
   }
 }
 
-/** `updatedMs` always grows: by it a node sees that a forwarded call is ahead of its own state. */
-function changed(tx: Tx, fn: Fn, atMs: number): Applied {
+/** `updatedMs` always grows, so that a node can detect a forwarded call ahead of its replica. */
+function saveFn(tx: Tx, fn: Fn, atMs: number): Applied {
   const { outcome, changes } = putFn(tx, { ...fn, updatedMs: Math.max(atMs, fn.updatedMs + 1) })
   return { outcome, changes: [...changes, { kind: 'table', id: 'versions' }] }
 }

@@ -1,0 +1,78 @@
+/**
+ * Runs the Redis scenarios of real libraries on three nodes: with the leader's URL first, and then
+ * with a follower's. Arguments: the suite's run.mjs, the binary, and further arguments for the suite.
+ */
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+const [suite, binary, ...suiteArgs] = process.argv.slice(2)
+const dir = mkdtempSync(join(tmpdir(), 'fnd-redis-'))
+const nodes = []
+
+async function until(probe, what) {
+  for (const endMs = Date.now() + 120_000; Date.now() < endMs; await sleep(100)) {
+    const result = probe()
+    if (result) return result
+  }
+  throw new Error(`timed out waiting until ${what}`)
+}
+
+async function startNode(name) {
+  const log = join(dir, `${name}.log`)
+  const env = {
+    PATH: process.env.PATH,
+    HOME: dir,
+    DOCKER_HOST: 'none',
+    FND_DATA: join(dir, name),
+    FND_LISTEN: '127.0.0.1:0',
+    FND_PEER_LISTEN: '127.0.0.1:0',
+    FND_LOG_FORMAT: 'json',
+    FND_SPARE_WORKERS: '0',
+    FND_JOIN: nodes[0]?.peers ?? '',
+  }
+  const output = openSync(log, 'a')
+  const node = { env, child: spawn(resolve(binary), { env, stdio: ['ignore', output, output] }) }
+  node.exited = once(node.child, 'exit')
+  nodes.push(node)
+  const started = () => /^.*"fnd listens on .*$/m.exec(readFileSync(log, 'utf8'))?.[0]
+  const { url, peers } = JSON.parse(await until(started, `${name} listens`))
+  Object.assign(node, { url, peers })
+}
+
+function cli({ env, url }, ...args) {
+  return execFileSync(resolve(binary), [...args, '--url', url], { env, encoding: 'utf8' }).trim()
+}
+
+function statusOf({ env, url }) {
+  const { stdout } = spawnSync(resolve(binary), ['status', '--json', '--url', url], { env })
+  return stdout.length > 0 ? JSON.parse(stdout) : undefined
+}
+
+try {
+  for (const name of ['a', 'b', 'c']) await startNode(name)
+  await until(() => statusOf(nodes[0])?.cluster.voters.length === 3, 'there are three voters')
+  cli(nodes[0], 'apps', 'create', 'libraries')
+  cli(nodes[0], 'redis', 'enable', 'libraries')
+  const summaries = []
+  for (const role of ['leader', 'follower']) {
+    const first = await until(() => nodes.find(node => statusOf(node)?.role === role), role)
+    const ordered = [first, ...nodes.filter(node => node !== first)]
+    const urls = ordered.map(node => cli(node, 'redis', 'url', 'libraries'))
+    const { stdout, status } = spawnSync('node', [suite, urls.join(), ...suiteArgs], {
+      encoding: 'utf8',
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    console.log(stdout)
+    summaries.push(`${role} first, ${stdout.trim().split('\n').at(-1)}`)
+    if (status !== 0) process.exitCode = 1
+  }
+  console.log(summaries.join('; '))
+} finally {
+  for (const { child } of nodes) child.kill()
+  await Promise.all(nodes.map(node => node.exited))
+  rmSync(dir, { recursive: true, force: true })
+}

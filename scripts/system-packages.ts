@@ -1,0 +1,40 @@
+/** Installs the Debian packages that the system tests need, or names those that are missing. */
+import { existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+function missingPackages(): string[] {
+  const list = readFileSync(join(import.meta.dir, '../test/system/packages.txt'), 'utf8')
+  const isPresent = (file: string) =>
+    file.startsWith('/')
+      ? existsSync(file)
+      : Bun.which(file, { PATH: process.env.PATH ?? '' }) !== null
+  return [...list.matchAll(/^([^#\s]\S*) +(\S+)$/gm)].flatMap(([, name = '', file = '']) =>
+    isPresent(file) ? [] : name,
+  )
+}
+
+function aptGet(...args: string[]): Promise<number> {
+  return Bun.spawn(['apt-get', '-q', ...args], {
+    env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' },
+    stdio: ['ignore', 2, 2],
+  }).exited
+}
+
+/** Resolves with the reason why the system tests cannot run, if there is one. */
+export async function prepareSystem(): Promise<string | undefined> {
+  // `su` and cron leave out the folders of dockerd, nginx and debootstrap.
+  process.env.PATH = `${process.env.PATH}:/usr/sbin:/sbin`
+  const isRoot = process.getuid?.() === 0
+  const wanted = missingPackages()
+  if (isRoot && wanted.length > 0 && Bun.which('apt-get') !== null) {
+    console.log(`Installing with apt-get: ${wanted.join(' ')}`)
+    await aptGet('update')
+    await aptGet('install', '-y', '--no-install-recommends', ...wanted)
+  }
+  const missing = missingPackages()
+  const problems = [
+    ...(isRoot ? [] : ['The system tests need root. Run: sudo npm run test:system']),
+    ...(missing.length === 0 ? [] : [`These Debian packages are missing: ${missing.join(' ')}`]),
+  ]
+  return problems.length === 0 ? undefined : problems.join('\n')
+}

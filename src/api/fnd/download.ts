@@ -1,0 +1,32 @@
+/** Streams a download that is generated while the client reads it. */
+import { appliedIndexHeader } from '../consistency.ts'
+
+export interface DownloadStream {
+  readonly body: AsyncIterable<Uint8Array>
+  /** The log index of the last change that the download contains. */
+  readonly index: number
+  readonly fileName: string
+}
+
+/** A client that disconnects stops the iteration. An error in the iteration aborts the response. */
+export function downloadResponse({ body, index, fileName }: DownloadStream): Response {
+  const iterator = body[Symbol.asyncIterator]()
+  const stream = new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const part = await iterator.next()
+      if (part.done === true) controller.close()
+      else controller.enqueue(part.value)
+    },
+    async cancel() {
+      await iterator.return?.()
+    },
+  })
+  return new Response(stream, {
+    headers: {
+      'content-type': 'application/octet-stream',
+      'content-disposition': `attachment; filename="${fileName}"`,
+      'cache-control': 'no-store',
+      [appliedIndexHeader]: String(index),
+    },
+  })
+}

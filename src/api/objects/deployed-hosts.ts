@@ -1,0 +1,86 @@
+/** The host names that a deploy gives to a function's trigger. */
+import {
+  defaultHostSetting,
+  defaultHostsOf,
+  type HostFields,
+  hostAnnotations,
+  hostSetting,
+} from '../../model/hosts.ts'
+import type { Annotations, App, Fn } from '../../model/objects.ts'
+import type { ServiceManifest } from '../../model/service-manifest.ts'
+import type { AdminDeps } from '../admin.ts'
+import { ownHosts } from '../own-hosts.ts'
+import type { EnvironmentDeps } from './environment.ts'
+
+type Deps = Pick<AdminDeps, 'state' | 'config'> & Pick<EnvironmentDeps, 'bundles'>
+
+export interface DeployedTrigger {
+  readonly app: App
+  readonly fn: Fn
+  readonly input: HostFields & { readonly source?: string | undefined }
+  /** The source that the trigger will have. */
+  readonly source: string
+  /** The trigger's annotations before the deploy. */
+  readonly old: Annotations
+  /** The deploy removes the hosts that it does not mention. */
+  readonly isPruned?: boolean
+  /** Whether another function of the same deploy gets this name. */
+  readonly isPlanned?: (name: string) => boolean
+}
+
+/** Undefined unless the function is a web service whose code is on this node. */
+export function serviceOf({ bundles }: Pick<Deps, 'bundles'>, { image }: Pick<Fn, 'image'>) {
+  const hash = /^bundle:(.*)/.exec(image)?.[1]
+  const manifest = hash === undefined ? undefined : bundles.get(hash)?.manifest
+  const isService = manifest !== undefined && 'kind' in manifest && manifest.kind === 'service'
+  return isService ? (manifest as ServiceManifest) : undefined
+}
+
+/** A service that has only other process types takes no requests, and so needs no trigger. */
+export function takesRequests(deps: Pick<Deps, 'bundles'>, fn: Pick<Fn, 'image'>): boolean {
+  const service = serviceOf(deps, fn)
+  return service === undefined || service.processes.web !== undefined
+}
+
+/** Returns the annotations to write, as the API takes them. */
+export function deployedHosts(deps: Deps, trigger: DeployedTrigger): Record<string, unknown> {
+  const { fn, input, source, old, isPruned } = trigger
+  const given = hostAnnotations(input)
+  const host = given[hostSetting] ?? (isPruned ? '' : old[hostSetting])
+  const hasOwnPath = input.source !== undefined || source.replace(/\/\*$/, '') !== `/${fn.name}`
+  const defaultHost = host || hasOwnPath ? '' : defaultHostOf(deps, trigger)
+  const all = Object.entries({ ...given, [defaultHostSetting]: defaultHost })
+  return Object.fromEntries(all.filter(([key, value]) => value !== '' || key in old))
+}
+
+/** An exported trigger names its default host, which does not fit a copy under another name. */
+export function withOwnDefaultHost<T extends { readonly annotations?: object | undefined }>(
+  deps: Deps,
+  { app, fn }: Pick<DeployedTrigger, 'app' | 'fn'>,
+  trigger: T,
+): T {
+  const given = Object(trigger.annotations)[defaultHostSetting]
+  if (typeof given !== 'string' || given === '') return trigger
+  const host = defaultHostOf(deps, {
+    app,
+    fn,
+    old: { [defaultHostSetting]: JSON.stringify(given) },
+  })
+  return { ...trigger, annotations: { ...trigger.annotations, [defaultHostSetting]: host } }
+}
+
+function defaultHostOf(
+  deps: Deps,
+  { app, fn, old, isPlanned }: Pick<DeployedTrigger, 'app' | 'fn' | 'old' | 'isPlanned'>,
+): string {
+  const { state, config } = deps
+  const stored = JSON.parse(old[defaultHostSetting] ?? '""') as string
+  // An earlier version may still be a service.
+  if (serviceOf(deps, fn) === undefined) return stored
+  const names = defaultHostsOf(app.name, fn.name, config.domain)
+  if (names.includes(stored)) return stored
+  const reserved = ownHosts(config, state.nodes())
+  const isFree = (name: string) =>
+    !reserved.has(name) && !isPlanned?.(name) && state.triggersAtHost(name).length === 0
+  return names.find(isFree) ?? names[0] ?? ''
+}

@@ -1,0 +1,74 @@
+/**
+ * Checks whether a trigger may use its host names. The check runs before a change is proposed,
+ * never when it is applied, so that stored claims remain and an old log replays to the same state.
+ */
+import { FndError } from '../../base/errors.ts'
+import {
+  type Host,
+  hostsOf,
+  isWildcard,
+  redirectWwwSetting,
+  shareHostSetting,
+  wildcardOf,
+} from '../../model/hosts.ts'
+import type { Trigger } from '../../model/objects.ts'
+import type { HostClash } from '../../store/state/addresses.ts'
+import type { State } from '../../store/state/state.ts'
+import { type OwnAddresses, ownHosts } from '../own-hosts.ts'
+
+export interface HostClaimDeps {
+  readonly state: State
+  readonly config: OwnAddresses
+}
+
+export function checkHostClaim(deps: HostClaimDeps, trigger: Trigger): void {
+  const hosts = hostsOf(trigger.annotations)
+  const isRedirecting = trigger.annotations[redirectWwwSetting] === 'true'
+  if (isRedirecting && hosts.every(({ name }) => isWildcard(name))) {
+    const message = 'A www redirect needs a host name that is not a wildcard; add one with --host'
+    throw new FndError('invalid-field', { field: 'redirect_www', message })
+  }
+  for (const host of hosts) checkClaim(deps, trigger, host)
+}
+
+function checkClaim({ state, config }: HostClaimDeps, trigger: Trigger, { name, path }: Host) {
+  const stored = state.triggersAtHost(name)
+  const isOwn = ({ appId }: Trigger) => appId === trigger.appId
+  const hasAddress = ({ annotations }: Trigger) =>
+    hostsOf(annotations).some(host => host.name === name && host.path === path)
+  if (stored.some(one => isOwn(one) && hasAddress(one))) return
+
+  const use = ownHosts(config, state.nodes()).get(name)
+  if (use !== undefined) {
+    const detail = `${name} is ${use}. Choose another host name for the function or for fnd`
+    throw new FndError('trigger-host-reserved', { detail })
+  }
+
+  // A name that nobody uses yet belongs to the app whose wildcard covers it.
+  const users = stored.length > 0 ? stored : state.triggersAtHost(wildcardOf(name))
+  const other = users.find(one => !isOwn(one))
+  if (other === undefined || sharesHost(trigger)) return
+  const [oldest] = users.filter(one => !sharesHost(one)).sort((a, b) => a.createdMs - b.createdMs)
+  if (oldest !== undefined && isOwn(oldest)) return
+  const owner = state.app((oldest ?? other).appId)?.name
+  const through = users === stored ? '' : `, which has ${wildcardOf(name)}`
+  const message =
+    `The host ${name} belongs to the app ${owner}${through}. Both apps ` +
+    'would share its cookies and browser storage. If that is intended, add --share-host, or ' +
+    `share_host: true in the project file, or the annotation ${shareHostSetting}`
+  throw new FndError('trigger-host-exists', { message })
+}
+
+function sharesHost({ annotations }: Trigger): boolean {
+  return annotations[shareHostSetting] === 'true'
+}
+
+/** Says who has the address. The owner may be a function that the same deploy creates. */
+export function hostClashMessage(state: State, { host, owner }: HostClash): string {
+  const [app, fn] = [state.app(owner.appId), state.fn(owner.fnId)]
+  const name = app && fn ? `${app.name}/${fn.name}/${owner.name}` : owner.name
+  return (
+    `Another trigger already uses this host: ${host.name}${host.path} belongs to ${name}. ` +
+    'Choose another name, or first deploy that function with --no-host'
+  )
+}

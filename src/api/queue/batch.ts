@@ -1,0 +1,120 @@
+/** A batch of calls as NDJSON. Pure. */
+
+import { FndError } from '../../base/errors.ts'
+import { IncomingHead, invokeLines } from '../../gateway/request-headers.ts'
+import type { HeaderReader } from '../../http/server/request.ts'
+import type { Fn } from '../../model/objects.ts'
+import { payloadOf } from '../../queue/envelope.ts'
+import type { Submission } from '../../queue/intake.ts'
+import { callsMax } from '../../store/queue/entry.ts'
+import { invalidField, optionHeaders, readOptions } from './options.ts'
+
+/** A batch is one entry of the log. */
+export const batchBytesMax = 4 * 2 ** 20
+const headBytesMax = 8192
+const fields = ['body', 'body_base64', 'headers', ...Object.keys(optionHeaders)]
+
+export interface BatchContext {
+  readonly fn: Fn
+  /** The request's headers, which are the defaults for every line. */
+  readonly headers: HeaderReader
+  readonly callbackHosts: readonly string[]
+  readonly nowMs: number
+}
+
+export function parseBatch(text: string, context: BatchContext): Submission[] {
+  const submissions: Submission[] = []
+  for (const [at, line] of text.split('\n').entries()) {
+    if (line.trim() === '') continue
+    if (submissions.length === callsMax) {
+      throw new FndError('request-too-large', { detail: `a batch has at most ${callsMax} calls` })
+    }
+    submissions.push(submissionFrom(line, `line ${at + 1}`, context))
+  }
+  if (submissions.length === 0) throw invalidField('body', 'must have a JSON object on each line')
+  return submissions
+}
+
+function submissionFrom(line: string, where: string, context: BatchContext): Submission {
+  const { fn, headers, callbackHosts, nowMs } = context
+  const given = objectFrom(line, where)
+  const unknown = Object.keys(given).find(name => !fields.includes(name))
+  if (unknown !== undefined) {
+    const rule = `is not a known field; use ${fields.join(', ')}`
+    throw invalidField(`${where}: ${unknown.slice(0, 64)}`, rule)
+  }
+  const { type, body } = bodyFrom(given, line, where)
+  const options = readOptions(
+    {
+      value(name) {
+        const shared = headers.get(optionHeaders[name])
+        return given[name] ?? (name === 'idempotency_key' ? shared && `${shared} ${where}` : shared)
+      },
+      field: name => (name in given ? `${where}: ${name}` : optionHeaders[name]),
+    },
+    callbackHosts,
+    nowMs,
+  )
+  return { fn, lines: linesFrom(given.headers, type, `${where}: headers`), body, options }
+}
+
+function objectFrom(line: string, where: string): Record<string, unknown> {
+  if (!line.trimStart().startsWith('{')) throw invalidField(where, 'must be like {"body": "text"}')
+  try {
+    return JSON.parse(line)
+  } catch (cause) {
+    throw new FndError('invalid-json', { field: where, detail: where, cause })
+  }
+}
+
+function bodyFrom(
+  { body, body_base64: encoded }: Record<string, unknown>,
+  line: string,
+  where: string,
+) {
+  if (encoded === undefined) {
+    if (body === undefined || typeof body === 'string') return payloadOf(body)
+    return { type: 'application/json', body: Buffer.from(bodySource(line)) }
+  }
+  if (body !== undefined || typeof encoded !== 'string' || !/^[\w+/-]*={0,2}$/.test(encoded)) {
+    throw invalidField(`${where}: body_base64`, 'must be Base64, and cannot be combined with body')
+  }
+  return { type: 'application/octet-stream', body: Buffer.from(encoded, 'base64') }
+}
+
+/** Extracts the source text of `body`. Reserializing would lose digits of long numbers. */
+function bodySource(line: string): string {
+  let source = ''
+  for (let at = 0, depth = 0, key = 0, value = 0; at < line.length; at++) {
+    const char = line[at]
+    if (char === '"') {
+      for (at++; line[at] !== '"'; at++) if (line[at] === '\\') at++
+    } else if (depth === 1 && char === ':') value = at + 1
+    else if (depth === 1 && (char === ',' || char === '}')) {
+      if (JSON.parse(line.slice(key, value - 1)) === 'body') source = line.slice(value, at)
+      key = at + 1
+    } else if (char === '{' || char === '[') {
+      if (depth++ === 0) key = at + 1
+    } else if (char === '}' || char === ']') depth--
+  }
+  return source.trim()
+}
+
+function linesFrom(given: unknown, type: string, field: string): string {
+  if (given === undefined) return `content-type: ${type}\r\n`
+  try {
+    if (Object.values(Object(given)).some(value => typeof value === 'object')) throw new TypeError()
+    const headers = new Headers(given as Record<string, string>)
+    if (!headers.has('content-type')) headers.set('content-type', type)
+    const head = new IncomingHead(headers)
+    head.dropClaimedUrl()
+    const lines = invokeLines(head)
+    if (lines.length <= headBytesMax && !/[^\t\r\n -~\x80-\xff]/.test(lines)) return lines
+  } catch (cause) {
+    if (!(cause instanceof TypeError)) throw cause
+  }
+  throw invalidField(
+    field,
+    `must be names and values of HTTP headers, ${headBytesMax} bytes at most`,
+  )
+}

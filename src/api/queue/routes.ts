@@ -1,0 +1,211 @@
+/** /fnd/v1/calls: inspects and manages queued calls. */
+
+import { Elysia, t } from 'elysia'
+import { parseDuration } from '../../base/duration.ts'
+import { FndError } from '../../base/errors.ts'
+import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
+import { checkInvokeKey } from '../../gateway/invoke-key.ts'
+import { holdConnection } from '../../http/server/request.ts'
+import type { CallView, QueuedCalls } from '../../queue/calls.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import { adminOnly } from '../admin.ts'
+import type { Authorizer } from '../auth.ts'
+import { jsonResponse } from '../objects/json.ts'
+import { adminSecurity, responses } from '../openapi-parts.ts'
+import type { Acceptor } from './accept.ts'
+import { invalidField } from './options.ts'
+import { callPageFrom, cursorOf } from './page.ts'
+import { callToWire, type NameLookups } from './wire.ts'
+
+export interface CallsApiDeps extends NameLookups {
+  readonly calls: QueuedCalls
+  readonly acceptor: Acceptor
+  readonly authorizer: Authorizer
+}
+
+const waitMsMax = 300_000
+const optional = (description: string) => t.Optional(t.String({ description }))
+const params = t.Object({
+  call_id: t.String({
+    description: 'The id, or `<id>.<MAC>` from `Location`, which needs no token',
+  }),
+})
+const query = t.Object({ wait: optional('Seconds to wait for the call to finish, up to 300') })
+const ofFunction = { fn_id: optional('Only calls of this function') }
+
+export function callRouteOptions(summary: string, status: number, ...errors: number[]) {
+  const documented = responses({ [status]: { description: summary } }, 404, ...errors, 503)
+  return {
+    parse: 'none' as const,
+    detail: { tags: ['Calls'], security: adminSecurity, summary, responses: documented },
+  }
+}
+
+export function mustRoute({ routes }: Pick<NameLookups, 'routes'>, fnId: string): FnRoute {
+  const route = routes.fnById(fnId)
+  if (route === undefined) throw new FndError('fn-not-found')
+  return route
+}
+
+/** Routes for the administrator, and for anyone who has a call's signed URL. */
+export function callApi(deps: CallsApiDeps) {
+  const { calls, acceptor, authorizer } = deps
+  const find = (request: Request, name: string, wait?: string) => {
+    if (name.includes('.')) return calls.get(acceptor.verify(name), waitMsFrom(wait))
+    authorizer.authorize(request)
+    return calls.get(name, waitMsFrom(wait))
+  }
+  const show = (view: CallView, status = 200) => {
+    const response = jsonResponse(callToWire(deps, view), status)
+    response.headers.set('Cache-Control', 'no-store')
+    return response
+  }
+  return new Elysia({ prefix: '/fnd/v1/calls' })
+    .get(
+      '/:call_id',
+      async ({ request, params, query }) => {
+        if (query.wait !== undefined) holdConnection(request)
+        return show(await find(request, params.call_id, query.wait))
+      },
+      {
+        params,
+        query,
+        ...callRouteOptions('Get the state and attempts of a queued call', 200, 400),
+      },
+    )
+    .get(
+      '/:call_id/response',
+      async ({ request, params, query }) => {
+        if (query.wait !== undefined) holdConnection(request)
+        return responseOf(calls, await find(request, params.call_id, query.wait))
+      },
+      {
+        params,
+        query,
+        ...callRouteOptions("Get the function's response to a call", 200, 400, 409),
+      },
+    )
+    .delete(
+      '/:call_id',
+      async ({ request, params }) => {
+        const view = await find(request, params.call_id)
+        if (view.state === 'cancelled') return show(view)
+        return show(await calls.change('cancel', view))
+      },
+      { params, ...callRouteOptions('Cancel a waiting or running call', 200, 409) },
+    )
+    .post(
+      '/:call_id/redrive',
+      async ({ request, params }) =>
+        show(await calls.change('redrive', await find(request, params.call_id)), 202),
+      { params, ...callRouteOptions('Run a finished call again', 202, 409, 429) },
+    )
+}
+
+export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
+  const { parse, detail } = callRouteOptions(
+    'Enqueue up to 1,000 calls atomically',
+    202,
+    400,
+    413,
+    429,
+  )
+  const description = 'NDJSON, one call a line: `{"body": …, "key": "a", "delay": "90s"}`.'
+  return new Elysia().post(
+    '/invoke/:fn_id/batch',
+    async ({ request, params }) => {
+      await catchUpOnFn(catchUp, deps.routes, params.fn_id)
+      const route = mustRoute(deps, params.fn_id)
+      checkInvokeKey(route, request.headers)
+      return deps.acceptor.enqueueBatch(request, route.fn)
+    },
+    {
+      parse,
+      params: t.Object({ fn_id: t.String() }),
+      detail: { ...detail, description, security: [] },
+    },
+  )
+}
+
+export function callsAdminApi(deps: CallsApiDeps) {
+  const { calls } = deps
+  const changeFailed = async (type: 'redrive' | 'drop', fnId?: string) =>
+    jsonResponse({ count: await calls.changeFailed(type, fnIdsFrom(fnId)) })
+  const listQuery = t.Object({
+    ...ofFunction,
+    state: optional('`failed` for failed calls only'),
+    cursor: optional('`next_cursor` of the previous page'),
+    per_page: optional('1 to 100'),
+  })
+  return new Elysia({ prefix: '/fnd/v1' })
+    .use(adminOnly(deps.authorizer))
+    .get(
+      '/calls',
+      async ({ query }) => {
+        const { state: which = 'all' } = query
+        if (which !== 'all' && which !== 'failed')
+          throw invalidField('state', 'must be failed or all')
+        const { after, limit } = callPageFrom(query)
+        const { views, next } = await calls.list(
+          { fnIds: fnIdsFrom(query.fn_id), which },
+          limit,
+          after,
+        )
+        return jsonResponse({
+          next_cursor: cursorOf(next),
+          items: views.map(view => callToWire(deps, view)),
+        })
+      },
+      { query: listQuery, ...callRouteOptions('List queued calls, newest first', 200, 400) },
+    )
+    .get(
+      '/calls/:call_id/request',
+      async ({ params }) => requestOf(calls, await calls.get(params.call_id)),
+      { params, ...callRouteOptions('Get the request body of a call', 200) },
+    )
+    .post(
+      '/calls/:call_id/drop',
+      async ({ params }) => {
+        await calls.change('drop', await calls.get(params.call_id))
+        return new Response(null, { status: 204 })
+      },
+      { params, ...callRouteOptions('Delete a finished call', 204, 409) },
+    )
+    .post('/failed-calls/redrive', ({ query }) => changeFailed('redrive', query.fn_id), {
+      query: t.Object(ofFunction),
+      ...callRouteOptions('Run all failed calls again', 200, 429),
+    })
+    .post('/failed-calls/drop', ({ query }) => changeFailed('drop', query.fn_id), {
+      query: t.Object(ofFunction),
+      ...callRouteOptions('Delete all failed calls', 200),
+    })
+}
+
+/** The function may have been deleted, and still have failed calls. */
+function fnIdsFrom(fnId: string | undefined): string[] | undefined {
+  if (fnId === undefined) return undefined
+  if (/^\w{26}$/.test(fnId)) return [fnId]
+  throw invalidField('fn_id', 'must be the id of a function')
+}
+
+function waitMsFrom(text = '0'): number {
+  const waitMs = parseDuration(text)
+  if (waitMs !== undefined && waitMs <= waitMsMax) return waitMs
+  throw invalidField('wait', `must be from 0 to ${waitMsMax / 1000} seconds`)
+}
+
+async function responseOf(calls: QueuedCalls, view: CallView): Promise<Response> {
+  const { headers, body } = await calls.response(view)
+  const status = view.row.attempts.at(-1)?.status ?? 200
+  headers.push(['Fn-Call-Id', view.id], ['Fnd-Call-State', view.state])
+  return new Response([204, 205, 304].includes(status) ? null : body, { status, headers })
+}
+
+/** The caller chose body and type, so a browser must not run it as a page of this origin. */
+async function requestOf(calls: QueuedCalls, view: CallView): Promise<Response> {
+  const { headers, body } = await calls.request(view)
+  const shown = headers.filter(([name]) =>
+    /^(content-type|fn-http-(method|request-url))$/.test(name),
+  )
+  return new Response(body, { headers: [...shown, ['Content-Security-Policy', 'sandbox']] })
+}

@@ -1,0 +1,36 @@
+/** Queued calls as JSON. */
+import type { CallView } from '../../queue/calls.ts'
+import type { Routes } from '../../store/state/state.ts'
+import { timeText } from '../objects/json.ts'
+
+export interface NameLookups {
+  readonly routes: Pick<Routes, 'fnById'>
+  readonly nodeName: (id: number) => string
+}
+
+export type WireCall = ReturnType<typeof callToWire>
+
+export function callToWire({ routes, nodeName }: NameLookups, view: CallView) {
+  const { id, fnId, state, row, running, url } = view
+  const route = routes.fnById(fnId)
+  const hasEnded = row.endedMs > 0
+  return {
+    call_id: id,
+    fn_id: fnId,
+    function: route && `${route.app.name}/${route.fn.name}`,
+    delivery_to: url,
+    state,
+    created_at: timeText(row.keptMs),
+    not_before: state === 'delayed' ? timeText(row.dueMs) : undefined,
+    running: running && { node: nodeName(running.node), since: timeText(running.sinceMs) },
+    ended_at: hasEnded ? timeText(row.endedMs) : undefined,
+    kept_until: hasEnded ? timeText(row.untilMs) : undefined,
+    attempts: row.attempts.map(({ nodeId, startedMs, endedMs, status, error }) => ({
+      node: nodeName(nodeId),
+      started_at: timeText(startedMs),
+      ended_at: timeText(endedMs),
+      status: status || undefined,
+      error: error || undefined,
+    })),
+  }
+}

@@ -1,0 +1,50 @@
+/** The exit codes of every command; `fnd --help` prints this table. */
+export const exitCodes = {
+  ok: 0,
+  failed: 1,
+  usage: 2,
+  unreachable: 3,
+  unauthorized: 4,
+  'not-found': 5,
+  degraded: 6,
+  'no-quorum': 7,
+} as const
+
+export type ExitReason = Exclude<keyof typeof exitCodes, 'ok'>
+
+export const exitCodesHelp = `Exit codes:
+  0  success
+  1  the server, the function or the build reported an error
+  2  invalid flag, argument or file
+  3  the server is unreachable
+  4  the server rejected the token
+  5  no such app, function, trigger, call, key or node
+  6  fnd status: the cluster works, but has warnings
+  7  fnd status: the cluster has no quorum and accepts no changes`
+
+/** The error with which a command fails. `message` says what failed, `hint` what to do. */
+export class CliError extends Error {
+  override readonly name = 'CliError'
+  readonly reason: ExitReason
+  readonly hint: string | undefined
+  /** Absolute paths of the source files that caused the error. */
+  readonly files: readonly string[]
+
+  constructor(
+    reason: ExitReason,
+    message: string,
+    options: { hint?: string; files?: readonly string[]; cause?: unknown } = {},
+  ) {
+    super(message, { cause: options.cause })
+    this.reason = reason
+    this.hint = options.hint
+    this.files = options.files ?? []
+  }
+
+  /** Formats the error as one line of JSON, or as lines of text. */
+  lines(isJson: boolean): readonly string[] {
+    const { message, reason, hint } = this
+    if (isJson) return [JSON.stringify({ error: { message, reason, hint } })]
+    return [`error: ${message}`, ...(hint === undefined ? [] : [`hint: ${hint}`])]
+  }
+}

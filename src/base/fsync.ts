@@ -1,0 +1,88 @@
+/** Durable and atomic file operations. */
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  fsyncSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { type FileHandle, open, rename } from 'node:fs/promises'
+import { dirname } from 'node:path'
+
+export function fsyncFile(path: string): void {
+  const fd = openSync(path, 'r')
+  try {
+    fsyncSync(fd)
+  } finally {
+    closeSync(fd)
+  }
+}
+
+/** A new file name survives a power loss only after its directory has been synced. */
+export async function fsyncDir(path: string): Promise<void> {
+  const handle = await open(path, constants.O_RDONLY | constants.O_DIRECTORY)
+  try {
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}
+
+export function fsyncDirSync(path: string): void {
+  const fd = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY)
+  try {
+    fsyncSync(fd)
+  } finally {
+    closeSync(fd)
+  }
+}
+
+/** Makes a directory and its missing parents durably, with exactly this mode. */
+export async function makeDir(path: string, mode: number): Promise<void> {
+  const first = mkdirSync(path, { recursive: true, mode })
+  if (first === undefined) return
+  for (let dir = path; dir.length >= first.length; dir = dirname(dir)) {
+    chmodSync(dir, mode)
+    await fsyncDir(dirname(dir))
+  }
+}
+
+/** Writes a whole chunk, continuing after short writes. */
+export async function writeAll(file: FileHandle, chunk: Uint8Array): Promise<void> {
+  let at = 0
+  while (at < chunk.length) at += (await file.write(chunk, at)).bytesWritten
+}
+
+/** Writes a private file atomically. The caller must still fsync the directory. */
+export async function writePrivateFile(path: string, text: string | Uint8Array): Promise<void> {
+  const draft = `${path}.${process.pid}.partial`
+  const handle = await open(draft, 'w', 0o600)
+  try {
+    await handle.writeFile(text)
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+  await rename(draft, path)
+}
+
+/** Creates a private file unless it exists. A crash leaves the whole file or none. */
+export function createOnce(path: string, text: string): void {
+  const draft = `${path}.${crypto.randomUUID()}`
+  const fd = openSync(draft, 'wx', 0o600)
+  try {
+    writeFileSync(fd, text)
+    fsyncSync(fd)
+    linkSync(draft, path)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+  } finally {
+    closeSync(fd)
+    unlinkSync(draft)
+  }
+  fsyncDirSync(dirname(path))
+}

@@ -1,0 +1,65 @@
+/** A sorted set of strings, in short chunks so that an insertion moves few others. */
+const chunkMax = 256
+
+export class SortedKeys {
+  readonly #chunks: string[][] = [[]]
+
+  /** `key` must not be in the set. */
+  add(key: string): void {
+    const at = this.#chunkFor(key)
+    const chunk = this.#chunks[at] as string[]
+    // Most keys arrive in order.
+    if (chunk.length === 0 || (chunk.at(-1) as string) < key) chunk.push(key)
+    else chunk.splice(positionOf(chunk, key), 0, key)
+    if (chunk.length <= chunkMax) return
+    // The last chunk stays full, since the next keys usually follow it.
+    const keep = at === this.#chunks.length - 1 ? chunkMax : chunkMax / 2
+    this.#chunks.splice(at + 1, 0, chunk.splice(keep))
+  }
+
+  /** `key` must be in the set. */
+  remove(key: string): void {
+    const at = this.#chunkFor(key)
+    const chunk = this.#chunks[at] as string[]
+    chunk.splice(positionOf(chunk, key), 1)
+    if (chunk.length === 0 && this.#chunks.length > 1) this.#chunks.splice(at, 1)
+  }
+
+  /** The first key at or after `key`. */
+  next(key: string): string | undefined {
+    const at = this.#chunkFor(key)
+    const chunk = this.#chunks[at] as string[]
+    return chunk[positionOf(chunk, key)] ?? this.#chunks[at + 1]?.[0]
+  }
+
+  /** The last key before `key`. */
+  previous(key: string): string | undefined {
+    const at = this.#chunkFor(key)
+    const chunk = this.#chunks[at] as string[]
+    return chunk[positionOf(chunk, key) - 1] ?? this.#chunks[at - 1]?.at(-1)
+  }
+
+  /** The last chunk that does not begin after `key`. */
+  #chunkFor(key: string): number {
+    let low = 0
+    let high = this.#chunks.length - 1
+    while (low < high) {
+      const middle = (low + high + 1) >> 1
+      if ((this.#chunks[middle]?.[0] as string) <= key) low = middle
+      else high = middle - 1
+    }
+    return low
+  }
+}
+
+/** The position at which `key` is, or would be inserted. */
+function positionOf(chunk: readonly string[], key: string): number {
+  let low = 0
+  let high = chunk.length
+  while (low < high) {
+    const middle = (low + high) >> 1
+    if ((chunk[middle] as string) < key) low = middle + 1
+    else high = middle
+  }
+  return low
+}

@@ -1,0 +1,93 @@
+/** Turns a file or directory into bundle content. The tracer is loaded only when it is needed. */
+import { realpathSync, statSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { CliError } from '../base/cli-error.ts'
+import type { BundleContent } from './bundle.ts'
+import { type Overrides, withOverrides } from './overrides.ts'
+import { isNodeScript } from './script.ts'
+import {
+  asksForFunction,
+  decideMode,
+  describeMode,
+  ignoredByFunction,
+  type ModeOptions,
+} from './service/mode.ts'
+
+export interface CodeOptions extends ModeOptions, Overrides {
+  /** The files given with `--env-file`, which are left out of the bundle, and their variables. */
+  readonly envFile?: {
+    readonly paths: readonly string[]
+    readonly values?: Readonly<Record<string, string>>
+  }
+  readonly config?: Readonly<Record<string, string>>
+  readonly include?: readonly string[]
+  /** False leaves the code of packages as it is. */
+  readonly patch?: boolean
+  /** Whether the server runs web services; asked only if the code could be a function too. */
+  readonly hasServices?: () => Promise<boolean>
+}
+
+export async function buildBundleContent(
+  path: string,
+  options: CodeOptions,
+): Promise<BundleContent> {
+  const stat = statSync(path, { throwIfNoEntry: false })
+  if (stat === undefined) {
+    throw new CliError('usage', `cannot deploy ${path}: no such file or directory`)
+  }
+  const isFile = (one: string) => statSync(one, { throwIfNoEntry: false })?.isFile()
+  const envFiles = (options.envFile?.paths ?? []).filter(isFile).map(one => realpathSync(one))
+  const { factsOf } = await import('./service/facts.ts')
+  const facts = stat.isDirectory() ? factsOf(path, options) : undefined
+  let mode = decideMode(options, facts)
+  if (mode.kind === 'service' && facts?.entry && (await options.hasServices?.()) === false) {
+    mode = decideMode(options, { ...facts, unserved: 'a node is too old for web services' })
+  }
+  let content: BundleContent
+  if (mode.kind === 'service' && facts !== undefined) {
+    if (facts.procfileError !== undefined) throw new CliError('usage', facts.procfileError)
+    const { bundleService } = await import('./service/content.ts')
+    const config = { ...options.envFile?.values, ...options.config }
+    content = bundleService(path, mode, facts, { ...options, envFiles, config })
+  } else {
+    content = withoutFiles(await bundleFunction(path, options), file => envFiles.includes(file))
+  }
+  const isDetected = mode.kind === 'function' && facts !== undefined && !asksForFunction(options)
+  const notes = [
+    ...(facts === undefined ? [] : [describeMode(mode)]),
+    ...(facts !== undefined && isDetected ? ignoredByFunction(facts) : []),
+    ...(content.notes ?? []),
+  ]
+  const detected = isDetected && { functionReason: mode.reason }
+  return withOverrides({ ...content, ...detected, notes }, options)
+}
+
+/** Leaves files out, unless the code references them. */
+export function withoutFiles(
+  bundle: BundleContent,
+  isLeftOut: (file: string) => boolean,
+): BundleContent {
+  const referenced = new Set(bundle.inputs)
+  const files = bundle.files.filter(
+    ({ content }) =>
+      !('file' in content) || referenced.has(content.file) || !isLeftOut(content.file),
+  )
+  return { ...bundle, files }
+}
+
+async function bundleFunction(path: string, options: CodeOptions): Promise<BundleContent> {
+  const { bundleModule, bundleProgram } = await import('./bundle.ts')
+  if (options.exec === true) return bundleProgram(path, options.entry, options.include)
+  const isDir = statSync(path).isDirectory()
+  if (options.entry !== undefined && !isDir) {
+    throw new CliError('usage', `--entry selects a file in a directory, and ${path} is a file`)
+  }
+  const { findEntryFile } = await import('./entry.ts')
+  const entry = findEntryFile(options.entry === undefined ? path : resolve(path, options.entry))
+  if (!/\.[cm]?[jt]sx?$/i.test(entry) && !isNodeScript(entry)) {
+    throw new CliError('usage', `${options.entry ?? path} is neither TypeScript nor JavaScript`, {
+      hint: 'to deploy an executable, or a script in another language, add --exec',
+    })
+  }
+  return bundleModule(entry, { ...options, ...(isDir && { dir: path }) })
+}

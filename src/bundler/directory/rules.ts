@@ -1,0 +1,52 @@
+/** What is left out of a directory unless the project asks for it. */
+import { existsSync, readFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
+
+export type LeftOutReason =
+  | 'version control'
+  | 'environment file'
+  | 'private key'
+  | 'build cache'
+  | 'data directory of fnd'
+  | 'socket, pipe or device'
+  | 'dangling link'
+  | 'link to outside the project'
+  | 'unused workspace package'
+  | '.fndignore'
+
+const versionControl = new Set(['.git', '.hg', '.svn', '.jj', '.bzr'])
+const caches = new Set([
+  '__pycache__',
+  '.eslintcache',
+  '.mypy_cache',
+  '.parcel-cache',
+  '.pytest_cache',
+  '.ruff_cache',
+  '.turbo',
+])
+const nestedCaches =
+  /\/(?:\.(?:next|angular|nx)\/cache|\.next\/dev|node_modules\/\.(?:cache|vite))$/
+/** A deploy writes to it, and it is inside a project that is the home directory. */
+const ownCache = '/fnd/hashes'
+/** Installed packages may need the keys and `.env` files that they ship. */
+const installed = /\/(?:node_modules|site-packages|vendor)\//
+const keyStores = /^id_(?:rsa|dsa|ecdsa|ed25519)$|^\.ssh$|\.(?:p12|pfx|ppk)$/
+/** Certificates and public keys have these names too, so the content decides. */
+const maybeKeys = /\.(?:pem|key)$/
+
+/** `below` is the end of `path`, from the name of the deployed directory on. */
+export function defaultReason(
+  path: string,
+  below: string,
+  isFile: boolean,
+): LeftOutReason | undefined {
+  const name = basename(path)
+  if (versionControl.has(name)) return 'version control'
+  const isCacheDir = !isFile && (nestedCaches.test(path) || path.endsWith(ownCache))
+  if (caches.has(name) || isCacheDir) return 'build cache'
+  if (installed.test(below)) return undefined
+  if (name.startsWith('.env') && !existsSync(join(path, 'pyvenv.cfg'))) return 'environment file'
+  if (keyStores.test(name)) return 'private key'
+  const isKey = isFile && maybeKeys.test(name) && readFileSync(path).includes('PRIVATE KEY-----')
+  return isKey ? 'private key' : undefined
+}

@@ -1,0 +1,163 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { listApps, listFns, requireApp, type WireApp } from '../objects.ts'
+import { addExamples, keyJson, keyValue } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatFields, formatTable } from '../table.ts'
+
+interface AppOptions {
+  readonly config?: Readonly<Record<string, string>>
+  readonly annotation?: Readonly<Record<string, unknown>>
+  readonly syslogUrl?: string
+}
+
+export function addApps(program: Command, host: Host): void {
+  const apps = program
+    .command('apps')
+    .alias('app')
+    .description('manage apps, which group functions')
+  addExamples(apps, [
+    ['fnd apps list', 'list all apps'],
+    ['fnd apps create shop --config REGION=eu', 'create an app with a variable'],
+  ])
+  addList(apps, host)
+  addShow(apps, host)
+  addCreate(apps, host)
+  addUpdate(apps, host)
+  addRemove(apps, host)
+}
+
+function addList(apps: Command, host: Host): void {
+  const command = apps
+    .command('list')
+    .alias('ls')
+    .description('list all apps')
+    .action(
+      withSession(host, async session => {
+        const found = await listApps(session.client)
+        await session.print(found, () =>
+          found.length === 0
+            ? 'no apps yet; deploy a function with: fnd deploy <file>'
+            : formatTable(
+                ['NAME', 'ID', 'UPDATED'],
+                found.map(app => [app.name, app.id, app.updated_at ?? '']),
+              ),
+        )
+      }),
+    )
+  addExamples(command, [
+    ['fnd apps list', 'as a table'],
+    ['fnd apps list --json', 'for scripts'],
+  ])
+}
+
+function addShow(apps: Command, host: Host): void {
+  const command = apps
+    .command('show')
+    .alias('inspect')
+    .description('show an app with its config and annotations')
+    .argument('<app>', 'app name')
+    .action(
+      withSession(host, async (session, name: string) => {
+        const app = await requireApp(session.client, name)
+        await session.print(app, () => describeApp(app))
+      }),
+    )
+  addExamples(command, [['fnd apps show shop', 'show the app shop']])
+}
+
+function addCreate(apps: Command, host: Host): void {
+  const command = withAppOptions(apps.command('create'))
+    .description('create an app')
+    .argument('<name>', 'app name: letters, digits, _ and -')
+    .action(
+      withSession(host, async (session, name: string, options: AppOptions) => {
+        const body = { name, ...appFieldsFrom(options) }
+        const app = (await session.client.json('POST', '/v2/apps', body)) as WireApp
+        await session.print(app, () => `created app ${app.name}`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd apps create shop --config REGION=eu', 'with an environment variable'],
+  ])
+}
+
+function addUpdate(apps: Command, host: Host): void {
+  const command = withAppOptions(apps.command('update'))
+    .description('change an app; settings that you omit stay unchanged')
+    .argument('<app>', 'app name')
+    .action(
+      withSession(host, async (session, name: string, options: AppOptions) => {
+        const { id } = await requireApp(session.client, name)
+        const app = await session.client.json('PUT', `/v2/apps/${id}`, appFieldsFrom(options))
+        await session.print(app, () => `updated app ${name}`)
+      }),
+    )
+  addExamples(command, [['fnd apps update shop --config REGION=', 'remove a variable']])
+}
+
+function addRemove(apps: Command, host: Host): void {
+  const command = apps
+    .command('rm')
+    .alias('delete')
+    .description('delete an app')
+    .argument('<app>', 'app name')
+    .option('--recursive', 'also delete its functions and triggers')
+    .action(
+      withSession(host, async (session, name: string, options: { recursive?: boolean }) => {
+        const app = await requireApp(session.client, name)
+        if (options.recursive !== true) {
+          const fns = await listFns(session.client, app.id)
+          if (fns.length > 0) {
+            throw new CliError('failed', `app ${name} has ${fns.length} function(s)`, {
+              hint: 'delete them too with --recursive',
+            })
+          }
+        }
+        await session.client.json('DELETE', `/v2/apps/${app.id}`)
+        await session.print({ deleted: app.id }, () => `deleted app ${name}`)
+      }),
+    )
+  addExamples(command, [['fnd apps rm shop --recursive', 'delete the app and everything in it']])
+}
+
+function withAppOptions(command: Command): Command {
+  return command
+    .option('--config <KEY=VALUE>', 'set a variable for all functions; repeatable', keyValue)
+    .option('--annotation <KEY=JSON>', 'set an annotation; repeatable', keyJson)
+    .option(
+      '--syslog-url <url>',
+      'send function output to this syslog server (udp, tcp, tcp+tls, unix or unixgram)',
+    )
+}
+
+function appFieldsFrom(options: AppOptions): Record<string, unknown> {
+  return {
+    ...(options.config === undefined ? {} : { config: options.config }),
+    ...(options.annotation === undefined ? {} : { annotations: options.annotation }),
+    ...(options.syslogUrl === undefined ? {} : { syslog_url: options.syslogUrl }),
+  }
+}
+
+function describeApp(app: WireApp): string {
+  return formatFields([
+    ['name', app.name],
+    ['id', app.id],
+    ...(app.syslog_url === undefined ? [] : [['syslog', app.syslog_url] as const]),
+    ['created', app.created_at ?? ''],
+    ['updated', app.updated_at ?? ''],
+    ...entries('config', app.config),
+    ...entries('annotation', app.annotations),
+  ])
+}
+
+/** Returns one `label  KEY=VALUE` row per key. */
+export function entries(
+  label: string,
+  map: Readonly<Record<string, unknown>> | null | undefined,
+): [string, string][] {
+  return Object.entries(map ?? {}).map(([key, value]) => [
+    label,
+    `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`,
+  ])
+}

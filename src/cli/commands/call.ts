@@ -1,0 +1,187 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { CliError, type ExitReason } from '../../base/cli-error.ts'
+import { bodyFrom, detectContentType } from '../body.ts'
+import { messageOf } from '../client.ts'
+import { endpointOf, invokeEndpoint, requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+
+export interface CallOptions {
+  readonly data?: string
+  readonly header?: Headers
+  readonly contentType?: string
+}
+
+interface QueueOptions {
+  readonly async?: true
+  readonly delay?: string
+  readonly key?: string
+  readonly idempotencyKey?: string
+}
+
+function queueOption(flags: string, description: string): Option {
+  return new Option(flags, `${description}; implies --async`).implies({ async: true })
+}
+
+export function addCall(program: Command, host: Host): void {
+  const command = program
+    .command('call')
+    .alias('invoke')
+    .description('call a function and print its response')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .option('-d, --data <text>', 'request body: text, @file, or - for standard input')
+    .option('-H, --header <header>', 'request header, as "Name: value"; repeatable', headerLine)
+    .option(
+      '--content-type <type>',
+      'content type of the body (default: detected from the file name or the data)',
+    )
+    .option('--async', 'queue the call and print its id')
+    .addOption(queueOption('--delay <duration>', 'run the call after a delay, such as 90s'))
+    .addOption(queueOption('--key <key>', 'run calls with the same key one at a time, in order'))
+    .addOption(
+      queueOption('--idempotency-key <key>', 'queue the call only once per key within a day'),
+    )
+    .action(withSession(host, call))
+  addExamples(command, [
+    ['fnd call default/hello -d \'{"name":"Ada"}\'', 'send text'],
+    ['fnd call default/resize -d @photo.jpg > small.jpg', 'send a file'],
+    ['cat big.csv | fnd call default/load', 'stream standard input'],
+    ['fnd call --async shop/mail -d @order.json', 'queue the call durably'],
+    ['fnd call default/hello --json', 'print status, headers, call id and body'],
+  ])
+}
+
+/** Parses a repeatable `Name: value`. */
+export function headerLine(text: string, before = new Headers()): Headers {
+  const colon = text.indexOf(':')
+  try {
+    if (colon < 1) throw new TypeError('no colon')
+    const headers = new Headers(before)
+    headers.append(text.slice(0, colon), text.slice(colon + 1).trim())
+    return headers
+  } catch (cause) {
+    if (!(cause instanceof TypeError)) throw cause
+    throw new InvalidArgumentError('Expected "Name: value".')
+  }
+}
+
+async function call(
+  session: Session,
+  path: string,
+  options: CallOptions & QueueOptions,
+): Promise<void> {
+  // The body comes first, so that a missing file is reported before any request is sent.
+  const body = bodyFrom(session, options.data)
+  const { fn } = await requireFn(session.client, path)
+  const header = new Headers(options.header)
+  const queueHeaders = {
+    'Fn-Invoke-Type': options.async && 'detached',
+    'Fnd-Delay': options.delay,
+    'Fnd-Key': options.key,
+    'Idempotency-Key': options.idempotencyKey,
+  }
+  for (const [name, value] of Object.entries(queueHeaders)) {
+    if (value !== undefined) header.set(name, Buffer.from(value).toString('latin1'))
+  }
+  await invoke(session, endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`, body, {
+    ...options,
+    header,
+  })
+}
+
+/** Calls the function and prints the response. Throws `CliError` for an error status. */
+export async function invoke(
+  session: Session,
+  target: string,
+  given: Bun.BodyInit | undefined,
+  options: CallOptions,
+): Promise<void> {
+  const headers = new Headers(options.header)
+  if (options.contentType !== undefined) headers.set('content-type', options.contentType)
+  const isTyped = headers.has('content-type')
+  const { body, type } = isTyped
+    ? { body: given, type: '' }
+    : await detectContentType(given, options.data)
+  if (!isTyped) headers.set('content-type', type)
+  const response = await session.client.send(target, {
+    method: 'POST',
+    headers,
+    isPublic: true,
+    ...(body === undefined ? {} : { body }),
+  })
+  const callId = response.headers.get('fn-call-id')
+  if (response.status === 202 && headers.has('fn-invoke-type'))
+    return printAccepted(session, response)
+  if (!response.ok) {
+    if (session.isJson) await printResponse(session, response.clone() as Response)
+    throw callFailure(response, callId, await response.text())
+  }
+  await printResponse(session, response)
+  // A call by id always gets 200; the function's own status is in a header.
+  const status = Number(response.headers.get('fn-http-status') ?? 200)
+  if (status >= 400) throw new CliError('failed', `the function responded with status ${status}`)
+}
+
+export async function printResponse(session: Session, response: Response): Promise<void> {
+  if (session.isJson) return session.print(await responseJson(response), () => '')
+  let lastByte: number | undefined
+  for await (const chunk of response.body ?? []) {
+    await session.terminal.write(chunk)
+    lastByte = chunk.at(-1)
+  }
+  // Keep the shell prompt on its own line. A pipe gets the body unchanged.
+  if (session.terminal.isOutTty && lastByte !== 0x0a) await session.terminal.write('\n')
+}
+
+/** Only the id goes to standard output, for `id=$(fnd call --async …)`. */
+export async function printAccepted(session: Session, response: Response): Promise<void> {
+  const accepted = (await response.json()) as { call_id: string }
+  const id = accepted.call_id
+  await session.print({ ...accepted, location: response.headers.get('location') }, () => id)
+  if (!session.isJson) session.terminal.note(`queued; wait for it with: fnd calls result ${id}`)
+}
+
+function hintFor({ status, headers }: Response, callId: string | null): string {
+  const retryAfter = headers.get('retry-after')
+  if (status === 401)
+    return 'the app requires an invoke key; pass it with: -H "Fnd-Invoke-Key: <key>"'
+  if (retryAfter !== null) return `try again in ${retryAfter} s`
+  // The function did not run, so it has no output.
+  if (status === 400 || status === 413) return 'correct the request; see: fnd call --help'
+  return `see its output with: fnd logs ${callId ?? '<app>/<function>'}`
+}
+
+function callFailure(response: Response, callId: string | null, text: string): CliError {
+  const reasons: Record<number, ExitReason> = { 401: 'unauthorized', 404: 'not-found' }
+  const message = messageOf(text) || response.statusText
+  const id = callId === null ? '' : ` (call ${callId})`
+  const hint = hintFor(response, callId)
+  return new CliError(reasons[response.status] ?? 'failed', `${response.status} ${message}${id}`, {
+    hint,
+  })
+}
+
+/** What `--json` prints. */
+interface ResponseJson {
+  readonly status: number
+  readonly headers: Readonly<Record<string, string>>
+  readonly call_id: string | null
+  readonly body?: string
+  /** Replaces `body` if that is not UTF-8. */
+  readonly body_base64?: string
+}
+
+async function responseJson(response: Response): Promise<ResponseJson> {
+  const bytes = await response.bytes()
+  const common = {
+    status: response.status,
+    headers: Object.fromEntries(response.headers),
+    call_id: response.headers.get('fn-call-id'),
+  }
+  try {
+    return { ...common, body: new TextDecoder('utf-8', { fatal: true }).decode(bytes) }
+  } catch (cause) {
+    if (!(cause instanceof TypeError)) throw cause
+    return { ...common, body_base64: Buffer.from(bytes).toString('base64') }
+  }
+}

@@ -1,0 +1,113 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { FndClient } from '../client.ts'
+import { nearNames } from '../near.ts'
+import { requireApp, requireFn } from '../objects.ts'
+import { addExamples, keyValue } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+type Values = Readonly<Record<string, string>>
+
+export function addConfig(program: Command, host: Host): void {
+  const config = program
+    .command('config')
+    .description('manage the environment variables of an app or a function')
+  addExamples(config, [
+    ['fnd config set shop REGION=eu', 'for all functions of the app'],
+    ['fnd config set shop/pay KEY=abc DEBUG=1', 'for one function; overrides the app'],
+    ['fnd config unset shop/pay DEBUG', 'remove a variable'],
+  ])
+  addRead(config, host)
+  addWrite(config, host)
+}
+
+function addRead(config: Command, host: Host): void {
+  const list = config
+    .command('list')
+    .alias('ls')
+    .description('list the variables')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { values } = await targetOf(session.client, path)
+        const rows = Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1))
+        await session.print(values, () =>
+          rows.length === 0 ? 'no variables' : formatTable(['KEY', 'VALUE'], rows),
+        )
+      }),
+    )
+  addExamples(list, [['fnd config list shop/pay', "the function's own, without the app's"]])
+  const get = config
+    .command('get')
+    .description('print one variable')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<key>', 'variable name')
+    .action(
+      withSession(host, async (session, path: string, key: string) => {
+        const { values } = await targetOf(session.client, path)
+        const value = values[key]
+        if (value === undefined) throw missingKey(path, key, values)
+        await session.print({ [key]: value }, () => value)
+      }),
+    )
+  addExamples(get, [['fnd config get shop REGION', 'print only the value']])
+}
+
+function addWrite(config: Command, host: Host): void {
+  const set = config
+    .command('set')
+    .description('set variables; running instances are replaced')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<KEY=VALUE...>', 'variables to set', keyValue)
+    .action(
+      withSession(host, async (session, path: string, given: Values) => {
+        const { put } = await targetOf(session.client, path)
+        const names = Object.keys(given)
+        const empty = names.filter(name => given[name] === '')
+        const filled = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== ''))
+        await session.print(await put(filled, empty), () => `set ${names.join(', ')}`)
+      }),
+    )
+  addExamples(set, [['fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables']])
+  const unset = config
+    .command('unset')
+    .alias('rm')
+    .description('remove variables')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<key...>', 'variable names')
+    .action(
+      withSession(host, async (session, path: string, keys: string[]) => {
+        const { values, put } = await targetOf(session.client, path)
+        for (const key of keys) if (values[key] === undefined) throw missingKey(path, key, values)
+        const gone = Object.fromEntries(keys.map(key => [key, '']))
+        await session.print(await put(gone), () => `removed ${keys.join(', ')}`)
+      }),
+    )
+  addExamples(unset, [['fnd config unset shop/pay DEBUG', 'remove a variable']])
+}
+
+/** Fetches the config of an app or a function. In `put`, an empty value removes a key. */
+async function targetOf(
+  client: FndClient,
+  path: string,
+): Promise<{ values: Values; put(config: Values, empty?: string[]): Promise<Values> }> {
+  const object = path.includes('/')
+    ? { at: '/v2/fns', ...(await requireFn(client, path)).fn }
+    : { at: '/v2/apps', ...(await requireApp(client, path)) }
+  return {
+    values: object.config ?? {},
+    put: async (config, empty = []) => {
+      const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
+      const changed = await client.json('PUT', `${object.at}/${object.id}`, body)
+      return (changed as { config?: Values | null }).config ?? {}
+    },
+  }
+}
+
+function missingKey(path: string, key: string, values: Values): CliError {
+  const near = nearNames(key, Object.keys(values))
+  return new CliError('not-found', `${path} has no variable ${key}`, {
+    hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : `see: fnd config list ${path}`,
+  })
+}

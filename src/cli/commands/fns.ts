@@ -1,0 +1,204 @@
+import type { Command } from 'commander'
+import { dataWarning } from '../../model/service-manifest.ts'
+import type { FndClient } from '../client.ts'
+import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
+import {
+  endpointOf,
+  invokeEndpoint,
+  listApps,
+  listFns,
+  requireApp,
+  requireFn,
+  type WireApp,
+  type WireFn,
+} from '../objects.ts'
+import { addExamples, type FnOptions } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatFields, formatTable } from '../table.ts'
+import { entries } from './apps.ts'
+import { addScale, processFields, type WireProcessType } from './processes.ts'
+
+export function addFns(program: Command, host: Host): void {
+  const fns = program.command('fns').alias('fn').description('manage functions and their settings')
+  addExamples(fns, [
+    ['fnd fns list shop', 'list the functions of an app'],
+    ['fnd fns update shop/pay --memory 256MiB', 'raise the memory limit'],
+  ])
+  addList(fns, host)
+  addShow(fns, host)
+  addUpdate(fns, host)
+  addScale(fns, host)
+  addRemove(fns, host)
+}
+
+/** A function with its runtime state, as `GET /fnd/v1/fns/{id}` returns it. */
+interface RunningFn extends WireFn {
+  readonly concurrency: number
+  readonly idle: number
+  readonly busy: number
+  readonly paused: number
+  readonly instances: readonly { readonly node?: number }[]
+  readonly data_file?: string
+  readonly process_types?: readonly WireProcessType[]
+  /** Only for functions from Docker images. */
+  readonly image_status?: {
+    readonly pinned: string | null
+    readonly tag: string | null
+    readonly has_moved: boolean
+  }
+  readonly isolation: {
+    readonly level: string
+    readonly measures: readonly { name: string; enforced: boolean; note: string }[]
+  }
+}
+
+function addList(fns: Command, host: Host): void {
+  const command = fns
+    .command('list')
+    .alias('ls')
+    .description('list the functions of one app, or of all apps')
+    .argument('[app]', 'app name')
+    .action(
+      withSession(host, async (session, name?: string) => {
+        const { client } = session
+        const apps = name === undefined ? await listApps(client) : [await requireApp(client, name)]
+        const fns = await listFns(client, name === undefined ? undefined : apps[0]?.id)
+        const byApp = Map.groupBy(fns, fn => fn.app_id)
+        const found = apps.flatMap(app => (byApp.get(app.id) ?? []).map(fn => ({ app, fn })))
+        await session.print(
+          found.map(({ fn }) => fn),
+          () =>
+            found.length === 0
+              ? 'no functions yet; deploy one with: fnd deploy <file>'
+              : formatTable(
+                  ['FUNCTION', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED'],
+                  found.map(({ app, fn }) => [
+                    `${app.name}/${fn.name}`,
+                    `${fn.memory} MiB`,
+                    `${fn.timeout} s`,
+                    shortImage(fn.image),
+                    fn.updated_at ?? '',
+                  ]),
+                ),
+        )
+      }),
+    )
+  addExamples(command, [
+    ['fnd fns list shop', 'for one app'],
+    ['fnd fns list --json', 'for all apps, as JSON'],
+  ])
+}
+
+function addShow(fns: Command, host: Host): void {
+  const command = fns
+    .command('show')
+    .alias('inspect')
+    .description('show the settings, URL, isolation and instances of a function')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { app, fn } = await requireFn(session.client, path)
+        const running = (await session.client.json('GET', `/fnd/v1/fns/${fn.id}`)) as RunningFn
+        await session.print(running, () => describeFn(app, running))
+      }),
+    )
+  addExamples(command, [['fnd fns show shop/pay', 'show the function pay of the app shop']])
+}
+
+function addUpdate(fns: Command, host: Host): void {
+  const command = addFnOptions(fns.command('update'))
+    .description('change a function; settings that you omit stay unchanged')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')
+    .action(
+      withSession(host, async (session, path: string, options: FnOptions & { image?: string }) => {
+        const { fn } = await requireFn(session.client, path)
+        const fields = fnFieldsFrom(options, { emptyRemoves: true })
+        if (options.image !== undefined) {
+          fields.image = await expandImage(session.client, fn, options.image)
+        }
+        const changed = await session.client.json('PUT', `/v2/fns/${fn.id}`, fields)
+        await session.print(changed, () => `updated function ${path}`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd fns update shop/pay --memory 1GiB --timeout 1m', 'change limits'],
+    ['fnd fns update shop/pay --config KEY=', 'remove a variable'],
+  ])
+}
+
+/** Expands a shortened bundle id, by searching all functions and the old versions of `fn`. */
+async function expandImage(client: FndClient, fn: WireFn, image: string): Promise<string> {
+  if (!/^bundle:sha256-[0-9a-f]{12}$/.test(image)) return image
+  const isMeant = (one: { readonly image: string }) => one.image.startsWith(image)
+  const current = (await listFns(client)).find(isMeant)
+  if (current !== undefined) return current.image
+  const kept = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
+  return (kept as { items: { image: string }[] }).items.find(isMeant)?.image ?? image
+}
+
+function addRemove(fns: Command, host: Host): void {
+  const command = fns
+    .command('rm')
+    .alias('delete')
+    .description('delete a function and its triggers')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { fn } = await requireFn(session.client, path)
+        await session.client.json('DELETE', `/v2/fns/${fn.id}`)
+        await session.print({ deleted: fn.id }, () => `deleted function ${path}`)
+      }),
+    )
+  addExamples(command, [['fnd fns rm shop/pay', 'delete the function pay of the app shop']])
+}
+
+/** Shortens a bundle's hash for display. */
+function shortImage(image: string): string {
+  return image.replace(/^(bundle:sha256-[0-9a-f]{12})[0-9a-f]+$/, '$1')
+}
+
+/** Describes the pinned image, and whether its tag has moved since. */
+function imageFields(status: RunningFn['image_status']): [string, string][] {
+  if (status === undefined || status.pinned === null) return []
+  const moved = `the tag now points to ${status.tag}; update with: fnd deploy --image`
+  return [
+    ['pinned to', status.pinned],
+    ...(status.has_moved ? [['moved', moved] as const] : []),
+  ].map(([name = '', text = '']) => [name, text])
+}
+
+/** Counts the function's instances per node. */
+function nodesOf({ instances }: RunningFn): [string, string][] {
+  const counts = new Map<number, number>()
+  for (const { node } of instances) {
+    if (node !== undefined) counts.set(node, (counts.get(node) ?? 0) + 1)
+  }
+  const texts = [...counts].map(([node, count]) => `${count} on node ${node}`)
+  return texts.length === 0 ? [] : [['where', texts.join(', ')]]
+}
+
+function describeFn(app: WireApp, fn: RunningFn): string {
+  const missing = fn.isolation.measures.filter(measure => !measure.enforced)
+  return formatFields([
+    ['function', `${app.name}/${fn.name}`],
+    ['id', fn.id],
+    ['image', fn.image],
+    ...imageFields(fn.image_status),
+    ['memory', `${fn.memory} MiB`],
+    ['timeout', `${fn.timeout} s`],
+    ['idle timeout', `${fn.idle_timeout} s`],
+    ['concurrency', `${fn.concurrency} per instance`],
+    ['instances', `${fn.idle} idle, ${fn.busy} busy, ${fn.paused} paused`],
+    ...nodesOf(fn),
+    ...processFields(fn.process_types),
+    ...(fn.data_file ? [['warning', dataWarning(fn.data_file)] as const] : []),
+    ['isolation', fn.isolation.level],
+    ...missing.map(({ name, note }) => ['not enforced', `${name}: ${note}`] as const),
+    ['invoke', endpointOf(fn, invokeEndpoint) ?? ''],
+    ['created', fn.created_at ?? ''],
+    ['updated', fn.updated_at ?? ''],
+    ...entries('config', fn.config),
+    ...entries('annotation', fn.annotations),
+  ])
+}

@@ -1,0 +1,76 @@
+/** `fnd fns scale`, and the process types in the output of other commands. */
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import type { Deployed } from '../deploy/types.ts'
+import { requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+
+export interface WireProcessType {
+  readonly type: string
+  readonly command: string
+  readonly count: number
+  readonly processes: readonly {
+    readonly name: string
+    readonly node: number
+    readonly state: string
+    readonly restarts: number
+    readonly last_exit: string | null
+  }[]
+}
+
+const setting = functionSettings.processes.counts
+
+export function addScale(fns: Command, host: Host): void {
+  const command = fns
+    .command('scale')
+    .description("set how many processes of a Procfile's types run in the cluster")
+    .argument('<app/fn>', 'web service, as app/name or just its name')
+    .argument('<type=count...>', 'counts to change; those of other types stay')
+    .action(
+      withSession(host, async (session, path: string, pairs: readonly string[]) => {
+        const given = setting.type.read(pairs.join())
+        if (given === undefined) throw new CliError('usage', `expected ${setting.type.syntax}`)
+        const { fn } = await requireFn(session.client, path)
+        const { process_types: types = [] } = (await session.client.json(
+          'GET',
+          `/fnd/v1/fns/${fn.id}`,
+        )) as { process_types?: WireProcessType[] }
+        const counts = new Map(types.map(({ type, count }) => [type, given.get(type) ?? count]))
+        for (const [type, count] of given) {
+          if (counts.has(type) || count === 0) continue
+          throw new CliError('usage', `${path} has no process type ${type}`, {
+            hint:
+              counts.size > 0
+                ? `it has: ${[...counts.keys()].join(', ')}`
+                : 'add it to the Procfile',
+          })
+        }
+        const text = Array.from(counts, pair => pair.join('=')).join()
+        const annotations = { [annotationKeyOf(setting)]: text }
+        await session.client.json('PUT', `/v2/fns/${fn.id}`, { annotations })
+        await session.print(
+          Object.fromEntries(counts),
+          () => `${path} is set to run ${text || 'no processes'}`,
+        )
+      }),
+    )
+  addExamples(command, [['fnd fns scale shop/web worker=3 clock=0', 'three workers, no clock']])
+}
+
+export function processNotes({ app, fn, processes = {} }: Deployed): string[] {
+  const counts = Object.entries(processes).map(pair => pair.join('='))
+  return counts.length === 0 ? [] : [`processes: ${counts.join()}; see: fnd fns show ${app}/${fn}`]
+}
+
+export function processFields(types: readonly WireProcessType[] = []): [string, string][] {
+  return types.flatMap(({ type, command, count, processes }) => {
+    const running = processes.filter(({ state }) => state === 'running').length
+    const rows = processes.map(({ name, state, node, restarts, last_exit }): [string, string] => {
+      const exits = restarts === 0 ? '' : `; restarts: ${restarts}, last after ${last_exit}`
+      return ['process', `${name} ${state} on node ${node}${exits}`]
+    })
+    return [['process type', `${type}, ${running} of ${count} running: ${command}`], ...rows]
+  })
+}

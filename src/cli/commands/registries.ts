@@ -1,0 +1,112 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { requireApp } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+interface WireRegistry {
+  readonly host: string
+  readonly username: string
+  readonly updated_at: string
+}
+
+interface SetOptions {
+  readonly username?: string
+  readonly passwordStdin?: boolean
+  readonly identityTokenStdin?: boolean
+}
+
+const pathOf = (appId: string, registry: string) =>
+  `/fnd/v1/apps/${appId}/registries/${encodeURIComponent(registry)}`
+
+export function addRegistries(program: Command, host: Host): void {
+  const registries = program
+    .command('registries')
+    .alias('registry')
+    .description("manage an app's credentials for Docker registries")
+  addExamples(registries, [
+    ['fnd registries set shop registry.example --username ada --password-stdin', 'log in'],
+    ['fnd registries ls shop', 'list registries and user names'],
+  ])
+  addSet(registries, host)
+  addList(registries, host)
+  addRemove(registries, host)
+}
+
+function addSet(registries: Command, host: Host): void {
+  const command = registries
+    .command('set')
+    .description('set or replace credentials; they cannot be read back')
+    .argument('<app>', 'app name')
+    .argument('<registry>', 'host or host:port, as in image names; docker.io for Docker Hub')
+    .option('--username <name>', 'user name, for --password-stdin')
+    .option('--password-stdin', 'read the password or access token from standard input')
+    .option('--identity-token-stdin', 'read a `docker login` identity token from standard input')
+    .action(
+      withSession(host, async (session, name: string, registry: string, options: SetOptions) => {
+        const isToken = options.identityTokenStdin === true
+        if (isToken === (options.passwordStdin === true)) {
+          throw new CliError('usage', 'pass either --password-stdin or --identity-token-stdin', {
+            hint: 'a secret on the command line would be visible to every user of this machine',
+          })
+        }
+        const secret = (await Bun.stdin.text()).replace(/\r?\n$/, '')
+        const app = await requireApp(session.client, name)
+        const body = isToken
+          ? { identity_token: secret }
+          : { username: options.username ?? '', password: secret }
+        const set = (await session.client.json(
+          'PUT',
+          pathOf(app.id, registry),
+          body,
+        )) as WireRegistry
+        await session.print(set, () => `set credentials of app ${name} for ${set.host}`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd registries set shop docker.io --username ada --password-stdin < token', 'from a file'],
+  ])
+}
+
+function addList(registries: Command, host: Host): void {
+  const command = registries
+    .command('list')
+    .alias('ls')
+    .description('list the registries that an app has credentials for')
+    .argument('<app>', 'app name')
+    .action(
+      withSession(host, async (session, name: string) => {
+        const app = await requireApp(session.client, name)
+        const path = `/fnd/v1/apps/${app.id}/registries`
+        const { items } = (await session.client.json('GET', path)) as { items: WireRegistry[] }
+        await session.print(items, () =>
+          items.length === 0
+            ? `app ${name} has no registry credentials`
+            : formatTable(
+                ['REGISTRY', 'USERNAME', 'UPDATED'],
+                items.map(one => [one.host, one.username, one.updated_at]),
+              ),
+        )
+      }),
+    )
+  addExamples(command, [['fnd registries ls shop', 'as a table']])
+}
+
+function addRemove(registries: Command, host: Host): void {
+  const command = registries
+    .command('rm')
+    .alias('delete')
+    .description('remove the credentials for a registry')
+    .argument('<app>', 'app name')
+    .argument('<registry>', 'host or host:port')
+    .action(
+      withSession(host, async (session, name: string, registry: string) => {
+        const app = await requireApp(session.client, name)
+        await session.client.json('DELETE', pathOf(app.id, registry))
+        const text = `removed credentials of app ${name} for ${registry}`
+        await session.print({ deleted: registry }, () => text)
+      }),
+    )
+  addExamples(command, [['fnd registries rm shop registry.example', 'log out']])
+}

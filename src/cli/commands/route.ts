@@ -1,0 +1,52 @@
+import type { Command } from 'commander'
+import { requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+interface WireRoute {
+  readonly node: { readonly name: string } | null
+  readonly reason: string
+  readonly seen_by: { readonly name: string }
+  readonly items: readonly {
+    readonly name: string
+    readonly standing: string
+    readonly free: number
+    readonly running: number
+    readonly wait_ms: number
+    readonly cores_busy: number
+  }[]
+}
+
+export function addRoute(program: Command, host: Host): void {
+  const command = program
+    .command('route')
+    .description('show on which node the next call of a function would run, and why')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { client } = session
+        const { fn } = await requireFn(client, path)
+        const route = (await client.json('GET', `/fnd/v1/fns/${fn.id}/route`)) as WireRoute
+        await session.print(route, () => textOf(path, route))
+      }),
+    )
+  addExamples(command, [
+    ['fnd route shop/pay', 'for a call that arrives at this node'],
+    ['fnd route shop/pay --url http://10.0.0.2:8080', 'or at another node'],
+  ])
+}
+
+function textOf(path: string, { node, reason, seen_by: by, items }: WireRoute): string {
+  const where = node === null ? 'nowhere' : `on ${node.name}`
+  const rows = items.map(one => [
+    one.name,
+    one.standing,
+    String(one.free),
+    String(one.running),
+    `${one.wait_ms} ms`,
+    `${Math.round(one.cores_busy * 100)} %`,
+  ])
+  const table = formatTable(['NODE', 'STANDING', 'FREE', 'RUNNING', 'WAIT', 'CORES'], rows)
+  return `A call to ${path} that arrives at ${by.name} runs ${where}: ${reason}.\n\n${table}`
+}

@@ -1,0 +1,166 @@
+/**
+ * `fnd run` starts a temporary node on loopback and deploys one function to it, so that the
+ * function runs with the same contract, limits and isolation as on a real server.
+ */
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type Command, InvalidArgumentError } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import { buildBundleContent, type CodeOptions } from '../../bundler/content.ts'
+import { type Config, readConfig } from '../../config/config.ts'
+import { bodyFrom } from '../body.ts'
+import { addCodeOptions } from '../deploy/code-options.ts'
+import { namesOf } from '../deploy/command.ts'
+import { release } from '../deploy/release.ts'
+import type { Deployed } from '../deploy/types.ts'
+import { addFnOptions } from '../function-options.ts'
+import { openNode, stopOnSignals } from '../operations/serve.ts'
+import { addExamples, type FnOptions } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { type CallOptions, headerLine, invoke } from './call.ts'
+import { jsonLines, type LogLine } from './logs.ts'
+
+interface RunOptions extends CallOptions, FnOptions, Omit<CodeOptions, keyof FnOptions> {
+  readonly port: number
+  readonly build?: boolean
+  readonly watch?: boolean
+}
+
+export function addRun(program: Command, host: Host): void {
+  const command = program
+    .command('run')
+    .description('run one function or web service locally, without setting up a server')
+    .argument(
+      '<file-or-dir>',
+      'TypeScript or JavaScript code, a directory with a start command, or with --exec an executable',
+    )
+    .option(
+      '-d, --data <text>',
+      'call it once with this body: text, @file, or - for standard input',
+    )
+    .option('-H, --header <header>', 'request header, as "Name: value"; repeatable', headerLine)
+    .option('--content-type <type>', 'content type of the body (default: detected)')
+    .option('--port <port>', 'port to listen on; 0 picks a free one', portNumber, 0)
+    .option('--watch', 'reload whenever a source file changes')
+  addFnOptions(addCodeOptions(command)).action(withSession(host, run))
+  addExamples(command, [
+    ['fnd run hello.ts', 'serve it and show its output'],
+    ['echo \'{"name":"Ada"}\' | fnd run hello.ts', 'call it once'],
+    ['fnd run hello.ts -d @big.csv > out.json', 'call it once with a file'],
+    ['fnd run --watch ./shop', 'reload on every save'],
+  ])
+}
+
+function portNumber(text: string): number {
+  const port = Number(text)
+  if (/^\d+$/.test(text) && port <= 65_535) return port
+  throw new InvalidArgumentError('Expected a port from 0 to 65535.')
+}
+
+async function run(session: Session, path: string, options: RunOptions): Promise<void> {
+  const body = bodyFrom(session, options.data)
+  if (options.build) await (await import('../deploy/build.ts')).buildProject(session.terminal, path)
+  // Bundle before starting the node, because most errors are in the source.
+  const content = await buildBundleContent(path, options)
+  const isService = content.manifest.kind === 'service'
+  if (isService) for (const note of content.notes ?? []) session.terminal.note(note)
+  const dataDir = await mkdtemp(join(tmpdir(), 'fnd-run-'))
+  try {
+    const config = privateConfig(session.host, dataDir, options.port)
+    const { node } = await openNode(config, { portHint: 'choose another with --port' })
+    try {
+      stopOnSignals(node, () => undefined)
+      // Other users of this machine can reach loopback, so this node requires a token too.
+      const token = await readFile(join(dataDir, 'admin.token'), 'utf8')
+      const own = session.at(node.url, token.trim())
+      const { name } = namesOf(path, {})
+      // Only a test start shows whether the code has its own routes. A single call uses the id.
+      const target = { app: 'run', name, trigger: true, check: body === undefined || isService }
+      const deploy = (bundle: BundleContent) => release(own, bundle, { ...options, ...target })
+      const deployed = await deploy(content)
+      if (body !== undefined) await callOnce(own, deployed, body, options)
+      else await serve(own, { path, content, deployed, deploy, closed: node.closed }, options)
+    } finally {
+      await node.stop()
+    }
+  } finally {
+    await rm(dataDir, { recursive: true, force: true })
+  }
+}
+
+/** Takes the limits from the environment, but not the data directory or the addresses. */
+function privateConfig(host: Host, dataDir: string, port: number): Config {
+  const addresses = { listen: `127.0.0.1:${port}`, peerListen: '127.0.0.1:0' }
+  const flags = { ...addresses, data: dataDir, logLevel: 'warn' }
+  const read = readConfig(flags, host.env)
+  if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
+  // A private `stateDir` keeps other commands from discovering this temporary server.
+  return {
+    ...read.config,
+    isAuthOff: false,
+    tls: undefined,
+    stateDir: dataDir,
+    exec: { ...read.config.exec, spareWorkers: 0 },
+  }
+}
+
+async function callOnce(
+  own: Session,
+  deployed: Deployed,
+  body: Bun.BodyInit,
+  options: RunOptions,
+): Promise<void> {
+  try {
+    await invoke(own, deployed.invoke_url, body, options)
+  } catch (error) {
+    // Drop the hint to run `fnd logs`: the output is printed below, and the server then exits.
+    throw error instanceof CliError ? new CliError(error.reason, error.message) : error
+  } finally {
+    await showOutput(own, `/fnd/v1/fns/${deployed.fn_id}/logs?lines=10000`)
+  }
+}
+
+interface ServedFunction {
+  readonly path: string
+  readonly content: BundleContent
+  readonly deployed: Deployed
+  readonly deploy: (content: BundleContent) => Promise<Deployed>
+  readonly closed: Promise<void>
+}
+
+async function serve(own: Session, served: ServedFunction, options: RunOptions): Promise<void> {
+  const { fn_id } = served.deployed
+  const url = served.deployed.host_url ?? served.deployed.url
+  await own.print(served.deployed, () => `${url}\ncall it with:\n  curl ${url}`)
+  // The stream closes when the server stops, which the caller awaits.
+  const output = showOutput(own, `/fnd/v1/fns/${fn_id}/logs?lines=1000&follow=1`)
+  const closed = Promise.all([served.closed, output.catch(() => undefined)])
+  if (options.watch !== true) {
+    await closed
+    return
+  }
+  const { deployOnChange } = await import('../deploy/watch.ts')
+  let isFirst = true
+  const reload = async (): Promise<BundleContent> => {
+    if (isFirst) {
+      isFirst = false
+      return served.content
+    }
+    const content = await buildBundleContent(served.path, options)
+    await served.deploy(content)
+    own.terminal.note('loaded')
+    return content
+  }
+  await Promise.race([closed, deployOnChange(own, reload, served.path)])
+}
+
+/** Copies the function's output to standard error. */
+async function showOutput(own: Session, path: string): Promise<void> {
+  const response = await own.client.send(path)
+  if (!response.ok) throw await own.client.failure(response)
+  for await (const line of jsonLines(response)) {
+    own.terminal.note((line as LogLine).text.replace(/\n$/, ''))
+  }
+}

@@ -1,0 +1,117 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
+import { requireApp, requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+export interface WireSecrets {
+  readonly items: readonly { readonly name: string; readonly updated_at: string }[]
+}
+
+interface SetOptions {
+  readonly envFile?: EnvFiles
+}
+
+export function addSecrets(program: Command, host: Host): void {
+  const secrets = program
+    .command('secrets')
+    .alias('secret')
+    .description('manage secrets: encrypted variables that cannot be read back')
+  addExamples(secrets, [
+    ['fnd secrets set shop DB_PASSWORD', 'prompt for the value; for the whole app'],
+    ['fnd secrets list shop', 'list the names'],
+  ])
+  const set = secrets
+    .command('set')
+    .description('set secrets; running instances are replaced')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('[NAME[=VALUE]...]', 'secrets to set; a missing value is read from standard input')
+    .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
+    .action(withSession(host, setSecrets))
+  addExamples(set, [
+    ['fnd secrets set shop/pay SIGNING_KEY < key.pem', 'for one function'],
+    ['fnd secrets set shop --env-file .env.production', 'several in one change'],
+  ])
+  const list = secrets
+    .command('list')
+    .alias('ls')
+    .description('list the names of secrets')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .action(
+      withSession(host, async (session, owner: string) => {
+        const { items } = (await session.client.json(
+          'GET',
+          await pathOf(session, owner),
+        )) as WireSecrets
+        const rows = items.map(one => [one.name, one.updated_at])
+        await session.print(items, () =>
+          rows.length === 0 ? 'no secrets' : formatTable(['NAME', 'UPDATED'], rows),
+        )
+      }),
+    )
+  addExamples(list, [['fnd secrets list shop/pay', "the function's own, without the app's"]])
+  const unset = secrets
+    .command('unset')
+    .alias('rm')
+    .description('remove secrets')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<name...>', 'secret names')
+    .action(
+      withSession(host, async (session, owner: string, names: string[]) => {
+        const path = await pathOf(session, owner)
+        const { items } = (await session.client.json('PUT', path, { unset: names })) as WireSecrets
+        await session.print(items, () => `removed ${names.join(', ')}`)
+      }),
+    )
+  addExamples(unset, [['fnd secrets unset shop DB_PASSWORD', 'remove a secret']])
+}
+
+async function pathOf({ client }: Session, owner: string): Promise<string> {
+  return owner.includes('/')
+    ? `/fnd/v1/fns/${(await requireFn(client, owner)).fn.id}/secrets`
+    : `/fnd/v1/apps/${(await requireApp(client, owner)).id}/secrets`
+}
+
+async function setSecrets(
+  session: Session,
+  owner: string,
+  words: string[],
+  options: SetOptions,
+): Promise<void> {
+  if (words.filter(word => !word.includes('=')).length > 1) {
+    throw new CliError('usage', 'only one value can be read from standard input', {
+      hint: 'write NAME=VALUE, or use --env-file',
+    })
+  }
+  const set = { ...options.envFile?.values }
+  const path = await pathOf(session, owner)
+  for (const word of words) {
+    const at = word.indexOf('=')
+    if (at < 0) set[word] = await readValue(session, word)
+    else set[word.slice(0, at)] = word.slice(at + 1)
+  }
+  const names = Object.keys(set)
+  if (names.length === 0) throw new CliError('usage', 'name a secret, or pass --env-file')
+  const { items } = (await session.client.json('PUT', path, { set })) as WireSecrets
+  await session.print(items, () => `set ${names.join(', ')}`)
+}
+
+async function readValue({ terminal }: Session, name: string): Promise<string> {
+  if (terminal.isInTty) terminal.note(`value of ${name} (not shown):`)
+  const value = terminal.isInTty ? await hiddenLine() : readTextFile('-').replace(/\r?\n$/, '')
+  if (value !== '') return value
+  throw new CliError('usage', `standard input had no value for ${name}`, {
+    hint: `to set an empty secret, write ${name}=`,
+  })
+}
+
+async function hiddenLine(): Promise<string> {
+  const { createInterface } = await import('node:readline')
+  // Without an output, a terminal interface echoes nothing.
+  const lines = createInterface({ input: process.stdin, terminal: true })
+  const { value = '' } = await lines[Symbol.asyncIterator]().next()
+  lines.close()
+  return value
+}

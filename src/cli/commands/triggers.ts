@@ -1,0 +1,161 @@
+import type { Command } from 'commander'
+import { hostAnnotations } from '../../model/hosts.ts'
+import { methodsSetting } from '../../model/methods.ts'
+import { checkPathFlag } from '../deploy/address-check.ts'
+import { addHostOptions, hostFieldsFrom } from '../deploy/hosts.ts'
+import type { HostOptions } from '../deploy/types.ts'
+import {
+  endpointOf,
+  httpEndpoint,
+  listFns,
+  listTriggers,
+  requireApp,
+  requireFn,
+  requireTrigger,
+  type WireTrigger,
+} from '../objects.ts'
+import { addExamples, collectValues } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatFields, formatTable } from '../table.ts'
+import { entries } from './apps.ts'
+
+interface TriggerOptions extends HostOptions {
+  readonly path?: string
+  readonly method?: readonly string[]
+}
+
+function triggerAnnotations({ method, ...hosts }: TriggerOptions): Record<string, unknown> {
+  return {
+    ...(method === undefined ? {} : { 'fnd.io/methods': method.map(one => one.toUpperCase()) }),
+    ...hostAnnotations(hostFieldsFrom(hosts)),
+  }
+}
+
+export function addTriggers(program: Command, host: Host): void {
+  const triggers = program
+    .command('triggers')
+    .alias('trigger')
+    .description('manage triggers, which map URLs to functions')
+  addExamples(triggers, [
+    ['fnd triggers list shop', 'list the URLs of an app'],
+    ['fnd triggers create shop/pay pay-v2 --path /v2/pay', 'add a URL'],
+  ])
+  addList(triggers, host)
+  addShow(triggers, host)
+  addCreate(triggers, host)
+  addRemove(triggers, host)
+}
+
+function addList(triggers: Command, host: Host): void {
+  const command = triggers
+    .command('list')
+    .alias('ls')
+    .description('list the triggers of an app or a function')
+    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { client } = session
+        const { app, fn } = path.includes('/')
+          ? await requireFn(client, path)
+          : { app: await requireApp(client, path), fn: undefined }
+        const found = await listTriggers(client, app.id, fn?.id)
+        const fns = fn === undefined ? await listFns(client, app.id) : [fn]
+        const fnNames = new Map(fns.map(one => [one.id, one.name]))
+        await session.print(found, () =>
+          found.length === 0
+            ? `no triggers; create one with: fnd triggers create ${app.name}/<fn> <name> --path /x`
+            : formatTable(
+                ['TRIGGER', 'PATH', 'URL'],
+                found.map(one => [
+                  `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
+                  addressText(one),
+                  endpointOf(one, httpEndpoint) ?? '',
+                ]),
+              ),
+        )
+      }),
+    )
+  addExamples(command, [['fnd triggers list shop', 'for all functions of the app']])
+}
+
+function addressText({ source, annotations }: WireTrigger): string {
+  const methods = annotations?.[methodsSetting]
+  return Array.isArray(methods) ? `${methods.join()} ${source}` : source
+}
+
+function addShow(triggers: Command, host: Host): void {
+  const command = triggers
+    .command('show')
+    .alias('inspect')
+    .description('show a trigger')
+    .argument('<app/fn/trigger>', 'trigger, as app/function/name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { trigger } = await requireTrigger(session.client, path)
+        await session.print(trigger, () => describeTrigger(path, trigger))
+      }),
+    )
+  addExamples(command, [['fnd triggers show shop/pay/pay', 'show its path and URL']])
+}
+
+function addCreate(triggers: Command, host: Host): void {
+  const command = triggers
+    .command('create')
+    .description('add a URL to a function')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('<name>', 'trigger name')
+    .option('--path <path>', 'URL path under /t/<app> (default: /<name>)')
+    .option(
+      '--method <method>',
+      'accept only this HTTP method; repeatable (default: all)',
+      collectValues,
+    )
+  addHostOptions(command).action(
+    withSession(host, async (session, path: string, name: string, options: TriggerOptions) => {
+      checkPathFlag(session, options.path)
+      const { app, fn } = await requireFn(session.client, path)
+      const trigger = (await session.client.json('POST', '/v2/triggers', {
+        name,
+        app_id: app.id,
+        fn_id: fn.id,
+        type: 'http',
+        source: options.path ?? `/${name}`,
+        annotations: triggerAnnotations(options),
+      })) as WireTrigger
+      await session.print(trigger, () => endpointOf(trigger, httpEndpoint) ?? `created ${name}`)
+    }),
+  )
+  addExamples(command, [
+    ['fnd triggers create shop/pay pay-v2 --path /v2/pay', 'at /t/shop/v2/pay'],
+    ["fnd triggers create shop/user user --path '/users/:id' --method GET", 'at /t/shop/users/7'],
+  ])
+}
+
+function addRemove(triggers: Command, host: Host): void {
+  const command = triggers
+    .command('rm')
+    .alias('delete')
+    .description('delete a trigger')
+    .argument('<app/fn/trigger>', 'trigger, as app/function/name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { trigger } = await requireTrigger(session.client, path)
+        await session.client.json('DELETE', `/v2/triggers/${trigger.id}`)
+        await session.print({ deleted: trigger.id }, () => `deleted trigger ${path}`)
+      }),
+    )
+  addExamples(command, [['fnd triggers rm shop/pay/pay-v2', 'the function is kept']])
+}
+
+function describeTrigger(path: string, trigger: WireTrigger): string {
+  return formatFields([
+    ['trigger', path],
+    ['id', trigger.id],
+    ['type', trigger.type],
+    ['path', trigger.source],
+    ['url', endpointOf(trigger, httpEndpoint) ?? ''],
+    ['created', trigger.created_at ?? ''],
+    ['updated', trigger.updated_at ?? ''],
+    ...entries('annotation', trigger.annotations),
+  ])
+}

@@ -1,0 +1,40 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { commit, version } from '../../base/version.ts'
+import { addExamples } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+
+export function addVersion(program: Command, host: Host): void {
+  const command = program
+    .command('version')
+    .description('print the client and server versions')
+    .option('--client', 'print only the client version')
+    .action(
+      withSession(host, async (session, options: { client?: boolean }) => {
+        const client = { version, commit }
+        const text = `fnd ${version} (${commit})`
+        if (options.client === true) return session.print({ client }, () => text)
+        const server = await serverVersion(session.client)
+        const at = session.client.url
+        const line = server === undefined ? `no server at ${at}` : `server ${server} at ${at}`
+        await session.print({ client, server: server ?? null }, () => `${text}\n${line}`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd version', 'both versions'],
+    ['fnd version --json', 'for scripts'],
+  ])
+}
+
+async function serverVersion(client: {
+  json(method: string, path: string): Promise<unknown>
+}): Promise<string | undefined> {
+  try {
+    const body = (await client.json('GET', '/version')) as { version?: unknown }
+    return String(body.version ?? 'unknown')
+  } catch (error) {
+    // An unreachable server is reported, and is not an error here.
+    if (error instanceof CliError && error.reason === 'unreachable') return undefined
+    throw error
+  }
+}

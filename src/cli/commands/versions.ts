@@ -1,0 +1,154 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+export interface WireVersion {
+  readonly version: number
+  readonly current: boolean
+  readonly percent: number
+  readonly previous: number | null
+  readonly image: string
+  readonly url: string | null
+  readonly invoke_url: string
+  readonly created_at: string
+}
+
+type Shares = Readonly<Record<number, number>>
+
+interface History {
+  readonly path: string
+  readonly fnId: string
+  readonly versions: readonly WireVersion[]
+}
+
+export function addVersions(program: Command, host: Host): void {
+  const versions = program
+    .command('versions')
+    .description('list the versions of a function and their URLs')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .action(
+      withSession(host, async (session, path: string) => {
+        const { versions } = await historyOf(session, path)
+        await session.print(versions, () => tableOf(versions))
+      }),
+    )
+  addExamples(versions, [['fnd versions shop/pay', 'newest first']])
+  const rollback = program
+    .command('rollback')
+    .description('roll back to an earlier version, with its config and limits')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('[version]', 'version or code hash (default: the previous version)', versionOrCode)
+    .action(
+      withSession(host, async (session, path: string, given: number | string | undefined) => {
+        const history = await historyOf(session, path)
+        const version = typeof given === 'string' ? newestWith(history, given) : given
+        await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
+      }),
+    )
+  addExamples(rollback, [
+    ['fnd rollback shop/pay', 'undo the last deploy'],
+    ['fnd rollback shop/pay v3', 'roll back to version 3'],
+  ])
+  const traffic = program
+    .command('traffic')
+    .description('show or set how calls are split between versions')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('[version=percent...]', 'shares to set; the current version gets the rest', share)
+    .action(
+      withSession(host, async (session, path: string, shares: Shares) => {
+        const history = await historyOf(session, path)
+        if (Object.keys(shares).length > 0) await setShares(session, history, shares)
+        else await printShares(session, history)
+      }),
+    )
+  addExamples(traffic, [
+    ['fnd traffic shop/pay v7=10%', 'send one call in ten to v7'],
+    ['fnd traffic shop/pay v7=100%', 'make it the current version'],
+  ])
+}
+
+function versionNumber(text: string): number {
+  if (/^v?[1-9]\d{0,8}$/i.test(text)) return Number(text.replace(/^v/i, ''))
+  throw new InvalidArgumentError('Expected a version such as v7.')
+}
+
+/** Accepts a version, or a code hash as `fnd versions` or `fnd fns list` print it. */
+function versionOrCode(text: string): number | string {
+  return /^(?:bundle:sha256-)?([0-9a-f]{12,64})$/.exec(text)?.[1] ?? versionNumber(text)
+}
+
+function newestWith({ path, versions }: History, hash: string): number {
+  const found = versions.find(one => one.image.startsWith(`bundle:sha256-${hash}`))
+  if (found !== undefined) return found.version
+  throw new CliError('not-found', `${path} has no version with the code ${hash}`, {
+    hint: `see: fnd versions ${path}`,
+  })
+}
+
+export function percentage(text: string): number {
+  if (/^(\d\d?|100)%?$/.test(text)) return Number.parseInt(text, 10)
+  throw new InvalidArgumentError('Expected a whole percentage from 0% to 100%.')
+}
+
+function share(text: string, before: Shares = {}): Shares {
+  const at = text.indexOf('=')
+  if (at < 0) throw new InvalidArgumentError('Expected a share such as v7=10%.')
+  const version = versionNumber(text.slice(0, at))
+  if (version in before) throw new InvalidArgumentError(`v${version} is named twice.`)
+  return { ...before, [version]: percentage(text.slice(at + 1)) }
+}
+
+async function historyOf({ client }: Session, given: string): Promise<History> {
+  const { app, fn } = await requireFn(client, given)
+  const path = `${app.name}/${fn.name}`
+  const response = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
+  return { path, fnId: fn.id, versions: (response as { items: WireVersion[] }).items }
+}
+
+function rollbackTarget({ path, versions }: History): number {
+  const current = versions.find(one => one.current) as WireVersion
+  const hasCanary = versions.some(one => one.version > current.version && one.percent > 0)
+  const target = hasCanary ? current.version : current.previous
+  if (target !== null) return target
+  throw new CliError('failed', `${path} had no version before v${current.version}`, {
+    hint: `see: fnd versions ${path}`,
+  })
+}
+
+async function setShares(session: Session, history: History, shares: Shares): Promise<void> {
+  const kept = history.versions.map(one => `v${one.version}`)
+  const unknown = Object.keys(shares).find(version => !kept.includes(`v${version}`))
+  if (unknown !== undefined) {
+    throw new CliError('not-found', `${history.path} has no version v${unknown}`, {
+      hint: `there are: ${kept.join(', ')}`,
+    })
+  }
+  const response = await session.client.json('PUT', `/fnd/v1/fns/${history.fnId}/traffic`, {
+    shares,
+  })
+  await printShares(session, { ...history, versions: (response as { items: WireVersion[] }).items })
+}
+
+function printShares(session: Session, { path, versions }: History): Promise<void> {
+  const called = versions.filter(one => one.percent > 0)
+  const shares = called.map(one => `${one.percent}% to v${one.version}`)
+  return session.print(called, () => `calls of ${path}: ${shares.join(', ')}`)
+}
+
+export function shortImage(image: string): string {
+  return image.replace(/^bundle:sha256-(.{12}).*/, '$1')
+}
+
+function tableOf(versions: readonly WireVersion[]): string {
+  const rows = versions.map(one => [
+    `v${one.version}${one.current ? ' (current)' : ''}`,
+    `${one.percent}%`,
+    one.created_at.replace(/\.\d+/, ''),
+    shortImage(one.image),
+    one.url ?? one.invoke_url,
+  ])
+  return formatTable(['VERSION', 'TRAFFIC', 'DEPLOYED', 'CODE', 'ADDRESS'], rows)
+}

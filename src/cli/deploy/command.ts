@@ -1,0 +1,263 @@
+import { statSync } from 'node:fs'
+import { basename, dirname, extname, resolve } from 'node:path'
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import { buildBundleContent } from '../../bundler/content.ts'
+import { processNotes } from '../commands/processes.ts'
+import { percentage } from '../commands/versions.ts'
+import { addFnOptions } from '../function-options.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { checkPathFlag } from './address-check.ts'
+import { addCodeOptions } from './code-options.ts'
+import { sourceOf } from './conflicts.ts'
+import { addHostOptions, hostNotes } from './hosts.ts'
+import { deployImage } from './image.ts'
+import { hintAtRedis } from './redis-hint.ts'
+import { release } from './release.ts'
+import type { Deployed, DeployOptions } from './types.ts'
+
+export function addDeploy(program: Command, host: Host): void {
+  const command = program
+    .command('deploy')
+    .description('deploy a function, a web service, a Docker image or a project')
+    .argument(
+      '[file-or-dir]',
+      'TypeScript or JavaScript code, a directory with a start command, a project, or with --exec an executable (default: the project in this directory)',
+    )
+    .option('--image <reference>', 'deploy this Docker image, pinned to its current digest')
+    .option('--app <app>', 'app name (default: the directory name, or "default" for a file)')
+    .option('--name <name>', 'function name (default: that of the file, directory or image)')
+    .option('--path <source>', 'URL path under /t/<app> (default: /<name>)')
+  addHostOptions(command)
+    .option('--no-host', 'remove the host names of earlier deploys')
+    .option('--no-redirect-www', 'turn --redirect-www off')
+    .option('--no-trigger', 'create no trigger; the function is called by its id')
+  addCodeOptions(command)
+    .option('--no-check', 'skip the test start that precedes the deploy')
+    .option('--watch', 'redeploy whenever a source file changes')
+    .option('--traffic <percent>', 'share of calls for the new version (default: 100%)', percentage)
+    .option('--no-traffic', 'serve the new version only at its own URL')
+    .option('--push', 'push the images that a project builds')
+  addFnOptions(addProjectOptions(command)).action(withSession(host, deployAny))
+  addExamples(command, [
+    ['fnd deploy hello.ts', 'function default/hello at /t/default/hello'],
+    ['fnd deploy ./shop --memory 256MiB', 'a directory with its npm dependencies'],
+    ['fnd deploy ./site --build', 'install, build, and run its start script'],
+    ["fnd deploy . --start 'gunicorn app:app'", 'a web service in any language'],
+    ['fnd deploy hello.ts --app shop --path /greet', 'in app shop at /t/shop/greet'],
+    ['fnd deploy ./shop --host shop.example', 'at http://shop.example/ too'],
+    ['fnd deploy --exec ./program --concurrency 4', 'an executable that uses http-stream'],
+    ['fnd deploy --watch hello.ts', 'redeploy on every save'],
+    ['fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay'],
+    ['fnd deploy --stage production --prune', 'the project in this directory'],
+  ])
+  addDiff(program, host)
+}
+
+function addDiff(program: Command, host: Host): void {
+  const command = program
+    .command('diff')
+    .description('show what deploying a project would change')
+    .argument('[dir]', 'directory with app.yaml or func.yaml (default: this directory)')
+    .option('--app <app>', 'app name (default: from app.yaml)')
+    .option('--exit-code', 'exit with 1 if there are changes')
+  addFnOptions(addProjectOptions(command)).action(
+    withSession(
+      host,
+      async (
+        session,
+        path: string | undefined,
+        options: DeployOptions & { exitCode?: boolean },
+      ) => {
+        const dirs = await projectsAt(path)
+        if (dirs.length === 0)
+          throw new CliError('usage', `${path ?? 'this directory'} has no app.yaml or func.yaml`)
+        const { deployProjects } = await import('../project/deploy.ts')
+        const { hasChanges } = await deployProjects(session, dirs, {
+          ...withServerCheck(session, options),
+          isDry: true,
+        })
+        if (hasChanges && options.exitCode)
+          throw new CliError('failed', 'the server differs from the files')
+      },
+    ),
+  )
+  addExamples(command, [['fnd diff --stage production --prune', 'include what would be removed']])
+}
+
+function addProjectOptions(command: Command): Command {
+  return command
+    .option('--stage <name>', 'use this stage of the project')
+    .option('--prune', 'remove everything that the project does not mention')
+    .option('--registry <prefix>', 'prefix for the names of built images (env: FN_REGISTRY)')
+}
+
+async function projectsAt(path: string | undefined): Promise<readonly string[]> {
+  const { appFileIn, funcFileIn, projectDirs } = await import('../project/find.ts')
+  if (path !== undefined) return projectDirs(path)
+  return (appFileIn('.') ?? funcFileIn('.')) === undefined ? [] : ['.']
+}
+
+async function deployAny(
+  session: Session,
+  path: string | undefined,
+  flags: DeployOptions,
+): Promise<void> {
+  const options = withServerCheck(session, flags)
+  checkPathFlag(session, options.path)
+  if (!options.trigger && (options.host || options.redirectWww)) {
+    throw new CliError('usage', 'a host name needs a trigger', { hint: 'leave out --no-trigger' })
+  }
+  const dirs = await projectsToDeploy(path, options)
+  if (dirs.length === 0) checkSingleUse(path, options)
+  if (options.image !== undefined) return deployOfImage(session, options.image, options)
+  if (options.build && dirs.length === 0) {
+    await (await import('./build.ts')).buildProject(session.terminal, path ?? '.')
+  }
+  // A build changes the watched files, so it runs only once.
+  let build = options.build === true
+  const once = async () => {
+    if (dirs.length === 0) return deploy(session, path ?? '.', options)
+    const { deployProjects } = await import('../project/deploy.ts')
+    const current = { ...options, build }
+    build = false
+    return { ...(await deployProjects(session, dirs, current)), files: [] }
+  }
+  if (options.watch !== true) return void (await once())
+  const { deployOnChange } = await import('./watch.ts')
+  await deployOnChange(session, once, path ?? '.')
+}
+
+function withServerCheck({ client }: Session, options: DeployOptions): DeployOptions {
+  const hasServices = async () => (await import('./release-support.ts')).hasServices(client)
+  return { ...options, hasServices }
+}
+
+async function projectsToDeploy(
+  path: string | undefined,
+  { image, exec, entry, start, mode }: DeployOptions,
+): Promise<readonly string[]> {
+  if ((image ?? exec ?? entry) !== undefined) return []
+  const dirs = await projectsAt(path)
+  // With a start command, a file such as config/app.yaml is data of the service.
+  const isService = start !== undefined || mode === 'service'
+  return isService && !dirs.includes(path ?? '.') && !/\.(?:ya?ml|json)$/.test(path ?? '')
+    ? []
+    : dirs
+}
+
+function checkSingleUse(path: string | undefined, options: DeployOptions): void {
+  const flag = (['stage', 'prune', 'registry', 'push'] as const).find(one => one in options)
+  if (flag !== undefined) {
+    throw new CliError('usage', `--${flag} only applies to a project`, {
+      hint: 'name a directory with app.yaml or func.yaml',
+    })
+  }
+  if (options.image !== undefined) checkImageUse(path, options)
+  else if ((path ?? options.start ?? options.mode ?? options.build) === undefined) {
+    throw new CliError('usage', 'name a file or directory, or pass --image', {
+      hint: 'see: fnd deploy --help',
+    })
+  }
+}
+
+function checkImageUse(path: string | undefined, options: DeployOptions): void {
+  const flags = ['exec', 'entry', 'watch', 'start', 'mode', 'build', 'exclude', 'override'] as const
+  const flag = flags.find(one => options[one] !== undefined)
+  const other = path ?? (flag && `--${flag}`)
+  if (other === undefined) return
+  throw new CliError('usage', `--image cannot be combined with ${other}`, {
+    hint: 'an image already contains its code',
+  })
+}
+
+async function deployOfImage(
+  session: Session,
+  image: string,
+  options: DeployOptions,
+): Promise<void> {
+  const startedMs = performance.now()
+  const path = image.replace(/@.*$/, '').replace(/:[^:/]*$/, '')
+  const name = options.name ?? nameFrom(basename(path))
+  const names = { app: options.app ?? 'default', name }
+  const deployed = await deployImage(session, image, { ...options, ...names })
+  const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
+  await session.print(deployed, () => {
+    const pin = deployed.digest === null ? [] : [`  pinned to ${deployed.digest}`]
+    return [describe(deployed, tookS), ...pin].join('\n')
+  })
+}
+
+/** Returns the bundle's content, from which `--watch` learns which files to watch. */
+async function deploy(
+  session: Session,
+  path: string,
+  options: DeployOptions,
+): Promise<BundleContent> {
+  const startedMs = performance.now()
+  const names = namesOf(path, options)
+  const content = await buildBundleContent(path, options)
+  for (const note of content.notes ?? []) session.terminal.note(note)
+  const config = { ...options.envFile?.values, ...options.config }
+  await hintAtRedis(session, { ...names, config }, path)
+  const origin = { source: sourceOf(path), isNamed: options.name !== undefined }
+  const deployed = await release(session, content, { ...options, ...names, ...origin })
+  const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
+  if (session.isJson) {
+    // While watching, print one document per line.
+    const text = JSON.stringify(deployed, null, options.watch === true ? 0 : 2)
+    await session.terminal.line(text)
+  } else {
+    await session.terminal.line(describe(deployed, tookS))
+  }
+  return content
+}
+
+/** Returns the app and function names: from the flags, or else from the file or directory. */
+export function namesOf(
+  path: string,
+  options: { readonly app?: string; readonly name?: string },
+): { app: string; name: string } {
+  const isDir = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
+  const full = resolve(path)
+  const dirName = nameFrom(basename(full))
+  const stem = nameFrom(basename(full, isDir ? '' : extname(full)))
+  // For a generic name such as `shop/index.ts`, the directory names the function.
+  const fileName = /^(index|main|func|mod)$/.test(stem) ? nameFrom(basename(dirname(full))) : stem
+  return {
+    app: options.app ?? (isDir ? dirName : 'default'),
+    name: options.name ?? (isDir ? dirName : fileName),
+  }
+}
+
+/** Replaces everything except letters, digits, `_` and `-` by `-`. */
+function nameFrom(text: string): string {
+  const name = text.replace(/[^A-Za-z0-9_-]+/g, '-').replace(/^-+|-+$/g, '')
+  return name === '' ? 'default' : name
+}
+
+function describe(deployed: Deployed, tookS: string): string {
+  const text = describeAddresses(deployed, tookS)
+  return deployed.note === undefined ? text : `${text}\n${deployed.note}`
+}
+
+function describeAddresses(deployed: Deployed, tookS: string): string {
+  const lines = [`deployed ${deployed.app}/${deployed.fn} in ${tookS} s`]
+  const { app, fn, version, staged } = deployed
+  if (staged !== undefined) {
+    lines.push(`v${version} gets ${staged.percent}% of the calls; try it at:`, `  ${staged.url}`)
+    return [
+      ...lines,
+      'send it all calls with:',
+      `  fnd traffic ${app}/${fn} v${version}=100%`,
+    ].join('\n')
+  }
+  if (deployed.has_web === false) return [...lines, ...processNotes(deployed)].join('\n')
+  lines.push(...(deployed.host_urls ?? []).map(url => `  ${url}`))
+  if (deployed.url !== null)
+    lines.push(`  ${deployed.url}`, 'call it with:', `  curl ${deployed.url}`)
+  else lines.push('call it with:', `  curl -X POST ${deployed.invoke_url}`)
+  return [...lines, ...processNotes(deployed), ...hostNotes(deployed)].join('\n')
+}

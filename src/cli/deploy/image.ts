@@ -1,0 +1,89 @@
+/** Deploys a Docker image: the server pulls it, and the function is pinned to its digest. */
+
+import { CliError } from '../../base/cli-error.ts'
+import type { FndClient } from '../client.ts'
+import { findApp } from '../objects.ts'
+import type { Session } from '../session.ts'
+import { releaseCode } from './release.ts'
+import type { Deployed, ReleaseOptions } from './types.ts'
+
+/** What `fnd deploy --image --json` prints. */
+export interface DeployedImage extends Deployed {
+  readonly image: string
+  /** The pinned digest; null with `--pull always`, which follows the tag. */
+  readonly digest: string | null
+}
+
+interface Progress {
+  readonly status: 'pulling' | 'ready' | 'failed'
+  readonly layers?: number
+  readonly layers_done?: number
+  readonly bytes?: number
+  readonly bytes_done?: number
+  readonly digest?: string
+  readonly message?: string
+}
+
+export async function deployImage(
+  session: Pick<Session, 'client' | 'terminal'>,
+  image: string,
+  options: ReleaseOptions,
+): Promise<DeployedImage> {
+  const { client } = session
+  // An app that does not exist yet has no credentials; it is created with the function.
+  const app = await findApp(client, options.app)
+  const pin = await prepareImage(session, app?.id ?? '', image, options.pull)
+  // `--pull always` follows the tag, so nothing is pinned.
+  const digest = options.pull === 'always' ? null : pin
+  return { ...(await releaseCode(client, { image, digest }, options)), image, digest }
+}
+
+/** Has the server pull the image. Returns its digest, or its id if it is in no registry. */
+export async function prepareImage(
+  session: Pick<Session, 'client' | 'terminal'>,
+  appId: string,
+  image: string,
+  pull: string | undefined,
+): Promise<string> {
+  const { client, terminal } = session
+  const response = await client.send('/fnd/v1/images/prepare', {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ app_id: appId, image, ...(pull === undefined ? {} : { pull }) }),
+  })
+  if (!response.ok) throw await client.failure(response)
+  for await (const progress of linesOf(client, response)) {
+    if (progress.status === 'pulling') terminal.progress(`pulling ${image}: ${textOf(progress)}`)
+    if (progress.status === 'failed') throw new CliError('failed', progress.message ?? '')
+    if (progress.status === 'ready') {
+      terminal.clearProgress()
+      return progress.digest ?? ''
+    }
+  }
+  throw new CliError('failed', `${client.url} closed the connection while pulling ${image}`, {
+    hint: 'run the deploy again',
+  })
+}
+
+function textOf({ layers = 0, layers_done: done = 0, bytes = 0, bytes_done: got = 0 }: Progress) {
+  const mb = (count: number) => (count / 1e6).toFixed(1)
+  const size = got > bytes ? '' : ` of ${mb(bytes)}`
+  return `${mb(got)}${size} MB, ${done} of ${layers} layers`
+}
+
+async function* linesOf(client: FndClient, response: Response): AsyncGenerator<Progress> {
+  const decoder = new TextDecoder()
+  let rest = ''
+  for await (const chunk of response.body ?? []) {
+    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
+    rest = lines.pop() ?? ''
+    for (const line of lines.filter(one => one.trim() !== '')) {
+      try {
+        yield JSON.parse(line) as Progress
+      } catch (cause) {
+        if (!(cause instanceof SyntaxError)) throw cause
+        throw new CliError('failed', `${client.url} did not respond with JSON`, { cause })
+      }
+    }
+  }
+}

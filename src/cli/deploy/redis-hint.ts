@@ -1,0 +1,65 @@
+/** Suggests `fnd redis enable` for a project that depends on a Redis client and has no URL. */
+import { readFileSync, statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import type { WireSecrets } from '../commands/secrets.ts'
+import { findApp, listFns } from '../objects.ts'
+import type { Session } from '../session.ts'
+
+type Config = Readonly<Record<string, string>> | null | undefined
+
+const npmClient = /(^|[/.-])(io)?redis(-|$)|^(@redis\/client|iovalkey|bull|bullmq|bee-queue)$/
+const otherClients: Readonly<Record<string, RegExp>> = {
+  'requirements.txt': /^((?:django[-_])?redis|valkey|rq)\b/im,
+  'pyproject.toml': /["'\n]((?:django[-_])?redis|valkey|rq)\b/i,
+  'composer.json': /"(predis\/predis|ext-redis)"/,
+  Gemfile: /^\s*gem ["'](redis|sidekiq)["']/m,
+}
+
+function textOf(path: string): string {
+  return statSync(path, { throwIfNoEntry: false })?.isFile() ? readFileSync(path, 'utf8') : ''
+}
+
+function findClient(dir: string): string | undefined {
+  const block = /"dependencies"\s*:\s*\{([^}]*)/.exec(textOf(join(dir, 'package.json')))?.[1]
+  const names = block?.match(/(?<=")[^"]+(?="\s*:)/g) ?? []
+  const others = Object.entries(otherClients).flatMap(
+    ([file, pattern]) => pattern.exec(textOf(join(dir, file)))?.[1] ?? [],
+  )
+  // Upstash's client speaks HTTP.
+  return names.find(name => npmClient.test(name) && !/^@upstash\/|mock/.test(name)) ?? others[0]
+}
+
+function namesRedis(config: Config): boolean {
+  return Object.entries(config ?? {}).some(
+    ([name, value]) => /redis_?(url|uri|host)/i.test(name) || /^rediss?:/.test(value),
+  )
+}
+
+/** Runs before the trial start, which may fail for want of Redis. `config` is the deploy's own. */
+export async function hintAtRedis(
+  { client, terminal }: Session,
+  target: { readonly app: string; readonly name: string; readonly config?: Config },
+  path: string,
+): Promise<void> {
+  const isFile = statSync(path, { throwIfNoEntry: false })?.isFile() === true
+  const library = findClient(isFile ? dirname(path) : path)
+  if (library === undefined || namesRedis(target.config)) return
+  // A file may be one of many functions that share a package.json.
+  if (isFile && !textOf(path).includes(library)) return
+  const app = await findApp(client, target.app)
+  if (app !== undefined) {
+    const response = await client.send(`/fnd/v1/apps/${app.id}/redis`)
+    if (!response.ok || ((await response.json()) as { enabled: boolean }).enabled) return
+    const fn = (await listFns(client, app.id)).find(({ name }) => name === target.name)
+    if (namesRedis(app.config) || namesRedis(fn?.config)) return
+    for (const owner of [`apps/${app.id}`, ...(fn ? [`fns/${fn.id}`] : [])]) {
+      const { items } = (await client.json('GET', `/fnd/v1/${owner}/secrets`)) as WireSecrets
+      if (items.some(({ name }) => namesRedis({ [name]: '' }))) return
+    }
+  }
+  const create = app === undefined ? `fnd apps create ${target.app} && ` : ''
+  terminal.note(
+    `${target.name} depends on ${library}, but has no REDIS_URL. To use fnd's own Redis, run:\n` +
+      `  ${create}fnd redis enable ${target.app}`,
+  )
+}

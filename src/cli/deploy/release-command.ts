@@ -1,0 +1,69 @@
+/** Has the server run a Procfile's `release` command, and shows its output. */
+import type { ReleaseEvent } from '../../api/fnd/releases.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { readJsonLines } from '../../base/json-lines.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import type { Session } from '../session.ts'
+import { printable } from '../table.ts'
+
+export function hasRelease(content: BundleContent | undefined): boolean {
+  return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
+}
+
+/**
+ * Runs `deploy` only if the commands succeed. The response stays open until then, which makes other
+ * deploys of the app wait. `body` is the request that `deploy` will send to `path`.
+ */
+export async function afterRelease<T>(
+  { client, terminal }: Pick<Session, 'client' | 'terminal'>,
+  { path, body }: { readonly path: string; readonly body: object },
+  deploy: () => Promise<T>,
+): Promise<T> {
+  const turn = new AbortController()
+  using _ = { [Symbol.dispose]: () => turn.abort() }
+  const response = await client.send(`${path}/release`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+    signal: turn.signal,
+  })
+  if (!response.ok || response.body === null) throw await client.failure(response)
+  const events = readJsonLines<ReleaseEvent>(response.body)
+  let unfinished = ''
+  let hasRun = false
+  for (;;) {
+    const { value: next } = await events.next().catch(() => ({ value: undefined }))
+    const line = next as ReleaseEvent | undefined
+    const text = line?.event === 'output' ? line.text : unfinished && '\n'
+    const lines = (unfinished + text).split(/\r\n?|\n/)
+    unfinished = lines.pop() ?? ''
+    for (const one of lines) {
+      terminal.note(`  ${printable(Bun.stripANSI(one).replaceAll('\t', '  '))}`)
+    }
+    if (line === undefined || line.event === 'failed') throw failureOf(line)
+    if (line.event === 'done') break
+    if (line.event === 'waiting') terminal.note('waiting for another deploy of this app')
+    if (line.event === 'started') terminal.note(printable(`release of ${line.fn}: ${line.command}`))
+    hasRun ||= line.event === 'started'
+  }
+  try {
+    return await deploy()
+  } catch (error) {
+    if (hasRun) terminal.note('the release command has run, and fnd cannot undo its effects')
+    throw error
+  }
+}
+
+function failureOf(line: Extract<ReleaseEvent, { event: 'failed' }> | undefined): CliError {
+  if (line === undefined) {
+    return new CliError('failed', 'the connection was lost during the release command', {
+      hint: 'nothing was deployed, but the command may still be running; see fnd logs',
+    })
+  }
+  const subject = `the release command${line.fn === undefined ? '' : ` of ${line.fn}`}`
+  return new CliError('failed', `${subject} failed, and nothing was deployed: ${line.message}`, {
+    hint: line.message.includes('out of memory')
+      ? 'raise its limit with --memory'
+      : 'it runs with the config, secrets and runtime of the service; see --config and --runtime',
+  })
+}

@@ -1,0 +1,135 @@
+/**
+ * Deploys with one request per object, for older servers that cannot change a function and its
+ * trigger atomically.
+ */
+
+import { CliError } from '../../base/cli-error.ts'
+import type { FndClient } from '../client.ts'
+import { fnFieldsFrom } from '../function-options.ts'
+import {
+  endpointOf,
+  findApp,
+  findFn,
+  httpEndpoint,
+  invokeEndpoint,
+  listTriggers,
+  type WireApp,
+  type WireFn,
+  type WireTrigger,
+} from '../objects.ts'
+import { annotationsOf, digestKey, pathConflictError, sourceKey } from './conflicts.ts'
+import type { Code, Deployed, ReleaseOptions } from './types.ts'
+
+/** Creates or updates the app, the function and its trigger. */
+export async function releaseInSteps(
+  client: FndClient,
+  code: Code,
+  options: ReleaseOptions,
+): Promise<Deployed> {
+  const app = await ensureApp(client, options.app)
+  const { fn, invokeUrl } = await putFn(client, app, options, code)
+  const trigger = options.trigger
+    ? await putTrigger(client, { app, fn, isApp: code.isApp === true }, options)
+    : undefined
+  const source = trigger?.source
+  return {
+    app: app.name,
+    fn: fn.name,
+    app_id: app.id,
+    fn_id: fn.id,
+    url:
+      trigger === undefined
+        ? null
+        : (endpointOf(trigger, httpEndpoint) ?? `${client.url}/t/${app.name}${source}`),
+    invoke_url: invokeUrl,
+  }
+}
+
+async function ensureApp(client: FndClient, name: string): Promise<WireApp> {
+  const find = () => findApp(client, name)
+  const create = () =>
+    createOrFind(client.json('POST', '/v2/apps', { name }), find) as Promise<WireApp>
+  return (await find()) ?? create()
+}
+
+/** If a concurrent deploy has created the same object, returns that object instead. */
+async function createOrFind(
+  create: Promise<unknown>,
+  find: () => Promise<unknown>,
+): Promise<unknown> {
+  try {
+    return await create
+  } catch (error) {
+    if (!(error instanceof CliError) || !/already exists|exists on this app/.test(error.message)) {
+      throw error
+    }
+    const found = await find()
+    if (found === undefined) throw error
+    return found
+  }
+}
+
+async function putFn(
+  client: FndClient,
+  app: WireApp,
+  options: ReleaseOptions,
+  { image, digest }: Code,
+): Promise<{ fn: WireFn; invokeUrl: string }> {
+  const fields: Record<string, unknown> = { image, ...fnFieldsFrom(options) }
+  if (options.source !== undefined) {
+    fields.annotations = { ...annotationsOf(fields), [sourceKey]: options.source }
+  }
+  if (digest !== null) fields.annotations = { ...annotationsOf(fields), [digestKey]: digest }
+  const put = ({ id, annotations }: WireFn) => {
+    // An empty value removes the digest of the previous image.
+    const isStale = digest === null && annotations?.[digestKey] !== undefined
+    const own = isStale ? { annotations: { [digestKey]: '', ...annotationsOf(fields) } } : {}
+    return client.json('PUT', `/v2/fns/${id}`, { ...fields, ...own })
+  }
+  const find = () => findFn(client, app.id, options.name)
+  const old = await find()
+  const whole = { app_id: app.id, name: options.name, ...fields }
+  const fn =
+    old === undefined
+      ? await createOrFind(client.json('POST', '/v2/fns', whole), async () => {
+          const other = await find()
+          return other === undefined ? undefined : put(other)
+        })
+      : await put(old)
+  // As in Fn, the response to PUT has no derived annotations.
+  const shown = old ?? (fn as WireFn)
+  const invokeUrl = endpointOf(shown, invokeEndpoint) ?? `${client.url}/invoke/${shown.id}`
+  return { fn: fn as WireFn, invokeUrl }
+}
+
+/** If the code has its own routes, the trigger also covers every path below its source. */
+async function putTrigger(
+  client: FndClient,
+  { app, fn, isApp }: { readonly app: WireApp; readonly fn: WireFn; readonly isApp: boolean },
+  options: ReleaseOptions,
+): Promise<WireTrigger> {
+  const below = isApp ? '/*' : ''
+  const given = options.path === undefined ? undefined : `/${options.path.replace(/^\/+/, '')}`
+  const source = given === undefined || given.endsWith('/*') ? given : given + below
+  const isWanted = (one: WireTrigger) => source === undefined || one.source === source
+  const existing = await listTriggers(client, app.id, fn.id)
+  const same = existing.find(isWanted)
+  const isNarrow = source === undefined && isApp && same?.source.endsWith('/*') === false
+  if (same !== undefined && !isNarrow) return same
+  const named = isNarrow ? same : existing.find(one => one.name === options.name)
+  try {
+    if (named === undefined) {
+      const fields = { app_id: app.id, fn_id: fn.id, type: 'http', name: options.name }
+      const body = { ...fields, source: source ?? `/${options.name}${below}` }
+      return (await createOrFind(client.json('POST', '/v2/triggers', body), async () => {
+        return (await listTriggers(client, app.id, fn.id)).find(isWanted)
+      })) as WireTrigger
+    }
+    const moved = source ?? named.source + below
+    await client.json('PUT', `/v2/triggers/${named.id}`, { source: moved })
+    return (await client.json('GET', `/v2/triggers/${named.id}`)) as WireTrigger
+  } catch (error) {
+    if (!(error instanceof CliError) || !error.message.includes('same type and source')) throw error
+    throw pathConflictError(app.name, error)
+  }
+}

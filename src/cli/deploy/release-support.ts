@@ -1,0 +1,52 @@
+/** A server of the first release accepts any bundle, so the client refuses what it cannot run. */
+import { readFileSync } from 'node:fs'
+import { CliError } from '../../base/cli-error.ts'
+import type { BundleContent, BundleFile } from '../../bundler/bundle.ts'
+import { bundleFeatures, isOwnScript, webServices } from '../../store/bundles/features.ts'
+import type { FndClient } from '../client.ts'
+import type { ReleaseOptions } from './types.ts'
+
+/** The command version of servers that have no `/fnd/v1/deploys`. */
+const firstReleaseVersion = 3
+
+export function checkFirstReleaseRuns(
+  url: string,
+  content: BundleContent | undefined,
+  { host, path, traffic }: ReleaseOptions,
+): void {
+  const unsupported = new Set([
+    ...(traffic === undefined ? [] : ['function versions']),
+    ...(host === undefined ? [] : ['host names']),
+    ...(/(?:^|\/)[*:]/.test(path ?? '') ? ['path patterns'] : []),
+    ...(content === undefined ? [] : newerFeaturesOf(content)),
+  ])
+  if (unsupported.size === 0) return
+  throw new CliError(
+    'failed',
+    `the server at ${url} is too old for ${[...unsupported].join(', ')}`,
+    {
+      hint: 'upgrade fnd on every node and retry',
+    },
+  )
+}
+
+function newerFeaturesOf({ manifest, files, links = [] }: BundleContent): string[] {
+  const scripts = new Map(
+    files.filter(({ path }) => isOwnScript(path)).map(file => [file.path, textOf(file)]),
+  )
+  return bundleFeatures({ manifest, scripts, hasLinks: links.length > 0 })
+    .filter(({ since }) => since > firstReleaseVersion)
+    .map(({ name }) => name)
+}
+
+function textOf({ content }: BundleFile): string {
+  if ('file' in content) return readFileSync(content.file, 'utf8')
+  return new TextDecoder().decode(content)
+}
+
+/** Whether every node of the cluster runs web services. */
+export async function hasServices(client: FndClient): Promise<boolean> {
+  const nodes = await client.json('GET', '/fnd/v1/nodes')
+  const { items } = nodes as { items: { command_version: number }[] }
+  return items.every(node => node.command_version >= webServices.since)
+}

@@ -1,0 +1,154 @@
+/** Uploads a bundle, and creates or updates its app, function and trigger on the server. */
+import type { BundleContent } from '../../bundler/bundle.ts'
+import type { FndClient } from '../client.ts'
+import type { WireVersion } from '../commands/versions.ts'
+import { fnFieldsFrom } from '../function-options.ts'
+import {
+  endpointOf,
+  findApp,
+  httpEndpoint,
+  invokeEndpoint,
+  type WireApp,
+  type WireFn,
+  type WireTrigger,
+} from '../objects.ts'
+import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
+import type { Session } from '../session.ts'
+import {
+  annotationsOf,
+  checkConflicts,
+  checkStaysService,
+  digestKey,
+  pathConflictError,
+  sourceKey,
+} from './conflicts.ts'
+import { hostFieldsFrom, hostUrlsOf } from './hosts.ts'
+import { afterRelease, hasRelease } from './release-command.ts'
+import { tryStart } from './trial.ts'
+import type { Code, Deployed, ReleaseOptions } from './types.ts'
+import { uploadBundle } from './upload.ts'
+
+export async function release(
+  session: Pick<Session, 'client' | 'terminal'>,
+  built: BundleContent,
+  flags: ReleaseOptions,
+): Promise<Deployed> {
+  const isStdio = flags.format === 'default' && !isHandler(built)
+  const content = isStdio ? withStdioAdapter(built, flags.dialect === 'iron') : built
+  const given = isStdio ? { ...flags, format: 'http-stream' } : flags
+  const { source: givenSource, isNamed, ...target } = given
+  // With `--name`, a function from another file may be replaced.
+  const source = await checkConflicts(session.client, isNamed === true ? target : given)
+  const options = {
+    ...target,
+    ...(givenSource === undefined ? {} : { source: source ?? givenSource }),
+  }
+  const app =
+    built.functionReason === undefined ? undefined : await findApp(session.client, given.app)
+  await checkStaysService(session.client, app?.id, given.name, built)
+  const image = await uploadBundle(session, content)
+  const deploy = () => checkAndRelease(session, { image, digest: null, content }, options)
+  if (!hasRelease(content)) return deploy()
+  const body = deployOf({ image, digest: null }, options)
+  return afterRelease(session, { path: '/fnd/v1/deploys', body }, deploy)
+}
+
+async function checkAndRelease(
+  session: Pick<Session, 'client' | 'terminal'>,
+  { image, content }: Code & { readonly content: BundleContent },
+  options: ReleaseOptions,
+): Promise<Deployed> {
+  const trial = options.check === true ? await tryStart(session, { image, content }, options) : {}
+  const isApp = content.manifest.kind === 'service' || trial.isApp === true
+  const tried = { ...options, ...(trial.runtime && { runtime: trial.runtime }) }
+  return releaseCode(session.client, { image, digest: null, isApp, content }, tried)
+}
+
+/** Changes the app, the function and its trigger atomically. */
+export async function releaseCode(
+  client: FndClient,
+  code: Code,
+  options: ReleaseOptions,
+): Promise<Deployed> {
+  const response = await client.send('/fnd/v1/deploys', {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(deployOf(code, options)),
+  })
+  if (response.status === 404) {
+    const { checkFirstReleaseRuns } = await import('./release-support.ts')
+    checkFirstReleaseRuns(client.url, code.content, options)
+    const { releaseInSteps } = await import('./release-steps.ts')
+    return releaseInSteps(client, code, options)
+  }
+  if (!response.ok) {
+    const failure = await client.failure(response)
+    if (!failure.message.includes('same type and source')) throw failure
+    throw pathConflictError(options.app, failure)
+  }
+  return deployedFrom(client, (await response.json()) as DeployResponse)
+}
+
+export function percentOf({ traffic }: Pick<ReleaseOptions, 'traffic'>): number | undefined {
+  return traffic === false ? 0 : traffic
+}
+
+export function deployedFrom(client: FndClient, released: DeployResponse): Deployed {
+  const { app, fn, trigger, version, widened_from } = released
+  const staged = { url: version.url ?? version.invoke_url, percent: version.percent }
+  return {
+    app: app.name,
+    fn: fn.name,
+    app_id: app.id,
+    fn_id: fn.id,
+    url: trigger === null ? null : (endpointOf(trigger, httpEndpoint) ?? null),
+    invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
+    ...hostUrlsOf(client.url, trigger),
+    ...(released.processes && { processes: released.processes }),
+    ...(released.has_web === false && { has_web: false }),
+    version: version.version,
+    ...(version.current ? {} : { staged }),
+    ...(widened_from === undefined ? {} : { note: widenedNote(released) }),
+  }
+}
+
+function widenedNote({ app, fn, trigger, version, widened_from: former }: DeployResponse): string {
+  const others = version.current ? 'an earlier version' : 'the current version'
+  return (
+    `${app.name}/${fn.name}: ${former} became ${trigger?.source} for all versions, ` +
+    'and a rollback does not undo that\n' +
+    `${others} now sees the path / instead of /t/${app.name}${former}; ` +
+    `to undo it, deploy its code with --path ${former}`
+  )
+}
+
+export interface DeployResponse extends Pick<Deployed, 'processes' | 'has_web'> {
+  readonly version: WireVersion
+  readonly app: WireApp
+  readonly fn: WireFn
+  readonly trigger: WireTrigger | null
+  readonly widened_from?: string
+}
+
+function deployOf({ image, digest, isApp = false }: Code, options: ReleaseOptions): object {
+  const { app, name, path, source } = options
+  const fields = fnFieldsFrom(options)
+  const annotations = {
+    // An empty value removes the digest of the previous image.
+    [digestKey]: digest ?? '',
+    ...annotationsOf(fields),
+    ...(source === undefined ? {} : { [sourceKey]: source }),
+  }
+  return {
+    ...fields,
+    percent: percentOf(options),
+    app,
+    name,
+    image,
+    annotations,
+    is_app: isApp,
+    has_trigger: options.trigger,
+    ...(path === undefined ? {} : { source: `/${path.replace(/^\/+/, '')}` }),
+    ...hostFieldsFrom(options),
+  }
+}

@@ -1,0 +1,95 @@
+/** Explains why a trial start failed. Pure. */
+import { CliError } from '../../base/cli-error.ts'
+import type { StartFailure } from '../../base/errors.ts'
+import { printable } from '../table.ts'
+
+export function functionFailure(subject: string, { message }: CliError): CliError {
+  const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
+  // Stack traces are shown without the bundle's directory on the server.
+  const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
+  return new CliError(
+    'failed',
+    `${subject} does not start, and nothing was changed\n${trace.trim()}`,
+    { hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? functionHint },
+  )
+}
+
+const functionHint =
+  'if it needs variables, set them with --config; to deploy it anyway, pass --no-check'
+const functionHints = [
+  [
+    /read-only file system/i,
+    "a function's files are read-only: write below /tmp, or deploy a web service with --start",
+  ],
+  [/out of memory/, 'raise its limit with --memory'],
+  [
+    /initialization timed out/,
+    'it must listen on $PORT or a fixed port; if it starts slowly, raise FND_HOT_START_TIMEOUT_MSECS',
+  ],
+] as const
+
+const causeHints: Readonly<Record<StartFailure['cause'], string>> = {
+  exit: 'if it needs variables, set them with --config or --env-file',
+  'command-not-found':
+    "install the project's packages with --build; other programs must be installed on every node",
+  'not-listening': 'it must listen on $PORT; if it starts slowly, raise --start-timeout',
+  'other-port': 'make it listen on $PORT',
+  'out-of-memory': 'raise its limit with --memory',
+  'no-response':
+    'if it loads slowly, raise --start-timeout; if / is slow, choose another path with --health-path',
+  unhealthy: 'check --health-path, and what the service needs to be healthy',
+  'disk-full': 'raise its limit with --disk',
+  'no-runtime': 'install a Node that fits engines in package.json, or pass --runtime embedded',
+}
+
+const outputHints = [
+  [/\bheap (?:out of memory|limit)/i, causeHints['out-of-memory']],
+  [
+    /NODE_MODULE_VERSION|invalid ELF header|\bundefined symbol|\bbindings file/,
+    "a native addon does not fit: install the packages for the server's platform and version of Node",
+  ],
+  [
+    /Cannot find (?:module|package)|Module not found|\bproduction build\b/i,
+    'install and build the project first, or pass --build',
+  ],
+  [
+    /\bModuleNotFoundError\b/,
+    'install the packages into a virtual environment in the project, such as .venv',
+  ],
+  [/ECONNREFUSED|Connection refused/, 'it cannot reach a server; set the address with --config'],
+] as const
+
+export interface FailedStart {
+  readonly failure: StartFailure
+  /** The second attempt, on the host's Node. */
+  readonly onNode?: StartFailure | undefined
+  /** The paths that were left out of the bundle. */
+  readonly omitted: readonly string[]
+}
+
+export function serviceFailure(subject: string, failed: FailedStart): CliError {
+  const { failure, onNode } = failed
+  const lines = [`${subject} does not start, and nothing was changed: ${reportOf(failure)}`]
+  if (onNode !== undefined) lines.push(`it does not start on Node either: ${reportOf(onNode)}`)
+  // Projects are written for Node, so its failure is the one to fix.
+  return new CliError('failed', lines.join('\n'), { hint: hintFor(onNode ?? failure, failed) })
+}
+
+function reportOf({ reason, output }: StartFailure): string {
+  const lines = output === '' ? [] : output.split(/\r?\n/)
+  return [reason, ...lines.map(line => `  ${printable(line.replaceAll('\t', '  '))}`)].join('\n')
+}
+
+function hintFor({ cause, output, exit_code }: StartFailure, { omitted }: FailedStart): string {
+  const hint = causeHints[cause]
+  if (/^(?:out-of-memory|disk-full|no-runtime|other-port)$/.test(cause)) return hint
+  const words = output.split(/[\s'"`:,()]+/)
+  const wanted = omitted.find(path => words.some(word => `/${word}`.endsWith(`/${path}`)))
+  if (wanted !== undefined) {
+    const other = /(?:^|\/)\.env/.test(wanted) ? ', or set its variables with --env-file' : ''
+    return `${wanted} was left out: add it with --include ${wanted}${other}`
+  }
+  const known = outputHints.find(([pattern]) => pattern.test(output))?.[1]
+  if (known !== undefined || exit_code !== 0) return known ?? hint
+  return 'the command must stay in the foreground and serve; for a handler, pass --mode function'
+}

@@ -1,0 +1,133 @@
+/** Sends requests that test-start code, and repeats them on Node for a service that needs it. */
+
+import type { StartFailure } from '../../base/errors.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import type { FndClient } from '../client.ts'
+import { fnFieldsFrom } from '../function-options.ts'
+import type { Session } from '../session.ts'
+import { annotationsOf } from './conflicts.ts'
+import { functionFailure, serviceFailure } from './start-failure.ts'
+import type { Code, ReleaseOptions } from './types.ts'
+
+export const runtimeKey = 'fnd.io/runtime'
+
+export interface Candidate {
+  readonly content?: BundleContent | undefined
+  /** The function's annotations in the request. A switch to Node is recorded here. */
+  readonly annotations: Record<string, unknown>
+}
+
+export interface TrialRequest {
+  readonly path: string
+  /** Called for each attempt. */
+  readonly body: () => object
+  /** Finds the code that an error is about, and what to call it. */
+  readonly blame: (message: string) => (Candidate & { readonly subject: string }) | undefined
+}
+
+/** Throws `CliError` if code does not start or the server fails. Returns any other response. */
+export async function sendTrial(
+  { client, terminal }: Pick<Session, 'client' | 'terminal'>,
+  request: TrialRequest,
+): Promise<Response> {
+  const onEmbedded = new Map<string, StartFailure>()
+  for (;;) {
+    const response = await post(client, request.path, request.body())
+    if (response.status < 500) {
+      for (const [subject, { node }] of response.ok ? onEmbedded : []) {
+        terminal.note(switchNote(subject, node))
+      }
+      return response
+    }
+    const text = await response.text()
+    const error = await client.failure(new Response(text, response))
+    const blamed = request.blame(error.message)
+    if (blamed === undefined) throw error
+    const { subject, annotations, content } = blamed
+    const failure = failureIn(text)
+    if (failure === undefined) throw functionFailure(subject, error)
+    const first = onEmbedded.get(subject)
+    if (failure.node === undefined || !mayUseNode(blamed)) {
+      const attempts = first === undefined ? { failure } : { failure: first, onNode: failure }
+      throw serviceFailure(subject, { ...attempts, omitted: content?.omitted ?? [] })
+    }
+    terminal.note(`${subject} does not start on the embedded runtime; trying Node ${failure.node}`)
+    onEmbedded.set(subject, failure)
+    annotations[runtimeKey] = 'node'
+  }
+}
+
+interface Trial {
+  readonly is_app?: boolean
+  /** The status of a service's response. */
+  readonly status?: number
+  /** A version of Node that is worth a try. */
+  readonly node?: string
+}
+
+/**
+ * Test-starts the code, and throws if the first call would fail to start it. Returns whether the
+ * code has its own routes, and the runtime to set. Older servers have no test starts.
+ */
+export async function tryStart(
+  session: Pick<Session, 'client' | 'terminal'>,
+  { image, content }: Pick<Code, 'image' | 'content'>,
+  options: ReleaseOptions,
+): Promise<{ isApp?: boolean; runtime?: string }> {
+  const fields = fnFieldsFrom(options)
+  const annotations = annotationsOf(fields)
+  const subject = content?.manifest.kind === 'service' ? 'the service' : 'the code'
+  const path = `/fnd/v1/trials?app=${encodeURIComponent(options.app)}`
+  const body = () => ({ name: options.name, image, ...fields, annotations })
+  const blame = () => ({ subject, content, annotations })
+  const response = await sendTrial(session, { path, body, blame })
+  if (response.status === 404) return {}
+  if (!response.ok) throw await session.client.failure(response)
+  const { is_app: isApp = false, status = 0, node } = (await response.json()) as Trial
+  // Frameworks catch what the runtime lacks, and respond with 500.
+  if (status >= 500 && node !== undefined && mayUseNode(blame())) {
+    const onNode = { ...body(), annotations: { ...annotations, [runtimeKey]: 'node' } }
+    const second = await post(session.client, path, onNode)
+    if (second.ok && (((await second.json()) as Trial).status ?? 0) < 500) {
+      session.terminal.note(`${subject} responds with ${status} on the embedded runtime`)
+      session.terminal.note(switchNote(subject, node))
+      return { isApp, runtime: 'node' }
+    }
+  }
+  if (status >= 500) {
+    session.terminal.note(
+      `warning: ${subject} responded to GET / with ${status}; see fnd logs, ` +
+        'and pass --health-path to refuse such a deploy',
+    )
+  }
+  return { isApp, ...(annotations[runtimeKey] === 'node' && { runtime: 'node' }) }
+}
+
+function post(client: FndClient, path: string, body: object): Promise<Response> {
+  const headers = { 'content-type': 'application/json' }
+  return client.send(path, { method: 'POST', headers, body: JSON.stringify(body) })
+}
+
+function switchNote(subject: string, node = ''): string {
+  return `${subject} runs on Node ${node}; pass --runtime embedded to switch back`
+}
+
+function failureIn(text: string): StartFailure | undefined {
+  try {
+    return JSON.parse(text).failure
+  } catch {
+    // A proxy's error page.
+    return undefined
+  }
+}
+
+/** The user has chosen no runtime, and the service is in JavaScript. */
+function mayUseNode({ content, annotations }: Candidate): boolean {
+  if (annotations[runtimeKey] || content?.manifest.kind !== 'service') return false
+  const { cwd, processes } = content.manifest
+  const manifest = cwd === undefined ? 'package.json' : `${cwd}/package.json`
+  return (
+    /\bnode\b/.test(Object.values(processes).join()) ||
+    content.files.some(file => file.path === manifest)
+  )
+}

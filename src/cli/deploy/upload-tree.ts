@@ -1,0 +1,163 @@
+/** Uploads a web service file by file: only what the server lacks, compressed. */
+import { CliError } from '../../base/cli-error.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import { HashCache } from '../../bundler/directory/hash-cache.ts'
+import { hashAll } from '../../bundler/directory/hashes.ts'
+import { manifestFile } from '../../bundler/pack.ts'
+import {
+  buildIndex,
+  completeEntries,
+  objectId,
+  type TreeEntry,
+} from '../../store/bundles/trees/entries.ts'
+import {
+  type Cursor,
+  compression,
+  copyTree,
+  frameOf,
+  type Missing,
+  type ObjectContent,
+  packBlock,
+} from '../../store/bundles/trees/frames.ts'
+import type { FndClient } from '../client.ts'
+import type { Terminal } from '../terminal.ts'
+import { checkBytes } from './bundle-size.ts'
+import { ProgressBar } from './progress.ts'
+
+interface Target {
+  readonly client: FndClient
+  readonly terminal: Terminal
+}
+
+interface Tree {
+  readonly hash: string
+  readonly objects: ReadonlyMap<string, ObjectContent>
+}
+
+/** Blocks that other threads compress while this one reads the next. */
+const compressingMax = 2
+
+/** Returns the bundle's hash. A dry run only computes it. */
+export async function uploadTree(
+  target: Target,
+  content: BundleContent,
+  isDry: boolean,
+): Promise<string> {
+  const { client, terminal } = target
+  await checkLimits(client, content)
+  const cache = new HashCache(client.stateDir, content.inputDir, content.files.length)
+  try {
+    const tree = await treeOf(content, cache, new ProgressBar(terminal, 'reading'))
+    cache.save()
+    const bar = new ProgressBar(terminal, 'uploading')
+    if (!isDry) await copyTree(missing => send(client, tree, missing, bar))
+    return tree.hash
+  } catch (cause) {
+    if (cause instanceof CliError) throw cause
+    cache.remove()
+    throw new CliError('failed', `cannot upload the files: ${(cause as Error).message}`, {
+      hint: 'stop what writes to the project, check that its files are readable, and retry',
+      cause,
+    })
+  } finally {
+    terminal.clearProgress()
+  }
+}
+
+async function checkLimits(client: FndClient, content: BundleContent): Promise<void> {
+  const response = await client.send('/fnd/v1/trees')
+  if (response.status === 404) {
+    throw new CliError('failed', `the server at ${client.url} is too old for web services`, {
+      hint: 'upgrade fnd on every node and retry',
+    })
+  }
+  if (!response.ok) throw await client.failure(response)
+  const limits = (await response.json()) as { bytes_max: number; files_max: number }
+  const { files, links = [], dirs = [] } = content
+  checkBytes(files, limits.bytes_max)
+  const count = Math.max(files.length + links.length + 1, dirs.length)
+  if (count <= limits.files_max) return
+  throw new CliError(
+    'failed',
+    `the bundle has ${count} files, but the server accepts at most ${limits.files_max}`,
+    { hint: 'name what the service does not need in .fndignore' },
+  )
+}
+
+async function treeOf(bundle: BundleContent, cache: HashCache, bar: ProgressBar): Promise<Tree> {
+  const objects = new Map<string, ObjectContent>()
+  const entries: TreeEntry[] = (bundle.dirs ?? []).map(path => ({ path }))
+  for (const { path, target } of bundle.links ?? []) entries.push({ path, target })
+  const files = [manifestFile(bundle), ...bundle.files]
+  const onDisk = files.flatMap(({ content }) => (content instanceof Uint8Array ? [] : content))
+  const hashes = await hashAll(onDisk, cache, bar)
+  for (const { path, content, isExecutable } of files) {
+    const isInline = content instanceof Uint8Array
+    const sha256 = isInline ? Bun.SHA256.hash(content, 'hex') : (hashes.get(content) ?? '')
+    const id = objectId(sha256, isExecutable)
+    objects.set(id, content)
+    entries.push({ path, id, bytes: isInline ? content.length : content.bytes })
+  }
+  const index = buildIndex(completeEntries(entries))
+  for (const [id, content] of index.objects) objects.set(id, content)
+  return { hash: index.hash, objects }
+}
+
+async function send(
+  client: FndClient,
+  tree: Tree,
+  missing: Missing,
+  bar: ProgressBar,
+): Promise<Missing> {
+  bar.expect(missing.bytes)
+  const frames = framesOf(tree, missing.ids, bar)
+  // `fetch` would report an error of the body as one of the connection.
+  let readError: unknown
+  const pull = async (stream: ReadableStreamDefaultController<Uint8Array>) => {
+    try {
+      const { done, value } = await frames.next()
+      if (!done) return stream.enqueue(value)
+    } catch (cause) {
+      readError = cause
+    }
+    stream.close()
+  }
+  const response = await client.send(`/fnd/v1/trees/${tree.hash}`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/octet-stream' },
+    ...(missing.ids.length > 0 && { body: new ReadableStream({ pull }) }),
+  })
+  if (readError !== undefined) throw readError
+  if (response.ok) {
+    const body = (await response.json()) as { missing: string[]; missing_bytes: number }
+    return { ids: body.missing, bytes: body.missing_bytes }
+  }
+  const failure = await client.failure(response)
+  const changed = tree.objects.get(/given hash: object (\w+)/.exec(failure.message)?.[1] ?? '')
+  if (changed === undefined || changed instanceof Uint8Array) throw failure
+  throw new Error(`${changed.file} changed while it was read`)
+}
+
+async function* framesOf(
+  { objects }: Tree,
+  ids: readonly string[],
+  bar: ProgressBar,
+): AsyncGenerator<Uint8Array, undefined> {
+  const contentOf = (id: string): ObjectContent => {
+    const content = objects.get(id)
+    if (content !== undefined) return content
+    throw new CliError('failed', `the server asked for object ${id}, which is not in the bundle`)
+  }
+  const queue: { compressed: Promise<Uint8Array>; contentBytes: number }[] = []
+  for (let cursor: Cursor = { at: 0, offset: 0 }; ; ) {
+    while (cursor.at < ids.length && queue.length < compressingMax) {
+      const { block, next, contentBytes } = packBlock(ids, cursor, contentOf)
+      queue.push({ compressed: Bun.zstdCompress(block, compression), contentBytes })
+      cursor = next
+    }
+    const first = queue.shift()
+    if (first === undefined) return
+    yield frameOf(await first.compressed)
+    bar.advance(first.contentBytes)
+  }
+}

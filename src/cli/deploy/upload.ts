@@ -1,0 +1,53 @@
+/** Uploads a bundle unless the server has it: a service file by file, and other code as a tar. */
+import { createReadStream } from 'node:fs'
+import { Readable } from 'node:stream'
+import { CliError } from '../../base/cli-error.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import { type PackedBundle, packBundle } from '../../bundler/pack.ts'
+import type { Session } from '../session.ts'
+import { checkBundleSize } from './bundle-size.ts'
+import { ProgressBar } from './progress.ts'
+
+type Target = Pick<Session, 'client' | 'terminal'>
+
+/** Returns the name of the image. A dry run only computes it. */
+export async function uploadBundle(
+  target: Target,
+  content: BundleContent,
+  isDry = false,
+): Promise<string> {
+  if (content.manifest.kind === 'service') {
+    const { uploadTree } = await import('./upload-tree.ts')
+    return `bundle:${await uploadTree(target, content, isDry)}`
+  }
+  await checkBundleSize(target.client, content.files)
+  await using packed = await packBundle(content)
+  if (!isDry) await uploadTar(target, packed)
+  return `bundle:${packed.id}`
+}
+
+async function uploadTar({ client, terminal }: Target, packed: PackedBundle): Promise<void> {
+  const path = `/fnd/v1/bundles/${packed.id}`
+  const head = await client.send(path, { method: 'HEAD' })
+  if (head.ok) return
+  if (head.status !== 404) {
+    // A response to HEAD has no body, and so no message.
+    if (head.status === 401 || head.status === 403) throw await client.failure(head)
+    throw new CliError('failed', `looking up bundle ${packed.id} failed with status ${head.status}`)
+  }
+  const bar = new ProgressBar(terminal, 'uploading')
+  bar.expect(packed.bytes)
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of createReadStream(packed.path, { highWaterMark: 256 * 1024 })) {
+      bar.advance((chunk as Uint8Array).byteLength)
+      yield chunk as Uint8Array
+    }
+  }
+  const response = await client.send(path, {
+    method: 'PUT',
+    headers: { 'content-type': 'application/x-tar' },
+    body: Readable.toWeb(Readable.from(chunks())) as unknown as ReadableStream,
+  })
+  terminal.clearProgress()
+  if (!response.ok) throw await client.failure(response)
+}

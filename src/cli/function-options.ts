@@ -1,0 +1,87 @@
+/** The flags for function settings, shared by `fnd deploy`, `diff`, `run` and `fns update`. */
+
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import {
+  flagSettings,
+  functionSettings,
+  parseSetting,
+  type Setting,
+  toApiSettings,
+} from '../model/function-settings.ts'
+import { envFile } from './env-file.ts'
+import { type FnOptions, keyJson, keyValue } from './options.ts'
+
+const settingsHeading = 'Function settings:'
+const queueHeading = 'Settings for queued calls:'
+
+export function addFnOptions(command: Command): Command {
+  const others = [
+    new Option('--config <KEY=VALUE>', 'set an environment variable; repeatable').argParser(
+      keyValue,
+    ),
+    new Option('--env-file <file>', 'set the variables of a .env file; repeatable').argParser(
+      envFile,
+    ),
+    new Option('--annotation <KEY=JSON>', 'set an annotation; repeatable').argParser(keyJson),
+  ]
+  for (const option of others) command.addOption(option.helpGroup(settingsHeading))
+  for (const setting of flagSettings) {
+    const isQueue = Object.values<Setting>(functionSettings.queue).includes(setting)
+    for (const option of optionsOf(setting)) {
+      command.addOption(option.helpGroup(isQueue ? queueHeading : settingsHeading))
+    }
+  }
+  return command
+}
+
+/** The default is only displayed: an update must not reset a setting that it does not mention. */
+function optionsOf(setting: Setting): Option[] {
+  const { name, type, help } = setting
+  if (type.placeholder === undefined) {
+    return [
+      new Option(`--${name}`, `${help} (default: ${setting.default ? 'on' : 'off'})`),
+      new Option(`--no-${name}`, `turn --${name} off`),
+    ]
+  }
+  const shown = setting.default ?? setting.defaultText
+  const description = shown === undefined ? help : `${help} (default: ${shown})`
+  const option = new Option(`--${name} <${type.placeholder}>`, description)
+  if (type.choices !== undefined) option.choices(type.choices)
+  return [option.argParser(text => parseFlag(setting, text))]
+}
+
+/** Checks the minimum here because the API would take `--memory 0` to mean the default. */
+function parseFlag(setting: Setting, text: string): unknown {
+  const { syntax, min } = setting.type
+  const value = parseSetting(setting, text)
+  if (value === undefined) throw new InvalidArgumentError(`Expected ${syntax}.`)
+  if (typeof value === 'number' && min !== undefined && value < min) {
+    throw new InvalidArgumentError(`The minimum is ${min}.`)
+  }
+  return value
+}
+
+/**
+ * Converts the given flags to the fields of a function in API v2. `--config KEY=` sets an empty
+ * variable, or with `emptyRemoves` removes it.
+ */
+export function fnFieldsFrom(
+  options: FnOptions,
+  { emptyRemoves = false } = {},
+): Record<string, unknown> {
+  const settings = toApiSettings(({ name }) =>
+    Reflect.get(options, new Option(`--${name}`).attributeName()),
+  )
+  const annotations = { ...options.annotation, ...settings.annotations }
+  const config = options.envFile ? { ...options.envFile.values, ...options.config } : options.config
+  const empty = Object.keys(config ?? {}).filter(
+    name => config?.[name] === '' && !(emptyRemoves && options.config?.[name] === ''),
+  )
+  const fields = {
+    ...settings.fields,
+    config,
+    empty_config: empty.length === 0 ? undefined : empty,
+    annotations: Object.keys(annotations).length === 0 ? undefined : annotations,
+  }
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))
+}

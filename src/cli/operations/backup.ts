@@ -1,0 +1,116 @@
+import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
+import { dirname } from 'node:path'
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+
+export function addBackup(program: Command, host: Host): void {
+  const command = program
+    .command('backup')
+    .description("back up a running cluster; the file contains the cluster's secrets")
+    .argument(
+      '[file]',
+      'output file, or - for standard output (default: named after the cluster and log index)',
+    )
+    .option('--force', 'overwrite an existing file')
+    .action(
+      withSession(host, async (session, file: string | undefined, options: { force?: boolean }) => {
+        const response = await session.client.send('/fnd/v1/backup')
+        if (!response.ok || response.body === null) throw await session.client.failure(response)
+        const path = file ?? nameFrom(response)
+        warnOfMissing(session, response)
+        if (path === '-') {
+          for await (const chunk of chunksOf(response)) await session.terminal.write(chunk)
+          return
+        }
+        if (existsSync(path) && options.force !== true) {
+          await response.body.cancel()
+          throw new CliError('usage', `${path} exists`, { hint: 'replace it with --force' })
+        }
+        const bytes = await save(session, response, path)
+        const index = Number(response.headers.get('fnd-applied-index'))
+        await session.print(
+          { file: path, bytes, index },
+          () => `saved entry ${index} to ${path}: ${bytes} bytes`,
+        )
+      }),
+    )
+  addExamples(command, [
+    ['fnd backup', 'write to the current directory'],
+    ['fnd backup /var/backups/fnd --force', 'overwrite the previous backup'],
+    ['fnd backup - | gpg -e -r ops > fnd.gpg', 'encrypt the backup'],
+  ])
+}
+
+function warnOfMissing({ terminal }: Session, response: Response): void {
+  const count = Number(response.headers.get('fnd-missing-bundles') ?? 0)
+  if (count === 0) return
+  terminal.note(
+    'warning: the backup lacks the code of some functions, because no node has it ' +
+      `(bundles: ${count}); the server's log lists them`,
+  )
+}
+
+/** Returns the file name that the server suggests, unless it could leave this directory. */
+function nameFrom(response: Response): string {
+  const text = response.headers.get('content-disposition') ?? ''
+  const name = /filename="([A-Za-z0-9][A-Za-z0-9._-]*)"/.exec(text)?.[1]
+  return name ?? 'fnd.backup'
+}
+
+/** Saves the backup atomically and durably, readable only by its owner. */
+async function save(session: Session, response: Response, path: string): Promise<number> {
+  const draft = `${path}.part`
+  const file = openSync(draft, 'w', 0o600)
+  let bytes = 0
+  let isSaved = false
+  try {
+    for await (const chunk of chunksOf(response)) {
+      writeAll(file, chunk, draft)
+      bytes += chunk.length
+      session.terminal.progress(`${bytes} bytes`)
+    }
+    catchDiskFull(draft, () => fsyncSync(file))
+    renameSync(draft, path)
+    isSaved = true
+  } finally {
+    closeSync(file)
+    if (!isSaved) rmSync(draft, { force: true })
+  }
+  const folder = openSync(dirname(path), 'r')
+  fsyncSync(folder)
+  closeSync(folder)
+  return bytes
+}
+
+/** Continues after short writes, which occur when the disk is nearly full. */
+function writeAll(file: number, chunk: Uint8Array, path: string): void {
+  for (let at = 0; at < chunk.length; ) {
+    at += catchDiskFull(path, () => writeSync(file, chunk, at, chunk.length - at))
+  }
+}
+
+function catchDiskFull<T>(path: string, write: () => T): T {
+  try {
+    return write()
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException
+    if (code !== 'ENOSPC' && code !== 'EDQUOT') throw cause
+    throw new CliError('failed', `no space is left for ${path}; the partial file was removed`, {
+      hint: 'name a file on another disk',
+      cause,
+    })
+  }
+}
+
+async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
+  try {
+    if (response.body !== null) yield* response.body as unknown as AsyncIterable<Uint8Array>
+  } catch (cause) {
+    throw new CliError('failed', 'the backup was interrupted', {
+      hint: "see the server's log for the cause, and run it again",
+      cause,
+    })
+  }
+}

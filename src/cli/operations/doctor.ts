@@ -1,0 +1,60 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { Check } from '../../health/checks.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { printable } from '../table.ts'
+
+export function addDoctor(program: Command, host: Host): void {
+  const command = program
+    .command('doctor')
+    .description('check the server, or this machine if no server is running')
+    .action(
+      withSession(host, async session => {
+        const report = await reportOf(session)
+        await session.print(report, () => describe(report))
+        const failed = report.checks.filter(check => check.status === 'fail')
+        if (failed.length > 0) {
+          throw new CliError('failed', `${failed.length} of ${report.checks.length} checks failed`)
+        }
+      }),
+    )
+  addExamples(command, [
+    ['fnd doctor', 'run the checks, including a test function'],
+    ['fnd doctor --json', 'for scripts'],
+  ])
+}
+
+interface Report {
+  /** The URL of the checked server; null if this machine was checked instead. */
+  readonly server: string | null
+  readonly checks: readonly Check[]
+}
+
+async function reportOf(session: Session): Promise<Report> {
+  const { client } = session
+  try {
+    const body = (await client.json('GET', '/fnd/v1/doctor')) as { checks?: unknown }
+    return { server: client.url, checks: Array.isArray(body.checks) ? body.checks : [] }
+  } catch (error) {
+    if (!(error instanceof CliError) || error.reason !== 'unreachable') throw error
+    const { checkMachine } = await import('./machine.ts')
+    const none: Check = {
+      name: 'server',
+      status: 'warn',
+      note: error.message,
+      ...(error.hint === undefined ? {} : { hint: error.hint }),
+    }
+    return { server: null, checks: [none, ...(await checkMachine(session))] }
+  }
+}
+
+function describe(report: Report): string {
+  const lines = [report.server === null ? 'This machine:' : `Server ${report.server}:`]
+  for (const check of report.checks) {
+    const mark = { ok: 'ok  ', warn: 'warn', fail: 'FAIL' }[check.status]
+    lines.push(`  ${mark}  ${printable(check.name)}: ${printable(check.note)}`)
+    if (check.hint !== undefined) lines.push(`        → ${printable(check.hint)}`)
+  }
+  return lines.join('\n')
+}

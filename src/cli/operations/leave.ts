@@ -1,0 +1,48 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import type { WireStatus } from './status.ts'
+
+export function addLeave(program: Command, host: Host): void {
+  const command = program
+    .command('leave')
+    .description('remove the node at --url from its cluster, and stop it')
+    .option('--no-wait', 'return without waiting for the node to leave')
+    .action(
+      withSession(host, async (session, options: { wait?: boolean }) => {
+        const { client } = session
+        const response = await client.json('POST', '/fnd/v1/leave')
+        if (options.wait === false) {
+          return session.print(response, () => `the node at ${client.url} is leaving the cluster`)
+        }
+        await waitForExit(session)
+        await session.print(
+          { left: client.url },
+          () =>
+            `the node at ${client.url} left the cluster; to join again it needs an empty data ` +
+            'directory',
+        )
+      }),
+    )
+  addExamples(command, [
+    ['fnd leave', 'hand over leadership, finish calls, exit'],
+    ['fnd leave --url http://10.0.0.3:8080', 'remove another node'],
+  ])
+}
+
+/** Polls the node until it is unreachable: it exits once it has left. */
+async function waitForExit({ client, terminal }: Session): Promise<void> {
+  for (;;) {
+    try {
+      const { cluster } = (await client.json('GET', '/fnd/v1/status')) as WireStatus
+      terminal.progress(`${cluster.role}, ${cluster.state}`)
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error
+      if (error.reason === 'unreachable') return
+      // A stopping node may respond with an error; keep polling.
+      if (error.reason !== 'failed') throw error
+    }
+    await Bun.sleep(250)
+  }
+}

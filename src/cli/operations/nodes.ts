@@ -1,0 +1,304 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { FndClient } from '../client.ts'
+import { nearNames } from '../near.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { formatTable, printable } from '../table.ts'
+import type { WireStatus } from './status.ts'
+
+export interface WireNode {
+  readonly id: number
+  readonly name: string
+  readonly role: string
+  readonly state: string
+  readonly health: string
+  readonly address: string
+  readonly version: string
+  readonly commit?: string | null
+  readonly lag: number | null
+  readonly rtt_ms: number | null
+  readonly files_missing?: number | null
+  readonly lost?: readonly string[]
+}
+
+export interface WireNodes {
+  readonly seen_by: number
+  readonly leader_id: number | null
+  readonly items: readonly WireNode[]
+}
+
+interface WirePending {
+  readonly fingerprint: string
+  readonly name: string
+  readonly address: string
+  readonly remote_address: string
+  readonly version: string
+  readonly asked_at: string
+}
+
+export function addNodes(program: Command, host: Host): void {
+  const nodes = program
+    .command('nodes')
+    .alias('node')
+    .description('list and manage the nodes of the cluster')
+  addExamples(nodes, [
+    ['fnd nodes', 'list the nodes and their health'],
+    ['fnd nodes drain n2', 'before maintenance; undrain afterwards'],
+    ['fnd nodes rm n3', 'remove a node permanently'],
+    ['fnd nodes approve ab12-cd34', 'admit a node that has no join token'],
+  ])
+  addList(nodes, host)
+  addRemove(nodes, host)
+  const actions = [
+    [
+      'drain',
+      'send a node no new calls; it gives up leadership and, if possible, its vote',
+      'drained',
+    ],
+    ['undrain', 'let a drained node accept calls again', 'accepts calls again'],
+    ['promote', 'make a learner a voter, replacing another voter', 'is a voter'],
+    ['demote', 'make a voter a learner; another node becomes a voter', 'is a learner'],
+  ] as const
+  for (const action of actions) addNodeAction(nodes, host, action)
+  addTransfer(nodes, host)
+  addPending(nodes, host)
+  addApprove(nodes, host)
+}
+
+export async function listNodes(client: FndClient): Promise<WireNodes> {
+  return (await client.json('GET', '/fnd/v1/nodes')) as WireNodes
+}
+
+function addList(nodes: Command, host: Host): void {
+  const command = nodes
+    .command('list', { isDefault: true })
+    .alias('ls')
+    .description('list the nodes')
+    .action(
+      withSession(host, async session => {
+        const found = await listNodes(session.client)
+        await session.print(found, () => nodesText(found))
+      }),
+    )
+  addExamples(command, [
+    ['fnd nodes', 'as a table'],
+    ['fnd nodes list --json', 'for scripts'],
+  ])
+}
+
+function nodesText({ items, seen_by: seenBy, leader_id: leaderId }: WireNodes): string {
+  const table = formatTable(
+    [
+      'ID',
+      'NAME',
+      'ROLE',
+      'STATE',
+      'HEALTH',
+      'LAG',
+      'RTT',
+      'VERSION',
+      'COMMIT',
+      'ADDRESS',
+      'FILES',
+    ],
+    items.map(node => [
+      String(node.id),
+      node.name,
+      node.role,
+      node.state,
+      node.health,
+      node.lag === null ? '-' : String(node.lag),
+      node.rtt_ms === null ? '-' : `${node.rtt_ms.toFixed(1)} ms`,
+      node.version,
+      node.commit ?? '-',
+      node.address,
+      filesText(node),
+    ]),
+  )
+  // Only the leader has complete data, so explain the gaps in another node's table.
+  if (leaderId === seenBy) return table
+  return `${table}\n\nas node ${seenBy} sees it; ${
+    leaderId === null ? 'it knows no leader' : `the leader, node ${leaderId}, did not respond`
+  }`
+}
+
+function filesText({ files_missing: missing }: WireNode): string {
+  if (missing === undefined || missing === null) return '-'
+  return missing === 0 ? 'all' : `${missing} missing`
+}
+
+/** Finds a node by name or id. An ambiguous name needs the id. */
+export async function requireNode(client: FndClient, word: string): Promise<WireNode> {
+  const { items } = await listNodes(client)
+  const byId = items.find(node => String(node.id) === word)
+  if (byId !== undefined) return byId
+  const named = items.filter(node => node.name === word)
+  if (named.length > 1) {
+    throw new CliError('usage', `${named.length} nodes are named ${word}`, {
+      hint: `use the id: ${named.map(node => node.id).join(' or ')}`,
+    })
+  }
+  const [found] = named
+  if (found !== undefined) return found
+  const near = nearNames(
+    word,
+    items.map(node => node.name),
+  )
+  throw new CliError('not-found', `there is no node ${word}`, {
+    hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : 'see: fnd nodes',
+  })
+}
+
+function addNodeAction(
+  nodes: Command,
+  host: Host,
+  [name, description, done]: readonly [string, string, string],
+): void {
+  const command = nodes
+    .command(name)
+    .description(description)
+    .argument('<node>', 'node name or id')
+    .action(
+      withSession(host, async (session, word: string) => {
+        const { id } = await requireNode(session.client, word)
+        const node = (await session.client.json('POST', `/fnd/v1/nodes/${id}/${name}`)) as WireNode
+        await session.print(node, () => `node ${node.name} (${id}) ${done}`)
+      }),
+    )
+  addExamples(command, [[`fnd nodes ${name} n2`, `${name} the node named n2`]])
+}
+
+interface RemoveOptions {
+  readonly force?: boolean
+  readonly wait?: boolean
+}
+
+function addRemove(nodes: Command, host: Host): void {
+  const command = nodes
+    .command('rm')
+    .alias('remove')
+    .description('remove a node from the cluster permanently')
+    .argument('<node>', 'node name or id')
+    .option('--force', 'remove an unreachable node, and list the data that is lost with it')
+    .option('--no-wait', 'return without waiting for the removal to finish')
+    .action(
+      withSession(host, async (session, word: string, options: RemoveOptions) => {
+        const { client } = session
+        const { id, name } = await requireNode(client, word)
+        const { cluster } = (await client.json('GET', '/fnd/v1/status')) as WireStatus
+        const query = options.force === true ? '?force=true' : ''
+        const node = (await client.json('DELETE', `/fnd/v1/nodes/${id}${query}`)) as WireNode
+        const { lost = [] } = node
+        const loss = lost
+          .map(what => `\nlost, since no other node has it: ${printable(what)}`)
+          .join('')
+        if (options.wait === false) {
+          return session.print(node, () => `node ${name} (${id}) is leaving the cluster${loss}`)
+        }
+        await waitForRemoval(session, { id, name }, cluster.node_id === id)
+        await session.print({ removed: id, lost }, () => `removed node ${name} (${id})${loss}`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd nodes rm n3', 'the node finishes its calls first'],
+    ['fnd nodes rm --force n3', 'for a dead node; to rejoin, it needs an empty data directory'],
+  ])
+}
+
+const removalTimeoutMs = 60_000
+
+/** `isSelf` means that the command talks to the removed node, which exits when it has left. */
+async function waitForRemoval(
+  { client, terminal }: Session,
+  { id, name }: Pick<WireNode, 'id' | 'name'>,
+  isSelf: boolean,
+): Promise<void> {
+  let deadlineMs = performance.now() + removalTimeoutMs
+  let copiesBefore = 0
+  for (;;) {
+    const items = await listNodes(client).then(
+      list => list.items,
+      error => (isSelf && error.reason === 'unreachable' ? [] : Promise.reject(error)),
+    )
+    const node = items.find(one => one.id === id)
+    if (node === undefined) return
+    const copies = items.reduce((sum, one) => sum + (one.files_missing ?? 0), 0)
+    // Copying may take any time, as long as it makes progress.
+    if (copies < copiesBefore) deadlineMs = performance.now() + removalTimeoutMs
+    copiesBefore = copies
+    if (performance.now() > deadlineMs) {
+      throw new CliError('failed', `node ${name} is still ${node.role} and ${node.state}`, {
+        hint: 'the removal continues; to see what it waits for, run: fnd status',
+      })
+    }
+    const copying = copies === 0 ? '' : `; ${copies} files to copy`
+    terminal.progress(`node ${name}: ${node.role}, ${node.state}${copying}`)
+    await Bun.sleep(250)
+  }
+}
+
+function addTransfer(nodes: Command, host: Host): void {
+  const command = nodes
+    .command('transfer')
+    .description('transfer leadership to another node')
+    .argument('[node]', 'node name or id (default: the most up-to-date voter)')
+    .action(
+      withSession(host, async (session, word: string | undefined) => {
+        const { client } = session
+        const body = word === undefined ? {} : { to: (await requireNode(client, word)).id }
+        const path = '/fnd/v1/nodes/transfer'
+        const response = (await client.json('POST', path, body)) as { leader_id: number }
+        await session.print(response, () => `node ${response.leader_id} is the leader`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd nodes transfer', 'let the leader choose'],
+    ['fnd nodes transfer n2', 'make n2 the leader'],
+  ])
+}
+
+function addPending(nodes: Command, host: Host): void {
+  const command = nodes
+    .command('pending')
+    .description('list the nodes that are waiting for approval to join')
+    .action(
+      withSession(host, async session => {
+        const path = '/fnd/v1/nodes/pending'
+        const { items } = (await session.client.json('GET', path)) as { items: WirePending[] }
+        await session.print(items, () =>
+          items.length === 0
+            ? 'no node is waiting to join; a node with a token from `fnd token` needs no approval'
+            : formatTable(
+                ['FINGERPRINT', 'NAME', 'ADDRESS', 'FROM', 'VERSION', 'SINCE'],
+                items.map(one => [
+                  one.fingerprint,
+                  one.name,
+                  one.address,
+                  one.remote_address,
+                  one.version,
+                  one.asked_at,
+                ]),
+              ),
+        )
+      }),
+    )
+  addExamples(command, [['fnd nodes pending', 'compare the fingerprint with what the node prints']])
+}
+
+function addApprove(nodes: Command, host: Host): void {
+  const command = nodes
+    .command('approve')
+    .description('admit a node that is waiting to join')
+    .argument('<fingerprint>', 'the fingerprint that the joining node prints')
+    .action(
+      withSession(host, async (session, fingerprint: string) => {
+        const path = '/fnd/v1/nodes/approve'
+        const response = (await session.client.json('POST', path, { fingerprint })) as {
+          node_id: number
+        }
+        await session.print(response, () => `node ${response.node_id} is joining`)
+      }),
+    )
+  addExamples(command, [['fnd nodes approve ab12-cd34', 'admit the node with this fingerprint']])
+}

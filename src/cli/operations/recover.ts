@@ -1,0 +1,82 @@
+import { resolve } from 'node:path'
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { DataSummary } from '../../node/offline.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { warnOfMissing } from './restore.ts'
+
+/** The word that an operator types to accept the possible loss. */
+const confirmation = 'recover'
+
+export function addRecover(program: Command, host: Host): void {
+  const command = program
+    .command('recover')
+    .description('turn a surviving node into a new cluster after quorum is lost')
+    .requiredOption('--data <dir>', 'data directory of the node, which must be stopped')
+    .option('--yes', 'skip the confirmation prompt')
+    .action(
+      withSession(host, async (session, options: { data: string; yes?: boolean }) => {
+        const dataDir = resolve(options.data)
+        const { inspectData, recoverData } = await import('../../node/offline.ts')
+        const found = await inspectData(dataDir)
+        session.terminal.note(warningText(found, dataDir))
+        if (options.yes !== true) await confirm(session)
+        const done = await recoverData(dataDir)
+        await session.print(
+          done,
+          () =>
+            `recovered: node ${done.nodeId} is a cluster of one, from entry ${done.index}\n` +
+            `start it with: fnd --data ${options.data}\n` +
+            'then empty the data directory of every other node and join it; `fnd token` shows how',
+        )
+        warnOfMissing(session, done.missing, 'is not on this node')
+      }),
+    )
+  addExamples(command, [
+    ['fnd recover --data /var/lib/fnd', 'show what may be lost, then confirm'],
+    ['fnd recover --data /var/lib/fnd --yes', 'in a script'],
+  ])
+}
+
+function warningText(found: DataSummary, dataDir: string): string {
+  const others = found.voters.filter(id => id !== found.nodeId)
+  return [
+    `${dataDir} belongs to node ${found.nodeId} of cluster ${found.clusterId}.`,
+    `Its log ends at entry ${found.lastIndex} of term ${found.lastTerm}, and is applied up to ` +
+      `entry ${found.appliedIndex}.`,
+    others.length === 0
+      ? 'It is the only voter, so it needs no recovery: just start it.'
+      : `The voters are nodes ${found.voters.join(', ')}.`,
+    ...(found.isSuperseded
+      ? ['Another node of this cluster was recovered already. Continue only if it is lost too.']
+      : []),
+    '',
+    'Recovery makes this node the only member of a new cluster:',
+    '- changes that other nodes acknowledged but this node lacks are lost permanently;',
+    `- its entries after ${found.commitIndex} are applied, although they may never have been ` +
+      'committed;',
+    '- the other nodes stop when they reach it: empty their data directories and join them again.',
+    'Recover the node with the highest term and entry, and make a copy of its directory first.',
+  ].join('\n')
+}
+
+async function confirm({ terminal }: Session): Promise<void> {
+  if (!terminal.isInTty) {
+    throw new CliError(
+      'usage',
+      'recover needs confirmation, but standard input is not a terminal',
+      {
+        hint: 'if you accept the possible loss, pass --yes',
+      },
+    )
+  }
+  const { createInterface } = await import('node:readline/promises')
+  const lines = createInterface({ input: process.stdin, output: process.stderr })
+  try {
+    const typed = await lines.question(`\nType "${confirmation}" to continue: `)
+    if (typed.trim() !== confirmation) throw new CliError('usage', 'nothing was changed')
+  } finally {
+    lines.close()
+  }
+}

@@ -1,0 +1,183 @@
+import { isatty } from 'node:tty'
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { Logger } from '../../base/log.ts'
+import { type Config, type ConfigFlags, readConfig } from '../../config/config.ts'
+import { readService, type ServiceConfig } from '../../config/service.ts'
+import type { Listen } from '../../node/listener.ts'
+import type { FndNode } from '../../node/node.ts'
+import type { Systemd } from '../../node/systemd/systemd.ts'
+import { nearNames } from '../near.ts'
+import { addExamples } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { makeReload } from './reload.ts'
+
+/** Each description names its environment variable, which `fnd service install` reads from it. */
+const serveOptions = [
+  ['--listen <host:port>', 'address for HTTP (env: FND_LISTEN, default: 0.0.0.0:8080)'],
+  ['--data <dir>', 'data directory (env: FND_DATA, default: ./fnd-data)'],
+  [
+    '--acme <hosts>',
+    "serve HTTPS on port 443 with Let's Encrypt certificates for these hosts (env: FND_ACME)",
+  ],
+  ['--tls-cert <file>', 'serve HTTPS with this certificate chain (env: FND_TLS_CERT_FILE)'],
+  ['--tls-key <file>', 'private key (env: FND_TLS_KEY_FILE, default: the certificate file)'],
+  [
+    '--redirect-listen <host:port>',
+    'address on which HTTP is redirected to HTTPS (env: FND_REDIRECT_LISTEN, default: port 80 with --acme)',
+  ],
+  ['--join <host:port>', 'join the cluster of the node at this peer address (env: FND_JOIN)'],
+  ['--join-token <token>', 'token from `fnd token` on that cluster (env: FND_JOIN_TOKEN)'],
+  [
+    '--peer-listen <host:port>',
+    'address for traffic between nodes (env: FND_PEER_LISTEN, default: the HTTP port + 1)',
+  ],
+  [
+    '--advertise <host>',
+    'address at which other nodes reach this one (env: FND_ADVERTISE, default: detected)',
+  ],
+  ['--name <name>', 'display name of this node (env: FND_NAME, default: the host name)'],
+  [
+    '--virtual-ip <address/prefix>',
+    'IP address that the cluster assigns to one ready node (env: FND_VIRTUAL_IP)',
+  ],
+  [
+    '--virtual-ip-interface <name>',
+    'interface for the virtual IP (env: FND_VIRTUAL_IP_INTERFACE, default: the one on its subnet)',
+  ],
+  [
+    '--virtual-ip-command <command>',
+    'move the virtual IP by running this command (env: FND_VIRTUAL_IP_COMMAND)',
+  ],
+  ['--no-auth', 'require no admin token; only allowed on loopback (env: FND_NO_AUTH)'],
+  [
+    '--log-level <level>',
+    'trace, debug, info, warn, error or fatal (env: FND_LOG_LEVEL, default: info)',
+  ],
+  ['--log-format <format>', 'json, pretty or auto (env: FND_LOG_FORMAT, default: auto)'],
+] as const
+
+export function addServe(program: Command, host: Host): Command {
+  const command = program
+    .command('serve', { isDefault: true })
+    .description('start a server (the default command)')
+    .argument('[words...]')
+    .usage('[options]')
+  for (const [flags, description] of serveOptions) command.option(flags, description)
+  command.action(
+    withSession(host, async (session, words: string[], flags: ConfigFlags) => {
+      const word = words[0]
+      if (word !== undefined) throw unknownCommand(program, word)
+      await serve(session.host, flags)
+    }),
+  )
+  command.configureHelp({ visibleArguments: () => [], showGlobalOptions: false })
+  addExamples(command, [
+    ['fnd', 'listen on 0.0.0.0:8080, data in ./fnd-data'],
+    ['fnd serve --listen 127.0.0.1:9000 --data /var/lib/fnd', 'another address and directory'],
+    ['fnd --join 10.0.0.1:8081', 'join a cluster, with FND_JOIN_TOKEN set'],
+    ['fnd --no-auth --listen 127.0.0.1:8080', 'no token, for local development'],
+  ])
+  return command
+}
+
+/** As the default command, `serve` also receives misspelled commands. */
+function unknownCommand(program: Command, word: string): CliError {
+  const names = program.commands.map(one => one.name())
+  const near = nearNames(word, names)
+  return new CliError('usage', `unknown command ${word}`, {
+    hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : 'see: fnd --help',
+  })
+}
+
+async function serve(host: Host, flags: ConfigFlags): Promise<void> {
+  const read = readConfig(flags, host.env)
+  if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
+  const service = readService(host.env, process.pid)
+  const reload = makeReload(flags, host.env, service.reloadFile)
+  const started = Promise.withResolvers<{ node: FndNode; logger: Logger }>()
+  onHangUp(host, () => void started.promise.then(({ node, logger }) => reload(node, logger)))
+  const systemd = await connectToSystemd(service, read.config)
+  const opening = openNode(read.config, { listen: systemd?.sockets.listen })
+  opening.catch(() => systemd?.sockets.release())
+  const { node, logger } = await opening
+  started.resolve({ node, logger })
+  const stop = async (): Promise<void> => {
+    await systemd?.prepareStop(node)
+    await node.stop()
+  }
+  stopOnSignals({ stop }, signal => {
+    logger.info({ signal }, 'stopping; a second signal stops immediately')
+  })
+  systemd?.watch(node, logger)
+  await node.closed
+}
+
+/** SIGHUP requests a reload, unless it means that the server's terminal was closed. */
+export function onHangUp({ terminal }: Host, reload: () => void): void {
+  process.on('SIGHUP', () => {
+    if (terminal.isErrTty && !isatty(2)) process.kill(process.pid, 'SIGTERM')
+    else reload()
+  })
+}
+
+async function connectToSystemd(
+  service: ServiceConfig,
+  config: Config,
+): Promise<Systemd | undefined> {
+  if (service.notifySocket === undefined) return undefined
+  const { Systemd } = await import('../../node/systemd/systemd.ts')
+  return new Systemd(service.notifySocket, service, config)
+}
+
+/** Imports the server lazily, because loading it would slow down every other command. */
+export async function openNode(
+  config: Config,
+  options: { readonly portHint?: string; readonly listen?: Listen | undefined },
+): Promise<{ node: FndNode; logger: Logger }> {
+  const [{ makeLogger }, { startNode }] = await Promise.all([
+    import('../../base/log.ts'),
+    import('../../node/node.ts'),
+  ])
+  const logger = await makeLogger(config.log)
+  exitOnUncaughtErrors(logger)
+  try {
+    return { node: await startNode(config, logger, options.listen), logger }
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error
+    throw new CliError('failed', `port ${config.port} is in use`, {
+      hint: options.portHint ?? `listen elsewhere with: fnd --listen 127.0.0.1:${config.port + 1}`,
+      cause: error,
+    })
+  }
+}
+
+/**
+ * While the main module awaits, Bun prints an uncaught error and continues. The interrupted work
+ * would stay half done, and calls would wait for it forever.
+ */
+function exitOnUncaughtErrors(logger: Logger): void {
+  const exit = (error: unknown): void => {
+    logger.fatal({ err: error }, 'uncaught error (a bug in fnd); exiting')
+    process.exit(1)
+  }
+  process.on('uncaughtException', exit)
+  process.on('unhandledRejection', exit)
+}
+
+/** The first signal stops gracefully, the second immediately. */
+export function stopOnSignals(
+  node: Pick<FndNode, 'stop'>,
+  onFirst: (signal: NodeJS.Signals) => void,
+): void {
+  let isStopping = false
+  const stop = (signal: NodeJS.Signals) => {
+    if (isStopping) process.exit(signal === 'SIGINT' ? 130 : 143)
+    isStopping = true
+    onFirst(signal)
+    // A failure to stop also shows in `closed`, which the command awaits.
+    node.stop().catch(() => undefined)
+  }
+  process.on('SIGTERM', stop)
+  process.on('SIGINT', stop)
+}

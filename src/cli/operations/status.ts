@@ -1,0 +1,175 @@
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import type { WireVirtualIp } from '../../node/cluster/virtual-ip.ts'
+import type { FndClient } from '../client.ts'
+import { mebibytes } from '../commands/redis.ts'
+import { addExamples, collectValues } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatFields, printable } from '../table.ts'
+
+interface WireWarning {
+  readonly code: string
+  readonly message: string
+  readonly hint: string
+}
+
+interface WireCluster {
+  readonly health: 'healthy' | 'degraded' | 'no-quorum'
+  readonly id: string
+  readonly node_id: number
+  readonly name: string
+  readonly role: string
+  readonly state: string
+  readonly term: number
+  readonly leader_id: number | null
+  readonly leader_name: string | null
+  readonly voters: readonly number[]
+  readonly learners: readonly number[]
+  readonly is_joint: boolean
+  readonly voters_alive: number
+  readonly quorum: number
+  readonly commit_index: number
+  readonly applied_index: number
+  readonly last_index: number
+  readonly warnings: readonly WireWarning[]
+}
+
+interface WireRedisStatus {
+  readonly apps: number
+  readonly bytes: number
+  readonly connections: number
+  readonly addresses: readonly string[]
+}
+
+export interface WireStatus {
+  readonly version?: string
+  readonly calls_running?: number
+  readonly calls_waiting?: number
+  readonly instances?: number
+  readonly memory_mb_used?: number
+  readonly memory_mb_available?: number
+  readonly virtual_ip?: WireVirtualIp
+  readonly redis?: WireRedisStatus
+  readonly cluster: WireCluster
+}
+
+/** The autoscaling hint: whether to add or remove nodes. */
+interface WireScale {
+  readonly hint: 'out' | 'in' | 'steady'
+  readonly nodes: number
+  readonly reasons: readonly { readonly message: string }[]
+}
+
+export function addStatus(program: Command, host: Host): void {
+  const command = program
+    .command('status')
+    .description("show the cluster's health, its warnings and how to fix them")
+    .option(
+      '--ignore <code>',
+      'show this warning, but do not exit with 6 for it; repeatable',
+      collectValues,
+    )
+    .action(
+      withSession(host, async (session, options: { readonly ignore?: readonly string[] }) => {
+        const { client } = session
+        const [status, scale] = await Promise.all([
+          client.json('GET', '/fnd/v1/status?check=true') as Promise<WireStatus>,
+          scaleFrom(client),
+        ])
+        await session.print({ ...status, scale }, () => statusText(status, scale, client.url))
+        const { health, warnings } = status.cluster
+        if (health === 'no-quorum')
+          throw new CliError('no-quorum', 'the cluster has no quorum and accepts no changes')
+        const counted = warnings.filter(({ code }) => !options.ignore?.includes(code))
+        if (counted.length > 0 && warnings.some(({ code }) => code === 'node-wiped')) {
+          throw new CliError('degraded', 'this node lost its data, and refuses calls and changes', {
+            hint: 'rejoin it as the node-wiped warning describes',
+          })
+        }
+        if (counted.length > 0) {
+          throw new CliError(
+            'degraded',
+            `the cluster works, with ${countOf(counted.length, 'warning')}`,
+          )
+        }
+      }),
+    )
+  addExamples(command, [
+    ['fnd status', 'exits with 0 if the cluster is healthy'],
+    ['fnd status --url http://10.0.0.2:8080', 'as another node sees it'],
+    ['fnd status --ignore mixed-versions', 'during a rolling upgrade'],
+    ['fnd status --json', 'for scripts'],
+  ])
+}
+
+/** Returns undefined if the server gives no hint. */
+async function scaleFrom(client: FndClient): Promise<WireScale | undefined> {
+  const response = await client.send('/fnd/v1/scale')
+  return response.ok ? ((await response.json()) as WireScale) : undefined
+}
+
+function scaleText({ hint, nodes, reasons }: WireScale): string {
+  const what = hint === 'steady' ? hint : `${hint} to ${countOf(nodes, 'node')}`
+  return `${what}: ${reasons[0]?.message}`
+}
+
+function virtualIpText({ addresses, holder_id: id, holder_name: name }: WireVirtualIp): string {
+  const holder = id === null ? 'no node' : `${name ?? '?'} (node ${id})`
+  return `${addresses.join(', ')} held by ${holder}`.trim()
+}
+
+function redisText({ apps, bytes, connections, addresses }: WireRedisStatus): string {
+  const here = `${countOf(connections, 'connection')} at ${addresses.join(' and ') || 'no port'}`
+  return `${countOf(apps, 'app')} with ${mebibytes(bytes)}, ${here}`
+}
+
+function countOf(count: number, word: string): string {
+  return `${count} ${word}${count === 1 ? '' : 's'}`
+}
+
+function statusText(status: WireStatus, scale: WireScale | undefined, url: string): string {
+  const { cluster } = status
+  const leader =
+    cluster.leader_id === null
+      ? 'none is known'
+      : `${cluster.leader_name ?? '?'} (node ${cluster.leader_id}), term ${cluster.term}`
+  const voters = cluster.voters.length
+  const pending = cluster.commit_index - cluster.applied_index
+  const lines = [
+    ['cluster', `${cluster.health} (${cluster.id})`],
+    ['leader', leader],
+    ['quorum', `${cluster.voters_alive} of ${voters} alive, ${cluster.quorum} needed`],
+    [
+      'nodes',
+      `${countOf(voters, 'voter')}, ${countOf(cluster.learners.length, 'learner')}` +
+        (cluster.is_joint ? ', changing' : ''),
+    ],
+    ...(status.virtual_ip ? [['virtual IP', virtualIpText(status.virtual_ip)] as const] : []),
+    ...(scale === undefined ? [] : [['scale', scaleText(scale)] as const]),
+    [
+      'this node',
+      `${cluster.name} (node ${cluster.node_id}): ${cluster.role}, ${cluster.state}, ` +
+        `fnd ${status.version ?? '?'} at ${url}`,
+    ],
+    [
+      'log',
+      `applied ${cluster.applied_index}, ${pending} committed and not applied, ` +
+        `last ${cluster.last_index}`,
+    ],
+    [
+      'calls',
+      `${status.calls_running ?? 0} running here, ${status.calls_waiting ?? 0} waiting, ` +
+        `${countOf(status.instances ?? 0, 'instance')}, ` +
+        `${status.memory_mb_used ?? 0} MB used, ${status.memory_mb_available ?? 0} MB free`,
+    ],
+    ...(status.redis ? [['redis', redisText(status.redis)] as const] : []),
+  ] as const
+  const warnings = cluster.warnings.flatMap(({ code, message, hint }) => [
+    `  ${printable(message)} [${printable(code)}]`,
+    `        → ${printable(hint)}`,
+  ])
+  return [
+    formatFields(lines),
+    ...(warnings.length === 0 ? [] : ['', 'Warnings:', ...warnings]),
+  ].join('\n')
+}

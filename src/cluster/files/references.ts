@@ -1,0 +1,45 @@
+/** The files that a command makes the replicated state refer to. */
+import type { Content, QueueCommand } from '../../store/queue/commands.ts'
+import type { Command } from '../../store/state/commands.ts'
+import type { FileRef } from './kind.ts'
+
+const bundlePrefix = 'bundle:'
+const none: readonly FileRef[] = []
+
+export function filesOfCommand(command: Command): readonly FileRef[] {
+  switch (command.type) {
+    case 'batch':
+      return command.commands.flatMap(filesOfCommand)
+    case 'fn.create':
+      return filesOfImage(command.fn.image)
+    case 'fn.update':
+    case 'fn.deploy':
+      return filesOfImage(command.patch.image)
+    default:
+      return none
+  }
+}
+
+function filesOfImage(image: string | undefined): readonly FileRef[] {
+  if (!image?.startsWith(bundlePrefix)) return none
+  return [{ kind: 'bundle', hash: image.slice(bundlePrefix.length) }]
+}
+
+/** Allocates nothing for the usual command, whose bodies are all inline. */
+export function filesOfQueueCommand(command: QueueCommand): readonly FileRef[] {
+  let files = none
+  if (command.type === 'keep') {
+    for (const { request } of command.calls) files = withBody(files, request)
+  } else if (command.type === 'end') {
+    for (const { answer, followUps } of command.ends) {
+      files = withBody(files, answer)
+      for (const { request } of followUps) files = withBody(files, request)
+    }
+  }
+  return files
+}
+
+function withBody(files: readonly FileRef[], content: Content | undefined): readonly FileRef[] {
+  const file = content?.file
+  return file === undefined ? files : [...files, { kind: 'body', hash: file.hash }]
+}

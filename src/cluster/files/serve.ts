@@ -1,0 +1,58 @@
+/** Peer handlers that check for a file, receive one, and send one. */
+import { FndError } from '../../base/errors.ts'
+import type { PeerHandlers } from '../link/types.ts'
+import { asFndError, type FileKind } from './kind.ts'
+import { bytesOf, hashOf, withStallTimeout } from './stream.ts'
+
+export interface FileServer {
+  readonly handlers: PeerHandlers
+  /** After `closing`: resolves when nothing is written any more. */
+  settled(): Promise<unknown>
+}
+
+/** An upload is aborted when nothing arrives for `stallMs`, or when `closing` fires. */
+export function serveFiles(kind: FileKind, stallMs: number, closing: AbortSignal): FileServer {
+  const receiving = new Set<Promise<unknown>>()
+  const handlers: PeerHandlers = {
+    calls: {
+      // The peer will count this copy, so it must not be garbage-collected right now.
+      [`${kind.name}.has`]: async ({ head }) => ({ head: { isHeld: kind.keep(hashOf(head)) } }),
+    },
+    uploads: {
+      [`${kind.name}.put`]: async ({ head }, body) => {
+        const content = { bytes: bytesOf(head), chunks: withStallTimeout(body, stallMs, closing) }
+        const stored = kind.store(hashOf(head), content)
+        receiving.add(stored)
+        try {
+          await stored
+          return {}
+        } catch (cause) {
+          throw asFndError(cause, 'store-failed')
+        } finally {
+          receiving.delete(stored)
+        }
+      },
+    },
+    downloads: {
+      [`${kind.name}.get`]: async ({ head }) => {
+        const hash = hashOf(head)
+        if (kind.trees?.touch(hash)) return { head: { isTree: true }, body: new Blob().stream() }
+        const content = kind.keep(hash) ? kind.open(hash) : undefined
+        if (content === undefined) throw new FndError(kind.notFound)
+        return { head: { bytes: content.bytes }, body: mapReadErrors(kind, content.chunks) }
+      },
+    },
+  }
+  return { handlers, settled: () => Promise.allSettled(receiving) }
+}
+
+async function* mapReadErrors(
+  kind: FileKind,
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  try {
+    yield* chunks
+  } catch (cause) {
+    throw asFndError(cause, kind.notFound)
+  }
+}

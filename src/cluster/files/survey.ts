@@ -1,0 +1,134 @@
+/** Finds out which files this node and the other nodes lack. Each scan also starts the repair. */
+import { FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
+import type { PeerHandlers, Peers } from '../link/types.ts'
+import type { Census, NodeFiles } from './census.ts'
+import type { FileReplicator } from './replicator.ts'
+import { countOf } from './stream.ts'
+
+export interface SurveyDeps {
+  readonly nodeId: NodeId
+  readonly replicators: readonly FileReplicator[]
+  readonly peers: Pick<Peers, 'call' | 'states'>
+  readonly appliedIndex: () => number
+  /** Resolves with false when the entry is not applied locally in time. */
+  readonly whenApplied: (index: number, timeoutMs: number) => Promise<boolean>
+  /** Lets the followers of this node learn its commit index without delay. */
+  readonly sendCommitIndex: () => void
+}
+
+const method = 'files.scan'
+const catchUpMs = 1000
+const responseTimeoutMs = 5000
+
+export class Survey {
+  readonly #deps: SurveyDeps
+  #running: Promise<unknown> = Promise.resolve()
+  /** The scan that starts after the running one, shared by all callers until then. */
+  #next: Promise<NodeFiles> | undefined
+  /** What nodes of older releases were found to hold, since querying them is slow. */
+  readonly #heldByOlder = new Map<NodeId, ReadonlySet<string>>()
+  /** When the last scan of this node finished, by `performance.now`, and how long it took. */
+  lastScan = { endMs: Number.NEGATIVE_INFINITY, durationMs: 0 }
+
+  constructor(deps: SurveyDeps) {
+    this.#deps = deps
+  }
+
+  get calls(): PeerHandlers['calls'] {
+    return {
+      [method]: async ({ head }) => {
+        // A node that is behind would not list the files that it does not know yet.
+        const isCurrent = await this.#deps.whenApplied(countOf(head, 'index'), catchUpMs)
+        if (!isCurrent) throw new FndError('node-behind')
+        const { total, missing, problem } = await this.scan()
+        return { head: { total, problem }, body: Buffer.from(JSON.stringify([...missing])) }
+      },
+    }
+  }
+
+  /** Scans this node, starting after the call. Rejects with `FndError`. */
+  scan(): Promise<NodeFiles> {
+    this.#next ??= this.#running.then(async () => {
+      this.#next = undefined
+      const startMs = performance.now()
+      const reports = await Promise.all(this.#deps.replicators.map(one => one.scan()))
+      this.lastScan = { endMs: performance.now(), durationMs: performance.now() - startMs }
+      return {
+        total: reports.reduce((sum, { total }) => sum + total, 0),
+        missing: new Map(reports.flatMap(({ missing }) => [...missing])),
+        problem: reports.find(({ problem }) => problem !== undefined)?.problem,
+      }
+    })
+    this.#running = this.#next.catch(() => undefined)
+    return this.#next
+  }
+
+  /** Resolves when no scan reads the store any more. */
+  async settled(): Promise<void> {
+    await this.#running
+  }
+
+  /**
+   * Scans this node and those of `ids` that respond, each as of this node's state or later. With
+   * `isThorough`, nodes of older releases are queried again for files that they had before.
+   */
+  async census(ids: readonly NodeId[], isThorough = false): Promise<Census> {
+    if (isThorough) this.#heldByOlder.clear()
+    const { nodeId, peers, appliedIndex, sendCommitIndex } = this.#deps
+    const index = appliedIndex()
+    sendCommitIndex()
+    const connected = peers
+      .states()
+      .filter(({ id, isConnected }) => isConnected && ids.includes(id))
+    const [own, ...others] = await Promise.all([
+      this.scan(),
+      ...connected.map(({ id }) => this.#requestScan(id, index)),
+    ])
+    const census = new Map([[nodeId, own]])
+    for (const [at, { id }] of connected.entries()) {
+      const report = others[at]
+      if (report !== undefined) census.set(id, report)
+    }
+    return census
+  }
+
+  async #requestScan(id: NodeId, index: number): Promise<NodeFiles | undefined> {
+    const options = { timeoutMs: responseTimeoutMs }
+    try {
+      return await this.#deps.peers.call(id, method, { index }, options).then(
+        ({ head, body }) => ({
+          total: countOf(head, 'total'),
+          missing: new Map(JSON.parse(Buffer.from(body).toString())),
+          problem: Object(head).problem,
+        }),
+        cause =>
+          cause.code === 'peer-method-unknown' ? this.#scanOlderNode(id) : Promise.reject(cause),
+      )
+    } catch (cause) {
+      if (!(cause instanceof FndError)) throw cause
+      this.#heldByOlder.delete(id)
+      return undefined
+    }
+  }
+
+  /** Older releases cannot scan, so they are queried file by file, and sent what they lack. */
+  async #scanOlderNode(id: NodeId): Promise<NodeFiles> {
+    const before = this.#heldByOlder.get(id)
+    const held = new Set<string>()
+    const missing = new Map<string, number>()
+    for (const replicator of this.#deps.replicators) {
+      for (const hash of [...replicator.kind.referenced()]) {
+        const file = `${replicator.kind.name}/${hash}`
+        if (before?.has(file) || (await replicator.isHeldBy(id, hash))) {
+          held.add(file)
+        } else {
+          missing.set(file, Number.POSITIVE_INFINITY)
+          replicator.push(id, hash)
+        }
+      }
+    }
+    this.#heldByOlder.set(id, held)
+    return { total: held.size + missing.size, missing }
+  }
+}

@@ -1,0 +1,37 @@
+/** The table in which the parts of a node register their handlers for requests from peers. */
+import { assert } from '../../base/errors.ts'
+import type { PeerHandlers } from './types.ts'
+
+type Table<Kind extends keyof PeerHandlers> = Record<string, Handler<PeerHandlers[Kind]>>
+type Handler<Handlers> = Handlers[keyof Handlers]
+
+/** Links look a handler up for each request, so it may be registered after they have opened. */
+export class PeerHandlerRegistry implements PeerHandlers {
+  invoke?: NonNullable<PeerHandlers['invoke']>
+  recovery?: NonNullable<PeerHandlers['recovery']>
+  readonly calls: Table<'calls'> = {}
+  readonly uploads: Table<'uploads'> = {}
+  readonly downloads: Table<'downloads'> = {}
+
+  /** Throws `AssertionError` if a name already has a handler. */
+  register({ invoke, recovery, calls, uploads, downloads }: Partial<PeerHandlers>): void {
+    if (invoke !== undefined) {
+      assert(this.invoke === undefined, 'the peer handler invoke is registered only once')
+      this.invoke = invoke
+    }
+    if (recovery !== undefined) {
+      assert(this.recovery === undefined, 'the peer handler recovery is registered only once')
+      this.recovery = recovery
+    }
+    addAll(this.calls, calls)
+    addAll(this.uploads, uploads)
+    addAll(this.downloads, downloads)
+  }
+}
+
+function addAll<T>(table: Record<string, T>, added: Readonly<Record<string, T>> = {}): void {
+  for (const [name, handler] of Object.entries(added)) {
+    assert(!Object.hasOwn(table, name), `the peer handler ${name} is registered only once`)
+    table[name] = handler
+  }
+}

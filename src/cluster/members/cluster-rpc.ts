@@ -1,0 +1,99 @@
+/**
+ * The peer method `cluster`. It forwards operations that only the leader can perform, and queries
+ * any node for its connected peers and its node rows.
+ */
+import { FndError } from '../../base/errors.ts'
+import type { NodeId } from '../../raft/core/types.ts'
+import type { PeerHandlers } from '../link/types.ts'
+import type { ClusterView } from './cluster-view.ts'
+import type { NodeAddress } from './discovery.ts'
+import type { MembersDeps } from './ports.ts'
+import type { Reconfigurer } from './reconfigurer.ts'
+import type { ObservedPeer } from './report.ts'
+
+type ClusterRequest =
+  | { readonly op: 'nodes' | 'pending' | 'addresses' }
+  | { readonly op: 'approve'; readonly fingerprint: string }
+  | { readonly op: 'promote' | 'demote' | 'row' | 'abandon'; readonly id: NodeId }
+  | { readonly op: 'transfer'; readonly to?: NodeId }
+
+type ClusterRpcDeps = Pick<MembersDeps, 'nodeId' | 'raft' | 'rows' | 'peers' | 'joins'>
+
+/** Timeout for requests that only the leader can handle. */
+const leaderTimeoutMs = 5000
+
+export class ClusterRpc {
+  readonly #deps: ClusterRpcDeps
+  readonly #cluster: ClusterView
+  readonly #reconfigurer: Reconfigurer
+
+  constructor(deps: ClusterRpcDeps, cluster: ClusterView, reconfigurer: Reconfigurer) {
+    this.#deps = deps
+    this.#cluster = cluster
+    this.#reconfigurer = reconfigurer
+  }
+
+  /** Handlers for the peer port. */
+  get handlers(): PeerHandlers['calls'] {
+    return { cluster: async ({ head }) => ({ head: await this.#handle(parseRequest(head)) }) }
+  }
+
+  /** Sends a request to the leader, which may be this node. Rejects with `FndError`. */
+  sendToLeader(request: ClusterRequest): Promise<unknown> {
+    const { raft, nodeId } = this.#deps
+    const { lead } = raft.status()
+    if (lead === nodeId) return this.#handle(request)
+    if (lead === 0) return Promise.reject(this.#cluster.whyLeaderless())
+    return this.send(lead, request, leaderTimeoutMs)
+  }
+
+  /** Sends a request to another node. Rejects with `FndError`. */
+  async send(to: NodeId, request: ClusterRequest, timeoutMs: number): Promise<unknown> {
+    return (await this.#deps.peers.call(to, 'cluster', request, { timeoutMs })).head
+  }
+
+  async #handle(request: ClusterRequest): Promise<unknown> {
+    const { joins, raft, nodeId, rows, peers } = this.#deps
+    if (request.op === 'nodes') return this.#cluster.nodes()
+    if (request.op === 'addresses') return connectedAddresses(peers.states())
+    if (request.op === 'row') return rows.nodes().find(row => row.id === request.id)?.state ?? null
+    if (raft.status().role !== 'leader') {
+      throw new FndError('no-leader', { detail: `node ${nodeId} is no longer the leader` })
+    }
+    switch (request.op) {
+      case 'pending':
+        return joins.pending()
+      case 'approve':
+        return joins.approve(request.fingerprint)
+      case 'promote':
+        return this.#reconfigurer.promote(request.id)
+      case 'demote':
+        return this.#reconfigurer.demote(request.id)
+      case 'abandon':
+        this.#reconfigurer.abandon(request.id)
+        return null
+      case 'transfer':
+        return this.#reconfigurer.transferLeadership(request.to)
+    }
+  }
+}
+
+/** Parses a request. Throws `FndError` if it is malformed or unknown. */
+function parseRequest(head: unknown): ClusterRequest {
+  const { op, id, to, fingerprint } = (head ?? {}) as Record<string, unknown>
+  const isValid =
+    op === 'nodes' ||
+    op === 'pending' ||
+    op === 'addresses' ||
+    (op === 'approve' && typeof fingerprint === 'string') ||
+    ((op === 'promote' || op === 'demote' || op === 'row' || op === 'abandon') &&
+      Number.isSafeInteger(id)) ||
+    (op === 'transfer' && (to === undefined || Number.isSafeInteger(to)))
+  if (!isValid) throw new FndError('peer-method-unknown', { detail: `cluster: ${String(op)}` })
+  return head as ClusterRequest
+}
+
+/** Addresses of the connected peers, for another node's discovery. */
+function connectedAddresses(peers: readonly ObservedPeer[]): readonly NodeAddress[] {
+  return peers.filter(({ isConnected }) => isConnected).map(({ id, address }) => ({ id, address }))
+}

@@ -1,0 +1,52 @@
+/** Duplicate address detection: finds out whether another machine already uses an address. */
+import { closeSync, readSync } from 'node:fs'
+import type { Syscall } from '../../exec/process/libc.ts'
+import { addressProbe, claimsAddress, families } from './packets.ts'
+
+export interface ProbeTarget {
+  readonly address: Uint8Array
+  readonly mac: Uint8Array
+  readonly interfaceIndex: number
+}
+
+const [datagram, nonBlocking, closeOnExec] = [2, 0o4000, 0o2000000]
+const probeCount = 3
+const probeIntervalMs = 100
+const pollMs = 10
+
+/** Resolves with whether another machine responded, or with a negative errno. */
+export async function isAddressInUse(
+  syscall: Syscall,
+  { address, mac, interfaceIndex }: ProbeTarget,
+): Promise<boolean | number> {
+  const { payload, destination } = addressProbe(address, mac, interfaceIndex)
+  // The kernel takes the protocol in network byte order, as it stands in the destination.
+  const protocol = destination.readUInt16LE(2)
+  const fd = syscall('socket', families.packet, datagram | nonBlocking | closeOnExec, protocol)
+  if (fd < 0) return fd
+  try {
+    for (let elapsedMs = 0; elapsedMs < probeCount * probeIntervalMs; elapsedMs += pollMs) {
+      if (elapsedMs % probeIntervalMs === 0) {
+        syscall('sendto', fd, payload, payload.length, 0, destination, destination.length)
+      }
+      await Bun.sleep(pollMs)
+      for (let packet = receive(fd); packet !== undefined; packet = receive(fd)) {
+        if (claimsAddress(packet, address)) return true
+      }
+    }
+    return false
+  } finally {
+    closeSync(fd)
+  }
+}
+
+/** The start of the next packet, or undefined if none is waiting. */
+function receive(fd: number): Buffer | undefined {
+  const packet = Buffer.alloc(64)
+  try {
+    return packet.subarray(0, readSync(fd, packet))
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === 'EAGAIN') return undefined
+    throw cause
+  }
+}

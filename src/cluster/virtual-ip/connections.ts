@@ -1,0 +1,103 @@
+/**
+ * Prepares the TCP connections at the virtual IP for its move to another node, which would reset
+ * them. It works on the sockets of this process, so that it covers every port, with or without TLS.
+ */
+import { ptr } from 'bun:ffi'
+import { readdirSync } from 'node:fs'
+import type { Syscall } from '../../exec/process/libc.ts'
+import { families, synFilter } from './packets.ts'
+
+/** Clients repeat a dropped SYN after a second; the next node must have the address by then. */
+const drainMsMax = 600
+const pollMs = 20
+/** A client that has been idle for this long after a response is unlikely to be sending. */
+const idleMsMin = 200
+
+const [socketLevel, attachFilter, detachFilter, isListening] = [1, 26, 27, 30]
+const [ipLevel, transparent] = [0, 19]
+const [tcpLevel, tcpInfo, established] = [6, 11, 1]
+const shutWrite = 1
+
+interface Socket {
+  readonly fd: number
+  readonly localAddress: Buffer
+}
+
+export class Connections {
+  readonly #syscall: Syscall
+  readonly #addresses: readonly Uint8Array[]
+
+  constructor(syscall: Syscall, addresses: readonly Uint8Array[]) {
+    this.#syscall = syscall
+    this.#addresses = addresses
+  }
+
+  /** Holds new connections back, closes idle ones, and waits briefly for the others. */
+  async drain(hasRequests: () => boolean): Promise<void> {
+    const program = synFilter(this.#addresses)
+    for (const fd of this.#listeners()) {
+      const filter = BigUint64Array.of(BigInt(program.length / 8), BigInt(ptr(program)))
+      this.#syscall('setsockopt', fd, socketLevel, attachFilter, filter, filter.byteLength)
+    }
+    const endMs = performance.now() + drainMsMax
+    // The first pause lets handshakes that have begun finish.
+    do await Bun.sleep(pollMs)
+    while (this.#closeIdle(hasRequests()) > 0 && performance.now() < endMs)
+    // A transparent socket may send from an address that the machine no longer has. So the response
+    // of a slow call still arrives, as far as it needs no acknowledgement.
+    for (const fd of this.#open()) {
+      this.#syscall('setsockopt', fd, ipLevel, transparent, Int32Array.of(1), 4)
+    }
+  }
+
+  /** Accepts new connections again. A socket that systemd keeps may have an older filter. */
+  admit(): void {
+    for (const fd of this.#listeners()) {
+      this.#syscall('setsockopt', fd, socketLevel, detachFilter, Int32Array.of(0), 4)
+    }
+  }
+
+  /** Returns the number of connections that remain established. */
+  #closeIdle(hasRequests: boolean): number {
+    return this.#open().filter(fd => {
+      const info = this.#option(fd, tcpLevel, tcpInfo, 56)
+      if (info[0] !== established) return false
+      const [sentAgoMs, receivedAgoMs] = [info.readUInt32LE(44), info.readUInt32LE(52)]
+      // The kernel's clock is coarse: with equal times, the client may be waiting for a response.
+      const hasResponded = sentAgoMs < receivedAgoMs || !hasRequests
+      const isIdle = hasResponded && Math.min(sentAgoMs, receivedAgoMs) >= idleMsMin
+      return !isIdle || this.#syscall('shutdown', fd, shutWrite) < 0
+    }).length
+  }
+
+  #listeners(): number[] {
+    const all = this.#sockets().map(({ fd }) => fd)
+    return all.filter(fd => this.#option(fd, socketLevel, isListening, 4)[0] === 1)
+  }
+
+  #open(): number[] {
+    return this.#sockets()
+      .filter(({ localAddress }) => this.#addresses.some(address => localAddress.equals(address)))
+      .map(({ fd }) => fd)
+  }
+
+  /** The descriptors are valid only in this turn of the event loop. */
+  #sockets(): Socket[] {
+    return readdirSync('/proc/self/fd').flatMap(name => {
+      const fd = Number(name)
+      const found = Buffer.alloc(28)
+      this.#syscall('getsockname', fd, found, Int32Array.of(found.length))
+      const family = found.readUInt16LE(0)
+      if (family === families.inet) return { fd, localAddress: found.subarray(4, 8) }
+      if (family !== families.inet6) return []
+      const isMappedV4 = found.toString('hex', 8, 20) === '00000000000000000000ffff'
+      return { fd, localAddress: found.subarray(isMappedV4 ? 20 : 8, 24) }
+    })
+  }
+
+  #option(fd: number, level: number, name: number, bytes: number): Buffer {
+    const value = Buffer.alloc(bytes)
+    this.#syscall('getsockopt', fd, level, name, value, Int32Array.of(bytes))
+    return value
+  }
+}

@@ -1,0 +1,87 @@
+/** What the resources of API v1 share: authorization, apps by name, paging, OpenAPI details. */
+import { Elysia } from 'elysia'
+import { type AdminDeps, adminBodyBytesMax } from '../../api/admin.ts'
+import { readJson } from '../../api/body.ts'
+import type { ReadBarrier } from '../../api/consistency.ts'
+import type { EnvironmentDeps } from '../../api/objects/environment.ts'
+import { pageFrom } from '../../api/objects/page.ts'
+import { json, adminSecurity as security } from '../../api/openapi-parts.ts'
+import { FndError } from '../../base/errors.ts'
+import { queryOf } from '../../http/url.ts'
+import type { App } from '../../model/objects.ts'
+import type { Dialect } from '../../model/settings.ts'
+import type { Page } from '../../store/state/rows.ts'
+import type { State } from '../../store/state/state.ts'
+import { dialectOf, type Evidence, isGoClient } from './dialect.ts'
+
+export type V1Deps = AdminDeps & EnvironmentDeps & { readonly readBarrier: ReadBarrier }
+
+export function v1Guard({ authorizer }: Pick<V1Deps, 'authorizer'>) {
+  return new Elysia().onTransform({ as: 'scoped' }, ({ request }) => {
+    authorizer.authorizeV1(request)
+  })
+}
+
+export function readV1Body({ config }: Pick<V1Deps, 'config'>, request: Request) {
+  return readJson(request, adminBodyBytesMax(config))
+}
+
+export function dialectFor({ config }: V1Deps, evidence: Omit<Evidence, 'configured'>): Dialect {
+  return dialectOf({ ...evidence, configured: config.legacy.dialect })
+}
+
+export const firstOnly: Page = { after: '', limit: 1 }
+export const unpaged: Page = { after: '', limit: 2 ** 31 - 1 }
+
+/** Elysia gives null for a parameter that is not valid percent-encoding. */
+export function findApp(state: State, name: string | null): App | undefined {
+  return state.apps({ name: name ?? '' }, firstOnly)[0]
+}
+
+export function mustApp(state: State, name: string): App {
+  const app = findApp(state, name)
+  if (app === undefined) throw new FndError('app-not-found')
+  return app
+}
+
+export function queryIn(request: Request): Record<string, string> {
+  return Object.fromEntries(new URLSearchParams(queryOf(request.url)))
+}
+
+/** IronFunctions' clients ignore cursors, so a request that may be theirs gets the whole list. */
+export function pageOf(request: Request, dialect: Dialect): Page {
+  const query = queryIn(request)
+  const isPaged = 'cursor' in query || 'per_page' in query
+  return isPaged || (dialect === 'fn' && !isGoClient(request)) ? pageFrom(query) : unpaged
+}
+
+/** Fn always sends `next_cursor`, empty on the last page. `keys` are those of the page's items. */
+export function cursorOf(keys: readonly string[], page: Page, dialect: Dialect): object {
+  if (dialect === 'iron' && page === unpaged) return {}
+  return { next_cursor: Buffer.from(keys[page.limit - 1] ?? '').toString('base64url') }
+}
+
+interface OperationOptions {
+  readonly body?: { readonly requestBody: { readonly content: Record<string, object> } }
+  readonly query?: readonly string[]
+  readonly status?: number
+}
+
+/** Builds the options of a route. Handlers read the body themselves, after the guard. */
+export function operation(
+  summary: string,
+  { body, query = [], status = 200 }: OperationOptions = {},
+) {
+  const schema = { type: 'string' } as const
+  const responses = {
+    [status]: { description: 'Success' },
+    401: json('V1Error', 'The admin token or a JWT is required'),
+    default: json('V1Error', 'Error'),
+  }
+  const parameters = query.map(name => ({ name, in: 'query', schema }))
+  const detail = { tags: ['API v1'], security, summary, responses, parameters }
+  return {
+    parse: 'none' as const,
+    detail: body === undefined ? detail : { ...detail, requestBody: body.requestBody },
+  }
+}

@@ -1,0 +1,63 @@
+/** Apps and routes as each dialect of API v1 shows them. */
+
+import { annotationsToWire, appToWire, timeText } from '../../api/objects/json.ts'
+import type { App, Fn, Trigger } from '../../model/objects.ts'
+import { type Dialect, fnSettings, routeSettings } from '../../model/settings.ts'
+import { sourceOf } from '../../model/v1-route.ts'
+
+export interface Route {
+  readonly app: App
+  readonly fn: Fn
+  readonly trigger: Trigger
+}
+
+export function appToV1(app: App, dialect: Dialect): object {
+  if (dialect === 'fn') return { ...appToWire(app), shape: undefined }
+  return { name: app.name, config: unlessEmpty(app.config) ?? null }
+}
+
+/** The trigger's source, with the name that the route gave its wildcard. */
+export function pathOfRoute({ fn, trigger }: Route): string {
+  const { path = '' } = routeSettings(fn.annotations)
+  return sourceOf(path) === trigger.source ? path : trigger.source
+}
+
+export function typeOf(fn: Fn): 'sync' | 'async' {
+  return fn.annotations['fnd.io/async'] === 'true' ? 'async' : 'sync'
+}
+
+export function routeToV1(route: Route, dialect: Dialect): object {
+  const { app, fn, trigger } = route
+  const { headers, jwtKey, hotInstancesMax, milliCpus, tmpMb } = routeSettings(fn.annotations)
+  const common = {
+    app_name: app.name,
+    path: pathOfRoute(route),
+    image: fn.image,
+    memory: fn.memoryMb,
+    headers,
+    type: typeOf(fn),
+    format: fnSettings(fn.annotations).format ?? 'http-stream',
+    max_concurrency: hotInstancesMax,
+    timeout: fn.timeoutS,
+    idle_timeout: fn.idleTimeoutS,
+    config: unlessEmpty(fn.config),
+    jwt_key: jwtKey,
+  }
+  if (dialect === 'iron') {
+    const zeros = { max_concurrency: hotInstancesMax ?? 0, jwt_key: jwtKey ?? '' }
+    return { ...common, ...zeros, headers: headers ?? {}, config: fn.config }
+  }
+  return {
+    app_id: app.id,
+    ...common,
+    cpus: milliCpus === undefined ? '' : `${milliCpus}m`,
+    tmpfs_size: tmpMb ?? 0,
+    annotations: annotationsToWire(trigger.annotations, {}),
+    created_at: timeText(trigger.createdMs),
+    updated_at: timeText(Math.max(fn.updatedMs, trigger.updatedMs)),
+  }
+}
+
+function unlessEmpty(map: object): object | undefined {
+  return Object.keys(map).length === 0 ? undefined : map
+}

@@ -1,0 +1,310 @@
+/**
+ * The only reader of the environment. Flags override FND_ variables, which override FN_ variables.
+ * `NAME_FILE` names a file that holds the value. Returns a frozen `Config`, or all errors at once.
+ */
+
+import { homedir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { parseListen } from '../base/address.ts'
+import { isHostName } from '../model/hosts.ts'
+import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts'
+import { type DockerConfig, readDocker } from './docker.ts'
+import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './http.ts'
+import { type LegacyConfig, readLegacy, withIronVariables } from './legacy.ts'
+import { type QueueConfig, readQueue } from './queue.ts'
+import { type Env, Reader, timerMsMax } from './reader.ts'
+import { type RedisConfig, readRedis } from './redis.ts'
+import { readAcme, readCaCertificates, readTls, type TlsConfig, type TlsFlags } from './tls.ts'
+import { readVirtualIp, type VirtualIpConfig, type VirtualIpFlags } from './virtual-ip.ts'
+
+export interface Config {
+  readonly host: string
+  readonly port: number
+  readonly tls: TlsConfig | undefined
+  readonly dataDir: string
+  /** Where this user's servers leave a record for the CLI (`local-servers.ts`). */
+  readonly stateDir: string
+  /** `--no-auth`: the admin API needs no token. Allowed on loopback only. */
+  readonly isAuthOff: boolean
+  /** The base URL in derived annotations; `''` means the scheme and Host of the request. */
+  readonly publicUrl: string
+  /** The domain under which web services get their default host names. */
+  readonly domain: string
+  readonly log: { readonly level: string; readonly format: 'json' | 'pretty' | 'auto' }
+  readonly cors: CorsConfig
+  readonly proxies: ProxyConfig
+  readonly limits: Limits
+  readonly queue: QueueConfig
+  readonly redis: RedisConfig
+  readonly exec: ExecConfig
+  readonly docker: DockerConfig
+  readonly cluster: ClusterConfig
+  readonly virtualIp: VirtualIpConfig | undefined
+  readonly legacy: LegacyConfig
+}
+
+/** Zero means "no limit" only where a comment says so. */
+export interface Limits {
+  /** FN_MAX_REQUEST_SIZE; 0 = no limit. Bodies stream through, so none is needed for safety. */
+  readonly requestBytesMax: number
+  readonly requestHeaderBytesMax: number
+  /** Body of an admin request. */
+  readonly adminBodyBytesMax: number
+  readonly bundleBytesMax: number
+  /** FN_MAX_RESPONSE_SIZE; 0 = no limit. */
+  readonly responseBytesMax: number
+  readonly responseHeaderBytesMax: number
+  /** FN_MAX_LOG_SIZE_BYTES: output kept per call. */
+  readonly callLogBytesMax: number
+  /** Output kept for all calls on this node. */
+  readonly logBytesMax: number
+  /** Calls that may wait for a slot: per function, and per node. */
+  readonly waitingPerFnMax: number
+  readonly waitingMax: number
+  /** A call waits this long for a slot, then gets 503. */
+  readonly waitMs: number
+  readonly connectionIdleS: number
+  /** How long a connection may stay open without a request; 0 = no limit. */
+  readonly keepAliveMs: number
+  /** How long running calls may take to finish after SIGTERM. */
+  readonly drainMs: number
+}
+
+export interface ExecConfig {
+  /** FN_MAX_TOTAL_MEMORY_BYTES; 0 = the host's (or the cgroup's) memory minus some headroom. */
+  readonly memoryBytesMax: number
+  /** FN_HOT_START_TIMEOUT_MSECS. */
+  readonly startTimeoutMs: number
+  /** Instances that start at the same time on this node; 0 = twice the number of cpus. */
+  readonly startsMax: number
+  /** Running, sandboxed workers that wait for a bundle. 0 turns them off. */
+  readonly spareWorkers: number
+  readonly tmpBytesMax: number
+  readonly pidsMax: number
+  readonly openFilesMax: number
+  /** Refuse to run functions with less than `namespaces` isolation. */
+  readonly isIsolationRequired: boolean
+}
+
+export interface ConfigFlags extends ClusterFlags, TlsFlags, VirtualIpFlags {
+  readonly listen?: string
+  readonly data?: string
+  readonly auth?: boolean
+  readonly logLevel?: string
+  readonly logFormat?: string
+}
+
+export interface InvalidConfig {
+  readonly ok: false
+  readonly errors: readonly string[]
+}
+
+export type ConfigResult = { readonly ok: true; readonly config: Config } | InvalidConfig
+
+const mib = 1024 * 1024
+
+/** As in the servers of Node and Bun. */
+export const requestHeaderBytesDefault = 16 * 1024
+
+/** Twice the 60 s for which most proxies reuse a connection, so that they close it first. */
+export const keepAliveMsDefault = 120_000
+
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host)
+}
+
+export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
+  const read = new Reader(withIronVariables(env))
+  const port = read.text(['FN_PORT'], '')
+  const acme = readAcme(read, flags)
+  const fallbackListen = `0.0.0.0:${port || (acme === undefined ? 8080 : 443)}`
+  const listenText = flags.listen ?? read.text(['FND_LISTEN'], fallbackListen)
+  const listen = parseListen(listenText)
+  if (listen === undefined) {
+    read.errors.push(`--listen: "${listenText}" is not host:port, for example 127.0.0.1:8080`)
+  }
+  const isAuthOff = flags.auth === false || read.flag(['FND_NO_AUTH'])
+  if (isAuthOff && listen !== undefined && !isLoopback(listen.host)) {
+    read.errors.push(
+      `--no-auth is allowed on loopback only; listen on 127.0.0.1:${listen.port}, or remove the flag`,
+    )
+  }
+  const format = flags.logFormat ?? read.text(['FND_LOG_FORMAT', 'FN_LOG_FORMAT'], 'auto')
+  const formats = { json: 'json', text: 'pretty', pretty: 'pretty', auto: 'auto' } as const
+  if (!(format in formats)) {
+    read.errors.push(`--log-format: "${format}" is not one of json, pretty, auto`)
+  }
+  const named = flags.logLevel ?? read.text(['FND_LOG_LEVEL', 'FN_LOG_LEVEL'], 'info')
+  // Fn's logger has two names of its own.
+  const fnLevels: Record<string, string> = { warning: 'warn', panic: 'fatal' }
+  const level = fnLevels[named.toLowerCase()] ?? named.toLowerCase()
+  const levels = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent']
+  if (!levels.includes(level)) {
+    read.errors.push(`--log-level: "${level}" is not one of ${levels.join(', ')}`)
+  }
+  const tls = readTls(read, flags, { acme, host: listen?.host ?? '' })
+  // The peer port follows the HTTP port, except that it stays 8081 when HTTPS uses 443.
+  const beforePeers = tls !== undefined && listen?.port === 443 ? { ...listen, port: 8080 } : listen
+  const cluster = readCluster(read, flags, beforePeers)
+  const redis = readRedis(read)
+  if (redis.listen !== undefined && !isLoopback(redis.listen.host) && tls === undefined) {
+    read.errors.push('FND_REDIS_LISTEN: an address other than loopback needs --tls-cert or --acme')
+  }
+  const config: Config = {
+    host: listen?.host ?? '0.0.0.0',
+    port: listen?.port ?? 8080,
+    tls,
+    dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
+    stateDir: stateDirFrom(env),
+    isAuthOff,
+    publicUrl: readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined),
+    domain: readDomain(read),
+    log: { level, format: formats[format as keyof typeof formats] ?? 'auto' },
+    cors: readCors(read),
+    proxies: readProxies(read),
+    limits: readLimits(read),
+    queue: readQueue(read),
+    redis,
+    exec: readExec(read),
+    legacy: readLegacy(read, env),
+    docker: readDocker(read, homeFrom(env)),
+    cluster,
+    virtualIp: readVirtualIp(read, flags, env, { host: listen?.host ?? '::', cluster }),
+  }
+  if (read.errors.length > 0) return { ok: false, errors: read.errors }
+  return { ok: true, config: Object.freeze(config) }
+}
+
+function readDomain(read: Reader): string {
+  const domain = read.text(['FND_DOMAIN'], 'localhost').toLowerCase().replace(/\.$/, '')
+  // Two labels of 63 characters must fit in front of it.
+  if (!isHostName(`${'x.'.repeat(64)}${domain}`)) {
+    read.errors.push(
+      `FND_DOMAIN: "${domain}" is not a domain such as apps.example.com, of at most 125 characters`,
+    )
+  }
+  return domain
+}
+
+function readPublicUrl(read: Reader, tlsHost: string | undefined): string {
+  const text = read.text(
+    ['FND_PUBLIC_URL', 'FN_PUBLIC_LB_URL'],
+    tlsHost ? `https://${tlsHost}` : '',
+  )
+  if (text !== '' && !(/^https?:\/\//i.test(text) && URL.canParse(text))) {
+    read.errors.push(`FND_PUBLIC_URL: "${text}" is not a URL such as https://fn.example.com`)
+  }
+  return text.replace(/\/+$/, '')
+}
+
+/** A container may have neither HOME nor a passwd file; then `/` is used. */
+function homeFrom(env: Env): string {
+  if (env.HOME !== undefined && env.HOME !== '') return env.HOME
+  try {
+    return homedir()
+  } catch {
+    return '/'
+  }
+}
+
+/** The state directory of the XDG base directory specification. */
+function stateDirFrom(env: Env): string {
+  const base = env.XDG_STATE_HOME
+  const isGiven = base?.startsWith('/') === true
+  return join(isGiven ? base : join(homeFrom(env), '.local', 'state'), 'fnd')
+}
+
+export interface ClientConfig {
+  /** Has no trailing slash. */
+  readonly url: string
+  readonly isUrlGiven: boolean
+  /** PEM of the CAs to trust instead of the system's, or `''`. */
+  readonly ca: string
+  readonly token: string | undefined
+  /** Directories that may hold the server's `admin.token`, most likely first. */
+  readonly dataDirs: readonly string[]
+  readonly stateDir: string
+}
+
+export interface ClientFlags {
+  readonly url?: string
+  readonly token?: string
+}
+
+export type ClientConfigResult =
+  | { readonly ok: true; readonly config: ClientConfig }
+  | InvalidConfig
+
+/** The settings of commands that talk to a server. */
+export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResult {
+  const read = new Reader(env)
+  const given = flags.url ?? (read.text(['FND_URL', 'FN_API_URL'], '') || undefined)
+  const text = given ?? 'http://127.0.0.1:8080'
+  const full = /^[a-z]+:\/\//i.test(text) ? text : `http://${text}`
+  const url = URL.canParse(full) ? new URL(full) : undefined
+  if (url === undefined || !/^https?:$/.test(url.protocol)) {
+    read.errors.push(`--url: "${text}" is not a URL such as http://127.0.0.1:8080`)
+  }
+  const token = flags.token ?? read.text(['FND_TOKEN', 'FN_TOKEN'], '')
+  const dataDir = read.text(['FND_DATA'], '')
+  const ca = readCaCertificates(read, 'FND_CA')
+  if (read.errors.length > 0 || url === undefined) return { ok: false, errors: read.errors }
+  // Fn's client accepts a base URL that ends in an API version, so strip that.
+  const path = url.pathname.replace(/\/+$/, '').replace(/\/v[12]$/, '')
+  return {
+    ok: true,
+    config: {
+      url: `${url.origin}${path}`,
+      isUrlGiven: given !== undefined,
+      ca,
+      token: token === '' ? undefined : token,
+      dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve('./fnd-data')],
+      stateDir: stateDirFrom(env),
+    },
+  }
+}
+
+function readLimits(read: Reader): Limits {
+  const idleMs = read.durationMs(['FND_HTTP_IDLE_TIMEOUT', 'FN_HTTP_IDLE_TIMEOUT'], 0)
+  return {
+    requestBytesMax: read.size(['FND_MAX_REQUEST_SIZE', 'FN_MAX_REQUEST_SIZE'], 0),
+    requestHeaderBytesMax: read.size(
+      ['FND_MAX_REQUEST_HEADER_SIZE', 'FN_MAX_REQUEST_HEADER_SIZE'],
+      requestHeaderBytesDefault,
+      { min: 1024 },
+    ),
+    adminBodyBytesMax: read.size(['FND_MAX_ADMIN_BODY_SIZE'], 4 * mib, { min: 1 }),
+    bundleBytesMax: read.size(['FND_MAX_BUNDLE_SIZE'], 2048 * mib),
+    responseBytesMax: read.size(['FND_MAX_RESPONSE_SIZE', 'FN_MAX_RESPONSE_SIZE'], 0),
+    // In Fn, 0 means no limit. fnd always has one, to bound its memory.
+    responseHeaderBytesMax:
+      read.size(['FND_MAX_HDR_RESPONSE_SIZE', 'FN_MAX_HDR_RESPONSE_SIZE'], 0) || mib,
+    callLogBytesMax: read.size(['FND_MAX_LOG_SIZE_BYTES', 'FN_MAX_LOG_SIZE_BYTES'], mib),
+    logBytesMax: read.size(['FND_LOG_MEMORY_BYTES'], 16 * mib),
+    waitingPerFnMax: read.count(['FND_MAX_WAITING_PER_FN'], 5000, { min: 1 }),
+    waitingMax: read.count(['FND_MAX_WAITING'], 20_000, { min: 1 }),
+    waitMs: read.durationMs(['FND_WAIT_TIMEOUT'], 60_000),
+    connectionIdleS: idleMs / 1000,
+    keepAliveMs: read.durationMs(['FND_HTTP_KEEPALIVE_TIMEOUT'], idleMs || keepAliveMsDefault),
+    drainMs: read.durationMs(['FND_DRAIN_TIMEOUT'], 30_000),
+  }
+}
+
+function readExec(read: Reader): ExecConfig {
+  return {
+    memoryBytesMax: read.size(['FND_MAX_TOTAL_MEMORY_BYTES', 'FN_MAX_TOTAL_MEMORY_BYTES'], 0),
+    startTimeoutMs: read.milliseconds(
+      ['FND_HOT_START_TIMEOUT_MSECS', 'FN_HOT_START_TIMEOUT_MSECS'],
+      5000,
+      { min: 1, max: timerMsMax },
+    ),
+    startsMax: read.count(['FND_MAX_STARTS'], 0),
+    spareWorkers: read.count(['FND_SPARE_WORKERS'], 2, { max: 64 }),
+    // The kernel takes 0 for no limit, and rounds up to a page.
+    tmpBytesMax: read.size(['FND_MAX_TMP_BYTES'], 64 * mib, { min: 4096 }),
+    // A worker itself needs six threads on two cores, and eight open files.
+    pidsMax: read.count(['FND_MAX_PIDS', 'FN_MAX_PIDS'], 50, { min: 1 }),
+    openFilesMax: read.count(['FND_MAX_OPEN_FILES', 'FN_MAX_OPEN_FILES'], 350, { min: 16 }),
+    isIsolationRequired: read.flag(['FND_REQUIRE_ISOLATION']),
+  }
+}

@@ -1,0 +1,141 @@
+/**
+ * Lets the CLI find the user's servers on this machine. A running server writes a record with its
+ * URL and data directory. The record holds no secret: the token stays in the data directory. The
+ * modes 0700 and 0600 keep other users from planting a record.
+ */
+import {
+  accessSync,
+  chmodSync,
+  constants,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { hostname, networkInterfaces } from 'node:os'
+import { join } from 'node:path'
+import { isLoopback } from './config.ts'
+
+export interface ServerRecord {
+  readonly url: string
+  readonly pid: number
+  readonly dataDir: string
+  /** The process's start time from /proc, which guards against pid reuse. */
+  readonly startedAt: string
+}
+
+/** Writes the record. Returns a function that removes it, which the server calls on exit. */
+export function announceServer(
+  stateDir: string,
+  server: { readonly url: string; readonly dataDir: string; readonly pid: number },
+): () => void {
+  const dir = join(stateDir, 'servers')
+  if (!makeOwnDir(dir)) return () => undefined
+  // Only one server at a time can use a data directory, so its path is the key.
+  const hash = new Bun.CryptoHasher('sha256').update(server.dataDir).digest('hex')
+  const path = join(dir, `${hash.slice(0, 16)}.json`)
+  const record: ServerRecord = { ...server, startedAt: processStart(server.pid) ?? '' }
+  const temporary = `${path}.${server.pid}`
+  writeFileSync(temporary, `${JSON.stringify(record)}\n`, { mode: 0o600 })
+  renameSync(temporary, path)
+  return () => {
+    // Another server may have taken over the data directory, and the record with it.
+    if (readRecord(path)?.pid === server.pid) rmSync(path, { force: true })
+  }
+}
+
+/**
+ * Returns false if the user's home is not writable, as in a container with a read-only root. The
+ * server still runs, but the CLI then needs its URL and token.
+ */
+function makeOwnDir(dir: string): boolean {
+  try {
+    mkdirSync(dir, { recursive: true, mode: 0o700 })
+    chmodSync(dir, 0o700)
+    accessSync(dir, constants.W_OK)
+    return true
+  } catch (cause) {
+    const { code = '' } = cause as NodeJS.ErrnoException
+    if (!['EACCES', 'EPERM', 'EROFS', 'ENOENT', 'ENOTDIR', 'EEXIST'].includes(code)) throw cause
+    return false
+  }
+}
+
+/** Returns the records of the servers that are running. */
+export function findServers(stateDir: string): ServerRecord[] {
+  const dir = join(stateDir, 'servers')
+  let names: string[]
+  try {
+    if (statSync(dir).uid !== process.getuid?.()) return []
+    names = readdirSync(dir).filter(name => name.endsWith('.json'))
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return []
+    throw cause
+  }
+  return names
+    .map(name => readRecord(join(dir, name)))
+    .filter(record => record !== undefined)
+    .filter(record => processStart(record.pid) === record.startedAt)
+}
+
+/** Finds this user's local server that listens at `url`, if any. */
+export function findServer(stateDir: string, url: string): ServerRecord | undefined {
+  const wanted = new URL(url)
+  if (!isThisHost(wanted.hostname)) return undefined
+  return findServers(stateDir).find(record => {
+    const own = new URL(record.url)
+    return own.protocol === wanted.protocol && portOf(own) === portOf(wanted)
+  })
+}
+
+/** Whether `host` is this machine, so that a token from a local file may be sent to it. */
+export function isThisHost(host: string): boolean {
+  const bare = host.replace(/^\[|\]$/g, '')
+  if (isLoopback(bare) || bare === '0.0.0.0' || bare === '::' || bare === hostname()) return true
+  return Object.values(networkInterfaces()).some(list => list?.some(one => one.address === bare))
+}
+
+function portOf(url: URL): string {
+  if (url.port !== '') return url.port
+  return url.protocol === 'https:' ? '443' : '80'
+}
+
+function readRecord(path: string): ServerRecord | undefined {
+  try {
+    const record: unknown = JSON.parse(readFileSync(path, 'utf8'))
+    return isRecord(record) ? record : undefined
+  } catch (cause) {
+    // The record was removed after it was listed, or truncated by a crash; its server is gone.
+    if (cause instanceof SyntaxError) return undefined
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw cause
+  }
+}
+
+function isRecord(value: unknown): value is ServerRecord {
+  if (typeof value !== 'object' || value === null) return false
+  const record = value as Partial<Record<keyof ServerRecord, unknown>>
+  return (
+    typeof record.url === 'string' &&
+    URL.canParse(record.url) &&
+    typeof record.pid === 'number' &&
+    typeof record.dataDir === 'string' &&
+    typeof record.startedAt === 'string'
+  )
+}
+
+/** Field 22 of /proc/<pid>/stat (proc(5)), or undefined when no such process runs. */
+function processStart(pid: number): string | undefined {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+    // The second field is the program's name in parentheses and may itself hold spaces.
+    return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19]
+  } catch (cause) {
+    const code = (cause as NodeJS.ErrnoException).code
+    if (code === 'ENOENT' || code === 'ESRCH') return undefined
+    throw cause
+  }
+}

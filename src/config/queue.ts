@@ -1,0 +1,29 @@
+/** Limits of the durable queue. The leader's values apply. */
+
+import type { Limits } from '../store/queue/commands.ts'
+import type { Reader } from './reader.ts'
+
+export interface QueueConfig extends Limits {
+  /** The maximum size of a request body or of a stored response body. */
+  readonly bodyBytesMax: number
+  /** Hosts to which callers may have results sent: `host`, `host:port` or `*.domain`. */
+  readonly callbackHosts: readonly string[]
+}
+
+const range = { min: 1, max: 2 ** 47 }
+
+export function readQueue(read: Reader): QueueConfig {
+  const callbackHosts = read.list(['FND_CALLBACK_HOSTS']).map(host => host.toLowerCase())
+  for (const host of callbackHosts) {
+    if (/^((\*\.)?[\w.-]+|\[[\da-f:]+\])(:\d{1,5})?$/.test(host)) continue
+    read.errors.push(`FND_CALLBACK_HOSTS: "${host}" is not host, host:port or *.domain`)
+  }
+  return {
+    waitingMax: read.count(['FND_QUEUE_MAX_CALLS'], 2_000_000, range),
+    bytesMax: read.size(['FND_QUEUE_MAX_BYTES'], 4 * 2 ** 30, range),
+    doneMax: read.count(['FND_QUEUE_MAX_RESULTS'], 250_000, range),
+    idempotencyMax: read.count(['FND_QUEUE_MAX_KEYS'], 2_000_000, range),
+    bodyBytesMax: read.size(['FND_QUEUE_MAX_BODY'], 32 * 2 ** 20, range),
+    callbackHosts,
+  }
+}

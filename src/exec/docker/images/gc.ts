@@ -1,0 +1,121 @@
+/**
+ * Keeps the images that fnd pulled below a total size, by removing the least recently used. It
+ * removes only names that fnd pulled: an image that was also tagged by hand stays.
+ */
+import { FndError } from '../../../base/errors.ts'
+import type { Logger } from '../../../base/log.ts'
+import { fullName, parseReference } from '../../../model/image-reference.ts'
+import { isSystemError } from '../../process/libc.ts'
+import { DockerError, type Engine } from '../engine.ts'
+import { findImage, imageIds } from './inspect.ts'
+import { removableImages } from './policy.ts'
+import type { ImageRecords } from './records.ts'
+
+export interface ImageGcOptions {
+  readonly engine: Engine
+  readonly records: ImageRecords
+  readonly log: Logger
+  /** 0 = no limit. Layers that images share count for each of them. */
+  readonly bytesMax: number
+  /** References that are never removed. */
+  readonly kept: readonly string[]
+  readonly graceMs: number
+  readonly nowMs: () => number
+  readonly inUse: () => Iterable<string>
+}
+
+export class ImageGc {
+  readonly #options: ImageGcOptions
+  readonly #kept: ReadonlySet<string>
+  #running: Promise<void> | undefined
+  #isClosed = false
+  /** Images removed since the start. */
+  removed = 0
+
+  constructor(options: ImageGcOptions) {
+    this.#options = options
+    const names = options.kept.map(parseReference).filter(one => one !== undefined)
+    this.#kept = new Set(names.map(fullName))
+  }
+
+  /** Errors from the daemon are only logged; the next run retries. */
+  collect(): Promise<void> {
+    this.#running ??= this.#run().finally(() => {
+      this.#running = undefined
+    })
+    return this.#running
+  }
+
+  async #run(): Promise<void> {
+    try {
+      if (this.#options.records.all.size > 0) await this.#prune()
+      await this.#collect()
+    } catch (cause) {
+      if (!(cause instanceof FndError || isSystemError(cause))) throw cause
+      this.#options.log.warn({ err: cause }, 'image garbage collection failed')
+    }
+  }
+
+  /** Forgets images that were removed outside of fnd. */
+  async #prune(): Promise<void> {
+    const { engine, records } = this.#options
+    const known = [...records.all]
+    const ids = await imageIds(engine)
+    for (const [id, record] of known) {
+      // A record that was replaced meanwhile belongs to a later pull.
+      if (!ids.has(id) && records.all.get(id) === record) records.forget(id)
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await this.#running
+  }
+
+  async #collect(): Promise<void> {
+    const { records, bytesMax, graceMs, nowMs } = this.#options
+    if (bytesMax === 0 || records.bytes <= bytesMax) return
+    const inUse = new Set(this.#options.inUse())
+    const ids = removableImages(records.all, {
+      bytesMax,
+      graceMs,
+      nowMs: nowMs(),
+      isKept: (id, { names }) => inUse.has(id) || names.some(name => this.#kept.has(name)),
+    })
+    for (const id of ids) {
+      if (this.#isClosed || records.bytes <= bytesMax) return
+      await this.#remove(id)
+    }
+  }
+
+  async #remove(id: string): Promise<void> {
+    const { engine, records, log } = this.#options
+    const names = records.all.get(id)?.names ?? []
+    let found = await findImage(engine, id)
+    const held = [...(found?.tags ?? []), ...(found?.digests ?? [])]
+    for (const name of names.filter(one => held.includes(one))) {
+      if (!(await this.#untag(name))) return
+    }
+    found = await findImage(engine, id)
+    if (found !== undefined && found.tags.length === 0) {
+      if (!(await this.#untag(id))) return
+      found = await findImage(engine, id)
+    }
+    if (found !== undefined) return records.disown(id)
+    this.removed += 1
+    records.forget(id)
+    log.info({ image: id, names }, 'removed an unused image')
+  }
+
+  /** False if the daemon refuses, for example because a container uses the image. */
+  async #untag(name: string): Promise<boolean> {
+    try {
+      await this.#options.engine.request(docker => docker.getImage(name).remove())
+      return true
+    } catch (cause) {
+      // 409 means in use. Other errors may be gone by the next run.
+      if (!(cause instanceof DockerError)) throw cause
+      return cause.statusCode === 404
+    }
+  }
+}

@@ -1,0 +1,110 @@
+/** Looks up images in the Docker daemon. */
+import { FndError } from '../../../base/errors.ts'
+import { parseReference, repositoryOf } from '../../../model/image-reference.ts'
+import { DockerError, type Engine } from '../engine.ts'
+
+export interface FoundImage {
+  readonly id: string
+  /** The manifest's digest in the repository that the lookup named. */
+  readonly digest: string | undefined
+  readonly env: readonly string[]
+  readonly entrypoint: readonly string[]
+  readonly cmd: readonly string[]
+  readonly user: string
+  readonly volumes: readonly string[]
+  readonly bytes: number
+  /** The image's full names in the daemon, by tag and by digest. */
+  readonly tags: readonly string[]
+  readonly digests: readonly string[]
+  /** Whether `digest` (or the id of a local image) names this image. */
+  hasDigest(digest: string): boolean
+}
+
+/**
+ * `name` is a full name or an id. Undefined when the daemon has no such image. Rejects with
+ * `FndError`, like every function in this file.
+ */
+export async function findImage(engine: Engine, name: string): Promise<FoundImage | undefined> {
+  const info = await inspect(engine, name)
+  if (info === undefined) return undefined
+  const config = info.Config ?? {}
+  const digests = fullNames(info.RepoDigests ?? [])
+  const reference = parseReference(name)
+  const repository = reference === undefined ? undefined : repositoryOf(reference)
+  const own = digests.find(one => repository === undefined || one.startsWith(`${repository}@`))
+  return {
+    id: info.Id,
+    // podman lists the digests of the index and of the platform's manifest, in any order.
+    digest: reference?.digest ?? own?.slice(own.indexOf('@') + 1),
+    env: config.Env ?? [],
+    entrypoint: listOf(config.Entrypoint),
+    cmd: listOf(config.Cmd),
+    user: config.User ?? '',
+    volumes: Object.keys(config.Volumes ?? {}),
+    bytes: info.Size ?? 0,
+    tags: fullNames(info.RepoTags ?? []),
+    digests,
+    hasDigest: digest => info.Id === digest || digests.some(one => one.endsWith(`@${digest}`)),
+  }
+}
+
+/** podman keeps what was built on the host under `localhost/`, and finds it by its short name. */
+async function inspect(engine: Engine, name: string) {
+  const short = name.replace(/^docker\.io\/(library\/)?/, '')
+  const found = await inspectExactly(engine, name)
+  if (found !== undefined || short === name || !(await isPodman(engine))) return found
+  return inspectExactly(engine, short)
+}
+
+export async function isPodman(engine: Engine): Promise<boolean> {
+  try {
+    return (await engine.facts()).isPodman
+  } catch (cause) {
+    // A proxy in front of the daemon may forbid this request.
+    throw toPullError(cause, 'docker info')
+  }
+}
+
+async function inspectExactly(engine: Engine, name: string) {
+  try {
+    return await engine.request(docker => docker.getImage(name).inspect())
+  } catch (cause) {
+    if (cause instanceof DockerError && cause.statusCode === 404) return undefined
+    throw toPullError(cause, name)
+  }
+}
+
+/** Strips the prefix that dockerode adds to the daemon's message. */
+export function plainText(message: string): string {
+  return message.replace(/^\(HTTP code \d+\) [^-]* - /, '').trim()
+}
+
+function toPullError(cause: unknown, what: string): unknown {
+  if (!(cause instanceof DockerError)) return cause
+  return new FndError('pull-failed', { detail: `'${what}': ${plainText(cause.message)}`, cause })
+}
+
+/** Ids of all images that the daemon has, those without a name too. */
+export async function imageIds(engine: Engine): Promise<ReadonlySet<string>> {
+  try {
+    const images = await engine.request(docker => docker.listImages())
+    return new Set(images.map(({ Id }) => Id))
+  } catch (cause) {
+    throw toPullError(cause, 'docker image ls')
+  }
+}
+
+function listOf(value: string | readonly string[] | null | undefined): readonly string[] {
+  if (value === null || value === undefined || value === '') return []
+  return typeof value === 'string' ? ['/bin/sh', '-c', value] : value
+}
+
+/** The daemon shortens names of its own registry, and writes `<none>` for a missing one. */
+function fullNames(names: readonly string[]): readonly string[] {
+  return names.flatMap(name => {
+    const reference = parseReference(name)
+    if (reference === undefined) return []
+    const { tag, digest } = reference
+    return [`${repositoryOf(reference)}${digest === undefined ? `:${tag}` : `@${digest}`}`]
+  })
+}

@@ -1,0 +1,171 @@
+/** Creates and starts containers, tracks them, and removes those that are left over. */
+
+import { FndError } from '../../base/errors.ts'
+import type { DockerConfig } from '../../config/docker.ts'
+import type { FnSpec, OutputSink } from '../driver.ts'
+import { processesHardMax } from '../host.ts'
+import { Container, isOperational } from './container.ts'
+import { type ContainerLimits, createOptions, instanceLabel, nodeLabel } from './container-spec.ts'
+import { DockerError, type Engine } from './engine.ts'
+import { type Network, Networks } from './networks.ts'
+import type { ContainerStdio } from './stdio/container-stdio.ts'
+
+export interface LauncherOptions {
+  /** Distinguishes this node's containers from those of other nodes on the same daemon. */
+  readonly nodeId: string
+  readonly config: DockerConfig
+  readonly limits: ContainerLimits
+  readonly engine: Engine
+  readonly output: OutputSink
+  readonly newId: () => string
+  readonly onNotice: (detail: string) => void
+}
+
+export interface LaunchRequest {
+  readonly spec: FnSpec
+  /** The instance under which its output is logged. */
+  readonly instanceId: string
+  /** Unique to the container; an instance may have several. */
+  readonly containerId: string
+  readonly image: string
+  readonly env: Readonly<Record<string, string>>
+  readonly iofsSource?: string
+  /** Receives stdout, for the stdio formats; the container then has a stdin too. */
+  readonly stdout?: ContainerStdio
+}
+
+export class ContainerLauncher {
+  readonly networks: Networks
+  readonly #options: LauncherOptions
+  /** By `containerId`, from before the container is created until it is removed. */
+  readonly #containers = new Map<string, Container | undefined>()
+  readonly #launches = new Set<Promise<unknown>>()
+  #isClosed = false
+
+  constructor(options: LauncherOptions) {
+    this.#options = options
+    const { engine, config, nodeId, newId, onNotice } = options
+    const onGivenUp = (reason: string) => onNotice(`cannot create spare networks: ${reason}`)
+    this.networks = new Networks({ engine, config, nodeId, newId, onGivenUp })
+  }
+
+  /** Creates, attaches to and starts a container. Rejects with `FndError` or `DockerError`. */
+  launch(request: LaunchRequest): Promise<Container> {
+    const launch = this.#launch(request).finally(() => this.#launches.delete(launch))
+    this.#launches.add(launch)
+    return launch
+  }
+
+  async #launch(request: LaunchRequest): Promise<Container> {
+    const { listenInside } = request.spec
+    if (listenInside !== undefined) {
+      return this.#launchOn(request, await this.networks.takeWithPort(listenInside))
+    }
+    const network = this.networks.take(request.spec)
+    try {
+      return await this.#launchOn(request, network)
+    } catch (cause) {
+      // The holder of a spare network may be gone, for example after a restart of the daemon.
+      const isJoined = network.mode.startsWith('container:')
+      if (!(isJoined && cause instanceof DockerError && joinErrorPattern.test(cause.message)))
+        throw cause
+      return this.#launchOn(request, this.networks.plain())
+    }
+  }
+
+  async #launchOn(request: LaunchRequest, network: Network): Promise<Container> {
+    const { engine, config, limits, nodeId, output } = this.#options
+    const { spec, instanceId, containerId, image, env, iofsSource, stdout } = request
+    this.#containers.set(containerId, undefined)
+    let container: Container | undefined
+    try {
+      this.#throwIfClosed()
+      const daemon = await engine.facts()
+      const options = createOptions({
+        spec,
+        containerId,
+        nodeId,
+        image,
+        env,
+        config,
+        limits,
+        iofsSource,
+        network: network.mode,
+        daemon,
+        userProcessesMax: daemon.isPodman
+          ? Math.min(processesHardMax(), userProcessesMax)
+          : undefined,
+      })
+      const { id } = await engine.request(docker => docker.createContainer(options))
+      container = new Container({ engine, instanceId, id, output, stdout })
+      this.#containers.set(containerId, container)
+      void container.removed.then(() => this.#forget(containerId, network))
+      this.#throwIfClosed()
+      await container.start()
+      return container
+    } catch (cause) {
+      if (container === undefined) this.#forget(containerId, network)
+      else await container.remove()
+      throw cause
+    }
+  }
+
+  #throwIfClosed(): void {
+    if (this.#isClosed) throw new FndError('shutting-down')
+  }
+
+  #forget(containerId: string, network: Network): void {
+    this.#containers.delete(containerId)
+    network.release()
+  }
+
+  /** Removes containers that have this node's label but are not tracked. */
+  async removeStrays(): Promise<void> {
+    const { engine, nodeId, onNotice } = this.#options
+    try {
+      const filters = { label: [`${nodeLabel}=${nodeId}`] }
+      const listed = await engine.request(docker => docker.listContainers({ all: true, filters }))
+      if (!Array.isArray(listed)) return onNotice(`${engine.address} is not a Docker daemon`)
+      const strays = listed.filter(({ Labels }) => {
+        const label = Labels[instanceLabel] ?? ''
+        return !this.#containers.has(label) && !this.networks.known.has(label)
+      })
+      const removers = Array.from({ length: removersMax }, async () => {
+        for (let stray = strays.pop(); stray !== undefined; stray = strays.pop()) {
+          await this.#removeStray(stray.Id)
+        }
+      })
+      await Promise.all(removers)
+    } catch (cause) {
+      // The daemon is unreachable; the sweep runs again when it is back.
+      if (!isOperational(cause)) throw cause
+      if (cause instanceof DockerError) onNotice(`cannot list containers: ${cause.message}`)
+    }
+  }
+
+  async #removeStray(id: string): Promise<void> {
+    const { engine, onNotice } = this.#options
+    try {
+      await engine.request(docker => docker.getContainer(id).remove({ force: true, v: true }))
+    } catch (cause) {
+      // 404 and 409: the container is gone or being removed. The next sweep retries the others.
+      if (!(cause instanceof DockerError)) throw cause
+      if ([404, 409].includes(cause.statusCode)) return
+      onNotice(`cannot remove a container left by an earlier run: ${cause.message}`)
+    }
+  }
+
+  /** Removes all containers, including those that are still being launched. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all([...this.#containers.values()].map(container => container?.remove()))
+    await Promise.allSettled(this.#launches)
+    await this.networks.close()
+  }
+}
+
+/** Linux's default `pid_max`. */
+const userProcessesMax = 32_768
+/** Parallel removals; limited because the daemon has functions to start meanwhile. */
+const removersMax = 4
+const joinErrorPattern = /network|namespace|no such container|not running/i

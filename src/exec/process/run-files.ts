@@ -1,0 +1,45 @@
+/** Writes the files that every instance reads under its own uid, whatever the umask is. */
+import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { workerSource } from '../worker/source.ts'
+import { runtimeScript } from './environment.ts'
+import type { SandboxOptions } from './sandbox.ts'
+import { rubySource } from './unbuffered.ts'
+
+export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
+  makeDir(runDir, 0o711)
+  return {
+    mountPoint: makeDir(join(runDir, 'root'), 0o755),
+    fndPath: executableForAll(runDir),
+    workerPath: writeFile(join(runDir, 'worker.js'), await workerSource(), 0o644),
+    rubyPath: writeFile(join(runDir, 'sync.rb'), rubySource, 0o644),
+    binDir: makeDir(join(runDir, 'bin'), 0o755),
+  }
+}
+
+/** Writes the commands `node` and `bun`. `fndPath` is the executable as instances see it. */
+export function writeRuntimeCommands(binDir: string, fndPath: string): void {
+  for (const name of ['node', 'bun']) writeFile(join(binDir, name), runtimeScript(fndPath), 0o755)
+}
+
+/** Other uids cannot run an executable that was copied or downloaded under a strict umask. */
+function executableForAll(runDir: string): string {
+  const isOpen = (statSync(process.execPath).mode & 0o005) === 0o005
+  if (isOpen || process.geteuid?.() !== 0) return process.execPath
+  const copy = join(runDir, 'fnd')
+  copyFileSync(process.execPath, copy, constants.COPYFILE_FICLONE)
+  chmodSync(copy, 0o755)
+  return copy
+}
+
+function makeDir(path: string, mode: number): string {
+  mkdirSync(path, { recursive: true })
+  chmodSync(path, mode)
+  return path
+}
+
+function writeFile(path: string, text: string, mode: number): string {
+  writeFileSync(path, text)
+  chmodSync(path, mode)
+  return path
+}

@@ -1,0 +1,389 @@
+/**
+ * A sandboxed process and its host resources: uid, cgroup, socket directory and descriptors. They
+ * are released exactly once, when the process has exited for whatever reason.
+ */
+import { closeSync, fchownSync, mkdirSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import { assert } from '../../base/errors.ts'
+import type { Exit } from '../driver.ts'
+import { openListenerDir } from '../listener.ts'
+import { removeTree } from '../remove-tree.ts'
+import { Tickets, ticketsBytes } from '../tickets.ts'
+import { BindWatch, isListening, openChannel, receiveWatch } from './binds.ts'
+import type { Cgroup, Cgroups } from './cgroup.ts'
+import { Child, type Reaper } from './child.ts'
+import { isSystemError, makePipe, makeSharedMemory } from './libc.ts'
+import {
+  catchesTermination,
+  killAll,
+  namespaceBytes,
+  namespaceCpuMs,
+  pidsWithEnv,
+  processCpuMs,
+  sessionBytes,
+  sessionPids,
+} from './proc.ts'
+import type { ChildLimits, Mounts, Sandbox } from './sandbox.ts'
+import type { UidRange } from './uids.ts'
+
+export interface ProcessHost {
+  readonly sandbox: Sandbox
+  readonly cgroups: Cgroups | undefined
+  readonly uids: UidRange
+  readonly reaper: Reaper
+  readonly limits: ChildLimits
+  /** Where socket directories are created at level `process`. */
+  readonly socketsDir: string
+}
+
+export interface ProcessSpec {
+  /** Unique among the running processes. Short, because it is part of a socket's path. */
+  readonly name: string
+  readonly path: string
+  readonly argv: readonly string[]
+  /** FN_LISTENER is added. */
+  readonly env: Readonly<Record<string, string>>
+  readonly cwd: string
+  readonly fnDir: string | undefined
+  readonly network: 'host' | 'none'
+  /** Undefined for a spare worker, whose function is not known yet. */
+  readonly memoryBytesMax: number | undefined
+  /** Whether it is a worker, which receives its job on stdin and shares `tickets`. */
+  readonly hasStdin: boolean
+  /** Whether it may listen on ports, which are then remapped to avoid collisions. */
+  readonly mayListen?: boolean
+  /** Whether another process must reap its orphans. */
+  readonly needsInit?: boolean
+  /** Whether the first process may be only a shell, so that the others need SIGTERM too. */
+  readonly isShell?: boolean
+  /** Whether its stdin is a pipe that ends only when fnd exits. */
+  readonly hasLifeline?: boolean
+  readonly mounts?: Mounts | undefined
+  readonly pidsMax?: number
+  /** A port that it may listen on as it is. */
+  readonly freePort?: number | undefined
+}
+
+/** How long draining a dead process's output may delay its release. */
+const drainMsMax = 5000
+const pipeBytes = 60_000
+
+export class SandboxedProcess {
+  readonly name: string
+  readonly child: Child
+  /** FN_LISTENER as the process sees it. */
+  readonly listener: string
+  /** Settles when no process, group, directory or descriptor is left. Never rejects. */
+  readonly released: Promise<Exit>
+  tickets: Tickets | undefined
+  readonly #host: ProcessHost
+  #cgroup: Cgroup | undefined
+  /** Settles when the process is in its cgroup. */
+  readonly #joined: Promise<void>
+  readonly #uid: number
+  readonly #socketsDir: string | undefined
+  readonly #descriptors = new Set<number>()
+  #binds: BindWatch | undefined
+  #stdinFd: number
+  #initPid: number | undefined
+  #memoryBytesMax: number | undefined
+  #isOverMemory = false
+  readonly #isShell: boolean
+  /** Until then, the processes that outlive the shell may finish their work. */
+  #graceUntilMs = 0
+
+  /**
+   * A worker waits for its job, so it can join its cgroup while it starts; the few megabytes that
+   * Bun has allocated until then are charged to fnd. A program runs at once, so it joins the given
+   * `cgroup` before exec, which blocks this thread meanwhile.
+   */
+  constructor(host: ProcessHost, spec: ProcessSpec, cgroup?: Cgroup) {
+    this.#host = host
+    this.name = spec.name
+    this.#isShell = spec.isShell === true
+    for (const [key, value] of Object.entries(spec.env)) {
+      assert(!`${key}${value}`.includes('\0'), 'an environment holds no NUL')
+    }
+    const isNamespaced = host.sandbox.level === 'namespaces'
+    this.#socketsDir = isNamespaced ? undefined : join(host.socketsDir, spec.name)
+    this.listener = `unix:${this.#socketsDir ?? '/tmp/iofs'}/lsnr.sock`
+    this.#uid = host.uids.take()
+    this.#cgroup = cgroup
+    try {
+      if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
+      if (spec.memoryBytesMax !== undefined) this.limitMemory(spec.memoryBytesMax)
+      const { child, stdinFd } = this.#spawn(spec)
+      this.child = child
+      this.#stdinFd = stdinFd
+    } catch (cause) {
+      void this.#releaseHost()
+      throw cause
+    }
+    this.#joined = cgroup === undefined ? this.#join() : Promise.resolve()
+    this.released = this.child.exited.then(async exit => {
+      await this.#joined
+      const kills = this.outOfMemoryKills()
+      while (performance.now() < this.#graceUntilMs && this.#signalGroup(0)) await Bun.sleep(10)
+      await this.#release()
+      const isKilled = exit.signal === 'SIGKILL' || (this.#isShell && exit.code !== 0)
+      return { ...exit, outOfMemory: this.#isOverMemory || (isKilled && kills > 0) }
+    })
+  }
+
+  /** 0 if the count cannot be read, for example for lack of descriptors. */
+  outOfMemoryKills(): number {
+    try {
+      return this.#cgroup?.outOfMemoryKills() ?? 0
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
+      return 0
+    }
+  }
+
+  #spawn(spec: ProcessSpec): { child: Child; stdinFd: number } {
+    const { sandbox, limits, reaper } = this.#host
+    const opened: number[] = []
+    const open = (blocks: boolean) => {
+      const pipe = makePipe({ blocks })
+      opened.push(pipe.readFd, pipe.writeFd)
+      return pipe
+    }
+    let kept: readonly number[] = []
+    const channel = spec.mayListen === true ? openChannel() : undefined
+    if (channel !== undefined) opened.push(channel.ownFd, channel.childFd)
+    try {
+      const stdout = open(false)
+      const stderr = open(false)
+      const stdin = spec.hasStdin || spec.hasLifeline ? open(true) : { readFd: -1, writeFd: -1 }
+      if (sandbox.level === 'namespaces') {
+        // So that the process can open /dev/stdout again by its path.
+        for (const { writeFd } of [stdout, stderr]) fchownSync(writeFd, this.#uid, this.#uid)
+      }
+      const cgroupFds = this.#cgroup?.openJoinFds() ?? []
+      opened.push(...cgroupFds)
+      const { pid, initPid } = sandbox.spawn({
+        ...spec,
+        env: { ...spec.env, FN_LISTENER: this.listener },
+        stdinFd: stdin.readFd,
+        stdoutFd: stdout.writeFd,
+        stderrFd: stderr.writeFd,
+        ticketsFd: spec.hasStdin ? this.#shareTickets(opened) : -1,
+        cgroupFds,
+        bindsFd: channel?.childFd ?? -1,
+        limits: { ...limits, pidsMax: spec.pidsMax ?? limits.pidsMax },
+        uid: this.#uid,
+      })
+      this.#initPid = initPid
+      const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
+      if (watchFd !== undefined)
+        this.#binds = new BindWatch(watchFd, Number(spec.env.PORT), spec.freePort)
+      const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
+      kept = [stdout.readFd, stderr.readFd, stdin.writeFd]
+      return { child: new Child(pid, fds, reaper), stdinFd: stdin.writeFd }
+    } finally {
+      for (const fd of opened) if (!kept.includes(fd)) closeSync(fd)
+    }
+  }
+
+  /** -1 where the host refuses shared memory; calls then stay with the instance that got them. */
+  #shareTickets(opened: number[]): number {
+    try {
+      const fd = makeSharedMemory(ticketsBytes)
+      opened.push(fd)
+      this.tickets = new Tickets(fd)
+      return fd
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
+      return -1
+    }
+  }
+
+  async #join(): Promise<void> {
+    try {
+      const cgroup = await this.#host.cgroups?.create(this.name, this.#host.limits.pidsMax)
+      this.#cgroup = cgroup
+      if (this.#memoryBytesMax !== undefined) cgroup?.limitMemory(this.#memoryBytesMax)
+      await cgroup?.join(this.child.pid)
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
+      // Nothing runs without its limits. Waiters see the process exit.
+      this.kill()
+    }
+  }
+
+  limitMemory(bytes: number): void {
+    this.#memoryBytesMax = bytes
+    try {
+      this.#cgroup?.limitMemory(bytes)
+    } catch (cause) {
+      // Version 1 refuses a limit below current use. Kill the process, as version 2 would.
+      if ((cause as NodeJS.ErrnoException).code !== 'EBUSY') throw cause
+      this.#isOverMemory = true
+      this.kill()
+    }
+  }
+
+  /** Resident bytes from the cgroup, or else the sum over its processes. */
+  memoryBytes(): number {
+    if (this.#cgroup !== undefined && this.#host.cgroups?.hasMemory === true) {
+      return this.#cgroup.memoryBytes()
+    }
+    return this.#countedBytes()
+  }
+
+  /** CPU time of its processes, except the few that exited without a parent to reap them. */
+  cpuMs(): number {
+    const { pid } = this.child
+    const isNamespaced = this.#host.sandbox.level === 'namespaces'
+    return isNamespaced ? namespaceCpuMs(pid) : processCpuMs(pid)
+  }
+
+  /** Kills the process if it is over its limit. For hosts without a memory cgroup. */
+  watchMemory(): void {
+    if (this.#memoryBytesMax === undefined || this.child.hasExited) return
+    if (this.#countedBytes() <= this.#memoryBytesMax) return
+    this.#isOverMemory = true
+    this.kill()
+  }
+
+  /** Writes to its stdin and closes it, once every limit is in force. Ignores EPIPE. */
+  async sendJob(text: string): Promise<void> {
+    await this.#joined
+    if (this.#stdinFd < 0) return
+    const fd = this.#stdinFd
+    this.#stdinFd = -1
+    const bytes = Buffer.from(text)
+    const finish = () => closeSync(fd)
+    if (bytes.length <= pipeBytes) {
+      try {
+        writeSync(fd, bytes)
+      } catch (cause) {
+        if ((cause as NodeJS.ErrnoException).code !== 'EPIPE') throw cause
+      }
+      finish()
+      return
+    }
+    // More than a pipe holds: the worker reads while a thread of the pool writes.
+    Bun.write(Bun.file(fd), bytes).then(finish, finish)
+  }
+
+  attach(fnDir: string): void {
+    this.#host.sandbox.attach(this.child.pid, fnDir)
+  }
+
+  /** Opens the directory in which the function creates its socket. */
+  openSocketsDir(): number | undefined {
+    return openListenerDir(this.#socketsDir ?? `/proc/${this.child.pid}/root/tmp/iofs`)
+  }
+
+  /** The port on which it listens, once it does. */
+  port(): number | undefined {
+    return this.#binds?.ports.find(one => isListening(this.child.pid, one))
+  }
+
+  /** Undefined if its ports are not remapped. */
+  get binds(): BindWatch | undefined {
+    return this.#binds
+  }
+
+  /** The instance is ready, so its binds can be polled less often. */
+  markReady(): void {
+    this.#binds?.slowPolling()
+  }
+
+  /** Keeps a descriptor open until the process is released. */
+  keep(fd: number): void {
+    this.#descriptors.add(fd)
+  }
+
+  kill(): void {
+    if (this.#host.sandbox.level === 'process') killAll(sessionPids(this.child.pid))
+    this.child.kill('SIGKILL')
+  }
+
+  async stop(graceMs: number): Promise<void> {
+    this.#graceUntilMs = this.#isShell ? performance.now() + graceMs : 0
+    if (graceMs > 0 && this.#isShell && !this.child.hasExited) {
+      this.#signalGroup('SIGTERM')
+      await waitAtMost(this.released, graceMs)
+    } else if (graceMs > 0 && catchesTermination(this.child.pid)) {
+      this.child.kill('SIGTERM')
+      await waitAtMost(this.released, graceMs)
+    }
+    if (!this.child.hasExited) this.kill()
+    await this.released
+  }
+
+  /** False if no process is left in the group of the first one. */
+  #signalGroup(signal: 'SIGTERM' | 0): boolean {
+    try {
+      return process.kill(-this.child.pid, signal)
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
+      return false
+    }
+  }
+
+  #countedBytes(): number {
+    const { pid } = this.child
+    const isNamespaced = this.#host.sandbox.level === 'namespaces'
+    return isNamespaced ? namespaceBytes(pid) : sessionBytes(pid)
+  }
+
+  /** Without a pid namespace, the other processes are found by session and by environment. */
+  #killRest(): void {
+    if (this.#host.sandbox.level !== 'process') return
+    for (;;) {
+      const left = [...sessionPids(this.child.pid), ...pidsWithEnv(`FN_LISTENER=${this.listener}`)]
+      if (left.length === 0) return
+      killAll(left)
+    }
+  }
+
+  /** The init is gone only when all other processes of its namespace are. */
+  async #killInit(pid: number): Promise<void> {
+    const { reaper } = this.#host
+    const exited = reaper.wait(pid)
+    process.kill(pid, 'SIGKILL')
+    await reaper.checkSoon(pid)
+    await exited
+  }
+
+  async #release(): Promise<void> {
+    if (this.#initPid !== undefined) await this.#killInit(this.#initPid)
+    this.#killRest()
+    await waitAtMost(this.child.drained, drainMsMax)
+    await this.child.abandonOutput()
+    await this.child.drained
+    if (this.#stdinFd >= 0) closeSync(this.#stdinFd)
+    this.#stdinFd = -1
+    for (const fd of this.#descriptors) closeSync(fd)
+    this.#binds?.close()
+    await this.#releaseHost()
+  }
+
+  async #releaseHost(): Promise<void> {
+    await this.#cgroup?.remove()
+    if (this.#socketsDir !== undefined) removeTree(this.#socketsDir)
+    this.#host.uids.release(this.#uid)
+  }
+}
+
+/** Waits for `promise`, but not longer; leaves no timer behind. */
+async function waitAtMost(promise: Promise<unknown>, ms: number): Promise<void> {
+  const { promise: timeout, resolve } = Promise.withResolvers<void>()
+  const timer = setTimeout(resolve, ms)
+  await Promise.race([promise, timeout])
+  clearTimeout(timer)
+}
+
+/** Undefined if the process has exited or the read fails, for example for lack of descriptors. */
+export function readIfRunning<T>(sandboxed: SandboxedProcess, read: () => T): T | undefined {
+  if (sandboxed.child.hasExited) return undefined
+  try {
+    return read()
+  } catch (cause) {
+    if (!isSystemError(cause)) throw cause
+    return undefined
+  }
+}

@@ -1,0 +1,81 @@
+/** The commands that a service finds on its PATH, and the rest of its environment. */
+import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { type Env, runtimeEnv, runtimeScript, workerEnv } from '../process/environment.ts'
+import { sandboxNodeDir } from './mounts.ts'
+import { printScriptCommand } from './package-scripts.ts'
+import { preferInstalledPackages } from './preload.ts'
+import type { Workspace } from './workspace.ts'
+
+export const sandboxCommandsDir = '/.fnd/commands'
+
+const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
+
+/** Writes them to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
+export function writeCommands(dir: string, seenDir: string, fndPath: string): void {
+  const runner = `BUN_BE_BUN=1 ${quote(fndPath)} --no-env-file ${quote(`${seenDir}/scripts.js`)}`
+  const manager = (name: string) => [
+    `any/${name}`,
+    `#!/bin/sh\ncommand=$(BUN_OPTIONS= ${runner} ${name} "$@") || exit\neval "$command"\n`,
+  ]
+  const files = Object.entries({
+    'preload.js': `(${preferInstalledPackages})()\n`,
+    'scripts.js': `(${printScriptCommand})(process.argv.slice(2))\n`,
+    'any/bun': runtimeScript(fndPath),
+    // Under the name `node`, Bun takes Node's arguments. It ignores NODE_OPTIONS, and lacks -v.
+    'embedded/node': `#!/bin/sh
+case $1 in -v | --version) echo ${process.version}; exit ;; esac
+BUN_BE_BUN=1 exec ${quote(`${seenDir}/node`)} $NODE_OPTIONS "$@"
+`,
+    ...Object.fromEntries(['npm', 'npx', 'yarn', 'pnpm', 'pnpx', 'bunx'].map(manager)),
+  })
+  rmSync(dir, { recursive: true, force: true })
+  for (const [name, text] of files) {
+    const path = join(dir, name)
+    mkdirSync(dirname(path), { recursive: true })
+    writeFileSync(path, String(text))
+    for (const one of [dir, dirname(path), path]) chmodSync(one, 0o755)
+  }
+  symlinkSync(fndPath, join(dir, 'node'))
+}
+
+/** The mounts that bring Node into the sandbox, if it is not in one of the system's directories. */
+export function nodeMounts(path: string): Record<string, string> | undefined {
+  if (/^\/(?:usr|bin|nix)\//.test(path)) return undefined
+  // Some builds load their libraries from there.
+  const lib = join(path, '../../lib')
+  return {
+    [`${sandboxNodeDir}/bin/node`]: path,
+    ...(existsSync(join(lib, 'node_modules')) && { [`${sandboxNodeDir}/lib`]: lib }),
+  }
+}
+
+export interface EnvironmentFacts {
+  readonly workspace: Pick<Workspace, 'root' | 'home' | 'tmp'>
+  readonly cwd: string
+  readonly commandsDir: string
+  /** The directory of the host's `node`; undefined for the embedded runtime. */
+  readonly nodeDir: string | undefined
+}
+
+/** The defaults, which the manifest and the config override. */
+export function serviceEnv({ workspace, cwd, commandsDir, nodeDir }: EnvironmentFacts): Env {
+  const { root, home, tmp } = workspace
+  const path = [join(cwd, '.venv/bin'), join(cwd, 'venv/bin')]
+  for (let dir = cwd; dir.startsWith(root); dir = dirname(dir)) {
+    path.push(join(dir, 'node_modules/.bin'))
+  }
+  path.push(join(commandsDir, 'any'), nodeDir ?? join(commandsDir, 'embedded'), workerEnv.PATH)
+  const preload = join(commandsDir, 'preload.js').replace(/[^\w/.-]/g, '\\$&')
+  // These also reach the processes that are started by `process.execPath`.
+  const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload ${preload}` }
+  return {
+    ...workerEnv,
+    ...runtimeEnv,
+    ...(nodeDir === undefined && embedded),
+    PATH: path.join(':'),
+    HOME: home,
+    TMPDIR: tmp,
+    XDG_RUNTIME_DIR: tmp,
+  }
+}

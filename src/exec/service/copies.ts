@@ -1,0 +1,88 @@
+/** Copies of bundles, for hosts that allow no overlay. The next one is made ahead of need. */
+import { chmod, readdir, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { FndError } from '../../base/errors.ts'
+import { isSystemError } from '../process/libc.ts'
+import { removeTree } from '../remove-tree.ts'
+
+/** Bundles for which a spare copy is kept. */
+const sparesMax = 4
+
+export class Copies {
+  readonly #dir: string
+  readonly #make: (image: string, target: string) => Promise<void>
+  /** By image, least recently used first. Undefined if the copy failed. */
+  readonly #spares = new Map<string, Promise<string | undefined>>()
+  readonly #removals = new Set<Promise<void>>()
+  #count = 0
+
+  /** `make` copies a bundle to a directory that does not exist yet. */
+  constructor(dir: string, make: (image: string, target: string) => Promise<void>) {
+    this.#dir = dir
+    this.#make = make
+  }
+
+  /** The caller owns the directory. Rejects with `FndError`. */
+  async take(image: string): Promise<string> {
+    const spare = this.#spares.get(image)
+    this.#spares.delete(image)
+    return (await spare) ?? this.#copy(image)
+  }
+
+  prepare(image: string): void {
+    if (this.#spares.has(image)) return
+    // `take` tries again, and reports the failure.
+    this.#spares.set(
+      image,
+      this.#copy(image).catch(() => undefined),
+    )
+    for (const [oldest, spare] of [...this.#spares].slice(0, -sparesMax)) {
+      this.#spares.delete(oldest)
+      this.remove(spare)
+    }
+  }
+
+  /** Removes a directory in the background, because it may have 200,000 files. */
+  remove(dir: string | Promise<string | undefined>): void {
+    const removal = removeLargeTree(dir).finally(() => this.#removals.delete(removal))
+    this.#removals.add(removal)
+  }
+
+  async close(): Promise<void> {
+    for (const spare of this.#spares.values()) this.remove(spare)
+    await Promise.all(this.#removals)
+  }
+
+  async #copy(image: string): Promise<string> {
+    this.#count += 1
+    const target = join(this.#dir, `c${this.#count}`)
+    try {
+      await this.#make(image, target)
+      return target
+    } catch (cause) {
+      this.remove(target)
+      const detail = `its files could not be copied: ${(cause as Error).message}`
+      throw new FndError('init-failed', { detail, cause })
+    }
+  }
+}
+
+async function removeLargeTree(found: string | Promise<string | undefined>): Promise<void> {
+  const dir = await found
+  if (dir === undefined) return
+  try {
+    await rm(dir, { recursive: true, force: true }).catch(() => removeTree(dir))
+  } catch (cause) {
+    // The next start of fnd removes what is left.
+    if (!isSystemError(cause)) throw cause
+  }
+}
+
+/** Lets an instance write whatever uid it gets. Only root can enter the directory above. */
+export async function openToAll(dir: string): Promise<void> {
+  await chmod(dir, 0o777)
+  const entries = await readdir(dir, { withFileTypes: true })
+  const files = entries.filter(entry => entry.isFile()).map(({ name }) => join(dir, name))
+  await Promise.all(files.map(async path => chmod(path, (await stat(path)).mode | 0o666)))
+  for (const entry of entries) if (entry.isDirectory()) await openToAll(join(dir, entry.name))
+}

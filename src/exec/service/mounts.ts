@@ -1,0 +1,134 @@
+/** The system calls that give an instance of a web service its writable directories. */
+import { closeSync, openSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { mustSyscall, reap, Script } from '../process/libc.ts'
+import type { Mounts } from '../process/sandbox.ts'
+
+const cloneNewMount = 0x0002_0000
+const cloneNewUser = 0x1000_0000
+const noSuidNoDev = 2 | 4
+const readOnly = 1
+const idMapped = 0x10_0000
+const mountBind = 0x1000
+const atCwd = -100
+const emptyPath = 0x1000
+const cloneCloseOnExec = 0o2000001
+const fromEmptyPath = 4
+const createForWriting = 0o101
+
+/** A tmpfs, of which the instance sees only the parts that are mounted elsewhere. */
+export const scratchDir = '/.fnd/rw'
+export const sandboxHome = '/home/app'
+export const sandboxNodeDir = '/.fnd/node'
+
+/** Directories of the scratch file system, and where they appear. */
+const scratchMounts = { tmp: '/tmp', home: sandboxHome, var: '/var', run: '/run' }
+/** Where runtimes and servers write with the defaults of their distribution. */
+const usualDirs = ['tmp', 'log', 'cache', 'lib', 'lib/php', 'lib/php/sessions', 'lib/php/session']
+
+export interface SandboxFiles {
+  /** Read-only layers for an overlay, top first, or a copy that everybody may write to. */
+  readonly project: { readonly layers: readonly string[] } | { readonly copy: string }
+  readonly bytesMax: number
+  /** Host paths to mount read-only, by their path in the sandbox, below `/.fnd`. */
+  readonly tools: Readonly<Record<string, string>>
+}
+
+/** For level `namespaces`. All that the instance writes is in one tmpfs, and goes with it. */
+export function sandboxMounts({ project, bytesMax, tools }: SandboxFiles): Mounts {
+  const add: Mounts['add'] = (script, uid, fds) => {
+    const makeOwn = (name: string) =>
+      script
+        .must('mkdirat', atCwd, join(scratchDir, name), 0o755)
+        .must('fchownat', atCwd, join(scratchDir, name), uid, uid, 0)
+    const attach = (source: string, target: string, attributes: number, usersFd = 0) => {
+      const fd = fds.adopt(mustSyscall('open_tree', atCwd, source, cloneCloseOnExec), closeSync)
+      const attr = BigUint64Array.of(BigInt(attributes | noSuidNoDev), 0n, 0n, BigInt(usersFd))
+      mustSyscall('mount_setattr', fd, '', emptyPath, attr, attr.byteLength)
+      script.must('move_mount', fd, '', atCwd, target, fromEmptyPath)
+    }
+    const size = `size=${bytesMax},nr_inodes=${Math.max(4096, bytesMax / 4096)}`
+    script
+      .must('umask', 0o22)
+      .must('mount', 'tmpfs', scratchDir, 'tmpfs', noSuidNoDev, `mode=0700,${size}`)
+    for (const [name, target] of Object.entries(scratchMounts)) {
+      makeOwn(name).must('mount', join(scratchDir, name), target, 0, mountBind, 0)
+    }
+    for (const name of usualDirs) makeOwn(`var/${name}`)
+    script.must('symlinkat', '/run', atCwd, '/var/run')
+    // Many programs fail if their uid has no name.
+    const passwd = join(scratchDir, 'passwd')
+    const users = `root:x:0:0::/root:/bin/sh\napp:x:${uid}:${uid}::${sandboxHome}:/bin/sh\n`
+    addWrite(script, passwd, users).maybe('mount', passwd, '/etc/passwd', 0, mountBind, 0)
+    for (const [target, source] of Object.entries(tools)) attach(source, target, readOnly)
+    if ('copy' in project) return attach(project.copy, '/fn', 0)
+    const usersFd = fds.adopt(openUserMapping(uid), closeSync)
+    const lower = project.layers.map((layer, index) => {
+      makeOwn(`lower${index}`)
+      attach(layer, join(scratchDir, `lower${index}`), readOnly | idMapped, usersFd)
+      return join(scratchDir, `lower${index}`)
+    })
+    for (const name of ['upper', 'work']) makeOwn(name)
+    addOverlay(script, lower, scratchDir, '/fn', 'redirect_dir=on')
+  }
+  return { cloneFlags: 0, add }
+}
+
+/**
+ * For level `process`: an overlay at `<dir>/app`, which only the instance sees. The user namespace
+ * maps fnd's user to itself, and only serves to allow the mount.
+ */
+export function overlayMounts(layers: readonly string[], dir: string): Mounts {
+  const add = (script: Script) => {
+    const [uid, gid] = ownIds()
+    addWrite(script, '/proc/self/setgroups', 'deny')
+    addWrite(script, '/proc/self/uid_map', `${uid} ${uid} 1`)
+    addWrite(script, '/proc/self/gid_map', `${gid} ${gid} 1`)
+    // Without `volatile`, the instance's exit would flush the whole file system.
+    addOverlay(script, layers, dir, join(dir, 'app'), 'userxattr,volatile')
+    // The kernel creates these with mode 0, so after a crash `rm -r` would fail on the data.
+    for (const name of ['', 'incompat', 'incompat/volatile']) {
+      script.maybe('fchmodat', atCwd, join(dir, 'work/work', name), 0o700)
+    }
+  }
+  return { cloneFlags: cloneNewUser | cloneNewMount, add }
+}
+
+function addOverlay(
+  script: Script,
+  layers: readonly string[],
+  dir: string,
+  target: string,
+  more: string,
+): void {
+  const quote = (path: string) => path.replace(/[\\,:]/g, '\\$&')
+  const writable = `upperdir=${quote(dir)}/upper,workdir=${quote(dir)}/work`
+  const options = `lowerdir=${layers.map(quote).join(':')},${writable},${more}`
+  script.must('mount', 'overlay', target, 'overlay', noSuidNoDev, options)
+}
+
+/** A script cannot use results, so the file is opened as descriptor 0, which is replaced later. */
+function addWrite(script: Script, path: string, text: string): Script {
+  return script
+    .maybe('close', 0)
+    .must('openat', atCwd, path, createForWriting, 0o644)
+    .must('write', 0, text, Buffer.byteLength(text))
+}
+
+/** A user namespace for an idmapped mount, in which fnd's files appear to belong to `uid`. */
+function openUserMapping(uid: number): number {
+  // The child exits at once, and keeps its namespace until it is reaped.
+  const { pid } = new Script().must('umask', 0).launch(cloneNewUser)
+  try {
+    const [ownUid, ownGid] = ownIds()
+    writeFileSync(`/proc/${pid}/uid_map`, `${ownUid} ${uid} 1`)
+    writeFileSync(`/proc/${pid}/gid_map`, `${ownGid} ${uid} 1`)
+    return openSync(`/proc/${pid}/ns/user`, 'r')
+  } finally {
+    reap(pid, true)
+  }
+}
+
+function ownIds(): [uid: number, gid: number] {
+  return [process.geteuid?.() ?? 0, process.getegid?.() ?? 0]
+}

@@ -1,0 +1,126 @@
+/** One running command of a service, of any process type: its output and what it writes. */
+import { FndError, type StartFailure } from '../../base/errors.ts'
+import { dataWarning } from '../../model/service-manifest.ts'
+import type { Exit } from '../driver.ts'
+import type { OutputReceiver } from '../process/child.ts'
+import type { SandboxedProcess } from '../process/sandboxed-process.ts'
+import type { Workspace } from './workspace.ts'
+import { findWritten, type WritableDir } from './written.ts'
+
+export interface ServiceProcessOptions {
+  readonly diskMb: number
+  /** Whether the host gives no hard limit, so that fnd must measure. */
+  readonly isDiskPolled: boolean
+  /** Whether to look at its files once more before `exited` settles. */
+  readonly hasLastScan: boolean
+  readonly onOutput: OutputReceiver
+  /** Undefined if there is no need to look for data. Returns whether this is the first find. */
+  readonly onData: ((path: string) => boolean) | undefined
+}
+
+const tailBytesMax = 4096
+const scanMsMin = 1000
+/** Scans take at most about 2 % of the time. */
+const scanRestFactor = 50
+
+export class ServiceProcess {
+  readonly sandboxed: SandboxedProcess
+  /** Settles when its processes are gone. Never rejects. */
+  readonly exited: Promise<Exit>
+  readonly #options: ServiceProcessOptions
+  readonly #dirs: readonly WritableDir[]
+  #onData: ServiceProcessOptions['onData']
+  #tail = Buffer.alloc(0)
+  #isOverDisk = false
+  #timer: ReturnType<typeof setTimeout> | undefined
+  #scanning: Promise<void> | undefined
+
+  constructor(sandboxed: SandboxedProcess, workspace: Workspace, options: ServiceProcessOptions) {
+    this.sandboxed = sandboxed
+    this.#options = options
+    this.#onData = options.onData
+    this.#dirs = workspace.open(sandboxed.child.pid)
+    sandboxed.child.deliverTo((stream, chunk) => this.#receive(stream, chunk))
+    this.#scanAfter(scanMsMin)
+    this.exited = sandboxed.released.then(async exit => {
+      clearTimeout(this.#timer)
+      if (options.hasLastScan) await this.#scanning
+      if (options.hasLastScan) await this.#scan()
+      // A scan that is under way still uses the workspace's descriptor.
+      void Promise.resolve(this.#scanning).then(() => workspace.remove())
+      return exit
+    })
+  }
+
+  get pid(): number {
+    return this.sandboxed.child.pid
+  }
+
+  /** SIGTERM to all its processes, then SIGKILL after `graceMs`. */
+  async stop(graceMs: number): Promise<void> {
+    await this.sandboxed.stop(graceMs)
+    await this.exited
+  }
+
+  /** The last of what it wrote to both streams. */
+  output(): string {
+    return Bun.stripANSI(this.#tail.toString()).trim()
+  }
+
+  /** Adds a line of fnd's own to its output. */
+  note(text: string): void {
+    void this.#receive('stderr', Buffer.from(`fnd: ${text}\n`))
+  }
+
+  /** The error for a start that ended with its exit. */
+  async exitError(): Promise<FndError> {
+    const { code, signal, outOfMemory } = await this.exited
+    const status = signal ?? `exit code ${code}`
+    const more = code === null ? {} : { exit_code: code }
+    if (outOfMemory) return this.error('out-of-memory', 'out of memory', more)
+    if (this.#isOverDisk || /ENOSPC|No space left/.test(this.output())) {
+      return this.error('disk-full', `it wrote more than ${this.#options.diskMb} MiB`, more)
+    }
+    return this.error(code === 127 ? 'command-not-found' : 'exit', status, more)
+  }
+
+  error(cause: StartFailure['cause'], why: string, more: Partial<StartFailure> = {}): FndError {
+    const output = this.output()
+    const isLate = ['not-listening', 'other-port', 'no-response'].includes(cause)
+    return new FndError(isLate ? 'init-timeout' : 'init-failed', {
+      detail: output === '' ? why : `${why}: ${output}`,
+      failure: { cause, reason: why, output, ...more },
+    })
+  }
+
+  #receive(...[stream, chunk]: Parameters<OutputReceiver>): void | Promise<void> {
+    this.#tail = Buffer.concat([this.#tail, chunk.subarray(-tailBytesMax)]).subarray(-tailBytesMax)
+    return this.#options.onOutput(stream, chunk)
+  }
+
+  #scanAfter(ms: number): void {
+    const isNeeded = this.#options.isDiskPolled || this.#onData !== undefined
+    if (!isNeeded || this.sandboxed.child.hasExited) return
+    this.#timer = setTimeout(async () => {
+      const startMs = performance.now()
+      this.#scanning = this.#scan()
+      await this.#scanning
+      const restMs = Math.min(60_000, (performance.now() - startMs) * scanRestFactor)
+      this.#scanAfter(Math.max(scanMsMin, restMs))
+    }, ms)
+  }
+
+  async #scan(): Promise<void> {
+    const { diskMb, isDiskPolled } = this.#options
+    const { bytes, dataFile } = await findWritten(this.#dirs)
+    if (dataFile !== undefined) {
+      const path = dataFile.replace(/\p{Cc}/gu, '?')
+      if (this.#onData?.(path)) this.note(dataWarning(path))
+      this.#onData = undefined
+    }
+    if (!isDiskPolled || bytes <= diskMb * 2 ** 20 || this.sandboxed.child.hasExited) return
+    this.#isOverDisk = true
+    this.note(`stopping the instance, because it wrote more than ${diskMb} MiB; raise --disk`)
+    this.sandboxed.kill()
+  }
+}

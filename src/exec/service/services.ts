@@ -1,0 +1,242 @@
+/** Runs the commands of web services. The process driver loads this when it first needs it. */
+import { dirname, join } from 'node:path'
+import { FndError } from '../../base/errors.ts'
+import { defaultsOf, functionSettings } from '../../model/function-settings.ts'
+import type { ServiceManifest } from '../../model/service-manifest.ts'
+import type { FnSpec, Instance, OutputSink } from '../driver.ts'
+import { fitsNode, type HostNode, noNodeError } from '../host-node.ts'
+import { freePort } from '../process/binds.ts'
+import type { OutputReceiver } from '../process/child.ts'
+import type { Env } from '../process/environment.ts'
+import { isSystemError } from '../process/libc.ts'
+import type { Sandbox } from '../process/sandbox.ts'
+import type { ProcessSpec, SandboxedProcess } from '../process/sandboxed-process.ts'
+import { unbufferedEnv } from '../process/unbuffered.ts'
+import { nodeMounts, sandboxCommandsDir, serviceEnv, writeCommands } from './commands.ts'
+import { sandboxNodeDir } from './mounts.ts'
+import { ServiceProcess } from './service-process.ts'
+import { Web, type WebOptions } from './web.ts'
+import { type Workspace, type WorkspaceRequest, Workspaces } from './workspace.ts'
+
+export interface ServicesDeps {
+  readonly runDir: string
+  readonly sandbox: Sandbox
+  readonly hostNode: HostNode
+  readonly output: OutputSink
+  readonly pidsMax: number
+  readonly onOverlayRefused: (detail: string) => void
+  readonly copy: (image: string, target: string) => Promise<void>
+  readonly spawn: (spec: Omit<ProcessSpec, 'name'>) => Promise<SandboxedProcess>
+}
+
+export interface CommandOptions {
+  /** The instance id under which its output is logged. */
+  readonly id: string
+  /** These override the config. */
+  readonly env?: Env
+  readonly onOutput?: OutputReceiver
+}
+
+interface RunOptions extends CommandOptions {
+  readonly tools?: WorkspaceRequest['tools']
+  readonly hasLastScan?: boolean
+}
+
+interface BundleFiles {
+  readonly dir: string
+  readonly base?: string | undefined
+}
+
+type ServiceBundle = BundleFiles & { readonly manifest: ServiceManifest }
+
+/** What this node has learnt about one version of a function's code. */
+interface Memory {
+  readonly habit: WebOptions['habit']
+  dataFile?: string
+}
+
+const mib = 2 ** 20
+/** A service is several processes, each with the threads of its runtime. */
+const pidsFactor = 10
+/**
+ * Runs `$0`, and kills its process group when stdin ends. Without a pid namespace, the kernel would
+ * kill only the shell if fnd crashed.
+ */
+const withLifeline =
+  'exec 3<&0 </dev/null; (read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$0" sh 3<&-'
+const memoriesMax = 10_000
+const defaults = defaultsOf(functionSettings.service)
+
+export class Services {
+  readonly #deps: ServicesDeps
+  readonly #isNamespaced: boolean
+  readonly #commandsDir: string
+  readonly #workspaces: Workspaces
+  readonly #memories = new Map<string, Memory>()
+
+  constructor(deps: ServicesDeps) {
+    const { runDir, sandbox, copy } = deps
+    this.#deps = deps
+    this.#isNamespaced = sandbox.level === 'namespaces'
+    this.#commandsDir = this.#isNamespaced ? sandboxCommandsDir : join(runDir, 'commands')
+    writeCommands(join(runDir, 'commands'), this.#commandsDir, sandbox.fndPath)
+    this.#workspaces = new Workspaces(join(runDir, 'work'), this.#isNamespaced, copy)
+  }
+
+  /** Rejects with `FndError` or a system error. */
+  async startWeb(
+    spec: FnSpec,
+    bundle: ServiceBundle,
+    id: string,
+    signal: AbortSignal,
+  ): Promise<Instance> {
+    if (spec.network === 'none') {
+      throw new FndError('init-failed', { detail: 'a web service needs --network host' })
+    }
+    // A port in the config is remapped like any fixed one, so instances do not collide.
+    const fixed = Number(spec.env.PORT ?? bundle.manifest.env?.PORT)
+    const port = fixed || freePort()
+    const options = { id, env: { PORT: String(port) }, freePort: fixed ? undefined : port }
+    const process = await this.start(spec, bundle, 'web', options)
+    try {
+      return await this.serve(process, spec, { id, port, signal })
+    } catch (cause) {
+      await process.stop(0)
+      throw cause
+    }
+  }
+
+  /** Waits until the process serves HTTP. Rejects with `FndError`; the caller must then stop it. */
+  async serve(
+    process: ServiceProcess,
+    spec: FnSpec,
+    options: Pick<WebOptions, 'id' | 'port' | 'signal'>,
+  ): Promise<Instance> {
+    const { healthPath, startTimeoutS } = { ...defaults, ...spec.service }
+    const web = new Web(process, {
+      ...options,
+      habit: spec.isTrial ? {} : this.#memoryOf(spec).habit,
+      healthPath,
+      isTrial: spec.isTrial === true,
+      startTimeoutMs: startTimeoutS * 1000,
+      callTimeoutMs: spec.timeoutMs,
+    })
+    const instance = await web.start()
+    this.#workspaces.prepare(spec.image)
+    return instance
+  }
+
+  /** Starts the command of a process type. Rejects with `FndError` or a system error. */
+  async start(
+    spec: FnSpec,
+    bundle: ServiceBundle,
+    type: string,
+    { env, freePort, ...options }: CommandOptions & Pick<ProcessSpec, 'freePort'>,
+  ): Promise<ServiceProcess> {
+    const { manifest } = bundle
+    const { sandbox, runDir, pidsMax } = this.#deps
+    const command = Object.hasOwn(manifest.processes, type) ? manifest.processes[type] : undefined
+    if (command === undefined) {
+      const detail = `${spec.appName}/${spec.fnName} has no ${type} process`
+      throw new FndError('init-failed', { detail })
+    }
+    const node = spec.service?.runtime === 'node' ? await this.#findNode(manifest) : undefined
+    const mounted = node !== undefined && this.#isNamespaced ? nodeMounts(node) : undefined
+    const nodeDir = mounted ? `${sandboxNodeDir}/bin` : node && dirname(node)
+    const tools = { [sandboxCommandsDir]: join(runDir, 'commands'), ...mounted }
+    return this.run(spec, bundle, { ...options, tools, hasLastScan: type !== 'web' }, workspace => {
+      const cwd = join(workspace.root, manifest.cwd ?? '')
+      const own = serviceEnv({ workspace, cwd, commandsDir: this.#commandsDir, nodeDir })
+      return {
+        path: '/bin/sh',
+        argv: ['sh', '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],
+        hasLifeline: !this.#isNamespaced,
+        env: { ...own, ...unbufferedEnv(sandbox.rubyPath), ...manifest.env, ...spec.env, ...env },
+        cwd,
+        fnDir: undefined,
+        network: spec.network,
+        memoryBytesMax: spec.memoryMb * mib,
+        pidsMax: pidsMax * pidsFactor,
+        hasStdin: false,
+        needsInit: true,
+        isShell: true,
+        mayListen: spec.network === 'host',
+        freePort,
+      }
+    })
+  }
+
+  /** Starts a process in a workspace of its own. Rejects with `FndError` or a system error. */
+  async run(
+    spec: FnSpec,
+    { dir, base }: BundleFiles,
+    { id, onOutput, tools = {}, hasLastScan = false }: RunOptions,
+    specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,
+  ): Promise<ServiceProcess> {
+    const { output } = this.#deps
+    const { diskMb } = { ...defaults, ...spec.service }
+    const layers = base === undefined ? [dir] : [dir, base]
+    const request = { image: spec.image, layers, bytesMax: diskMb * mib, tools }
+    const { sandboxed, workspace } = await this.#spawnIn(request, specOf)
+    const memory = spec.isTrial ? undefined : this.#memoryOf(spec)
+    const onData = (path: string) => {
+      if (memory === undefined || memory.dataFile !== undefined) return false
+      memory.dataFile = path
+      return true
+    }
+    return new ServiceProcess(sandboxed, workspace, {
+      diskMb,
+      isDiskPolled: !this.#isNamespaced || !this.#workspaces.hasOverlay,
+      hasLastScan,
+      onData: memory && memory.dataFile === undefined ? onData : undefined,
+      onOutput: async (stream, chunk) => {
+        await Promise.all([output.output(id, stream, chunk), onOutput?.(stream, chunk)])
+      },
+    })
+  }
+
+  /** A file that looks like data, if the function's code has written one on this node. */
+  dataFileOf({ fnId, image }: FnSpec): string | undefined {
+    return this.#memories.get(`${fnId} ${image}`)?.dataFile
+  }
+
+  close(): Promise<void> {
+    return this.#workspaces.close()
+  }
+
+  #memoryOf({ fnId, image }: FnSpec): Memory {
+    const key = `${fnId} ${image}`
+    const memory = this.#memories.get(key) ?? { habit: {} }
+    this.#memories.set(key, memory)
+    const [oldest = ''] = this.#memories.keys()
+    if (this.#memories.size > memoriesMax) this.#memories.delete(oldest)
+    return memory
+  }
+
+  async #findNode({ engines }: ServiceManifest): Promise<string> {
+    const node = await this.#deps.hostNode.find()
+    if (node !== undefined && fitsNode(node.version, engines?.node)) return node.path
+    throw noNodeError(engines?.node, [node?.version])
+  }
+
+  /** Only trying shows whether the host allows an overlay. */
+  async #spawnIn(
+    request: WorkspaceRequest,
+    specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,
+  ): Promise<{ sandboxed: SandboxedProcess; workspace: Workspace }> {
+    const isOverlay = this.#workspaces.hasOverlay
+    const workspace = await this.#workspaces.create(request)
+    try {
+      const spec = { ...specOf(workspace), fnDir: undefined, mounts: workspace.mounts }
+      return { sandboxed: await this.#deps.spawn(spec), workspace }
+    } catch (cause) {
+      workspace.remove()
+      const isRefusal =
+        isSystemError(cause) && !/^(?:execve|chdir)|EAGAIN|ENOMEM|E[MN]FILE/.test(cause.message)
+      if (!isOverlay || !isRefusal) throw cause
+      this.#workspaces.hasOverlay = false
+      this.#deps.onOverlayRefused(cause.message)
+      return this.#spawnIn(request, specOf)
+    }
+  }
+}

@@ -1,0 +1,205 @@
+/** The `web` process as an instance: waits until it serves, and stops it when it no longer does. */
+import { FndError } from '../../base/errors.ts'
+import { Client } from '../../http/client/client.ts'
+import { PlainClient } from '../../http/client/plain.ts'
+import type { Instance } from '../driver.ts'
+import { isListening, listeningPorts } from '../process/binds.ts'
+import { sessionPids } from '../process/proc.ts'
+import { readIfRunning } from '../process/sandboxed-process.ts'
+import type { ServiceProcess } from './service-process.ts'
+
+export interface WebOptions {
+  readonly id: string
+  /** Its `$PORT`. */
+  readonly port: number
+  /** What earlier instances did. This one updates it. */
+  readonly habit: {
+    /** What they listened on; `'PORT'` for `$PORT`. */
+    port?: number | 'PORT'
+    /** False for a program that listens briefly to test its port, before it serves on it. */
+    bindsOnce?: boolean
+  }
+  readonly healthPath: string | undefined
+  /** Whether it must respond to a request even without a health path. */
+  readonly isTrial: boolean
+  readonly startTimeoutMs: number
+  readonly callTimeoutMs: number
+  readonly signal: AbortSignal
+}
+
+/** A server for metrics often starts before the one on `$PORT`. */
+const otherPortAfterMs = 1000
+const healthEveryMs = 5000
+const retryMs = 1000
+const failuresMax = 3
+const probeMsMax = 10_000
+const stopGraceMs = 10_000
+
+export class Web {
+  readonly #process: ServiceProcess
+  readonly #options: WebOptions
+  /** The port to which calls go; 0 until it listens. */
+  #target = 0
+  #otherSinceMs: number | undefined
+  #client: PlainClient | undefined
+  #timer: ReturnType<typeof setTimeout> | undefined
+  #isChecking = false
+  #isStopping = false
+
+  constructor(process: ServiceProcess, options: WebOptions) {
+    this.#process = process
+    this.#options = options
+  }
+
+  /** Rejects with `FndError`; the caller must then stop the process. */
+  async start(): Promise<Instance> {
+    const status = await this.#waitUntilReady()
+    const { sandboxed, pid, exited } = this.#process
+    const { id, port, habit, healthPath } = this.#options
+    sandboxed.markReady()
+    sandboxed.binds?.onBind((requested, actual) => {
+      if (requested !== port || actual === this.#target) return
+      habit.port = 'PORT'
+      this.#target = actual
+      this.#client?.retarget(actual)
+    })
+    if (healthPath !== undefined) this.#checkAfter(healthEveryMs)
+    void exited.then(() => this.#stopChecks())
+    return {
+      id,
+      pid,
+      exited,
+      isApp: true,
+      ...(status !== undefined && { status }),
+      connect: limits => {
+        this.#client = new PlainClient(this.#target, limits)
+        return this.#client
+      },
+      stop: graceMs => {
+        this.#stopChecks()
+        // A server that stops gracefully waits for its connections.
+        this.#client?.retarget(this.#target)
+        return this.#process.stop(graceMs === 0 ? 0 : stopGraceMs)
+      },
+      recheck: () => this.#checkAfter(0),
+      memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
+      cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
+    }
+  }
+
+  /** Returns the status of the response, if it sent a request. */
+  async #waitUntilReady(): Promise<number | undefined> {
+    const { healthPath, isTrial, habit, signal, startTimeoutMs } = this.#options
+    const { child, binds } = this.#process.sandboxed
+    const deadlineMs = performance.now() + startTimeoutMs
+    const mustRespond = healthPath !== undefined || isTrial
+    let status: number | undefined
+    for (;;) {
+      const port = this.#findPort()
+      if (port !== undefined) {
+        this.#target = port
+        if (!mustRespond && habit.bindsOnce) return undefined
+        status = (await this.#probe(deadlineMs - performance.now(), signal)) ?? status
+        if (this.#passes(status)) {
+          habit.bindsOnce = binds?.countOf(port) === 1
+          return status
+        }
+      }
+      if (child.hasExited) throw await this.#process.exitError()
+      if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
+      if (performance.now() >= deadlineMs) throw this.#timeoutError(status)
+      await Bun.sleep(port !== undefined ? 100 : binds?.hasMissed === false ? 2 : 20)
+    }
+  }
+
+  #findPort(): number | undefined {
+    const { port, habit } = this.#options
+    const { pid, sandboxed } = this.#process
+    const bound = sandboxed.binds?.bound() ?? new Map<number, number>()
+    if (sandboxed.binds?.hasMissed !== false && !bound.has(port)) {
+      // The port was not remapped, so another process may be the one that listens on it.
+      const isOwn = isListening(pid, port) && listeningPorts(sessionPids(pid)).includes(port)
+      if (isOwn) return port
+    }
+    const requested = habit.port === 'PORT' ? [port] : [port, habit.port ?? 0, ...bound.keys()]
+    const found = requested.find(one => bound.has(one) && isListening(pid, bound.get(one) ?? 0))
+    if (found === undefined) return undefined
+    if (found !== port && found !== habit.port) {
+      this.#otherSinceMs ??= performance.now()
+      if (performance.now() - this.#otherSinceMs < otherPortAfterMs) return undefined
+    }
+    habit.port = found === port ? 'PORT' : found
+    return bound.get(found)
+  }
+
+  #timeoutError(status: number | undefined): FndError {
+    const process = this.#process
+    const { healthPath = '/', startTimeoutMs } = this.#options
+    const within = `within ${startTimeoutMs / 1000} s`
+    if (process.sandboxed.outOfMemoryKills() > 0) {
+      return process.error('out-of-memory', 'out of memory')
+    }
+    if (status !== undefined) {
+      return process.error('unhealthy', `GET ${healthPath} responds with ${status}`, { status })
+    }
+    if (this.#target !== 0) {
+      return process.error('no-response', `no HTTP response to GET ${healthPath} ${within}`)
+    }
+    const [other] = listeningPorts(sessionPids(process.pid))
+    return other === undefined
+      ? process.error('not-listening', `it did not listen on $PORT ${within}`)
+      : process.error('other-port', `it listens on port ${other} instead of $PORT`)
+  }
+
+  #passes(status: number | undefined): boolean {
+    return status !== undefined && (this.#options.healthPath === undefined || status < 300)
+  }
+
+  /** The status of a response, or undefined if there is none in time. */
+  async #probe(timeoutMs: number, signal?: AbortSignal): Promise<number | undefined> {
+    const client = new Client(this.#target, { headBytesMax: 64 * 1024, bodyBytesMax: 0 })
+    const { promise, resolve } = Promise.withResolvers<number | undefined>()
+    const giveUp = () => resolve(undefined)
+    const timer = setTimeout(giveUp, timeoutMs)
+    signal?.addEventListener('abort', giveUp)
+    const path = this.#options.healthPath ?? '/'
+    client.exchange(
+      `GET ${path} HTTP/1.1\r\nhost: localhost\r\nuser-agent: fnd-check\r\naccept: */*\r\n`,
+      { body: null, method: 'GET' },
+      { onResponse: ({ status }) => resolve(status), onExchangeFinished: giveUp },
+    )
+    const status = await promise
+    clearTimeout(timer)
+    signal?.removeEventListener('abort', giveUp)
+    client.close()
+    return status
+  }
+
+  #checkAfter(ms: number): void {
+    if (this.#isChecking || this.#isStopping) return
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => void this.#check(), ms)
+  }
+
+  async #check(): Promise<void> {
+    const { healthPath, callTimeoutMs } = this.#options
+    this.#isChecking = true
+    for (let failures = 1; !this.#isStopping; failures++) {
+      const status = await this.#probe(Math.min(probeMsMax, callTimeoutMs))
+      if (this.#passes(status) || this.#isStopping) break
+      if (failures === failuresMax) {
+        const result = status === undefined ? 'no response' : `status ${status}`
+        this.#process.note(`replacing the instance: GET ${healthPath ?? '/'} got ${result}`)
+        return this.#process.stop(retryMs)
+      }
+      await Bun.sleep(retryMs)
+    }
+    this.#isChecking = false
+    if (healthPath !== undefined) this.#checkAfter(healthEveryMs)
+  }
+
+  #stopChecks(): void {
+    this.#isStopping = true
+    clearTimeout(this.#timer)
+  }
+}

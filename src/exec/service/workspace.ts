@@ -1,0 +1,128 @@
+/** The throwaway directories of instances: an overlay on the bundle if possible, or else a copy. */
+import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { isSystemError } from '../process/libc.ts'
+import type { Mounts } from '../process/sandbox.ts'
+import { Copies, openToAll } from './copies.ts'
+import { overlayMounts, sandboxHome, sandboxMounts, scratchDir } from './mounts.ts'
+import type { WritableDir } from './written.ts'
+
+export interface WorkspaceRequest {
+  readonly image: string
+  /** The bundle's directories, top first. */
+  readonly layers: readonly string[]
+  readonly bytesMax: number
+  readonly tools: Readonly<Record<string, string>>
+}
+
+/** `root`, `home` and `tmp` are paths as the instance sees them. */
+export interface Workspace {
+  readonly root: string
+  readonly home: string
+  readonly tmp: string
+  readonly mounts: Mounts | undefined
+  /** Where fnd finds what the process writes. Called once, when it has started. */
+  open(pid: number): readonly WritableDir[]
+  remove(): void
+}
+
+export class Workspaces {
+  readonly #dir: string
+  readonly #isNamespaced: boolean
+  readonly #copies: Copies
+  #count = 0
+  /** Cleared when the host refuses one. */
+  hasOverlay = true
+
+  constructor(
+    dir: string,
+    isNamespaced: boolean,
+    copy: (image: string, target: string) => Promise<void>,
+  ) {
+    mkdirSync(dir, { mode: 0o700, recursive: true })
+    this.#dir = dir
+    this.#isNamespaced = isNamespaced
+    this.#copies = new Copies(dir, async (image, target) => {
+      await copy(image, target)
+      if (isNamespaced) await openToAll(target)
+    })
+  }
+
+  /** Rejects with `FndError` or a system error. */
+  async create(request: WorkspaceRequest): Promise<Workspace> {
+    this.#count += 1
+    const dir = join(this.#dir, String(this.#count))
+    const isOverlay = this.hasOverlay
+    if (this.#isNamespaced && isOverlay) return inSandbox(request, undefined, () => undefined)
+    const remove = () => this.#copies.remove(dir)
+    try {
+      for (const name of ['home', 'tmp', ...(isOverlay ? ['app', 'upper', 'work'] : [])]) {
+        mkdirSync(join(dir, name), { recursive: true })
+      }
+      const copy = isOverlay ? undefined : await this.#takeCopy(request.image, join(dir, 'app'))
+      return (this.#isNamespaced ? inSandbox : onHost(dir))(request, copy, remove)
+    } catch (cause) {
+      remove()
+      throw cause
+    }
+  }
+
+  /** Lets the next instance start without waiting for its copy. */
+  prepare(image: string): void {
+    if (!this.hasOverlay) this.#copies.prepare(image)
+  }
+
+  close(): Promise<void> {
+    return this.#copies.close()
+  }
+
+  async #takeCopy(image: string, path: string): Promise<WritableDir> {
+    renameSync(await this.#copies.take(image), path)
+    const sinceMs = statSync(path).ctimeMs
+    // File times advance in ticks of up to 10 ms, and the instance's must be later.
+    await Bun.sleep(10)
+    return { path, label: '', sinceMs }
+  }
+}
+
+function inSandbox(
+  request: WorkspaceRequest,
+  copy: WritableDir | undefined,
+  remove: () => void,
+): Workspace {
+  let fd: number | undefined
+  const project = copy === undefined ? { layers: request.layers } : { copy: copy.path }
+  return {
+    root: '/fn',
+    home: sandboxHome,
+    tmp: '/tmp',
+    mounts: sandboxMounts({ ...request, project }),
+    open(pid) {
+      try {
+        fd = openSync(`/proc/${pid}/root${scratchDir}`, 'r')
+      } catch (cause) {
+        if (!isSystemError(cause)) throw cause
+        // The process has exited already.
+        return []
+      }
+      const at = (name: string, label: string) => ({ path: `/proc/self/fd/${fd}/${name}`, label })
+      return [copy ?? at('upper', ''), at('home', '~/'), at('var', '/var/')]
+    },
+    remove() {
+      if (fd !== undefined) closeSync(fd)
+      remove()
+    },
+  }
+}
+
+function onHost(dir: string): typeof inSandbox {
+  const at = (name: string, label: string) => ({ path: join(dir, name), label })
+  return ({ layers }, copy, remove) => ({
+    root: join(dir, 'app'),
+    home: join(dir, 'home'),
+    tmp: join(dir, 'tmp'),
+    mounts: copy === undefined ? overlayMounts(layers, dir) : undefined,
+    open: () => [copy ?? at('upper', ''), at('home', '~/'), at('tmp', '/tmp/')],
+    remove,
+  })
+}

@@ -1,0 +1,139 @@
+/**
+ * The caller's address, scheme and host: from the connection, or from the headers of trusted
+ * proxies (RFC 7239 and X-Forwarded-*). Pure.
+ */
+import type { HttpRequest } from '../http/server/request.ts'
+
+export const forwardedNames = [
+  'x-forwarded-for',
+  'x-forwarded-proto',
+  'x-forwarded-host',
+  'forwarded',
+] as const
+
+/** The forwarding headers of a request, as received. */
+export type ForwardedHeaders = { readonly [name in (typeof forwardedNames)[number]]?: string }
+
+/** Determines the client behind a request. */
+export class Callers {
+  /** Whether a request without forwarding headers has exactly the URL that the client used. */
+  readonly isPlain: boolean
+  /** Whether a call by id may name the URL that the function sees, as Fn allows. */
+  readonly mayChooseUrl: boolean
+  readonly #rules: CallerRules
+  readonly #peerOf: (request: HttpRequest) => string
+
+  constructor(rules: CallerRules, peerOf: (request: HttpRequest) => string) {
+    this.isPlain = rules.isTls !== true && !/^https:/i.test(rules.publicUrl)
+    this.mayChooseUrl =
+      rules.isProxy === undefined || rules.proxyHeaders.includes('fn-http-request-url')
+    this.#rules = rules
+    this.#peerOf = peerOf
+  }
+
+  /** The peer address of the connection. */
+  addressOf(request: HttpRequest): string {
+    const peer = this.#peerOf(request)
+    return peer.includes(':') ? bareAddress(peer) : peer
+  }
+
+  /** `host` is that of the request's URL. */
+  of(request: HttpRequest, host: string, received: ForwardedHeaders = {}): Caller {
+    return callerFrom(received, this.addressOf(request), host, this.#rules)
+  }
+}
+
+export interface CallerRules {
+  /** Whether an address is a trusted proxy. Undefined if none is configured. */
+  readonly isProxy: ((address: string) => boolean) | undefined
+  /** The lower-case names of the headers that proxies write; any other may be the client's. */
+  readonly proxyHeaders: readonly string[]
+  /** The server's public URL, or `''`. */
+  readonly publicUrl: string
+  /** Whether the listener itself terminates TLS. */
+  readonly isTls?: boolean
+}
+
+/** The caller, as the function sees it. */
+export interface Caller {
+  /** Scheme and host are those of the URL that the caller used. */
+  readonly scheme: string
+  readonly host: string
+  readonly headers: ForwardedHeaders
+}
+
+/** `peer` is the remote address of the connection, and `host` is the request's `Host`. */
+export function callerFrom(
+  received: ForwardedHeaders,
+  peer: string,
+  host: string,
+  { isProxy, proxyHeaders, publicUrl, isTls }: CallerRules,
+): Caller {
+  const isPublic = publicUrl.toLowerCase() === `https://${host.toLowerCase()}`
+  const scheme = isTls === true || isPublic ? 'https' : 'http'
+  const own = { 'x-forwarded-proto': scheme, 'x-forwarded-host': host }
+  if (isProxy === undefined) {
+    // No header is trusted, but earlier addresses are passed on, as between proxies.
+    const before = received['x-forwarded-for']
+    const addresses = before === undefined ? peer : `${before}, ${peer}`
+    return { scheme, host, headers: { ...own, ...received, 'x-forwarded-for': addresses } }
+  }
+  if (!isProxy(peer)) return { scheme, host, headers: { ...own, 'x-forwarded-for': peer } }
+  const trusted = (name: keyof ForwardedHeaders) =>
+    proxyHeaders.includes(name) ? received[name]?.split(',') : undefined
+  return callerBehind(trusted, peer, { scheme, host }, isProxy)
+}
+
+/** `trusted` returns the comma-separated values of a header, if the proxies write that header. */
+function callerBehind(
+  trusted: (name: keyof ForwardedHeaders) => string[] | undefined,
+  peer: string,
+  own: { readonly scheme: string; readonly host: string },
+  isProxy: (address: string) => boolean,
+): Caller {
+  const elements = trusted('forwarded')
+  const listed = trusted('x-forwarded-for') ?? elements?.map(one => elementOf(one).for ?? 'unknown')
+  const chain = [...(listed ?? []).map(bareAddress), peer]
+  // The last address that is not a proxy is the caller. Earlier ones are the caller's own claims.
+  const caller = chain.findLastIndex(address => !isProxy(address))
+  const addresses = chain.slice(Math.max(caller, 0))
+  // Each proxy appends at most one value to a header, so earlier values are the caller's too.
+  const fromProxies = -Math.max(addresses.length - 1, 1)
+  const forwarded = elements?.slice(fromProxies)
+  const outermost = elementOf(forwarded?.[0] ?? '')
+  const proto = trusted('x-forwarded-proto')?.slice(fromProxies)[0]?.trim() ?? outermost.proto ?? ''
+  const name = trusted('x-forwarded-host')?.slice(fromProxies)[0]?.trim() ?? outermost.host ?? ''
+  const scheme = /^https?$/i.test(proto) ? proto.toLowerCase() : own.scheme
+  const host = /^([\w.-]+|\[[\da-f:.]+\])(:\d{1,5})?$/i.test(name) ? name : own.host
+  const headers = {
+    'x-forwarded-for': addresses.join(', '),
+    'x-forwarded-proto': scheme,
+    'x-forwarded-host': host,
+    ...(forwarded === undefined ? {} : { forwarded: forwarded.join().trim() }),
+  }
+  return { scheme, host, headers }
+}
+
+interface ForwardedElement {
+  readonly for?: string
+  readonly proto?: string
+  readonly host?: string
+}
+
+/** Parses one element of `Forwarded`, such as `for="[2001:db8::1]:4711";proto=https`. */
+function elementOf(text: string): ForwardedElement {
+  if (text === '') return {}
+  const pairs = text.split(';').map(pair => {
+    const equals = pair.indexOf('=')
+    const value = pair.slice(equals + 1).trim()
+    return [pair.slice(0, equals).trim().toLowerCase(), value.replace(/^"(.*)"$/, '$1')]
+  })
+  return Object.fromEntries(pairs) as ForwardedElement
+}
+
+/** An address without port, brackets or the prefix of IPv4-mapped IPv6. */
+export function bareAddress(text: string): string {
+  const address = text.trim()
+  const match = /^\[([^\]]+)\](?::\d+)?$|^(\d+\.\d+\.\d+\.\d+):\d+$/.exec(address)
+  return (match?.[1] ?? match?.[2] ?? address).replace(/^::ffff:(?=\d+\.)/i, '')
+}

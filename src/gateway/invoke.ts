@@ -1,0 +1,104 @@
+/** POST /invoke/:fn_id: calls by id. The headers of http-stream are passed through unchanged. */
+
+import { Elysia, t } from 'elysia'
+import { FndError } from '../base/errors.ts'
+import type { FinishedCall } from '../exec/active-call.ts'
+import type { FnResponse } from '../http/client/exchange.ts'
+import { connectionOptionsIn, isHopByHop } from '../http/headers.ts'
+import type { HttpRequest } from '../http/server/request.ts'
+import type { AnyResponse } from '../http/server/response.ts'
+import type { FnRoute, Routes } from '../store/state/state.ts'
+import {
+  type CallPlan,
+  type CallRoute,
+  type CallRouteDeps,
+  handleCall,
+  handleRoutedCall,
+  type RouteCounter,
+} from './call-handler.ts'
+import { type FastPath, pathStart } from './fast-path.ts'
+import { checkInvokeKey } from './invoke-key.ts'
+import { IncomingHead } from './request-headers.ts'
+import { responseFrom } from './response-body.ts'
+import { CallResponseHeaders, type HeaderPairs } from './response-headers.ts'
+import { type VersionAt, withoutVersion } from './version-url.ts'
+
+export interface GatewayDeps extends CallRouteDeps<FnRoute> {
+  readonly routes: Routes
+  readonly versionAt: VersionAt
+  readonly counterOf: (method: string, path: string) => RouteCounter
+}
+
+export function invokeApi(deps: GatewayDeps) {
+  const counter = deps.counterOf('POST', '/invoke/:fn_id')
+  return new Elysia({ name: 'invoke' }).post(
+    '/invoke/:fn_id',
+    ({ request, params }) => handleRoutedCall(callRoute, deps, counter, request, params.fn_id),
+    {
+      parse: 'none',
+      params: t.Object({ fn_id: t.String() }),
+      detail: {
+        tags: ['Invocation'],
+        summary: 'Call a function by its id',
+        description: 'The function receives the body and headers. Its response is streamed back.',
+      },
+    },
+  )
+}
+
+const prefix = '/invoke/'
+
+export function invokeFastPath(deps: GatewayDeps): FastPath {
+  const counter = deps.counterOf('POST', '/invoke/:fn_id')
+  return request => {
+    const { url } = request
+    const at = pathStart(url)
+    if (request.method !== 'POST' || !url.startsWith(prefix, at)) return undefined
+    // A query, an escape or another slash matches no function id, and is left to the router.
+    const fnId = url.slice(at + prefix.length)
+    if (deps.routes.fnById(fnId) === undefined) return undefined
+    return handleCall(callRoute, deps, counter, request, fnId)
+  }
+}
+
+function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<FnRoute> {
+  const current = deps.routes.fnById(withoutVersion(fnId))
+  if (current === undefined) throw new FndError('fn-not-found')
+  const route = deps.versionAt(current, fnId)
+  checkInvokeKey(route, request.headers)
+  const head = new IncomingHead(request.headers)
+  if (!deps.callers.mayChooseUrl) head.dropClaimedUrl()
+  if (head.forwarded !== undefined) {
+    const host = request.headers.get('host') ?? ''
+    head.forward(deps.callers.of(request, host, head.forwarded).headers)
+  }
+  return { route, head, trigger: undefined }
+}
+
+function respond(call: FinishedCall, fnResponse: FnResponse, method: string): AnyResponse {
+  let own = headerCache.get(fnResponse.headers)
+  if (own === undefined) {
+    own = new CallResponseHeaders(passedHeaders(fnResponse.headers))
+    headerCache.set(fnResponse.headers, own)
+  }
+  return responseFrom(fnResponse, method, { status: 200, lines: own.of(call, fnResponse) })
+}
+
+/** Most responses of a function share one header array, so its conversion is cached. */
+const headerCache = new WeakMap<readonly string[], CallResponseHeaders>()
+
+/** The function's response headers, except hop-by-hop headers and those that fnd sets. */
+function passedHeaders(from: readonly string[]): HeaderPairs {
+  const to: HeaderPairs = []
+  const ofConnection = connectionOptionsIn(from, 'connection')
+  for (let i = 0; i < from.length; i += 2) {
+    const name = from[i] ?? ''
+    const lower = name.toLowerCase()
+    if (isHopByHop(lower) || lower === 'content-length' || lower === 'date') continue
+    if (lower === 'fn-call-id' || ofConnection.includes(lower)) continue
+    to.push([name, from[i + 1] ?? ''])
+  }
+  return to
+}
+
+const callRoute: CallRoute<FnRoute, GatewayDeps> = { plan, respond }

@@ -1,0 +1,110 @@
+/** Sorts a caller's headers into those that fnd acts on and those that the function gets. */
+import { connectionOptions, hopByHopNames } from '../http/headers.ts'
+import type { HeaderReader } from '../http/server/request.ts'
+import { type ForwardedHeaders, forwardedNames } from './forwarded.ts'
+
+type Special = 'forwarded' | 'te' | 'length' | 'coding' | 'kind' | 'hop' | 'explain'
+
+const special: ReadonlyMap<string, Special> = new Map([
+  ...hopByHopNames.map(name => [name, 'hop'] as const),
+  ...forwardedNames.map(name => [name, 'forwarded'] as const),
+  ['te', 'te'],
+  ['fn-invoke-type', 'kind'],
+  ['content-length', 'length'],
+  ['transfer-encoding', 'coding'],
+  ['fnd-explain', 'explain'],
+])
+
+/**
+ * Headers that only fnd may send to a function. The contract's prefix is removed on the way to the
+ * function, and CGI-style servers read `_` as `-`, so those spellings are reserved too.
+ */
+const reserved = new RegExp(
+  `^(?:fn-http-h-)*(?:${[
+    'fnd-(?:attempt|schedule|scheduled-at|source-.*|params|prefix|ticket|url)',
+    'fn-(?:call-id|deadline)',
+    'x-forwarded-prefix',
+    ...forwardedNames,
+  ].join('|')})$`.replaceAll('-', '[-_]'),
+)
+
+function isReserved(name: string): boolean {
+  // This runs for every header of every call, and the first letter rules most of them out.
+  return (name[0] === 'f' || name[0] === 'x') && reserved.test(name)
+}
+
+export class IncomingHead {
+  /** The headers for the function: lower-case name and value alternate. */
+  readonly fields: string[] = []
+  /** Declared length of the body. */
+  length: number | undefined
+  isChunked = false
+  /** The call goes to the queue. */
+  isDetached = false
+  /** `Fnd-Explain` requests a header that says where the call ran, and why. */
+  isExplained = false
+  /** The forwarding headers as received; they are not in `fields`. */
+  forwarded: ForwardedHeaders | undefined
+
+  constructor(headers: HeaderReader) {
+    const ofConnection = connectionOptions(headers.get('connection'))
+    headers.forEach((value, name) => {
+      if (!ofConnection.includes(name) && this.#read(name, value)) this.fields.push(name, value)
+    })
+  }
+
+  /** Adds the forwarding headers that the function receives. */
+  forward(headers: ForwardedHeaders): void {
+    for (const name of forwardedNames) {
+      const value = headers[name]
+      if (value !== undefined) this.fields.push(name, value)
+    }
+  }
+
+  /** Removes the headers by which a call by id names the URL and host that the function sees. */
+  dropClaimedUrl(): void {
+    for (let at = this.fields.length - 2; at >= 0; at -= 2) {
+      const name = this.fields[at]
+      if (name === 'fn-http-request-url' || name === 'fn-http-h-host') this.fields.splice(at, 2)
+    }
+  }
+
+  /** Returns whether the header is passed to the function. */
+  #read(name: string, value: string): boolean {
+    switch (special.get(name)) {
+      case undefined:
+        return !isReserved(name)
+      case 'length':
+        this.length = Number(value)
+        return true
+      case 'kind':
+        this.isDetached = value.toLowerCase() === 'detached'
+        return true
+      case 'te':
+        return value === 'trailers'
+      case 'coding':
+        this.isChunked = true
+        return false
+      case 'forwarded':
+        this.forwarded = { ...this.forwarded, [name]: value }
+        return false
+      case 'explain':
+        this.isExplained = value !== '0'
+        return false
+      case 'hop':
+        return false
+    }
+  }
+}
+
+/** Without a trigger's prefix, the caller's values could be mistaken for fnd's own. */
+const setByFnd: ReadonlySet<string | undefined> = new Set(['host', 'expect', 'content-length'])
+
+/** The header lines of a call by id. */
+export function invokeLines({ fields }: IncomingHead): string {
+  let lines = ''
+  for (let at = 0; at < fields.length; at += 2) {
+    if (!setByFnd.has(fields[at])) lines += `${fields[at]}: ${fields[at + 1]}\r\n`
+  }
+  return lines
+}

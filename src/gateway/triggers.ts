@@ -1,0 +1,200 @@
+/** ANY /t/:app/*source: calls through HTTP triggers. */
+
+import { Elysia, t } from 'elysia'
+import { FndError } from '../base/errors.ts'
+import type { FinishedCall } from '../exec/active-call.ts'
+import type { FnResponse } from '../http/client/exchange.ts'
+import { errorResponse } from '../http/error-response.ts'
+import { connectionOptionsIn, isHopByHop, untypedHeader } from '../http/headers.ts'
+import type { HttpRequest } from '../http/server/request.ts'
+import type { AnyResponse } from '../http/server/response.ts'
+import { decodeSegment } from '../model/patterns.ts'
+import { asyncSetting } from '../model/retry-policy.ts'
+import type { FnRoute, FoundRoute } from '../store/state/state.ts'
+import { type CallPlan, type CallRoute, handleCall, handleRoutedCall } from './call-handler.ts'
+import { type FastPath, pathStart } from './fast-path.ts'
+import type { GatewayDeps } from './invoke.ts'
+import { checkInvokeKey } from './invoke-key.ts'
+import { IncomingHead } from './request-headers.ts'
+import { responseFrom } from './response-body.ts'
+import { CallResponseHeaders, callHeaders, type HeaderPairs } from './response-headers.ts'
+import { withoutVersion } from './version-url.ts'
+
+const detail = {
+  tags: ['Invocation'],
+  summary: 'Call a function through its HTTP trigger',
+  description:
+    'The function receives the method, URL and headers as `Fn-Http-*`, and sets the status.',
+}
+
+export function triggerCallsApi(deps: GatewayDeps) {
+  // Clients choose the method, so all methods share one counter.
+  const counter = deps.counterOf('any', '/t/:app/*source')
+  return new Elysia({ name: 'gateway' })
+    .all(
+      '/t/:app',
+      ({ request, params }) => handleRoutedCall(callRoute, deps, counter, request, params.app),
+      {
+        parse: 'none',
+        params: t.Object({ app: t.String() }),
+        detail,
+      },
+    )
+    .all(
+      '/t/:app/*',
+      ({ request, params }) => handleRoutedCall(callRoute, deps, counter, request, params.app),
+      {
+        parse: 'none',
+        params: t.Object({ app: t.String(), '*': t.String() }),
+        detail,
+      },
+    )
+}
+
+const prefix = '/t/'
+
+export function triggerFastPath(deps: GatewayDeps): FastPath {
+  const counter = deps.counterOf('any', '/t/:app/*source')
+  return request => {
+    const { url } = request
+    const at = pathStart(url)
+    if (!url.startsWith(prefix, at)) return undefined
+    const from = at + prefix.length
+    const end = url.indexOf('/', from)
+    // An escape or a query matches no app name. An empty source is left to the router.
+    const app = url.slice(from, end)
+    if (end === -1 || end + 1 === url.length || url[end + 1] === '?') return undefined
+    if (deps.routes.appByName(app) === undefined) return undefined
+    return handleCall(callRoute, deps, counter, request, app)
+  }
+}
+
+function plan(deps: GatewayDeps, request: HttpRequest, appParam: string): CallPlan<FnRoute> {
+  const { url } = request
+  const name = decodeSegment(appParam)
+  const app = deps.routes.appByName(withoutVersion(name))
+  if (app === undefined) throw new FndError('app-not-found')
+  const start = pathStart(url)
+  const appEnd = url.indexOf('/', start + prefix.length)
+  const query = url.indexOf('?', start)
+  const end = query === -1 ? url.length : query
+  const sourceStart = appEnd === -1 ? end : Math.min(appEnd, end)
+  const source = url.slice(sourceStart, end) || '/'
+  const route = deps.routes.fnBySource(app, decodeSegment(source))
+  const found =
+    route === undefined
+      ? deps.routes.fnByPath(app, request.method, source)
+      : { route, prefix: undefined, parameters: '' }
+  if (found === undefined) throw new FndError('trigger-not-found')
+  const version = deps.versionAt(found.route, name)
+  const chosen = version === found.route ? found : { ...found, route: version }
+  return planTriggerCall(deps, request, chosen, url.slice(start, sourceStart))
+}
+
+/** `basePath` is the part of the path before the part that matched the trigger's source. */
+export function planTriggerCall(
+  { callers }: GatewayDeps,
+  request: HttpRequest,
+  found: FoundRoute,
+  basePath: string,
+): CallPlan<FnRoute> {
+  const { route, parameters } = found
+  const { method, headers } = request
+  checkInvokeKey(route, headers)
+  const head = new IncomingHead(headers)
+  // A browser needs the function's own response to its preflight.
+  head.isDetached ||=
+    route.fn.annotations[asyncSetting] === 'true' &&
+    !(method === 'OPTIONS' && headers.has('access-control-request-method'))
+  let { url } = request
+  if (head.forwarded === undefined && callers.isPlain) {
+    head.fields.push('x-forwarded-for', callers.addressOf(request))
+  } else {
+    const path = pathStart(url)
+    const caller = callers.of(request, url.slice(url.indexOf('://') + 3, path), head.forwarded)
+    head.forward(caller.headers)
+    url = `${caller.scheme}://${caller.host}${url.slice(path)}`
+  }
+  const prefix = found.prefix === undefined ? undefined : basePath + found.prefix
+  return { route, head, trigger: { method, url, prefix, parameters, fields: head.fields } }
+}
+
+/** Headers that fnd sets on each response. A second value would contradict the first. */
+const notFromFunction: ReadonlySet<string> = new Set([
+  'content-length',
+  'content-type',
+  'date',
+  'fn-call-id',
+])
+
+/** The status and headers of a function's response, as the caller of a trigger receives them. */
+interface TriggerResponseHead {
+  readonly status: number
+  readonly headers: CallResponseHeaders
+  /** The declared length of the body that a response to HEAD omits. */
+  readonly declaredLength: number | undefined
+}
+
+/** Most responses of a function share one header array, so its conversion is cached. */
+const headCache = new WeakMap<readonly string[], TriggerResponseHead>()
+
+/**
+ * Only the content type and the Fn-Http-H- headers are passed to the caller. fnd's own worker
+ * cannot repeat any header except a plain Set-Cookie, so that header is accepted too, but only from
+ * that worker.
+ */
+function parseResponseHead(fnResponse: readonly string[]): TriggerResponseHead {
+  const headers: HeaderPairs = []
+  const cookies: HeaderPairs = []
+  const ofConnection = connectionOptionsIn(fnResponse, 'fn-http-h-connection')
+  let isOwnWorker = false
+  let status = 200
+  let declaredLength: number | undefined
+  for (let i = 0; i < fnResponse.length; i += 2) {
+    const name = fnResponse[i] ?? ''
+    const value = fnResponse[i + 1] ?? ''
+    const lower = name.toLowerCase()
+    if (lower === 'content-type' && value !== '') headers.push([name, value])
+    else if (lower === untypedHeader) headers.push([name, value])
+    else if (lower === 'fn-http-status') status = Number(value)
+    else if (lower.length > 10 && lower.startsWith('fn-http-h-')) {
+      const own = lower.slice(10)
+      if (own === 'content-length' && /^\d{1,15}$/.test(value)) declaredLength = Number(value)
+      if (notFromFunction.has(own) || isHopByHop(own) || ofConnection.includes(own)) continue
+      headers.push([name.slice(10), value])
+    } else if (lower === 'set-cookie') cookies.push([name, value])
+    else if (lower === 'fn-fdk-version') isOwnWorker = value.startsWith('fnd/')
+  }
+  if (isOwnWorker) headers.push(...cookies)
+  return {
+    status: status > 0 ? status : 200,
+    headers: new CallResponseHeaders(headers),
+    declaredLength,
+  }
+}
+
+export function respondToTrigger(
+  call: FinishedCall,
+  fnResponse: FnResponse,
+  method: string,
+): AnyResponse {
+  let responseHead = headCache.get(fnResponse.headers)
+  if (responseHead === undefined) {
+    responseHead = parseResponseHead(fnResponse.headers)
+    headCache.set(fnResponse.headers, responseHead)
+  }
+  const { status } = responseHead
+  // The status of the function's own response is 101 for an accepted WebSocket, and otherwise 200.
+  if (!Number.isInteger(status) || status < fnResponse.status || status > 599) {
+    if (fnResponse.body instanceof ReadableStream) void fnResponse.body.cancel()
+    return errorResponse(new FndError('function-response-invalid'), { headers: callHeaders(call) })
+  }
+  const lines = responseHead.headers.of(call, fnResponse)
+  return responseFrom(fnResponse, method, {
+    status,
+    lines,
+    declaredLength: responseHead.declaredLength,
+  })
+}
+
+const callRoute: CallRoute<FnRoute, GatewayDeps> = { plan, respond: respondToTrigger }

@@ -1,0 +1,143 @@
+/**
+ * Clients for functions that are ordinary HTTP servers. An http-stream call (`POST /call`,
+ * `Fn-Http-…`) is translated to the caller's own request, and the response is translated back, so
+ * that the rest of fnd handles only one protocol.
+ */
+
+import {
+  connectionOptionsIn,
+  headerOf,
+  hopByHopNames,
+  isHopByHop,
+  untypedHeader,
+} from '../headers.ts'
+import { splitAtMountPath } from '../mount-path.ts'
+import { callerPrefix, parseContractLines, type TriggerRequest } from '../trigger-request.ts'
+import { Client } from './client.ts'
+import type { Exchange, ExchangeSink, FnResponse, OutgoingBody } from './exchange.ts'
+import type { ExchangeFailure } from './exchange-error.ts'
+
+/** Headers of the caller that are replaced by fnd, or by the connection to the function. */
+const notPassed: ReadonlySet<string | undefined> = new Set([
+  ...hopByHopNames,
+  'content-length',
+  'expect',
+  'fn-call-id',
+  'fn-deadline',
+  'fnd-params',
+  'fnd-ticket',
+  'fnd-url',
+  'x-forwarded-prefix',
+])
+
+/** The request line and headers as the server gets them. `fndHeaders` is what fnd adds. */
+export function plainHead(fndHeaders: string, trigger: TriggerRequest): string {
+  const { method, url, parameters, fields } = trigger
+  let host = 'localhost'
+  let lines = fndHeaders
+  for (let at = 0; at < fields.length; at += 2) {
+    const name = fields[at]
+    if (name === 'host') host = fields[at + 1] ?? ''
+    else if (!notPassed.has(name)) lines += `${name}: ${fields[at + 1]}\r\n`
+  }
+  const { target, prefix } = splitAtMountPath(url, trigger.prefix)
+  if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
+  if (parameters !== '') lines += `fnd-params: ${parameters}\r\n`
+  // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
+  if (url !== '' && !isPlainUrlOf(url, host)) {
+    lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
+  }
+  return `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}`
+}
+
+function isPlainUrlOf(url: string, host: string): boolean {
+  return url.startsWith('http://') && url.startsWith(host, 7) && url[7 + host.length] === '/'
+}
+
+/** A server's response headers in the contract, where the real status is a header. */
+function contractHeaders(status: number, headers: readonly string[]): readonly string[] {
+  const all = ['fn-http-status', String(status)]
+  const ofConnection = connectionOptionsIn(headers, 'connection')
+  for (let i = 0; i < headers.length; i += 2) {
+    const name = headers[i] ?? ''
+    const lower = name.toLowerCase()
+    if (isHopByHop(lower) || ofConnection.includes(lower)) continue
+    all.push(lower === 'content-type' ? name : `Fn-Http-H-${name}`, headers[i + 1] ?? '')
+  }
+  // As behind any other proxy, a response without a type gets no default one.
+  if (headerOf(headers, 'content-type') === '') all.push(untypedHeader, '1')
+  return all
+}
+
+/** Functions repeat their heads, and later caches use the array's identity as their key. */
+const translatedHeads = new WeakMap<readonly string[], readonly string[]>()
+
+function toContractResponse({ status, headers, length, body }: FnResponse): FnResponse {
+  let known = translatedHeads.get(headers)
+  if (known === undefined) {
+    known = contractHeaders(status, headers)
+    translatedHeads.set(headers, known)
+  }
+  return { status: 200, headers: known, length, body }
+}
+
+export class PlainClient extends Client {
+  readonly takesWebSockets = true
+
+  override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
+    const { own: fndHeaders, trigger } = parseContractLines(head.slice(head.indexOf('\n') + 1))
+    return this.exchangeTrigger(fndHeaders, trigger, request, sink)
+  }
+
+  exchangeTrigger(
+    fndHeaders: string,
+    trigger: TriggerRequest,
+    { body, length, frames }: OutgoingBody,
+    sink: ExchangeSink,
+  ): Exchange {
+    const outgoing = { body, length, frames, method: trigger.method }
+    return super.exchange(plainHead(fndHeaders, trigger), outgoing, new PlainSink(sink))
+  }
+}
+
+/** The client for fnd's worker, which speaks the contract and takes handshakes as `GET /call`. */
+export class WorkerClient extends Client {
+  readonly takesWebSockets = true
+
+  override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
+    if (request.frames === undefined) return super.exchange(head, request, sink)
+    // The worker's server needs these under their own names, the handler with the prefix.
+    const needed =
+      /^(?:fn-http-h-(?=sec))?((?:upgrade|connection|sec-websocket-(?:key|version)):.*)/gm
+    const handshake = head.replace('POST', 'GET').replace(needed, `$1\r\n${callerPrefix}$1`)
+    return super.exchange(handshake, request, {
+      onResponse: response =>
+        sink.onResponse(response.status === 101 ? toContractResponse(response) : response),
+      onExchangeFinished: (status, failure) => sink.onExchangeFinished(status, failure),
+    })
+  }
+}
+
+class PlainSink implements ExchangeSink {
+  readonly #sink: ExchangeSink
+  #status = 200
+
+  constructor(sink: ExchangeSink) {
+    this.#sink = sink
+  }
+
+  earlyHints(headers: readonly string[]): void {
+    this.#sink.earlyHints?.(headers)
+  }
+
+  onResponse(response: FnResponse): void {
+    // fnd's worker reports an app that threw as an FDK does.
+    if (response.status === 502 && response.headers.includes('fn-fdk-version')) this.#status = 502
+    this.#sink.onResponse(this.#status === 200 ? toContractResponse(response) : response)
+  }
+
+  /** A server that responded is healthy, whatever its status was. */
+  onExchangeFinished(status: number, failure: ExchangeFailure | null): void {
+    this.#sink.onExchangeFinished(status === 0 ? 0 : this.#status, failure)
+  }
+}

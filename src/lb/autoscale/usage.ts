@@ -1,0 +1,125 @@
+/** A node's resource usage in the last minutes. Sampled, so that it adds nothing to a call. */
+import { FndError } from '../../base/errors.ts'
+import type { Strain } from '../../exec/pool/inventory.ts'
+
+/** The figures of one period of `periodS` seconds. Sent to peers as JSON. */
+export interface Usage {
+  /** Busy share of the cores, from any process: 0 to 1. */
+  readonly cores: number
+  /** Share of one core that fnd itself took; it serves all calls on one thread. */
+  readonly own: number
+  /** Average number of running calls that could have run on another node. */
+  readonly calls: number
+  /** Peak memory of instances, including idle ones. */
+  readonly memoryMb: number
+  /** The longest wait for a slot, unless caused by the function's own limits. */
+  readonly waitMs: number
+  /** The longest wait that was caused by a lack of memory. */
+  readonly memoryWaitMs: number
+  /** Calls refused at once for lack of memory. */
+  readonly refused: number
+}
+
+/** A node's capacity and recent usage. */
+export interface NodeUsage {
+  readonly id: number
+  readonly name: string
+  readonly cores: number
+  readonly memoryMb: number
+  /** Oldest first, at most `periodsMax`, since the last restart or change of membership. */
+  readonly periods: readonly Usage[]
+}
+
+export const periodS = 10
+/** Ten minutes. */
+export const periodsMax = 60
+/** One a second. */
+const samplesPerPeriod = 10
+
+export class UsageHistory {
+  #samples: Strain[] = []
+  #refusedBefore = 0
+  #periods: readonly Usage[] = []
+
+  /** The oldest first, `periodsMax` at most. */
+  get periods(): readonly Usage[] {
+    return this.#periods
+  }
+
+  /** Must be called once a second. `shares` returns the CPU use since its previous call. */
+  sample(strain: Strain, shares: () => Pick<Usage, 'cores' | 'own'>): void {
+    this.#samples.push(strain)
+    if (this.#samples.length < samplesPerPeriod) return
+    const peak = (figure: (sample: Strain) => number) => Math.max(...this.#samples.map(figure))
+    const { cores, own } = shares()
+    const calls = this.#samples.reduce((sum, sample) => sum + sample.calls, 0) / samplesPerPeriod
+    const usage = {
+      cores: roundShare(cores),
+      own: roundShare(own),
+      calls,
+      memoryMb: peak(sample => sample.memoryMb),
+      waitMs: Math.round(peak(sample => sample.waitMs)),
+      memoryWaitMs: Math.round(peak(sample => sample.memoryWaitMs)),
+      refused: strain.refusedTotal - this.#refusedBefore,
+    }
+    this.#refusedBefore = strain.refusedTotal
+    this.#samples = []
+    this.#periods = [...this.#periods, usage].slice(-periodsMax)
+  }
+
+  /** Discards the history, because the membership changed. */
+  restart(): void {
+    this.#samples = []
+    this.#periods = []
+  }
+}
+
+function roundShare(share: number): number {
+  return Math.round(1000 * share) / 1000
+}
+
+/** A summary of a node's recent usage. */
+export interface NodeFigures {
+  readonly id: number
+  readonly name: string
+  readonly seconds: number
+  readonly waitMs: number
+  readonly refused: number
+  readonly memoryMb: number
+  readonly memoryMbUsed: number
+  readonly cores: number
+  readonly coresBusy: number
+  readonly ownBusy: number
+}
+
+export function figuresOf({ id, name, cores, memoryMb, periods }: NodeUsage): NodeFigures {
+  const peak = (figure: (usage: Usage) => number) => Math.max(0, ...periods.map(figure))
+  return {
+    id,
+    name,
+    cores,
+    memoryMb,
+    seconds: periods.length * periodS,
+    waitMs: peak(usage => usage.waitMs),
+    refused: periods.reduce((sum, usage) => sum + usage.refused, 0),
+    memoryMbUsed: peak(usage => usage.memoryMb),
+    coresBusy: peak(usage => usage.cores),
+    ownBusy: peak(usage => usage.own),
+  }
+}
+
+const names = ['cores', 'own', 'calls', 'memoryMb', 'waitMs', 'memoryWaitMs', 'refused'] as const
+
+/** Parses another node's usage. Throws `FndError` if malformed. */
+export function parseUsage(head: unknown): Omit<NodeUsage, 'id' | 'name'> {
+  const { cores, memoryMb, periods } = (head ?? {}) as Partial<NodeUsage>
+  const isAmount = (value: unknown) => Number.isFinite(value) && (value as number) >= 0
+  const isValid =
+    isAmount(cores) &&
+    isAmount(memoryMb) &&
+    Array.isArray(periods) &&
+    periods.length <= periodsMax &&
+    periods.every(usage => names.every(name => isAmount(usage?.[name])))
+  if (!isValid) throw new FndError('peer-outcome-unknown', { detail: 'malformed usage report' })
+  return { cores, memoryMb, periods } as Omit<NodeUsage, 'id' | 'name'>
+}

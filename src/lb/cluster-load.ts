@@ -1,0 +1,313 @@
+/**
+ * This node's view of the load of all nodes, and placement by it. Pure: time and randomness are
+ * arguments.
+ *
+ * Reports are stale when they arrive, so calls sent since a node's last report are subtracted from
+ * its capacity.
+ */
+import type { FnLoad } from '../exec/pool/fleet.ts'
+import { isQuick, type LoadReport } from './load-report.ts'
+import { type CallRefusal, type FnView, NodeView } from './node-view.ts'
+import {
+  type Choice,
+  chooseBetterNode,
+  chooseNode,
+  crowdedShare,
+  type ExclusionReason,
+  type NodeCandidate,
+  type PlacementReason,
+  quietShare,
+  type Standing,
+  standingOf,
+} from './placement.ts'
+import { distanceOf, hashOf } from './rendezvous.ts'
+
+export interface FnFootprint {
+  readonly id: string
+  readonly memoryMb: number
+  /** Calls that one instance takes at a time. */
+  readonly concurrency: number
+  /** Present if it needs the host's Node: whether it can run with this version, or without any. */
+  readonly fitsNode?: ((version: string | undefined) => boolean) | undefined
+}
+
+export interface PlacementRequest {
+  /** The function's current load on this node; undefined if it has no instances or calls. */
+  readonly own: FnLoad | undefined
+  /** Nodes that have already refused this call. */
+  readonly tried: readonly number[]
+  /** Uniform in [0, 1). */
+  readonly random: number
+  readonly nowMs: number
+}
+
+export interface Decision {
+  readonly to: number
+  readonly why: PlacementReason
+  readonly prewarm?: number | undefined
+}
+
+/** A decision with its inputs, for operators: all nodes in the function's rendezvous order. */
+export interface Explanation {
+  readonly decision: Decision | undefined
+  readonly seen: readonly (NodeCandidate & { readonly standing: Standing })[]
+}
+
+/** Size of the cache of rendezvous orders. */
+const ordersMax = 10_000
+/**
+ * Forwarding this many calls in this time costs more than a local instance: a start takes tens of
+ * milliseconds of CPU once, a forwarded call tens of microseconds.
+ */
+const oftenCalls = 500
+const oftenMs = 5000
+
+interface RendezvousOrder {
+  readonly epoch: number
+  readonly memoryMb: number
+  readonly nodes: readonly NodeView[]
+  /** Calls forwarded since `sinceMs`. */
+  forwarded: number
+  sinceMs: number
+}
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] }
+
+export class ClusterLoad {
+  readonly #selfId: number
+  readonly #nodes = new Map<number, NodeView>()
+  readonly #orders = new Map<string, RendezvousOrder>()
+  /** Incremented when nodes or their weights change, which invalidates cached orders. */
+  #epoch = 0
+  /** Reused for each decision, because there may be thousands a second. */
+  #candidates: Mutable<NodeCandidate>[] = []
+
+  constructor(selfId: number) {
+    this.#selfId = selfId
+    this.setNodes([{ id: selfId, takesCalls: true }])
+  }
+
+  setNodes(nodes: readonly { readonly id: number; readonly takesCalls: boolean }[]): void {
+    const ids = new Set(nodes.map(each => each.id))
+    for (const id of this.#nodes.keys()) if (!ids.has(id)) this.#nodes.delete(id)
+    for (const { id, takesCalls } of nodes) {
+      const node = this.#nodes.get(id) ?? new NodeView(id)
+      node.takesCalls = takesCalls
+      this.#nodes.set(id, node)
+    }
+    this.#candidates = Array.from(this.#nodes.values(), emptyCandidate)
+    this.#epoch += 1
+  }
+
+  /** Records a node's load report, which may be this node's own. */
+  report(from: number, report: LoadReport, nowMs: number): void {
+    const node = this.#nodes.get(from)
+    if (node === undefined) return
+    if (node.load?.memoryMbMax !== report.node.memoryMbMax) this.#epoch += 1
+    node.onReport(report, nowMs)
+  }
+
+  /** Records the count of free slots in a response. Called after `onFinished`. */
+  onResponse(from: number, fnId: string, free: number, nowMs: number): void {
+    this.#nodes.get(from)?.onResponse(fnId, free, nowMs)
+  }
+
+  onSent(to: number, fnId: string): void {
+    this.#nodes.get(to)?.onSent(fnId, this.#orders.get(fnId)?.memoryMb ?? 0)
+  }
+
+  /** Records that a forwarded call has finished, with any outcome. */
+  onFinished(to: number, fnId: string): void {
+    this.#nodes.get(to)?.onFinished(fnId)
+  }
+
+  /** The node stopped responding, or its connection broke. */
+  onLost(id: number, nowMs: number): void {
+    this.#nodes.get(id)?.onLost(nowMs)
+  }
+
+  /** The node is reachable again, and gets calls after its next report. */
+  onReconnected(id: number): void {
+    this.#nodes.get(id)?.onReconnected()
+  }
+
+  onRefused(id: number, fnId: string, why: CallRefusal, nowMs: number): void {
+    this.#nodes.get(id)?.onRefused(fnId, why, nowMs)
+  }
+
+  /** Whether a node has sent a full report. */
+  isKnown(id: number): boolean {
+    return this.#nodes.get(id)?.hasFullReport === true
+  }
+
+  /** Whether the local cores are busy while another node that accepts calls is quiet. */
+  isLocalCrowded(nowMs: number): boolean {
+    const isFull = (this.#nodes.get(this.#selfId)?.load?.busy ?? 0) >= crowdedShare
+    if (!isFull) return false
+    for (const node of this.#nodes.values()) {
+      const { load } = node
+      const isQuiet = load !== undefined && load.busy < quietShare
+      if (isQuiet && node.id !== this.#selfId && node.outage(nowMs) === undefined) return true
+    }
+    return false
+  }
+
+  /** Undefined when no node is left to try. */
+  place(fn: FnFootprint, request: PlacementRequest): Decision | undefined {
+    const order = this.#orderOf(fn)
+    const choice = chooseNode(
+      this.#candidatesFor(fn, request),
+      request.random,
+      order.forwarded >= oftenCalls,
+    )
+    if (choice?.why === 'often' || request.nowMs - order.sinceMs > oftenMs) {
+      order.forwarded = 0
+      order.sinceMs = request.nowMs
+    }
+    if (choice?.to.isLocal === false) order.forwarded += 1
+    return decisionOf(choice)
+  }
+
+  /** Finds a better node for a call that waits at `at`; undefined if it should keep waiting. */
+  findBetterNode(
+    fn: FnFootprint,
+    at: number,
+    request: PlacementRequest,
+    hasMoved = false,
+  ): Decision | undefined {
+    const candidates = this.#candidatesFor(fn, request)
+    const current = candidates.find(each => each.node === at)
+    if (current === undefined) return this.place(fn, request)
+    return decisionOf(chooseBetterNode(candidates, current, request.random, hasMoved))
+  }
+
+  /**
+   * Whether the chosen node should refuse rather than evict, because another one has reported free
+   * memory. Starts within the interval of reports are known only where they happen.
+   */
+  hasOtherRoom(fn: FnFootprint, { to, why }: Decision, request: PlacementRequest): boolean {
+    if (why === 'warm' || why === 'warm-here') return false
+    return this.#candidatesFor(fn, request).some(({ node, exclusion: out, busy }) => {
+      const freeMb = this.#nodes.get(node)?.load?.memoryMbFree ?? 0
+      return node !== to && out === undefined && busy < crowdedShare && freeMb >= fn.memoryMb
+    })
+  }
+
+  explain(fn: FnFootprint, request: PlacementRequest): Explanation {
+    const candidates = this.#candidatesFor(fn, request)
+    return {
+      decision: decisionOf(
+        chooseNode(candidates, request.random, this.#orderOf(fn).forwarded >= oftenCalls),
+      ),
+      seen: candidates.map(each => ({ ...each, standing: standingOf(each) })),
+    }
+  }
+
+  #candidatesFor(fn: FnFootprint, request: PlacementRequest): readonly NodeCandidate[] {
+    const { nodes } = this.#orderOf(fn)
+    const candidates = this.#candidates
+    for (let index = 0; index < nodes.length; index += 1) {
+      const [node, into] = [nodes[index], candidates[index]]
+      if (node !== undefined && into !== undefined) this.#fillCandidate(node, fn, request, into)
+    }
+    if (fn.fitsNode === undefined) return candidates
+    const fits = nodes.map(node => fn.fitsNode?.(node.load?.nodeVersion))
+    // If no node fits, any one may get the call, and its error says what is missing.
+    for (const [index, candidate] of fits.includes(true) ? candidates.entries() : []) {
+      if (!fits[index]) candidate.exclusion = 'unfit'
+    }
+    return candidates
+  }
+
+  #fillCandidate(
+    node: NodeView,
+    fn: FnFootprint,
+    request: PlacementRequest,
+    into: Mutable<NodeCandidate>,
+  ): void {
+    const { nowMs } = request
+    const isLocal = node.id === this.#selfId
+    const view = node.fns.get(fn.id)
+    const load = isLocal ? request.own : view?.lastReport
+    into.node = node.id
+    into.isLocal = isLocal
+    into.exclusion = outageOf(node, view, request, isLocal)
+    into.free = isLocal ? (load?.free ?? 0) : (view?.free(nowMs) ?? 0)
+    if (isLocal)
+      into.startingSlots = load === undefined ? 0 : load.starting * fn.concurrency - load.waiting
+    else into.startingSlots = view?.startingSlots(fn.concurrency) ?? 0
+    into.running = (load?.running ?? 0) + (isLocal ? 0 : (view?.unseen ?? 0))
+    into.paused = load?.paused ?? 0
+    into.hasInstances = load !== undefined && load.free + load.running + load.starting > 0
+    into.waitMs = load?.waitMs ?? 0
+    into.isQuick = load !== undefined && isQuick(load)
+    into.busy = node.load?.busy ?? 0
+    into.hasMemory = (node.load?.memoryMbFree ?? 0) - node.claimedMb >= fn.memoryMb
+    const isTight = !into.hasMemory && canMakeRoom(node, fn.memoryMb)
+    into.idleMs = isTight ? node.load?.idleMs : undefined
+  }
+
+  #orderOf(fn: FnFootprint): RendezvousOrder {
+    const known = this.#orders.get(fn.id)
+    if (known?.epoch === this.#epoch && known.memoryMb === fn.memoryMb) return known
+    const hash = hashOf(fn.id)
+    const distances = Array.from(this.#nodes.values(), node => ({
+      node,
+      distance: distanceOf(hash, node.id, node.load?.memoryMbMax ?? 0),
+    }))
+    distances.sort((a, b) => {
+      if (a.distance === b.distance) return a.node.id - b.node.id
+      return a.distance < b.distance ? -1 : 1
+    })
+    const nodes = distances.map(each => each.node)
+    const { forwarded = 0, sinceMs = 0 } = known ?? {}
+    const order = { epoch: this.#epoch, memoryMb: fn.memoryMb, nodes, forwarded, sinceMs }
+    if (known === undefined && this.#orders.size >= ordersMax) {
+      const [oldest = ''] = this.#orders.keys()
+      this.#orders.delete(oldest)
+    }
+    this.#orders.set(fn.id, order)
+    return order
+  }
+}
+
+function outageOf(
+  node: NodeView,
+  view: FnView | undefined,
+  request: PlacementRequest,
+  isLocal: boolean,
+): ExclusionReason | undefined {
+  if (request.tried.includes(node.id)) return 'asked'
+  if (isLocal) return node.takesCalls && !node.load?.isDraining ? undefined : 'draining'
+  const outage = node.outage(request.nowMs)
+  if (outage !== undefined || view === undefined) return outage
+  return request.nowMs < view.refusedUntilMs ? 'refused' : undefined
+}
+
+function canMakeRoom({ load, claimedMb }: NodeView, memoryMb: number): boolean {
+  return load !== undefined && load.memoryMbFree + load.memoryMbIdle - claimedMb >= memoryMb
+}
+
+function decisionOf(choice: Choice | undefined): Decision | undefined {
+  return choice === undefined
+    ? undefined
+    : { to: choice.to.node, why: choice.why, prewarm: choice.prewarm?.node }
+}
+
+function emptyCandidate(node: NodeView): Mutable<NodeCandidate> {
+  return {
+    node: node.id,
+    isLocal: false,
+    exclusion: undefined,
+    free: 0,
+    startingSlots: 0,
+    running: 0,
+    paused: 0,
+    hasInstances: false,
+    waitMs: 0,
+    isQuick: false,
+    busy: 0,
+    hasMemory: false,
+    idleMs: undefined,
+  }
+}

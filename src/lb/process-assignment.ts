@@ -1,0 +1,84 @@
+/**
+ * Decides which node runs each process of a Procfile. Pure. A process that runs is never moved, so
+ * a node that returns or joins gets only the processes that start from then on.
+ */
+
+export interface ProcessId {
+  readonly fnId: string
+  /** The type and a number from 1: `worker.2`. */
+  readonly name: string
+}
+
+export interface WantedProcess extends ProcessId {
+  readonly memoryMb: number
+  /** The nodes that lack its runtime. */
+  readonly unfit: readonly number[]
+}
+
+export interface ProcessHost {
+  readonly node: number
+  /** Free, or held by idle instances; 0 on a node that drains. */
+  readonly memoryMbAvailable: number
+  readonly processes: readonly (ProcessId & { readonly state: string })[]
+}
+
+export interface Change extends ProcessId {
+  readonly do: 'start' | 'stop'
+  readonly node: number
+}
+
+export interface Assignment<W> {
+  readonly changes: readonly Change[]
+  readonly unplaced: readonly W[]
+}
+
+export function keyOf({ fnId, name }: ProcessId): string {
+  return `${fnId} ${name}`
+}
+
+/** Nodes stop the processes that are no longer wanted by themselves, so only doubles stop here. */
+export function assignProcesses<W extends WantedProcess>(
+  wanted: readonly W[],
+  hosts: readonly ProcessHost[],
+): Assignment<W> {
+  const loads = hosts.map(({ node, memoryMbAvailable, processes }) => ({
+    node,
+    memoryMb: memoryMbAvailable,
+    counts: countByFn(processes),
+  }))
+  const all = hosts.flatMap(({ node, processes }) => processes.map(one => ({ ...one, node })))
+  const copiesByKey = Map.groupBy(all, keyOf)
+  const changes: Change[] = []
+  const unplaced: W[] = []
+  for (const process of wanted) {
+    const { fnId, name, memoryMb, unfit } = process
+    const copies = copiesByKey.get(keyOf(process))
+    // One that is stopping still counts, so that its successor does not run beside it.
+    if (copies !== undefined) {
+      const [, ...doubles] = copies
+        .filter(({ state }) => state !== 'stopping')
+        .sort(
+          (a, b) =>
+            Number(b.state === 'running') - Number(a.state === 'running') || a.node - b.node,
+        )
+      for (const { node } of doubles) changes.push({ do: 'stop', node, fnId, name })
+      continue
+    }
+    const countOn = ({ counts }: (typeof loads)[number]) => counts.get(fnId) ?? 0
+    const [best] = loads
+      .filter(load => load.memoryMb >= memoryMb && !unfit.includes(load.node))
+      .sort((a, b) => countOn(a) - countOn(b) || b.memoryMb - a.memoryMb || a.node - b.node)
+    if (best === undefined) unplaced.push(process)
+    else {
+      best.memoryMb -= memoryMb
+      best.counts.set(fnId, countOn(best) + 1)
+      changes.push({ do: 'start', node: best.node, fnId, name })
+    }
+  }
+  return { changes, unplaced }
+}
+
+function countByFn(processes: readonly ProcessId[]): Map<string, number> {
+  const groups = Map.groupBy(processes, ({ fnId }) => fnId)
+  return new Map(Array.from(groups, ([fnId, { length }]) => [fnId, length]))
+}

@@ -1,0 +1,248 @@
+/** Gauges and counters of the node's components, read from them at scrape time. */
+
+import { registerBundles, registerPeers, registerRaft } from './raft-metrics.ts'
+import { type Row, registerRows, type Sample, type SeriesRegistry } from './series.ts'
+import type {
+  BalancerStats,
+  FnInstances,
+  ImageStats,
+  InstanceCounts,
+  LogStats,
+  MetricSources,
+  PoolStats,
+  QueueStats,
+  ScaleStats,
+  SyslogStats,
+} from './sources.ts'
+
+const poolRows: readonly Row<PoolStats>[] = [
+  ['fn_util_mem_used', 'gauge', 'Bytes reserved by instances', pool => pool.memoryUsedBytes],
+  [
+    'fn_util_mem_avail',
+    'gauge',
+    'Bytes left for instances',
+    pool => Math.max(0, pool.memoryBytesMax - pool.memoryUsedBytes),
+  ],
+  ['fnd_queue_waiting', 'gauge', 'Calls waiting for a slot', pool => pool.waiting],
+  ['fnd_pool_memory_bytes', 'gauge', 'Bytes that instances may use', pool => pool.memoryBytesMax],
+  [
+    'fnd_pool_spare_workers',
+    'gauge',
+    'Spare workers ready for a bundle',
+    pool => pool.spareWorkers,
+  ],
+  ['fnd_pool_starts_total', 'counter', 'Instances started', pool => pool.startsTotal],
+  [
+    'fnd_pool_start_failures_total',
+    'counter',
+    'Instances that failed to start',
+    pool => pool.startFailuresTotal,
+  ],
+]
+
+const logRows: readonly Row<LogStats>[] = [
+  ['fnd_log_held_bytes', 'gauge', 'Memory used by buffered call output', logs => logs.heldBytes],
+  ['fnd_log_lines_total', 'counter', 'Lines that functions wrote', logs => logs.linesTotal],
+  [
+    'fnd_log_discarded_bytes_total',
+    'counter',
+    'Bytes of output discarded for exceeding the limit per call',
+    logs => logs.discardedBytesTotal,
+  ],
+  ['fnd_log_followers', 'gauge', 'Clients that follow logs', logs => logs.followers],
+]
+
+const syslogRows: readonly Row<SyslogStats>[] = [
+  ['fnd_syslog_sent_total', 'counter', 'Messages sent to syslog', syslog => syslog.sentTotal],
+  [
+    'fnd_syslog_dropped_total',
+    'counter',
+    'Messages dropped because the syslog receiver did not accept them in time',
+    syslog => syslog.droppedTotal,
+  ],
+  [
+    'fnd_syslog_failures_total',
+    'counter',
+    'Connections to syslog receivers that failed or broke',
+    syslog => syslog.failuresTotal,
+  ],
+  [
+    'fnd_syslog_held_bytes',
+    'gauge',
+    'Memory used by messages waiting for a syslog receiver',
+    syslog => syslog.heldBytes,
+  ],
+  ['fnd_syslog_connections', 'gauge', 'Connections to syslog receivers', s => s.connections],
+]
+
+const imageRows: readonly Row<ImageStats>[] = [
+  ['fnd_images', 'gauge', 'Images that fnd pulled and keeps', images => images.images],
+  ['fnd_images_bytes', 'gauge', 'Total size of the pulled images', images => images.bytes],
+  ['fnd_images_removed_total', 'counter', 'Images removed to free space', images => images.removed],
+  ['fnd_image_pulls_total', 'counter', 'Image pulls started', images => images.pulls],
+  ['fnd_image_pull_failures_total', 'counter', 'Pulls that failed', images => images.pullFailures],
+]
+
+const queueRows: readonly Row<QueueStats>[] = [
+  ['fnd_async_waiting', 'gauge', 'Queued calls that have not finished', stats => stats.waiting],
+  ['fnd_async_failed', 'gauge', 'Stored calls that failed permanently', stats => stats.failed],
+  ['fnd_async_done', 'gauge', 'Stored calls that succeeded or were cancelled', stats => stats.done],
+  ['fnd_async_keys', 'gauge', 'Idempotency keys in use', stats => stats.idempotencyKeys],
+  ['fnd_async_bytes', 'gauge', 'Total size of the calls in the queue', stats => stats.bytes],
+  ['fnd_async_file_bytes', 'gauge', 'Size of the queue file', stats => stats.fileBytes],
+]
+
+const balancerRows: readonly Row<BalancerStats>[] = [
+  [
+    'fnd_lb_served_total',
+    'counter',
+    'Calls that other nodes forwarded to this one',
+    stats => stats.served,
+  ],
+  [
+    'fnd_lb_refused_total',
+    'counter',
+    'Attempts to place a call that a node refused',
+    stats => stats.refused,
+  ],
+  ['fnd_lb_moved_total', 'counter', 'Waiting calls moved to another node', stats => stats.moved],
+  [
+    'fnd_lb_way_seconds_total',
+    'counter',
+    'Time that calls spent in transit between nodes',
+    stats => stats.wayMs / 1000,
+  ],
+]
+
+const instanceStates = ['wait', 'start', 'idle', 'paused', 'busy'] as const
+
+const noPeers = () => []
+
+export function registerNodeMetrics(registry: SeriesRegistry, sources: MetricSources): void {
+  const { pool, raft, peers, bundles, queue, logs, syslog, images, dataFreeBytes } = sources
+  const { balancer, scale } = sources
+  if (pool !== undefined) registerPool(registry, pool)
+  if (raft !== undefined) {
+    registerRaft(registry, raft)
+    registerPeers(registry, peers ?? noPeers)
+  }
+  if (bundles !== undefined) registerBundles(registry, bundles)
+  if (queue !== undefined) registerRows(registry, queueRows, queue)
+  if (logs !== undefined) registerRows(registry, logRows, logs)
+  if (syslog !== undefined) registerRows(registry, syslogRows, syslog)
+  if (images !== undefined) registerRows(registry, imageRows, images)
+  if (balancer !== undefined) registerBalancer(registry, balancer)
+  if (scale !== undefined) registerScale(registry, scale)
+  if (dataFreeBytes !== undefined) {
+    registry.add({
+      name: 'fnd_data_free_bytes',
+      type: 'gauge',
+      help: "Free space on the data directory's file system",
+      samples: () => [{ value: dataFreeBytes() }],
+    })
+  }
+}
+
+function registerBalancer(registry: SeriesRegistry, source: () => BalancerStats): void {
+  registry.add({
+    name: 'fnd_lb_calls_total',
+    type: 'counter',
+    help: 'Calls received by this node, by where they ran and why',
+    *samples(): Generator<Sample> {
+      for (const { where, why, calls } of source().placed()) {
+        yield { value: calls, labels: { where, why } }
+      }
+    },
+  })
+  registerRows(registry, balancerRows, source)
+}
+
+function registerScale(registry: SeriesRegistry, source: () => ScaleStats | undefined): void {
+  registry.add({
+    name: 'fnd_scale_nodes_wanted',
+    type: 'gauge',
+    help: 'Recommended number of nodes',
+    *samples(): Generator<Sample> {
+      const stats = source()
+      if (stats !== undefined) yield { value: stats.wanted }
+    },
+  })
+  registry.add({
+    name: 'fnd_scale_nodes_to_add',
+    type: 'gauge',
+    help: 'Nodes to add; if negative, nodes that can be removed',
+    *samples(): Generator<Sample> {
+      const stats = source()
+      if (stats === undefined) return
+      yield { value: stats.wanted - stats.there, labels: { reason: stats.reason } }
+    },
+  })
+}
+
+function registerPool(registry: SeriesRegistry, source: () => PoolStats): void {
+  registerRows(registry, poolRows, source)
+  registry.add({
+    name: 'fnd_pool_instances',
+    type: 'gauge',
+    help: 'Instances by state',
+    samples: () =>
+      instanceStates.map(state => ({ value: source().instances[state], labels: { state } })),
+  })
+  registry.add({
+    name: 'fn_container_evictions',
+    type: 'counter',
+    help: 'Idle instances evicted to free memory for others',
+    samples: () => [{ value: source().evictionsTotal, labels: { container_state: 'idle' } }],
+  })
+  for (const state of instanceStates) {
+    registerContainers(registry, state, source, counts => counts[state])
+  }
+}
+
+/** Limit on the scrape text of all per-function instance series. */
+const containersBytesMax = 200_000
+const containerSampleBytes = 70
+
+/** One row per function up to the size limit; the rest are summed under the label `other`. */
+function containerRows(all: Iterable<FnInstances>): readonly FnInstances[] {
+  // Versions of a function may share an image, and so their labels.
+  const byLabels = Map.groupBy(all, ({ fnId, image }) => `${fnId} ${image}`)
+  const fns = Array.from(byLabels.values(), same => same.reduce(addCounts))
+  let bytes = 0
+  const fitting = fns.findIndex(({ appId, fnId, image }) => {
+    const labels = appId.length + fnId.length + Buffer.byteLength(image)
+    bytes += instanceStates.length * (containerSampleBytes + labels)
+    return bytes > containersBytesMax
+  })
+  if (fitting === -1) return fns
+  const rest = { appId: 'other', fnId: 'other', image: 'other' }
+  return [...fns.slice(0, fitting), { ...fns.slice(fitting).reduce(addCounts), ...rest }]
+}
+
+function addCounts(one: FnInstances, other: FnInstances): FnInstances {
+  const sum = { ...one }
+  for (const state of instanceStates) sum[state] += other[state]
+  return sum
+}
+
+function registerContainers(
+  registry: SeriesRegistry,
+  state: string,
+  source: () => PoolStats,
+  read: (counts: InstanceCounts) => number,
+): void {
+  registry.add({
+    name: `fn_container_${state}_total`,
+    type: 'gauge',
+    help: `Instances in state ${state}`,
+    *samples(): Generator<Sample> {
+      for (const fn of containerRows(source().fns)) {
+        yield { value: read(fn), labels: containerLabels(fn) }
+      }
+    },
+  })
+}
+
+function containerLabels(fn: FnInstances): Readonly<Record<string, string>> {
+  return { app_id: fn.appId, fn_id: fn.fnId, image_name: fn.image }
+}

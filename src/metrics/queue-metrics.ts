@@ -1,0 +1,112 @@
+/** Metrics of the durable queue by function. Those past `fnsMax` share the label `other`. */
+import type { AttemptEnd } from '../store/queue/commands.ts'
+import { Buckets, type Series } from './series.ts'
+
+export interface Backlog {
+  readonly fnId: string
+  readonly waiting: number
+  readonly failed: number
+  /** How long the first unfinished call has been due. */
+  readonly overdueMs: number
+}
+
+interface Counts {
+  readonly labels: { readonly fn_id: string }
+  readonly waits: Buckets
+  readonly attempts: Record<AttemptEnd['outcome'], number>
+}
+
+const fnsMax = 50
+const waitBoundsMs = [10, 100, 1000, 10_000, 60_000, 600_000, 3_600_000]
+
+export class QueueMetrics {
+  readonly #counts = new Map<string, Counts>()
+  readonly #refusals = new Map<string, number>()
+  accepted = 0
+  cancelled = 0
+
+  recordAttempt(fnId: string, outcome: AttemptEnd['outcome'], waitedMs: number): void {
+    const counts = this.#countsOf(
+      this.#counts.has(fnId) || this.#counts.size < fnsMax ? fnId : 'other',
+    )
+    counts.attempts[outcome] += 1
+    counts.waits.observe(Math.max(0, waitedMs))
+  }
+
+  recordRefusal(reason: string): void {
+    this.#refusals.set(reason, (this.#refusals.get(reason) ?? 0) + 1)
+  }
+
+  forget(fnId: string): void {
+    this.#counts.delete(fnId)
+  }
+
+  /** `backlogs` returns the `max` longest queues. */
+  series(backlogs: (max: number) => readonly Backlog[]): readonly Series[] {
+    const gauge = (name: string, help: string, read: (backlog: Backlog) => number): Series => ({
+      name,
+      help,
+      type: 'gauge',
+      samples: () =>
+        backlogs(fnsMax).map(backlog => ({
+          labels: { fn_id: backlog.fnId },
+          value: read(backlog),
+        })),
+    })
+    const counter = (name: string, help: string, samples: Series['samples']): Series => ({
+      name,
+      help,
+      type: 'counter',
+      samples,
+    })
+    const all = () => [...this.#counts.values()]
+    const waitName = 'fnd_async_wait_seconds'
+    return [
+      gauge(
+        'fnd_async_fn_waiting',
+        'Queued calls that have not finished',
+        backlog => backlog.waiting,
+      ),
+      gauge(
+        'fnd_async_fn_failed',
+        'Stored calls that failed permanently',
+        backlog => backlog.failed,
+      ),
+      gauge(
+        'fnd_async_oldest_seconds',
+        'How long the oldest unfinished call has been due',
+        backlog => backlog.overdueMs / 1000,
+      ),
+      counter('fnd_async_accepted_total', 'Calls enqueued', () => [{ value: this.accepted }]),
+      counter('fnd_async_cancelled_total', 'Calls cancelled', () => [{ value: this.cancelled }]),
+      counter('fnd_async_refused_total', 'Requests that the queue refused', () =>
+        Array.from(this.#refusals, ([reason, value]) => ({ labels: { reason }, value })),
+      ),
+      counter('fnd_async_attempts_total', 'Attempts by outcome', () =>
+        all().flatMap(({ labels, attempts }) =>
+          Object.entries(attempts).map(([outcome, value]) => ({
+            labels: { ...labels, outcome },
+            value,
+          })),
+        ),
+      ),
+      {
+        name: waitName,
+        type: 'histogram',
+        help: "Time from an attempt's due time to its start",
+        samples: () =>
+          all().flatMap(({ waits, labels }) => [...waits.samples(waitName, labels, 0.001)]),
+      },
+    ]
+  }
+
+  #countsOf(fnId: string): Counts {
+    let counts = this.#counts.get(fnId)
+    if (counts === undefined) {
+      const attempts = { done: 0, failed: 0, retry: 0, lost: 0 }
+      counts = { labels: { fn_id: fnId }, waits: new Buckets(waitBoundsMs), attempts }
+      this.#counts.set(fnId, counts)
+    }
+    return counts
+  }
+}

@@ -1,0 +1,426 @@
+/**
+ * The table of function settings. Flags, YAML fields, validation, the instance spec, the retry
+ * policy and docs/function-settings.md derive from it. Pure.
+ *
+ * To add a setting, add a row to its section, give it a command version in store/state/features.ts
+ * so that mixed clusters refuse it, and regenerate the docs by running the tests with
+ * FND_UPDATE_DOCS=1.
+ */
+
+import type { Annotations } from './objects.ts'
+import {
+  boolean,
+  destination,
+  duration,
+  headerMap,
+  integer,
+  mebibytes,
+  millisecondsOrNever,
+  oneOf,
+  processCounts,
+  type SettingType,
+  seconds,
+  string,
+} from './setting-types.ts'
+
+export interface Setting {
+  /** `max-running` gives `--max-running`, `max_running` in YAML, and `fnd.io/max-running`. */
+  readonly name: string
+  readonly type: SettingType<unknown>
+  /** The default, in its stored form. */
+  readonly default?: string | number | boolean
+  /** Describes a default that is not a constant. */
+  readonly defaultText?: string
+  readonly help: string
+  /** More detail, for the reference page only. */
+  readonly note?: string
+  /** Whether a change replaces the function's running instances. */
+  readonly restarts: boolean
+  /** Set if the setting has no flag, and no YAML field derives from this row. */
+  readonly isAnnotationOnly?: true
+}
+
+/** The key of a row is the property under which the server reads the setting. */
+type Section = Readonly<Record<string, Setting>>
+
+export const formats = ['http-stream', 'http', 'json', 'cloudevent', 'default'] as const
+export const milliCpusMax = 1_024_000
+
+/** Fields of Fn's function object. The settings of all other sections are annotations. */
+const limits = {
+  memoryMb: {
+    name: 'memory',
+    type: mebibytes(1, 8192),
+    default: 128,
+    help: 'memory limit of an instance, in MiB or with a unit',
+    note: 'It covers all processes of the instance. The kernel kills an instance that exceeds it. A new web service gets 512.',
+    restarts: true,
+  },
+  timeoutS: {
+    name: 'timeout',
+    type: seconds(1, 300),
+    default: 30,
+    help: 'time limit of a call, in seconds or with a unit',
+    note: 'It runs from when the call gets an instance to the last byte of the response.',
+    restarts: true,
+  },
+  idleTimeoutS: {
+    name: 'idle-timeout',
+    type: seconds(1, 3600),
+    default: 30,
+    help: 'stop an instance that has been idle this long, in seconds or with a unit',
+    note: 'A new web service gets 3600.',
+    restarts: true,
+  },
+} as const satisfies Section
+
+const instance = {
+  concurrency: {
+    name: 'concurrency',
+    type: integer(1, 1000),
+    defaultText: '100 for web services and for fetch and handler modules, otherwise 1',
+    help: 'calls that one instance handles at a time',
+    note: "The default comes from the bundle's `fnd.json`. Formats other than `http-stream` use 1.",
+    restarts: true,
+  },
+  instancesMin: {
+    name: 'min-instances',
+    type: integer(0, 1000),
+    default: 0,
+    help: 'instances to keep running even without calls',
+    note: 'They are kept as long as memory is free. It must not exceed `max_instances`.',
+    restarts: true,
+  },
+  instancesMax: {
+    name: 'max-instances',
+    type: integer(1, 1000),
+    defaultText: 'no limit',
+    help: 'maximum number of instances; further calls wait',
+    restarts: true,
+  },
+  isSticky: {
+    name: 'sticky',
+    type: boolean,
+    default: false,
+    help: 'send each visitor to the same instance and version, by a cookie',
+    note: 'See [Session affinity](routing.md#session-affinity). Its containers are not paused.',
+    restarts: true,
+  },
+  network: {
+    name: 'network',
+    type: oneOf('mode', ['host', 'none']),
+    default: 'host',
+    help: 'network access of an instance',
+    note: '`none` has no network, not even loopback, and needs [namespaces](isolation.md).',
+    restarts: true,
+  },
+  format: {
+    name: 'format',
+    type: oneOf('format', formats),
+    default: 'http-stream',
+    help: 'protocol between fnd and a container',
+    note: 'Code that a project deploys without an image is stored as `http-stream`.',
+    restarts: true,
+  },
+  dialect: {
+    name: 'dialect',
+    type: oneOf('dialect', ['fn', 'iron']),
+    default: 'fn',
+    help: 'follow Fn or IronFunctions where their older formats differ',
+    restarts: true,
+  },
+  pull: {
+    name: 'pull',
+    type: oneOf('policy', ['missing', 'always', 'never']),
+    default: 'missing',
+    help: 'when to pull the image from its registry',
+    note: 'See [Pull policies](#pull-policies).',
+    restarts: true,
+  },
+  pauseAfterMs: {
+    name: 'pause-after-ms',
+    type: millisecondsOrNever(3_600_000),
+    defaultText: "the server's FND_FREEZE_IDLE_MSECS",
+    help: 'pause a container that has been idle this long, in ms or with a unit; -1 means never',
+    restarts: true,
+  },
+  digest: {
+    name: 'digest',
+    type: string('digest', '"sha256:" and 64 hex digits', text =>
+      /^sha256:[0-9a-f]{64}$/.test(text),
+    ),
+    defaultText: 'set by fnd deploy',
+    help: 'run exactly this image, wherever its tag points',
+    note: 'Changing `image` without changing the digest removes the digest.',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+} as const satisfies Section
+
+/** These apply to web services only. */
+const service = {
+  runtime: {
+    name: 'runtime',
+    type: oneOf('runtime', ['embedded', 'node']),
+    default: 'embedded',
+    help: "what runs a web service's JavaScript: fnd's own runtime, or the host's Node",
+    note: "In the YAML of a function or an image, the field names Fn's language instead.",
+    restarts: true,
+  },
+  healthPath: {
+    name: 'health-path',
+    type: string('path', 'a path such as /healthz', text => /^\/[!-~]{0,255}$/.test(text)),
+    help: 'path at which a web service must respond with 2xx, at its start and from then on',
+    restarts: true,
+  },
+  startTimeoutS: {
+    name: 'start-timeout',
+    type: seconds(1, 600),
+    default: 60,
+    help: 'time that a web service has for its first response, in seconds or with a unit',
+    restarts: true,
+  },
+  diskMb: {
+    name: 'disk',
+    type: mebibytes(1, 2 ** 20),
+    default: 256,
+    help: 'size limit of what an instance of a web service writes, in MiB or with a unit',
+    restarts: true,
+  },
+} as const satisfies Section
+
+const processes = {
+  counts: {
+    name: 'processes',
+    type: processCounts,
+    defaultText: '1 of each type',
+    help: "how many processes of a Procfile's other types run in the cluster",
+    note: '`fnd fns scale` changes single counts. In YAML, it can be a map.',
+    restarts: false,
+  },
+  releaseTimeoutS: {
+    name: 'release-timeout',
+    type: seconds(1, 86_400),
+    default: 600,
+    help: "time limit of a Procfile's release command, in seconds or with a unit",
+    restarts: false,
+  },
+} as const satisfies Section
+
+const queue = {
+  isAsync: {
+    name: 'async',
+    type: boolean,
+    default: false,
+    help: 'queue every call that arrives at a trigger, and respond with 202',
+    note: 'In YAML, `type: async` means the same.',
+    // Instances see it in FN_TYPE.
+    restarts: true,
+  },
+  attempts: {
+    name: 'attempts',
+    type: integer(1, 100),
+    default: 3,
+    help: 'attempts before a queued call counts as failed',
+    restarts: false,
+  },
+  retryDelayMs: {
+    name: 'retry-delay',
+    type: duration('0s', '1d'),
+    default: '1s',
+    help: 'delay before the first retry; it doubles with each retry',
+    note: 'Jitter shortens each delay by up to a quarter.',
+    restarts: false,
+  },
+  retryDelayMsMax: {
+    name: 'max-retry-delay',
+    type: duration('0s', '1d'),
+    default: '10m',
+    help: 'maximum delay between retries',
+    note: 'If it is not set and `retry_delay` is longer than the default, that is the maximum.',
+    restarts: false,
+  },
+  runningMax: {
+    name: 'max-running',
+    type: integer(1, 1000),
+    default: 100,
+    help: 'queued calls that may run at once in the cluster',
+    restarts: false,
+  },
+  waitingMax: {
+    name: 'max-waiting',
+    type: integer(1, 1_000_000_000),
+    default: 1_000_000,
+    help: 'unfinished calls that the queue holds; further calls get 429',
+    restarts: false,
+  },
+  timeoutMs: {
+    name: 'async-timeout',
+    type: duration('1s', '6h'),
+    defaultText: "the function's timeout",
+    help: 'time limit of one attempt, up to 6h',
+    restarts: false,
+  },
+  keepResultsMs: {
+    name: 'keep-results',
+    type: duration('0s', '365d'),
+    default: '1d',
+    help: 'how long to keep successful and cancelled calls',
+    note: 'They are dropped earlier when the queue needs space.',
+    restarts: false,
+  },
+  keepFailedMs: {
+    name: 'keep-failed',
+    type: duration('0s', '365d'),
+    default: '14d',
+    help: 'how long to keep failed calls',
+    note: 'They are never dropped earlier. A queue over half full does not keep their responses.',
+    restarts: false,
+  },
+  onSuccess: {
+    name: 'on-success',
+    type: destination,
+    help: 'send the response body of each successful call to this function or URL',
+    restarts: false,
+  },
+  onFailure: {
+    name: 'on-failure',
+    type: destination,
+    help: 'send the request body of each failed call to this function or URL',
+    restarts: false,
+  },
+} as const satisfies Section
+
+/** The fields of an API v1 route that a function of API v2 lacks. v1-route.ts maps them. */
+const route = {
+  path: {
+    name: 'route',
+    type: string('path', 'a path of at most 4096 characters', text =>
+      /^\/\P{Cc}{0,4095}$/u.test(text),
+    ),
+    help: 'marks the function as the API v1 route with this path',
+    note: 'The `timeout` of a route may be up to 86400 s.',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  headers: {
+    name: 'headers',
+    type: headerMap,
+    help: 'headers to add to responses under `/r/`',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  jwtKey: {
+    name: 'jwt-key',
+    type: string('key', 'a string of at most 4096 characters', text => text.length <= 4096),
+    help: 'every call needs a JWT signed with this key',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  milliCpus: {
+    name: 'cpus',
+    type: integer(1, milliCpusMax),
+    help: 'CPU limit of a container, in thousandths of a core',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  tmpMb: {
+    name: 'tmpfs-size',
+    type: mebibytes(1, 2 ** 20),
+    help: "size of a container's `/tmp`",
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  hotInstancesMax: {
+    name: 'max-concurrency',
+    type: integer(1, 2 ** 31 - 1),
+    help: 'maximum number of instances on one node, as in IronFunctions',
+    note: 'It is ignored if the format is `default` or `max_instances` is set.',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+} as const satisfies Section
+
+export const functionSettings = { limits, instance, service, processes, queue, route } as const
+
+type Sections = typeof functionSettings
+
+/** The union of all rows, from which the types of flags and YAML fields derive. */
+export type SettingRow = { [S in keyof Sections]: Sections[S][keyof Sections[S]] }[keyof Sections]
+
+/** The value of a setting in the API and in the store. */
+export type StoredValue<S extends Setting> = NonNullable<ReturnType<S['type']['parse']>>
+
+type ReadValue<S extends Setting> = NonNullable<ReturnType<S['type']['read']>>
+
+/** The settings of a section that a function has set. */
+export type SettingValues<S extends Section> = { readonly [K in keyof S]?: ReadValue<S[K]> }
+
+/** All settings of a section. Those without a constant default may be undefined. */
+export type SettingsWithDefaults<S extends Section> = {
+  readonly [K in keyof S]: ReadValue<S[K]> | (S[K] extends { default: unknown } ? never : undefined)
+}
+
+export const allSettings: readonly Setting[] = Object.values(functionSettings).flatMap(
+  (section: Section) => Object.values(section),
+)
+
+/** The settings that have a flag and a YAML field. */
+export const flagSettings = allSettings.filter(setting => !setting.isAnnotationOnly)
+
+/** Whether the API has the setting as a field of the function rather than as an annotation. */
+export function isApiField(setting: Setting): boolean {
+  return Object.values<Setting>(limits).includes(setting)
+}
+
+export function annotationKeyOf({ name }: Setting): string {
+  return `fnd.io/${name}`
+}
+
+/** The name in YAML, and in the API if `isApiField`. */
+export function fieldNameOf({ name }: Setting): string {
+  return name.replaceAll('-', '_')
+}
+
+/** Reads the settings of a section from annotations. Unset ones are left out. */
+export function readSettings<S extends Section>(
+  section: S,
+  annotations: Annotations,
+): SettingValues<S> {
+  const values: Record<string, unknown> = {}
+  for (const [property, setting] of Object.entries(section)) {
+    const stored: unknown = JSON.parse(annotations[annotationKeyOf(setting)] ?? 'null')
+    const value = stored === null ? undefined : setting.type.read(stored)
+    if (value !== undefined) values[property] = value
+  }
+  return values as SettingValues<S>
+}
+
+export function defaultsOf<S extends Section>(section: S): SettingsWithDefaults<S> {
+  const entries = Object.entries(section).map(([property, setting]) => [
+    property,
+    setting.default === undefined ? undefined : setting.type.read(setting.default),
+  ])
+  return Object.fromEntries(entries)
+}
+
+/** Places stored values where the API expects them: in fields of the function or in annotations. */
+export function toApiSettings(storedValueOf: (setting: Setting) => unknown) {
+  const fields: Record<string, unknown> = {}
+  const annotations: Record<string, unknown> = {}
+  for (const setting of flagSettings) {
+    const value = storedValueOf(setting)
+    if (value === undefined) continue
+    if (isApiField(setting)) fields[fieldNameOf(setting)] = value
+    else annotations[annotationKeyOf(setting)] = value
+  }
+  return { fields, annotations }
+}
+
+/**
+ * Converts the text of a flag or YAML field to the stored value; undefined if it is invalid. An
+ * empty text stays empty, which removes an annotation.
+ */
+export function parseSetting(setting: Setting, text: string): unknown {
+  return text === '' && !isApiField(setting) ? '' : setting.type.parse(text)
+}

@@ -1,0 +1,22 @@
+/** A trigger's HTTP methods. `apply` reads them, to decide whether triggers may share a source. */
+import type { Annotations } from './objects.ts'
+
+/** The methods that a trigger accepts. */
+export const methodsSetting = 'fnd.io/methods'
+
+/** Whether both triggers accept some method. A trigger that accepts GET also accepts HEAD. */
+export function methodsOverlap(one: Annotations, other: Annotations): boolean {
+  const [these, those] = [acceptedMethods(one), acceptedMethods(other)]
+  return these === undefined || those === undefined || these.some(name => those.includes(name))
+}
+
+/** Undefined means all methods. Never throws, because `apply` calls it. */
+function acceptedMethods(annotations: Annotations): readonly unknown[] | undefined {
+  try {
+    const methods: unknown = JSON.parse(annotations[methodsSetting] ?? 'null')
+    if (!Array.isArray(methods)) return undefined
+    return methods.includes('GET') ? [...methods, 'HEAD'] : methods
+  } catch {
+    return undefined
+  }
+}

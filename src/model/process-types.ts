@@ -1,0 +1,19 @@
+/** The process types of a web service that fnd keeps running, and how many of each. */
+import { functionSettings, readSettings } from './function-settings.ts'
+import type { Annotations } from './objects.ts'
+import type { ServiceManifest } from './service-manifest.ts'
+import { isKeptRunning, type ProcessCounts } from './setting-types.ts'
+
+/** The counts that the function's setting names, which may include types that it lacks. */
+export function givenCountsOf(annotations: Annotations): ProcessCounts {
+  return readSettings(functionSettings.processes, annotations).counts ?? new Map()
+}
+
+export function processCountsOf(
+  manifest: ServiceManifest,
+  annotations: Annotations,
+): ProcessCounts {
+  const given = givenCountsOf(annotations)
+  const types = Object.keys(manifest.processes).filter(isKeptRunning)
+  return new Map(types.map(type => [type, given.get(type) ?? 1]))
+}

@@ -1,0 +1,65 @@
+/** The retry policy of queued calls, read from a function's queue settings. Pure. */
+import {
+  annotationKeyOf,
+  defaultsOf,
+  functionSettings,
+  readSettings,
+  type SettingsWithDefaults,
+} from './function-settings.ts'
+import type { Annotations } from './objects.ts'
+
+const { queue } = functionSettings
+
+export type Policy = Omit<SettingsWithDefaults<typeof queue>, 'isAsync'>
+
+export const asyncSetting = annotationKeyOf(queue.isAsync)
+
+const dayMs = 86_400_000
+const defaults = defaultsOf(queue)
+const parsed = new WeakMap<Annotations, Policy>()
+
+export function policyOf(annotations: Annotations): Policy {
+  const known = parsed.get(annotations)
+  if (known !== undefined) return known
+  const given = readSettings(queue, annotations)
+  const retryDelayMsMax = Math.max(given.retryDelayMs ?? 0, defaults.retryDelayMsMax)
+  const policy: Policy = { ...defaults, retryDelayMsMax, ...given }
+  parsed.set(annotations, policy)
+  return policy
+}
+
+const defaultPolicy = policyOf({})
+
+/** Calls of a deleted function fail immediately, and are kept so that callers can see that. */
+export const orphanPolicy: Policy = { ...defaultPolicy, attempts: 1, keepFailedMs: 3_600_000 }
+
+/** Deliveries to URLs are retried for about an hour. */
+export const deliveryPolicy: Policy = { ...defaultPolicy, attempts: 16, runningMax: 16 }
+
+export interface Result {
+  /** The function's HTTP status; 0 if it did not respond. */
+  readonly status: number
+  readonly retryAfterMs: number | undefined
+}
+
+export interface RetryDecision {
+  readonly outcome: 'done' | 'failed' | 'retry'
+  readonly pauseMs: number
+}
+
+/** Decides whether to retry after attempt number `attempt`. `random` is uniform in [0, 1). */
+export function decideRetry(
+  policy: Policy,
+  result: Result,
+  attempt: number,
+  random: number,
+): RetryDecision {
+  const { status, retryAfterMs } = result
+  if (status > 0 && status < 400) return { outcome: 'done', pauseMs: 0 }
+  const isRetryRequested = status === 429 && retryAfterMs !== undefined
+  const isFinal = status >= 400 && status < 500 && !isRetryRequested
+  if (isFinal || attempt >= policy.attempts) return { outcome: 'failed', pauseMs: 0 }
+  const backoffMs = Math.min(policy.retryDelayMs * 2 ** (attempt - 1), policy.retryDelayMsMax)
+  const pauseMs = Math.max(backoffMs * (1 - random / 4), Math.min(retryAfterMs ?? 0, dayMs))
+  return { outcome: 'retry', pauseMs: Math.ceil(pauseMs) }
+}

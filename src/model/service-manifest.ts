@@ -1,0 +1,23 @@
+/** The manifest of a web service: a whole project, which is run by its own commands. */
+export interface ServiceManifest {
+  readonly version: 1
+  readonly kind: 'service'
+  /** The project's directory inside the bundle; absent: its root. */
+  readonly cwd?: string
+  /** Shell commands by process type. `web` gets the requests; the others have no port. */
+  readonly processes: Readonly<Record<string, string>>
+  /** `node` is the range of versions that the project accepts, as in package.json. */
+  readonly engines?: { readonly node?: string }
+  /** Variables of every process, unless the config sets them. */
+  readonly env?: Readonly<Record<string, string>>
+}
+
+/** What a new web service gets where it differs from a function. */
+export const serviceDefaults = { memoryMb: 512, idleTimeoutS: 3600, concurrency: 100 } as const
+
+export function dataWarning(path: string): string {
+  return (
+    `the service wrote ${path}, which will not be kept: each instance has its own files, ` +
+    'and they are discarded when it stops. Keep data in a database or an object store.'
+  )
+}

@@ -1,0 +1,191 @@
+/** The value types of function settings: how each is written, validated and read. Pure. */
+
+import { parseDuration, parseMilliseconds, parseSeconds } from '../base/duration.ts'
+import { mebibyte, parseSize } from '../base/size.ts'
+
+/** Returns why a value is invalid, as the rest of a sentence ("must be ..."), or undefined. */
+export type Check = (value: unknown) => string | undefined
+
+/** `Stored` is the JSON value in the API and in the store; `Value` is what the server uses. */
+export interface SettingType<Stored, Value = Stored> {
+  /** The name of the flag's argument. Absent for a switch. */
+  readonly placeholder?: string
+  /** The valid values, for the reference page. */
+  readonly range: string
+  /** The texts that `parse` accepts, for error messages. */
+  readonly syntax: string
+  readonly choices?: readonly string[]
+  readonly min?: number
+  /** Converts the text of a flag or YAML field. The server checks the range. */
+  parse(text: string): Stored | undefined
+  readonly check: Check
+  read(stored: Stored): Value | undefined
+}
+
+export function integer(min: number, max: number): SettingType<number> {
+  return {
+    placeholder: 'count',
+    range: `${min} to ${max}`,
+    syntax: 'a whole number',
+    min,
+    parse: text => (/^-?\d{1,15}$/.test(text) ? Number(text) : undefined),
+    check: value =>
+      typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max
+        ? undefined
+        : `must be a whole number from ${min} to ${max}`,
+    read: stored => stored,
+  }
+}
+
+/** A size that is stored as a number of MiB. */
+export function mebibytes(min: number, max: number): SettingType<number> {
+  return {
+    ...integer(min, max),
+    placeholder: 'size',
+    range: `${min} to ${max} MiB`,
+    syntax: 'a whole number of MiB, such as 256 or 1GiB',
+    parse: text => parseSize(text, mebibyte),
+  }
+}
+
+/** A duration that is stored as a number of seconds. */
+export function seconds(min: number, max: number): SettingType<number> {
+  return {
+    ...integer(min, max),
+    placeholder: 'duration',
+    range: `${min} to ${max} s`,
+    syntax: 'a whole number of seconds, such as 90 or 1m30s',
+    parse: parseSeconds,
+  }
+}
+
+/** A duration that is stored as a number of milliseconds. -1 means never, and reads as Infinity. */
+export function millisecondsOrNever(max: number): SettingType<number> {
+  return {
+    ...integer(-1, max),
+    placeholder: 'duration',
+    range: `-1 to ${max} ms`,
+    syntax: 'a whole number of milliseconds, such as 500 or 1m30s',
+    parse: parseMilliseconds,
+    read: stored => (stored < 0 ? Number.POSITIVE_INFINITY : stored),
+  }
+}
+
+/** A duration that is stored as it was written, and read in milliseconds. */
+export function duration(min: string, max: string): SettingType<string, number> {
+  return {
+    placeholder: 'duration',
+    range: `\`${min}\` to \`${max}\``,
+    syntax: 'a number of seconds, or a duration such as 1h30m',
+    parse: text => (parseDuration(text) === undefined ? undefined : text),
+    check: value => {
+      const [valueMs = -1, minMs = 0, maxMs = 0] = [value, min, max].map(parseDuration)
+      return valueMs >= minMs && valueMs <= maxMs
+        ? undefined
+        : `must be a duration from "${min}" to "${max}"`
+    },
+    read: parseDuration,
+  }
+}
+
+export function oneOf<const Word extends string>(
+  placeholder: string,
+  words: readonly Word[],
+): SettingType<Word> {
+  const find = (value: unknown) => words.find(word => word === value)
+  const quoted = words.map(word => `"${word}"`).join(', ')
+  return {
+    placeholder,
+    range: words.map(word => `\`${word}\``).join(', '),
+    syntax: `one of ${words.join(', ')}`,
+    choices: words,
+    parse: text => find(text.toLowerCase()),
+    check: value => (find(value) === undefined ? `must be one of ${quoted}` : undefined),
+    read: find,
+  }
+}
+
+export const boolean: SettingType<boolean> = {
+  range: '`true`, `false`',
+  syntax: 'true or false',
+  parse: text =>
+    /^(true|yes)$/i.test(text) ? true : /^(false|no)$/i.test(text) ? false : undefined,
+  check: value => (typeof value === 'boolean' ? undefined : 'must be true or false'),
+  read: stored => stored,
+}
+
+/** A string that satisfies `isValid`. `range` completes the sentence "must be ...". */
+export function string(
+  placeholder: string,
+  range: string,
+  isValid: (text: string) => boolean,
+): SettingType<string> {
+  return {
+    placeholder,
+    range,
+    syntax: range,
+    parse: text => text,
+    check: value => (typeof value === 'string' && isValid(value) ? undefined : `must be ${range}`),
+    read: stored => stored,
+  }
+}
+
+export function isHttpUrl(text: string): boolean {
+  return /^https?:\/\/[!-~]+$/.test(text) && URL.canParse(text)
+}
+
+/** Where the outcome of a queued call is sent. */
+export const destination = string(
+  'fn-or-url',
+  'a function, as "name" or "app/name", or an http or https URL',
+  text => isHttpUrl(text) || /^([\w-]+\/)?[\w.~$&+:=@-]+$/.test(text),
+)
+
+export type RouteHeaders = Readonly<Record<string, readonly string[]>>
+
+export const headerMap: SettingType<RouteHeaders> = {
+  range: 'a map such as `{"X-Frame-Options": ["deny"]}`, at most 16384 characters',
+  syntax: 'a map of header names to lists of values',
+  // A map has no text form.
+  parse: () => undefined,
+  check: value => {
+    const isLine = (text: unknown) => typeof text === 'string' && !/\p{Cc}/u.test(text)
+    const isHeader = ([name, values]: [string, unknown]) =>
+      /^[\w!#$%&'*+.^`|~-]+$/.test(name) && Array.isArray(values) && values.every(isLine)
+    const isMap = typeof value === 'object' && value !== null && !Array.isArray(value)
+    return isMap && Object.entries(value).every(isHeader) && JSON.stringify(value).length <= 16_384
+      ? undefined
+      : 'must map header names to lists of one-line values, in at most 16384 characters'
+  },
+  read: stored => stored,
+}
+
+export type ProcessCounts = ReadonlyMap<string, number>
+
+/** `web` scales with its requests, and `release` runs once in each deploy. */
+export function isKeptRunning(type: string): boolean {
+  return type !== 'web' && type !== 'release'
+}
+
+const processesMax = 1000
+
+function parseProcessCounts(text: unknown): ProcessCounts | undefined {
+  if (typeof text !== 'string') return undefined
+  const counts = new Map<string, number>()
+  for (const pair of text.split(',')) {
+    const [, type, count] = /^\s*([\w-]{1,64})=(\d+)\s*$/.exec(pair) ?? []
+    if (type === undefined || !isKeptRunning(type) || Number(count) > processesMax) return undefined
+    counts.set(type, Number(count))
+  }
+  return counts
+}
+
+/** Stored as it is written: `worker=3,clock=0`. */
+export const processCounts: SettingType<string, ProcessCounts> = {
+  ...string(
+    'counts',
+    `counts from 0 to ${processesMax} of types other than web and release, as in worker=3,clock=0`,
+    text => parseProcessCounts(text) !== undefined,
+  ),
+  read: parseProcessCounts,
+}

@@ -1,0 +1,168 @@
+/**
+ * Validates and reads the `fnd.io/*` annotations of apps, functions and triggers. Settings are
+ * annotations so that Fn's tools preserve them. Those of functions are defined in
+ * function-settings.ts.
+ */
+
+import { createHash, timingSafeEqual } from 'node:crypto'
+import {
+  allSettings,
+  annotationKeyOf,
+  formats as formatNames,
+  functionSettings,
+  isApiField,
+  readSettings,
+  type SettingValues,
+} from './function-settings.ts'
+import {
+  defaultHostSetting,
+  type Host,
+  hostAddress,
+  hostAddresses,
+  hostSetting,
+  hostsOf,
+  redirectWwwSetting,
+  shareHostSetting,
+} from './hosts.ts'
+import { methodsSetting } from './methods.ts'
+import type { Annotations } from './objects.ts'
+import { scheduleError, schedulePrefix } from './schedule.ts'
+import { boolean, type Check } from './setting-types.ts'
+
+export type { RouteHeaders } from './setting-types.ts'
+
+const { instance, route } = functionSettings
+
+export const settingPrefix = 'fnd.io/'
+export const stickySetting = annotationKeyOf(instance.isSticky)
+export const invokeKeySetting = 'fnd.io/invoke-key'
+/** Pins a function to the image that it was deployed with, even if the tag moves. */
+export const digestSetting = annotationKeyOf(instance.digest)
+/** Replaces an invoke key in responses. Writing it back leaves the key unchanged. */
+export const hiddenValue = '***'
+
+const invokeKeyLengthMin = 16
+
+/** The instance settings that a function has set. `specOf` applies the defaults. */
+export type FnSettings = SettingValues<typeof instance>
+
+export interface TriggerSettings {
+  /** If absent, all methods are accepted. */
+  readonly methods?: readonly string[]
+  readonly hosts: readonly Host[]
+}
+
+export type ServiceSettings = SettingValues<typeof functionSettings.service>
+
+export type Dialect = NonNullable<FnSettings['dialect']>
+
+/** The fields of an API v1 route that a function of API v2 lacks. */
+export type RouteSettings = SettingValues<typeof route>
+
+export const dialectSetting = annotationKeyOf(instance.dialect)
+export const routeSetting = annotationKeyOf(route.path)
+export const jwtKeySetting = annotationKeyOf(route.jwtKey)
+/** These may exceed the 512 bytes of an annotation, as they could in a route, or being a list. */
+export const longSettings = [
+  ...[route.path, route.jwtKey, route.headers].map(annotationKeyOf),
+  hostSetting,
+]
+export const formats = formatNames
+
+const invokeKey: Check = value =>
+  typeof value === 'string' && value.length >= invokeKeyLengthMin
+    ? undefined
+    : `must be a string of at least ${invokeKeyLengthMin} characters`
+
+const methodList: Check = value =>
+  Array.isArray(value) && value.length > 0 && value.every(one => /^[A-Z]{1,20}$/.test(String(one)))
+    ? undefined
+    : 'must be a list of methods, as ["GET", "POST"]'
+
+const checks: Readonly<Record<'app' | 'fn' | 'trigger', ReadonlyMap<string, Check>>> = {
+  app: new Map([
+    [invokeKeySetting, invokeKey],
+    [dialectSetting, instance.dialect.type.check],
+  ]),
+  fn: new Map(
+    allSettings
+      .filter(setting => !isApiField(setting))
+      .map(setting => [annotationKeyOf(setting), setting.type.check]),
+  ),
+  trigger: new Map([
+    [methodsSetting, methodList],
+    [hostSetting, hostAddresses],
+    [defaultHostSetting, hostAddress],
+    [redirectWwwSetting, boolean.check],
+    [shareHostSetting, boolean.check],
+  ]),
+}
+
+/** Returns why an annotation is invalid, or undefined. `text` is its value as JSON. */
+export function settingError(
+  kind: 'app' | 'fn' | 'trigger',
+  key: string,
+  text: string,
+): string | undefined {
+  if (!key.startsWith(settingPrefix)) return undefined
+  if (kind === 'fn' && key.startsWith(schedulePrefix)) return scheduleError(key, JSON.parse(text))
+  const check = checks[kind].get(key)
+  if (check === undefined) {
+    const known = [...checks[kind].keys()].join(', ')
+    return `is not a setting of this kind of object (known: ${known === '' ? 'none' : known})`
+  }
+  return check(JSON.parse(text))
+}
+
+/** Returns why a function's settings contradict each other, or undefined. */
+export function settingsConflict(annotations: Annotations): string | undefined {
+  const { instancesMin = 0, instancesMax = Infinity } = fnSettings(annotations)
+  return instancesMin > instancesMax
+    ? `fnd.io/min-instances (${instancesMin}) is above fnd.io/max-instances (${instancesMax})`
+    : undefined
+}
+
+export function fnSettings(annotations: Annotations): FnSettings {
+  return readSettings(instance, annotations)
+}
+
+/** Caches `routeSettings`, which every call reads. */
+const parsedRoutes = new WeakMap<Annotations, RouteSettings>()
+
+export function routeSettings(annotations: Annotations): RouteSettings {
+  const known = parsedRoutes.get(annotations)
+  if (known !== undefined) return known
+  const settings = readSettings(route, annotations)
+  parsedRoutes.set(annotations, settings)
+  return settings
+}
+
+export function triggerSettings(annotations: Annotations): TriggerSettings {
+  const methods = annotations[methodsSetting]
+  return {
+    ...(methods === undefined ? {} : { methods: JSON.parse(methods) as string[] }),
+    hosts: hostsOf(annotations),
+  }
+}
+
+function digest(key: string): Buffer {
+  return createHash('sha256').update(key).digest()
+}
+
+/** Only the SHA-256 of an invoke key is stored, so that a copy of the state reveals no key. */
+export function storedInvokeKey(key: string): string {
+  return JSON.stringify(`sha256:${digest(key).toString('hex')}`)
+}
+
+export function requiresInvokeKey(appAnnotations: Annotations): boolean {
+  return Object.hasOwn(appAnnotations, invokeKeySetting)
+}
+
+/** Whether `presented` is the app's invoke key. Always true if the app has none. */
+export function isInvokeKeyValid(appAnnotations: Annotations, presented: string | null): boolean {
+  const stored = appAnnotations[invokeKeySetting]
+  if (stored === undefined) return true
+  if (presented === null) return false
+  const expected = Buffer.from(stored.slice('"sha256:'.length, -1), 'hex')
+  return expected.length === 32 && timingSafeEqual(expected, digest(presented))
+}

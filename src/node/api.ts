@@ -1,0 +1,141 @@
+/** Wires everything that a node serves over HTTP. A new resource is registered here. */
+import type { Authorizer } from '../api/auth.ts'
+import { makeUnexpectedErrorHandler } from '../api/errors.ts'
+import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
+import { logsApi } from '../api/fnd/logs.ts'
+import type { NodeReports } from '../api/fnd/node.ts'
+import { routeApi } from '../api/fnd/route.ts'
+import { scaleApi } from '../api/fnd/scale.ts'
+import { healthApi, type ReadyCheck } from '../api/health.ts'
+import { metricsApi } from '../api/metrics.ts'
+import { makeApi } from '../api/server.ts'
+import { systemClock } from '../base/clock.ts'
+import type { AssertionError } from '../base/errors.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { Logger } from '../base/log.ts'
+import { commit, version } from '../base/version.ts'
+import type { Config } from '../config/config.ts'
+import type { CatchUp } from '../gateway/catch-up.ts'
+import { Callers } from '../gateway/forwarded.ts'
+import { invokeApi } from '../gateway/invoke.ts'
+import { triggerCallsApi } from '../gateway/triggers.ts'
+import { makeVersionAt } from '../gateway/version-url.ts'
+import { clientAddress } from '../http/server/request.ts'
+import type { Handler } from '../http/server/response.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import { versionRouteId } from '../store/state/version-routes.ts'
+import type { BalancerNode } from './balancer.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { ClusterQueries } from './cluster/queries.ts'
+import { legacyApis, v1Admin } from './compat.ts'
+import { type DispatchDeps, makeDispatcher } from './dispatch.ts'
+import type { ExecNode } from './exec.ts'
+import type { Processes } from './processes/open.ts'
+import type { QueueNode } from './queue.ts'
+import { queueApi } from './queue-api.ts'
+import type { RedisNode } from './redis/redis.ts'
+import type { Scale } from './scale.ts'
+
+export interface HandlerDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly ids: IdSource
+  readonly metrics: Metrics
+  readonly authorizer: Authorizer
+  readonly cluster: ClusterNode
+  readonly exec: ExecNode
+  readonly balancing: BalancerNode
+  readonly catchUp: CatchUp
+  readonly queue: QueueNode
+  readonly queries: ClusterQueries
+  readonly redis: RedisNode
+  readonly scale: Scale
+  readonly processes: Processes
+  readonly reports: NodeReports
+  readonly readyChecks: () => readonly ReadyCheck[]
+  /** Undefined without TLS. */
+  readonly certificates: Certificates | undefined
+  readonly onBug: (error: AssertionError) => void
+}
+
+export function makeHandler(deps: HandlerDeps): Handler {
+  const { config, log, ids, metrics, authorizer, cluster, exec, balancing, catchUp } = deps
+  const { queue, queries, scale, reports, readyChecks, certificates, onBug } = deps
+  const { store, secrets } = cluster
+  const { routes, versions } = store
+  const counterOf = (method: string, path: string) => metrics.route(method, path)
+  const callers = new Callers(
+    {
+      isProxy: config.proxies.isTrusted,
+      proxyHeaders: config.proxies.headers,
+      publicUrl: config.publicUrl,
+      isTls: config.tls !== undefined,
+    },
+    clientAddress,
+  )
+  const queued = queueApi({ config, authorizer, cluster, queue, queries, catchUp, callers })
+  const gateway: DispatchDeps['gateway'] = {
+    routes,
+    versionAt: makeVersionAt(secrets, (fnId, number) =>
+      versions.byId(versionRouteId(fnId, number)),
+    ),
+    // Only the node that receives a call chooses its version, so traffic is not split twice.
+    invoker: balancing.invoker,
+    enqueue: queued.enqueue,
+    catchUp,
+    explain: {
+      isAllowed: request => authorizer.identify(request) !== undefined,
+      routeOf: balancing.routeHeaderOf,
+    },
+    limits: config.limits,
+    callers,
+    newCallId: () => ids.next(),
+    counterOf,
+    unexpected: makeUnexpectedErrorHandler({ log, ids, onBug }),
+  }
+  const api = makeApi({
+    config,
+    state: cluster.state,
+    clock: systemClock,
+    ids,
+    log,
+    bundles: cluster.gate.bundles,
+    images: exec.docker.images,
+    secrets,
+    reports,
+    redis: deps.redis,
+    tryStart: cluster.gate.guardTrial(queries.tryStart),
+    runReleases: deps.processes.runReleases,
+    cluster: cluster.members,
+    readBarrier: cluster.readBarrier,
+    backups: cluster.backups,
+    authorizer,
+    version,
+    counterOf,
+    onBug,
+    v1: v1Admin(config),
+    extra: [
+      invokeApi(gateway),
+      triggerCallsApi(gateway),
+      ...legacyApis({
+        config,
+        authorizer,
+        gateway,
+        cluster,
+        queries,
+        queue,
+        counts: exec.legacyCounts,
+      }),
+      ...queued.resources,
+      healthApi({ version, commit, readyChecks }),
+      metricsApi(metrics),
+    ],
+    extraAdmin: [
+      logsApi({ logs: queries.logs, hasFn: id => routes.fnById(id) !== undefined }),
+      certificatesApi(certificates),
+      scaleApi(scale.report),
+      routeApi(balancing.route),
+    ],
+  })
+  return makeDispatcher({ config, api, gateway, store, log })
+}

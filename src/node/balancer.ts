@@ -1,0 +1,285 @@
+/** Wires the balancer to this node's runner, the load exchange and the peer connections. */
+
+import type { RouteReport } from '../api/fnd/route.ts'
+import { FndError } from '../base/errors.ts'
+import type { IdSource } from '../base/ids.ts'
+import { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { PeerStatus } from '../cluster/link/peers.ts'
+import type { FinishedCall } from '../exec/active-call.ts'
+import type { Cores } from '../exec/host.ts'
+import { fitsNode, type HostNode } from '../exec/host-node.ts'
+import type { Invocations } from '../exec/invocations.ts'
+import type { Runner } from '../exec/runner.ts'
+import { Affinity } from '../gateway/affinity.ts'
+import { Sessions } from '../gateway/sessions.ts'
+import { WebSockets } from '../gateway/websockets.ts'
+import { Balancer, balancerTickMs, type LocalExecutor } from '../lb/balancer.ts'
+import { ClusterLoad } from '../lb/cluster-load.ts'
+import { Draining, handOffTimeoutMs } from '../lb/drain.ts'
+import { handOff, type PrewarmTarget, parsePrewarmTargets } from '../lb/hand-off.ts'
+import { LoadExchange, loadExchangeTickMs } from '../lb/load-exchange.ts'
+import { isLoadReport } from '../lb/load-report.ts'
+import { PlacedCall } from '../lb/placed-call.ts'
+import { reasons, standings } from '../lb/placement.ts'
+import type { Store } from '../store/replica.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+
+/** The peer handlers, and which peers accept calls. Both are needed before the balancer exists. */
+export class PeerCalls {
+  readonly handlers = new PeerHandlerRegistry()
+  readonly ready = new Set<number>()
+  readonly #listeners: ((nodeId: number, isReady: boolean) => void)[] = []
+
+  onChange(listener: (nodeId: number, isReady: boolean) => void): void {
+    this.#listeners.push(listener)
+  }
+
+  takesCalls(nodeId: number, isReady: boolean): void {
+    if (isReady) this.ready.add(nodeId)
+    else this.ready.delete(nodeId)
+    for (const listener of this.#listeners) listener(nodeId, isReady)
+  }
+}
+
+export interface BalancerNode extends Disposable {
+  readonly balancer: Balancer
+  /** Wraps the balancer for the listener's calls, some of which are WebSockets. */
+  readonly webSockets: WebSockets<FnRoute>
+  /** Takes the listener's calls: picks their version and, for a session, their instance. */
+  readonly invoker: Affinity
+  /**
+   * Resolves when the connected nodes have reported their load, or after a timeout. Until then,
+   * a call would cause a local cold start even if the function is warm on another node.
+   */
+  waitForLoadReports(): Promise<void>
+  /** Explains where the next call would run. Undefined if the function does not exist. */
+  route(fnId: string): RouteReport | undefined
+  /** The value of `Fnd-Route`: where a call ran, and why. */
+  routeHeaderOf(call: FinishedCall): string
+  /** Hands warm functions off to other nodes, then permanently stops accepting calls. */
+  drain(): Promise<void>
+}
+
+export interface BalancerNodeDeps {
+  readonly invocations: Invocations
+  readonly runner: Runner
+  readonly cores: Cores
+  readonly hostNode?: HostNode
+  readonly ids: IdSource
+}
+
+/** Long, because a timeout closes the connection, and with it the calls that run on that node. */
+const reportTimeoutMs = 3000
+const pollMs = 20
+/** Bounds the wait for load reports, because an unresponsive node never sends one. */
+const firstReportsTimeoutMs = 3000
+/** Nodes with an older command version send no load reports. */
+const reportsSince = 4
+const pinsSince = 6
+
+export function openBalancer(
+  { store, peers }: ClusterNode,
+  peerCalls: PeerCalls,
+  deps: BalancerNodeDeps,
+): BalancerNode {
+  const { invocations, runner, cores, ids } = deps
+  const { nodeId: selfId } = store.identity
+  const nowMs = () => performance.now()
+  const loads = new ClusterLoad(selfId)
+  const prewarmOn = (to: number, hot: readonly PrewarmTarget[]) =>
+    to === selfId
+      ? prewarm(invocations, store, hot)
+      : peers.call(to, 'warm', hot, { timeoutMs: handOffTimeoutMs })
+  const balancer = new Balancer({
+    selfId,
+    loads,
+    nowMs,
+    prewarm: prewarmOn,
+    takesCalls: node => peerCalls.ready.has(node),
+    random: Math.random,
+    newCallId: () => ids.next(),
+    routeOf: id => store.versions.byId(id),
+    invoke: (to, call) => peers.invoke(to, call),
+    reject: (id, what) => peers.reject(id, what),
+    local: localExecutorOf({ invocations, runner }),
+    waitMs: runner.limits.waitMs,
+  })
+  const exchange = new LoadExchange({
+    selfId,
+    loads,
+    nowMs,
+    own: () => ({
+      ...runner.load(),
+      busy: cores.busy,
+      isDraining: balancer.isDraining,
+      nodeVersion: balancer.isAlone ? undefined : deps.hostNode?.version,
+    }),
+    others: () => [...peerCalls.ready],
+    send: async (to, report) =>
+      (await peers.call(to, 'load', report, { timeoutMs: reportTimeoutMs })).head === true,
+  })
+  peerCalls.handlers.register({
+    invoke: request => balancer.serve(request, request.head.toString('latin1')),
+    calls: {
+      load: async ({ from, head }) => {
+        if (isLoadReport(head)) return { head: exchange.receive(from, head) }
+        peers.reject(from, 'invalid load report')
+        throw new FndError('invalid-field', { field: 'load' })
+      },
+      warm: async ({ head }) => {
+        await prewarm(invocations, store, parsePrewarmTargets(head))
+        // The other nodes must learn of the new instances before the sender stops accepting calls.
+        exchange.tick()
+        return { head: null }
+      },
+    },
+  })
+  const draining = new Draining({
+    balancer,
+    handOff: () =>
+      handOff({
+        fns: () => runner.load().fns,
+        failoverNodeFor: fnId => balancer.failoverNodeFor(fnId),
+        prewarm: prewarmOn,
+      }),
+    onDrained: () => {
+      exchange.tick()
+      runner.closeWebSockets()
+    },
+  })
+  const syncNodes = () => {
+    const rows = store.state.nodes()
+    // A draining node stays a target until its own load report says that it accepts no calls.
+    loads.setNodes(rows.map(({ id, state }) => ({ id, takesCalls: state !== 'replaced' })))
+    draining.setRequested(rows.find(({ id }) => id === selfId)?.state === 'draining')
+  }
+  store.onNodes(syncNodes)
+  peerCalls.onChange((nodeId, isReady) => {
+    if (isReady) loads.onReconnected(nodeId)
+    else loads.onLost(nodeId, nowMs())
+    balancer.isAlone = peerCalls.ready.size === 0
+  })
+  balancer.isAlone = peerCalls.ready.size === 0
+  syncNodes()
+  const pollTimer = setInterval(() => balancer.tick(), balancerTickMs)
+  const reportTimer = setInterval(() => {
+    if (balancer.isAlone) return
+    exchange.tick()
+    balancer.isCrowded = loads.isLocalCrowded(nowMs())
+  }, loadExchangeTickMs)
+  store.bundles.onStored(() => balancer.forgetSizes())
+  const nameOf = (id: number) => ({ id, name: store.state.node(id)?.name ?? `node ${id}` })
+  const webSockets = new WebSockets(balancer)
+  const sessions = new Sessions(peers)
+  peerCalls.handlers.register({ calls: sessions.handlers })
+  let hasPins = false
+  return {
+    balancer,
+    webSockets,
+    invoker: new Affinity({
+      invoker: webSockets,
+      versions: store.versions,
+      sessions,
+      isSupported: () => {
+        hasPins ||= store.state.clusterVersion() >= pinsSince
+        return hasPins
+      },
+      nodeOf: call => (call instanceof PlacedCall ? call.at : selfId),
+    }),
+    route(fnId) {
+      // A node without peers does not refresh its own load report periodically.
+      exchange.tick()
+      return routeReport(balancer, store.routes.fnById(fnId), nameOf)
+    },
+    routeHeaderOf: call => {
+      const { to, why } = decisionOf(call, selfId)
+      return `${nameOf(to).name}; why=${why}`
+    },
+    waitForLoadReports: () =>
+      waitForReports({ store, peers }, loads, peerCalls).then(() => exchange.tick()),
+    drain: () => draining.stop(),
+    [Symbol.dispose]() {
+      clearInterval(pollTimer)
+      clearInterval(reportTimer)
+    },
+  }
+}
+
+async function waitForReports(
+  { store, peers }: Pick<ClusterNode, 'store' | 'peers'>,
+  loads: ClusterLoad,
+  { ready }: PeerCalls,
+): Promise<void> {
+  const isAwaited = ({ id, isConnected, commandVersion = 0 }: PeerStatus) =>
+    isConnected &&
+    commandVersion >= reportsSince &&
+    store.state.node(id)?.state === 'active' &&
+    !(loads.isKnown(id) && ready.has(id))
+  const deadlineMs = performance.now() + firstReportsTimeoutMs
+  while (peers.states().some(isAwaited) && performance.now() < deadlineMs) await Bun.sleep(pollMs)
+}
+
+function decisionOf(call: FinishedCall, selfId: number) {
+  if (call instanceof PlacedCall && call.decision !== undefined) return call.decision
+  return { to: selfId, why: call.phases(call.respondedMs).startMs > 0 ? 'home' : 'warm-here' }
+}
+
+function routeReport(
+  balancer: Balancer,
+  route: FnRoute | undefined,
+  nameOf: (id: number) => { readonly id: number; readonly name: string },
+): RouteReport | undefined {
+  if (route === undefined) return undefined
+  const { decision, seen } = balancer.explain(route)
+  return {
+    to: decision === undefined ? undefined : nameOf(decision.to),
+    why: decision?.why ?? 'none',
+    reason: decision === undefined ? 'no node accepts calls' : reasons[decision.why],
+    seenBy: nameOf(balancer.selfId),
+    nodes: seen.map(candidate => ({
+      ...nameOf(candidate.node),
+      standing: standings[candidate.standing],
+      free: candidate.free,
+      running: candidate.running,
+      waitMs: candidate.waitMs,
+      busy: candidate.busy,
+      hasMemory: candidate.hasMemory,
+    })),
+  }
+}
+
+export function localExecutorOf({
+  invocations,
+  runner,
+}: Pick<BalancerNodeDeps, 'invocations' | 'runner'>): LocalExecutor {
+  return {
+    call: (route, request) => invocations.call(route, request),
+    loadOf: route => invocations.loadOf(route),
+    withdraw: call => runner.withdraw(call),
+    memoryMbFree: () => runner.memoryMbFree,
+    sizeOf: route => {
+      const { nodeRange, ...size } = invocations.sizeOf(route)
+      if (nodeRange === undefined) return size
+      return { ...size, fitsNode: version => fitsNode(version, nodeRange) }
+    },
+  }
+}
+
+/** Starts instances for the functions that a draining node hands off. */
+async function prewarm(
+  invocations: Invocations,
+  store: Store,
+  hot: readonly PrewarmTarget[] | undefined,
+): Promise<void> {
+  if (hot === undefined) throw new FndError('invalid-field', { field: 'warm' })
+  const deadlineMs = performance.now() + handOffTimeoutMs
+  const isMissing = ({ id, places }: PrewarmTarget) => {
+    const route = store.versions.byId(id)
+    return route !== undefined && !invocations.prewarm(route, places)
+  }
+  for (let left = hot.filter(isMissing); left.length > 0; left = left.filter(isMissing)) {
+    if (performance.now() > deadlineMs) return
+    await Bun.sleep(pollMs)
+  }
+}

@@ -1,0 +1,97 @@
+/** All certificates of a node: those in files, and those that the cluster obtains by ACME. */
+import type { CertificateStatus, Certificates } from '../api/fnd/certificates.ts'
+import { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import type { TlsConfig } from '../config/tls.ts'
+import { AcmeIssuer } from '../tls/acme-issuer.ts'
+import { wantedNames } from '../tls/acme-plan.ts'
+import type { Certificate } from '../tls/certificate.ts'
+import type { CertificateFile } from '../tls/files.ts'
+import { StoredCertificates } from '../tls/stored.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+
+export class NodeCertificates implements Certificates {
+  readonly #tls: TlsConfig
+  readonly #files: readonly CertificateFile[]
+  readonly #cluster: ClusterNode
+  readonly #stored: StoredCertificates
+
+  constructor(tls: TlsConfig, files: readonly CertificateFile[], cluster: ClusterNode) {
+    this.#tls = tls
+    this.#files = files
+    this.#cluster = cluster
+    this.#stored = new StoredCertificates(cluster.state.certificates, cluster.secrets)
+    cluster.store.onTable('certificates', () => this.#stored.invalidate())
+  }
+
+  startIssuer(log: Logger): AcmeIssuer | undefined {
+    if (this.#tls.acme === undefined) return undefined
+    const { store, secrets } = this.#cluster
+    return new AcmeIssuer({
+      config: this.#tls.acme,
+      state: store.state,
+      stored: this.#stored,
+      secrets,
+      log,
+      names: () => this.#acmeNames(),
+      isLeader: () => store.member.lead === store.identity.nodeId,
+    })
+  }
+
+  served(): Certificate[] {
+    const issued = this.#acmeNames().flatMap(
+      name => this.#stored.byName.get(name)?.certificate ?? [],
+    )
+    return [...this.#files.map(file => file.certificate), ...issued]
+  }
+
+  list(): CertificateStatus[] {
+    const inFiles = this.#files.map(({ certificate, paths, error }) => ({
+      source: 'file' as const,
+      path: paths.cert,
+      names: certificate.names,
+      notBeforeMs: certificate.notBeforeMs,
+      notAfterMs: certificate.notAfterMs,
+      dueMs: undefined,
+      error: error ?? '',
+    }))
+    const ordered = this.#acmeNames().map(name => {
+      const { certificate, dueMs, error = '' } = this.#stored.byName.get(name) ?? {}
+      return {
+        source: 'acme' as const,
+        names: [name],
+        notBeforeMs: certificate?.notBeforeMs,
+        notAfterMs: certificate?.notAfterMs,
+        dueMs: dueMs || Date.now(),
+        error,
+      }
+    })
+    return [...inFiles, ...ordered]
+  }
+
+  async renew(name: string): Promise<void> {
+    await this.#cluster.readBarrier.linearize()
+    if (!this.#acmeNames().includes(name)) throw new FndError('certificate-not-found')
+    const patch = { dueMs: 0, error: '' }
+    await this.#cluster.state.propose({ type: 'certificate.set', name, patch })
+  }
+
+  /** The ACME server may request a challenge before this node has applied it. */
+  async respondToChallenge(token: string): Promise<Response> {
+    try {
+      if (this.#stored.challengeFor(token) === undefined)
+        await this.#cluster.readBarrier.linearize()
+    } catch (cause) {
+      if (!(cause instanceof FndError)) throw cause
+      return new Response(cause.message, { status: 503, headers: { 'retry-after': '1' } })
+    }
+    const challenge = this.#stored.challengeFor(token)
+    return new Response(challenge ?? 'No such challenge', { status: challenge ? 200 : 404 })
+  }
+
+  #acmeNames(): string[] {
+    if (this.#tls.acme === undefined) return []
+    const inFiles = this.#files.flatMap(file => file.certificate.names)
+    return wantedNames(this.#tls.acme.names, this.#cluster.store.routes.hostNames(), inFiles)
+  }
+}

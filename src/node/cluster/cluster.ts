@@ -1,0 +1,347 @@
+/**
+ * Wires a node into its cluster: the replicated store, the peers, membership, and the transfers
+ * between nodes. `node.ts` builds the rest around it.
+ */
+
+import { resolve } from 'node:path'
+import type { Backups } from '../../api/fnd/backup.ts'
+import { FndError, StartError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
+import type { ReplicatedBundles } from '../../cluster/files/bundles.ts'
+import { Forwarder } from '../../cluster/forward.ts'
+import { advertisedAddress } from '../../cluster/join/bootstrap.ts'
+import { ClusterCa } from '../../cluster/join/ca.ts'
+import { mintToken } from '../../cluster/join/token.ts'
+import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
+import { PeerWatch } from '../../cluster/link/peer-watch.ts'
+import type { ClusterPeers, PeerEvents } from '../../cluster/link/peers.ts'
+import { Announcer } from '../../cluster/members/announcer.ts'
+import { checkJoinTargetCluster, Discovery } from '../../cluster/members/discovery.ts'
+import { Members } from '../../cluster/members/members.ts'
+import { PeerDirectory } from '../../cluster/members/peer-directory.ts'
+import type { NodeRows } from '../../cluster/members/ports.ts'
+import { WipeDetector } from '../../cluster/members/wipe-detector.ts'
+import { ReadConsistency } from '../../cluster/read-consistency.ts'
+import { throwIfSuperseded } from '../../cluster/recovery/markers.ts'
+import { SnapshotTransfer } from '../../cluster/snapshot-transfer.ts'
+import type { Config } from '../../config/config.ts'
+import type { Slices } from '../../exec/process/slices.ts'
+import { Problems } from '../../health/problems.ts'
+import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
+import type { Node } from '../../model/objects.ts'
+import type { Store } from '../../store/replica.ts'
+import { SecretBox } from '../../store/secrets.ts'
+import { framesOf } from '../../store/snapshot/frames.ts'
+import type { Command } from '../../store/state/commands.ts'
+import type { State } from '../../store/state/state.ts'
+import { makeBackups } from '../backup.ts'
+import { type FilesNode, openFiles } from './files.ts'
+import { makeJoins } from './joins.ts'
+import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
+import { listenToPeers } from './peers.ts'
+import { openFence } from './recovery.ts'
+import { UpgradeGate } from './upgrade-gate.ts'
+
+export interface ClusterNodeDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly recorder: RaftRecorder
+  readonly slices: Slices
+  readonly handlers: PeerHandlerRegistry
+  readonly onFatal: (error: Error) => void
+  /** Called when calls can, or can no longer, be forwarded to a peer. */
+  readonly onTakesCalls: (nodeId: number, isReady: boolean) => void
+}
+
+export interface ClusterNode extends AsyncDisposable {
+  readonly store: Store
+  /** Reads from the local store, and sends changes through the leader. */
+  readonly state: State
+  readonly secrets: SecretBox
+  readonly backups: Backups
+  readonly peers: ClusterPeers
+  readonly members: Members
+  readonly readBarrier: ReadConsistency
+  /** Any part of the node registers here what `fnd status` should report. */
+  readonly problems: Problems
+  readonly replicator: ReplicatedBundles
+  readonly bodies: ReplicatedBodies
+  readonly files: FilesNode
+  readonly gate: UpgradeGate
+  readonly wipe: WipeDetector
+  /** The address at which peers reach this node. */
+  readonly address: string
+  /** Whether the node was already a member before this start. */
+  readonly wasMember: boolean
+  /** Resolves when the node has left the cluster, or with an error when it was expelled. */
+  readonly stopRequested: Promise<StartError | undefined>
+  /** Registers work that a node finishes before it leaves the cluster, such as running calls. */
+  beforeLeaving(drain: () => Promise<void>): void
+  /** Publishes the URL of the HTTP API to the cluster, once its port is open. */
+  announce(apiPort: number): void
+  /** Does nothing unless this node is the leader and another voter can take over. */
+  transferLeadership(): Promise<void>
+}
+
+const peerWatchMs = 1000
+
+export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
+  const { config, log, recorder, slices, handlers, onFatal, onTakesCalls } = deps
+  const { dataDir } = config
+  const { electionTimeoutMs, name } = config.cluster
+  const stopRequest = Promise.withResolvers<StartError | undefined>()
+  const drains: (() => Promise<void>)[] = []
+  await using opening = new AsyncDisposableStack()
+
+  // The store, and the checks that this data directory may still take part in the cluster.
+  const { store, entry } = await openMember({ config, log, recorder, slices, onFatal })
+  opening.use(store)
+  const { member } = store
+  const { clusterId, nodeId } = store.identity
+  const secrets = new SecretBox(dataDir)
+  throwIfSuperseded(dataDir)
+  await checkJoinTargetCluster(config, store.identity, store.state.nodes())
+  const ca = await ClusterCa.open({
+    dataDir,
+    clusterId,
+    nodeId,
+    wallMs: () => Date.now(),
+    isFirst: store.state.nodes().every(({ id }) => id === nodeId),
+  })
+  opening.defer(() => ca.stop())
+  const directory = new PeerDirectory(store, (entry?.joined?.nodes ?? []) as Node[])
+  const port = entry?.port ?? config.cluster.peerListen.port
+  const ownAddress = await advertisedAddress(config.cluster, port, config.cluster.join[0])
+  // The node may have applied its own removal before it last stopped.
+  if (directory.isRemoved(nodeId)) throw new StartError(removedMessage(nodeId))
+  const hadLeft = store.state.node(nodeId)?.state === 'leaving'
+  const wipe = makeWipeDetector(config, store, log)
+  const problems = new Problems()
+  problems.add(() => wipe.warnings())
+
+  // Peer events use `joins` and `members`, so nothing may be awaited until those exist.
+  const events: PeerEvents = {
+    messages: (_from, messages) => member.receive(messages),
+    unreachable: peer => member.unreachable(peer),
+    admit: peer =>
+      directory.isRemoved(peer) ? { code: 'not-member', message: removedMessage(peer) } : undefined,
+    hello: (peer, hello) => directory.onHello(peer, hello.address),
+    problem: (node, reason, refusal) => {
+      if (refusal === undefined) log.warn({ node, reason }, 'peer is unreachable')
+      else log.error({ node, refusal: refusal.code }, refusal.message)
+      if (refusal?.code !== 'not-member') return
+      members.onRejectedByPeer()
+      // A node that left before this start must say why it cannot run, instead of exiting quietly.
+      if (hadLeft || !members.isDeparting) stopRequest.resolve(new StartError(refusal.message))
+    },
+    refused: (refusal, hello, remoteAddress) =>
+      log.warn({ node: hello.nodeId, remoteAddress, refusal: refusal.code }, refusal.message),
+    skew: (node, skewMs) =>
+      log.warn({ node, skewMs }, 'clock skew between nodes; synchronize their clocks with NTP'),
+    joiner: (link, hello) => joins.serve(link, hello),
+    notice: notice => wipe.receive(notice),
+    takesCalls: onTakesCalls,
+    protocolError: (node, what) =>
+      log.error({ node, what }, 'protocol error from peer; connection closed'),
+    bug: error => onFatal(error as Error),
+  }
+  const peers = listenToPeers({ config, store, ca, handlers, events, port, ownAddress })
+  opening.defer(() => peers.close())
+  const joins = makeJoins({ store, ca, secrets, peers, config, log })
+  opening.defer(() => joins.stop())
+  const files = opening.use(openFiles({ dataDir, store, peers, handlers, log }))
+  const { bundles: replicator, bodies } = files
+
+  // A full disk keeps this node from leading, and may do the same to the others.
+  const whyLeaderless = () =>
+    member.isDiskFull ? new FndError('disk-full') : members.whyLeaderless()
+  const forwarder = new Forwarder({
+    nodeId,
+    peers,
+    electionTimeoutMs,
+    nowMs: () => Date.now(),
+    whyLeaderless,
+    member: {
+      propose: (command: Command) => gate.propose(command, files.propose),
+      get lead() {
+        return member.lead
+      },
+      get appliedIndex() {
+        return member.appliedIndex
+      },
+      sendCommitIndex: () => member.sendCommitIndex(),
+      onChange: listener => member.onChange(listener),
+    },
+  })
+  const members: Members = new Members({
+    nodeId,
+    clusterId,
+    name,
+    peers,
+    log,
+    config: config.cluster,
+    raft: {
+      status: () => member.status(),
+      transfer: to => member.transfer(to),
+      proposeConf: change => store.group.proposeConf(change),
+    },
+    rows: makeNodeRows(store, forwarder),
+    files: files.forMembers,
+    joins: {
+      pending: () => joins.pending(),
+      approve: fingerprint => joins.approve(fingerprint),
+      mint: ttlMs => {
+        const expiresMs = Date.now() + ttlMs
+        return { token: mintToken(ca.pair, expiresMs), expiresMs, address: peers.address }
+      },
+    },
+    monotonicMs: () => performance.now(),
+    drainCalls: async () => {
+      for (const drain of drains) await drain()
+    },
+    onOut: () => stopRequest.resolve(undefined),
+  })
+  const readBarrier = new ReadConsistency({ member, electionTimeoutMs, whyLeaderless })
+  const snapshots = new SnapshotTransfer({
+    nodeId,
+    peers,
+    take: () => store.snapshots.take(),
+    framesOf,
+    staging: store.staging,
+    observer: makeRaftObserver(config, recorder, log),
+    receive: messages => member.receive(messages),
+    onFailure: (to, error) => log.warn({ node: to, err: error }, 'failed to send a snapshot'),
+  })
+  opening.defer(() => snapshots.close())
+  opening.use(members)
+  handlers.register(snapshots.handlers())
+  handlers.register({ calls: members.calls })
+  handlers.register({ calls: forwarder.calls })
+  const gate: UpgradeGate = new UpgradeGate({ store, peers, replicator, readBarrier })
+  const state = gate.stateWith(command =>
+    wipe.isWiped ? Promise.reject(new FndError('node-wiped')) : forwarder.propose(command),
+  )
+
+  // Background work, and last the Raft member itself.
+  directory.attach(peers)
+  ca.scheduleRenewal(
+    credentials => peers.renew(credentials),
+    error => log.error({ err: error }, "failed to renew this node's peer certificate"),
+  )
+  const peerWatch = new PeerWatch({
+    states: () => peers.states(),
+    log,
+    rtt: (peer, ms) => recorder.rtt(peer, ms),
+    forget: peer => recorder.forgetPeer(peer),
+  })
+  const peerTimer = setInterval(() => peerWatch.poll(), peerWatchMs)
+  opening.defer(() => clearInterval(peerTimer))
+  opening.use(
+    new Discovery({
+      targets: config.cluster.join,
+      clusterId,
+      ca: ca.pair.certificate,
+      isLeaderless: () => member.lead === 0,
+      peers,
+    }),
+  )
+  const fence = opening.use(
+    openFence({ config, log, store, ca, peers, handlers, onExpelled: stopRequest.resolve }),
+  )
+  problems.add(() => fence.problems())
+  await store.start({
+    send: messages => peers.send(messages),
+    sendSnapshot: (message, done) => snapshots.send(message, done),
+  })
+  const isVoter = () => member.status().confState.voters.includes(nodeId)
+  const announcer = new Announcer(nodeId, state, isVoter)
+  opening.defer(() => announcer.stop())
+
+  const resources = opening.move()
+  return {
+    store,
+    state,
+    secrets,
+    backups: makeBackups({ dataDir, store, secrets, replicator, bodies, log }),
+    peers,
+    members,
+    readBarrier,
+    problems,
+    replicator,
+    bodies,
+    files,
+    gate,
+    wipe,
+    address: peers.address,
+    wasMember: entry?.joined === undefined,
+    stopRequested: stopRequest.promise,
+    beforeLeaving: drain => void drains.push(drain),
+    announce: apiPort =>
+      announcer.announce({
+        uuid: store.identity.uuid,
+        name,
+        apiUrl: apiUrlOf(config, ownAddress.host, apiPort),
+        version: ownBuild.version,
+        commandVersion: ownBuild.commandVersion,
+        peerAddress: peers.address,
+      }),
+    transferLeadership: () => transferLeadership(store, members),
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  }
+}
+
+function removedMessage(nodeId: number): string {
+  return (
+    `Node ${nodeId} was removed from the cluster and cannot rejoin under the same id. Empty ` +
+    'its data directory and start it with --join.'
+  )
+}
+
+function makeWipeDetector(config: Config, store: Store, log: Logger): WipeDetector {
+  const { state } = store
+  // The log of a restored or recovered cluster does not begin at its first entry.
+  const isUnused = () =>
+    store.identity.nodeId === 1 &&
+    state.nextNodeId() <= 2 &&
+    store.status().firstIndex <= 1 &&
+    state.apps({}, { after: '', limit: 1 }).length === 0
+  const dataDir = resolve(config.dataDir)
+  return new WipeDetector({ isUnused, dataDir, log, monotonicMs: () => performance.now() })
+}
+
+function makeNodeRows(store: Store, forwarder: Forwarder): NodeRows {
+  const { state } = store
+  let cached: readonly Node[] | undefined
+  store.onNodes(() => {
+    cached = undefined
+  })
+  const change = async (command: Command): Promise<void> => {
+    const outcome = await forwarder.propose(command)
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+  return {
+    nodes: () => {
+      cached ??= state.nodes()
+      return cached
+    },
+    get commandVersion() {
+      return state.clusterVersion()
+    },
+    setState: (id, wanted) =>
+      change({ type: 'node.update', id, atMs: Date.now(), patch: { state: wanted } }),
+    removeRow: id => change({ type: 'node.remove', id }),
+    raiseVersion: to => change({ type: 'cluster.version', version: to }),
+  }
+}
+
+async function transferLeadership(store: Store, members: Members): Promise<void> {
+  const { role, confState } = store.member.status()
+  if (role !== 'leader' || confState.voters.length < 2) return
+  try {
+    await members.transfer(undefined)
+  } catch (error) {
+    // Without a successor, the other nodes elect a leader after this one has stopped.
+    if (!(error instanceof FndError)) throw error
+  }
+}

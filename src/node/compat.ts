@@ -1,0 +1,87 @@
+/** Wires what a node serves to clients of Fn 0.3, IronFunctions and fnlb. */
+import type { AnyElysia } from 'elysia'
+import type { Authorizer } from '../api/auth.ts'
+import { withReadConsistency } from '../api/consistency.ts'
+import type { ApiDeps } from '../api/server.ts'
+import { systemClock } from '../base/clock.ts'
+import type { LegacyCounts } from '../compat/counts.ts'
+import { fnlbApi } from '../compat/fnlb/api.ts'
+import { hostOf, membersAsNodes } from '../compat/fnlb/members.ts'
+import type { Sample } from '../compat/fnlb/throughput.ts'
+import { v1AppsApi } from '../compat/v1/apps.ts'
+import { CallHistory, type CallQuery, newestMatches } from '../compat/v1/call-history.ts'
+import { v1CallsApi } from '../compat/v1/calls.ts'
+import { v1GatewayApi } from '../compat/v1/gateway.ts'
+import { ironTasks } from '../compat/v1/iron-tasks.ts'
+import { v1NotFound } from '../compat/v1/not-found.ts'
+import { queuedOutput, queuedRecords } from '../compat/v1/queued-calls.ts'
+import { v1RoutesApi } from '../compat/v1/routes.ts'
+import { statsApi, tasksApi } from '../compat/v1/tasks.ts'
+import type { Config } from '../config/config.ts'
+import type { GatewayDeps } from '../gateway/invoke.ts'
+import { policyOf } from '../model/retry-policy.ts'
+import { routeSettings } from '../model/settings.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { ClusterQueries } from './cluster/queries.ts'
+import type { QueueNode } from './queue.ts'
+
+export function v1Admin(config: Config): ApiDeps['v1'] {
+  return {
+    resources: [v1AppsApi, v1RoutesApi],
+    notFound: request => v1NotFound(request, config.legacy.dialect),
+  }
+}
+
+interface LegacyApiDeps {
+  readonly config: Config
+  readonly authorizer: Authorizer
+  readonly gateway: GatewayDeps
+  readonly cluster: ClusterNode
+  readonly queries: ClusterQueries
+  readonly queue: QueueNode
+  readonly counts: LegacyCounts
+}
+
+export function legacyApis(deps: LegacyApiDeps): AnyElysia[] {
+  const { config, authorizer, gateway, cluster, queries, queue, counts } = deps
+  const { state, store, readBarrier } = cluster
+  const history = new CallHistory()
+  const recorded = queries.gather('v1.calls', (query: CallQuery) => history.find(query))
+  const findCalls = async (query: CallQuery) => {
+    const queued = queuedRecords({ state, queue: store.queue, calls: queue.calls }, query)
+    return newestMatches((await Promise.all([recorded(query), queued])).flat(), query)
+  }
+  const outputOf = (id: string) => queuedOutput(queue.calls, id)
+  const samples = queries.gather('lb.stats', () => localSamples(deps))
+  const nodes = { ...membersAsNodes(cluster.members), samples: () => samples({}) }
+  return [
+    v1GatewayApi(gateway, { dialect: config.legacy.dialect, history, clock: systemClock }),
+    withReadConsistency(
+      readBarrier,
+      state,
+      v1CallsApi({ authorizer, state, findCalls, outputOf, logs: queries.logs }),
+    ),
+    tasksApi({ config, authorizer }, ironTasks({ store, readBarrier, leader: queue.leader })),
+    statsApi(() => ({ ...counts.stats, Queue: counts.stats.Queue + backlogOf(cluster) })),
+    fnlbApi(nodes, authorizer),
+  ]
+}
+
+/** Counts queued calls, except those leased to nodes, which the nodes' pools count. */
+function backlogOf({ store }: ClusterNode): number {
+  return store.queue.functions().reduce((sum, { fnId, waiting }) => {
+    const { runningMax } = policyOf(store.routes.fnById(fnId)?.fn.annotations ?? {})
+    return sum + Math.max(0, waiting - runningMax)
+  }, 0)
+}
+
+/** fnlb names a function by the path that calls it. */
+function localSamples({ cluster: { store }, counts }: LegacyApiDeps): Sample[] {
+  const own = store.state.node(store.identity.nodeId)
+  return counts.throughput.samples(own ? hostOf(own) : '', performance.now()).map(sample => {
+    const route = store.routes.fnById(sample.func)
+    if (route === undefined) return sample
+    const { path } = routeSettings(route.fn.annotations)
+    return { ...sample, func: path ? `/r/${route.app.name}${path}` : `/invoke/${route.fn.id}` }
+  })
+}

@@ -1,0 +1,68 @@
+/** Tries the handlers of a request in order: function hosts, CORS, the fast path, the router. */
+import type { AnyElysia } from 'elysia'
+import { withCors } from '../api/cors.ts'
+import { ownHosts } from '../api/own-hosts.ts'
+import { withHostCatchUp } from '../api/unknown-host.ts'
+import type { Logger } from '../base/log.ts'
+import type { Config } from '../config/config.ts'
+import { withFastPaths } from '../gateway/fast-path.ts'
+import { hostFastPath } from '../gateway/hosts.ts'
+import { type GatewayDeps, invokeFastPath } from '../gateway/invoke.ts'
+import { triggerFastPath } from '../gateway/triggers.ts'
+import type { Handler } from '../http/server/response.ts'
+import { pathOf } from '../http/url.ts'
+import type { Store } from '../store/replica.ts'
+
+export interface DispatchDeps {
+  readonly config: Config
+  readonly api: AnyElysia
+  readonly gateway: GatewayDeps & Required<Pick<GatewayDeps, 'catchUp' | 'explain'>>
+  readonly store: Store
+  readonly log: Logger
+}
+
+export function makeDispatcher(deps: DispatchDeps): Handler {
+  const { config, api, gateway } = deps
+  const { isOwnHost, isOwnRoute } = ownRouteTests(deps)
+  const host = hostFastPath(gateway, { isOwnHost, isOwnRoute })
+  const { catchUp, explain } = gateway
+  const router = withHostCatchUp(
+    { catchUp, host, isOwnHost, isAdmin: explain.isAllowed },
+    api.fetch,
+  )
+  const rest = withCors(
+    config.cors,
+    withFastPaths(invokeFastPath(gateway), triggerFastPath(gateway), router),
+  )
+  return request => host(request) ?? rest(request)
+}
+
+/**
+ * A function may have been given a host name before that name became fnd's own. The function keeps
+ * `/` and the paths that fnd does not use, so that its site stays up.
+ */
+function ownRouteTests({ config, api, store, log }: DispatchDeps) {
+  const firstSegment = (path: string) => path.split('/', 2)[1]
+  const segments = new Set(api.routes.map(({ path }) => firstSegment(path)))
+  segments.delete('')
+  let names = new Map<string, string>()
+  const refresh = () => {
+    const before = names
+    names = ownHosts(config, store.state.nodes())
+    for (const [host, use] of names) {
+      if (before.has(host) || !store.routes.isHost(host)) continue
+      log.warn(
+        { host },
+        `a function has the host name ${host}, which is ${use}. fnd's own routes take precedence ` +
+          'there; give the function or fnd another name',
+      )
+    }
+  }
+  store.onNodes(refresh)
+  refresh()
+  return {
+    isOwnHost: (host: string) => names.has(host),
+    isOwnRoute: (host: string, url: string) =>
+      names.has(host) && segments.has(firstSegment(pathOf(url))),
+  }
+}

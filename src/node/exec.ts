@@ -1,0 +1,237 @@
+/** Wires the execution of functions on this node: drivers, the instance pool and call output. */
+import type { TryStart } from '../api/fnd/trials.ts'
+import { systemClock } from '../base/clock.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { Logger } from '../base/log.ts'
+import { version } from '../base/version.ts'
+import { LegacyCounts } from '../compat/counts.ts'
+import { Throughput } from '../compat/fnlb/throughput.ts'
+import { MetricLines } from '../compat/metric-lines.ts'
+import type { Config } from '../config/config.ts'
+import { type DockerRuntime, openDocker } from '../exec/docker/open.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import { availableCores, availableMemoryMb, Cores } from '../exec/host.ts'
+import { InstanceWatch } from '../exec/instance-watch.ts'
+import { CallCounter, Invocations } from '../exec/invocations.ts'
+import { CallOutput } from '../exec/logs/output.ts'
+import type { CallObserver } from '../exec/observers.ts'
+import { ProcessDriver } from '../exec/process/driver.ts'
+import { Runner } from '../exec/runner.ts'
+import type { ServiceProcess } from '../exec/service/service-process.ts'
+import type { CommandOptions } from '../exec/service/services.ts'
+import { specOf } from '../exec/spec.ts'
+import { SyslogSender } from '../exec/syslog/sender.ts'
+import { tryStart } from '../exec/trial.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import { serviceDefaults } from '../model/service-manifest.ts'
+import { fnSettings } from '../model/settings.ts'
+import type { Store } from '../store/replica.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { RedisNode } from './redis/redis.ts'
+import { addSecrets, credentialsOf, sealedRedisPassword, withSecrets } from './secrets.ts'
+import { FunctionProbe } from './status/probe.ts'
+
+export interface ExecNodeDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly cluster: ClusterNode
+  readonly ids: IdSource
+  readonly metrics: Metrics
+  readonly redis: Pick<RedisNode, 'connect'>
+}
+
+export interface ExecNode extends AsyncDisposable {
+  readonly driver: ProcessDriver
+  readonly docker: DockerRuntime
+  readonly runner: Runner
+  readonly invocations: Invocations
+  readonly output: CallOutput
+  readonly syslog: SyslogSender
+  readonly instanceWatch: InstanceWatch
+  readonly cores: Cores
+  readonly legacyCounts: LegacyCounts
+  readonly probe: FunctionProbe
+  readonly tryStart: TryStart
+  /**
+   * Starts a process type of a web service, without a port, and logs its output as the function's.
+   * Reserves no memory in the pool. Rejects with `FndError`.
+   */
+  startProcess(
+    route: FnRoute,
+    type: string,
+    options?: Partial<CommandOptions>,
+  ): Promise<ServiceProcess>
+  /** Registers the functions that exist at the start. Later changes are followed automatically. */
+  loadFunctions(): void
+}
+
+/** Memory of a spare worker, with a margin. It is not available to functions. */
+const spareWorkerMb = 24
+const bundlePrefix = 'bundle:'
+
+export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
+  const { config, log, cluster, ids, metrics } = deps
+  const { store, secrets, replicator } = cluster
+  const { dataDir, limits } = config
+  const newId = () => ids.next()
+  await using opening = new AsyncDisposableStack()
+  const output = new CallOutput({ limits, clock: systemClock, logger: log })
+  // Opened before the drivers, so that it closes after the last instance has exited.
+  const syslog = opening.use(new SyslogSender({ logger: log }))
+  const probe = new FunctionProbe(dataDir)
+  const driver = opening.use(
+    await ProcessDriver.open({
+      dataDir,
+      config: config.exec,
+      version,
+      bundles: probe.addTo(replicator),
+      output,
+      onOverlayRefused: detail =>
+        log.info(
+          { detail },
+          'the host allows no overlay; web services run in copies of their files',
+        ),
+      onSparesGivenUp: detail =>
+        log.warn({ detail }, 'spare workers cannot start; cold starts will take longer'),
+    }),
+  )
+  const docker = opening.use(
+    openDocker({
+      dataDir,
+      nodeId: `${store.identity.clusterId}-${store.identity.uuid}`,
+      config: config.docker,
+      limits: config.exec,
+      responseLimits: {
+        headBytesMax: limits.responseHeaderBytesMax,
+        bodyBytesMax: limits.responseBytesMax,
+      },
+      output,
+      checkSyslog: url => syslog.check(url),
+      newId,
+      clock: systemClock,
+      credentials: appId => credentialsOf(appId, store, secrets),
+      log,
+    }),
+  )
+  const reveal = async (spec: FnSpec) => deps.redis.connect(addSecrets(spec, secrets))
+  const drivers = [withSecrets(driver, reveal), withSecrets(docker.driver, reveal)]
+
+  const cpus = availableCores()
+  const counter = new CallCounter(spec => metrics.fn(spec))
+  const legacyCounts = makeLegacyCounts(config, counter)
+  const instanceWatch = new InstanceWatch(output, syslog, log)
+  const cores = new Cores()
+  const runner = new Runner({
+    clock: systemClock,
+    ids,
+    drivers,
+    pool: {
+      memoryMbMax: availableMemoryMb(
+        config.exec.memoryBytesMax,
+        config.exec.spareWorkers * spareWorkerMb,
+      ),
+      startsMax: config.exec.startsMax === 0 ? 2 * cpus : config.exec.startsMax,
+      cpus,
+      waitingPerFnMax: limits.waitingPerFnMax,
+      waitingMax: limits.waitingMax,
+      waitMs: limits.waitMs,
+    },
+    headBytesMax: limits.responseHeaderBytesMax,
+    bodyBytesMax: limits.responseBytesMax,
+    isSaturated: () => cores.areFull(),
+    calls: legacyCounts,
+    instances: instanceWatch,
+  })
+  const { pauseAfterMs } = config.docker
+  const invocations = new Invocations({
+    runner,
+    specOf: route => specOfRoute(route, store, pauseAfterMs),
+    code: {
+      isLocal: route => isCodeLocal(route, store),
+      fetch: route => replicator.ensure(bundleHashOf(route) ?? ''),
+      heldMax: limits.waitingMax,
+      waitMs: limits.waitMs,
+    },
+  })
+
+  const updateRoute = (fnId: string, route: FnRoute | undefined) => {
+    const hash = route && bundleHashOf(route)
+    if (hash !== undefined) replicator.prefetch(hash)
+    invocations.routeChanged(fnId, route)
+  }
+  store.bundles.onStored(() => invocations.codeArrived())
+  store.routes.onChange(({ fnId, before, after }) => {
+    updateRoute(fnId, after)
+    if (after === undefined && before !== undefined) {
+      metrics.forgetFn(fnId)
+      counter.forget(fnId)
+      output.forgetFn(fnId)
+    }
+  })
+  store.versions.onChange((id, after) => invocations.routeChanged(id, after))
+
+  const resources = opening.move()
+  return {
+    driver,
+    docker,
+    runner,
+    invocations,
+    output,
+    syslog,
+    instanceWatch,
+    cores,
+    legacyCounts,
+    probe,
+    tryStart: (app, fn) =>
+      tryStart(specOfRoute({ app, fn }, store, pauseAfterMs), { drivers, newId }),
+    async startProcess(route, type, { id = newId(), ...options } = {}) {
+      const spec = await reveal(specOfRoute(route, store, pauseAfterMs))
+      output.open(id, spec.fnId, syslog.copyFor(spec, id))
+      const starting = driver.startCommand(spec, type, { id, ...options })
+      const close = () => output.close(id)
+      void starting.then(({ exited }) => exited).then(close, close)
+      return starting
+    },
+    loadFunctions() {
+      for (const route of store.routes.all()) updateRoute(route.fn.id, route)
+    },
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  }
+}
+
+function makeLegacyCounts(config: Config, next: CallObserver): LegacyCounts {
+  const format = config.log.format === 'json' ? 'json' : 'logfmt'
+  const lines = config.legacy.hasMetricLines
+    ? new MetricLines(format, text => void process.stderr.write(text))
+    : undefined
+  return new LegacyCounts(next, new Throughput(), lines)
+}
+
+/** Undefined for a function that runs from an image. */
+function bundleHashOf({ fn }: FnRoute): string | undefined {
+  return fn.image.startsWith(bundlePrefix) ? fn.image.slice(bundlePrefix.length) : undefined
+}
+
+function isCodeLocal(route: FnRoute, store: Store): boolean {
+  const hash = bundleHashOf(route)
+  return hash === undefined || store.bundles.get(hash) !== undefined
+}
+
+function specOfRoute(route: FnRoute, store: Store, pauseAfterMs: number): FnSpec {
+  const { app, fn, id } = route
+  const hash = bundleHashOf(route)
+  const manifest = hash === undefined ? undefined : store.bundles.get(hash)?.manifest
+  const secrets = store.state.secretsFor(app.id, fn.id)
+  const redis = sealedRedisPassword(store.state, app, fn)
+  const settings = { ...fnSettings(fn.annotations), routeId: id, secrets, redis }
+  const spec = specOf(app, fn, settings, {
+    concurrency:
+      manifest?.kind === 'service' ? serviceDefaults.concurrency : (manifest?.concurrency ?? 1),
+    pauseAfterMs,
+  })
+  // Until its code is here, a function with this setting is taken to be a service.
+  const service = manifest?.kind === 'service' ? manifest : undefined
+  const needsNode = spec.service?.runtime === 'node' && hash !== undefined && service === manifest
+  return needsNode ? { ...spec, nodeRange: service?.engines?.node ?? '*' } : spec
+}

@@ -1,0 +1,55 @@
+/** Opens the ports for clients: the API port and, with TLS, the port that redirects to it. */
+
+import type { Logger } from '../base/log.ts'
+import type { Config } from '../config/config.ts'
+import type { Handler } from '../http/server/response.ts'
+import { listenHttp, type ServerOptions } from '../http/server/server.ts'
+import { removeLocalTrust } from '../tls/local-trust.ts'
+import { type Listener, type OpenPort, openPort } from './port.ts'
+import type { NodeTls } from './tls.ts'
+
+/** Replaces `listenHttp` when sockets outlive the process, as they do under systemd. */
+export type Listen = typeof listenHttp
+
+export interface ListenerDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly tls: NodeTls | undefined
+  readonly handle: Handler
+  readonly listen: Listen | undefined
+  readonly isShedding: ServerOptions['isShedding']
+}
+
+export async function openListener(deps: ListenerDeps): Promise<Listener> {
+  const { config, log, tls, handle, listen = listenHttp, isShedding } = deps
+  removeLocalTrust(config.dataDir)
+  const options: ServerOptions = {
+    hostname: config.host,
+    port: config.port,
+    handle,
+    headBytesMax: config.limits.requestHeaderBytesMax,
+    idleMs: config.limits.connectionIdleS * 1000,
+    keepAliveMs: config.limits.keepAliveMs,
+    isShedding,
+    onBadProxyHeader: warnOfProxyHeaders(log),
+    isProxy: config.proxies.hasProtocol ? config.proxies.isTrusted : undefined,
+    onError: err => log.error({ err }, 'request failed'),
+  }
+  const open: OpenPort = port => openPort(port, listen)
+  return tls === undefined ? open(options) : tls.listen(options, open)
+}
+
+const warnEveryMs = 60_000
+
+function warnOfProxyHeaders(log: Logger): (address: string) => void {
+  let warnedMs = Number.NEGATIVE_INFINITY
+  return address => {
+    if (performance.now() - warnedMs < warnEveryMs) return
+    warnedMs = performance.now()
+    log.warn(
+      { address },
+      'dropped a connection from a trusted proxy because it had no valid PROXY header; ' +
+        'enable the PROXY protocol in the proxy, or unset FND_PROXY_PROTOCOL',
+    )
+  }
+}

@@ -1,0 +1,238 @@
+/** The composition root: builds the parts of a node, in the order in which they start. */
+
+import { randomBytes } from 'node:crypto'
+import { Authorizer, ensureAdminToken } from '../api/auth.ts'
+import type { ReadyCheck } from '../api/health.ts'
+import { systemClock } from '../base/clock.ts'
+import { FndError } from '../base/errors.ts'
+import { IdSource } from '../base/ids.ts'
+import type { Logger } from '../base/log.ts'
+import { commit, version } from '../base/version.ts'
+import type { Config } from '../config/config.ts'
+import { announceServer } from '../config/local-servers.ts'
+import { Slices } from '../exec/process/slices.ts'
+import { Metrics } from '../metrics/metrics.ts'
+import { usePrivateUmask } from '../store/disk/modes.ts'
+import { makeHandler } from './api.ts'
+import { openBalancer, PeerCalls } from './balancer.ts'
+import { NodeCatchUp } from './catch-up.ts'
+import { type ClusterNode, openCluster } from './cluster/cluster.ts'
+import { openClusterQueries } from './cluster/queries.ts'
+import { VirtualIp } from './cluster/virtual-ip.ts'
+import { openExec } from './exec.ts'
+import { Lifecycle } from './lifecycle.ts'
+import { type Listen, openListener } from './listener.ts'
+import { openProcesses } from './processes/open.ts'
+import { openQueue } from './queue.ts'
+import { RedisNode } from './redis/redis.ts'
+import { openScale } from './scale.ts'
+import { diskCheck, dockerCheck, membershipCheck } from './status/ready-checks.ts'
+import { makeReports, metricSources } from './status/reports.ts'
+import { openStatus } from './status/status.ts'
+
+export interface FndNode extends AsyncDisposable {
+  /** The node's URL for clients on this machine. */
+  readonly url: string
+  /** Finishes running calls, then stops everything. Idempotent. */
+  stop(): Promise<void>
+  /** Settles when the node has stopped, by `stop` or on its own. */
+  readonly closed: Promise<void>
+  /** The checks behind `/readyz`. */
+  readyChecks(): readonly ReadyCheck[]
+  /** Whether the cluster has no other member. */
+  isOnlyNode(): boolean
+  reloadCertificates(): Promise<void>
+}
+
+const bundleGraceMs = 3_600_000
+/** Short enough that deleting functions relieves a full disk. */
+const collectEveryMs = 60_000
+
+export async function startNode(config: Config, log: Logger, listen?: Listen): Promise<FndNode> {
+  usePrivateUmask()
+  // Parts are disposed of in reverse order: at shutdown, or as soon as a later one fails to open.
+  await using opening = new AsyncDisposableStack()
+  const metrics = new Metrics({ clock: systemClock, version, commit })
+  const peerCalls = new PeerCalls()
+  const { handlers } = peerCalls
+  const slices = opening.use(new Slices())
+  const virtualIp = opening.use(await VirtualIp.open(config, handlers))
+  const cluster = opening.use(
+    await openCluster({
+      config,
+      log,
+      recorder: metrics.raft,
+      slices,
+      handlers,
+      onFatal: exitWith(log, 'fatal error; fnd is exiting'),
+      onTakesCalls: (nodeId, isReady) => peerCalls.takesCalls(nodeId, isReady),
+    }),
+  )
+  const { store } = cluster
+  const authorizer = new Authorizer({
+    adminToken: config.isAuthOff ? undefined : ensureAdminToken(config.dataDir),
+    jwtKey: config.legacy.jwtKey,
+    publicUrl: config.publicUrl,
+    corsOrigins: config.cors.origins,
+  })
+  const ids = newIdSource()
+
+  const tls =
+    config.tls &&
+    (await (await import('./tls.ts')).openTls({ config, tls: config.tls, cluster, metrics, log }))
+  // Opened before the instances, which use it until they have exited.
+  const redis = opening.use(
+    new RedisNode({ config, log, cluster, peerCalls, metrics, tls: tls?.terminator }),
+  )
+  const exec = opening.use(await openExec({ config, log, cluster, ids, metrics, redis }))
+  const { invocations, runner, cores } = exec
+  const balancing = opening.use(
+    openBalancer(cluster, peerCalls, {
+      invocations,
+      runner,
+      cores,
+      ids,
+      hostNode: exec.driver.hostNode,
+    }),
+  )
+  const scale = opening.use(openScale(cluster, handlers, runner))
+  const catchUp = new NodeCatchUp(cluster, balancing)
+  const { drainMs } = config.limits
+  const lifecycle = new Lifecycle({ cluster, balancing, catchUp, runner, virtualIp, drainMs })
+  const queue = opening.use(
+    openQueue({
+      config,
+      log,
+      cluster,
+      handlers,
+      balancer: balancing.balancer,
+      exec,
+      ids,
+      metrics,
+      isStopping: () => lifecycle.isDraining,
+    }),
+  )
+
+  const queries = openClusterQueries({ cluster, handlers, exec })
+  const isDraining = () => lifecycle.isDraining || balancing.balancer.isDraining
+  const processes = opening.use(
+    openProcesses({ cluster, handlers, exec, queries, log, isDraining }),
+  )
+  const status = opening.use(openStatus({ config, log, cluster, handlers, exec, queue, metrics }))
+  const reports = makeReports({ config, store, exec, status, virtualIp, queries, redis, processes })
+  metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
+  lifecycle.addReadyCheck(() => cluster.wipe.readyChecks())
+  lifecycle.addReadyCheck(() => membershipCheck(store))
+  lifecycle.addReadyCheck(() => diskCheck(status.disk))
+  lifecycle.addReadyCheck(() => dockerCheck(exec))
+  const readyChecks = () => lifecycle.readyChecks()
+
+  const handle = makeHandler({
+    config,
+    log,
+    ids,
+    metrics,
+    authorizer,
+    cluster,
+    exec,
+    balancing,
+    catchUp,
+    queue,
+    queries,
+    redis,
+    scale,
+    processes,
+    reports,
+    readyChecks,
+    certificates: tls?.certificates,
+    onBug: exitWith(log, 'assertion failed, which is a bug in fnd; fnd is exiting'),
+  })
+  const server = await openListener({
+    config,
+    log,
+    tls,
+    handle: virtualIp.around(balancing.webSockets.around(handle)),
+    listen,
+    isShedding: virtualIp.isHandingOver,
+  })
+  lifecycle.addListener(server)
+  virtualIp.start({ cluster, metrics, log, readyChecks })
+
+  const { url } = server
+  cluster.announce(server.port)
+  opening.defer(announceServer(config.stateDir, { url, dataDir: config.dataDir, pid: process.pid }))
+  exec.loadFunctions()
+  const collector = setInterval(() => {
+    if (!lifecycle.isStopping) void collectBundles(cluster, log)
+  }, collectEveryMs)
+  opening.defer(() => clearInterval(collector))
+
+  log.info(
+    {
+      version,
+      commit,
+      url,
+      data: config.dataDir,
+      isolation: exec.driver.isolation().level,
+      node: store.identity.nodeId,
+      cluster: store.identity.clusterId,
+      peers: cluster.address,
+    },
+    `fnd listens on ${url}`,
+  )
+  for (const warning of config.legacy.warnings) log.warn(warning)
+  if (config.isAuthOff) {
+    log.warn('authentication is off: any local process, functions included, can use the admin API')
+  }
+
+  // systemd's watchdog still asks while the node stops, after the store has closed.
+  const countsOnlyItself = () => store.state.nodes().every(({ id }) => id === store.identity.nodeId)
+  let isOnlyNode = countsOnlyItself()
+  store.onNodes(() => {
+    isOnlyNode = countsOnlyItself()
+  })
+
+  const { stop, closed } = lifecycle.run(opening.move())
+  return {
+    url,
+    stop,
+    closed,
+    readyChecks,
+    isOnlyNode: () => isOnlyNode,
+    reloadCertificates: async () => tls?.reload(),
+    [Symbol.asyncDispose]: stop,
+  }
+}
+
+function exitWith(log: Logger, message: string): (error: Error) => void {
+  return error => {
+    log.fatal({ err: error }, message)
+    process.exit(1)
+  }
+}
+
+function newIdSource(): IdSource {
+  const random = randomBytes(10)
+  return new IdSource(systemClock, {
+    machine: random.readBigUInt64BE(0) >> 16n,
+    counter: random.readUInt32BE(6),
+  })
+}
+
+/** Removes bundles that no function or retained version refers to. */
+async function collectBundles({ store, readBarrier }: ClusterNode, log: Logger): Promise<void> {
+  try {
+    // A lagging node does not know the newest functions, and other nodes rely on its replicas.
+    await readBarrier.linearize()
+  } catch (error) {
+    if (error instanceof FndError) return
+    throw error
+  }
+  try {
+    const removed = await store.bundles.collect(store.referencedBundles(), bundleGraceMs)
+    if (removed.length > 0) log.info({ bundles: removed }, 'removed unreferenced bundles')
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    log.warn({ reason: error.message }, 'cannot remove unreferenced bundles')
+  }
+}

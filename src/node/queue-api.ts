@@ -1,0 +1,59 @@
+/** Wires the HTTP routes of the durable queue. */
+import type { Authorizer } from '../api/auth.ts'
+import { Acceptor } from '../api/queue/accept.ts'
+import { resumeApi } from '../api/queue/resume.ts'
+import { batchApi, callApi, callsAdminApi } from '../api/queue/routes.ts'
+import { schedulesApi } from '../api/queue/schedules.ts'
+import { callRecordsApi } from '../api/v2/calls.ts'
+import type { Config } from '../config/config.ts'
+import type { CatchUp } from '../gateway/catch-up.ts'
+import type { Callers } from '../gateway/forwarded.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { ClusterQueries } from './cluster/queries.ts'
+import type { QueueNode } from './queue.ts'
+
+export interface QueueApiDeps {
+  readonly config: Config
+  readonly authorizer: Authorizer
+  readonly cluster: ClusterNode
+  readonly queue: QueueNode
+  readonly queries: ClusterQueries
+  readonly catchUp: CatchUp
+  readonly callers: Callers
+}
+
+export function queueApi(deps: QueueApiDeps) {
+  const { config, authorizer, cluster, queue, queries, catchUp, callers } = deps
+  const { intake, contents, calls, nodeName } = queue
+  const { routes } = cluster.store
+  const acceptor = new Acceptor({
+    intake,
+    contents,
+    callers,
+    sign: text => cluster.secrets.fingerprint(text),
+    publicUrl: config.publicUrl,
+    callbackHosts: config.queue.callbackHosts,
+    requestBytesMax: config.limits.requestBytesMax,
+  })
+  const apiDeps = {
+    intake,
+    calls,
+    nodeName,
+    acceptor,
+    authorizer,
+    routes,
+    allRoutes: () => routes.all(),
+    linearize: () => cluster.readBarrier.linearize(),
+  }
+  return {
+    enqueue: acceptor.enqueue.bind(acceptor),
+    resources: [
+      callApi(apiDeps),
+      batchApi(apiDeps, catchUp),
+      callsAdminApi(apiDeps),
+      schedulesApi(apiDeps),
+      resumeApi(apiDeps, cluster.state),
+      callRecordsApi(apiDeps, queries.logs),
+    ],
+  }
+}

@@ -1,0 +1,227 @@
+/** Wires the durable queue to the log, the peers, the balancer and the pool. */
+import { systemClock } from '../base/clock.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { Logger } from '../base/log.ts'
+import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { Warning } from '../cluster/members/control.ts'
+import type { Config } from '../config/config.ts'
+import { DiskSpace } from '../health/disk.ts'
+import type { Balancer } from '../lb/balancer.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import { QueueMetrics } from '../metrics/queue-metrics.ts'
+import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/retry-policy.ts'
+import { CallerWatch } from '../queue/caller-watch.ts'
+import { QueuedCalls } from '../queue/calls.ts'
+import { Contents } from '../queue/contents.ts'
+import type { Placement } from '../queue/dispatch.ts'
+import { isDelivery } from '../queue/envelope.ts'
+import { Intake } from '../queue/intake.ts'
+import { Leadership } from '../queue/leadership.ts'
+import type { LeaderPort, WorkerPort } from '../queue/ports.ts'
+import { queueHandlers, remoteLeader, remoteWorker } from '../queue/remote.ts'
+import { Scheduler } from '../queue/scheduler.ts'
+import { Upkeep } from '../queue/upkeep.ts'
+import { QueueWorker } from '../queue/worker.ts'
+import type { Store } from '../store/replica.ts'
+import { localExecutorOf } from './balancer.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { ExecNode } from './exec.ts'
+
+export interface QueueNodeDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly cluster: ClusterNode
+  readonly handlers: PeerHandlerRegistry
+  readonly balancer: Balancer
+  readonly exec: ExecNode
+  readonly ids: IdSource
+  readonly metrics: Metrics
+  readonly isStopping: () => boolean
+}
+
+export interface QueueNode extends AsyncDisposable {
+  readonly intake: Intake
+  readonly leader: LeaderPort
+  readonly calls: QueuedCalls
+  readonly contents: Contents
+  readonly nodeName: (id: number) => string
+  readonly warnings: () => readonly Warning[]
+}
+
+const tickMs = 50
+
+const paused: Warning = {
+  code: 'queue-paused',
+  message: 'Queued calls and schedules are paused, because this cluster was restored with --paused',
+  hint: 'to resume them, run: fnd calls resume',
+}
+
+export function openQueue(deps: QueueNodeDeps): QueueNode {
+  const { config, log, cluster, handlers, balancer, exec, ids, metrics, isStopping } = deps
+  const { store, peers, readBarrier } = cluster
+  const { queue, member, routes } = store
+  const { nodeId } = store.identity
+  const opened = new AsyncDisposableStack()
+  const callers = new CallerWatch(() => balancer.arrived)
+  const queueMetrics = new QueueMetrics()
+  const disk = new DiskSpace(config.dataDir, systemClock)
+  const contents = new Contents(cluster.bodies, config.queue.bodyBytesMax, () => disk.freeBytes())
+  const { nodes, nodeName } = trackNodeNames(store)
+  const newId = () => ids.next()
+  const linearize = () => readBarrier.linearize()
+  const hasCallers = () => callers.hasCallers
+  const routeOf = (id: string) => store.versions.chooseById(id)
+  const lanePolicy = (lane: string) => policyOfLane(store, lane)
+  const workerOn = (node: number): WorkerPort =>
+    node === nodeId ? worker : remoteWorker(peers, node)
+
+  const leadership = opened.use(
+    new Leadership({
+      queue,
+      member,
+      nodes,
+      nodeName,
+      worker: workerOn,
+      placement: makePlacement(store, balancer),
+      propose: cluster.files.proposeQueued,
+      limits: config.queue,
+      isPaused: trackPause(store),
+      hasCallers,
+      metrics: queueMetrics,
+      log,
+    }),
+  )
+  const leader = routeToLeader(cluster, leadership)
+  const worker = opened.use(
+    new QueueWorker({
+      nodeId,
+      queue,
+      contents,
+      leader,
+      consistency: readBarrier,
+      local: localExecutorOf(exec),
+      memoryMb: exec.runner.load().memoryMbMax,
+      newId,
+      routeOf,
+      policyOf: lanePolicy,
+      resolve: (fnId, name) => resolveDestination(store, fnId, name),
+      hasCallers,
+      isStopping,
+      log,
+    }),
+  )
+  handlers.register({ calls: queueHandlers(worker, leadership) })
+  const intake = new Intake({
+    leader,
+    contents,
+    newId,
+    gate: cluster.gate,
+    preview: call => queue.preview(call, config.queue),
+    metrics: queueMetrics,
+  })
+  const scheduler = new Scheduler(
+    (fn, schedule, atMs) => intake.submitScheduled(fn, schedule, atMs),
+    log,
+  )
+  for (const { fn } of routes.all()) scheduler.set(fn.id, fn)
+  routes.onChange(({ fnId, after }) => {
+    scheduler.set(fnId, after?.fn)
+    if (after === undefined) queueMetrics.forget(fnId)
+  })
+  const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, log }))
+  for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
+  const timer = setInterval(() => {
+    callers.tick()
+    worker.tick()
+    leadership.tick()
+    if (leadership.isLeading) scheduler.tick(Date.now())
+  }, tickMs)
+  opened.defer(() => clearInterval(timer))
+  const calls = new QueuedCalls({
+    queue,
+    contents,
+    leader,
+    linearize,
+    worker: workerOn,
+    policyOf: lanePolicy,
+    reachable: () => [
+      nodeId,
+      ...peers.states().flatMap(({ id, isConnected }) => (isConnected ? [id] : [])),
+    ],
+  })
+  return {
+    intake,
+    contents,
+    nodeName,
+    leader,
+    calls,
+    warnings: () => [...upkeep.warnings(), ...(store.state.isQueuePaused() ? [paused] : [])],
+    [Symbol.asyncDispose]: () => opened.disposeAsync(),
+  }
+}
+
+/** Cached, because every tick reads it. */
+function trackPause(store: Store): () => boolean {
+  let isPaused = store.state.isQueuePaused()
+  store.onTable('queue_pause', () => {
+    isPaused = store.state.isQueuePaused()
+  })
+  return () => isPaused
+}
+
+/** Cached, because every 202 response names nodes. */
+function trackNodeNames(store: Store) {
+  const read = () => {
+    const rows = store.state.nodes()
+    const isShared = (name: string) => rows.filter(row => row.name === name).length > 1
+    return new Map(rows.map(({ id, name }) => [id, isShared(name) ? `${name}#${id}` : name]))
+  }
+  let names = read()
+  store.onNodes(() => {
+    names = read()
+  })
+  return { nodes: () => [...names.keys()], nodeName: (id: number) => names.get(id) ?? `node ${id}` }
+}
+
+function routeToLeader({ store, peers, members }: ClusterNode, own: LeaderPort): LeaderPort {
+  const current = () => {
+    const { lead } = store.member
+    if (lead === 0) throw members.whyLeaderless()
+    return lead === store.identity.nodeId ? own : remoteLeader(peers, lead)
+  }
+  return {
+    commit: async command => current().commit(command),
+    report: async (node, reports) => current().report(node, reports),
+  }
+}
+
+function policyOfLane({ routes }: Store, lane: string): Policy {
+  if (isDelivery(lane)) return deliveryPolicy
+  const route = routes.fnById(lane)
+  return route === undefined ? orphanPolicy : policyOf(route.fn.annotations)
+}
+
+/** Deliveries and calls of deleted functions need no instance: the leader runs them itself. */
+function makePlacement(store: Store, balancer: Balancer): Placement {
+  return {
+    runningMax: lane => policyOfLane(store, lane).runningMax,
+    place(lane, avoid) {
+      const route = store.routes.fnById(lane)
+      if (route !== undefined) return balancer.placeQueued(route, avoid)
+      return avoid.includes(balancer.selfId) ? undefined : balancer.selfId
+    },
+    leased: ({ node, fnId }) => balancer.countQueued(node, fnId, 1),
+    released: ({ node, fnId }) => balancer.countQueued(node, fnId, -1),
+  }
+}
+
+/** Returns the id of the function that `fnId` refers to as `name` or `app/name`. */
+function resolveDestination(
+  { routes, state }: Store,
+  fnId: string,
+  path: string,
+): string | undefined {
+  const [name = '', appName] = path.split('/').reverse()
+  const app = appName === undefined ? routes.fnById(fnId)?.app : routes.appByName(appName)
+  return app && state.fns({ appId: app.id, name }, { after: '', limit: 1 })[0]?.id
+}

@@ -1,0 +1,56 @@
+/** The metrics of the Redis service, and the warning that an app is running out of space. */
+import type { Warning } from '../../cluster/members/control.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
+import type { Sample } from '../../metrics/series.ts'
+import type { App } from '../../model/objects.ts'
+import type { RedisServer } from '../../redis/server/server.ts'
+
+const fullShare = 0.9
+
+export function fullnessWarnings(server: RedisServer, apps: readonly App[]): Warning[] {
+  return apps
+    .filter(({ id }) => server.usedBytes(id) >= server.config.appBytes * fullShare)
+    .map(({ name }) => ({
+      code: 'redis-full',
+      message: `app ${name} uses over ${fullShare * 100}% of its Redis space; writes fail when it is full`,
+      hint: 'delete keys or let them expire, or raise FND_REDIS_MAX_BYTES on all nodes',
+    }))
+}
+
+export function registerRedisMetrics(
+  metrics: Metrics,
+  server: RedisServer,
+  apps: () => readonly App[],
+): void {
+  const add = (name: string, help: string, samples: () => Sample[]) => {
+    const type = name.endsWith('_total') ? 'counter' : 'gauge'
+    metrics.add({ name, type, help, samples })
+  }
+  const byApp = (read: (appId: string) => number) => () =>
+    apps().map(({ id, name }) => ({ labels: { app: name }, value: read(id) }))
+  add(
+    'fnd_redis_bytes',
+    'Size of the keys and values of each app',
+    byApp(id => server.usedBytes(id)),
+  )
+  add('fnd_redis_max_bytes', 'Limit of fnd_redis_bytes', () => [{ value: server.config.appBytes }])
+  add(
+    'fnd_redis_connections',
+    'Authenticated connections to this node',
+    byApp(id => server.localClients(id).size),
+  )
+  add(
+    'fnd_redis_backlog_bytes',
+    'Replies and messages that clients of this node have not read',
+    byApp(id => [...server.localClients(id)].reduce((sum, one) => sum + one.backlogBytes, 0)),
+  )
+  add('fnd_redis_commands_total', 'Commands that this node received', () => [
+    { value: server.commands },
+  ])
+  add('fnd_redis_published_total', 'Messages published through this node', () => [
+    { value: server.pubsub.publishedMessages },
+  ])
+  add('fnd_redis_limit_hits_total', 'Commands and connections that a limit refused', () =>
+    Array.from(server.limitHits, ([limit, value]) => ({ labels: { limit }, value })),
+  )
+}

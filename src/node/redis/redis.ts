@@ -1,0 +1,66 @@
+/** Loads the Redis service when an app first uses it, and gives instances their `REDIS_URL`. */
+import type { RedisReport, RedisReports } from '../../api/fnd/redis.ts'
+import { FndError } from '../../base/errors.ts'
+import type { FnSpec } from '../../exec/driver.ts'
+import type { RedisNodeDeps, RedisService } from './service.ts'
+
+export class RedisNode implements RedisReports, AsyncDisposable {
+  readonly #deps: RedisNodeDeps
+  #loading: Promise<RedisService> | undefined
+  #service: RedisService | undefined
+  #isClosed = false
+
+  constructor(deps: RedisNodeDeps) {
+    this.#deps = deps
+    const { store } = deps.cluster
+    const update = () => {
+      if (this.#isClosed) return
+      if (this.#service !== undefined) this.#service.appsChanged()
+      else if (store.state.redisApps().length > 0 || store.redis.isUsed) void this.#load()
+    }
+    store.onTable('redis_apps', update)
+    update()
+  }
+
+  /** Adds what an instance needs to reach Redis. Rejects with `FndError`. */
+  async connect(spec: FnSpec): Promise<FnSpec> {
+    return spec.redis === undefined ? spec : (await this.#ready()).connect(spec)
+  }
+
+  async urls(appId: string, requestHost: string) {
+    return (await this.#ready()).urls(appId, requestHost)
+  }
+
+  async report(appId: string): Promise<RedisReport> {
+    return (await this.#ready()).report(appId)
+  }
+
+  async waitForPeers(): Promise<void> {
+    await (await this.#ready()).waitForPeers()
+  }
+
+  /** Undefined unless an app uses Redis. */
+  status(): object | undefined {
+    return this.#service?.status()
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isClosed = true
+    await (await this.#loading)?.[Symbol.asyncDispose]()
+  }
+
+  async #ready(): Promise<RedisService> {
+    if (this.#isClosed) throw new FndError('shutting-down')
+    const service = await this.#load()
+    await service.updatePorts()
+    return service
+  }
+
+  #load(): Promise<RedisService> {
+    this.#loading ??= import('./service.ts').then(({ RedisService }) => {
+      this.#service = new RedisService(this.#deps)
+      return this.#service
+    })
+    return this.#loading
+  }
+}

@@ -1,0 +1,306 @@
+/** Wires the Redis service: the replicated keys, pub/sub, the connections and their ports. */
+import { join } from 'node:path'
+import type { RedisReport } from '../../api/fnd/redis.ts'
+import { type Address, formatAddress } from '../../base/address.ts'
+import { FndError, StartError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import { broadcast } from '../../cluster/broadcast.ts'
+import type { Warning } from '../../cluster/members/control.ts'
+import { type Config, isLoopback } from '../../config/config.ts'
+import { listenInNetworkOf, whyNetworksAreClosed } from '../../exec/docker/enter-network.ts'
+import type { FnSpec } from '../../exec/driver.ts'
+import type { TlsTerminator } from '../../http/server/tls.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
+import type { App, Fn } from '../../model/objects.ts'
+import { fnSettings } from '../../model/settings.ts'
+import { type BatchHead, pubSubMethod } from '../../redis/pubsub/peer-stream.ts'
+import { PubSub } from '../../redis/pubsub/pubsub.ts'
+import { openRedisKeys } from '../../redis/replication/open.ts'
+import {
+  openPlainPort,
+  openRememberedPort,
+  openTlsPort,
+  type Port,
+} from '../../redis/server/ports.ts'
+import { type ClientsQuery, clientsMethod, RedisServer } from '../../redis/server/server.ts'
+import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/redis.ts'
+import type { PeerCalls } from '../balancer.ts'
+import type { ClusterNode } from '../cluster/cluster.ts'
+import { sealedRedisPassword } from '../secrets.ts'
+import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
+
+export interface RedisNodeDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly cluster: ClusterNode
+  readonly peerCalls: PeerCalls
+  readonly metrics: Metrics
+  /** The certificates of the HTTP listener also serve Redis on an address other than loopback. */
+  readonly tls: TlsTerminator | undefined
+}
+
+const catchUpMethod = 'redis.catch-up'
+const peersMsMax = 3000
+
+export class RedisService implements AsyncDisposable {
+  readonly #deps: RedisNodeDeps
+  readonly #pubsub: PubSub
+  readonly #keys: ReturnType<typeof openRedisKeys>
+  readonly #server: RedisServer
+  #apps: readonly RedisApp[]
+  #generations: ReadonlyMap<string, string>
+  #passwords = new Map<string, string>()
+  #plainPort: Port | undefined
+  #tlsPort: Port | undefined
+  #portError: string | undefined
+  #updating = Promise.resolve()
+  #isClosed = false
+
+  constructor(deps: RedisNodeDeps) {
+    this.#deps = deps
+    const { config, log, cluster, peerCalls, metrics } = deps
+    const { store, peers, readBarrier } = cluster
+    const pubsub = new PubSub(peers)
+    this.#pubsub = pubsub
+    this.#apps = store.state.redisApps()
+    this.#generations = generationsOf(this.#apps)
+    this.#keys = openRedisKeys({
+      store,
+      peers,
+      log,
+      limits: config.redis,
+      apps: () => this.#generations,
+      publish: (...message) => void pubsub.publish(...message),
+      countSubscribers: (...channel) => pubsub.countSubscribers(...channel),
+    })
+    this.#server = new RedisServer({
+      config: config.redis,
+      nodeId: store.identity.nodeId,
+      peers,
+      pubsub,
+      keys: this.#keys,
+      catchUp: () => readBarrier.linearize().catch(ignoreOperational),
+      onError: err => log.error({ err }, 'closed a Redis connection after an error'),
+    })
+    peerCalls.onChange(() => this.#isClosed || pubsub.probe())
+    peerCalls.handlers.register({
+      calls: {
+        [pubSubMethod]: async ({ from, head }, body) =>
+          pubsub.receive(from, head as BatchHead, body),
+        [clientsMethod]: async ({ head }) => {
+          const lines = this.#server.findLocalClients(head as ClientsQuery)
+          return { head: {}, body: Buffer.from(JSON.stringify(lines)) }
+        },
+        [catchUpMethod]: async ({ head }) => {
+          await readBarrier.atLeast(Number(head))
+          return { head: {} }
+        },
+      },
+    })
+    registerRedisMetrics(metrics, this.#server, () => this.#enabledApps())
+    cluster.problems.add(() => this.#problems())
+    cluster.problems.addForCluster(() => fullnessWarnings(this.#server, this.#enabledApps()))
+    this.appsChanged()
+  }
+
+  appsChanged(): void {
+    this.#apps = this.#deps.cluster.store.state.redisApps()
+    this.#generations = generationsOf(this.#apps)
+    this.#keys.appsChanged()
+    this.#passwords = new Map(
+      this.#apps.flatMap(app => {
+        const password = this.#decrypt(app)
+        return password === undefined ? [] : [[app.appId, password]]
+      }),
+    )
+    this.#server.setPasswords(this.#passwords)
+    void this.updatePorts()
+  }
+
+  /** Opens the ports while an app uses Redis, and closes them otherwise. Retries what failed. */
+  updatePorts(): Promise<void> {
+    this.#updating = this.#updating.then(() => this.#updatePorts())
+    return this.#updating
+  }
+
+  /** Resolves when the reachable nodes have applied what this one has. */
+  async waitForPeers(): Promise<void> {
+    const { peers, readBarrier } = this.#deps.cluster
+    const request = { method: catchUpMethod, head: readBarrier.appliedIndex, timeoutMs: peersMsMax }
+    await broadcast(peers, request, () => undefined)
+  }
+
+  connect(spec: FnSpec): FnSpec {
+    // Redis may have been disabled since the spec was made; the instance is then replaced.
+    if (!this.#generations.has(spec.appId)) return spec
+    const { url, local_url } = this.urls(spec.appId, '')
+    const withUrl = (REDIS_URL: string) => ({ ...spec, env: { ...spec.env, REDIS_URL } })
+    // An instance that does not use Redis must still run. One that does fails with this host name.
+    if (spec.network === 'none') return withUrl('redis://no-redis-with-network-none.invalid')
+    if (!isContainer(spec)) return withUrl(local_url)
+    if (whyNetworksAreClosed(this.#deps.config.docker) !== undefined) {
+      return withUrl(url === local_url ? 'redis://no-redis-see-fnd-status.invalid' : url)
+    }
+    const address = this.#requirePlainPort()
+    const listen = () => openPlainPort(this.#server, address)
+    return { ...withUrl(local_url), listenInside: pid => listenInNetworkOf(pid, listen) }
+  }
+
+  /** Throws `FndError`. `requestHost` is a name under which this node was reached, or `''`. */
+  urls(appId: string, requestHost: string): { url: string; local_url: string } {
+    if (!this.#generations.has(appId)) throw new FndError('redis-not-enabled')
+    const password = this.#passwords.get(appId)
+    if (password === undefined) throw new FndError('redis-unavailable', { detail: unreadable })
+    const urlOf = (scheme: string, address: Address) =>
+      `${scheme}://default:${password}@${formatAddress(address)}`
+    const local_url = urlOf('redis', this.#requirePlainPort())
+    const host = requestHost || this.#publicHost()
+    if (this.#tlsPort === undefined || host === '') return { url: local_url, local_url }
+    return { url: urlOf('rediss', { host, port: this.#tlsPort.port }), local_url }
+  }
+
+  async report(appId: string): Promise<RedisReport> {
+    const { config, cluster } = this.#deps
+    if (!this.#generations.has(appId)) throw new FndError('redis-not-enabled')
+    const [keys, clients] = await Promise.all([
+      this.#server.countKeys(appId).then(counts => counts?.keys),
+      this.#server.findClients(appId, {}, false),
+    ])
+    const topics = this.#pubsub.topicsOf(appId)
+    const routes = [...cluster.store.routes.all()].filter(({ app }) => app.id === appId)
+    return {
+      address: formatAddress(this.#requirePlainPort()),
+      keys: keys ?? null,
+      bytes: this.#keys.usedBytes(appId),
+      bytes_max: config.redis.appBytes,
+      connections: clients.length,
+      channels: topics.channel.size + topics.pattern.size + topics.shard.size,
+      not_connected: routes.flatMap(({ app, fn }) => {
+        const reason = this.#whyNotConnected(app, fn)
+        return reason === undefined ? [] : [{ fn: fn.name, reason }]
+      }),
+    }
+  }
+
+  status(): object | undefined {
+    if (this.#apps.length === 0) return undefined
+    const sum = (of: (appId: string) => number) =>
+      this.#apps.reduce((total, { appId }) => total + of(appId), 0)
+    return {
+      apps: this.#apps.length,
+      bytes: sum(appId => this.#keys.usedBytes(appId)),
+      connections: sum(appId => this.#server.localClients(appId).size),
+      addresses: [this.#plainPort, this.#tlsPort].flatMap(port =>
+        port ? formatAddress(port) : [],
+      ),
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isClosed = true
+    await this.updatePorts()
+    this.#pubsub[Symbol.dispose]()
+    // The last messages, and the counts that are now zero.
+    await Promise.race([this.#pubsub.flushed(), Bun.sleep(500)])
+    await this.#keys[Symbol.asyncDispose]()
+  }
+
+  async #updatePorts(): Promise<void> {
+    const { config, log, tls } = this.#deps
+    const server = this.#server
+    if (this.#apps.length === 0 || this.#isClosed) {
+      for (const port of [this.#plainPort, this.#tlsPort]) port?.[Symbol.dispose]()
+      this.#plainPort = this.#tlsPort = this.#portError = undefined
+      return server.closeAll()
+    }
+    const { listen } = config.redis
+    const isFixed = listen !== undefined && isLoopback(listen.host)
+    try {
+      this.#plainPort ??= isFixed
+        ? openPlainPort(server, listen)
+        : openRememberedPort(server, join(config.dataDir, 'redis.port'))
+      server.port = this.#plainPort.port
+      if (listen !== undefined && !isFixed && tls !== undefined) {
+        this.#tlsPort ??= await openTlsPort(server, listen, tls)
+      }
+      this.#portError = undefined
+    } catch (err) {
+      if (!(err instanceof Error && 'code' in err)) throw err
+      if (this.#portError === undefined) log.error({ err }, 'failed to open the Redis port')
+      this.#portError = `cannot listen on ${listen ? formatAddress(listen) : 'loopback'}: ${err.code}`
+    }
+  }
+
+  #requirePlainPort(): Port {
+    if (this.#plainPort !== undefined) return this.#plainPort
+    const detail = `${this.#portError}; free the port, or change FND_REDIS_LISTEN`
+    throw new FndError('redis-unavailable', { detail })
+  }
+
+  #publicHost(): string {
+    return URL.parse(this.#deps.config.publicUrl)?.hostname.replace(/^\[|\]$/g, '') ?? ''
+  }
+
+  #decrypt({ appId, sealed }: RedisApp): string | undefined {
+    try {
+      return this.#deps.cluster.secrets.open(sealed, ownerOfRedisPassword(appId))
+    } catch (cause) {
+      if (cause instanceof StartError) return undefined
+      throw cause
+    }
+  }
+
+  #enabledApps(): App[] {
+    return this.#apps.flatMap(({ appId }) => this.#deps.cluster.store.routes.appById(appId) ?? [])
+  }
+
+  #whyNotConnected(app: App, fn: Fn): string | undefined {
+    const { state } = this.#deps.cluster.store
+    if (sealedRedisPassword(state, app, fn) === undefined) return 'it has its own REDIS_URL'
+    if (fnSettings(fn.annotations).network === 'none') return 'its network is none'
+    return isContainer(fn) ? this.#whyNoContainers() : undefined
+  }
+
+  #whyNoContainers(): string | undefined {
+    if (this.#tlsPort !== undefined && this.#publicHost() !== '') return undefined
+    return whyNetworksAreClosed(this.#deps.config.docker)
+  }
+
+  #problems(): Warning[] {
+    const problems: Warning[] = []
+    const add = (message: string, hint: string) =>
+      problems.push({ code: 'redis-unavailable', message, hint })
+    if (this.#portError !== undefined) {
+      add(`Redis ${this.#portError}`, 'free the port, or change FND_REDIS_LISTEN and restart fnd')
+      void this.updatePorts()
+    }
+    for (const { id, name } of this.#enabledApps()) {
+      if (!this.#passwords.has(id)) add(`app ${name}: ${unreadable}`, `fnd redis rotate ${name}`)
+    }
+    const reason = this.#whyNoContainers()
+    if (reason === undefined) return problems
+    for (const { app, fn } of this.#deps.cluster.store.routes.all()) {
+      if (!this.#generations.has(app.id) || this.#whyNotConnected(app, fn) !== reason) continue
+      add(
+        `the containers of ${app.name}/${fn.name} cannot reach Redis: ${reason}`,
+        "set FND_REDIS_LISTEN and FND_PUBLIC_URL to serve them over TLS, or set the function's own REDIS_URL",
+      )
+    }
+    return problems
+  }
+}
+
+const unreadable = 'the Redis password was encrypted with a different secrets.key'
+
+function generationsOf(apps: readonly RedisApp[]): Map<string, string> {
+  return new Map(apps.map(({ appId, generation }) => [appId, generation]))
+}
+
+function isContainer({ image }: { readonly image: string }): boolean {
+  return !image.startsWith('bundle:')
+}
+
+function ignoreOperational(cause: unknown): undefined {
+  if (!(cause instanceof FndError)) throw cause
+  return undefined
+}

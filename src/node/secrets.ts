@@ -1,0 +1,73 @@
+/** Decrypts secrets when an instance starts, and registry credentials when an image is pulled. */
+import { type ErrorCode, FndError, StartError } from '../base/errors.ts'
+import type { AppCredentials } from '../exec/docker/images/credentials.ts'
+import type { Driver, FnSpec } from '../exec/driver.ts'
+import { type App, type Fn, ownerOfLogin } from '../model/objects.ts'
+import type { Store } from '../store/replica.ts'
+import type { SecretBox } from '../store/secrets.ts'
+import { ownerOfSecret } from '../store/state/kinds/secrets.ts'
+import type { Reads } from '../store/state/state.ts'
+
+/** Wraps a driver so that `reveal` completes each start's spec. No other part sees plaintext. */
+export function withSecrets(driver: Driver, reveal: (spec: FnSpec) => Promise<FnSpec>): Driver {
+  return {
+    name: driver.name,
+    takes: image => driver.takes(image),
+    prepare: spec => driver.prepare(spec),
+    describeFetch: spec => driver.describeFetch?.(spec),
+    start: async (spec, id, signal) => driver.start(await reveal(spec), id, signal),
+    isolation: spec => driver.isolation(spec),
+    [Symbol.asyncDispose]: () => driver[Symbol.asyncDispose](),
+  }
+}
+
+export function addSecrets(spec: FnSpec, box: SecretBox): FnSpec {
+  if (spec.secrets === undefined) return spec
+  const values = spec.secrets.map(secret => {
+    const owner = ownerOfSecret(secret, secret.name)
+    const value = decrypt(box, secret.sealed, owner, 'secret-unreadable')
+    if (value !== undefined) return [secret.name, value]
+    const detail = `${secret.name} was encrypted with a different secrets.key; set it again`
+    throw new FndError('secret-unreadable', { detail })
+  })
+  return { ...spec, env: { ...spec.env, ...Object.fromEntries(values) } }
+}
+
+/** Undefined if the app has no Redis, or if config or a secret gives the function its own URL. */
+export function sealedRedisPassword(state: Reads, app: App, fn: Fn): string | undefined {
+  const sealed = state.redisApp(app.id)?.sealed
+  if (sealed === undefined || 'REDIS_URL' in app.config || 'REDIS_URL' in fn.config)
+    return undefined
+  const isSecret = state.secretsFor(app.id, fn.id).some(({ name }) => name === 'REDIS_URL')
+  return isSecret ? undefined : sealed
+}
+
+/** Throws `FndError` if the key that encrypted the credentials is no longer available. */
+export function credentialsOf(appId: string, store: Store, secrets: SecretBox): AppCredentials {
+  return store.state.registries(appId).map(login => {
+    const { host, username, sealed } = login
+    const secret = decrypt(secrets, sealed, ownerOfLogin(login), 'credentials-unreadable')
+    if (secret === undefined) {
+      const detail = `those for ${host} were encrypted with a different secrets.key; set them again`
+      throw new FndError('credentials-unreadable', { detail })
+    }
+    const { password, identityToken } = JSON.parse(secret)
+    const fingerprint = secrets.fingerprint(JSON.stringify([host, username, secret]))
+    return { host, username, password, identityToken, fingerprint }
+  })
+}
+
+/** A key file that is damaged at run time fails only the instances and pulls that need it. */
+function decrypt(
+  secrets: SecretBox,
+  sealed: string,
+  owner: string,
+  code: ErrorCode,
+): string | undefined {
+  try {
+    return secrets.open(sealed, owner)
+  } catch (cause) {
+    if (!(cause instanceof StartError)) throw cause
+    throw new FndError(code, { detail: cause.message, cause })
+  }
+}

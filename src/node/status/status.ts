@@ -1,0 +1,74 @@
+/** Wires the warnings of `fnd status`, and the metric that counts them. */
+import { systemClock } from '../../base/clock.ts'
+import type { Logger } from '../../base/log.ts'
+import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
+import type { ClusterStatus, Warning } from '../../cluster/members/control.ts'
+import { problemHandlers, routineAgeMs, withProblems } from '../../cluster/problems.ts'
+import type { Config } from '../../config/config.ts'
+import type { Check } from '../../health/checks.ts'
+import { DiskSpace } from '../../health/disk.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
+import type { ClusterNode } from '../cluster/cluster.ts'
+import { openDiskFailover } from '../cluster/disk-failover.ts'
+import type { ExecNode } from '../exec.ts'
+import { watchHost } from './host-problems.ts'
+
+export interface NodeStatusDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly cluster: ClusterNode
+  readonly handlers: PeerHandlerRegistry
+  readonly exec: ExecNode
+  /** Every node derives these warnings from the replicated state, so peers are not queried. */
+  readonly queue: { warnings(): readonly Warning[] }
+  readonly metrics: Metrics
+}
+
+export interface NodeStatus extends Disposable {
+  readonly disk: DiskSpace
+  /** The cluster with the problems of all nodes. `isFresh` runs their checks first. */
+  readonly cluster: (isFresh: boolean) => Promise<ClusterStatus>
+  readonly checkHost: () => Promise<Check[]>
+}
+
+const surveyWaitMs = 500
+
+export function openStatus(deps: NodeStatusDeps): NodeStatus {
+  const { config, log, cluster, handlers, exec, queue, metrics } = deps
+  const { problems, peers, members, store } = cluster
+  const ownView = async (): Promise<ClusterStatus> => {
+    const status = await members.status()
+    return { ...status, warnings: [...status.warnings, ...queue.warnings()] }
+  }
+  handlers.register({ calls: problemHandlers(problems) })
+  const { monitor } = cluster.files
+  problems.addForCluster(() => monitor.warnings(members.obstacle))
+  // This source only refreshes the warnings above. An unresponsive peer must not delay the status.
+  problems.addSlow(() => Promise.race([monitor.check(), Bun.sleep(surveyWaitMs)]).then(() => []))
+  metrics.add({
+    name: 'fnd_files_under_replicated',
+    type: 'gauge',
+    help: 'Bundles and bodies that are not on a majority of the voters; 0 except on the leader',
+    samples: () => [{ value: monitor.underReplicated }],
+  })
+  metrics.add({
+    name: 'fnd_warnings',
+    type: 'gauge',
+    help: 'Warnings of fnd status that this node raises, by code',
+    samples: async () => {
+      void problems.refresh(routineAgeMs)
+      const all = [...(await ownView()).warnings, ...problems.list()]
+      const byCode = Map.groupBy(all, ({ code }) => code)
+      return Array.from(byCode, ([code, { length }]) => ({ labels: { code }, value: length }))
+    },
+  })
+  const disk = new DiskSpace(config.dataDir, systemClock)
+  const failover = openDiskFailover(cluster, handlers, { disk, log })
+  return {
+    disk,
+    cluster: async isFresh =>
+      withProblems({ problems, peers, nodes: store.state.nodes }, await ownView(), isFresh),
+    checkHost: watchHost({ config, log, cluster, handlers, exec, disk }),
+    [Symbol.dispose]: () => failover[Symbol.dispose](),
+  }
+}

@@ -1,0 +1,156 @@
+/** Gives the TLS listener its certificates, and keeps them current. */
+
+import { StartError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import { createCa, issueNodeCertificate, makeKeyPair } from '../cluster/join/certificates.ts'
+import { tlsName } from '../cluster/link/identity.ts'
+import type { Config } from '../config/config.ts'
+import type { TlsConfig } from '../config/tls.ts'
+import type { HttpRequest } from '../http/server/request.ts'
+import type { Handler } from '../http/server/response.ts'
+import type { ServerOptions } from '../http/server/server.ts'
+import { TlsTerminator } from '../http/server/tls.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import { CertificateFile } from '../tls/files.ts'
+import { certificateProblems } from '../tls/health.ts'
+import { removeLocalTrust, writeLocalTrust } from '../tls/local-trust.ts'
+import { redirectToHttps } from '../tls/redirect.ts'
+import { NodeCertificates } from './certificates.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { Listener, OpenPort } from './port.ts'
+
+const refreshMs = 1000
+const challengeUrl = /^https?:\/\/[^/]+\/\.well-known\/acme-challenge\/([\w-]+)$/
+
+interface TlsDeps {
+  readonly config: Config
+  readonly tls: TlsConfig
+  readonly cluster: ClusterNode
+  readonly metrics: Metrics
+  readonly log: Logger
+}
+
+export interface NodeTls {
+  readonly certificates: NodeCertificates
+  readonly terminator: TlsTerminator
+  /** Rereads the certificate files now. */
+  reload(): Promise<void>
+  /** Opens the TLS port and the one that redirects to it, and starts renewing certificates. */
+  listen(options: ServerOptions, open: OpenPort): Promise<Listener>
+}
+
+export async function openTls({ config, tls, cluster, metrics, log }: TlsDeps): Promise<NodeTls> {
+  const files = await Promise.all(tls.files.map(paths => CertificateFile.open(paths, log)))
+  const local = await makeLocalCertificate()
+  const certificates = new NodeCertificates(tls, files, cluster)
+  const current = () => [...certificates.served(), local]
+  let served = current()
+  const terminator = new TlsTerminator(served, tls.hasHttp2)
+
+  const reload = async (): Promise<void> => {
+    await Promise.all(files.map(file => file.refresh()))
+    try {
+      const next = current()
+      if (next.some((one, at) => one !== served[at])) terminator.use(next)
+      served = next
+    } catch (err) {
+      log.error({ err }, 'failed to load new TLS certificates; retrying')
+    }
+  }
+
+  const listen: NodeTls['listen'] = async (options, open) => {
+    await reload()
+    const secureHandle = tls.acme ? withChallenges(certificates, options.handle) : options.handle
+    const listener = await open({ ...options, handle: secureHandle, tls: terminator })
+    const port = URL.parse(config.publicUrl)?.port ?? String(listener.port)
+    const handle = (request: HttpRequest) => {
+      const token = tls.acme && challengeUrl.exec(request.url)?.[1]
+      return token ? certificates.respondToChallenge(token) : redirectToHttps(request, port)
+    }
+    const plain = await openRedirect(tls, open, { ...options, handle }).catch(cause =>
+      listener.stop(true).then(() => Promise.reject(cause)),
+    )
+    writeLocalTrust(config.dataDir, { url: listener.url, serverName: tlsName, ca: local.ca })
+    const issuer = certificates.startIssuer(log)
+    watchCertificates(certificates, cluster, metrics)
+    const timer = setTimeout(() => reload().then(() => timer.refresh()), refreshMs)
+    return {
+      ...listener,
+      stop: async isForced => {
+        clearTimeout(timer)
+        issuer?.stop()
+        removeLocalTrust(config.dataDir)
+        await Promise.all([listener.stop(isForced), plain?.stop(isForced)])
+      },
+    }
+  }
+  return { certificates, terminator, reload, listen }
+}
+
+/**
+ * Validation follows redirects, so behind a proxy that redirects port 80 a challenge arrives over
+ * TLS. Requests with other tokens are passed to the functions.
+ */
+function withChallenges(certificates: NodeCertificates, handle: Handler): Handler {
+  return request => {
+    const token = challengeUrl.exec(request.url)?.[1]
+    if (token === undefined) return handle(request)
+    return certificates
+      .respondToChallenge(token)
+      .then(response => (response.ok ? response : handle(request)))
+  }
+}
+
+function watchCertificates(
+  certificates: NodeCertificates,
+  cluster: ClusterNode,
+  metrics: Metrics,
+): void {
+  cluster.problems.add(() =>
+    certificates.list().flatMap(one => certificateProblems(one, Date.now())),
+  )
+  metrics.add({
+    name: 'fnd_tls_expiry_timestamp_seconds',
+    type: 'gauge',
+    help: 'Earliest expiry time of any certificate; 0 while one has not been issued',
+    samples: () => [
+      { value: Math.min(...certificates.list().map(one => one.notAfterMs ?? 0)) / 1000 },
+    ],
+  })
+  metrics.add({
+    name: 'fnd_tls_certificate_expiry_timestamp_seconds',
+    type: 'gauge',
+    help: 'Expiry time of each certificate; 0 while it has not been issued',
+    samples: () =>
+      certificates.list().map(({ names, source, path = '', notAfterMs = 0 }) => ({
+        labels: { name: names[0] ?? '', source, file: path },
+        value: notAfterMs / 1000,
+      })),
+  })
+}
+
+async function openRedirect(tls: TlsConfig, open: OpenPort, options: ServerOptions) {
+  if (tls.redirectListen === undefined) return undefined
+  const { host: hostname, port } = tls.redirectListen
+  return await open({ ...options, hostname, port, idleMs: 10_000 }).catch(cause => {
+    if (cause.code !== 'EADDRINUSE') throw cause
+    throw new StartError(`--redirect-listen: port ${port} is in use; free it or choose another`, {
+      cause,
+    })
+  })
+}
+
+/** Signed by a throwaway CA that only the command line on this machine trusts. */
+async function makeLocalCertificate() {
+  const [clusterId, nowMs, lifeMs] = ['local', Date.now(), 20 * 365 * 86_400_000]
+  const ca = await createCa(clusterId, nowMs)
+  const { publicKey, privateKey: key } = makeKeyPair()
+  const cert = await issueNodeCertificate(ca, {
+    clusterId,
+    nodeId: 1,
+    publicKey,
+    nowMs,
+    lifetimeMs: lifeMs,
+  })
+  return { cert, key, names: [tlsName], ca: ca.certificate }
+}

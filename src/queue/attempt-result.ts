@@ -1,0 +1,107 @@
+/** Turns an attempt's result into a log record: a retry, or the outcome and its follow-up calls. */
+
+import { decideRetry, type Policy } from '../model/retry-policy.ts'
+import { isHttpUrl } from '../model/setting-types.ts'
+import type { AttemptEnd, Content, NewCall } from '../store/queue/commands.ts'
+import type { Attempt, AttemptResult } from './attempt.ts'
+import { noBytes } from './contents.ts'
+import { deliveryLane, encodeHead, headerPairs } from './envelope.ts'
+
+export interface AttemptResultDeps {
+  readonly nodeId: number
+  readonly newId: () => string
+  /** Resolves `name` or `app/name`, relative to function `fnId`, to a function id. */
+  readonly resolve: (fnId: string, name: string) => string | undefined
+}
+
+/** Functions that name each other as destinations would otherwise run for ever. */
+const hopsMax = 16
+
+export function recordOfAttempt(
+  deps: AttemptResultDeps,
+  attempt: Attempt,
+  result: AttemptResult,
+): AttemptEnd {
+  const { grant, row, policy } = attempt
+  const { status, error, response } = result
+  const nowMs = Date.now()
+  const retryAfterMs = retryAfterMsOf(result.retryAfter, nowMs)
+  const attemptsMade = grant.attempt - row.attemptsBefore
+  const { outcome, pauseMs } = decideRetry(
+    policy,
+    { status, retryAfterMs },
+    attemptsMade,
+    Math.random(),
+  )
+  const end: AttemptEnd = {
+    id: grant.id,
+    attempt: grant.attempt,
+    outcome,
+    dueMs: nowMs + pauseMs,
+    keepMs: outcome === 'done' ? policy.keepResultsMs : policy.keepFailedMs,
+    startedMs: attempt.startedMs || nowMs,
+    endedMs: nowMs,
+    nodeId: deps.nodeId,
+    status,
+    error,
+    answer: outcome === 'retry' ? undefined : response,
+    followUps: [],
+  }
+  if (outcome === 'retry') return end
+  const forwarded = withDestination(deps, attempt, end)
+  return withFollowUp(deps, attempt, forwarded, attempt.envelope.callback, response)
+}
+
+function withDestination(deps: AttemptResultDeps, attempt: Attempt, end: AttemptEnd): AttemptEnd {
+  const { policy, request } = attempt
+  if (end.outcome === 'failed') return withFollowUp(deps, attempt, end, policy.onFailure, request)
+  if (policy.onSuccess === undefined) return end
+  if (end.answer === undefined) return failForwarding(end, policy, policy.onSuccess, 'no response')
+  return withFollowUp(deps, attempt, end, policy.onSuccess, end.answer)
+}
+
+/** The call counts as failed, so that its owner finds it and can run it again. */
+function failForwarding(end: AttemptEnd, policy: Policy, to: string, reason: string): AttemptEnd {
+  const error = `Not forwarded to ${to}: ${reason}. ${end.error}`.trim()
+  return { ...end, outcome: 'failed', keepMs: policy.keepFailedMs, error }
+}
+
+function retryAfterMsOf(text: string | undefined, nowMs: number): number | undefined {
+  if (text === undefined) return undefined
+  const waitMs = /^\d+$/.test(text) ? Number(text) * 1000 : Date.parse(text) - nowMs
+  return Number.isNaN(waitMs) ? undefined : waitMs
+}
+
+function withFollowUp(
+  { newId, resolve }: AttemptResultDeps,
+  { row, envelope, policy }: Attempt,
+  end: AttemptEnd,
+  destination: string | undefined,
+  content: Content = { head: noBytes, body: noBytes },
+): AttemptEnd {
+  if (destination === undefined) return end
+  const isUrl = isHttpUrl(destination)
+  const fnId = isUrl ? deliveryLane(row.fnId) : resolve(row.fnId, destination)
+  const hops = (envelope.hops ?? 0) + 1
+  if (fnId === undefined)
+    return failForwarding(end, policy, destination, 'there is no such function')
+  if (hops > hopsMax && !isUrl) {
+    return failForwarding(
+      end,
+      policy,
+      destination,
+      `the chain exceeds the limit of ${hopsMax} steps`,
+    )
+  }
+  const headers = [
+    ...headerPairs(content.head).filter(([name]) => /^content-(type|encoding)$/.test(name)),
+    ['fnd-source-call-id', end.id],
+    ['fnd-source-state', end.outcome],
+    ['fnd-source-status', String(end.status)],
+    ['fnd-source-error', end.error.replace(/[^ -~]+/g, ' ').slice(0, 500)],
+  ]
+  const lines = headers.map(([name, value]) => (value ? `${name}: ${value}\r\n` : '')).join('')
+  const request = { ...content, head: encodeHead(lines, isUrl ? { url: destination } : { hops }) }
+  const call: NewCall = { id: newId(), fnId, dueMs: 0, orderKey: '', waitingMax: 0, request }
+  return { ...end, followUps: [...end.followUps, call] }
+}

@@ -1,0 +1,78 @@
+import { type CommandInfo, commandTable } from '../command-table.ts'
+import { CommandError } from '../data/failure.ts'
+import type { Keyspace } from '../data/keyspace.ts'
+import { error, type Reply } from '../reply.ts'
+import type { Args, Bytes } from '../types.ts'
+import { Blocked, type Command, type Family, type Words } from './arguments.ts'
+import { dumpCommands } from './dump.ts'
+import { hashCommands } from './hashes.ts'
+import { keyCommands } from './keys.ts'
+import { listCommands } from './lists.ts'
+import { serverCommands } from './server.ts'
+import { setCommands } from './sets.ts'
+import { sortCommands } from './sort.ts'
+import { sortedSetCommands } from './sorted-sets.ts'
+import { streamGroupCommands } from './stream-groups.ts'
+import { streamReadCommands } from './stream-reads.ts'
+import { streamCommands } from './streams.ts'
+import { stringCommands } from './strings.ts'
+
+export interface Definition extends CommandInfo {
+  /** Missing for the commands of scripting, which call the others. */
+  readonly run: Command | undefined
+  readonly isWrite: boolean
+  readonly mayGrow: boolean
+}
+
+const commands: Family = {
+  ...stringCommands,
+  ...keyCommands,
+  ...serverCommands,
+  ...dumpCommands,
+  ...hashCommands,
+  ...listCommands,
+  ...setCommands,
+  ...sortedSetCommands,
+  ...sortCommands,
+  ...streamCommands,
+  ...streamReadCommands,
+  ...streamGroupCommands,
+}
+
+const definitions = new Map<string, Definition>()
+for (const [name, info] of commandTable) {
+  const isWrite = info.flags.includes('write')
+  const definition = {
+    ...info,
+    run: commands[name],
+    isWrite,
+    mayGrow: info.flags.includes('denyoom'),
+  }
+  definitions.set(name, definition).set(name.toUpperCase(), definition)
+}
+
+export function definitionOf(name: Bytes): Definition | undefined {
+  return definitions.get(name) ?? definitions.get(name.toLowerCase())
+}
+
+export function needsSpace(definition: Definition, args: Args): boolean {
+  return definition.mayGrow || (definition.name === 'xgroup' && /^create/i.test(args[1] ?? ''))
+}
+
+/** Redis's text, which clients match. */
+export const outOfMemory = "OOM command not allowed when used memory > 'maxmemory'."
+
+/** Runs a command whose arity is right, and turns its failure into a reply. */
+export function runCommand(db: Keyspace, run: Command, isWrite: boolean, args: Args) {
+  try {
+    if (isWrite) for (const arg of args) db.checkValueSize(arg.length)
+    return run(db, args as Words)
+  } catch (failure) {
+    if (failure instanceof CommandError) return error(failure.message)
+    throw failure
+  }
+}
+
+export function withoutBlocking(result: Reply | Blocked): Reply {
+  return result instanceof Blocked ? result.immediateReply : result
+}

@@ -1,0 +1,167 @@
+import { fail } from '../data/failure.ts'
+import type { Head, Keyspace } from '../data/keyspace.ts'
+import { ok, status } from '../reply.ts'
+import type { Args, Bytes } from '../types.ts'
+import {
+  type Command,
+  cursorOf,
+  deadlineOf,
+  type Family,
+  failSyntax,
+  integer,
+  matcherOf,
+  Options,
+  parseScan,
+} from './arguments.ts'
+
+const sameObjects = 'source and destination objects are the same'
+
+/** An app has only database 0. */
+export function checkDatabase(index: Bytes): void {
+  if (integer(index) !== 0) fail('DB index is out of range')
+}
+
+const del: Command = (db, words) => {
+  let count = 0
+  for (const key of words.slice(1)) {
+    const head = db.find(key)
+    if (head === undefined) continue
+    db.remove(head)
+    count++
+  }
+  return count
+}
+
+const exists: Command = (db, words) => words.slice(1).filter(key => db.find(key)).length
+
+function parseConditions(words: Args): string[] {
+  const conditions = words.map(word =>
+    /^(?:nx|xx|gt|lt)$/i.test(word) ? word.toLowerCase() : fail(`Unsupported option ${word}`),
+  )
+  if (conditions.includes('nx') && conditions.some(name => name !== 'nx')) {
+    fail('NX and XX, GT or LT options at the same time are not compatible')
+  }
+  if (conditions.includes('gt') && conditions.includes('lt')) {
+    fail('GT and LT options at the same time are not compatible')
+  }
+  return conditions
+}
+
+function expire(unitMs: number, isRelative: boolean): Command {
+  return (db, words) => {
+    const [name, key, amount] = words
+    const conditions = parseConditions(words.slice(3))
+    const deadline = deadlineOf(amount, unitMs, isRelative ? db.nowMs : 0, name)
+    const head = db.find(key)
+    if (head === undefined) return 0
+    const old = head.deadline || Infinity
+    const holds = {
+      nx: !head.deadline,
+      xx: !!head.deadline,
+      gt: deadline > old,
+      lt: deadline < old,
+    }
+    if (!conditions.every(name => holds[name as keyof typeof holds])) return 0
+    head.deadline = deadline
+    if (deadline <= db.nowMs) db.remove(head)
+    else db.save(head)
+    return 1
+  }
+}
+
+function timeLeft(unitMs: number, isRelative: boolean): Command {
+  return (db, [, key]) => {
+    const head = db.find(key)
+    if (head === undefined) return -2
+    if (head.deadline === 0) return -1
+    return Math.round((head.deadline - (isRelative ? db.nowMs : 0)) / unitMs)
+  }
+}
+
+function cloneHead(db: Keyspace, { type, deadline, count, data }: Head, key: Bytes): Head {
+  return Object.assign(db.replace(key, type), { deadline, count, data })
+}
+
+function rename(db: Keyspace, from: Bytes, to: Bytes, mayReplace: boolean): number {
+  const source = db.find(from) ?? fail('no such key')
+  if (from === to || (!mayReplace && db.find(to))) return 0
+  const target = cloneHead(db, source, to)
+  target.id = source.id
+  source.id = 0
+  db.remove(source)
+  db.save(target)
+  return 1
+}
+
+const copy: Command = (db, words) => {
+  const [, from, to] = words
+  let mayReplace = false
+  for (const options = new Options(words, 3); options.left > 0; ) {
+    const name = options.name()
+    if (name === 'db') checkDatabase(options.value())
+    else mayReplace = name === 'replace' || failSyntax()
+  }
+  if (from === to) fail(sameObjects)
+  const source = db.find(from)
+  if (source === undefined || (!mayReplace && db.find(to))) return 0
+  const target = cloneHead(db, source, to)
+  if (source.id !== 0) {
+    const rows = [...db.store.range(db.membersOf(source))]
+    const members = db.membersOf(target)
+    for (const [row, value] of rows) db.store.put(members + row, value)
+  }
+  db.save(target)
+  return 1
+}
+
+export const keyCommands: Family = {
+  del,
+  unlink: del,
+  exists,
+  touch: exists,
+  copy,
+  expire: expire(1000, true),
+  pexpire: expire(1, true),
+  expireat: expire(1000, false),
+  pexpireat: expire(1, false),
+  ttl: timeLeft(1000, true),
+  pttl: timeLeft(1, true),
+  expiretime: timeLeft(1000, false),
+  pexpiretime: timeLeft(1, false),
+  persist(db, [, key]) {
+    const head = db.find(key)
+    if (!head?.deadline) return 0
+    head.deadline = 0
+    db.save(head)
+    return 1
+  },
+  type: (db, [, key]) => status(db.find(key)?.type ?? 'none'),
+  rename(db, [, from, to]) {
+    rename(db, from, to, true)
+    return ok
+  },
+  renamenx: (db, [, from, to]) => rename(db, from, to, false),
+  move(_, [, , index]) {
+    checkDatabase(index)
+    return fail(sameObjects)
+  },
+  randomkey: db => db.randomKey() ?? null,
+  keys(db, [, pattern]) {
+    const matches = matcherOf(db, pattern)
+    const keys: Bytes[] = []
+    let cursor = 0
+    do {
+      const page = db.scan(cursor, 1000)
+      for (const { key } of page.heads) if (matches(key)) keys.push(key)
+      cursor = page.cursor
+    } while (cursor !== 0)
+    return keys
+  },
+  scan(db, words) {
+    const start = cursorOf(words[1])
+    const { count, type, matches } = parseScan(db, words, 2)
+    const { cursor, heads } = db.scan(start, count)
+    const found = heads.filter(head => (type ?? head.type) === head.type && matches(head.key))
+    return [String(cursor), found.map(head => head.key)]
+  },
+}

@@ -1,0 +1,330 @@
+/** Keys, their deadlines and their deletion. docs/redis-storage.md describes the rows. */
+import type { Bytes, ExecutionContext } from '../types.ts'
+import { hashed, isLong, Reader, readUint, sized, uint32, uint56, varint } from './encoding.ts'
+import { fail } from './failure.ts'
+import { type Row, Store, take } from './store.ts'
+
+/** The position in this list is stored. */
+const keyTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
+export type KeyType = (typeof keyTypes)[number]
+
+export interface Head {
+  readonly key: Bytes
+  readonly row: Bytes
+  type: KeyType
+  /** In Unix milliseconds, or 0 for none. */
+  deadline: number
+  /** Names the rows of the members. It is 0 while the head holds everything. */
+  id: number
+  /** The number of members, or of a string's bytes. */
+  count: number
+  data: Bytes
+  /** The time of the key's row in the index of deadlines, which is never after `deadline`. */
+  indexedAt: number
+  isStored: boolean
+  /** `data` unpacked, and the prefix of the members, kept for the request's next command. */
+  items: Bytes[] | undefined
+  members: Bytes | undefined
+}
+
+const totalsRow = 'n'
+const longestInlineString = 2048
+/** A deleted key with more members leaves them to the sweep. */
+const mostMembersDeletedAtOnce = 64
+const rowsFreedOnDemand = 2000
+
+/** The keys of one app during one request. */
+export class Keyspace {
+  readonly context: ExecutionContext
+  readonly store: Store
+  readonly nowMs: number
+  keyCount: number
+  expiringCount: number
+  private generation: number
+  private scriptGeneration: number
+  private lastId: number
+  private prefix: Bytes
+  private areTotalsChanged = false
+  private isFlushed = false
+  private readonly heads = new Map<Bytes, Head>()
+  private changedKeys: Set<Bytes> | undefined
+
+  constructor(context: ExecutionContext) {
+    this.context = context
+    this.store = new Store(context.rows)
+    this.nowMs = context.nowMs
+    const totals = new Reader(this.store.get(totalsRow) ?? '\0\0\0\0\0')
+    this.generation = totals.varint()
+    this.scriptGeneration = totals.varint()
+    this.lastId = totals.varint()
+    this.keyCount = totals.varint()
+    this.expiringCount = totals.varint()
+    this.prefix = `d${uint32(this.generation)}`
+  }
+
+  /** Ends a request that keeps its effects. */
+  finish(): void {
+    if (this.areTotalsChanged) {
+      const { generation, scriptGeneration, lastId, keyCount, expiringCount } = this
+      const totals = [generation, scriptGeneration, lastId, keyCount, expiringCount]
+      this.store.put(totalsRow, totals.map(varint).join(''))
+    }
+    if (this.isFlushed) this.context.allKeysChanged()
+    if (this.changedKeys) for (const key of this.changedKeys) this.context.keyChanged(key)
+  }
+
+  private decode(row: Bytes, value: Bytes | undefined, key?: Bytes): Head {
+    const reader = new Reader(value ?? '\0\0\0\0\0\0')
+    const type = keyTypes[reader.varint()] as KeyType
+    const deadline = reader.varint()
+    const indexedAt = reader.varint()
+    const id = reader.varint()
+    const count = reader.varint()
+    const longKey = reader.sized()
+    const data = reader.rest()
+    const isStored = value !== undefined
+    key ??= longKey || row.slice(4)
+    const [items, members] = [undefined, undefined]
+    return { key, row, type, deadline, id, count, data, indexedAt, isStored, items, members }
+  }
+
+  private isDue(head: Head): boolean {
+    return head.deadline !== 0 && head.deadline < this.nowMs
+  }
+
+  /** The head of a key, stored or not. A request has one such object for each key. */
+  private load(key: Bytes): Head {
+    let head = this.heads.get(key)
+    if (head === undefined) {
+      const row = hashed(key)
+      head = this.decode(row, this.store.get(`${this.prefix}k${row}`), key)
+      this.heads.set(key, head)
+      if (this.isDue(head)) this.remove(head)
+    }
+    return head
+  }
+
+  find(key: Bytes, type?: KeyType): Head | undefined {
+    const head = this.load(key)
+    if (!head.isStored) return undefined
+    if (type !== undefined && head.type !== type) {
+      fail('Operation against a key holding the wrong kind of value', 'WRONGTYPE')
+    }
+    return head
+  }
+
+  /** Finds a key, or gives the head of an empty one, which exists once it is saved. */
+  open(key: Bytes, type: KeyType): Head {
+    const head = this.find(key, type) ?? this.load(key)
+    head.type = type
+    return head
+  }
+
+  /** Empties a key of any type. It keeps its deadline, and must be saved. */
+  overwrite(key: Bytes, type: KeyType): Head {
+    const head = this.load(key)
+    this.dropMembers(head)
+    head.type = type
+    return head
+  }
+
+  private write(head: Head): void {
+    const { deadline, indexedAt, key } = head
+    // A later deadline keeps the index row, so that extending a session writes one row.
+    if (deadline === 0 ? indexedAt !== 0 : indexedAt === 0 || deadline < indexedAt) {
+      this.index(head, deadline)
+    }
+    const times = varint(keyTypes.indexOf(head.type)) + varint(deadline) + varint(head.indexedAt)
+    const rest = varint(head.id) + varint(head.count) + sized(isLong(key) ? key : '') + head.data
+    this.store.put(`${this.prefix}k${head.row}`, times + rest)
+  }
+
+  /** Stores a head and reports the change. A collection without members is deleted. */
+  save(head: Head): void {
+    if (head.count === 0 && head.type !== 'string' && head.type !== 'stream') {
+      return this.remove(head)
+    }
+    if (!head.isStored) this.setStored(head, true)
+    this.write(head)
+    this.reportChange(head.key)
+  }
+
+  remove(head: Head): void {
+    this.dropMembers(head)
+    head.deadline = 0
+    if (!head.isStored) return
+    this.index(head, 0)
+    this.setStored(head, false)
+    this.store.delete(`${this.prefix}k${head.row}`)
+    this.reportChange(head.key)
+  }
+
+  /** Deletes a key of any type, and gives the head of an empty one. */
+  replace(key: Bytes, type: KeyType): Head {
+    this.remove(this.load(key))
+    return this.open(key, type)
+  }
+
+  reportChange(key: Bytes): void {
+    this.changedKeys ??= new Set()
+    this.changedKeys.add(key)
+  }
+
+  private setStored(head: Head, isStored: boolean): void {
+    head.isStored = isStored
+    this.keyCount += isStored ? 1 : -1
+    this.areTotalsChanged = true
+  }
+
+  private index(head: Head, time: number): void {
+    if (head.indexedAt !== 0)
+      this.store.delete(`${this.prefix}x${uint56(head.indexedAt)}${head.row}`)
+    if (time !== 0) this.store.put(`${this.prefix}x${uint56(time)}${head.row}`, '')
+    const added = Math.sign(time) - Math.sign(head.indexedAt)
+    this.expiringCount += added
+    this.areTotalsChanged ||= added !== 0
+    head.indexedAt = time
+  }
+
+  newId(): number {
+    this.areTotalsChanged = true
+    return ++this.lastId
+  }
+
+  /** The prefix of the rows of a key's members. */
+  membersOf(head: Head): Bytes {
+    head.id ||= this.newId()
+    head.members ??= `${this.prefix}m${uint56(head.id)}`
+    return head.members
+  }
+
+  private dropMembers(head: Head): void {
+    if (head.id !== 0) {
+      const members = this.membersOf(head)
+      if (head.type === 'string') this.store.delete(members)
+      else if (head.type === 'stream') this.discard(members)
+      else if (head.count > 0) {
+        const isSmall = head.count <= mostMembersDeletedAtOnce && !this.store.isBusy
+        if (!isSmall || this.store.deleteRange(members, 4 * head.count) <= 0) this.discard(members)
+      }
+    }
+    head.id = 0
+    head.count = 0
+    head.data = ''
+    head.items = undefined
+    head.members = undefined
+  }
+
+  /** Leaves all rows under a prefix, which is never used again, to the sweep. */
+  discard(prefix: Bytes): void {
+    this.store.put(`g${prefix}`, '')
+  }
+
+  readString(head: Head): Bytes {
+    if (head.id !== 0) return this.store.get(this.membersOf(head)) ?? ''
+    this.store.charge(0, head.count)
+    return head.data
+  }
+
+  /** Sets a key of any type. Without a deadline it keeps the one that it has. */
+  writeString(key: Bytes, value: Bytes, deadline?: number): void {
+    const head = this.overwrite(key, 'string')
+    if (value.length > longestInlineString) this.store.put(this.membersOf(head), value)
+    else head.data = value
+    head.count = value.length
+    head.deadline = deadline ?? head.deadline
+    if (this.isDue(head)) this.remove(head)
+    else this.save(head)
+  }
+
+  private liveHeads(rows: readonly Row[]): Head[] {
+    const heads = rows.map(([row, value]) => this.decode(row, value))
+    const live = heads.filter(head => !this.isDue(head))
+    // A key that was reported as expired must not come back.
+    if (live.length < heads.length) this.context.logTime?.()
+    return live
+  }
+
+  scan(cursor: number, count: number): { cursor: number; heads: Head[] } {
+    const page = this.store.page(`${this.prefix}k`, cursor, count)
+    return { cursor: page.cursor, heads: this.liveHeads(page.rows) }
+  }
+
+  randomKey(): Bytes | undefined {
+    // Expired keys are deleted on the way. After many of them, one is returned as Redis does.
+    for (let tries = 0; ; tries++) {
+      const row = this.store.pick(`${this.prefix}k`, this.context.random())
+      const key = row && this.decode(row[0], row[1]).key
+      if (key === undefined || this.find(key) || tries === 1000) return key
+    }
+  }
+
+  flush(): void {
+    if (this.keyCount === 0) return
+    this.discard(this.prefix)
+    this.prefix = `d${uint32(++this.generation)}`
+    this.keyCount = 0
+    this.expiringCount = 0
+    this.heads.clear()
+    this.areTotalsChanged = true
+    this.isFlushed = true
+    this.collectGarbage(rowsFreedOnDemand)
+  }
+
+  get scriptPrefix(): Bytes {
+    return `s${uint32(this.scriptGeneration)}`
+  }
+
+  flushScripts(): void {
+    this.discard(this.scriptPrefix)
+    this.scriptGeneration++
+    this.areTotalsChanged = true
+  }
+
+  /** Deletes up to `limit` discarded rows, and returns how much of the limit is left. */
+  private collectGarbage(limit: number): number {
+    let left = limit
+    for (const [prefix] of take(this.store.range('g'), limit)) {
+      if (this.store.isBusy) return 0
+      left = this.store.deleteRange(prefix, left)
+      if (left <= 0) break
+      this.store.delete(`g${prefix}`)
+      left--
+    }
+    return left
+  }
+
+  /** Deletes expired keys and discarded rows. Returns whether more may be left. */
+  sweep(limit: number): boolean {
+    const due: Row[] = take(this.store.range(`${this.prefix}x`, '', uint56(this.nowMs)), limit)
+    let left = limit
+    for (const [entry] of due) {
+      const row = entry.slice(7)
+      const head = this.decode(row, this.store.get(`${this.prefix}k${row}`))
+      left -= 1 + (head.id === 0 ? 0 : Math.min(head.count, mostMembersDeletedAtOnce))
+      if (head.indexedAt !== readUint(entry, 0, 7)) throw new Error('a deadline has no key')
+      if (this.isDue(head)) this.remove(head)
+      else {
+        this.index(head, head.deadline)
+        this.write(head)
+      }
+      if (left <= 0 || this.store.isBusy) return true
+    }
+    return this.collectGarbage(limit) <= 0
+  }
+
+  /** Whether the app has used up its bytes, even without some of the rows that await the sweep. */
+  isFull(): boolean {
+    const { context } = this
+    if (context.usedBytes() < context.limits.appBytes) return false
+    this.collectGarbage(rowsFreedOnDemand)
+    return context.usedBytes() >= context.limits.appBytes
+  }
+
+  checkValueSize(bytes: number): void {
+    const most = this.context.limits.valueBytes
+    if (bytes <= most) return
+    const advice = 'Store it in smaller parts, or raise FND_REDIS_MAX_VALUE'
+    fail(`string exceeds maximum allowed size (${most} bytes). ${advice}`)
+  }
+}

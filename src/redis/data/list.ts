@@ -1,0 +1,150 @@
+import type { Bytes } from '../types.ts'
+import { pack, readUint, uint56, unpack } from './encoding.ts'
+import type { Head, Keyspace } from './keyspace.ts'
+
+export interface Chunk {
+  readonly position: number
+  /** From left to right. */
+  readonly items: Bytes[]
+}
+
+/** A push rewrites a chunk, so chunks are small. */
+const mostItems = 32
+const mostBytes = 1024
+const firstPosition = 2 ** 52
+/** The room between new chunks, for the halves of those that split. */
+const stride = 256
+
+function isOverfull(items: readonly Bytes[]): boolean {
+  if (items.length <= 1) return false
+  return items.length > mostItems || items.reduce((sum, item) => sum + item.length, 0) > mostBytes
+}
+
+/** A list in chunks. The head has the outermost positions, so the ends need no search. */
+export class List {
+  private readonly db: Keyspace
+  private readonly head: Head
+  private left = firstPosition
+  private right = firstPosition
+
+  constructor(db: Keyspace, head: Head) {
+    this.db = db
+    this.head = head
+    if (head.data === '') return
+    this.left = readUint(head.data, 0, 7)
+    this.right = readUint(head.data, 7, 7)
+  }
+
+  get size(): number {
+    return this.head.count
+  }
+
+  private rowOf(position: number): Bytes {
+    return this.db.membersOf(this.head) + uint56(position)
+  }
+
+  private read(position: number): Chunk {
+    return { position, items: unpack(this.db.store.get(this.rowOf(position)) ?? '') }
+  }
+
+  private write({ position, items }: Chunk): void {
+    if (items.length === 0) this.db.store.delete(this.rowOf(position))
+    else this.db.store.put(this.rowOf(position), pack(items))
+    this.left = Math.min(this.left, position)
+    this.right = Math.max(this.right, position)
+  }
+
+  /** The chunks from one end. Only the outermost may be empty. */
+  *chunks(isFromRight: boolean): Generator<Chunk> {
+    if (this.size === 0) return
+    yield this.read(isFromRight ? this.right : this.left)
+    const start = uint56(this.left + (isFromRight ? 0 : 1))
+    const end = uint56(this.right + (isFromRight ? 0 : 1))
+    const { db } = this
+    for (const [key, value] of db.store.range(db.membersOf(this.head), start, end, isFromRight)) {
+      const items = unpack(value)
+      db.store.charge(items.length / 8)
+      yield { position: readUint(key, 0, 7), items }
+    }
+  }
+
+  push(values: readonly Bytes[], isRight: boolean): void {
+    const position = isRight ? this.right : this.left
+    let chunk = this.size === 0 ? { position, items: [] } : this.read(position)
+    let isChanged = false
+    for (const value of values) {
+      const items = isRight ? [...chunk.items, value] : [value, ...chunk.items]
+      if (isOverfull(items)) {
+        if (isChanged) this.write(chunk)
+        chunk = { position: chunk.position + (isRight ? stride : -stride), items: [value] }
+      } else chunk = { position: chunk.position, items }
+      isChanged = true
+    }
+    this.write(chunk)
+    this.head.count += values.length
+  }
+
+  pop(count: number, isRight: boolean): Bytes[] {
+    const popped: Bytes[] = []
+    const changed: Chunk[] = []
+    const wanted = Math.min(count, this.size)
+    if (wanted <= 0) return popped
+    for (const chunk of this.chunks(isRight)) {
+      const { items } = chunk
+      while (items.length > 0 && popped.length < wanted) {
+        popped.push((isRight ? items.pop() : items.shift()) as Bytes)
+      }
+      changed.push(chunk)
+      if (popped.length === wanted) break
+    }
+    this.update(changed, -wanted)
+    const reached = (changed.at(-1) as Chunk).position
+    if (isRight) this.right = reached
+    else this.left = reached
+    return popped
+  }
+
+  /** Writes chunks whose items were changed. At most one of them may have grown. */
+  update(chunks: readonly Chunk[], addedItems: number): void {
+    this.head.count += addedItems
+    for (const chunk of chunks) {
+      let { position, items } = chunk
+      if (isOverfull(items)) {
+        this.write({ position, items: items.splice(0, items.length >> 1) })
+        // The second half takes the next position, and moves what is there on, up to a gap.
+        for (
+          let next = this.read(++position);
+          next.items.length > 0;
+          next = this.read(++position)
+        ) {
+          this.write({ position, items })
+          items = next.items
+        }
+      }
+      this.write({ position, items })
+    }
+  }
+
+  /** The chunk with the item at `index`, found from the nearer end, and the item's index in it. */
+  locate(index: number): [Chunk, number] | undefined {
+    const fromLeft = index < 0 ? index + this.size : index
+    if (fromLeft < 0 || fromLeft >= this.size) return undefined
+    const isFromRight = fromLeft > this.size / 2
+    let left = isFromRight ? this.size - 1 - fromLeft : fromLeft
+    for (const chunk of this.chunks(isFromRight)) {
+      const { length } = chunk.items
+      if (left < length) return [chunk, isFromRight ? length - 1 - left : left]
+      left -= length
+    }
+    return undefined
+  }
+
+  *items(isFromRight: boolean): Generator<Bytes> {
+    for (const { items } of this.chunks(isFromRight)) yield* isFromRight ? items.reverse() : items
+  }
+
+  save(): void {
+    this.head.data = uint56(this.left) + uint56(this.right)
+    this.db.save(this.head)
+  }
+}

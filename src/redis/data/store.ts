@@ -1,0 +1,140 @@
+import type { Bytes, Rows } from '../types.ts'
+import { after, readUint, uint32 } from './encoding.ts'
+import { Abort } from './failure.ts'
+
+export type Row = readonly [Bytes, Bytes]
+
+const mebibyte = 2 ** 20
+const mostRows = 1_000_000
+const mostReadBytes = 64 * mebibyte
+/** The changes of a request must fit into one log entry. */
+const mostWrittenBytes = 5 * mebibyte
+/** What a row or message adds to a log entry beside its content. */
+const effectOverhead = 16
+
+function tooMuch(what: string): never {
+  const advice = 'Nothing was changed. Work in smaller parts, with SCAN, COUNT or LIMIT'
+  throw new Abort(`ERR the request ${what}. ${advice}`)
+}
+
+/** The rows as one request sees them. It ends a request that reads or writes too much. */
+export class Store {
+  private readonly rows: Rows
+  private steps = 0
+  private readBytes = 0
+  private writtenBytes = 0
+  /** A row that is written again counts once. Small requests are spared this bookkeeping. */
+  private writtenSizes: Map<Bytes, number> | undefined
+
+  constructor(rows: Rows) {
+    this.rows = rows
+  }
+
+  /** Counts work. A step is about the cost of reading one row. */
+  charge(steps: number, bytes = 0): void {
+    this.steps += steps
+    this.readBytes += bytes
+    if (this.steps > mostRows) tooMuch(`visits more than ${mostRows} rows`)
+    if (this.readBytes > mostReadBytes) tooMuch(`reads more than ${mostReadBytes} bytes`)
+  }
+
+  private chargeWrite(key: Bytes, valueBytes: number): void {
+    const size = key.length + valueBytes
+    if (this.writtenBytes > mebibyte / 4) {
+      this.writtenSizes ??= new Map()
+      this.writtenBytes -= this.writtenSizes.get(key) ?? 0
+      this.writtenSizes.set(key, size + effectOverhead)
+    }
+    this.chargeEffect(size)
+  }
+
+  /** Counts bytes that go into the log. */
+  chargeEffect(bytes: number): void {
+    this.writtenBytes += bytes + effectOverhead
+    if (this.writtenBytes > mostWrittenBytes) {
+      tooMuch(`writes more than ${mostWrittenBytes} bytes`)
+    }
+  }
+
+  get(key: Bytes): Bytes | undefined {
+    const value = this.rows.get(key)
+    this.charge(1, value?.length)
+    return value
+  }
+
+  put(key: Bytes, value: Bytes): void {
+    this.chargeWrite(key, value.length)
+    this.rows.put(key, value)
+  }
+
+  delete(key: Bytes): void {
+    this.chargeWrite(key, 0)
+    this.rows.delete(key)
+  }
+
+  /** The rows under `prefix` with `start <= key < end`. All keys are without the prefix. */
+  *range(prefix: Bytes, start = '', end?: Bytes, isReverse = false): Generator<Row> {
+    if (end !== undefined && start >= end) return
+    const last = end === undefined ? after(prefix) : prefix + end
+    for (const [key, value] of this.rows.range(prefix + start, last, isReverse)) {
+      this.charge(1, key.length + value.length)
+      yield [key.slice(prefix.length), value]
+    }
+  }
+
+  /**
+   * Deletes the rows under `prefix` until a budget of rows is spent, where large rows cost more.
+   * Returns the rest of the budget, which is positive only if no row is left.
+   */
+  deleteRange(prefix: Bytes, budget: number): number {
+    const keys: Bytes[] = []
+    let left = budget
+    for (const [key, value] of this.range(prefix)) {
+      keys.push(key)
+      left -= 1 + (value.length >> 12)
+      if (left <= 0) break
+    }
+    for (const key of keys) this.delete(prefix + key)
+    return left
+  }
+
+  /** Whether work that can wait should be left to a later request. */
+  get isBusy(): boolean {
+    return this.writtenBytes > mebibyte || this.readBytes > 16 * mebibyte
+  }
+
+  /** A page of rows whose keys begin with a hash. Rows of one hash stay on one page. */
+  page(prefix: Bytes, cursor: number, count: number): { cursor: number; rows: Row[] } {
+    const rows: Row[] = []
+    if (cursor >= 2 ** 32) return { cursor: 0, rows }
+    let previous = -1
+    let bytes = 0
+    for (const row of this.range(prefix, uint32(cursor))) {
+      const hash = readUint(row[0], 0, 4)
+      const isFull = rows.length >= Math.min(count, mostRows / 10) || bytes > 16 * mebibyte
+      if (isFull && hash !== previous) return { cursor: hash, rows }
+      previous = hash
+      bytes += row[1].length
+      rows.push(row)
+    }
+    return { cursor: 0, rows }
+  }
+
+  /** Some row of those whose keys begin with a hash, for a `chance` between 0 and 1. */
+  pick(prefix: Bytes, chance: number): Row | undefined {
+    const [row] = this.range(prefix, uint32(Math.floor(chance * 2 ** 32)))
+    return row ?? (chance === 0 ? undefined : this.pick(prefix, 0))
+  }
+}
+
+/** Up to `count` items after the first `offset`. It reads no item beyond them. */
+export function take<T>(items: Iterable<T>, count: number, offset = 0): T[] {
+  const taken: T[] = []
+  if (count <= 0) return taken
+  let skipped = 0
+  for (const item of items) {
+    if (skipped < offset) skipped++
+    else if (taken.push(item) >= count) break
+  }
+  return taken
+}

@@ -1,0 +1,77 @@
+/** What commands see of the executor during one request. */
+import type { Bytes, ExecutionContext, ExecutionLimits } from '../types.ts'
+import type { Publication } from './messages.ts'
+import type { Overlay } from './overlay.ts'
+import type { Space } from './spaces.ts'
+
+export interface ContextPorts {
+  random(): number
+  countSubscribers(appId: string, channel: Bytes, isSharded: boolean): number
+}
+
+export class RequestContext implements ExecutionContext {
+  readonly appId: string
+  readonly rows: Space
+  readonly nowMs: number
+  readonly limits: ExecutionLimits
+  /** Undefined stands for all keys. */
+  readonly changedKeys: (Bytes | undefined)[] = []
+  readonly publications: Publication[] = []
+  isTimeLogged = false
+  readonly #overlay: Overlay
+  readonly #ports: ContextPorts
+
+  constructor(
+    request: Pick<RequestContext, 'appId' | 'rows' | 'nowMs' | 'limits'>,
+    overlay: Overlay,
+    ports: ContextPorts,
+  ) {
+    this.appId = request.appId
+    this.rows = request.rows
+    this.nowMs = request.nowMs
+    this.limits = request.limits
+    this.#overlay = overlay
+    this.#ports = ports
+  }
+
+  usedBytes(): number {
+    return this.rows.bytes
+  }
+
+  random(): number {
+    return this.#ports.random()
+  }
+
+  keyChanged(key: Bytes): void {
+    this.changedKeys.push(key)
+  }
+
+  allKeysChanged(): void {
+    this.changedKeys.push(undefined)
+  }
+
+  logTime(): void {
+    this.isTimeLogged = true
+  }
+
+  publish(channel: Bytes, message: Bytes, isSharded: boolean): number {
+    this.publications.push({ channel, message, isSharded })
+    return this.#ports.countSubscribers(this.appId, channel, isSharded)
+  }
+
+  atomically<T>(work: () => T): T {
+    const { mark } = this.#overlay
+    const { bytes } = this.rows
+    const changedCount = this.changedKeys.length
+    const publishedCount = this.publications.length
+    try {
+      return work()
+    } catch (error) {
+      this.#overlay.undo(mark)
+      this.rows.bytes = bytes
+      this.changedKeys.length = changedCount
+      this.publications.length = publishedCount
+      throw error
+    }
+  }
+}

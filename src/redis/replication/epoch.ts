@@ -1,0 +1,215 @@
+/**
+ * One run of the leader's executor, as the event loop sees it: feeds it the nodes' streams,
+ * proposes its entries, and holds back each answer until what it depends on is committed.
+ */
+import type { Member } from '../../raft/driver.ts'
+import type { Scheduler } from '../../raft/ports.ts'
+import { field, toBuffer, uint } from '../../store/redis/codec.ts'
+import type { RedisDb } from '../../store/redis/db.ts'
+import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
+import type { Bytes, ExecutionLimits } from '../types.ts'
+import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
+import { type Channel, encodeOperation, type StreamHello } from './messages.ts'
+import type { Apps } from './spaces.ts'
+
+export interface ExecutorThread {
+  /** Runs one turn, whose output arrives in a later turn of the event loop. */
+  post(input: TurnInput): void
+  /** Returns the batch that was running. */
+  stop(): BatchName
+}
+
+export interface ThreadEvents {
+  output(output: TurnOutput): void
+  died(reason: string): void
+}
+
+export interface EpochDeps {
+  readonly member: Pick<Member, 'propose' | 'read'>
+  readonly db: RedisDb
+  readonly scheduler: Scheduler
+  readonly limits: ExecutionLimits
+  /** See `EpochStart`. */
+  readonly turnBytes: number
+  readonly apps: () => Apps
+  readonly isDiskFull: () => boolean
+  readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
+  readonly onThreadDied: (reason: string) => void
+}
+
+/**
+ * No turn starts while this many entries are uncommitted. Its answers would wait for them anyway,
+ * and fewer, larger entries cost less. It also bounds the uncommitted rows.
+ */
+const uncommittedMax = 2
+/** A turn that takes this long has escaped the limits of commands. */
+const stuckMs = 30_000
+
+export class Epoch {
+  readonly number: number
+  readonly #deps: EpochDeps
+  readonly #onEnd: (failed: BatchName) => void
+  readonly #thread: ExecutorThread
+  readonly #channels = new Map<number, Channel>()
+  readonly #fenced = new Set<number>()
+  readonly #unconfirmed: TurnOutput[] = []
+  /** Confirmed answers that wait for an entry, in order. */
+  readonly #held: TurnOutput[] = []
+  #messages = ''
+  #hasNewApps = true
+  #isDue = true
+  #isBusy = false
+  #isConfirming = false
+  #isOver = false
+  #uncommittedCount = 0
+  /** Wakes the idle thread, or gives up on the busy one. */
+  #cancelTimer: (() => void) | undefined
+
+  /** Must be created while the epoch has no entries besides its `begin`. */
+  constructor(deps: EpochDeps, onEnd: (failed: BatchName) => void) {
+    const { db, limits, turnBytes } = deps
+    const { epoch, nowMs } = db.position
+    this.number = epoch
+    this.#deps = deps
+    this.#onEnd = onEnd
+    this.#thread = deps.startThread(
+      { epoch, nowMs, effects: db.unwrittenEffects(), limits, turnBytes },
+      { output: output => this.#handleOutput(output), died: reason => this.#handleDeath(reason) },
+    )
+    this.#pump()
+  }
+
+  appsChanged(): void {
+    this.#hasNewApps = true
+    this.#wake()
+  }
+
+  /** Returns the receiver of the stream's messages, or undefined if it is refused. */
+  open({ epoch, stream, isFence }: StreamHello, back: Channel): Channel | undefined {
+    if (epoch !== this.number || (this.#fenced.has(stream) && !isFence)) return undefined
+    const old = this.#channels.get(stream)
+    this.#channels.set(stream, back)
+    old?.close()
+    if (isFence) {
+      this.#fenced.add(stream)
+      this.#enqueue(stream, encodeOperation({ type: 'fence' }))
+    }
+    const isCurrent = () => this.#channels.get(stream) === back
+    return {
+      send: message => {
+        if (!isCurrent()) return
+        if (message === '') back.send('')
+        else this.#enqueue(stream, message)
+      },
+      close: () => {
+        if (!isCurrent()) return
+        this.#channels.delete(stream)
+        this.#enqueue(stream, encodeOperation({ type: 'end' }))
+      },
+    }
+  }
+
+  /** Drops the uncommitted rows, the waiters and the watches. Idempotent. */
+  end(isThreadDead = false): void {
+    if (this.#isOver) return
+    this.#isOver = true
+    this.#cancelTimer?.()
+    const running = this.#thread.stop()
+    const channels = [...this.#channels.values()]
+    this.#channels.clear()
+    for (const channel of channels) channel.close()
+    this.#onEnd(isThreadDead ? running : noBatch)
+  }
+
+  #enqueue(stream: number, operations: Bytes): void {
+    this.#messages += uint(stream) + field(operations)
+    this.#wake()
+  }
+
+  readonly #wake = (): void => {
+    this.#isDue = true
+    this.#pump()
+  }
+
+  /** One turn runs at a time, so that what arrives meanwhile shares the next. */
+  #pump(): void {
+    if (!this.#isDue || this.#isBusy || this.#isOver) return
+    if (this.#uncommittedCount >= uncommittedMax) return
+    const { db, apps, isDiskFull } = this.#deps
+    const durable = db.durablePosition
+    this.#isBusy = true
+    this.#isDue = false
+    this.#setTimer(stuckMs, this.#handleStuck)
+    this.#thread.post({
+      messages: this.#messages,
+      apps: this.#hasNewApps ? apps() : undefined,
+      durableSequence: durable.epoch === this.number ? durable.sequence : -1,
+      isDiskFull: isDiskFull(),
+    })
+    this.#messages = ''
+    this.#hasNewApps = false
+  }
+
+  #setTimer(delayMs: number, run: () => void): void {
+    this.#cancelTimer?.()
+    this.#cancelTimer = this.#deps.scheduler.after(delayMs, run)
+  }
+
+  #handleOutput(output: TurnOutput): void {
+    if (this.#isOver) return
+    this.#isBusy = false
+    this.#isDue ||= output.wakeInMs === 0
+    this.#setTimer(output.wakeInMs, this.#wake)
+    if (output.entry !== '') this.#propose(output)
+    else if (output.parcels.length > 0) this.#unconfirmed.push(output)
+    this.#confirm()
+    this.#pump()
+  }
+
+  /** An entry that takes effect also proves that the epoch was current when the turn ran. */
+  #propose({ entry, parcels }: TurnOutput): void {
+    const { member } = this.#deps
+    this.#uncommittedCount += 1
+    member.propose(toBuffer(entry), (_error, applied) => {
+      if (applied?.result !== true) return this.end()
+      this.#uncommittedCount -= 1
+      this.#release()
+      this.#send(parcels)
+      this.#pump()
+    })
+  }
+
+  /** One read runs at a time, and confirms the turns that ended before it began. */
+  #confirm(): void {
+    if (this.#isConfirming || this.#unconfirmed.length === 0) return
+    const { member, db } = this.#deps
+    const turns = this.#unconfirmed.splice(0)
+    this.#isConfirming = true
+    member.read(isConfirmed => {
+      if (!isConfirmed || db.position.epoch !== this.number) return this.end()
+      this.#isConfirming = false
+      for (const turn of turns) this.#held.push(turn)
+      this.#release()
+      this.#confirm()
+    })
+  }
+
+  #release(): void {
+    const { epoch, sequence } = this.#deps.db.position
+    while (epoch === this.number && (this.#held[0]?.sequence ?? Infinity) <= sequence) {
+      this.#send(this.#held.shift()?.parcels ?? [])
+    }
+  }
+
+  #send(parcels: readonly Parcel[]): void {
+    for (const [stream, answers] of parcels) this.#channels.get(stream)?.send(answers)
+  }
+
+  readonly #handleStuck = (): void => this.#handleDeath(`it was busy for ${stuckMs / 1000} s`)
+
+  #handleDeath(reason: string): void {
+    if (this.#isOver) return
+    this.#deps.onThreadDied(reason)
+    this.end(true)
+  }
+}

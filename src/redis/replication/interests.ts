@@ -1,0 +1,161 @@
+/** The watches and waiters of all nodes' sessions. They exist only in the leader's memory. */
+import type { Block } from '../execute.ts'
+import type { Bytes } from '../types.ts'
+import type { Batch } from './messages.ts'
+
+export interface Watch {
+  readonly appId: string
+  readonly keys: Set<Bytes>
+  isTripped: boolean
+}
+
+export interface Waiter {
+  readonly stream: number
+  readonly batch: Batch
+  readonly block: Block
+  /** When the client began to wait, on the monotonic clock. */
+  readonly sinceMs: number
+}
+
+/** Values by two keys. */
+class Table<Outer, Inner, Value> {
+  readonly #groups = new Map<Outer, Map<Inner, Value>>()
+
+  get isEmpty(): boolean {
+    return this.#groups.size === 0
+  }
+
+  get(outer: Outer, inner: Inner): Value | undefined {
+    return this.#groups.get(outer)?.get(inner)
+  }
+
+  group(outer: Outer): ReadonlyMap<Inner, Value> {
+    return this.#groups.get(outer) ?? new Map()
+  }
+
+  set(outer: Outer, inner: Inner, value: Value): Value {
+    this.#groups.set(outer, (this.#groups.get(outer) ?? new Map()).set(inner, value))
+    return value
+  }
+
+  delete(outer: Outer, inner: Inner): void {
+    const group = this.#groups.get(outer)
+    if (group?.delete(inner) === true && group.size === 0) this.#groups.delete(outer)
+  }
+}
+
+export class Interests {
+  /** By stream and session. */
+  readonly #watches = new Table<number, number, Watch>()
+  readonly #waiters = new Table<number, number, Waiter>()
+  /** By app and key. */
+  readonly #byKey = new Table<string, Bytes, Set<Watch | Waiter>>()
+  readonly #deadlines = new Map<Waiter, number>()
+  /** Waiters whose keys have changed, in the order in which they are served. */
+  readonly #ready = new Set<Waiter>()
+  /** No waiter's deadline is earlier. */
+  nextDeadlineMs = Number.POSITIVE_INFINITY
+
+  get hasReady(): boolean {
+    return this.#ready.size > 0
+  }
+
+  watchOf(stream: number, session: number): Watch | undefined {
+    return this.#watches.get(stream, session)
+  }
+
+  /** Returns the session's watch, which has no keys if it is new. */
+  watch(stream: number, { session, appId }: Batch): Watch {
+    return (
+      this.#watches.get(stream, session) ??
+      this.#watches.set(stream, session, { appId, keys: new Set(), isTripped: false })
+    )
+  }
+
+  addKey(watch: Watch, key: Bytes): void {
+    watch.keys.add(key)
+    this.#link(watch.appId, key, watch)
+  }
+
+  unwatch(stream: number, session: number): void {
+    const watch = this.#watches.get(stream, session)
+    if (watch === undefined) return
+    this.#watches.delete(stream, session)
+    this.#unlink(watch.appId, watch.keys, watch)
+  }
+
+  addWaiter(waiter: Waiter): void {
+    const { stream, batch, block, sinceMs } = waiter
+    this.#waiters.set(stream, batch.session, waiter)
+    for (const key of block.keys) this.#link(batch.appId, key, waiter)
+    if (block.timeoutMs === 0) return
+    this.#deadlines.set(waiter, sinceMs + block.timeoutMs)
+    this.nextDeadlineMs = Math.min(this.nextDeadlineMs, sinceMs + block.timeoutMs)
+  }
+
+  removeWaiter(waiter: Waiter): void {
+    this.#waiters.delete(waiter.stream, waiter.batch.session)
+    this.#unlink(waiter.batch.appId, waiter.block.keys, waiter)
+    this.#deadlines.delete(waiter)
+    this.#ready.delete(waiter)
+  }
+
+  /** Forgets a session, or all sessions of a stream. */
+  leave(stream: number, session?: number): void {
+    const sessions =
+      session === undefined
+        ? [...this.#watches.group(stream).keys(), ...this.#waiters.group(stream).keys()]
+        : [session]
+    for (const each of sessions) {
+      this.unwatch(stream, each)
+      const waiter = this.#waiters.get(stream, each)
+      if (waiter !== undefined) this.removeWaiter(waiter)
+    }
+  }
+
+  /** Trips the watches of a key, or of all keys, and makes their waiters ready. */
+  changed(appId: string, key?: Bytes): void {
+    if (this.#byKey.isEmpty) return
+    const keys = key === undefined ? this.#byKey.group(appId).keys() : [key]
+    for (const each of keys) {
+      const waiters: Waiter[] = []
+      for (const interest of this.#byKey.get(appId, each) ?? []) {
+        if ('isTripped' in interest) interest.isTripped = true
+        else waiters.push(interest)
+      }
+      // After a leader change, waiters register again in any order.
+      for (const waiter of waiters.sort((a, b) => a.sinceMs - b.sinceMs)) this.#ready.add(waiter)
+    }
+  }
+
+  takeReady(): Waiter | undefined {
+    const [waiter] = this.#ready
+    if (waiter !== undefined) this.#ready.delete(waiter)
+    return waiter
+  }
+
+  /** Removes and returns the waiters whose time is up. */
+  takeOverdue(nowMs: number): Waiter[] {
+    const overdue: Waiter[] = []
+    if (nowMs < this.nextDeadlineMs) return overdue
+    this.nextDeadlineMs = Number.POSITIVE_INFINITY
+    for (const [waiter, deadlineMs] of this.#deadlines) {
+      if (deadlineMs <= nowMs) overdue.push(waiter)
+      else this.nextDeadlineMs = Math.min(this.nextDeadlineMs, deadlineMs)
+    }
+    for (const waiter of overdue) this.removeWaiter(waiter)
+    return overdue
+  }
+
+  #link(appId: string, key: Bytes, interest: Watch | Waiter): void {
+    const interests = this.#byKey.get(appId, key) ?? this.#byKey.set(appId, key, new Set())
+    interests.add(interest)
+  }
+
+  #unlink(appId: string, keys: Iterable<Bytes>, interest: Watch | Waiter): void {
+    for (const key of keys) {
+      const interests = this.#byKey.get(appId, key)
+      if (interests?.delete(interest) && interests.size === 0) this.#byKey.delete(appId, key)
+    }
+  }
+}

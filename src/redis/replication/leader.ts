@@ -1,0 +1,110 @@
+/** Keeps an epoch running for as long as this node leads and Redis is in use. */
+import type { Member } from '../../raft/driver.ts'
+import { toBuffer } from '../../store/redis/codec.ts'
+import { encodeRedisEntry, noBatch, redisVersion } from '../../store/redis/entry.ts'
+import { Epoch, type EpochDeps } from './epoch.ts'
+import { type Channel, decodeHello } from './messages.ts'
+import { hasSpacesKey } from './spaces.ts'
+
+export interface LeaderDeps extends EpochDeps {
+  readonly nodeId: number
+  readonly member: Pick<Member, 'propose' | 'read' | 'role' | 'onChange'>
+  readonly clusterVersion: () => number
+}
+
+/** The delay before the next epoch doubles while epochs end soon after they begin. */
+const retryMs = { min: 20, max: 1000 }
+
+export class Leader {
+  readonly #deps: LeaderDeps
+  readonly #unsubscribe: () => void
+  #epoch: Epoch | undefined
+  #hasApps: boolean
+  #isBeginning = false
+  #isClosed = false
+  #failed = noBatch
+  #retryMs = retryMs.min
+  #begunMs = 0
+  #cancelRetry: (() => void) | undefined
+
+  constructor(deps: LeaderDeps) {
+    this.#deps = deps
+    this.#hasApps = deps.apps().size > 0
+    this.#unsubscribe = deps.member.onChange(() => this.#reconcile())
+    this.#reconcile()
+  }
+
+  get isRunning(): boolean {
+    return this.#epoch !== undefined
+  }
+
+  /** Must be called while the change is applied, so that no later batch sees the old apps. */
+  appsChanged(): void {
+    this.#hasApps = this.#deps.apps().size > 0
+    this.#epoch?.appsChanged()
+    this.#deps.scheduler.soon(() => this.#reconcile())
+  }
+
+  /** Serves a connection from a node, which may be this one. Returns the receiving end. */
+  accept(back: Channel): Channel {
+    let stream: Channel | undefined
+    let hasHello = false
+    return {
+      send: message => {
+        if (hasHello) return stream?.send(message)
+        hasHello = true
+        stream = this.#epoch?.open(decodeHello(message), back)
+        if (stream === undefined) back.close()
+      },
+      close: () => stream?.close(),
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#unsubscribe()
+    this.#epoch?.end()
+    this.#cancelRetry?.()
+  }
+
+  get #isWanted(): boolean {
+    const { member, db, clusterVersion } = this.#deps
+    if (this.#isClosed || member.role !== 'leader' || clusterVersion() < redisVersion) return false
+    return this.#hasApps || db.get(hasSpacesKey) !== undefined
+  }
+
+  #reconcile(): void {
+    if (!this.#isWanted) return this.#epoch?.end()
+    if (this.#epoch === undefined) this.#begin()
+    else if (this.#epoch.number !== this.#deps.db.position.epoch) this.#epoch.end()
+  }
+
+  /** Once the entry is applied, so is everything before it, and older epochs can add nothing. */
+  #begin(): void {
+    if (this.#isBeginning || this.#cancelRetry !== undefined) return
+    const { member, db, nodeId, scheduler } = this.#deps
+    this.#isBeginning = true
+    this.#begunMs = scheduler.monotonicMs()
+    const entry = encodeRedisEntry({ type: 'begin', leader: nodeId, failed: this.#failed })
+    member.propose(toBuffer(entry), (_error, applied) => {
+      this.#isBeginning = false
+      if (applied?.index !== db.position.epoch || !this.#isWanted) return this.#retryLater()
+      this.#epoch = new Epoch(this.#deps, failed => {
+        this.#epoch = undefined
+        this.#failed = failed
+        this.#retryLater()
+      })
+    })
+  }
+
+  #retryLater(): void {
+    if (!this.#isWanted) return
+    const { scheduler } = this.#deps
+    const wasBrief = scheduler.monotonicMs() - this.#begunMs < retryMs.max
+    this.#retryMs = wasBrief ? Math.min(2 * this.#retryMs, retryMs.max) : retryMs.min
+    this.#cancelRetry = scheduler.after(this.#retryMs, () => {
+      this.#cancelRetry = undefined
+      this.#reconcile()
+    })
+  }
+}

@@ -1,0 +1,147 @@
+/**
+ * What a client's node and the leader send each other. A node's batches form a stream, which lives
+ * on one connection and within one epoch. The first message names it; an empty message is a ping.
+ */
+import { field, list, Reader, uint } from '../../store/redis/codec.ts'
+import type { Args, Bytes, Protocol, Request } from '../types.ts'
+
+/** One direction of an ordered connection. After `close` both ends ignore it. */
+export interface Channel {
+  send(message: Bytes): void
+  close(): void
+}
+
+export interface StreamHello {
+  readonly epoch: number
+  readonly stream: number
+  /** The stream's connection was lost: end the stream, and record that in the log. */
+  readonly isFence: boolean
+}
+
+export interface Batch {
+  readonly type: 'batch'
+  readonly session: number
+  /** Unique within the stream, from 1. */
+  readonly id: number
+  readonly appId: string
+  readonly protocol: Protocol
+  /** The session had watches after its last batch, perhaps with another leader. */
+  readonly wasWatching: boolean
+  /** How long the first request has already been blocked. */
+  readonly waitedMs: number
+  readonly requests: readonly Request[]
+}
+
+export type Operation =
+  | Batch
+  | { readonly type: 'leave'; readonly session: number }
+  /** Ends the stream's sessions. The leader adds these itself. */
+  | { readonly type: 'end' | 'fence' }
+
+export interface Publication {
+  readonly channel: Bytes
+  readonly message: Bytes
+  readonly isSharded: boolean
+}
+
+export interface Answer {
+  /** The batch's id, or `fenceId`. */
+  readonly id: number
+  readonly isWatching: boolean
+  /** Replies to the first requests; the node sends the rest again. Empty if the batch blocks. */
+  readonly replies: readonly Bytes[]
+  readonly publications: readonly Publication[]
+  /** If the batch blocks: the command that replaces its first request for a later leader. */
+  readonly retry: Args
+}
+
+/** The answer with this id says that nothing more of its stream will run. */
+export const fenceId = 0
+
+const operationTypes = ['batch', 'leave', 'end', 'fence'] as const
+
+function flag(isSet: boolean): Bytes {
+  return isSet ? '\x01' : '\0'
+}
+
+export function encodeHello({ epoch, stream, isFence }: StreamHello): Bytes {
+  return uint(epoch) + uint(stream) + flag(isFence)
+}
+
+export function decodeHello(message: Bytes): StreamHello {
+  const reader = new Reader(message)
+  return { epoch: reader.uint(), stream: reader.uint(), isFence: reader.uint() === 1 }
+}
+
+export function encodeOperation(operation: Operation): Bytes {
+  const type = uint(operationTypes.indexOf(operation.type))
+  if (operation.type === 'leave') return type + uint(operation.session)
+  if (operation.type !== 'batch') return type
+  const { session, id, appId, protocol, wasWatching, waitedMs, requests } = operation
+  const head = uint(session) + uint(id) + field(appId) + uint(protocol) + flag(wasWatching)
+  return type + head + uint(waitedMs) + list(requests, encodeRequest)
+}
+
+export function readOperation(reader: Reader): Operation {
+  const type = operationTypes[reader.uint()]
+  if (type === undefined) throw new RangeError('unknown Redis operation')
+  if (type === 'leave') return { type, session: reader.uint() }
+  if (type !== 'batch') return { type }
+  return {
+    type,
+    session: reader.uint(),
+    id: reader.uint(),
+    appId: reader.field(),
+    protocol: reader.uint() === 3 ? 3 : 2,
+    wasWatching: reader.uint() === 1,
+    waitedMs: reader.uint(),
+    requests: reader.list(readRequest),
+  }
+}
+
+function encodeRequest(request: Request): Bytes {
+  return 'command' in request
+    ? flag(false) + encodeArgs(request.command)
+    : flag(true) + list(request.transaction, encodeArgs)
+}
+
+function readRequest(reader: Reader): Request {
+  return reader.uint() === 0
+    ? { command: readArgs(reader) }
+    : { transaction: reader.list(readArgs) }
+}
+
+function encodeArgs(args: Args): Bytes {
+  return list(args, field)
+}
+
+function readArgs(reader: Reader): Args {
+  return reader.list(readField)
+}
+
+function readField(reader: Reader): Bytes {
+  return reader.field()
+}
+
+export function encodeAnswer({ id, isWatching, replies, publications, retry }: Answer): Bytes {
+  const head = uint(id) + flag(isWatching)
+  return head + encodeArgs(replies) + list(publications, encodePublication) + encodeArgs(retry)
+}
+
+export function readAnswer(reader: Reader): Answer {
+  return {
+    id: reader.uint(),
+    isWatching: reader.uint() === 1,
+    replies: readArgs(reader),
+    publications: reader.list(readPublication),
+    retry: readArgs(reader),
+  }
+}
+
+function encodePublication({ channel, message, isSharded }: Publication): Bytes {
+  return field(channel) + field(message) + flag(isSharded)
+}
+
+function readPublication(reader: Reader): Publication {
+  return { channel: reader.field(), message: reader.field(), isSharded: reader.uint() === 1 }
+}

@@ -1,0 +1,98 @@
+/** Wires the replication of Redis keys to the store, the peers and the executor's thread. */
+import { randomInt } from 'node:crypto'
+import { assert, FndError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import type { ByteChannel } from '../../cluster/link/channels.ts'
+import type { ClusterPeers } from '../../cluster/link/peers.ts'
+import { systemScheduler } from '../../raft/scheduler.ts'
+import { fromBuffer, toBuffer } from '../../store/redis/codec.ts'
+import type { Store } from '../../store/replica.ts'
+import type { Bytes, ExecutionLimits, Session } from '../types.ts'
+import type { Channel } from './messages.ts'
+import { RedisReplica } from './replica.ts'
+import type { Sessions } from './sessions.ts'
+import { type Apps, spaceKey, usedBytesIn } from './spaces.ts'
+import { startExecutorThread } from './thread-client.ts'
+
+export interface RedisKeysDeps {
+  readonly store: Store
+  readonly peers: Pick<ClusterPeers, 'channels'>
+  readonly log: Logger
+  readonly limits: ExecutionLimits
+  /** Rows of any other app or generation are removed. */
+  readonly apps: () => Apps
+  /** Delivers a message of a script or transaction, on the client's node, after the commit. */
+  readonly publish: (appId: string, channel: Bytes, message: Bytes, isSharded: boolean) => void
+  readonly countSubscribers: (appId: string, channel: Bytes, isSharded: boolean) => number
+}
+
+export interface RedisKeys extends AsyncDisposable {
+  session(appId: string): Session
+  /** Must be called in the turn in which the result of `apps` changes. */
+  appsChanged(): void
+  /** The size of the app's rows on this node. */
+  usedBytes(appId: string): number
+}
+
+export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
+  const { store, peers, log, apps, countSubscribers } = deps
+  const { db, path } = store.redis
+  const { appBytes, valueBytes, scriptSteps, scriptMemoryBytes } = deps.limits
+  const onError = (stack: string) => log.error({ stack }, 'a Redis command failed')
+  let threadsClosed: Promise<unknown> = Promise.resolve()
+  const replica = new RedisReplica({
+    nodeId: store.identity.nodeId,
+    member: store.member,
+    db,
+    scheduler: systemScheduler,
+    limits: { appBytes, valueBytes, scriptSteps, scriptMemoryBytes },
+    turnBytes: 512 * 1024,
+    apps,
+    clusterVersion: () => store.state.clusterVersion(),
+    isDiskFull: () => !store.hasRoom(),
+    startThread: (start, events) => {
+      const thread = startExecutorThread({ path, countSubscribers, onError }, start, events)
+      threadsClosed = threadsClosed.then(() => thread.closed)
+      return thread
+    },
+    onThreadDied: reason => log.error({ reason }, 'the Redis thread stopped; starting another'),
+    newStream: () => randomInt(1, 2 ** 48),
+    publish: (appId, { channel, message, isSharded }) =>
+      deps.publish(appId, channel, message, isSharded),
+    connectToPeer: (nodeId, back) => ofStrings(peers.channels.connect(nodeId, ofBytes(back))),
+  })
+  peers.channels.accept = back => ofBytes(replica.leader.accept(ofStrings(back)))
+  return {
+    session: appId => openSession(replica.sessions, appId),
+    appsChanged: () => replica.leader.appsChanged(),
+    usedBytes: appId => usedBytesIn(db.get(spaceKey(appId, apps().get(appId) ?? ''))),
+    async [Symbol.asyncDispose]() {
+      peers.channels.accept = undefined
+      replica.close()
+      await threadsClosed
+    },
+  }
+}
+
+function openSession(sessions: Sessions, appId: string): Session {
+  const state = sessions.open(appId)
+  return {
+    execute: (requests, protocol) =>
+      new Promise((resolve, reject) => {
+        assert(state.call === undefined, 'a session has one call at a time')
+        sessions.execute(state, requests, protocol, replies => {
+          if (replies === undefined) reject(new FndError('outcome-unknown'))
+          else resolve(replies)
+        })
+      }),
+    close: () => sessions.leave(state),
+  }
+}
+
+function ofStrings(channel: ByteChannel): Channel {
+  return { send: message => channel.send(toBuffer(message)), close: () => channel.close() }
+}
+
+function ofBytes(channel: Channel): ByteChannel {
+  return { send: message => channel.send(fromBuffer(message)), close: () => channel.close() }
+}

@@ -1,0 +1,22 @@
+/** What the event loop and the executor's thread exchange. */
+import type { Bytes } from '../types.ts'
+import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
+
+export interface ThreadStart {
+  /** The LMDB file. */
+  readonly path: string
+  readonly epoch: EpochStart
+  /** Shared memory: the stream and id of the running batch. */
+  readonly running: Float64Array
+  /** Shared memory: the response to `subscribersOf`. */
+  readonly count: Int32Array
+}
+
+export const noCount = -1
+
+export type ToThread = ThreadStart | TurnInput | 'stop'
+
+export type FromThread =
+  | TurnOutput
+  | { readonly error: string }
+  | { readonly subscribersOf: readonly [appId: string, channel: Bytes, isSharded: boolean] }

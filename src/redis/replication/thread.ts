@@ -1,0 +1,41 @@
+/** The thread in which the leader executes Redis commands, for one epoch. */
+import { LmdbRedis } from '../../store/redis/lmdb.ts'
+import { Executor } from './executor.ts'
+import { type FromThread, noCount, type ThreadStart, type ToThread } from './thread-messages.ts'
+
+declare const self: Worker
+
+let stored: LmdbRedis | undefined
+let executor: Executor | undefined
+
+function post(message: FromThread): void {
+  self.postMessage(message)
+}
+
+function start({ path, epoch, running, count }: ThreadStart): Executor {
+  stored = new LmdbRedis(path, true)
+  return new Executor(epoch, {
+    stored,
+    wallMs: Date.now,
+    monotonicMs: () => performance.now(),
+    random: Math.random,
+    onRun: (stream, batch) => {
+      running[0] = stream
+      running[1] = batch
+    },
+    onError: error => post({ error: (error as Error).stack ?? String(error) }),
+    // Subscribers are known to the event loop, and a script needs their number at once.
+    countSubscribers: (...subscribersOf) => {
+      Atomics.store(count, 0, noCount)
+      post({ subscribersOf })
+      Atomics.wait(count, 0, noCount)
+      return Atomics.load(count, 0)
+    },
+  })
+}
+
+self.onmessage = ({ data }: MessageEvent<ToThread>) => {
+  if (data === 'stop') void Promise.resolve(stored?.close()).then(() => process.exit())
+  else if ('path' in data) executor = start(data)
+  else if (executor !== undefined) post(executor.turn(data))
+}

@@ -1,0 +1,111 @@
+/** What the commands that a node answers by itself can see and change. */
+import type { RedisConfig } from '../../config/redis.ts'
+import { fitsArity } from '../command-table.ts'
+import type { PubSub } from '../pubsub/pubsub.ts'
+import type { Subscriber, TopicKind } from '../pubsub/topics.ts'
+import { error, type Reply } from '../reply.ts'
+import type { Args, Bytes, Protocol, Session } from '../types.ts'
+
+export const limitNames = [
+  'bytes',
+  'value',
+  'script_steps',
+  'script_memory',
+  'connections',
+  'pipeline',
+  'backlog',
+] as const
+export type LimitName = (typeof limitNames)[number]
+
+/** Selects connections of one app. Fields that are absent match all. */
+export interface ClientFilter {
+  readonly ids?: readonly number[]
+  readonly address?: string
+  readonly type?: string
+  readonly exceptId?: number
+}
+
+export interface ServerContext {
+  readonly config: RedisConfig
+  readonly pubsub: PubSub
+  readonly port: number
+  session(appId: string): Session
+  usedBytes(appId: string): number
+  /** Undefined if there is no leader. */
+  countKeys(appId: string): Promise<{ keys: number; expires: number } | undefined>
+  /** Selects the client's app by the password. Returns the error if that is refused. */
+  logIn(client: Client, password: Bytes): Promise<Reply | undefined>
+  logOut(client: Client): void
+  localClients(appId: string): ReadonlySet<Client>
+  /** Describes the matching connections on all reachable nodes, and may close them. */
+  findClients(appId: string, filter: ClientFilter, isKill: boolean): Promise<string[]>
+  countLimit(limit: LimitName): void
+  countCommand(): void
+  onError(cause: unknown): void
+}
+
+export interface Client extends Subscriber {
+  readonly server: ServerContext
+  readonly id: number
+  readonly address: string
+  readonly openedMs: number
+  /** `''` until the client has authenticated. */
+  appId: string
+  protocol: Protocol
+  name: Bytes
+  readonly library: { name: Bytes; version: Bytes }
+  readonly subscriptions: Readonly<Record<TopicKind, Set<Bytes>>>
+  readonly lastCommand: string
+  readonly lastCommandMs: number
+  readonly isBlocked: boolean
+  /** The number of queued commands, or -1 outside a transaction. */
+  readonly queuedCount: number
+  readonly backlogBytes: number
+  readonly isClosed: boolean
+  /** Queues a reply. Output is held until the running command has finished. */
+  reply(reply: Reply): void
+  /** Ends the transaction, the watches and the subscriptions. */
+  resetState(): void
+  /** Sends the pending output and `last`, and closes the connection. */
+  close(last?: Reply): void
+}
+
+export interface LocalCommand {
+  /** The number of words with the name. A negative number is a minimum. */
+  readonly arity: number
+  /** `open`: needs no authentication. `subscribed`: allowed for a RESP2 subscriber. */
+  readonly flags?: readonly ('open' | 'subscribed' | 'no-multi')[]
+  /** Returns undefined if it has replied by itself. */
+  run(client: Client, args: Args): Reply | undefined | Promise<Reply | undefined>
+}
+
+export type LocalCommands = Readonly<Record<string, LocalCommand>>
+
+export const syntaxError = error('ERR syntax error')
+
+export function arityError(name: string): Reply {
+  return error(`ERR wrong number of arguments for '${name}' command`)
+}
+
+/** A command whose second word selects one of `table`. Their arities count both names. */
+export function withSubcommands(name: string, table: LocalCommands): LocalCommand {
+  return {
+    arity: -2,
+    run(client, args) {
+      const given = args[1] ?? ''
+      const key = given.toLowerCase()
+      if (key === 'help') return Object.keys(table).map(one => `${name} ${one}`.toUpperCase())
+      const command = Object.hasOwn(table, key) ? table[key] : undefined
+      if (command === undefined) {
+        const hint = `Try ${name.toUpperCase()} HELP.`
+        return error(`ERR unknown subcommand '${given.slice(0, 128)}'. ${hint}`)
+      }
+      const fits = fitsArity(command.arity, args.length)
+      return fits ? command.run(client, args.slice(2)) : arityError(`${name}|${key}`)
+    },
+  }
+}
+
+export function subscriptionCount({ subscriptions }: Client): number {
+  return subscriptions.channel.size + subscriptions.pattern.size + subscriptions.shard.size
+}

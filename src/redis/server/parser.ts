@@ -1,0 +1,168 @@
+/** Reads RESP requests, as arrays of bulk strings or as inline commands, from a byte stream. */
+import type { Args, Bytes } from '../types.ts'
+
+export interface ParserLimits {
+  readonly argumentBytes: number
+  /** Each argument counts with `argumentOverhead`, so this also bounds their number. */
+  readonly requestBytes: number
+}
+
+export type ParseFailure =
+  /** The stream cannot be read any further. */
+  | { readonly failure: 'malformed'; readonly reason: string }
+  /** The rest of this request is skipped, and the next one can be read. */
+  | { readonly failure: 'argument-too-large' | 'request-too-large' }
+
+export const argumentOverhead = 16
+const inlineBytesMax = 64 * 1024
+const headerBytesMax = 32
+const [star, dollar, zero, carriageReturn, lineFeed] = [42, 36, 48, 13, 10]
+
+export class RequestParser {
+  limits: ParserLimits
+  #text: Bytes = ''
+  #at = 0
+  /** Undefined while a request that is too large is being skipped. */
+  #args: Bytes[] | undefined
+  #argsLeft = 0
+  #requestBytes = 0
+  /** The bytes of the current argument that have not been consumed, or -1 before its header. */
+  #bulkBytes = -1
+
+  constructor(limits: ParserLimits) {
+    this.limits = limits
+  }
+
+  get unreadBytes(): number {
+    return this.#text.length - this.#at
+  }
+
+  feed(text: Bytes): void {
+    this.#text = this.unreadBytes === 0 ? text : this.#text.slice(this.#at) + text
+    this.#at = 0
+  }
+
+  /** Returns undefined until a whole request has arrived. */
+  next(): Args | ParseFailure | undefined {
+    for (;;) {
+      if (this.unreadBytes === 0) {
+        this.feed('')
+        return undefined
+      }
+      const result = this.#argsLeft === 0 ? this.#readStart() : this.#readArgument()
+      if (result !== 'more') return result
+    }
+  }
+
+  #readStart(): Args | ParseFailure | 'more' | undefined {
+    if (this.#text.charCodeAt(this.#at) !== star) return this.#readInline()
+    const count = this.#readHeader()
+    if (count === undefined) return undefined
+    if (!(count < 2 ** 31)) return malformed('invalid multibulk length')
+    this.#argsLeft = Math.max(0, count)
+    this.#args = []
+    this.#requestBytes = 0
+    return 'more'
+  }
+
+  #readArgument(): Args | ParseFailure | 'more' | undefined {
+    if (this.#bulkBytes < 0) {
+      if (this.#text.charCodeAt(this.#at) !== dollar) {
+        return malformed(`expected '$', got '${this.#text[this.#at]}'`)
+      }
+      const length = this.#readHeader()
+      if (length === undefined) return undefined
+      if (!(length >= 0 && length <= 2 ** 29)) return malformed('invalid bulk length')
+      this.#bulkBytes = length
+      this.#requestBytes += length + argumentOverhead
+      const failure = this.#args && this.#checkLimits(length)
+      if (failure !== undefined) {
+        this.#args = undefined
+        return failure
+      }
+    }
+    if (this.#args === undefined) {
+      const skipped = Math.min(this.#bulkBytes, this.unreadBytes)
+      this.#at += skipped
+      this.#bulkBytes -= skipped
+    }
+    if (this.unreadBytes < this.#bulkBytes + 2) return undefined
+    const end = this.#at + this.#bulkBytes
+    if (!this.#isLineEnd(end)) return malformed('expected CRLF after a bulk string')
+    this.#args?.push(this.#text.slice(this.#at, end))
+    this.#at = end + 2
+    this.#bulkBytes = -1
+    this.#argsLeft -= 1
+    return this.#argsLeft === 0 && this.#args !== undefined ? this.#args : 'more'
+  }
+
+  #checkLimits(length: number): ParseFailure | undefined {
+    if (length > this.limits.argumentBytes) return { failure: 'argument-too-large' }
+    if (this.#requestBytes > this.limits.requestBytes) return { failure: 'request-too-large' }
+    return undefined
+  }
+
+  #isLineEnd(at: number): boolean {
+    const text = this.#text
+    return text.charCodeAt(at) === carriageReturn && text.charCodeAt(at + 1) === lineFeed
+  }
+
+  /** Reads the number after a type byte. NaN if it is malformed; undefined if incomplete. */
+  #readHeader(): number | undefined {
+    const text = this.#text
+    const isNegative = text[this.#at + 1] === '-'
+    const start = this.#at + (isNegative ? 2 : 1)
+    let value = 0
+    for (let at = start; at < start + headerBytesMax; at++) {
+      if (at + 1 >= text.length) return undefined
+      const digit = text.charCodeAt(at) - zero
+      if (digit >= 0 && digit <= 9) {
+        value = value * 10 + digit
+        continue
+      }
+      if (at === start || !this.#isLineEnd(at)) break
+      this.#at = at + 2
+      return isNegative ? -value : value
+    }
+    return Number.NaN
+  }
+
+  #readInline(): Args | ParseFailure | 'more' | undefined {
+    const end = this.#text.indexOf('\n', this.#at)
+    const length = end < 0 ? this.unreadBytes : end - this.#at
+    if (length > Math.min(inlineBytesMax, this.limits.requestBytes)) {
+      return malformed('too big inline request')
+    }
+    if (end < 0) return undefined
+    const words = splitInline(this.#text.slice(this.#at, end))
+    this.#at = end + 1
+    if (words === undefined) return malformed('unbalanced quotes in request')
+    if (words.some(word => word.length > this.limits.argumentBytes)) {
+      return { failure: 'argument-too-large' }
+    }
+    return words.length === 0 ? 'more' : words
+  }
+}
+
+function malformed(reason: string): ParseFailure {
+  return { failure: 'malformed', reason }
+}
+
+const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' }
+
+/** Splits at blanks. A word may end in a quoted part. Returns undefined for a stray quote. */
+function splitInline(line: Bytes): Bytes[] | undefined {
+  const word = /([^ \t\r"']*)(?:"((?:[^"\\]|\\.)*)"|'((?:\\'|\\(?!')|[^'\\])*)')?(?:[ \t\r]+|$)/sy
+  const words: Bytes[] = []
+  word.lastIndex = line.search(/[^ \t\r]|$/)
+  while (word.lastIndex < line.length) {
+    const match = word.exec(line)
+    if (match === null) return undefined
+    const [, plain = '', doubleQuoted = '', singleQuoted = ''] = match
+    const unescaped = doubleQuoted.replace(/\\(?:x([\da-fA-F]{2})|(.))/gs, (_, hex, letter) =>
+      hex ? String.fromCharCode(Number.parseInt(hex, 16)) : (escapes[letter] ?? letter),
+    )
+    words.push(plain + unescaped + singleQuoted.replaceAll("\\'", "'"))
+  }
+  return words
+}

@@ -1,0 +1,162 @@
+/** The commands that describe the server, and the table of all that a node answers by itself. */
+import { version } from '../../base/version.ts'
+import { type CommandInfo, commandTable } from '../command-table.ts'
+import { matchesGlob } from '../glob.ts'
+import { patternBytesMax } from '../pubsub/topics.ts'
+import { error, inPairs, map, ok, type Reply, set, status, verbatim } from '../reply.ts'
+import type { Args } from '../types.ts'
+import { arityError, type Client, type LocalCommand, withSubcommands } from './client.ts'
+import { clientCommands, redisVersion } from './client-commands.ts'
+import { pubSubCommands } from './pubsub-commands.ts'
+
+type Fields = Readonly<Record<string, string | number>>
+
+/** Clients send `INFO` when they connect, so it uses only what this node knows. */
+function infoSections({ server, appId }: Client): Record<string, Fields> {
+  const clients = [...server.localClients(appId)]
+  const topics = server.pubsub.topicsOf(appId)
+  const usedBytes = server.usedBytes(appId)
+  const { appBytes, connections } = server.config
+  const human = (bytes: number) => `${(bytes / 2 ** 20).toFixed(2)}M`
+  return {
+    Server: {
+      redis_version: redisVersion,
+      fnd_version: version,
+      redis_mode: 'standalone',
+      os: 'Linux',
+      arch_bits: 64,
+      tcp_port: server.port,
+      uptime_in_seconds: Math.floor(process.uptime()),
+      uptime_in_days: Math.floor(process.uptime() / 86_400),
+    },
+    Clients: {
+      connected_clients: clients.length,
+      blocked_clients: clients.filter(client => client.isBlocked).length,
+      maxclients: connections,
+    },
+    Memory: {
+      used_memory: usedBytes,
+      used_memory_human: human(usedBytes),
+      maxmemory: appBytes,
+      maxmemory_human: human(appBytes),
+      maxmemory_policy: 'noeviction',
+    },
+    Persistence: { loading: 0, async_loading: 0 },
+    Stats: {
+      evicted_keys: 0,
+      pubsub_channels: topics.channel.size,
+      pubsub_patterns: topics.pattern.size,
+      pubsubshard_channels: topics.shard.size,
+    },
+    Replication: { role: 'master', connected_slaves: 0 },
+    Cluster: { cluster_enabled: 0 },
+    Keyspace: {},
+  }
+}
+
+async function info(client: Client, args: Args): Promise<Reply> {
+  const names = args.slice(1).map(name => name.toLowerCase())
+  const isAll = names.length === 0 || names.some(name => /^(all|default|everything)$/.test(name))
+  const sections = infoSections(client)
+  // The number of keys needs the leader, so it is given only on request.
+  if (names.some(name => /^(keyspace|all|everything)$/.test(name))) {
+    const { keys, expires } = (await client.server.countKeys(client.appId)) ?? {}
+    if (keys) sections.Keyspace = { db0: `keys=${keys},expires=${expires},avg_ttl=0` }
+  }
+  const texts = Object.entries(sections)
+    .filter(([title]) => isAll || names.includes(title.toLowerCase()))
+    .map(([title, fields]) => [`# ${title}`, ...Object.entries(fields).map(pair => pair.join(':'))])
+  return verbatim(texts.map(lines => `${lines.join('\r\n')}\r\n`).join('\r\n'))
+}
+
+function getConfig({ server: { config } }: Client, patterns: Args): Reply {
+  const settings: Fields = {
+    appendfsync: 'always',
+    appendonly: 'yes',
+    databases: 1,
+    maxclients: config.connections,
+    maxmemory: config.appBytes,
+    'maxmemory-policy': 'noeviction',
+    'notify-keyspace-events': '',
+    'proto-max-bulk-len': config.valueBytes,
+    save: '',
+    timeout: 0,
+  }
+  const usable = patterns.slice(0, 100).filter(pattern => pattern.length <= patternBytesMax)
+  const found = Object.entries(settings).filter(([name]) =>
+    usable.some(pattern => matchesGlob(pattern.toLowerCase(), name)),
+  )
+  return map(found.flat().map(String))
+}
+
+/** Settings that only tune Redis's memory layout are accepted; no command can observe them. */
+function setConfig(_: Client, args: Args): Reply {
+  if (args.length % 2 === 1) return arityError('config|set')
+  const layout = /^((hash|list|set|zset)-max-|list-compress-depth$|stream-node-max-)/i
+  const [name] = inPairs(args).find(([name]) => !layout.test(name)) ?? []
+  if (name === undefined) return ok
+  return error(
+    `ERR CONFIG SET failed (possibly related to argument '${name.slice(0, 128)}') - ` +
+      "can't set immutable config; the server is configured by its FND_REDIS_ variables",
+  )
+}
+
+/** The connection runs these itself. */
+export const transactionArities: ReadonlyMap<string, number> = new Map(
+  Object.entries({ multi: 1, exec: 1, discard: 1, watch: -2 }),
+)
+
+function allCommands(): Map<string, CommandInfo> {
+  const arities = [...localCommands].map(([name, { arity }]) => [name, arity] as const)
+  const local = [...arities, ...transactionArities].map(([name, arity]) => {
+    const key = name === 'watch' ? 1 : 0
+    const keys = { firstKey: key, lastKey: -key, keyStep: key }
+    return [name, { name, arity, group: 'connection', flags: ['noscript'], ...keys }] as const
+  })
+  return new Map<string, CommandInfo>([...local, ...commandTable])
+}
+
+function describeCommands(names: Args): Reply {
+  const all = allCommands()
+  return (names.length === 0 ? [...all.keys()] : names).map(name => {
+    const found = all.get(name.toLowerCase())
+    if (found === undefined) return null
+    const { arity, flags, firstKey, lastKey, keyStep } = found
+    const unused = [set([]), set([]), set([]), set([])]
+    return [found.name, arity, set(flags.map(status)), firstKey, lastKey, keyStep, ...unused]
+  })
+}
+
+const commandSubcommands = withSubcommands('command', {
+  count: { arity: 2, run: () => allCommands().size },
+  list: { arity: 2, run: () => [...allCommands().keys()] },
+  info: { arity: -2, run: (_, names) => describeCommands(names) },
+  docs: {
+    arity: -2,
+    run(_, names) {
+      const all = allCommands()
+      const found =
+        names.length === 0 ? [...all.values()] : names.map(n => all.get(n.toLowerCase()))
+      return map(found.flatMap(one => (one ? [one.name, map(['group', one.group])] : [])))
+    },
+  },
+})
+
+/** The key is the name in lower case. */
+export const localCommands: ReadonlyMap<string, LocalCommand> = new Map(
+  Object.entries<LocalCommand>({
+    ...clientCommands,
+    ...pubSubCommands,
+    info: { arity: -1, run: info },
+    role: { arity: 1, run: () => ['master', 0, []] },
+    config: withSubcommands('config', {
+      get: { arity: -3, run: getConfig },
+      set: { arity: -4, run: setConfig },
+    }),
+    command: {
+      arity: -1,
+      run: (client, args) =>
+        args.length === 1 ? describeCommands([]) : commandSubcommands.run(client, args),
+    },
+  }),
+)

@@ -1,0 +1,182 @@
+/** The connections of this node, by app, and the passwords that admit them. */
+import { FndError } from '../../base/errors.ts'
+import { broadcast } from '../../cluster/broadcast.ts'
+import type { Peers } from '../../cluster/link/types.ts'
+import type { RedisConfig } from '../../config/redis.ts'
+import type { Transport } from '../../http/server/transport.ts'
+import type { PubSub } from '../pubsub/pubsub.ts'
+import { error, type Reply } from '../reply.ts'
+import type { Bytes, Session } from '../types.ts'
+import {
+  type Client,
+  type ClientFilter,
+  type LimitName,
+  limitNames,
+  type ServerContext,
+} from './client.ts'
+import { describeClient, matchesFilter, wrongPassword } from './client-commands.ts'
+import { Connection } from './connection.ts'
+
+export const clientsMethod = 'redis.clients'
+
+export interface ClientsQuery {
+  readonly appId: string
+  readonly filter: ClientFilter
+  readonly isKill: boolean
+}
+
+export interface RedisServerDeps {
+  readonly config: RedisConfig
+  readonly nodeId: number
+  readonly peers: Pick<Peers, 'call' | 'states'>
+  readonly pubsub: PubSub
+  readonly keys: { session(appId: string): Session; usedBytes(appId: string): number }
+  /** Applies the changes that other nodes have acknowledged, if it can. Never rejects. */
+  readonly catchUp: () => Promise<void>
+  readonly onError: (cause: unknown) => void
+}
+
+const loginMsMax = 30_000
+const anonymousMin = 1024
+const noClients: ReadonlySet<Client> = new Set()
+
+export class RedisServer implements ServerContext {
+  readonly config: RedisConfig
+  readonly pubsub: PubSub
+  readonly onError: (cause: unknown) => void
+  readonly limitHits = new Map<LimitName, number>(limitNames.map(name => [name, 0]))
+  commands = 0
+  port = 0
+  readonly #deps: RedisServerDeps
+  /** By the hash of the password, so that the time of a lookup says nothing about a password. */
+  #appIds = new Map<string, string>()
+  readonly #clients = new Map<string, Set<Client>>()
+  /** Connections that have not authenticated, oldest first, each with its deadline. */
+  readonly #anonymous = new Map<Client, Timer>()
+  #accepted = 0
+
+  constructor(deps: RedisServerDeps) {
+    this.#deps = deps
+    this.config = deps.config
+    this.pubsub = deps.pubsub
+    this.onError = deps.onError
+  }
+
+  /** Sets the password of each app, and closes the connections that used any other. */
+  setPasswords(passwords: ReadonlyMap<string, string>): void {
+    const old = this.#appIds
+    this.#appIds = new Map([...passwords].map(([appId, password]) => [hashOf(password), appId]))
+    for (const [hash, appId] of old) {
+      if (!this.#appIds.has(hash)) for (const client of this.localClients(appId)) client.close()
+    }
+  }
+
+  accept(transport: Transport, address: string): void {
+    // With the node in the high bits, ids are unique in the cluster.
+    const id = this.#deps.nodeId * 2 ** 32 + (++this.#accepted % 2 ** 32)
+    this.#awaitLogin(new Connection(this, transport, id, address))
+  }
+
+  async logIn(client: Client, password: Bytes): Promise<Reply | undefined> {
+    const hash = hashOf(password)
+    // The password may just have been issued through another node.
+    if (!this.#appIds.has(hash)) await this.#deps.catchUp()
+    const appId = this.#appIds.get(hash)
+    if (appId === undefined || client.isClosed) return wrongPassword
+    if (appId === client.appId) return undefined
+    const { connections } = this.config
+    if (this.localClients(appId).size >= connections) {
+      this.countLimit('connections')
+      const limit = `the app has ${connections} on this node (FND_REDIS_MAX_CONNECTIONS)`
+      client.close(error(`ERR max number of clients reached: ${limit}`))
+      return wrongPassword
+    }
+    this.#forget(client)
+    client.appId = appId
+    this.#clients.set(appId, (this.#clients.get(appId) ?? new Set()).add(client))
+    return undefined
+  }
+
+  logOut(client: Client): void {
+    this.#forget(client)
+    client.appId = ''
+    if (!client.isClosed) this.#awaitLogin(client)
+  }
+
+  session(appId: string): Session {
+    return this.#deps.keys.session(appId)
+  }
+
+  usedBytes(appId: string): number {
+    return this.#deps.keys.usedBytes(appId)
+  }
+
+  async countKeys(appId: string): Promise<{ keys: number; expires: number } | undefined> {
+    const session = this.session(appId)
+    try {
+      const [reply = ''] = await session.execute([{ command: ['info'] }], 2)
+      const [, keys = 0, expires = 0] = /keys=(\d+),expires=(\d+)/.exec(reply) ?? []
+      return reply.startsWith('$') ? { keys: Number(keys), expires: Number(expires) } : undefined
+    } catch (cause) {
+      if (cause instanceof FndError) return undefined
+      throw cause
+    } finally {
+      session.close()
+    }
+  }
+
+  localClients(appId: string): ReadonlySet<Client> {
+    return this.#clients.get(appId) ?? noClients
+  }
+
+  async findClients(appId: string, filter: ClientFilter, isKill: boolean): Promise<string[]> {
+    const head: ClientsQuery = { appId, filter, isKill }
+    const request = { method: clientsMethod, head, timeoutMs: 3000 }
+    const { responses } = await broadcast(this.#deps.peers, request, ({ body }): string[] =>
+      JSON.parse(Buffer.from(body).toString()),
+    )
+    return [...this.findLocalClients(head), ...responses.flatMap(({ value }) => value)]
+  }
+
+  findLocalClients({ appId, filter, isKill }: ClientsQuery): string[] {
+    const found = [...this.localClients(appId)].filter(client => matchesFilter(client, filter))
+    // A client that kills itself gets the reply first.
+    if (isKill) for (const client of found) setImmediate(() => client.close())
+    return found.map(describeClient)
+  }
+
+  countLimit(limit: LimitName): void {
+    this.limitHits.set(limit, (this.limitHits.get(limit) ?? 0) + 1)
+  }
+
+  countCommand(): void {
+    this.commands += 1
+  }
+
+  closeAll(): void {
+    this.setPasswords(new Map())
+    for (const client of this.#anonymous.keys()) client.close()
+  }
+
+  #awaitLogin(client: Client): void {
+    const giveUp = (late: Client | undefined) =>
+      late?.close(error('NOAUTH the connection did not authenticate in time'))
+    if (this.#anonymous.size >= Math.max(anonymousMin, this.config.connections)) {
+      giveUp(this.#anonymous.keys().next().value)
+    }
+    this.#anonymous.set(client, setTimeout(giveUp, loginMsMax, client).unref())
+  }
+
+  #forget(client: Client): void {
+    client.resetState()
+    clearTimeout(this.#anonymous.get(client))
+    this.#anonymous.delete(client)
+    const siblings = this.#clients.get(client.appId)
+    siblings?.delete(client)
+    if (siblings?.size === 0) this.#clients.delete(client.appId)
+  }
+}
+
+function hashOf(password: Bytes): string {
+  return Bun.CryptoHasher.hash('sha256', password, 'base64')
+}

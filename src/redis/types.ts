@@ -1,0 +1,60 @@
+/** The interfaces between Redis connections, the leader that executes, and the commands. */
+
+/** Binary data, one character per byte (Latin-1). Comparing two of them compares their bytes. */
+export type Bytes = string
+
+/** A command's name and its arguments, as the client sent them. */
+export type Args = readonly Bytes[]
+
+/** One command, or the commands between `MULTI` and `EXEC`. */
+export type Request = { readonly command: Args } | { readonly transaction: readonly Args[] }
+
+export type Protocol = 2 | 3
+
+/** The leader as one client connection sees it. It holds the connection's watches and waiter. */
+export interface Session {
+  /**
+   * Runs the requests in order, and resolves with one encoded reply for each once they are
+   * committed. Only one call may be pending. Rejects if the outcome cannot be known, and the
+   * connection must then be closed.
+   */
+  execute(requests: readonly Request[], protocol: Protocol): Promise<Bytes[]>
+  close(): void
+}
+
+/** The ordered rows of one app. Reads see earlier writes. A key has at most 1,900 bytes. */
+export interface Rows {
+  get(key: Bytes): Bytes | undefined
+  put(key: Bytes, value: Bytes): void
+  delete(key: Bytes): void
+  /** The rows with `start <= key < end`. Do not write while iterating. */
+  range(start: Bytes, end: Bytes, isReverse?: boolean): Iterable<readonly [Bytes, Bytes]>
+}
+
+export interface ExecutionLimits {
+  readonly appBytes: number
+  readonly valueBytes: number
+  readonly scriptSteps: number
+  readonly scriptMemoryBytes: number
+}
+
+/** Everything that a command may use. Commands have no other access to state, time or chance. */
+export interface ExecutionContext {
+  readonly appId: string
+  readonly rows: Rows
+  /** Constant during a request, and never less than for an earlier one. */
+  readonly nowMs: number
+  readonly limits: ExecutionLimits
+  /** The size of all the app's rows. */
+  usedBytes(): number
+  random(): number
+  /** Reports a write, deletion or expiry of a key, or of all keys, to watches and waiters. */
+  keyChanged(key: Bytes): void
+  allKeysChanged(): void
+  /** Keeps later leaders from going back before `nowMs`. Any write has this effect too. */
+  logTime?(): void
+  /** Publishes once the request is committed. Returns the number of subscribers. */
+  publish(channel: Bytes, message: Bytes, isSharded: boolean): number
+  /** Runs `work`. If it throws, its writes and messages are discarded. */
+  atomically<T>(work: () => T): T
+}

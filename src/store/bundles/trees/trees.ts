@@ -1,0 +1,219 @@
+/**
+ * Bundles that are stored file by file. All work that grows with their size is done by disk threads
+ * (tasks.ts). A tree is renamed into position once it is durable, and never changes.
+ */
+import { existsSync, readdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { FndError } from '../../../base/errors.ts'
+import { fsyncDir, fsyncFile, makeDir } from '../../../base/fsync.ts'
+import { DiskThread } from '../../disk/thread-client.ts'
+import type { BundleLimits } from '../unpack.ts'
+import { indexBytesMax, parsePage, parseRoot, rootIdOf, type TreeEntry } from './entries.ts'
+import { type Cursor, type Frames, type Missing, splitFrames } from './frames.ts'
+import { hashPattern, Layout } from './layout.ts'
+import type { TreeTasks } from './tasks.ts'
+
+type ArgsOf<T extends keyof TreeTasks> =
+  Parameters<TreeTasks[T]> extends [Layout, ...infer Rest] ? Rest : never
+
+/** Uploads leave this much free, because the log rejects writes below 64 MiB. */
+export const freeBytesMin = 72 * 2 ** 20
+/** Ids in one message to a thread. */
+const idsMax = 2000
+
+export class Trees implements AsyncDisposable {
+  readonly layout: Layout
+  readonly #onStored: (hash: string) => void
+  /** Its tasks never overlap, so a sweep sees no half-written object or half-built tree. */
+  readonly #writer = new DiskThread()
+  readonly #reader = new DiskThread()
+  /** Commits and collections take turns, so that no tree loses the base that it has chosen. */
+  #turn: Promise<unknown> = Promise.resolve()
+  /** The tree that may have been renamed into place, but is not durable yet. */
+  #committing: string | undefined
+  /** Settles when every object in the store is known to be intact. */
+  #recovery: Promise<void> | undefined
+  #isClosed = false
+
+  constructor(dir: string, onStored: (hash: string) => void) {
+    this.layout = new Layout(dir)
+    this.#onStored = onStored
+    // A killed process may have renamed a tree without syncing the directory.
+    if (existsSync(dir)) fsyncFile(dir)
+  }
+
+  has(hash: string): boolean {
+    return hashPattern.test(hash) && hash !== this.#committing && existsSync(this.layout.tree(hash))
+  }
+
+  /** Like `has`, and renews the tree's grace period. */
+  touch(hash: string): boolean {
+    if (!this.has(hash)) return false
+    utimesSync(this.layout.tree(hash), new Date(), new Date())
+    return true
+  }
+
+  list(): string[] {
+    return this.layout.list().filter(hash => hash !== this.#committing)
+  }
+
+  /** Stores the objects in `frames`, and the tree if that completes it. Rejects with `FndError`. */
+  async receive(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing> {
+    if (!hashPattern.test(hash)) throw new FndError('bundle-hash-invalid', { detail: hash })
+    await this.#recover()
+    try {
+      await this.#write(hash, frames, limits)
+      return await this.#inTurn(() => this.#commit(hash, limits))
+    } catch (error) {
+      if (error instanceof FndError && error.code === 'store-failed') this.#recovery = undefined
+      throw error
+    }
+  }
+
+  /** Yields objects as frames. The same ids always give the same bytes. */
+  async *read(ids: readonly string[]): AsyncGenerator<Uint8Array> {
+    for (let cursor: Cursor = { at: 0, offset: 0 }; cursor.at < ids.length; ) {
+      const some = ids.slice(cursor.at, cursor.at + idsMax)
+      const { frame, next } = await this.#run(this.#reader, 'read', some, { ...cursor, at: 0 })
+      cursor = { ...next, at: cursor.at + next.at }
+      yield frame
+    }
+  }
+
+  /** Reads a page at a time, which leaves the event loop free. */
+  async *pages(hash: string): AsyncGenerator<{ id: string; entries: TreeEntry[] }> {
+    const textOf = (id: string) => readFile(this.layout.object(id), 'utf8')
+    for (const id of parseRoot(await textOf(rootIdOf(hash)))) {
+      yield { id, entries: parsePage(await textOf(id)) }
+    }
+  }
+
+  /** The first of the objects that does not match its hash. */
+  async findDamaged(ids: readonly string[]): Promise<string | undefined> {
+    for (let at = 0; at < ids.length; at += idsMax) {
+      const id = await this.#run(this.#reader, 'findDamaged', ids.slice(at, at + idsMax))
+      if (id !== undefined) return id
+    }
+    return undefined
+  }
+
+  /** Creates `target` as a copy. Has its own thread, so that a start waits for nothing else. */
+  async copy(hash: string, target: string): Promise<void> {
+    using thread = new DiskThread()
+    await this.#run(thread, 'copyOut', hash, target)
+  }
+
+  /** Removes the trees and uploads that nothing needs, and their objects. Returns the trees. */
+  async collect(
+    referenced: ReadonlySet<string>,
+    olderThanMs: number,
+    onRemoved: (hash: string) => void,
+  ): Promise<string[]> {
+    const { layout } = this
+    if (!existsSync(layout.dir)) return []
+    await this.#recover()
+    return this.#inTurn(async () => {
+      const isOld = (path: string) => Date.now() - Math.floor(statSync(path).mtimeMs) >= olderThanMs
+      // No `await` before the renames, or `touch` could run in between.
+      const all = layout.list()
+      const kept = all.filter(hash => referenced.has(hash) || !isOld(layout.tree(hash)))
+      const needed = new Set(kept.flatMap(hash => [hash, layout.baseOf(hash)]))
+      const unused = all.filter(hash => !needed.has(hash))
+      // Layers go before their bases, in case of a crash.
+      const layers = unused.filter(hash => layout.baseOf(hash) !== undefined)
+      for (const hash of new Set([...layers, ...unused])) {
+        renameSync(layout.tree(hash), layout.newDraft())
+        onRemoved(hash)
+      }
+      const uploads = readdirSync(layout.pending).map(name => `${layout.pending}/${name}`)
+      const abandoned = uploads.filter(isOld)
+      for (const path of abandoned) rmSync(path)
+      if (unused.length + abandoned.length === 0) return []
+      await fsyncDir(layout.dir)
+      await this.#run(this.#writer, 'sweep', false)
+      return unused
+    })
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isClosed = true
+    await Promise.allSettled([this.#recovery, this.#turn])
+    this.#writer[Symbol.dispose]()
+    this.#reader[Symbol.dispose]()
+  }
+
+  #recover(): Promise<void> {
+    const recover = async () => {
+      const { dir, objects, pending } = this.layout
+      // Instances reach their own tree through this directory, but cannot list it.
+      await makeDir(dir, 0o711)
+      for (const path of [objects, pending]) await makeDir(path, 0o700)
+      await this.#run(this.#writer, 'sweep', true)
+    }
+    this.#recovery ??= recover().catch(cause => {
+      this.#recovery = undefined
+      throw cause instanceof FndError ? cause : diskError(cause)
+    })
+    return this.#recovery
+  }
+
+  /** The next frame arrives while the thread writes one. */
+  async #write(hash: string, frames: Frames, limits: BundleLimits): Promise<void> {
+    let bytesLeft = limits.bytesMax + indexBytesMax
+    let writing = Promise.resolve(0)
+    try {
+      for await (const block of splitFrames(frames)) {
+        bytesLeft -= await writing
+        if (bytesLeft < 0) {
+          throw new FndError('bundle-too-large', { detail: `at most ${limits.bytesMax} bytes` })
+        }
+        writing = this.#run(this.#writer, 'write', hash, block, freeBytesMin)
+        writing.catch(() => undefined)
+      }
+    } finally {
+      await writing
+    }
+  }
+
+  async #commit(hash: string, limits: BundleLimits): Promise<Missing> {
+    let missing: Missing = { ids: [], bytes: 0 }
+    if (!this.touch(hash)) {
+      this.#committing = hash
+      missing = await this.#run(this.#writer, 'commit', hash, limits, freeBytesMin).finally(() => {
+        this.#committing = undefined
+      })
+      if (missing.ids.length > 0) return missing
+      this.#onStored(hash)
+    }
+    rmSync(`${this.layout.pending}/${hash}`, { force: true })
+    return missing
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(work)
+    this.#turn = result.catch(() => undefined)
+    return result
+  }
+
+  async #run<T extends keyof TreeTasks>(
+    thread: DiskThread,
+    task: T,
+    ...args: ArgsOf<T>
+  ): Promise<ReturnType<TreeTasks[T]>> {
+    if (this.#isClosed) throw new FndError('shutting-down')
+    const response = await thread.run({ kind: 'tree', dir: this.layout.dir, task, args })
+    if (!response.ok) throw diskError(response)
+    const { value, refusal } = response.tree ?? {}
+    if (refusal === undefined) return value as ReturnType<TreeTasks[T]>
+    const { code, detail } = refusal
+    throw new FndError(code, detail === undefined ? {} : { detail })
+  }
+}
+
+function diskError({ code, message }: { code: string | undefined; message: string }): FndError {
+  if (code === 'ENOSPC' || code === 'EDQUOT') return new FndError('disk-full')
+  return new FndError('store-failed', {
+    message: "Cannot access a bundle's files",
+    detail: message,
+  })
+}

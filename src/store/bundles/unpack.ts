@@ -1,0 +1,281 @@
+/**
+ * Unpacks a bundle's tar into an empty directory while hashing it. The archive is untrusted: only
+ * regular files, directories and links below the root are created, each once, with fixed modes.
+ * Everything is durable when this returns.
+ */
+import { constants } from 'node:fs'
+import { chmod, type FileHandle, mkdir, open, symlink } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { extract, type Headers } from 'tar-stream'
+import { FndError } from '../../base/errors.ts'
+import { fsyncDir, writeAll } from '../../base/fsync.ts'
+import { entryPath, isLinkInside, isSystemPath } from '../../model/manifest.ts'
+
+export interface BundleLimits {
+  /** Size limit of the tar, and so of the unpacked files. */
+  readonly bytesMax: number
+  /** Files and directories. */
+  readonly filesMax: number
+  /** For the archive of a tree, which may link to the host's programs. */
+  readonly allowsSystemLinks?: boolean
+}
+
+export interface UnpackResult {
+  /** SHA-256 over the bytes of the tar, in hex. */
+  readonly hash: string
+  /** The unpacked files by path. */
+  readonly files: ReadonlyMap<string, { readonly isExecutable: boolean; readonly bytes: number }>
+}
+
+/**
+ * Bytes of an archive that are neither contents nor one header for each entry: extended headers
+ * and the padding at the end. The library holds an extended header in memory, so it is bounded.
+ */
+const overheadBytesMax = 2 * 1024 * 1024
+const headerBytesMax = 4096
+
+export async function unpack(
+  stream: AsyncIterable<Uint8Array>,
+  dir: string,
+  limits: BundleLimits,
+): Promise<UnpackResult> {
+  const unpacker = new Unpacker(dir, limits)
+  await unpacker.run(stream)
+  return { hash: unpacker.hash(), files: unpacker.files }
+}
+
+class Unpacker {
+  readonly files = new Map<string, { isExecutable: boolean; bytes: number }>()
+  readonly #dirs = new Set<string>([''])
+  /** Pending fsyncs of written files. */
+  readonly #syncing: Promise<void>[] = []
+  /** Link targets by path. */
+  readonly #links = new Map<string, string>()
+  readonly #root: string
+  readonly #limits: BundleLimits
+  readonly #hasher = new Bun.CryptoHasher('sha256')
+  #bytes = 0
+  #contentBytes = 0
+  #entries = 0
+
+  constructor(root: string, limits: BundleLimits) {
+    this.#root = root
+    this.#limits = limits
+  }
+
+  hash(): string {
+    return this.#hasher.digest('hex')
+  }
+
+  async run(stream: AsyncIterable<Uint8Array>): Promise<void> {
+    const tar = extract()
+    const broken = new BrokenArchiveSignal()
+    let entry = Promise.resolve()
+    tar.on('entry', (header, contents, next) => {
+      const done = (error?: unknown) => {
+        if (!broken.isRaised) next(error)
+      }
+      entry = this.#unpackEntry(header, contents, broken).then(() => done(), done)
+    })
+    try {
+      await pipeline(Readable.from(this.#hashAndLimit(stream)), tar)
+    } catch (cause) {
+      // The library never closes the entry stream of a broken archive. Signal the file being
+      // written, so that it is closed before it is removed.
+      broken.raise()
+      await entry
+      await Promise.allSettled(this.#syncing)
+      throw asFndError(cause)
+    }
+    await this.#waitForSyncs()
+    // Links are made last, so that nothing is written through one.
+    for (const [path, target] of this.#links) await symlink(target, join(this.#root, path))
+    // Children before parents, so that no durable directory refers to a missing entry.
+    const depthOf = (dir: string) => (dir === '' ? 0 : dir.split('/').length)
+    const byDepth = Object.entries(Object.groupBy(this.#dirs, depthOf))
+    for (const [, dirs = []] of byDepth.sort(([a], [b]) => Number(b) - Number(a))) {
+      for (let at = 0; at < dirs.length; at += syncsMax) {
+        const batch = dirs.slice(at, at + syncsMax)
+        await Promise.all(batch.map(dir => fsyncDir(join(this.#root, dir))))
+      }
+    }
+  }
+
+  /** Rejects if an fsync failed. */
+  async #waitForSyncs(): Promise<void> {
+    const settled = await Promise.allSettled(this.#syncing.splice(0))
+    const failed = settled.find(one => one.status === 'rejected')
+    if (failed !== undefined) throw asFndError(failed.reason)
+  }
+
+  async *#hashAndLimit(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of stream) {
+      this.#bytes += chunk.length
+      if (this.#bytes > this.#limits.bytesMax) {
+        throw new FndError('bundle-too-large', {
+          detail: `at most ${this.#limits.bytesMax} bytes`,
+        })
+      }
+      this.#hasher.update(chunk)
+      // Split up, so that the overhead is checked often however large the input chunks are.
+      for (let at = 0; at < chunk.length; at += chunkBytes) {
+        yield chunk.subarray(at, at + chunkBytes)
+        this.#checkOverhead(at + chunkBytes - chunk.length)
+      }
+    }
+  }
+
+  #checkOverhead(ahead: number): void {
+    // Readable and the library buffer a few chunks that they have not parsed yet.
+    const slack = overheadBytesMax + this.#entries * headerBytesMax + 16 * chunkBytes
+    const seen = this.#bytes + Math.min(ahead, 0)
+    if (seen - this.#contentBytes > slack) throw invalid('the tar has too much header data')
+  }
+
+  async #unpackEntry(
+    header: Headers,
+    contents: Readable,
+    broken: BrokenArchiveSignal,
+  ): Promise<void> {
+    this.#entries += 1
+    if (this.#entries > this.#limits.filesMax) {
+      throw new FndError('bundle-too-large', { detail: `at most ${this.#limits.filesMax} files` })
+    }
+    const path = entryPath(header.name)
+    const quotedName = JSON.stringify(header.name.slice(0, 200))
+    if (path === undefined) throw invalid(`the path ${quotedName} does not stay inside the bundle`)
+    if (header.type === 'directory') {
+      await this.#makeDir(path, quotedName)
+      contents.resume()
+      return
+    }
+    if (header.type === 'symlink') {
+      await this.#addLink(path, header.linkname ?? '', quotedName)
+      contents.resume()
+      return
+    }
+    if (header.type !== 'file') {
+      throw invalid(
+        `${quotedName} is a ${header.type ?? 'tar entry of unknown type'}, not a plain file`,
+      )
+    }
+    if (path === '' || header.name.endsWith('/'))
+      throw invalid(`${quotedName} is not a valid file name`)
+    await this.#claimPath(path, quotedName)
+    this.#contentBytes += header.size ?? 0
+    const isExecutable = ((header.mode ?? 0) & 0o111) !== 0
+    this.files.set(path, { isExecutable, bytes: header.size ?? 0 })
+    const mode = isExecutable ? 0o555 : 0o444
+    const file = await writeEntry(join(this.#root, path), contents, broken)
+    const syncing = syncAndClose(file, mode)
+    syncing.catch(() => undefined)
+    this.#syncing.push(syncing)
+    if (this.#syncing.length >= syncsMax) await this.#waitForSyncs()
+  }
+
+  async #claimPath(path: string, quotedName: string): Promise<void> {
+    const exists = this.files.has(path) || this.#dirs.has(path) || this.#links.has(path)
+    if (exists) throw invalid(`${quotedName} appears twice`)
+    await this.#makeDir(parent(path), quotedName)
+  }
+
+  async #addLink(path: string, target: string, quotedName: string): Promise<void> {
+    const isAllowed = this.#limits.allowsSystemLinks === true && isSystemPath(target)
+    if (path === '' || !(isAllowed || isLinkInside(path, target))) {
+      throw invalid(`${quotedName} links to something outside of the bundle`)
+    }
+    await this.#claimPath(path, quotedName)
+    this.#links.set(path, target)
+  }
+
+  async #makeDir(path: string, quotedName: string): Promise<void> {
+    if (this.#dirs.has(path)) return
+    if (this.files.has(path) || this.#links.has(path))
+      throw invalid(`${quotedName} is below a file`)
+    await this.#makeDir(parent(path), quotedName)
+    if (this.#dirs.size > this.#limits.filesMax) {
+      throw new FndError('bundle-too-large', { detail: `at most ${this.#limits.filesMax} files` })
+    }
+    await mkdir(join(this.#root, path))
+    await chmod(join(this.#root, path), 0o755)
+    this.#dirs.add(path)
+  }
+}
+
+const chunkBytes = 64 * 1024
+/** Concurrent fsyncs. A disk completes many almost as fast as one. */
+const syncsMax = 32
+
+/** Signals a broken archive to a reader that waits for more of it. */
+class BrokenArchiveSignal {
+  isRaised = false
+  #onRaised: (() => void) | undefined
+
+  raise(): void {
+    this.isRaised = true
+    this.#onRaised?.()
+  }
+
+  /** Avoids `Promise.race`, which would retain every chunk until the signal is raised. */
+  race<T>(next: Promise<T>): Promise<T | 'broken'> {
+    return new Promise((resolve, reject) => {
+      this.#onRaised = () => resolve('broken')
+      if (this.isRaised) this.#onRaised()
+      next.then(resolve, reject)
+    })
+  }
+}
+
+/** Writes a file, and returns it still open. */
+async function writeEntry(
+  path: string,
+  contents: Readable,
+  broken: BrokenArchiveSignal,
+): Promise<FileHandle> {
+  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW
+  const file = await open(path, flags, 0o600)
+  try {
+    const chunks = contents[Symbol.asyncIterator]()
+    for (;;) {
+      const step = await broken.race(chunks.next())
+      if (step === 'broken' || step.done) break
+      await writeAll(file, step.value as Uint8Array)
+    }
+    return file
+  } catch (cause) {
+    await file.close()
+    throw cause
+  }
+}
+
+async function syncAndClose(file: FileHandle, mode: number): Promise<void> {
+  try {
+    // The mode passed to `open` would be reduced by the umask.
+    await file.chmod(mode)
+    await file.sync()
+  } finally {
+    await file.close()
+  }
+}
+
+function parent(path: string): string {
+  const dir = dirname(path)
+  return dir === '.' ? '' : dir
+}
+
+function invalid(detail: string): FndError {
+  return new FndError('bundle-invalid', { detail })
+}
+
+/** Errors of the file system have a code; all others come from the tar library. */
+function asFndError(cause: unknown): unknown {
+  if (cause instanceof FndError) return cause
+  const { code, message, syscall } = cause as NodeJS.ErrnoException
+  if (code === 'ENOSPC' || code === 'EDQUOT') return new FndError('disk-full', { cause })
+  const isArchiveError =
+    syscall === undefined && (code === undefined || code === 'ERR_STREAM_PREMATURE_CLOSE')
+  if (!isArchiveError) return cause
+  return new FndError('bundle-invalid', { detail: `not a readable tar (${message})`, cause })
+}

@@ -1,0 +1,248 @@
+/**
+ * Redis rows as a third state machine of the log. It only puts and deletes rows, which the leader's
+ * executor has computed. Until the first Redis entry it has no records, and only follows the index.
+ */
+import { assert, type FndError, StartError } from '../../base/errors.ts'
+import type { CommittedEntry, LogStore, Scheduler } from '../../raft/ports.ts'
+import { splitAt } from '../../raft/split.ts'
+import type { Bytes } from '../../redis/types.ts'
+import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
+import { field, Reader, uint } from './codec.ts'
+import {
+  decodeRedisEntry,
+  encodeEffect,
+  forEachEffect,
+  isRedisEntry,
+  type RedisEntry,
+} from './entry.ts'
+
+/** Changed rows; an undefined value is a deletion. */
+export type RowChanges = ReadonlyMap<Bytes, Bytes | undefined>
+
+/** The rows on disk: LMDB (lmdb.ts), or the simulation's. */
+export interface RedisRecords {
+  /** Throws `StartError` if the row is damaged. */
+  get(key: Bytes): Bytes | undefined
+  /** Like `QueueRecords.write`. */
+  write(changes: RowChanges, done: (error: FndError | undefined) => void): void
+}
+
+export interface RedisDbOptions {
+  /** Undefined if Redis was never used. */
+  readonly records: RedisRecords | undefined
+  /** Durably creates empty records. Throws `FndError` `disk-full`. */
+  readonly create: () => RedisRecords
+  readonly scheduler: Scheduler
+  readonly limits?: Partial<WriteBackLimits>
+}
+
+export interface RedisPosition {
+  readonly index: number
+  /** The index of the last `begin` entry, and its leader; 0 before the first. */
+  readonly epoch: number
+  readonly leader: number
+  /** The number and time of the epoch's last turn. */
+  readonly sequence: number
+  readonly nowMs: number
+  /** Running hash over every Redis entry that was not void. */
+  readonly hash: bigint
+}
+
+/** Receives each entry that takes effect, during `apply`, and `reset` after a snapshot install. */
+export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => void
+
+/** Sorts before all other rows. */
+const positionKey = '\0'
+const formatVersion = 1
+const initial: RedisPosition = { index: 0, epoch: 0, leader: 0, sequence: 0, nowMs: 0, hash: 0n }
+
+export class RedisDb {
+  readonly #create: () => RedisRecords
+  readonly #writeBack: WriteBack<RedisPosition>
+  #records: RedisRecords | undefined
+  #active = new Map<Bytes, Bytes | undefined>()
+  /** The size of the entries behind `#active`, which its strings keep in memory. */
+  #activeBytes = 0
+  /** The changes that are being written. */
+  #frozen = new Map<Bytes, Bytes | undefined>()
+  #durable = initial
+  readonly #listeners = new Set<RedisListener>()
+
+  /** Throws `StartError` if the records are corrupt or from a newer version. */
+  constructor({ records, create, scheduler, limits }: RedisDbOptions) {
+    this.#create = create
+    this.#writeBack = new WriteBack({
+      scheduler,
+      limits,
+      initial,
+      changes: () => ({ count: this.#active.size, bytes: this.#activeBytes }),
+      write: (at, isRetry, done) => this.#write(at, isRetry, done),
+      onDurable: at => {
+        this.#frozen = new Map()
+        this.#durable = at
+      },
+    })
+    this.attach(records)
+  }
+
+  get position(): RedisPosition {
+    return this.#writeBack.at
+  }
+
+  /** The position of the rows on disk. */
+  get durablePosition(): RedisPosition {
+    return this.#durable
+  }
+
+  get appliedIndex(): number {
+    return this.position.index
+  }
+
+  get isUsed(): boolean {
+    return this.position.epoch > 0
+  }
+
+  /** Equal on all nodes at the same index; `''` if Redis was never used. */
+  get hash(): string {
+    return this.isUsed ? this.position.hash.toString(16).padStart(16, '0') : ''
+  }
+
+  get(key: Bytes): Bytes | undefined {
+    if (this.#active.has(key)) return this.#active.get(key)
+    return this.#frozen.has(key) ? this.#frozen.get(key) : this.#records?.get(key)
+  }
+
+  /** The applied changes that are not durable yet, as effects. */
+  unwrittenEffects(): Bytes {
+    let effects = ''
+    for (const layer of [this.#frozen, this.#active]) {
+      for (const [key, value] of layer) effects += encodeEffect(key, value)
+    }
+    return effects
+  }
+
+  /** Returns an unsubscriber. */
+  subscribe(listener: RedisListener): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  /**
+   * Like `WriteBack.checkCapacity`. It also creates the records before the state can move past the
+   * first Redis entry, so that a start without them knows that there is nothing to replay.
+   */
+  checkCapacity(entries: readonly CommittedEntry[]): void {
+    if (this.#records !== undefined) this.#writeBack.checkCapacity()
+    else if (entries.some(isOwn)) this.#records = this.#create()
+  }
+
+  /** The result of a Redis entry is whether it took effect. Entries already applied are skipped. */
+  apply(entries: readonly CommittedEntry[]): readonly (boolean | undefined)[] {
+    const [old, fresh] = splitAt(entries, this.appliedIndex)
+    const results: (boolean | undefined)[] = old.map(() => undefined)
+    for (const entry of fresh) {
+      assert(entry.index === this.appliedIndex + 1, 'entries are applied without gaps')
+      this.#writeBack.at = { ...this.position, index: entry.index }
+      results.push(isOwn(entry) ? this.#applyOne(entry) : undefined)
+    }
+    if (this.isUsed) this.#writeBack.writeIfDue()
+    else this.#writeBack.reset(this.position)
+    return results
+  }
+
+  flush(done: FlushCallback): void {
+    this.#writeBack.flush(done)
+  }
+
+  whenDurable(done: (error: Error | undefined) => void): void {
+    this.#writeBack.whenDurable(done)
+  }
+
+  /** Sets the applied index: while unused, or when the log is replaced. */
+  rebase(index: number): void {
+    if (this.isUsed) this.#writeBack.rebase(index)
+    else this.#writeBack.reset({ ...initial, index })
+  }
+
+  /**
+   * Chooses where the replay at a start begins. Records without a position were created for an
+   * entry that the log still has, since it is truncated only behind a flush.
+   */
+  beginReplay(log: Pick<LogStore, 'firstIndex' | 'installing'>, stateIndex: number): void {
+    if (this.#records === undefined) this.rebase(stateIndex)
+    else if (!this.isUsed && log.installing === '') this.rebase(log.firstIndex - 1)
+  }
+
+  /** Releases the records, which are about to be replaced. */
+  detach(): void {
+    this.#records = undefined
+  }
+
+  /** Switches to the records of an installed snapshot. */
+  attach(records: RedisRecords | undefined): void {
+    this.#records = records
+    this.#active = new Map()
+    this.#activeBytes = 0
+    this.#frozen = new Map()
+    this.#durable = decodePosition(records?.get(positionKey))
+    this.#writeBack.reset(this.#durable)
+    for (const listener of this.#listeners) listener({ type: 'reset' })
+  }
+
+  #applyOne({ index, bytes }: CommittedEntry): boolean {
+    const entry = decodeRedisEntry(bytes)
+    const at = this.position
+    const hash = Bun.hash.xxHash64(bytes, at.hash)
+    if (entry.type === 'begin') {
+      this.#writeBack.at = { ...at, epoch: index, leader: entry.leader, sequence: 0, hash }
+    } else {
+      // It was computed from rows that another epoch or a missing turn has made obsolete.
+      if (entry.epoch !== at.epoch || entry.sequence !== at.sequence + 1) return false
+      forEachEffect(entry.effects, (key, value) => this.#active.set(key, value))
+      this.#activeBytes += bytes.length
+      this.#writeBack.at = { ...at, sequence: entry.sequence, nowMs: entry.nowMs, hash }
+    }
+    for (const listener of this.#listeners) listener(entry)
+    return true
+  }
+
+  #write(at: RedisPosition, isRetry: boolean, done: (error: FndError | undefined) => void): void {
+    assert(this.#records !== undefined, 'the records exist once Redis is used')
+    if (!isRetry) {
+      this.#frozen = this.#active.set(positionKey, encodePosition(at))
+      this.#active = new Map()
+      this.#activeBytes = 0
+    }
+    this.#records.write(this.#frozen, done)
+  }
+}
+
+function isOwn({ kind, bytes }: CommittedEntry): boolean {
+  return kind === 'normal' && isRedisEntry(bytes)
+}
+
+function encodePosition({ index, epoch, leader, sequence, nowMs, hash }: RedisPosition): Bytes {
+  return (
+    [formatVersion, index, epoch, leader, sequence, nowMs].map(uint).join('') + field(`${hash}`)
+  )
+}
+
+function decodePosition(bytes: Bytes | undefined): RedisPosition {
+  if (bytes === undefined) return initial
+  const reader = new Reader(bytes)
+  const version = reader.uint()
+  if (version > formatVersion) {
+    throw new StartError(
+      `The Redis keys have format ${version}, this fnd knows ${formatVersion}. The data ` +
+        'directory was used by a newer fnd: start that version or a later one.',
+    )
+  }
+  return {
+    index: reader.uint(),
+    epoch: reader.uint(),
+    leader: reader.uint(),
+    sequence: reader.uint(),
+    nowMs: reader.uint(),
+    hash: BigInt(reader.field()),
+  }
+}

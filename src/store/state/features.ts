@@ -1,0 +1,188 @@
+/**
+ * Finds what a command uses that an older fnd would misread, each with the command version from
+ * which it is understood. Pure. A setting that is not listed here needs the newest version.
+ */
+
+import { hostSetting } from '../../model/hosts.ts'
+import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
+import { patternOf } from '../../model/patterns.ts'
+import { schedulePrefix } from '../../model/schedule.ts'
+import { settingPrefix } from '../../model/settings.ts'
+import { ownCommandVersion, versionOfKind } from './codec.ts'
+import type { AppPatch, Command, FnPatch, TriggerPatch } from './commands.ts'
+import type { Reads } from './state.ts'
+
+export interface Feature {
+  /** The name shown to users in the error message. */
+  readonly name: string
+  /** The first command version that understands it. */
+  readonly since: number
+}
+
+export type ObjectKind = 'app' | 'fn' | 'trigger'
+type Versions = Readonly<Record<string, number>>
+
+/** Keys omit `fnd.io/`. `name=value` stands for a value that was added after its setting. */
+export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
+  app: { 'invoke-key': 3, dialect: 5 },
+  fn: {
+    concurrency: 3,
+    'min-instances': 3,
+    'max-instances': 3,
+    network: 3,
+    format: 3,
+    'format="cloudevent"': 5,
+    dialect: 3,
+    pull: 3,
+    'pause-after-ms': 3,
+    digest: 3,
+    route: 5,
+    'jwt-key': 5,
+    headers: 5,
+    cpus: 5,
+    'tmpfs-size': 5,
+    'max-concurrency': 5,
+    async: 5,
+    attempts: 5,
+    'retry-delay': 5,
+    'max-retry-delay': 5,
+    'max-running': 5,
+    'max-waiting': 5,
+    'keep-results': 5,
+    'keep-failed': 5,
+    'async-timeout': 5,
+    'on-success': 5,
+    'on-failure': 5,
+    'schedule.': 5,
+    sticky: 6,
+    processes: 6,
+    'release-timeout': 6,
+    runtime: 6,
+    'health-path': 6,
+    'start-timeout': 6,
+    disk: 6,
+  },
+  trigger: { methods: 5, host: 5, 'share-host': 6, 'default-host': 6, 'redirect-www': 6 },
+}
+
+type Field = keyof (App & AppPatch & Fn & FnPatch & Trigger & TriggerPatch)
+
+/** A new field of an object or a patch does not compile until it has a version here. */
+const fieldVersions: Readonly<Record<Field, number>> = {
+  id: 1,
+  name: 1,
+  appId: 1,
+  fnId: 1,
+  type: 1,
+  source: 1,
+  image: 1,
+  memoryMb: 1,
+  timeoutS: 1,
+  idleTimeoutS: 1,
+  config: 1,
+  annotations: 1,
+  syslogUrl: 1,
+  shape: 1,
+  createdMs: 1,
+  updatedMs: 1,
+  emptyConfig: 4,
+}
+
+const fieldNames: Partial<Record<Field, string>> = { emptyConfig: 'empty config values' }
+
+const commandNames: Partial<Record<Command['type'], string>> = {
+  batch: 'several changes in one step',
+  'fn.deploy': 'function versions',
+  'fn.traffic': 'function versions',
+  'secrets.update': 'secrets',
+  'redis.enable': 'Redis',
+  'certificate.set': 'ACME certificates',
+}
+
+/** An app, function or trigger that a command writes: all of it, or a patch and the old object. */
+interface Write {
+  readonly kind: ObjectKind
+  readonly fields: WrittenFields
+  readonly old: WrittenFields | undefined
+}
+
+type WrittenFields = Partial<
+  Pick<App & Fn & Trigger, 'annotations' | 'source' | 'syslogUrl' | 'image'>
+>
+type Objects = Pick<Reads, ObjectKind>
+
+/** Unchanged values do not count, because Fn's tools send back what they read. */
+export function featuresOf(command: Command, objects: Objects): Feature[] {
+  const name = commandNames[command.type] ?? `the command ${command.type}`
+  return [
+    { name, since: versionOfKind(command.type) },
+    ...writesOf(command, objects).flatMap(featuresOfWrite),
+  ]
+}
+
+/** The images that the command gives to functions. */
+export function newImagesOf(command: Command, objects: Objects): string[] {
+  return writesOf(command, objects).flatMap(write => changedValue(write, 'image') ?? [])
+}
+
+function writesOf(command: Command, objects: Objects): Write[] {
+  switch (command.type) {
+    case 'batch':
+      return command.commands.flatMap(one => writesOf(one, objects))
+    case 'app.create':
+      return [{ kind: 'app', fields: command.app, old: undefined }]
+    case 'fn.create':
+      return [{ kind: 'fn', fields: command.fn, old: undefined }]
+    case 'trigger.create':
+      return [{ kind: 'trigger', fields: command.trigger, old: undefined }]
+    case 'app.update':
+      return [{ kind: 'app', fields: command.patch, old: objects.app(command.id) }]
+    case 'fn.update':
+    case 'fn.deploy':
+      return [{ kind: 'fn', fields: command.patch, old: objects.fn(command.id) }]
+    case 'trigger.update':
+      return [{ kind: 'trigger', fields: command.patch, old: objects.trigger(command.id) }]
+    default:
+      return []
+  }
+}
+
+function featuresOfWrite(write: Write): Feature[] {
+  const { kind, fields, old } = write
+  const features = (Object.keys(fields) as Field[]).map(field => ({
+    name: fieldNames[field] ?? `the field ${field}`,
+    since: fieldVersions[field] ?? ownCommandVersion,
+  }))
+  const source = changedValue(write, 'source')
+  if (source !== undefined && patternOf(source) !== undefined) {
+    features.push({ name: `the path pattern ${source}`, since: 5 })
+  }
+  const hosts = fields.annotations?.[hostSetting] ?? ''
+  if (/^(\[|"\*)/.test(hosts) && hosts !== old?.annotations?.[hostSetting]) {
+    features.push({ name: 'several host names, or a wildcard', since: 6 })
+  }
+  if (changedValue(write, 'syslogUrl')?.includes('?format=')) {
+    features.push({ name: 'a format in syslog_url', since: 5 })
+  }
+  return [...features, ...settingFeatures(kind, fields.annotations ?? {}, old?.annotations ?? {})]
+}
+
+function changedValue({ fields, old }: Write, field: 'source' | 'syslogUrl' | 'image') {
+  return fields[field] === old?.[field] ? undefined : fields[field]
+}
+
+function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotations): Feature[] {
+  const versions = new Map(Object.entries(settingVersions[kind]))
+  const isRemoval = (text: string) => text === '""' || text === 'null'
+  return Object.entries(written)
+    .filter(([key, text]) => key.startsWith(settingPrefix) && !isRemoval(text) && old[key] !== text)
+    .map(([key, text]) => {
+      const isSchedule = key.startsWith(schedulePrefix)
+      const setting = (isSchedule ? schedulePrefix : key).slice(settingPrefix.length)
+      const valueVersion = versions.get(`${setting}=${text}`)
+      if (valueVersion !== undefined)
+        return { name: `the setting ${key}=${text}`, since: valueVersion }
+      const name = isSchedule ? 'schedules' : `the setting ${key}`
+      return { name, since: versions.get(setting) ?? ownCommandVersion }
+    })
+}

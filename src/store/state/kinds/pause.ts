@@ -1,0 +1,33 @@
+/** Whether queued calls and schedules are paused in the whole cluster, as after some restores. */
+import { done, type Rules } from '../kind.ts'
+import type { Rows, Tx } from '../rows.ts'
+
+const since = 6
+
+const tables = `
+CREATE TABLE IF NOT EXISTS queue_pause (id INTEGER PRIMARY KEY CHECK (id = 1)) STRICT;`
+
+const rules: Rules<{ readonly type: 'queue.resume' }> = {
+  'queue.resume': {
+    since,
+    shape: {},
+    apply: tx => {
+      setQueuePaused(tx, false)
+      return done([{ kind: 'table', id: 'queue_pause' }])
+    },
+  },
+}
+
+const queries = (rows: Rows) => ({
+  isQueuePaused: () => rows.get('SELECT 1 FROM queue_pause') !== undefined,
+})
+
+export const pause = { tables, rules, queries }
+
+export function setQueuePaused(tx: Tx, isPaused: boolean): void {
+  tx.run('DELETE FROM queue_pause')
+  if (!isPaused) return
+  tx.run('INSERT INTO queue_pause VALUES (1)')
+  // An older fnd would ignore the pause; this keeps it from opening the data, and from joining.
+  tx.run('UPDATE meta SET cluster_version = max(cluster_version, ?)', since)
+}

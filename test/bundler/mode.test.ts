@@ -1,0 +1,195 @@
+import { afterAll, expect, test } from 'bun:test'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
+import { buildSteps } from '../../src/cli/deploy/build.ts'
+
+type Files = Readonly<Record<string, string>>
+
+const root = mkdtempSync(join(tmpdir(), 'fnd-mode-'))
+afterAll(() => rmSync(root, { recursive: true }))
+
+function tree(files: Files): string {
+  const dir = mkdtempSync(join(root, 'tree-'))
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(dir, name)), { recursive: true })
+    writeFileSync(join(dir, name), text)
+  }
+  return dir
+}
+
+const pkg = (fields: object) => ({ 'package.json': JSON.stringify(fields) })
+const starts = (start: string, more = {}) => pkg({ scripts: { start }, ...more })
+const bundle = (files: Files, options: CodeOptions = {}) => buildBundleContent(tree(files), options)
+const modeOf = async (files: Files, options?: CodeOptions) =>
+  (await bundle(files, options)).notes?.[0]
+
+const server = { 'index.js': 'require("http").createServer().listen(3000)' }
+const handler = { 'index.js': 'export default () => 1' }
+const exported = (rest: string) => ({ 'index.js': `module.exports = app\n${rest}` })
+const nuxt = pkg({ dependencies: { nuxt: '4' } })
+
+test.each<[string, Files, string]>([
+  ['a server', { ...starts('node index.js'), ...server }, '(start script): node index.js'],
+  ["a package's command", starts('next start'), '(start script): next start'],
+  ['a command that loads a module', { ...starts('probot run ./index.js'), ...handler }, 'probot'],
+  ['an app that listens', { ...starts('node index.js'), ...exported('app.listen(1)') }, 'node'],
+  [
+    'an app that listens except in tests',
+    { ...starts('node .'), ...exported("if (process.env.NODE_ENV !== 'test') app.listen(1)") },
+    'node .',
+  ],
+  [
+    'an app that listens in another file',
+    { ...starts('node index.js'), ...exported('require("./a")'), 'a.js': 'app.listen(1)' },
+    'node',
+  ],
+  ['a build in the script', { ...starts('tsc && node dist/a.js'), ...server }, 'tsc && node'],
+  ['prestart', pkg({ scripts: { prestart: 'a', start: 'b' } }), ': a && b'],
+  ['a Procfile', { ...starts('a'), Procfile: '# web: c\r\nweb: b -x\r\n' }, '(Procfile): b -x'],
+  ['only a worker', { Procfile: 'worker: node index.js', 'index.js': '' }, 'no web process'],
+  ['a worker that is the script', { ...starts('a'), Procfile: 'bot: npm start' }, 'no web process'],
+  ['a preset', { ...nuxt, '.output/server/index.mjs': '' }, '(Nuxt preset): node .output/server/'],
+])('%s is a web service', async (_, files, text) => {
+  const mode = await modeOf(files)
+  expect(mode).toStartWith('mode: web service ')
+  expect(mode).toContain(text)
+})
+
+test.each<[string, Files]>([
+  ['no start command', server],
+  ['no start command', { ...nuxt, ...handler }],
+  ['no start command', { Procfile: 'worker: ./other', ...handler }],
+  ['index.js is a Worker', { ...starts('vite'), 'wrangler.toml': 'main="index.js"', ...handler }],
+  ['the start command runs the tool wrangler', { ...starts('npx wrangler dev'), ...handler }],
+  ['index.js is a handler', { ...starts('bun run index.js'), ...handler }],
+  [
+    'index.js is a handler',
+    { ...starts('node a.js', { main: 'index.js' }), 'a.js': '', ...handler },
+  ],
+  [
+    'index.js is a handler',
+    { ...starts('node index.js'), ...exported('if (!process.env.VERCEL) {\n  app.listen(1)\n}') },
+  ],
+  [
+    'the start command needs dist/a.js, which does not exist',
+    { ...starts('node dist/a.js'), ...server },
+  ],
+  [
+    'the start command needs nodemon, which the project has not installed',
+    { ...starts('nodemon index.js'), ...server },
+  ],
+])('a directory stays a function: %s', async (reason, files) => {
+  expect(await modeOf(files)).toBe(`mode: function (${reason})`)
+})
+
+test('what can be a function stays one while a node is too old, unless forced', async () => {
+  const files = { ...starts('node index.js'), ...server }
+  const hasServices = async () => false
+  expect(await modeOf(files, { hasServices })).toContain('function (a node is too old')
+  expect(await modeOf(files, { hasServices, mode: 'service' })).toContain('mode: web service')
+})
+
+test("a service brings a parent's packages that it uses without declaring them", async () => {
+  const dir = tree({
+    'node_modules/lib/index.js': '',
+    'api/package.json': '{ "scripts": { "start": "node index.js" } }',
+    'api/index.js': `require('lib'); ${server['index.js']}`,
+  })
+  const { files } = await buildBundleContent(join(dir, 'api'), {})
+  expect(files.map(file => file.path)).toContain('app/node_modules/lib/index.js')
+})
+
+test('a function says what it ignores', async () => {
+  const files = { ...server, Procfile: 'web: node dist/a.js\nrelease: b\noops', '.fndignore': '' }
+  const { notes = [] } = await bundle(files)
+  expect(notes[1]).toContain('Procfile:3: write')
+  expect(notes[2]).toStartWith("a function ignores the Procfile's release and .fndignore;")
+})
+
+test('flags force either mode', async () => {
+  const files = { ...starts('node index.js'), ...server }
+  expect(await modeOf(files, { mode: 'function' })).toBe('mode: function (as requested)')
+  expect(await modeOf(files, { entry: 'index.js' })).toBe('mode: function (as requested)')
+  expect(await modeOf({ ...files, ...handler }, { mode: 'service' })).toContain('web service')
+  expect(await modeOf({ Procfile: 'web: a' }, { start: 'b' })).toEndWith('command): b')
+})
+
+test.each<[string, Files, CodeOptions]>([
+  ['needs a start command', server, { mode: 'service' }],
+  ['both a web service and a function', server, { start: 'a', exec: true }],
+  ['Procfile:3: write "type: command"', { Procfile: 'web: a\n\nrelease migrate' }, {}],
+  ['Procfile:2: the type web appears twice', { Procfile: 'web: a\nweb: b' }, {}],
+  ['Release would run as a worker', { Procfile: 'web: a\nRelease: migrate' }, {}],
+  ['the start command is empty', server, { start: ' ' }],
+  ['this Nuxt project has no .output/server/index.mjs', nuxt, {}],
+  ['--override entry: no such field', handler, { override: { entry: 'a' } }],
+  ['--override takes: invalid value "a"', handler, { override: { takes: 'a' } }],
+  ['do not apply to a web service', server, { start: 'a', override: { main: true } }],
+])('refused: %s', async (message, files, options) => {
+  await expect(bundle(files, options)).rejects.toThrow(message)
+})
+
+test("a service's manifest has the Procfile's types, and what package.json says", async () => {
+  const { manifest } = await bundle({
+    ...starts('serve', { name: 'shop', engines: { node: '>=20' } }),
+    Procfile: 'release: migrate\nworker: work',
+  })
+  expect(manifest).toEqual({
+    version: 1,
+    kind: 'service',
+    cwd: 'app',
+    processes: { web: 'serve', release: 'migrate', worker: 'work' },
+    engines: { node: '>=20' },
+    env: { npm_package_name: 'shop' },
+  })
+})
+
+test('a private key is deployed only if the config names it', async () => {
+  const key = '-----BEGIN PRIVATE KEY-----'
+  const options = { start: 'a', config: { KEY_PATH: './a.pem' } }
+  const { files, notes } = await bundle({ 'a.pem': key, 'b.pem': key }, options)
+  expect(files.map(file => file.path)).toEqual(['app/a.pem'])
+  expect(notes?.slice(1)).toEqual([
+    'left out (private key): b.pem',
+    'deployed because the config names it: a.pem',
+  ])
+})
+
+test('flags override what is inferred for a function', async () => {
+  const dir = tree({
+    'other.js': 'require("sniff"); module.exports = () => Deno.cwd()',
+    'node_modules/sniff/index.js': 'typeof self !== "undefined" && self.document === undefined',
+    'data/a.txt': '',
+  })
+  const summary = async (options: CodeOptions) => {
+    const { manifest, files } = await buildBundleContent(dir, { entry: 'other.js', ...options })
+    const isPatched = files.some(file => file.content instanceof Uint8Array)
+    const hasData = files.some(file => file.path === 'data/a.txt')
+    return [Reflect.get(manifest, 'deno'), Reflect.get(manifest, 'takes'), isPatched, hasData]
+  }
+  expect(await summary({})).toEqual([true, undefined, true, true])
+  const override = { deno: false, takes: 'request' }
+  const options = { override, patch: false, exclude: [join(dir, 'data')] }
+  expect(await summary(options)).toEqual([undefined, 'request', false, false])
+})
+
+test.each([
+  ['package-lock.json', 'npm ci'],
+  ['pnpm-lock.yaml', 'pnpm install'],
+  ['yarn.lock', 'yarn install'],
+  ['bun.lock', 'bun install'],
+  ['no-lock', 'npm install'],
+])('with %s, --build runs %s at the root of the workspace', (lock, install) => {
+  const dir = tree({
+    [lock]: '',
+    ...pkg({ workspaces: ['web'] }),
+    'web/package.json': '{ "scripts": { "build": "a" } }',
+  })
+  const steps = buildSteps(join(dir, 'web'))
+  expect(steps.map(step => [step.command.slice(0, 2).join(' '), step.dir])).toEqual([
+    [install, dir],
+    [install.replace(/ .*/, ' run'), join(dir, 'web')],
+  ])
+})

@@ -1,0 +1,45 @@
+/** Sets up a listener and a child process that connects to it, to test which are trusted. */
+
+import { afterEach } from 'bun:test'
+import {
+  isTrustedLocalProcess,
+  type SocketEndpoints,
+} from '../../../src/cluster/join/local-process.ts'
+import { until } from '../../until.ts'
+
+const stops: (() => void)[] = []
+
+afterEach(() => {
+  for (const stop of stops.splice(0)) stop()
+})
+
+/** Starts a listener that records the endpoints of each connection. */
+function listen(hostname: string) {
+  const seen: SocketEndpoints[] = []
+  const listener = Bun.listen({
+    hostname,
+    port: 0,
+    socket: {
+      open: socket => {
+        const { remoteAddress, remotePort, localAddress, localPort } = socket
+        seen.push({ remoteAddress, remotePort, localAddress, localPort })
+      },
+      data: () => undefined,
+    },
+  })
+  stops.push(() => listener.stop(true))
+  return { port: listener.port, seen }
+}
+
+export async function isClientTrusted(
+  hostname: string,
+  target: string,
+  wrapper: readonly string[],
+) {
+  const { port, seen } = listen(hostname)
+  const script = `exec 3<>/dev/tcp/${target}/${port}; sleep 60`
+  const child = Bun.spawn([...wrapper, 'bash', '-c', script], { stdio: ['ignore', 'ignore', 2] })
+  stops.push(() => child.kill())
+  await until(() => seen.length === 1, 'the child has connected')
+  return await isTrustedLocalProcess(seen[0] as SocketEndpoints)
+}

@@ -1,0 +1,243 @@
+/**
+ * Every function setting behaves alike as a flag, a YAML field and an API field, and the reference
+ * page is current. FND_UPDATE_DOCS=1 regenerates the tables of docs/function-settings.md.
+ */
+import { afterAll, describe, expect, test } from 'bun:test'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Command } from 'commander'
+import { type FnInput, newApp, newFn } from '../../src/api/objects/validate.ts'
+import { addFnOptions, fnFieldsFrom } from '../../src/cli/function-options.ts'
+import { readDocument } from '../../src/cli/project/document.ts'
+import { funcFile } from '../../src/cli/project/format.ts'
+import { fnRequest } from '../../src/cli/project/request.ts'
+import { specOf } from '../../src/exec/spec.ts'
+import {
+  annotationKeyOf,
+  fieldNameOf,
+  flagSettings,
+  functionSettings,
+  isApiField,
+  type Setting,
+} from '../../src/model/function-settings.ts'
+import type { Fn } from '../../src/model/objects.ts'
+import { policyOf } from '../../src/model/retry-policy.ts'
+import { fnSettings } from '../../src/model/settings.ts'
+
+const dir = mkdtempSync(join(tmpdir(), 'fnd-settings-'))
+afterAll(() => rmSync(dir, { recursive: true }))
+
+const stamp = { id: 'id', nowMs: 0 }
+
+function create(input: FnInput): Fn {
+  return newFn({ ...input, name: 'pay', app_id: 'app', image: 'pay:1' }, stamp)
+}
+
+function viaApi(setting: Setting, value: unknown): Fn {
+  if (isApiField(setting)) return create({ [fieldNameOf(setting)]: value })
+  return create({ annotations: { [annotationKeyOf(setting)]: value } })
+}
+
+function fieldsOfFlags(...args: string[]) {
+  const command = addFnOptions(new Command().exitOverride().configureOutput({ writeErr() {} }))
+  return fnFieldsFrom(command.parse(args, { from: 'user' }).opts())
+}
+
+function viaFlag({ name, type }: Setting, text: string): Fn {
+  const switches: Record<string, string> = { true: `--${name}`, false: `--no-${name}` }
+  const asSwitch = type.placeholder === undefined ? switches[text] : undefined
+  return create(fieldsOfFlags(asSwitch ?? `--${name}=${text}`))
+}
+
+function viaYaml(setting: Setting, text: string): Fn {
+  const file = join(dir, 'func.yaml')
+  writeFileSync(file, `${fieldNameOf(setting)}: ${text}\n`)
+  const fields = readDocument(file, funcFile, warning => expect.unreachable(warning))
+  return create(fnRequest({ name: 'pay', file, dir, fields }, {}, {}))
+}
+
+function specOfFn(fn: Fn) {
+  const defaults = { concurrency: 1, pauseAfterMs: 50 }
+  return specOf(newApp({ name: 'shop' }, stamp), fn, fnSettings(fn.annotations), defaults)
+}
+
+/** A text and the value that is stored for it. */
+type Sample = readonly [text: string, stored: unknown]
+
+interface Samples {
+  /** The first one differs from the default. */
+  readonly valid: readonly Sample[]
+  readonly invalid: readonly Sample[]
+}
+
+const numbers = (...values: number[]) => values.map((value): Sample => [String(value), value])
+const texts = (...values: string[]) => values.map((value): Sample => [value, value])
+const counts = (min: number, max: number): Samples => ({
+  valid: numbers(max, min),
+  invalid: [...numbers(min - 1, max + 1, 1.5), ...texts('many')],
+})
+const durations = (max: string): Samples => ({
+  valid: texts(max, '1h30m', '90', '1500ms'),
+  invalid: texts(`${max}1s`, '-1s', 'soon'),
+})
+const words = (...valid: string[]): Samples => ({ valid: texts(...valid), invalid: texts('x y') })
+
+// Older nodes read the stored values, so these must not change.
+const samples: Readonly<Record<string, Samples>> = {
+  memory: {
+    valid: [...numbers(8192, 1), ['256MiB', 256], ['1GiB', 1024]],
+    invalid: [...numbers(-1, 8193), ['9GiB', 9216], ['512KiB', 0.5]],
+  },
+  timeout: {
+    valid: [...numbers(300, 1), ['1m30s', 90]],
+    invalid: [...numbers(-1, 301), ['1h', 3600], ['1500ms', 1.5]],
+  },
+  'idle-timeout': {
+    valid: [...numbers(3600, 1), ['0h30m', 1800]],
+    invalid: [...numbers(-1, 3601), ['1h30m', 5400]],
+  },
+  concurrency: counts(1, 1000),
+  'min-instances': counts(0, 1000),
+  'max-instances': counts(1, 1000),
+  sticky: { valid: [['true', true]], invalid: texts('maybe') },
+  network: words('none', 'host'),
+  format: words('cloudevent', 'http-stream', 'http', 'json', 'default'),
+  dialect: words('iron', 'fn'),
+  pull: words('always', 'missing', 'never'),
+  'pause-after-ms': {
+    valid: [...numbers(3_600_000, 0, -1), ['1m30s', 90_000]],
+    invalid: [...numbers(-2, 3_600_001), ['1h30m', 5_400_000]],
+  },
+  runtime: words('node', 'embedded'),
+  'health-path': words('/healthz', '/'),
+  'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
+  disk: { valid: [...numbers(2 ** 20, 1), ['2GiB', 2048]], invalid: numbers(-1, 2 ** 20 + 1) },
+  processes: {
+    valid: texts('worker=3,clock=0', 'a=1000'),
+    invalid: texts('web=2', 'a=1001', 'a=-1', 'worker'),
+  },
+  'release-timeout': { valid: [...numbers(86_400, 1), ['1h', 3600]], invalid: numbers(-1, 86_401) },
+  async: {
+    valid: [
+      ['true', true],
+      ['false', false],
+    ],
+    invalid: texts('maybe'),
+  },
+  attempts: counts(1, 100),
+  'retry-delay': durations('1d'),
+  'max-retry-delay': durations('1d'),
+  'max-running': counts(1, 1000),
+  'max-waiting': counts(1, 1_000_000_000),
+  'async-timeout': durations('6h'),
+  'keep-results': durations('365d'),
+  'keep-failed': durations('365d'),
+  'on-success': words('mail', 'shop/mail', 'https://example.com/done'),
+  'on-failure': words('mail', 'shop/mail', 'https://example.com/failed'),
+}
+
+test('every setting with a flag has samples', () => {
+  expect(Object.keys(samples)).toEqual(flagSettings.map(({ name }) => name))
+})
+
+for (const setting of flagSettings) {
+  const { valid = [], invalid = [] } = samples[setting.name] ?? {}
+
+  describe(setting.name, () => {
+    test.each(valid.map(sample => [...sample]))('%s is stored alike', (text, stored) => {
+      const fn = viaApi(setting, stored)
+      expect(fn).not.toEqual(create({}))
+      expect(viaFlag(setting, String(text))).toEqual(fn)
+      expect(viaYaml(setting, String(text))).toEqual(fn)
+    })
+
+    test.each(invalid.map(sample => [...sample]))('%s is refused alike', (text, stored) => {
+      const name = new RegExp(setting.name.replaceAll('-', '[-_]'))
+      expect(() => viaApi(setting, stored)).toThrow(name)
+      expect(() => viaFlag(setting, String(text))).toThrow(name)
+      // Fn's files name any language there.
+      if (setting.name === 'runtime') expect(viaYaml(setting, String(text))).toEqual(create({}))
+      else expect(() => viaYaml(setting, String(text))).toThrow(name)
+    })
+
+    test(`a change ${setting.restarts ? 'replaces' : 'keeps'} the instances`, () => {
+      const changed = specOfFn(viaApi(setting, valid[0]?.[1]))
+      expect(changed.key !== specOfFn(create({})).key).toBe(setting.restarts)
+    })
+  })
+}
+
+test('a function without settings gets the defaults', () => {
+  expect(fieldsOfFlags()).toEqual({})
+  expect(specOfFn(create({}))).toMatchObject({
+    memoryMb: 128,
+    timeoutMs: 30_000,
+    idleTimeoutMs: 30_000,
+    concurrency: 1,
+    instancesMin: 0,
+    instancesMax: 10_000,
+    network: 'host',
+    format: 'http-stream',
+    dialect: 'fn',
+    pull: 'missing',
+    pauseAfterMs: 50,
+  })
+  expect(policyOf({})).toMatchObject({
+    attempts: 3,
+    retryDelayMs: 1000,
+    retryDelayMsMax: 600_000,
+    runningMax: 100,
+    waitingMax: 1_000_000,
+    keepResultsMs: 86_400_000,
+    keepFailedMs: 14 * 86_400_000,
+    timeoutMs: undefined,
+  })
+  expect(policyOf({ 'fnd.io/retry-delay': '"1h"' }).retryDelayMsMax).toBe(3_600_000)
+})
+
+test('an empty flag removes its annotation, and a limit of 0 is refused', () => {
+  expect(fieldsOfFlags('--on-success=', '--max-instances=')).toEqual({
+    annotations: { 'fnd.io/on-success': '', 'fnd.io/max-instances': '' },
+  })
+  expect(() => fieldsOfFlags('--memory=0')).toThrow('The minimum is 1')
+})
+
+test("YAML accepts what Fn's and IronFunctions' tools wrote", () => {
+  const { limits, instance } = functionSettings
+  expect(viaYaml(limits.timeoutS, '90000000000').timeoutS).toBe(90)
+  expect(viaYaml(limits.memoryMb, '0')).toEqual(create({}))
+  expect(viaYaml(instance.format, '""')).toEqual(create({}))
+})
+
+function tableOf(settings: readonly Setting[]): string {
+  const rows = settings.map(setting => {
+    const { name, type, help, note = '', restarts } = setting
+    const field = `\`${fieldNameOf(setting)}\``
+    return [
+      setting.isAnnotationOnly ? '' : `\`--${name}\`, ${field}`,
+      isApiField(setting) ? field : `\`${annotationKeyOf(setting)}\``,
+      type.range,
+      setting.default === undefined ? (setting.defaultText ?? 'none') : `\`${setting.default}\``,
+      restarts ? 'yes' : 'no',
+      `${help.charAt(0).toUpperCase()}${help.slice(1)}. ${note}`.trim(),
+    ]
+  })
+  const head = ['flag, YAML field', 'API', 'values', 'default', 'restarts', 'meaning']
+  const firstColumn = settings.every(setting => setting.isAnnotationOnly) ? 1 : 0
+  return [head, head.map(() => '---'), ...rows]
+    .map(cells => `| ${cells.slice(firstColumn).join(' | ')} |\n`)
+    .join('')
+}
+
+test('docs/function-settings.md matches the settings table', () => {
+  const path = join(import.meta.dir, '../../docs/function-settings.md')
+  let page = readFileSync(path, 'utf8')
+  for (const [name, section] of Object.entries(functionSettings)) {
+    const region = new RegExp(`(?<=<!-- generated: ${name} -->\n).*?(?=<!-- end -->)`, 's')
+    expect(page).toMatch(region)
+    page = page.replace(region, () => `\n${tableOf(Object.values(section))}\n`)
+  }
+  if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(path, page)
+  expect(readFileSync(path, 'utf8')).toBe(page)
+})

@@ -1,0 +1,255 @@
+/**
+ * Simulates Redis clients on all nodes. Checks that counters, pops and WATCH are linearizable, that
+ * time and expiry never go back, and that a client is disconnected only where that is unavoidable.
+ */
+import type { SessionState } from '../../src/redis/replication/sessions.ts'
+import type { Bytes, Request } from '../../src/redis/types.ts'
+import { forEachEffect } from '../../src/store/redis/entry.ts'
+import type { Cluster } from './cluster.ts'
+import { noFaults } from './net.ts'
+import type { SimNode } from './node.ts'
+import type { Prng } from './prng.ts'
+import { redisApp, type SimRedis } from './redis.ts'
+import { checkRedisHistory, type RedisInput, type RedisOperation } from './redis-history.ts'
+
+const clientCount = 5
+/** A node gives up after 10 s by its own clock, which may be fast. */
+const giveUpMsMin = 7000
+/** Errors after which a command is known to have had no effect. */
+const refusal = /^-(CLUSTERDOWN|OOM|EXECABORT.*OOM|ERR the command stopped the executor)/
+
+/** Yields requests, and receives their replies; undefined if the connection was closed. */
+type Script = Generator<Request[], void, Bytes[] | undefined>
+
+type Step = readonly [RedisInput, Request]
+
+interface Connection {
+  readonly redis: SimRedis
+  readonly session: SessionState
+}
+
+function command(...args: (string | number)[]): Request {
+  return { command: args.map(String) }
+}
+
+/** The numbers and strings in a reply, in order. */
+function valuesOf(reply: Bytes): string[] {
+  return reply.split('\r\n').flatMap(line => (/^[*$]|^$/.test(line) ? [] : line.replace(/^:/, '')))
+}
+
+export class RedisLoad {
+  isOver = false
+  readonly #cluster: Cluster
+  readonly #prng: Prng
+  readonly #history: RedisOperation[] = []
+  /** Keys that were set once, with a deadline, and whether a client has seen them expired. */
+  readonly #expiring: { readonly key: string; isExpired: boolean }[] = []
+  /** The time that each transaction saw, by the value that it gave a counter. */
+  readonly #times: [order: number, timeUs: number][] = []
+  #running = 0
+  #quietUntilMs = 0
+  #count = 0
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster
+    this.#prng = cluster.world.prng.fork()
+    for (let count = 0; count < clientCount; count++) this.#think()
+    cluster.world.after(this.#prng.real() * cluster.options.faultsMs, () => this.#strandLeader())
+  }
+
+  /**
+   * Cuts off the leader and slows its clock, so that it still leads when its successor has written.
+   * Other clients wait meanwhile, since a pending write would hold back the stale read anyway.
+   */
+  #strandLeader(): void {
+    const { world, net, leader, up, electionMs } = this.#cluster
+    const [stale, fresh] = [leader?.redis, up.find(node => node !== leader)?.redis]
+    if (leader === undefined || stale === undefined || fresh === undefined) return
+    this.#quietUntilMs = world.nowMs + 10 * electionMs
+    world.after(2 * electionMs, () => {
+      if (net.options === noFaults) return
+      world.count('fault: leader stranded')
+      leader.clock.rate = 0.05
+      for (const { id } of up) {
+        net.cut(id, leader.id)
+        net.cut(leader.id, id)
+      }
+      const once = (kind: 'incr' | 'get') => this.#once([{ kind, key: 'n' }, command(kind, 'n')])
+      this.#run(fresh, once('incr'), () => this.#run(stale, once('get'), () => undefined))
+      world.after(8 * electionMs, () => {
+        leader.clock.rate = 1
+        net.repair()
+      })
+    })
+  }
+
+  get obstacle(): string | undefined {
+    return this.#running === 0 ? undefined : `${this.#running} Redis clients without an answer`
+  }
+
+  #think(): void {
+    const { world, options, electionMs } = this.#cluster
+    // A follower that accepts one entry at a time must keep up.
+    world.after(this.#prng.exponential(Math.max(options.load.thinkMs, electionMs / 3)), () => {
+      if (this.isOver) return
+      const redis = this.#prng.pick([undefined, ...this.#cluster.up])?.redis
+      if (redis?.replica === undefined || world.nowMs < this.#quietUntilMs) return this.#think()
+      const scripts = [
+        () => this.#pipeline(),
+        () => this.#pipeline(),
+        () => this.#swap(),
+        () => this.#expire(),
+        () => this.#transaction(redis),
+      ]
+      this.#run(redis, (this.#prng.pick(scripts) ?? (() => this.#swap()))(), () => this.#think())
+    })
+  }
+
+  #run(redis: SimRedis, script: Script, done: () => void): void {
+    const session = redis.replica?.sessions.open(redisApp)
+    if (session === undefined) return done()
+    this.#running += 1
+    const step = (replies: Bytes[] | undefined, isFirst = false) => {
+      const { value } = script.next(replies)
+      if (value !== undefined && (isFirst || replies !== undefined)) {
+        return this.#send({ redis, session }, value, step)
+      }
+      redis.process.dispatch(() => redis.replica?.sessions.leave(session))
+      this.#running -= 1
+      done()
+    }
+    step(undefined, true)
+  }
+
+  #send({ redis, session }: Connection, requests: Request[], done: (replies?: Bytes[]) => void) {
+    const { world, electionMs } = this.#cluster
+    const { process, installs } = redis
+    const sentMs = world.nowMs
+    let isDone = false
+    const finish = (replies?: Bytes[]) => {
+      isDone = true
+      const error = replies?.find(reply => reply.startsWith('-') && !refusal.test(reply))
+      if (error !== undefined) world.fail(`a Redis client got ${error}`)
+      const isExcused =
+        process.isOver || redis.installs > installs || world.nowMs - sentMs > giveUpMsMin
+      if (replies === undefined && !isExcused) world.fail('a Redis connection was closed')
+      world.count(`redis: ${replies === undefined ? 'outcome unknown' : 'answered'}`)
+      world.after(0, () => done(replies))
+    }
+    const watch = () => {
+      if (isDone) return
+      if (process.isOver) finish()
+      else world.after(electionMs, watch)
+    }
+    world.after(electionMs, watch)
+    process.dispatch(() => redis.replica?.sessions.execute(session, requests, 2, finish))
+  }
+
+  /** Sends the requests at once, and records them. Returns the last value of each reply. */
+  *#record(steps: readonly Step[]) {
+    const { world } = this.#cluster
+    const invokedAt = world.moment()
+    const replies: Bytes[] | undefined = yield steps.map(([, request]) => request)
+    const returnedAt = world.moment()
+    return steps.map(([input], at) => {
+      const reply = replies?.[at]
+      if (reply !== undefined && refusal.test(reply)) return undefined
+      const value = reply === undefined ? undefined : (valuesOf(reply).at(-1) ?? null)
+      if (input.kind === 'swap') world.count(`redis: EXEC ${value === null ? 'aborted' : 'ran'}`)
+      if (input.kind === 'swap' && value === null) return undefined
+      const output = input.kind === 'pop' || value === undefined ? value : Number(value)
+      this.#history.push({ input, output, invokedAt, returnedAt })
+      return output
+    })
+  }
+
+  *#once(step: Step): Script {
+    yield* this.#record([step])
+  }
+
+  *#pipeline(): Script {
+    const step = (): Step => {
+      const element = `e${++this.#count}`
+      const timeout = ((1 + this.#prng.below(3 * this.#cluster.electionMs)) / 1000).toFixed(3)
+      return this.#prng.pick<Step>([
+        [{ kind: 'incr', key: 'n' }, command('INCR', 'n')],
+        [{ kind: 'get', key: 'n' }, command('GET', 'n')],
+        [{ kind: 'get', key: 'n' }, command('GET', 'n')],
+        [{ kind: 'push', key: 'l', element }, command('RPUSH', 'l', element)],
+        [{ kind: 'pop', key: 'l' }, command('LPOP', 'l')],
+        [{ kind: 'pop', key: 'l' }, command('BLPOP', 'l', timeout)],
+      ])
+    }
+    yield* this.#record(Array.from({ length: this.#prng.pick([1, 1, 3]) }, step))
+  }
+
+  *#swap(): Script {
+    const replies = yield [command('WATCH', 'n'), command('GET', 'n')]
+    if (replies === undefined || replies.some(reply => refusal.test(reply))) return
+    const read = Number(valuesOf(replies[1] ?? '')[0] ?? 0)
+    const transaction = [
+      ['SET', 'n', `${read + 1}`],
+      ['GET', 'n'],
+    ]
+    yield* this.#record([[{ kind: 'swap', key: 'n', read }, { transaction }]])
+  }
+
+  *#expire(): Script {
+    const { world, electionMs } = this.#cluster
+    const key = `t${++this.#count}`
+    const recent = this.#expiring.slice(-8)
+    const wereExpired = recent.map(({ isExpired }) => isExpired)
+    const replies = yield this.#prng.chance(0.5)
+      ? recent.map(each => command('GET', each.key))
+      : [command('SET', key, 'v', 'PX', 1 + this.#prng.below(5 * electionMs))]
+    if (replies?.[0] === '+OK\r\n') return void this.#expiring.push({ key, isExpired: false })
+    for (const [at, each] of recent.entries()) {
+      if (replies?.[at] === '$-1\r\n') each.isExpired = true
+      if (replies?.[at] === '$1\r\nv\r\n' && wereExpired[at]) world.fail(`${each.key} came back`)
+    }
+  }
+
+  *#transaction(redis: SimRedis): Script {
+    const message = `m${++this.#count}`
+    const transaction = [['INCR', 'order'], ['TIME'], ['PUBLISH', 'channel', message]]
+    const [reply] = (yield [{ transaction }]) ?? []
+    const count = redis.published.filter(each => each === message).length
+    const hasRun = reply !== undefined && !refusal.test(reply)
+    if (count !== Number(hasRun))
+      this.#cluster.world.fail(`${message} was published ${count} times`)
+    if (!hasRun) return
+    const [order = 0, seconds = 0, micros = 0] = valuesOf(reply).map(Number)
+    this.#times.push([order, seconds * 1e6 + micros])
+  }
+
+  /** Reads the counter and empties the list, once the faults are over. */
+  drain({ redis }: SimNode): void {
+    if (redis !== undefined) this.#run(redis, this.#drain(), () => undefined)
+  }
+
+  *#drain(): Script {
+    for (let popped: unknown; popped !== null; ) {
+      ;[, popped] = yield* this.#record([
+        [{ kind: 'get', key: 'n' }, command('GET', 'n')],
+        [{ kind: 'pop', key: 'l' }, command('LPOP', 'l')],
+      ])
+    }
+  }
+
+  verify(nodes: readonly SimNode[]): void {
+    const { world } = this.#cluster
+    const states = nodes.map(({ disk, redis }) => {
+      const rows = new Map<Bytes, Bytes | undefined>(disk.redis.rows)
+      forEachEffect(redis?.db.unwrittenEffects() ?? '', (key, value) => rows.set(key, value))
+      // The first row is the position of the last write, which differs between nodes.
+      const live = [...rows].filter(([key, value]) => key !== '\0' && value !== undefined)
+      return JSON.stringify([redis?.db.hash, live.sort()])
+    })
+    if (new Set(states).size > 1) world.fail('the nodes end with different Redis rows')
+    const times = this.#times.sort(([a], [b]) => a - b).map(([, timeUs]) => timeUs)
+    if (times.some((timeUs, at) => timeUs < (times[at - 1] ?? 0))) world.fail('time went back')
+    const violation = checkRedisHistory(this.#history, 200_000)
+    if (violation !== undefined && violation !== 'undecided') world.fail(violation)
+    world.count(`redis: history ${violation ?? 'linearizable'}`)
+  }
+}

@@ -1,0 +1,386 @@
+/** An fnd process on a simulated machine, and a cluster of them. */
+
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { binary } from '../../e2e/fnd.ts'
+import { isAlive } from '../../processes.ts'
+import { until } from '../../until.ts'
+import { type Machine, Machines, run } from './hosts.ts'
+
+/** The fields of `/fnd/v1/status` that these tests use. */
+export interface Status {
+  readonly node_id: number
+  readonly cluster_id: string
+  readonly role: string
+  readonly term: number
+  readonly applied_index: number
+  readonly state_hash: string
+  readonly cluster: {
+    readonly leader_id: number | null
+    readonly voters: readonly number[]
+    readonly learners: readonly number[]
+    readonly is_joint: boolean
+  }
+}
+
+export interface MemberResponse {
+  readonly status: number
+  /** fnd's error code, or `''`. */
+  readonly code: string
+  readonly headers: Headers
+  // biome-ignore lint/suspicious/noExplicitAny: objects of many shapes, read by each test
+  readonly body: any
+}
+
+export interface RequestOptions {
+  readonly body?: unknown
+  /** Sent unmodified, instead of `body`. */
+  readonly bytes?: Uint8Array<ArrayBuffer>
+  readonly headers?: Readonly<Record<string, string>>
+  readonly timeoutMs?: number
+}
+
+export interface CliResult {
+  readonly code: number
+  readonly stdout: string
+  readonly stderr: string
+}
+
+const httpPort = 8080
+export const peerPort = 8081
+
+export class Member {
+  readonly machine: Machine
+  readonly name: string
+  readonly #env: Readonly<Record<string, string>>
+  #process: Bun.Subprocess | undefined
+  #starts = 0
+  isPaused = false
+  wipes = 0
+
+  constructor(machine: Machine, env: Readonly<Record<string, string>>) {
+    this.machine = machine
+    this.name = `m${machine.index}`
+    this.#env = env
+  }
+
+  get url(): string {
+    return `http://${this.machine.address}:${httpPort}`
+  }
+
+  get peerAddress(): string {
+    return `${this.machine.address}:${peerPort}`
+  }
+
+  get dataDir(): string {
+    return join(this.machine.dir, 'data')
+  }
+
+  /** Read once, because it is the same on all nodes and never changes. */
+  get token(): string {
+    return readFileSync(this.machine.outside(join(this.dataDir, 'admin.token')), 'utf8').trim()
+  }
+
+  get isRunning(): boolean {
+    return this.#process !== undefined && isAlive(this.#process.pid)
+  }
+
+  get pid(): number {
+    if (this.#process === undefined) throw new Error(`${this.name} was not started`)
+    return this.#process.pid
+  }
+
+  get exited(): Promise<number> {
+    return this.#process?.exited ?? Promise.resolve(0)
+  }
+
+  get logPath(): string {
+    return `${this.machine.dir}-${this.#starts}.log`
+  }
+
+  get #variables(): Record<string, string> {
+    return {
+      HOME: this.machine.dir,
+      XDG_STATE_HOME: join(this.machine.dir, 'state'),
+      FND_DATA: this.dataDir,
+      FND_LISTEN: `0.0.0.0:${httpPort}`,
+      FND_ADVERTISE: this.machine.address,
+      FND_NAME: this.name,
+      FND_LOG_FORMAT: 'json',
+      FND_SPARE_WORKERS: '0',
+      DOCKER_HOST: 'none',
+      ...this.#env,
+    }
+  }
+
+  /** Returns without waiting for fnd to listen. */
+  spawn(flags: readonly string[] = []): void {
+    this.#starts += 1
+    this.#process = this.machine.spawn([binary, ...flags], this.#variables, this.logPath)
+    this.isPaused = false
+  }
+
+  /** Resolves when fnd responds, and rejects with its output if it exits first. */
+  async start(flags: readonly string[] = []): Promise<void> {
+    this.spawn(flags)
+    await until(async () => {
+      const response = await this.request('GET', '/healthz', { timeoutMs: 500 })
+      if (response !== undefined || this.isRunning) return response
+      throw new Error(`${this.name} exited:\n${this.logText()}`)
+    }, `${this.name} responds`)
+  }
+
+  logText(): string {
+    return existsSync(this.logPath) ? readFileSync(this.logPath, 'utf8') : ''
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    if (this.isRunning) this.#process?.kill(signal)
+    if (signal === 'SIGSTOP') this.isPaused = true
+    if (signal === 'SIGCONT') this.isPaused = false
+  }
+
+  async kill(): Promise<void> {
+    this.signal('SIGKILL')
+    await this.exited
+    this.isPaused = false
+  }
+
+  async stop(): Promise<number> {
+    this.signal('SIGTERM')
+    return this.exited
+  }
+
+  wipe(): void {
+    this.wipes += 1
+    run(this.machine.inside(['rm', '-rf', this.dataDir]))
+  }
+
+  /** Resolves to undefined if there was no response, for whatever reason. */
+  async request(
+    method: string,
+    path: string,
+    options: RequestOptions = {},
+  ): Promise<MemberResponse | undefined> {
+    const json: Record<string, string> =
+      options.body === undefined ? {} : { 'content-type': 'application/json' }
+    try {
+      const response = await fetch(this.url + path, {
+        method,
+        headers: { authorization: `Bearer ${tokens.get(this) ?? ''}`, ...json, ...options.headers },
+        body: options.body === undefined ? (options.bytes ?? null) : JSON.stringify(options.body),
+        signal: AbortSignal.timeout(options.timeoutMs ?? 10_000),
+      })
+      const text = await response.text()
+      const isJson = response.headers.get('content-type')?.includes('json') === true
+      const body = isJson && text !== '' ? JSON.parse(text) : text
+      const code = typeof body.code === 'string' ? body.code : ''
+      return { status: response.status, code, headers: response.headers, body }
+    } catch (cause) {
+      // Refused, reset, truncated or timed out: a client cannot distinguish them.
+      if (cause instanceof SyntaxError) throw cause
+      return undefined
+    }
+  }
+
+  /** Like `request`, but throws unless the request succeeds. */
+  // biome-ignore lint/suspicious/noExplicitAny: objects of many shapes, read by each test
+  async api(method: string, path: string, body?: unknown): Promise<any> {
+    const result = await this.request(method, path, body === undefined ? {} : { body })
+    if (result !== undefined && result.status < 300) return result.body
+    const detail = result === undefined ? 'no response' : JSON.stringify(result.body)
+    throw new Error(`${this.name}: ${method} ${path}: ${detail}`)
+  }
+
+  async status(timeoutMs = 1000): Promise<Status | undefined> {
+    const result = await this.request('GET', '/fnd/v1/status', { timeoutMs })
+    return result?.status === 200 ? (result.body as Status) : undefined
+  }
+
+  /** Runs an fnd command on this machine. */
+  async cli(...args: string[]): Promise<CliResult> {
+    const global = ['--url', `http://127.0.0.1:${httpPort}`, '--token', tokens.get(this) ?? '']
+    return this.run([...args, ...global])
+  }
+
+  /** Runs an fnd command that needs no server. */
+  async run(args: readonly string[]): Promise<CliResult> {
+    const child = Bun.spawn(this.machine.inside([binary, ...args]), {
+      env: { PATH: process.env.PATH ?? '', ...this.#variables },
+      cwd: this.machine.dir,
+      stdin: 'ignore',
+      stdout: 'pipe',
+      stderr: 'pipe',
+      timeout: 60_000,
+    })
+    const [code, stdout, stderr] = await Promise.all([
+      child.exited,
+      new Response(child.stdout).text(),
+      new Response(child.stderr).text(),
+    ])
+    return { code, stdout, stderr }
+  }
+
+  /** Reads the admin token from the disk and caches it. */
+  login(): void {
+    tokens.set(this, this.token)
+  }
+}
+
+const tokens = new WeakMap<Member, string>()
+
+export class Cluster implements AsyncDisposable {
+  readonly machines: Machines
+  readonly members: Member[] = []
+  readonly #env: Readonly<Record<string, string>>
+  #joinToken = ''
+
+  private constructor(machines: Machines, env: Readonly<Record<string, string>>) {
+    this.machines = machines
+    this.#env = env
+  }
+
+  /** Creates the machines without starting fnd on them. */
+  static async prepare(
+    count: number,
+    seed: number,
+    env: Readonly<Record<string, string>> = {},
+  ): Promise<Cluster> {
+    const cluster = new Cluster(await Machines.start(count, 8, seed), env)
+    for (const machine of cluster.machines.all) cluster.members.push(new Member(machine, env))
+    return cluster
+  }
+
+  /** Starts `count` members, all of them voters. */
+  static async start(
+    count: number,
+    seed: number,
+    env: Readonly<Record<string, string>> = {},
+  ): Promise<Cluster> {
+    const cluster = await Cluster.prepare(count, seed, env)
+    try {
+      await cluster.first.start()
+      cluster.first.login()
+      for (const member of cluster.members.slice(1)) await cluster.join(member)
+      await cluster.waitUntilHealthy()
+      return cluster
+    } catch (cause) {
+      cluster.saveLogs()
+      await cluster[Symbol.asyncDispose]()
+      throw cause
+    }
+  }
+
+  get first(): Member {
+    const [first] = this.members
+    if (first === undefined) throw new Error('the cluster has no members')
+    return first
+  }
+
+  get living(): Member[] {
+    return this.members.filter(member => member.isRunning && !member.isPaused)
+  }
+
+  async add(): Promise<Member> {
+    const member = new Member(await this.machines.add(), this.#env)
+    this.members.push(member)
+    return member
+  }
+
+  /** A join token of the first member, cached. */
+  async joinToken(): Promise<string> {
+    if (this.#joinToken === '') {
+      const { code, stdout, stderr } = await this.first.cli('token')
+      const token = /fnd-[\w-]+\.\w+\.[\w-]+/.exec(stdout)?.[0]
+      if (code !== 0 || token === undefined) throw new Error(`fnd token: ${stdout}${stderr}`)
+      this.#joinToken = token
+    }
+    return this.#joinToken
+  }
+
+  /** Joins with an empty data directory. Resolves when the member responds. */
+  async join(member: Member, by = this.members): Promise<void> {
+    const addresses = by.filter(one => one !== member && one.isRunning).map(one => one.peerAddress)
+    const token = await this.joinToken()
+    await member.start(['--join', addresses.join(','), '--join-token', token])
+    member.login()
+    await this.waitUntilLeaderKnown(member)
+  }
+
+  /** Resolves when the member knows a leader, and so accepts changes. */
+  async waitUntilLeaderKnown(member: Member): Promise<void> {
+    const hasLeader = async () => typeof (await member.status())?.cluster.leader_id === 'number'
+    await until(hasLeader, `${member.name} knows a leader`)
+  }
+
+  /** Returns the leader of the highest term that any member reports. */
+  async leader(): Promise<Member | undefined> {
+    const seen = await Promise.all(
+      this.living.map(async member => ({ member, status: await member.status() })),
+    )
+    const leaders = seen.filter(({ status }) => status?.role === 'leader')
+    leaders.sort((a, b) => (b.status?.term ?? 0) - (a.status?.term ?? 0))
+    return leaders[0]?.member
+  }
+
+  waitForLeader(): Promise<Member> {
+    return until(() => this.leader(), 'there is a leader')
+  }
+
+  /** Waits until all members are running voters with the same configuration and leader. */
+  async waitUntilHealthy(count = this.members.length, timeoutMs = 60_000): Promise<void> {
+    await until(
+      async () => {
+        const all = await Promise.all(this.members.map(member => member.status()))
+        const [first] = all
+        const isSame = all.every(
+          status =>
+            status !== undefined &&
+            status.cluster.leader_id === first?.cluster.leader_id &&
+            status.cluster.voters.length === count &&
+            !status.cluster.is_joint &&
+            status.cluster.voters.includes(status.node_id),
+        )
+        return isSame && first !== undefined && first.cluster.leader_id !== null
+      },
+      `all ${count} members are voters under one leader`,
+      timeoutMs,
+    )
+  }
+
+  /** Waits until all members have the same applied index, and checks that their states match. */
+  async waitUntilConverged(members = this.members): Promise<Status> {
+    let last: (Status | undefined)[] = []
+    return until(async () => {
+      last = await Promise.all(members.map(member => member.status()))
+      const [first] = last
+      const isEqual = (status: Status | undefined) =>
+        status !== undefined && status.applied_index === first?.applied_index
+      if (first === undefined || !last.every(isEqual)) return undefined
+      const hashes = new Set(last.map(status => status?.state_hash))
+      if (hashes.size > 1) throw new Error(`states diverge: ${JSON.stringify(last)}`)
+      return first
+    }, 'all members have the same applied index').catch(cause => {
+      throw new Error(`${cause.message}: ${JSON.stringify(last)}`)
+    })
+  }
+
+  /** Saves the logs for debugging, in a directory that outlives this object. */
+  saveLogs(): string {
+    const folder = `${this.machines.dir}-logs`
+    mkdirSync(folder, { recursive: true })
+    for (const name of new Bun.Glob('*.log').scanSync({ cwd: this.machines.dir })) {
+      copyFileSync(join(this.machines.dir, name), join(folder, name))
+    }
+    return folder
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const member of this.members) {
+      member.signal('SIGCONT')
+      await member.kill()
+    }
+    await this.machines[Symbol.asyncDispose]()
+    rmSync(this.machines.dir, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,396 @@
+/** Membership changes on separate machines: nodes join, move, are wiped, leave and are lost. */
+
+import { afterEach, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { seed } from '../../seed.ts'
+import { until } from '../../until.ts'
+import { Cluster, type Member } from './member.ts'
+
+setDefaultTimeout(180_000)
+let cluster: Cluster | undefined
+afterEach(async () => {
+  await cluster?.[Symbol.asyncDispose]()
+  cluster = undefined
+})
+
+async function startCluster(count: number, env: Record<string, string> = {}): Promise<Cluster> {
+  cluster = await Cluster.start(count, seed, env)
+  return cluster
+}
+
+async function prepareCluster(count: number, env: Record<string, string> = {}): Promise<Cluster> {
+  cluster = await Cluster.prepare(count, seed, env)
+  await cluster.first.start()
+  cluster.first.login()
+  return cluster
+}
+
+async function put(member: Member, name: string): Promise<void> {
+  await member.api('POST', '/v2/apps', { name })
+}
+
+async function names(member: Member, consistency = 'linear'): Promise<string[]> {
+  const headers = { 'fnd-consistency': consistency }
+  const result = await member.request('GET', '/v2/apps?per_page=100', { headers })
+  if (result?.status !== 200) throw new Error(`${member.name}: ${JSON.stringify(result?.body)}`)
+  return (result.body.items as { name: string }[]).map(({ name }) => name).sort()
+}
+
+interface NodeRow {
+  readonly id: number
+  readonly name: string
+  readonly role: string
+  readonly state: string
+  readonly health: string
+}
+
+async function nodes(member: Member): Promise<NodeRow[]> {
+  const { code, stdout, stderr } = await member.cli('nodes', '--json')
+  if (code !== 0) throw new Error(`fnd nodes: ${stderr}`)
+  return JSON.parse(stdout).items
+}
+
+async function idOf(member: Member): Promise<number> {
+  const status = await member.status()
+  if (status === undefined) throw new Error(`${member.name} has no status`)
+  return status.node_id
+}
+
+const votersOf = async (member: Member) => (await member.status())?.cluster.voters ?? []
+
+/** Deploys a function that echoes its body, and returns the path to call it. */
+async function deploy(member: Member): Promise<string> {
+  const file = join(member.machine.dir, 'echo.ts')
+  const source = `export default { fetch: async request => new Response(await request.text()) }`
+  writeFileSync(member.machine.outside(file), source)
+  const { code, stdout, stderr } = await member.cli('deploy', file, '--app', 'known', '--json')
+  if (code !== 0) throw new Error(`fnd deploy: ${stderr}`)
+  return new URL(JSON.parse(stdout).invoke_url).pathname
+}
+
+async function call(member: Member, path: string): Promise<string> {
+  const response = await fetch(member.url + path, { method: 'POST', body: 'echoed' })
+  return `${response.status} ${await response.text()}`
+}
+
+describe('a cluster grows', () => {
+  test('from one voter to three, five and seven, by --join alone', async () => {
+    const grown = await prepareCluster(7, { FND_VOTERS: '7' })
+    for (const [at, member] of grown.members.entries()) {
+      if (at > 0) await grown.join(member)
+      await put(member, `app-${at}`)
+      const isOdd = at % 2 === 0
+      if (!isOdd) continue
+      const voters = at + 1
+      await until(
+        async () => (await votersOf(member)).length === voters,
+        `${voters} of ${voters} nodes vote`,
+      )
+    }
+    await grown.waitUntilHealthy()
+    for (const member of grown.members) {
+      expect(await names(member)).toEqual(Array.from({ length: 7 }, (_, at) => `app-${at}`))
+    }
+    await grown.waitUntilConverged()
+  })
+
+  test('a fourth node does not vote, and serves like the others', async () => {
+    const grown = await startCluster(3)
+    const fourth = await grown.add()
+    const path = await deploy(grown.first)
+    await grown.join(fourth)
+    const id = await idOf(fourth)
+    const isLearner = async () => (await fourth.status())?.cluster.learners.includes(id) === true
+    await until(isLearner, 'the fourth is a learner')
+    expect(await call(fourth, path)).toBe('200 echoed')
+    await put(fourth, 'through-a-learner')
+    expect(await names(fourth)).toContain('through-a-learner')
+    expect(await votersOf(grown.first)).not.toContain(id)
+  })
+
+  test('a learner replaces a voter that stays down', async () => {
+    const grown = await startCluster(3, { FND_VOTER_DEAD_AFTER: '3s' })
+    const fourth = await grown.add()
+    await grown.join(fourth)
+    const id = await idOf(fourth)
+    const leader = await grown.waitForLeader()
+    const victim = grown.members.find(member => member !== leader && member !== fourth)
+    await victim?.kill()
+    // A joint configuration lists both the old and the new voters.
+    await until(async () => {
+      const voters = await votersOf(leader)
+      return voters.includes(id) && voters.length === 3
+    }, 'the fourth node has replaced it as a voter')
+    // The node comes back as a learner.
+    await victim?.start()
+    await until(async () => (await nodes(leader)).length === 4, 'all four are known')
+    expect(await votersOf(leader)).toHaveLength(3)
+  })
+})
+
+describe('join authorization', () => {
+  test('without a token, a remote node waits until it is approved', async () => {
+    const guarded = await prepareCluster(2)
+    const [first, second] = guarded.members as [Member, Member]
+    second.spawn(['--join', first.peerAddress])
+    const fingerprint = await until(
+      () => /fnd nodes approve (\S+?)["\\\s]/.exec(second.logText())?.[1],
+      'the waiting node says what to do',
+    )
+    await Bun.sleep(500)
+    expect(await nodes(first)).toHaveLength(1)
+    const { code, stderr } = await first.cli('nodes', 'approve', fingerprint)
+    expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
+    await until(async () => (await nodes(first)).length === 2, 'the node is admitted')
+    await until(
+      async () => (await second.request('GET', '/healthz'))?.status === 200,
+      'the node responds',
+    )
+    second.login()
+    await guarded.waitUntilLeaderKnown(second)
+    await put(second, 'approved')
+    expect(await names(first)).toEqual(['approved'])
+  })
+
+  test('a token of another cluster is refused with an explanation', async () => {
+    const prepared = await prepareCluster(2)
+    await using there = await Cluster.prepare(1, seed + 1)
+    await there.first.start()
+    there.first.login()
+    const [, second] = prepared.members
+    second?.spawn(['--join', prepared.first.peerAddress, '--join-token', await there.joinToken()])
+    expect(await second?.exited).not.toBe(0)
+    expect(second?.logText()).toMatch(/token/)
+    expect(second?.logText()).toMatch(/different cluster/)
+    expect(await nodes(prepared.first)).toHaveLength(1)
+  })
+
+  test('a forged token is refused', async () => {
+    const prepared = await prepareCluster(2)
+    const token = await prepared.joinToken()
+    const forged = token.slice(0, -4) + (token.endsWith('AAAA') ? 'BBBB' : 'AAAA')
+    const [, second] = prepared.members
+    second?.spawn(['--join', prepared.first.peerAddress, '--join-token', forged])
+    expect(await second?.exited).not.toBe(0)
+    expect(second?.logText()).toMatch(/token/)
+    expect(await nodes(prepared.first)).toHaveLength(1)
+  })
+
+  test('a remote node that advertises a loopback address is refused', async () => {
+    const prepared = await prepareCluster(2)
+    const [, second] = prepared.members
+    const token = await prepared.joinToken()
+    const flags = ['--join', prepared.first.peerAddress, '--join-token', token]
+    second?.spawn([...flags, '--advertise', '127.0.0.1'])
+    expect(await second?.exited).not.toBe(0)
+    expect(second?.logText()).toMatch(/--advertise/)
+    expect(await nodes(prepared.first)).toHaveLength(1)
+  })
+})
+
+describe('a node returns', () => {
+  test('at another address, without editing anything', async () => {
+    const moved = await startCluster(3)
+    const leader = await moved.waitForLeader()
+    const mover = moved.members.find(member => member !== leader)
+    if (mover === undefined) throw new Error('the cluster has no follower')
+    const id = await idOf(mover)
+    await mover.stop()
+    const network = mover.machine.address.split('.').slice(0, 3).join('.')
+    mover.machine.readdress(`${network}.${100 + mover.machine.index}`)
+    await mover.start()
+    await moved.waitUntilHealthy()
+    expect(await idOf(mover)).toBe(id)
+    await put(mover, 'moved')
+    for (const member of moved.members) expect(await names(member)).toEqual(['moved'])
+    // This also works when all other nodes must be rediscovered at once.
+    for (const member of moved.members) await member.kill()
+    for (const member of moved.members) member.spawn()
+    await moved.waitUntilHealthy()
+    await moved.waitUntilConverged()
+  })
+
+  test('with an empty disk as a new node, and its old entry is removed', async () => {
+    const wiped = await startCluster(3)
+    await put(wiped.first, 'kept')
+    const leader = await wiped.waitForLeader()
+    const victim = wiped.members.find(member => member !== leader)
+    if (victim === undefined) throw new Error('the cluster has no follower')
+    const old = await idOf(victim)
+    await victim.kill()
+    victim.wipe()
+    await wiped.join(victim)
+    await wiped.waitUntilHealthy()
+    expect(await idOf(victim)).not.toBe(old)
+    expect(await names(victim)).toEqual(['kept'])
+    await until(
+      async () => (await nodes(leader)).every(({ id }) => id !== old),
+      'the old node is removed',
+    )
+    expect(await nodes(leader)).toHaveLength(3)
+    await wiped.waitUntilConverged()
+  })
+})
+
+describe('a node departs', () => {
+  test('fnd leave transfers leadership, removes the node and exits', async () => {
+    const left = await startCluster(3)
+    const leader = await left.waitForLeader()
+    const id = await idOf(leader)
+    const { code, stderr } = await leader.cli('leave')
+    expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
+    expect(await leader.exited).toBe(0)
+    const rest = left.members.filter(member => member !== leader)
+    await until(async () => {
+      const rows = await nodes(rest[0] as Member)
+      return rows.every(row => row.id !== id)
+    }, 'the node is removed')
+    await put(rest[0] as Member, 'after')
+    expect(await names(rest[1] as Member)).toEqual(['after'])
+    // The removed node does not rejoin by itself.
+    leader.spawn()
+    await leader.exited
+    expect(leader.logText()).toMatch(/was removed from the cluster|left the cluster/)
+  })
+
+  test('leadership goes to another voter when the first choice is frozen', async () => {
+    const three = await startCluster(3)
+    const leader = await three.waitForLeader()
+    const followers = three.members.filter(member => member !== leader)
+    const ids = await Promise.all(followers.map(idOf))
+    // With equal logs the smaller id is tried first, and it is not yet known to be frozen.
+    const frozen = followers[ids.indexOf(Math.min(...ids))] as Member
+    frozen.signal('SIGSTOP')
+    const result = await leader.request('POST', '/fnd/v1/nodes/transfer', { body: {} })
+    frozen.signal('SIGCONT')
+    expect({ status: result?.status, leader: result?.body.leader_id }).toEqual({
+      status: 200,
+      leader: Math.max(...ids),
+    })
+  })
+
+  test('a stopping leader transfers leadership, so no election timeout passes', async () => {
+    const electionMs = 4000
+    const three = await startCluster(3, { FND_ELECTION_TIMEOUT: `${electionMs}ms` })
+    const leader = await three.waitForLeader()
+    expect(await leader.stop()).toBe(0)
+    // Not polled: without a handover there would be no leader until the election timeout.
+    const next = await three.leader()
+    expect(next).toBeDefined()
+    await put(next as Member, 'after')
+  })
+
+  test('fnd nodes rm removes a dead node, and transfer moves the leadership', async () => {
+    const shrunk = await startCluster(3)
+    const [first, second, third] = shrunk.members as [Member, Member, Member]
+    const to = await idOf(second)
+    if ((await shrunk.leader()) !== second) {
+      const moved = await first.cli('nodes', 'transfer', String(to))
+      expect({ code: moved.code, stderr: moved.stderr }).toEqual({ code: 0, stderr: '' })
+    }
+    expect(await shrunk.leader()).toBe(second)
+    const dead = await idOf(third)
+    await third.kill()
+    const isDown = async () =>
+      (await nodes(second)).some(({ id, health }) => id === dead && health === 'down')
+    await until(isDown, 'the node is reported as down')
+    // A new leader gives every node a grace period.
+    await Bun.sleep(1500)
+    await until(isDown, 'the new leader reports the node as down')
+    const refused = await second.cli('nodes', 'rm', String(dead))
+    expect(refused.code).not.toBe(0)
+    expect(refused.stderr).toMatch(/force/)
+    const removed = await second.cli('nodes', 'rm', '--force', String(dead))
+    expect({ code: removed.code, stderr: removed.stderr }).toEqual({ code: 0, stderr: '' })
+    await until(async () => (await nodes(second)).length === 2, 'two nodes are left')
+    await put(first, 'after')
+    third.spawn()
+    await third.exited
+    expect(third.logText()).toMatch(/was removed from the cluster/)
+  })
+})
+
+describe('without a quorum', () => {
+  test('changes get 503 with Retry-After and a reason; known functions still run', async () => {
+    const halved = await startCluster(3)
+    const path = await deploy(halved.first)
+    const [survivor, ...rest] = halved.members as [Member, Member, Member]
+    expect(await call(survivor, path)).toBe('200 echoed')
+    for (const member of rest) await member.kill()
+    let tries = 0
+    const refused = await until(async () => {
+      // A leader that has not noticed yet accepts the change, and its outcome is unknown.
+      const body = { name: `lonely-${++tries}` }
+      const result = await survivor.request('POST', '/v2/apps', { body })
+      return result?.code === 'no-quorum' && result
+    }, 'a change is refused with no-quorum')
+    expect(refused.status).toBe(503)
+    expect(Number(refused.headers.get('retry-after'))).toBeGreaterThan(0)
+    expect(refused.body.message).toMatch(/1 of 3/)
+    for (let i = 0; i < 5; i += 1) expect(await call(survivor, path)).toBe('200 echoed')
+    expect(await names(survivor, 'local')).toEqual(['known'])
+    const linear = await survivor.request('GET', '/v2/apps')
+    expect(linear?.status).toBe(503)
+    // A restart alone does not lose the function either.
+    await survivor.kill()
+    await survivor.start()
+    expect(await call(survivor, path)).toBe('200 echoed')
+    for (const member of rest) member.spawn()
+    await halved.waitUntilHealthy()
+    expect(await names(survivor)).not.toContain(`lonely-${tries}`)
+  })
+
+  test('fnd recover forms a cluster from a survivor, and warns of data loss', async () => {
+    const lost = await startCluster(3)
+    await put(lost.first, 'kept')
+    await lost.waitUntilConverged()
+    const [survivor, ...rest] = lost.members as [Member, Member, Member]
+    for (const member of lost.members) await member.kill()
+    const warned = await survivor.run(['recover', '--data', survivor.dataDir])
+    expect(warned.code).not.toBe(0)
+    expect(warned.stderr + warned.stdout).toMatch(/lost/)
+    const recovered = await survivor.run(['recover', '--data', survivor.dataDir, '--yes'])
+    expect({ code: recovered.code, stderr: recovered.stderr }).toMatchObject({ code: 0 })
+    await survivor.start()
+    expect(await names(survivor)).toEqual(['kept'])
+    await put(survivor, 'after')
+    // The other nodes belong to the old cluster, and are notified of that.
+    const [second, third] = rest as [Member, Member]
+    second.spawn()
+    expect(await second.exited).toBe(1)
+    expect(second.logText()).toContain('fnd recover made a new cluster')
+    for (const member of [second, third]) {
+      member.wipe()
+      const { stdout } = await survivor.cli('token')
+      const token = /fnd-[\w-]+\.\w+\.[\w-]+/.exec(stdout)?.[0] ?? ''
+      await member.start(['--join', survivor.peerAddress, '--join-token', token])
+      member.login()
+    }
+    await lost.waitUntilHealthy()
+    await lost.waitUntilConverged()
+    expect(await names(third)).toEqual(['after', 'kept'])
+  })
+})
+
+describe('backup', () => {
+  test('of a running cluster is restored to a new one', async () => {
+    const source = await startCluster(3)
+    const path = await deploy(source.first)
+    await put(source.first, 'before')
+    const file = join(source.first.machine.dir, 'backup.tar')
+    const backup = await source.first.cli('backup', file)
+    expect({ code: backup.code, stderr: backup.stderr }).toMatchObject({ code: 0 })
+    await put(source.first, 'after')
+    for (const member of source.members) {
+      await member.kill()
+      member.wipe()
+    }
+    const restored = await source.first.run(['restore', file, '--data', source.first.dataDir])
+    expect({ code: restored.code, stderr: restored.stderr }).toMatchObject({ code: 0 })
+    await source.first.start()
+    source.first.login()
+    expect(await names(source.first)).toEqual(['before', 'known'])
+    expect(await call(source.first, path)).toBe('200 echoed')
+  })
+})

@@ -1,0 +1,17 @@
+/** The queue of a cluster whose nodes are killed, partitioned and paused. */
+import { expect, test } from 'bun:test'
+import { seed } from '../../seed.ts'
+import { runQueueRounds } from './calls/queued.ts'
+import { startCluster } from './calls/rounds.ts'
+
+test('every accepted call runs while nodes are killed, partitioned and paused', async () => {
+  await using cluster = await startCluster(3, seed)
+  const { faults } = await runQueueRounds(cluster, {
+    calls: 1000,
+    rounds: 5,
+    rate: 300,
+    seed,
+    log: console.log,
+  })
+  expect(faults).toEqual({ neverRan: 0, ranUnderAnotherId: 0, failed: 0 })
+}, 400_000)

@@ -1,0 +1,90 @@
+/** Projects whose functions are images, built by the `docker` command in a daemon of this test. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Workspace } from '../../deploy/workspace.ts'
+import { Fnd } from '../../e2e/fnd.ts'
+import { Daemon } from './daemon.ts'
+import { makeImages } from './images.ts'
+import { Registry } from './registry.ts'
+
+let daemon: Daemon
+let fnd: Fnd
+let env: Record<string, string>
+
+setDefaultTimeout(120_000)
+
+beforeAll(async () => {
+  daemon = await Daemon.start({ bridge: true })
+  await makeImages(daemon.docker, ['busybox', 'fn-static'])
+  env = { DOCKER_HOST: daemon.host }
+  fnd = await Fnd.start(env)
+})
+
+afterAll(async () => {
+  await fnd?.stop()
+  await fnd?.[Symbol.asyncDispose]()
+  await daemon?.stop()
+})
+
+test('Dockerfiles, runtimes and images deploy, roll back and get secrets', async () => {
+  using work = new Workspace(fnd, {
+    'app.yaml': 'name: built\nfunctions: { ready: { image: "fn-static:1", pull: never } }',
+    'own/func.yaml': 'schema_version: 20180708\nname: own\nversion: 0.0.1\nruntime: docker',
+    'own/Dockerfile': 'FROM fn-static:1\nLABEL own=1',
+    'old/func.yaml': `name: ada/old\nversion: 0.0.1\nruntime: sh\nrun_image: busybox:1
+entrypoint: /bin/sh func.sh\nbuild: [cp source.sh func.sh]`,
+    'old/source.sh': 'echo one $KEY',
+  })
+  await work.ok('deploy', { env })
+  await work.ok('secrets set built KEY=k')
+  for (const name of ['own', 'ready']) {
+    expect(await work.get(`/t/built/${name}`, { method: 'POST', body: 'echo' })).toBe('echo')
+  }
+  expect(await work.get('/r/built/old')).toBe('one k\n')
+  expect((await work.json('deploy', { env })).changes).toEqual([])
+  work.write({ 'old/source.sh': 'echo two' })
+  expect(await work.ok('diff')).toBe('~ function built/old: build changed\n')
+  await work.ok('deploy old', { env })
+  expect(await work.get('/r/built/old')).toBe('two\n')
+  await work.ok('rollback built/old')
+  expect(await work.get('/r/built/old')).toBe('one k\n')
+  await work.ok('export out')
+  await work.ok('diff out --prune --exit-code')
+  expect(await work.fails('deploy own', { env: { PATH: '/none' } })).toContain(
+    'requires docker or podman',
+  )
+})
+
+test('what the build image installs arrives in the run image', async () => {
+  using work = new Workspace(fnd, {
+    // A stand-in for pip, so that no package index is needed.
+    'tools/Dockerfile': 'FROM busybox:1\nCOPY pip3 /bin/',
+    'tools/pip3': '#!/bin/sh\nmkdir $3 && cat $5 > $3/installed',
+    'py/func.yaml': `runtime: python\nformat: default\nentrypoint: /bin/cat /python/installed
+build: ["chmod +x ../tools/pip3", "docker build --tag tools:1 ../tools"]
+build_image: tools:1\nrun_image: busybox:1`,
+    'py/requirements.txt': 'fdk',
+  })
+  expect(await work.get((await work.json('deploy py', { env })).url)).toBe('fdk')
+})
+
+test('--push uploads the image to the registry', async () => {
+  const registry = await Registry.start({ address: daemon.gateway ?? '' })
+  try {
+    const { name, username, password } = registry
+    const auths = { [name]: { auth: btoa(`${username}:${password}`) } }
+    using work = new Workspace(fnd, {
+      '.home/.docker/config.json': JSON.stringify({ auths }),
+      'f/func.yaml': 'name: f',
+      'f/Dockerfile': 'FROM fn-static:1\nLABEL pushed=1',
+    })
+    await work.ok('apps create f')
+    await work.ok(`registries set f ${name} --username ${username} --password-stdin`, {
+      stdin: password,
+    })
+    const { url } = await work.json(`deploy f --registry ${name} --push`, { env })
+    await daemon.docker.getImage(`${name}/f:latest`).remove()
+    expect(await work.get(url, { method: 'POST', body: 'echo' })).toBe('echo')
+  } finally {
+    await registry.stop()
+  }
+})

@@ -1,0 +1,135 @@
+/** No function outlives its server, with or without root. */
+
+import { expect, test } from 'bun:test'
+import { chmodSync, chownSync, existsSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { fixtures } from '../../exec/process-driver.ts'
+import { cgroupsOf, dirs } from '../../exec/process-life-setup.ts'
+import { until } from '../../until.ts'
+
+const nobody = 65_534
+
+function newDataDir(): string {
+  const dir = mkdtempSync(join(tmpdir(), 'fnd-life-'))
+  dirs.push(dir)
+  return dir
+}
+
+interface HostReport {
+  readonly level: string
+  readonly measures: readonly { name: string; enforced: boolean; note: string }[]
+  readonly pids: readonly number[]
+  readonly answers: readonly string[]
+}
+
+const root = resolve(import.meta.dir, '../../..')
+const hostProgram = join(fixtures, 'driver-host.ts')
+
+/**
+ * Runs as another user, who may lack access to this checkout. A private mount namespace therefore
+ * exposes the checkout under a world-readable directory.
+ */
+function commandAsNobody(dataDir: string): string[] {
+  const tree = mkdtempSync(join(tmpdir(), 'fnd-tree-'))
+  dirs.push(tree)
+  chmodSync(tree, 0o755)
+  const shown = (path: string) => (path.startsWith(root) ? tree + path.slice(root.length) : path)
+  const user = ['setpriv', `--reuid=${nobody}`, `--regid=${nobody}`, '--clear-groups']
+  const script = 'mount --bind "$0" "$1" && cd "$1" && shift && exec "$@"'
+  const host = [shown(process.execPath), shown(hostProgram), dataDir]
+  return ['unshare', '--mount', 'sh', '-c', script, root, tree, ...user, ...host]
+}
+
+async function startHost(
+  dataDir: string,
+  command: readonly string[] = [process.execPath, hostProgram, dataDir],
+) {
+  const host = Bun.spawn([...command], {
+    stdin: 'pipe',
+    stdout: 'pipe',
+    stderr: 'inherit',
+    env: { PATH: process.env.PATH ?? '', TMPDIR: dataDir, HOME: dataDir },
+  })
+  const reader = host.stdout.getReader()
+  const decoder = new TextDecoder()
+  let text = ''
+  while (!text.includes('\n')) {
+    const { done, value } = await reader.read()
+    if (done) throw new Error(`the host process exited: ${text}`)
+    text += decoder.decode(value)
+  }
+  return { host, report: JSON.parse(text) as HostReport }
+}
+
+/** Returns the live processes that were started on this data directory. */
+function processesOf(dataDir: string): string[] {
+  return readdirSync('/proc').filter(pid => {
+    if (!/^\d+$/.test(pid) || Number(pid) === process.pid) return false
+    try {
+      if (/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))) return false
+      return readFileSync(`/proc/${pid}/environ`, 'utf8').includes(dataDir)
+    } catch (cause) {
+      const { code = '' } = cause as NodeJS.ErrnoException
+      expect(['ENOENT', 'ESRCH', 'EACCES']).toContain(code)
+      return false
+    }
+  })
+}
+
+test('no function outlives fnd, however fnd exits', async () => {
+  const dataDir = newDataDir()
+  const { host, report } = await startHost(dataDir)
+  expect(report).toMatchObject({ level: 'namespaces', answers: ['hello', 'hello'] })
+  host.kill('SIGKILL')
+  await host.exited
+  await until(
+    () => !report.pids.some(pid => existsSync(`/proc/${pid}`)),
+    'all processes have exited',
+  )
+  await until(() => processesOf(dataDir).length === 0, 'the spare worker has exited')
+})
+
+test('the next start cleans up after a killed fnd', async () => {
+  const dataDir = newDataDir()
+  const first = await startHost(dataDir)
+  first.host.kill('SIGKILL')
+  await first.host.exited
+  const second = await startHost(dataDir)
+  expect(second.report.answers).toEqual(['hello', 'hello'])
+  second.host.stdin.end()
+  expect(await second.host.exited).toBe(0)
+  expect(cgroupsOf(dataDir)).toEqual([])
+  expect(existsSync(join(dataDir, 'run'))).toBe(false)
+})
+
+test('without root: only limits are enforced, fnd says so, and calls work', async () => {
+  const dataDir = newDataDir()
+  chownSync(dataDir, nobody, nobody)
+  chmodSync(dataDir, 0o755)
+  const { host, report } = await startHost(dataDir, commandAsNobody(dataDir))
+  expect(report).toMatchObject({ level: 'process', answers: ['hello', 'hello'] })
+  const uid = report.measures.find(measure => measure.name === 'uid')
+  expect(uid).toEqual({ name: 'uid', enforced: false, note: 'fnd does not run as root' })
+  const memory = report.measures.find(measure => measure.name === 'memory')
+  expect(memory?.note).toContain('polled')
+  host.stdin.end()
+  expect(await host.exited).toBe(0)
+  expect(processesOf(dataDir)).toEqual([])
+})
+
+test('without root: the next start kills the processes that a killed fnd left', async () => {
+  const dataDir = newDataDir()
+  chownSync(dataDir, nobody, nobody)
+  const first = await startHost(dataDir, commandAsNobody(dataDir))
+  first.host.kill('SIGKILL')
+  await first.host.exited
+  await until(
+    () => !first.report.pids.some(pid => existsSync(`/proc/${pid}`)),
+    'the leftover processes have exited',
+  )
+  const second = await startHost(dataDir, commandAsNobody(dataDir))
+  second.host.stdin.end()
+  await second.host.exited
+  expect(processesOf(dataDir)).toEqual([])
+})

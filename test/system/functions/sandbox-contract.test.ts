@@ -1,0 +1,4 @@
+/** Runs the process driver contract tests in the namespace sandbox. */
+import { testProcessDriver } from '../../exec/process-contract.ts'
+
+testProcessDriver('namespaces')

@@ -1,0 +1,31 @@
+/** The writable directory of web services, in each of the ways in which a host can provide it. */
+import { describe, expect, test } from 'bun:test'
+import { deployService } from '../../exec/service/setup.ts'
+import { testWorkspace } from '../../exec/service/workspace-contract.ts'
+
+const asUser = 'unshare --map-user=1000 --map-group=1000'
+const inShell = (script: string) => ['sh', '-c', `${script} "$0"`]
+
+describe('in the sandbox', () => {
+  const fnd = testWorkspace([], true)
+
+  test('the usual runtime paths are writable, and nothing else', async () => {
+    const { run } = await deployService(fnd)
+    const write = (dir: string) => run(`fs.writeFileSync('${dir}/file', '')`)
+    for (const dir of ['/tmp', '/dev/shm', '/var/run', '/var/tmp', '/var/lib/php/sessions']) {
+      expect(await write(dir)).toBeNull()
+    }
+    for (const dir of ['/', '/usr', '/.fnd/commands']) expect(await write(dir)).toBe('EROFS')
+    expect(await run(`fs.readdirSync('/.fnd/rw')`)).toBe('EACCES')
+    expect(await run(`require('child_process').execSync('id -un').toString()`)).toBe('app\n')
+  })
+})
+
+describe('as an ordinary user', () => {
+  testWorkspace(inShell(`exec ${asUser}`), true)
+})
+
+describe('as an ordinary user without user namespaces', () => {
+  const limit = 'echo 1 > /proc/sys/user/max_user_namespaces'
+  testWorkspace(['unshare', '--map-root-user', ...inShell(`${limit} && exec ${asUser}`)], false)
+})

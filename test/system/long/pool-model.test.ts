@@ -1,0 +1,49 @@
+/** Checks random sequences of pool events against the model in `pool-world.ts`. */
+import { test } from 'bun:test'
+import fc from 'fast-check'
+import { type Step, type StepKind, World } from '../../exec/pool/world.ts'
+
+/** The first seed is fixed, so that a regression can be distinguished from bad luck. */
+const seeds = [1, Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)]
+
+/** The weights favour the most common events: arrivals, completions and starts. */
+const step: fc.Arbitrary<Step> = fc.record({
+  what: fc.oneof(
+    { weight: 12, arbitrary: fc.constant<StepKind>('acquire') },
+    { weight: 8, arbitrary: fc.constantFrom<StepKind>('keep') },
+    { weight: 6, arbitrary: fc.constant<StepKind>('ready') },
+    { weight: 4, arbitrary: fc.constant<StepKind>('resumed') },
+    { weight: 2, arbitrary: fc.constantFrom<StepKind>('resumeFailed', 'pauseFailed') },
+    { weight: 6, arbitrary: fc.constantFrom<StepKind>('tick', 'unfit', 'observe', 'fetch') },
+    {
+      weight: 5,
+      arbitrary: fc.constantFrom<StepKind>(
+        ...(['failed', 'gone', 'cancel', 'retire', 'define', 'late', 'drain'] as const),
+      ),
+    },
+  ),
+  key: fc.constantFrom('one', 'one', 'many', 'many', 'kept', 'big', 'huge'),
+  pick: fc.integer({ min: 0, max: 400 }),
+})
+
+/** A regression found by a random run: a retired function must not keep an unneeded start. */
+const found: Step[] = [
+  { what: 'acquire', key: 'one', pick: 0 },
+  { what: 'acquire', key: 'one', pick: 0 },
+  { what: 'ready', key: 'one', pick: 181 },
+  { what: 'retire', key: 'one', pick: 0 },
+  { what: 'keep', key: 'one', pick: 0 },
+]
+
+for (const seed of seeds) {
+  test(`random pool histories keep every invariant (FND_SEED=${seed})`, () => {
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 150, size: 'max' }), steps => {
+        const world = new World()
+        for (const each of steps) world.do(each)
+        world.finish()
+      }),
+      { seed, numRuns: 1000, examples: [[found]] },
+    )
+  }, 60_000)
+}

@@ -1,0 +1,160 @@
+/**
+ * A fresh Debian machine with a real systemd as pid 1 and no route to the outside. Needs root,
+ * systemd-nspawn and debootstrap. The first use installs Debian into /var/cache/fnd-tests, which
+ * takes a few minutes; every machine is an overlay on that installation.
+ */
+
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { basename, join } from 'node:path'
+import { $ } from 'bun'
+import { until } from '../../until.ts'
+
+export interface Result {
+  readonly code: number
+  /** Standard output and standard error, trimmed. */
+  readonly text: string
+}
+
+/** For the hook or test that boots the first machine. */
+export const firstBootMs = 480_000
+
+const packages =
+  'systemd,systemd-sysv,dbus,sudo,curl,procps,iproute2,openssl,busybox-static,docker.io'
+const base = `/var/cache/fnd-tests/bookworm-${Bun.hash(packages).toString(16)}`
+
+async function installDebian(): Promise<void> {
+  const needed = { debootstrap: 'debootstrap', 'systemd-nspawn': 'systemd-container' }
+  for (const [program, name] of Object.entries(needed)) {
+    if (Bun.which(program) === null) throw new Error(`${program} is missing: install ${name}`)
+  }
+  if (existsSync(base)) return
+  const draft = `${base}.${process.pid}`
+  mkdirSync(draft, { recursive: true })
+  const options = ['--variant=minbase', `--include=${packages}`]
+  await $`unshare --mount debootstrap ${options} bookworm ${draft}`.quiet()
+  // Tests that need Docker start it.
+  await $`systemctl --root=${draft} disable docker.service docker.socket containerd.service`.quiet()
+  await $`truncate -s 0 ${draft}/etc/machine-id`
+  renameSync(draft, base)
+}
+
+/** This process's cgroup in every mounted hierarchy. */
+function ownCgroups(): string[] {
+  const lines = readFileSync('/proc/self/cgroup', 'utf8').trim().split('\n')
+  const unified = lines.length === 1 ? '' : 'unified'
+  return lines
+    .map(line => line.split(':'))
+    .map(([, controllers = '', path = '']) =>
+      join('/sys/fs/cgroup', controllers.replace('name=', '') || unified, path),
+    )
+    .filter(path => existsSync(path))
+}
+
+/** Machines would otherwise share one cgroup tree, and stop each other's units. */
+const bootScript = `
+  for group in $CGROUPS; do
+    mkdir "$group"
+    case $group in */cpuset/*)
+      for file in cpuset.cpus cpuset.mems; do cat "$group/../$file" > "$group/$file"; done
+    esac
+    echo $$ > "$group/cgroup.procs"
+  done
+  mkdir upper work root
+  mount -t overlay overlay -o "lowerdir=$BASE,upperdir=upper,workdir=work" root
+  echo "$NAME" > root/etc/hostname
+  echo "127.0.0.1 localhost $NAME" > root/etc/hosts
+  exec systemd-nspawn --quiet --boot --directory root --machine "$NAME" --private-network \\
+    --register=no --keep-unit --capability=all --console=passive --resolv-conf=off \\
+    --link-journal=no --system-call-filter='@keyring bpf'`
+
+export class Machine implements AsyncDisposable {
+  readonly #dir = mkdtempSync(join(tmpdir(), 'fnd-machine-'))
+  readonly #cgroups = ownCgroups().map(group => join(group, basename(this.#dir)))
+  readonly #nspawn: Bun.Subprocess
+
+  static async boot(name = 'node1'): Promise<Machine> {
+    await installDebian()
+    const machine = new Machine(name)
+    try {
+      await machine.#booted()
+      // With cgroup v1, nspawn mounts the machine's own groups read-only; a real machine can write.
+      await machine.run(`awk '$3 == "cgroup" { print $2 }' /proc/mounts |
+        xargs -r -n 1 mount -o remount,bind,rw`)
+    } catch (cause) {
+      const log = readFileSync(join(machine.#dir, 'log'), 'utf8')
+      await machine[Symbol.asyncDispose]()
+      throw new Error(`the machine did not boot: ${log}`, { cause })
+    }
+    return machine
+  }
+
+  private constructor(name: string) {
+    const log = Bun.file(join(this.#dir, 'log'))
+    this.#nspawn = Bun.spawn(['unshare', '--mount', 'sh', '-ec', bootScript], {
+      cwd: this.#dir,
+      env: { PATH: process.env.PATH, BASE: base, NAME: name, CGROUPS: this.#cgroups.join(' ') },
+      stdio: ['ignore', log, log],
+    })
+  }
+
+  /** The pid of the machine's systemd, as this process sees it; `''` before it runs. */
+  get #init(): string {
+    const found = Bun.spawnSync(['pgrep', '-P', String(this.#nspawn.pid), '-x', 'systemd'])
+    return found.stdout.toString().trim()
+  }
+
+  async #booted(): Promise<void> {
+    const isUp = async (): Promise<boolean> => {
+      if (this.#nspawn.exitCode !== null) throw new Error('systemd-nspawn exited')
+      const { text } = await this.attempt('systemctl is-system-running --wait')
+      return /^(running|degraded)$/.test(text)
+    }
+    await until(isUp, 'the machine has booted', 90_000)
+  }
+
+  /** Runs a bash script as root in /root, with an empty environment. It stops at a failure. */
+  async attempt(script: string, stdin: Blob = new Blob()): Promise<Result> {
+    const env = ['HOME=/root', 'PATH=/usr/local/bin:/usr/sbin:/usr/bin']
+    const bash = ['bash', '-e', '-o', 'pipefail', '-c', `exec 2>&1; cd; ${script}`]
+    const child = Bun.spawn(['nsenter', '-t', this.#init, '-a', 'env', '-i', ...env, ...bash], {
+      stdio: [stdin, 'pipe', 'ignore'],
+    })
+    const [code, text] = await Promise.all([child.exited, child.stdout.text()])
+    return { code, text: text.trim() }
+  }
+
+  /** Like `attempt`, but returns the output and throws on a failure. */
+  async run(script: string, stdin?: Blob): Promise<string> {
+    const { code, text } = await this.attempt(script, stdin)
+    if (code === 0) return text
+    const journal = await this.attempt('journalctl -u fnd -n 20 -o cat')
+    throw new Error(`${script}\nexited with ${code}:\n${text}\n\nJournal:\n${journal.text}`)
+  }
+
+  /** Copies a file of this machine to `path`, which is relative to /root. */
+  async put(source: string, path = basename(source)): Promise<void> {
+    await $`cp ${source} ${join('/proc', this.#init, 'root/root', path)}`
+  }
+
+  async write(path: string, text: string): Promise<void> {
+    await this.run(`mkdir -p "$(dirname '${path}')"; cat > '${path}'`, new Blob([text]))
+  }
+
+  /** Connects two machines with a virtual cable: this one is 10.0.0.1, the other 10.0.0.2. */
+  async connect(other: Machine): Promise<void> {
+    await $`ip link add eth0 netns ${this.#init} type veth peer name eth0 netns ${other.#init}`
+    await this.run('ip address add 10.0.0.1/24 dev eth0; ip link set eth0 up')
+    await other.run('ip address add 10.0.0.2/24 dev eth0; ip link set eth0 up')
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const init = this.#init
+    // The kernel kills all processes of a pid namespace when its first process exits.
+    if (init === '') this.#nspawn.kill('SIGKILL')
+    else process.kill(Number(init), 'SIGKILL')
+    await this.#nspawn.exited
+    await $`find ${this.#cgroups} -depth -type d -delete`.quiet().nothrow()
+    rmSync(this.#dir, { recursive: true, force: true })
+  }
+}

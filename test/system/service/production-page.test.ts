@@ -1,0 +1,230 @@
+/** Executes every command of docs/production.md, in order, on fresh machines with systemd. */
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { $ } from 'bun'
+import { version } from '../../../package.json' with { type: 'json' }
+import { until } from '../../until.ts'
+import { firstBootMs, Machine } from './machine.ts'
+
+const root = join(import.meta.dir, '../../..')
+const release = mkdtempSync(join(tmpdir(), 'fnd-release-'))
+const executable = join(release, `fnd-${version}-linux-${process.arch}`)
+const slowMs = 180_000
+const hello = 'curl -fsS http://127.0.0.1:8080/t/default/hello'
+
+/** The shell blocks that have not run yet, with the title of their section. */
+const blocks = readFileSync(join(root, 'docs/production.md'), 'utf8')
+  .split(/^## /m)
+  .flatMap(section =>
+    [...section.matchAll(/^```sh\n([\s\S]*?)^```/gm)].map(([, script = '']) => ({
+      title: section.split('\n', 1)[0],
+      script,
+    })),
+  )
+
+let first: Machine
+let second: Machine
+
+/** Runs the next block of a section. */
+function step(title: string, machine = first): Promise<string> {
+  const at = blocks.findIndex(block => block.title === title)
+  if (at < 0) throw new Error(`the section "${title}" has no further commands`)
+  return machine.run(blocks.splice(at, 1)[0]?.script ?? '')
+}
+
+const mainPid = (): Promise<string> => first.run('systemctl show fnd -P MainPID')
+
+beforeAll(async () => {
+  await $`${process.execPath} build.ts --release ${release} --target linux-${process.arch}`
+    .cwd(root)
+    .quiet()
+  first = await Machine.boot('node1')
+  second = await Machine.boot('node2')
+  await first.connect(second)
+  for (const machine of [first, second]) await machine.put(executable, 'fnd')
+  await first.run('systemctl start docker')
+}, firstBootMs)
+
+afterAll(async () => {
+  for (const machine of [first, second]) await machine?.[Symbol.asyncDispose]()
+  rmSync(release, { recursive: true, force: true })
+}, slowMs)
+
+test('Install: a function, a web server and a queued call run', async () => {
+  expect(await step('Install')).toContain('is ready at http://127.0.0.1:8080')
+  expect(await first.run('systemctl is-enabled fnd')).toBe('enabled')
+  expect(await step('Install')).toEndWith('Hello')
+  expect(await step('Install')).toEndWith('You asked for /about')
+  const checked = await step('Install')
+  expect(checked).toMatch(/ok +isolation: .*namespaces/)
+  const id = /fnd calls result (\w+)/.exec(checked)?.[1]
+  expect(await first.run(`fnd calls result ${id}`)).toContain('Hello')
+})
+
+test('Settings: options and hand edits both apply', async () => {
+  await step('Settings')
+  const environment = await first.run(`tr '\\0' '\\n' < /proc/${await mainPid()}/environ`)
+  expect(environment).toContain('FND_DRAIN_TIMEOUT=60s')
+  expect(environment).toContain('FND_NAME=web1')
+})
+
+test('Reload and restart', async () => {
+  await step('Reload and restart')
+  expect(await first.run(hello)).toBe('Hello')
+})
+
+test('Upgrade: the new executable serves the old data', async () => {
+  await step('Upgrade')
+  expect(await first.run(`readlink /proc/${await mainPid()}/exe`)).toBe('/usr/local/bin/fnd')
+  expect(await first.run(hello)).toBe('Hello')
+})
+
+test(
+  'Functions in images',
+  async () => {
+    const program = join(release, 'fn-static')
+    const source = join(root, 'test/system/docker/fixtures/fn-static.c')
+    await $`gcc -static -O1 -pthread -o ${program} ${source}`.quiet()
+    await first.put(program)
+    rmSync(program)
+    await first.run(`tar -c fn-static | docker import -c 'ENTRYPOINT ["/fn-static"]' - shout:1`)
+    expect(await step('Functions in images')).toEndWith('hello')
+    expect(await first.run('docker ps --format "{{.Command}}"')).toContain('/fn-static')
+  },
+  slowMs,
+)
+
+test('A cluster: a second machine joins and serves the functions', async () => {
+  await step('A cluster')
+  await second.write('join.token', await first.run('cat join.token'))
+  expect(await step('A cluster', second)).toMatch(/web1[\s\S]*node2/)
+  expect(await second.run(hello)).toBe('Hello')
+})
+
+test(
+  'A cluster: members leave no socket with systemd, and start without their peers',
+  async () => {
+    for (const machine of [first, second]) {
+      const stored = () => machine.run('systemctl show fnd -P NFileDescriptorStore')
+      await until(async () => (await stored()) === '0', 'the descriptor store is empty')
+    }
+    await first.run('systemctl stop fnd')
+    await second.run('systemctl restart fnd')
+    expect(await second.run('systemctl is-active fnd')).toBe('active')
+    await first.run('systemctl start fnd')
+    await until(
+      async () => (await second.attempt('fnd nodes')).code === 0,
+      'the members have reconnected',
+      30_000,
+    )
+  },
+  slowMs,
+)
+
+test('A cluster: a node that leaves is not restarted', async () => {
+  await second.run('fnd leave')
+  const state = () => second.run('systemctl show fnd -P ActiveState')
+  await until(async () => (await state()) === 'inactive', 'the service exits', 30_000)
+  await second.run('fnd service uninstall; rm -r /var/lib/fnd /etc/fnd')
+})
+
+test('A cluster: a join without a token waits, and says how to approve it', async () => {
+  const installing = second.run('./fnd service install --join 10.0.0.1:8081 > out 2>&1')
+  const approval = () => second.attempt('grep -om1 "fnd nodes approve .*" out')
+  await until(async () => (await approval()).code === 0, 'the node requests approval', 30_000)
+  expect(await second.run('systemctl show fnd -P ActiveState')).toBe('activating')
+  await first.run((await approval()).text)
+  await installing
+  expect(await second.run(hello)).toBe('Hello')
+  await second.run('fnd leave; fnd service uninstall; rm -r /var/lib/fnd /etc/fnd')
+})
+
+test('Backups: a restored node serves', async () => {
+  await step('Backups')
+  await step('Backups')
+  expect(await first.run(hello)).toBe('Hello')
+})
+
+test('Uninstall: the data stays, and a new installation continues with it', async () => {
+  await step('Uninstall')
+  expect(await first.run('find /usr/local/bin /etc/systemd/system -name "fnd*"')).toBe('')
+  expect((await first.attempt(hello)).code).toBe(7)
+  await first.run('./fnd service install')
+  expect(await first.run(hello)).toBe('Hello')
+})
+
+test(
+  'The Debian package: install, upgrade, remove and purge',
+  async () => {
+    await second.run('rm fnd')
+    for (const name of readdirSync(release)) await second.put(join(release, name))
+    expect(await second.run('sha256sum --strict -c SHA256SUMS')).toMatch(
+      /\.deb: OK\nDockerfile: OK/,
+    )
+    await step('The Debian package', second)
+    await second.run(`dpkg --verify fnd; systemctl is-enabled fnd
+    fnd service install --name packaged
+    echo 'export default () => "Hello"' > hello.ts; fnd deploy hello.ts`)
+    expect(await second.run('find /usr/local/bin /etc/systemd/system -type f -name "fnd*"')).toBe(
+      '',
+    )
+    const shadowing = await second.attempt(`./fnd-${version}-linux-* service install`)
+    expect(shadowing).toMatchObject({ code: 1, text: expect.stringContaining('as a package') })
+
+    const pid = await second.run('systemctl show fnd -P MainPID')
+    await second.run(`dpkg-deb -R fnd_*.deb next; sed -i 's/^Version: .*/&+1/' next/DEBIAN/control
+    dpkg-deb -Znone -b next next.deb; dpkg -i next.deb; rm -r next`)
+    expect(await second.run('systemctl show fnd -P MainPID')).not.toBe(pid)
+    expect(await second.run(hello)).toBe('Hello')
+
+    for (const removal of ['--remove', '--purge']) {
+      await second.run(`dpkg ${removal} fnd; test ! -e /usr/bin/fnd`)
+      expect((await second.attempt(hello)).code).toBe(7)
+      await second.run('dpkg -i next.deb')
+      expect(await second.run(hello)).toBe('Hello')
+      expect(await second.run('fnd nodes')).toContain('packaged')
+    }
+  },
+  slowMs,
+)
+
+test(
+  'The Debian package: it takes over from fnd service install',
+  async () => {
+    await second.run(`dpkg --purge fnd; ./fnd-${version}-linux-* service install`)
+    expect(await second.run('dpkg -i next.deb')).toContain('run: /usr/bin/fnd service install')
+    await second.run('/usr/bin/fnd service install; rm next.deb; test ! -e /usr/local/bin/fnd')
+    expect(await second.run('systemctl is-enabled fnd')).toBe('enabled')
+    expect(await second.run('readlink /proc/$(systemctl show fnd -P MainPID)/exe')).toBe(
+      '/usr/bin/fnd',
+    )
+    expect(await second.run(hello)).toBe('Hello')
+  },
+  slowMs,
+)
+
+test(
+  'In a container: the image runs a function',
+  async () => {
+    // The machine reaches no registry, so a few of its own files stand in for the base image.
+    await second.run(`systemctl start docker
+    mkdir -p base/tmp; chmod 1777 base/tmp
+    tar -ch -C base tmp /bin/sh /bin/chmod $(ldd /usr/bin/fnd | grep -o '/[^ ]*') 2>/dev/null |
+      docker import - debian:bookworm-slim
+    chmod -x fnd-*-linux-*; rm *.deb`)
+    await step('In a container', second)
+    const isUp = async () => (await second.attempt('docker exec fnd fnd status')).code === 0
+    await until(isUp, 'the container has started', 60_000)
+    await second.run('docker cp hello.ts fnd:/; docker exec fnd fnd deploy /hello.ts')
+    expect(await second.run(hello.replace('8080', '9080'))).toBe('Hello')
+    expect(await second.run('docker stop fnd > /dev/null; docker wait fnd')).toBe('0')
+  },
+  slowMs,
+)
+
+test('every command of the page has run', () => {
+  expect(blocks).toEqual([])
+})

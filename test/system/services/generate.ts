@@ -1,0 +1,38 @@
+/** Makes applications with their frameworks' own tools. The installs need the npm registry. */
+import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
+
+/** Runs the command that follows in a network that has only loopback. */
+export const offline = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh`
+
+const env = {
+  ...process.env,
+  CI: '1',
+  npm_config_ignore_scripts: 'true',
+  // Without addresses in the lock file, an offline `npm ci` misses the cache.
+  npm_config_omit_lockfile_registry_resolved: 'false',
+  npm_config_audit: 'false',
+  npm_config_fund: 'false',
+  ASTRO_TELEMETRY_DISABLED: '1',
+  NEXT_TELEMETRY_DISABLED: '1',
+  NUXT_TELEMETRY_DISABLED: '1',
+}
+
+/** Resolves to the script's output, or rejects with it. */
+export async function shell(script: string, cwd: string): Promise<string> {
+  mkdirSync(cwd, { recursive: true })
+  const child = Bun.spawn(['sh', '-ec', `exec 2>&1\n${script}`], { cwd, env, stdin: 'ignore' })
+  const output = await child.stdout.text()
+  if ((await child.exited) !== 0) throw new Error(`failed in ${cwd}:\n${output.slice(-4000)}`)
+  return output
+}
+
+/** Returns the directory in which the script has run. It is kept for later runs. */
+export async function generated(name: string, script: string): Promise<string> {
+  const dir = `/var/cache/fnd-tests/${name}-${Bun.hash(script).toString(16)}`
+  if (existsSync(dir)) return dir
+  const unfinished = `${dir}.new`
+  rmSync(unfinished, { recursive: true, force: true })
+  await shell(script, unfinished)
+  renameSync(unfinished, dir)
+  return dir
+}

@@ -1,0 +1,48 @@
+/** Kills a process while it replaces the state and the queue with a snapshot. */
+import { expect, test } from 'bun:test'
+import { spawnSync } from 'node:child_process'
+import { copyFileSync, cpSync, mkdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { aCall, limits, openQueueing } from '../../store/queue/calls.ts'
+import { anApp, openLog, temporaryDir, writeLog } from '../../store/sample.ts'
+import { strace } from './strace.ts'
+
+const starter = join(import.meta.dir, '../../store/fixtures/starter.ts')
+const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
+
+async function keep(dataDir: string, count: number): Promise<string> {
+  await using store = await openQueueing(dataDir)
+  await store.state.proposeLocally({ type: 'app.create', app: anApp(`A${count}`) })
+  const given = Array.from({ length: count }, (_, nth) => aCall(`c${nth}`))
+  await store.queue.propose({ type: 'keep', atMs: 1000, limits, calls: given })
+  await using snapshot = await store.snapshots.take()
+  copyFileSync(snapshot.path, join(dataDir, snapshot.name))
+  return snapshot.name
+}
+
+test('a killed snapshot install is completed by the next start', async () => {
+  using dir = temporaryDir()
+  const [from, template] = [join(dir.path, 'from'), join(dir.path, 'template')]
+  await keep(template, 1)
+  for (let more = 2; more < 5; more++) await keep(from, more)
+  const name = await keep(from, 200)
+  // The log records that the snapshot replaced it, but nothing is installed yet.
+  mkdirSync(join(template, 'store/staged'), { recursive: true })
+  copyFileSync(join(from, name), join(template, 'store/staged', name))
+  const log = await openLog(join(template, 'store'))
+  const [index = 0, term = 0] = name.split('-').map(Number)
+  const hardState = { ...log.hardState, term: Math.max(term, log.hardState.term), commit: index }
+  await writeLog(log, { hardState, reset: { index, term, data: name } })
+  await log.close()
+  const expected = spawnSync(process.execPath, [starter, from], { encoding: 'utf8' }).stdout
+  expect(expected).toStartWith(`${index} 200 `)
+  for (let step = 1, isDone = false; !isDone; step++) {
+    const own = join(dir.path, `step-${step}`)
+    cpSync(template, own, { recursive: true })
+    const inject = `inject=${calls}:signal=KILL:when=${step}`
+    isDone = strace('-o', '/dev/null', '-e', inject, process.execPath, starter, own).status === 0
+    const again = spawnSync(process.execPath, [starter, own], { encoding: 'utf8' })
+    expect([step, again.stdout, again.stderr]).toEqual([step, expected, ''])
+    rmSync(own, { recursive: true })
+  }
+}, 240_000)

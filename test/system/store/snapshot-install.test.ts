@@ -1,0 +1,64 @@
+/** The installation of a snapshot, killed by strace at each of its system calls. */
+
+import { describe, expect, test } from 'bun:test'
+import { spawnSync } from 'node:child_process'
+import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { temporaryDir } from '../../store/sample.ts'
+import { prepare } from '../../store/snapshot/install-setup.ts'
+import { strace } from './strace.ts'
+
+const installer = join(import.meta.dir, '../../store/fixtures', 'installer.ts')
+
+describe('a snapshot install', () => {
+  const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
+
+  test('that is killed at any step is completed by the next start', async () => {
+    using dir = temporaryDir()
+    const { template, name, stateHash } = await prepare(dir.path)
+    const began = new Set<string>()
+    let isDone = false
+    let step = 0
+    while (!isDone) {
+      step += 1
+      expect(step).toBeLessThan(200)
+      const own = join(dir.path, `step-${step}`)
+      cpSync(template, own, { recursive: true })
+      const inject = `inject=${calls}:signal=KILL:when=${step}`
+      const run = strace('-o', '/dev/null', '-e', inject, process.execPath, installer, own, name)
+      isDone = run.status === 0
+      const { stdout, stderr } = spawnSync(process.execPath, [installer, own, name], {
+        encoding: 'utf8',
+      })
+      expect(stderr).toBe('')
+      const [, from] = /^began (\d+)\nended 50 (\w+) 51 50\n$/.exec(stdout) ?? []
+      expect(stdout).toBe(`began ${from}\nended 50 ${stateHash} 51 50\n`)
+      began.add(from ?? '')
+      expect(readdirSync(join(own, 'staged'))).toEqual([])
+      rmSync(own, { recursive: true })
+    }
+    // Kills landed on both sides of the swap, so the steps in between were covered too.
+    expect([...began].sort()).toEqual(['3', '50'])
+    expect(step).toBeGreaterThan(8)
+  }, 120_000)
+
+  test('durably removes the old WAL before the new file appears', async () => {
+    using dir = temporaryDir()
+    const { template, name } = await prepare(dir.path)
+    const trace = join(dir.path, 'trace')
+    const wanted = 'trace=unlink,unlinkat,rename,renameat,renameat2,fsync'
+    strace('-y', '-o', trace, '-e', wanted, process.execPath, installer, template, name)
+    const steps = readFileSync(trace, 'utf8')
+      .split('\n')
+      .flatMap(line => {
+        if (/unlink(at)?\(.*state\.db-wal"/.test(line)) return 'unlink wal'
+        if (/rename\w*\(.*staged\/50-4-.*state\.db"/.test(line)) return 'rename'
+        if (/fsync\(\d+<[^>]*\/template>\)/.test(line)) return 'sync dir'
+        if (/fsync\(\d+<[^>]*\/template\/staged>\)/.test(line)) return 'sync staged'
+        return []
+      })
+    const at = steps.indexOf('rename')
+    expect(steps.slice(at - 1, at + 3)).toEqual(['sync dir', 'rename', 'sync dir', 'sync staged'])
+    expect(steps.slice(0, at - 1)).toContain('unlink wal')
+  })
+})

@@ -1,0 +1,110 @@
+/** The compiled binary obtains certificates from Pebble, on loopback. */
+
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { readFileSync } from 'node:fs'
+import { connect } from 'node:tls'
+import { Fnd } from '../../e2e/fnd.ts'
+import { cli, curl, deploy, freePort, listenersAt, run } from '../../tls/clients.ts'
+import { until } from '../../until.ts'
+import { startPebble } from './pebble.ts'
+
+setDefaultTimeout(180_000)
+const on = (fnd: Fnd, ...words: string[]) => cli({ FND_DATA: fnd.dataDir }, ...words)
+const acme = (port: number) => ({ FND_ACME: 'fn.test', FND_REDIRECT_LISTEN: `127.0.0.1:${port}` })
+
+/** The serial number of the certificate that the node serves; `''` unless it verifies. */
+function serialAt({ port }: Fnd, root: string, servername = 'fn.test'): Promise<string> {
+  return new Promise(resolve => {
+    const socket = connect({ host: '127.0.0.1', port, servername, ca: readFileSync(root) }, () => {
+      resolve(socket.getPeerCertificate().serialNumber)
+      socket.destroy()
+    }).on('error', () => resolve(''))
+  })
+}
+
+test('a cluster shares challenges and certificates, also after losing its leader', async () => {
+  const httpPort = freePort()
+  await using pebble = await startPebble(httpPort)
+  const peer = `127.0.0.1:${freePort()}`
+  await using first = await Fnd.start({ ...pebble.env, ...acme(0), FND_PEER_LISTEN: peer })
+  // Nothing listens yet on the port from which the CA fetches the challenge.
+  await until(
+    async () => /not issued.*refused/s.test((await on(first, 'certs')).out),
+    'the failure is reported',
+  )
+
+  const join = { ...pebble.env, FND_JOIN: peer }
+  await using second = await Fnd.start({ ...join, ...acme(httpPort) })
+  await using third = await Fnd.start({ ...join, ...acme(0) })
+  const voters = async () => (await on(first, 'nodes', 'list')).out.match(/leader|voter/g)?.length
+  await until(async () => (await voters()) === 3, 'there are three voters')
+  expect(first.logText().match(/cannot obtain/g)).toHaveLength(1)
+  expect((await on(third, 'certs', 'renew', 'other.test')).code).toBe(5)
+  expect((await on(third, 'certs', 'renew', 'fn.test')).code).toBe(0)
+  const serials = () => Promise.all([first, second, third].map(one => serialAt(one, pebble.root)))
+  await until(async () => !(await serials()).includes(''), 'all nodes serve a certificate')
+  await until(
+    () => [first, second, third].every(one => listenersAt(one.port) === 1),
+    'leadership is transferred',
+  )
+  const [serial = '', ...others] = await serials()
+  expect(others).toEqual([serial, serial])
+
+  await first.stop('SIGKILL')
+  await until(
+    async () => (await on(third, 'apps', 'create', 'probe')).code === 0,
+    'there is a leader',
+  )
+  await deploy(third, 'shop', 'export default r => new Response(r.url)', '--host', 'shop.test')
+  const url = `https://shop.test:${third.port}/cart`
+  await until(
+    async () => (await curl(['--cacert', pebble.root, url])).out === url,
+    "the function's host is served over TLS",
+  )
+  await first.start()
+  await until(
+    async () => (await serialAt(first, pebble.root, 'shop.test')) !== '',
+    'the node has caught up',
+  )
+  await until(() => listenersAt(first.port) === 1, 'leadership is transferred')
+  expect(await serialAt(first, pebble.root)).toBe(serial)
+
+  const holding = async (text: string): Promise<string[]> =>
+    (await run(['grep', '-rl', text, second.dataDir], second.environment)).out.match(/.+/g) ?? []
+  const [state, keys] = [await holding('shop.test'), await holding('PRIVATE KEY')]
+  expect(state).not.toEqual([])
+  expect(state.filter(file => keys.includes(file))).toEqual([])
+  const unknown = await fetch(`http://127.0.0.1:${httpPort}/.well-known/acme-challenge/none`)
+  expect(unknown.status).toBe(404)
+})
+
+test('a certificate is renewed automatically, with an external account', async () => {
+  const httpPort = freePort()
+  const key = Buffer.alloc(32, 7).toString('base64url')
+  await using pebble = await startPebble(httpPort, {
+    certificateValidityPeriod: 8,
+    externalAccountBindingRequired: true,
+    externalAccountMACKeys: { ada: key },
+  })
+  const account = { FND_ACME_EAB: `ada:${key}`, FND_ACME_EMAIL: 'ada@fn.test' }
+  await using fnd = await Fnd.start({ ...pebble.env, ...acme(httpPort), ...account })
+  const seen = new Set([''])
+  await until(
+    async () => seen.add(await serialAt(fnd, pebble.root)).size > 2,
+    'two certificates were served',
+  )
+  const metrics = ['--cacert', pebble.root, `https://fn.test:${fnd.port}/metrics`]
+  const expiry = /^fnd_tls_expiry_timestamp_seconds \d{10}$/m
+  await until(async () => expiry.test((await curl(metrics)).out), 'the metric is updated')
+  expect(await fnd.stop()).toBe(0)
+
+  await using untrusting = await Fnd.start({
+    ...pebble.env,
+    ...acme(0),
+    FND_ACME_CA_FILE: pebble.root,
+  })
+  await until(
+    async () => (await on(untrusting, 'certs')).out.includes('unable to verify'),
+    'the certificate of the CA is rejected',
+  )
+})

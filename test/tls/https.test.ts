@@ -1,0 +1,29 @@
+/** Tests the compiled binary with a certificate file. test/system/tls covers curl and ACME. */
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { Fnd } from '../e2e/fnd.ts'
+import { deploy, freePort } from './clients.ts'
+import { localhostFiles, localhostPem } from './localhost.ts'
+
+const plainPort = freePort()
+let fnd: Fnd
+
+beforeAll(async () => {
+  fnd = await Fnd.start({
+    FND_TLS_CERT_FILE: localhostFiles.cert,
+    FND_TLS_KEY_FILE: localhostFiles.key,
+    FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}`,
+  })
+})
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+test('the command line deploys over HTTPS, and the function sees its https URL', async () => {
+  await deploy(fnd, 'echo', 'export default { fetch: request => new Response(request.url) }')
+  const url = `https://localhost:${fnd.port}/t/default/echo`
+  const response = await fetch(url, { tls: { ca: localhostPem.ca } })
+  expect(await response.text()).toBe(url)
+})
+
+test('plain HTTP is redirected', async () => {
+  const response = await fetch(`http://localhost:${plainPort}/v2/apps?a=1`, { redirect: 'manual' })
+  expect(response.headers.get('location')).toBe(`https://localhost:${fnd.port}/v2/apps?a=1`)
+})
