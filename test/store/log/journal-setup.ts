@@ -11,7 +11,7 @@ import {
   textRecord,
 } from '../../../src/store/log/records.ts'
 import { mixedEntries } from '../fixtures/mixed.ts'
-import { copyLog, entriesFrom, openLog, openSmallLog, temporaryDir, writeLog } from '../sample.ts'
+import { copyLog, entriesFrom, openSmallLog, temporaryDir, writeLog } from '../sample.ts'
 
 export const fixture = (name: string) => join(import.meta.dir, '../fixtures', `${name}.ts`)
 export const files = ['log-0.journal', 'log-1.journal'] as const
@@ -70,7 +70,7 @@ export async function createPreJournalLog(dir: string): Promise<void> {
 
 export async function expectUpgraded(dir: string): Promise<void> {
   for (const _start of [1, 2]) {
-    const log = await openLog(dir)
+    const log = await openSmallLog(dir)
     expect(log.identity).toEqual({ clusterId: 'old', nodeId: 2, uuid: 'u' })
     expect(log.hardState).toEqual(newest)
     expect(log.read(1, 1e6)).toEqual([...entriesFrom(1, 9, 100), ...entriesFrom(10, 1, 100, 4)])

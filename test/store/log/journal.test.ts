@@ -223,7 +223,7 @@ describe('a log from before the journal', () => {
     expect((await hardRecordIn(dir.path))[0]).toBe(1)
     await expectUpgraded(dir.path)
     for (const name of files) expect(existsSync(join(dir.path, name))).toBe(true)
-    const log = await openLog(dir.path)
+    const log = await openSmallLog(dir.path)
     await writeLog(log, { entries: entriesFrom(11, 1, 10, 4) })
     expect(log.lastIndex).toBe(11)
     await log.close()

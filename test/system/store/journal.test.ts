@@ -1,7 +1,7 @@
 /** The journal, killed by strace at each of its system calls. */
 import { describe, expect, test } from 'bun:test'
-import { mkdirSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { readFileSync } from 'node:fs'
+import { join, relative } from 'node:path'
 import fc from 'fast-check'
 import { seeded } from '../../seed.ts'
 import {
@@ -14,7 +14,6 @@ import {
 } from '../../store/log/journal-setup.ts'
 import {
   entriesFrom,
-  openLog,
   openSmallLog,
   smallJournal,
   temporaryDir,
@@ -51,7 +50,7 @@ describe('a journal that is killed', () => {
       acknowledged += last
     }
     expect(acknowledged).toBeGreaterThan(100)
-  }, 60_000)
+  })
 })
 
 describe('a journal left by a kill', () => {
@@ -74,45 +73,62 @@ describe('a journal left by a kill', () => {
 })
 
 describe('a log without a journal', () => {
-  const calls = 'write,pwrite64,pwritev,fsync,fdatasync,ftruncate'
-  const killedAt = (nth: number, dir: string) =>
-    strace(
-      ...['-e', `trace=${calls}`, '-e', `inject=${calls}:signal=KILL:when=${nth}`],
-      ...['-o', '/dev/null', process.execPath, fixture('opener'), dir],
-    ).status !== 0
+  const opener = (dir: string) => [process.execPath, fixture('opener'), dir, `${smallJournal}`]
 
-  test('survives a kill at any system call while the journal is added', async () => {
-    let killed = 0
-    for (let nth = 1; ; nth++) {
-      using dir = temporaryDir()
-      await createPreJournalLog(dir.path)
-      const isKilled = killedAt(nth, dir.path)
-      await expectUpgraded(dir.path)
-      if (!isKilled) break
-      killed += 1
+  /**
+   * Kills the opening of a log at each call that changes one of its files, and returns the names of
+   * those calls and files. strace counts by thread and by call, so each pair is a series of its own.
+   */
+  async function killAtEachChange(
+    prepare: (dir: string) => Promise<void>,
+    check: (dir: string) => Promise<void>,
+  ): Promise<string[]> {
+    using first = temporaryDir()
+    await prepare(first.path)
+    const calls = 'trace=write,pwrite64,pwritev,fsync,fdatasync,ftruncate'
+    const trace = join(first.path, 'trace')
+    expect(strace('-y', '-e', calls, '-o', trace, ...opener(first.path)).status).toBe(0)
+    const pairs = callsIn(readFileSync(trace, 'utf8')).flatMap(({ name, args }) => {
+      const path = /<(.*?)>/.exec(args)?.[1] ?? ''
+      return path.startsWith(first.path) ? `${name} ${relative(first.path, path) || '.'}` : []
+    })
+    const killed: string[] = []
+    for (const pair of new Set(pairs)) {
+      const [call, file = ''] = pair.split(' ')
+      for (let nth = 1, isKilled = true; isKilled; nth++) {
+        using dir = temporaryDir()
+        await prepare(dir.path)
+        const inject = ['-P', join(dir.path, file), '-e', `inject=${call}:signal=KILL:when=${nth}`]
+        isKilled = strace(...inject, '-o', '/dev/null', ...opener(dir.path)).status !== 0
+        await check(dir.path)
+        if (isKilled) killed.push(pair)
+      }
     }
-    // Two files and their flushes, LMDB's pages and its meta page.
-    expect(killed).toBeGreaterThanOrEqual(6)
-  }, 60_000)
+    return killed
+  }
 
-  test('survives a kill at any system call while it is first created', async () => {
-    let killed = 0
-    for (let nth = 1; ; nth++) {
-      using dir = temporaryDir()
-      const data = join(dir.path, 'store')
-      mkdirSync(data)
-      const isKilled = killedAt(nth, data)
-      const log = await openLog(data)
+  const changes = expect.arrayContaining([
+    ...files.flatMap(name => [`write ${name}`, `fsync ${name}`]),
+    'fsync .',
+    'pwrite64 log.mdb',
+    'fdatasync log.mdb',
+  ])
+
+  test('survives a kill at any change of a file while the journal is added', async () => {
+    expect(await killAtEachChange(createPreJournalLog, expectUpgraded)).toEqual(changes)
+  })
+
+  test('survives a kill at any change of a file while it is first created', async () => {
+    const expectEmpty = async (dir: string) => {
+      const log = await openSmallLog(dir)
       expect([log.identity.uuid, log.firstIndex, log.lastIndex]).toEqual(['u', 1, 0])
       expect(log.hardState).toEqual({ term: 0, vote: 0, commit: 0 })
       await writeLog(log, { entries: entriesFrom(1, 2) })
       await log.close()
-      const again = await openLog(data)
+      const again = await openSmallLog(dir)
       expect(again.read(1, 1e6)).toEqual(entriesFrom(1, 2))
       await again.close()
-      if (!isKilled) break
-      killed += 1
     }
-    expect(killed).toBeGreaterThanOrEqual(8)
-  }, 60_000)
+    expect(await killAtEachChange(async () => undefined, expectEmpty)).toEqual(changes)
+  })
 })
