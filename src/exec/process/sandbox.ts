@@ -83,7 +83,7 @@ const systemFiles = [
   '/etc/fonts',
 ]
 const serviceMountPoints = [
-  ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/'],
+  ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
   ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node'],
 ]
 const devices = ['null', 'zero', 'full', 'random', 'urandom']

@@ -56,10 +56,13 @@ export interface EnvironmentFacts {
   readonly commandsDir: string
   /** The directory of the host's `node`; undefined for the embedded runtime. */
   readonly nodeDir: string | undefined
+  /** The directory of the embedded runtime's transpiler cache, if it has one. */
+  readonly cacheDir: string | undefined
 }
 
 /** The defaults, which the manifest and the config override. */
-export function serviceEnv({ workspace, cwd, commandsDir, nodeDir }: EnvironmentFacts): Env {
+export function serviceEnv(facts: EnvironmentFacts): Env {
+  const { workspace, cwd, commandsDir, nodeDir, cacheDir } = facts
   const { root, home, tmp } = workspace
   const path = [join(cwd, '.venv/bin'), join(cwd, 'venv/bin')]
   for (let dir = cwd; dir.startsWith(root); dir = dirname(dir)) {
@@ -73,6 +76,7 @@ export function serviceEnv({ workspace, cwd, commandsDir, nodeDir }: Environment
     ...workerEnv,
     ...runtimeEnv,
     ...(nodeDir === undefined && embedded),
+    ...(cacheDir !== undefined && { BUN_RUNTIME_TRANSPILER_CACHE_PATH: cacheDir }),
     PATH: path.join(':'),
     HOME: home,
     TMPDIR: tmp,

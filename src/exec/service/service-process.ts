@@ -25,6 +25,7 @@ const scanRestFactor = 50
 
 export class ServiceProcess {
   readonly sandboxed: SandboxedProcess
+  readonly workspace: Workspace
   /** Settles when its processes are gone. Never rejects. */
   readonly exited: Promise<Exit>
   readonly #options: ServiceProcessOptions
@@ -37,6 +38,7 @@ export class ServiceProcess {
 
   constructor(sandboxed: SandboxedProcess, workspace: Workspace, options: ServiceProcessOptions) {
     this.sandboxed = sandboxed
+    this.workspace = workspace
     this.#options = options
     this.#onData = options.onData
     this.#dirs = workspace.open(sandboxed.child.pid)

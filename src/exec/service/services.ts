@@ -15,6 +15,7 @@ import { unbufferedEnv } from '../process/unbuffered.ts'
 import { nodeMounts, sandboxCommandsDir, serviceEnv, writeCommands } from './commands.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { ServiceProcess } from './service-process.ts'
+import { ownCacheName, sandboxCacheDir, TranspilerCaches } from './transpiler-caches.ts'
 import { Web, type WebOptions } from './web.ts'
 import { type Workspace, type WorkspaceRequest, Workspaces } from './workspace.ts'
 
@@ -35,6 +36,11 @@ export interface CommandOptions {
   /** These override the config. */
   readonly env?: Env
   readonly onOutput?: OutputReceiver
+}
+
+interface StartOptions extends CommandOptions, Pick<ProcessSpec, 'freePort'> {
+  /** Whether it writes a transpiler cache, unless an earlier instance has left one. */
+  readonly fillsCache?: boolean
 }
 
 interface RunOptions extends CommandOptions {
@@ -72,6 +78,7 @@ export class Services {
   readonly #isNamespaced: boolean
   readonly #commandsDir: string
   readonly #workspaces: Workspaces
+  readonly #caches: TranspilerCaches
   readonly #memories = new Map<string, Memory>()
 
   constructor(deps: ServicesDeps) {
@@ -81,6 +88,7 @@ export class Services {
     this.#commandsDir = this.#isNamespaced ? sandboxCommandsDir : join(runDir, 'commands')
     writeCommands(join(runDir, 'commands'), this.#commandsDir, sandbox.fndPath)
     this.#workspaces = new Workspaces(join(runDir, 'work'), this.#isNamespaced, copy)
+    this.#caches = new TranspilerCaches(join(runDir, 'transpiled'))
   }
 
   /** Rejects with `FndError` or a system error. */
@@ -97,9 +105,15 @@ export class Services {
     const fixed = Number(spec.env.PORT ?? bundle.manifest.env?.PORT)
     const port = fixed || freePort()
     const options = { id, env: { PORT: String(port) }, freePort: fixed ? undefined : port }
-    const process = await this.start(spec, bundle, 'web', options)
+    // The cache would take up too much of a small `--disk`.
+    const hasSpace = (spec.service?.diskMb ?? defaults.diskMb) >= defaults.diskMb
+    const fillsCache = hasSpace && !spec.isTrial
+    const process = await this.start(spec, bundle, 'web', { ...options, fillsCache })
     try {
-      return await this.serve(process, spec, { id, port, signal })
+      const instance = await this.serve(process, spec, { id, port, signal })
+      const tmp = fillsCache ? process.workspace.tmpOnHost() : undefined
+      if (tmp !== undefined) await this.#caches.collect(spec.key, tmp)
+      return instance
     } catch (cause) {
       await process.stop(0)
       throw cause
@@ -131,7 +145,7 @@ export class Services {
     spec: FnSpec,
     bundle: ServiceBundle,
     type: string,
-    { env, freePort, ...options }: CommandOptions & Pick<ProcessSpec, 'freePort'>,
+    { env, freePort, fillsCache = false, ...options }: StartOptions,
   ): Promise<ServiceProcess> {
     const { manifest } = bundle
     const { sandbox, runDir, pidsMax } = this.#deps
@@ -143,10 +157,18 @@ export class Services {
     const node = spec.service?.runtime === 'node' ? await this.#findNode(manifest) : undefined
     const mounted = node !== undefined && this.#isNamespaced ? nodeMounts(node) : undefined
     const nodeDir = mounted ? `${sandboxNodeDir}/bin` : node && dirname(node)
-    const tools = { [sandboxCommandsDir]: join(runDir, 'commands'), ...mounted }
+    const cache = spec.isTrial ? undefined : this.#caches.find(spec.key)
+    const sharedCacheDir = cache !== undefined && this.#isNamespaced ? sandboxCacheDir : cache
+    const tools = {
+      [sandboxCommandsDir]: join(runDir, 'commands'),
+      ...(cache !== undefined && { [sandboxCacheDir]: cache }),
+      ...mounted,
+    }
     return this.run(spec, bundle, { ...options, tools, hasLastScan: type !== 'web' }, workspace => {
       const cwd = join(workspace.root, manifest.cwd ?? '')
-      const own = serviceEnv({ workspace, cwd, commandsDir: this.#commandsDir, nodeDir })
+      const cacheDir =
+        sharedCacheDir ?? (fillsCache ? join(workspace.tmp, ownCacheName) : undefined)
+      const own = serviceEnv({ workspace, cwd, commandsDir: this.#commandsDir, nodeDir, cacheDir })
       return {
         path: '/bin/sh',
         argv: ['sh', '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],

@@ -23,6 +23,8 @@ export interface Workspace {
   readonly mounts: Mounts | undefined
   /** Where fnd finds what the process writes. Called once, when it has started. */
   open(pid: number): readonly WritableDir[]
+  /** fnd's path of `tmp`, from `open` until `remove`. */
+  tmpOnHost(): string | undefined
   remove(): void
 }
 
@@ -108,8 +110,10 @@ function inSandbox(
       const at = (name: string, label: string) => ({ path: `/proc/self/fd/${fd}/${name}`, label })
       return [copy ?? at('upper', ''), at('home', '~/'), at('var', '/var/')]
     },
+    tmpOnHost: () => (fd === undefined ? undefined : `/proc/self/fd/${fd}/tmp`),
     remove() {
       if (fd !== undefined) closeSync(fd)
+      fd = undefined
       remove()
     },
   }
@@ -123,6 +127,7 @@ function onHost(dir: string): typeof inSandbox {
     tmp: join(dir, 'tmp'),
     mounts: copy === undefined ? overlayMounts(layers, dir) : undefined,
     open: () => [copy ?? at('upper', ''), at('home', '~/'), at('tmp', '/tmp/')],
+    tmpOnHost: () => join(dir, 'tmp'),
     remove,
   })
 }

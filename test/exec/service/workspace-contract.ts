@@ -40,6 +40,31 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
     await until(async () => (await logs()).includes('stopped gracefully'), 'SIGTERM arrives')
   })
 
+  test('later instances get what was transpiled before the first request, and no more', async () => {
+    const large = (value: string) => `module.exports = '${value}'\n${'void 0\n'.repeat(20_000)}`
+    const { run } = await deployService(fnd, {
+      web: 'node main.js',
+      files: {
+        'main.js': `globalThis.early = require('./early.js'); require('./server.js')`,
+        'early.js': large('early'),
+        'late.js': large('late'),
+      },
+    })
+    const cacheDir = 'process.env.BUN_RUNTIME_TRANSPILER_CACHE_PATH'
+    const list = `fs.readdirSync(${cacheDir})`
+    expect(await run(`[${list}, require('./late.js'), ${list}.length]`)).toEqual([[], 'late', 1])
+    const [firstId, late] = (await run(`[id, ${list}[0]]`)) as string[]
+    await run('setTimeout(process.exit, 10) && 1')
+    await until(async () => {
+      const id = await run('id').catch(() => undefined)
+      return typeof id === 'string' && id !== firstId
+    }, 'another instance runs')
+    const [early, names] = (await run(`[early, ${list}]`)) as [string, string[]]
+    expect(early).toBe('early')
+    expect(names).toHaveLength(1)
+    expect(names).not.toContain(late)
+  })
+
   test('a database is reported once, in the logs and with the function', async () => {
     const { fn, name, run, logs } = await deployService(fnd)
     await run(`fs.writeFileSync('app.sqlite', 'x')`)
