@@ -204,4 +204,4 @@ test('a read with a minimum index waits for that index', async () => {
   expect(waiting.size).toBe(0)
   expect(await codeOf(readBarrier.atLeast(Number.MAX_SAFE_INTEGER))).toBe('not-fresh')
   expect(waiting.size).toBe(0)
-}, 60_000)
+})

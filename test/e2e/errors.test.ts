@@ -177,7 +177,7 @@ describe('a function with a failed or invalid response', () => {
     expect(rawResponse.status).toBe(502)
     expect(JSON.parse(rawResponse.body).message).toContain('out of memory, you may want to raise')
     expect((await call('instance', '', '/t/e2e/greedy')).status).toBe(200)
-  }, 30_000)
+  })
 })
 
 describe('a function that throws', () => {

@@ -108,4 +108,4 @@ test('headers that fnd sets are removed from a call that runs on another node', 
     'a call is forwarded',
     30_000,
   )
-}, 120_000)
+})

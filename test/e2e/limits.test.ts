@@ -187,5 +187,5 @@ describe('an idle connection', () => {
     // No more data arrives, and the connection closes.
     await connection.read(undefined, 20_000)
     expect(connection.isEnded).toBe(true)
-  }, 60_000)
+  })
 })

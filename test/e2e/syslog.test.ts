@@ -45,7 +45,7 @@ test('a line arrives over TLS with its call, and is flushed before shutdown', as
   await until(() => receiver.messages.length === 3, 'the last message arrives')
   expect(receiver.messages[2]).toContain(`call_id="${last}"] called with two`)
   expect(receiver.parseErrors).toEqual([])
-}, 60_000)
+})
 
 test('calls are served without a receiver, and a new URL applies to the next call', async () => {
   await using receiver = await UdpReceiver.listen(0)
@@ -67,4 +67,4 @@ test('calls are served without a receiver, and a new URL applies to the next cal
     'the metric is updated',
   )
   expect(await fnd.metric('fnd_syslog_failures_total')).toBeGreaterThan(0)
-}, 60_000)
+})

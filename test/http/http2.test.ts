@@ -81,7 +81,7 @@ test('a client that waits for 100 Continue gets it', async () => {
   const stream = await open(echo, { ':method': 'POST', expect: '100-continue' })
   stream.on('continue', () => stream.end('hi'))
   expect(await readAll(stream)).toContain('"hi"')
-}, 5000)
+})
 
 test('a client gets no 100 Continue for a body that is refused', async () => {
   const refuse = () => new Response('no', { status: 401 })

@@ -360,7 +360,7 @@ test('a large bundle is written twice and read once in little memory', async () 
   expect(await child.exited).toBe(0)
   expect(bytes).toBeGreaterThan(200 * 1024 * 1024)
   expect(grownMib).toBeLessThan(100)
-}, 60_000)
+})
 
 test('listeners are notified of new bundles only', async () => {
   using dir = temporaryDir()

@@ -77,7 +77,7 @@ test('a large bundle is copied intact to a majority, and to nodes that lack it',
   const bundle = await node(1).spread.ensure(second.hash)
   expect(bundle).toBe(node(1).bundles.get(second.hash) ?? bundle)
   expect(nodes.flatMap(({ peer }) => peer.bugs)).toEqual([])
-}, 60_000)
+})
 
 test('refusals and missing bundles are reported with their own errors', async () => {
   const { node, nodes } = await startNodes(3)
@@ -97,7 +97,7 @@ test('refusals and missing bundles are reported with their own errors', async ()
   const other = await sample('b')
   expect(await code(node(1).spread.put(other.hash, other.stream(), limits))).toBe('no-quorum')
   expect(nodes.flatMap(({ peer }) => peer.bugs)).toEqual([])
-}, 60_000)
+})
 
 test('a peer that disconnects during an upload leaves nothing on the receiver', async () => {
   const { node } = await startNodes(2)
@@ -118,4 +118,4 @@ test('a peer that disconnects during an upload leaves nothing on the receiver', 
   const { path } = node(2)
   await until(() => readdirSync(path).length === 0, 'the partial upload is removed')
   expect(await Promise.race([upload, Bun.sleep(10)])).not.toBe('ok')
-}, 60_000)
+})

@@ -110,7 +110,7 @@ describe('downloads', () => {
     }
     expect(flow.taken).toBe(200e6)
     expect(flow.peak).toBeLessThan(inFlightMax)
-  }, 60_000)
+  })
 
   test('stop when the reader cancels', async () => {
     const flow = new Flow()
@@ -196,7 +196,7 @@ describe('uploads', () => {
     })
     expect(await first.peers.upload(2, 'file', {}, flow.source(60e6))).toBe(60e6)
     expect(flow.peak).toBeLessThan(inFlightMax)
-  }, 60_000)
+  })
 
   test("finish with the reader's response or error if it stops early", async () => {
     const flows = [new Flow(), new Flow(), new Flow()] as const
@@ -264,7 +264,7 @@ describe('uploads', () => {
     for (; pongs < 50; pongs++) expect((await first.peers.call(2, 'ping', {})).head).toBe('pong')
     expect(await upload).toBe(sentBytes)
     expect(second.bugs).toEqual([])
-  }, 60_000)
+  })
 })
 
 test('calls and transfers work both ways with a node of the previous protocol', async () => {

@@ -267,4 +267,4 @@ test('random histories keep a quorum and converge', () => {
     }),
     seeded(3000),
   )
-}, 120_000)
+})

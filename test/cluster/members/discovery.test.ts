@@ -45,4 +45,4 @@ test('members are found through --join, and through the peers found there', asyn
     await until(() => all.every(isConnectedToAll), 'the peers are connected')
   }
   stopAll(all)
-}, 60_000)
+})

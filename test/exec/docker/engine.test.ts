@@ -117,7 +117,7 @@ test('a hanging daemon is marked down, keeps no connection, and can recover', as
   isHanging = false
   await until(() => states.at(-1)?.kind === 'up', 'the daemon is back')
   await engine.request(docker => docker.getContainer('x').inspect())
-}, 20_000)
+})
 
 test('a bug in a request does not mark the daemon down', async () => {
   const path = await startFakeDaemon(socket => void socket.write(ok('{}')))
@@ -145,7 +145,7 @@ test('unreadable or invalid certificates give unavailable, and are read again', 
     })
     return /PEM/i.test(text)
   }, 'the new files were read')
-}, 20_000)
+})
 
 test('a daemon that starts later at the default address is found', async () => {
   const read = readConfig({}, { DOCKER_HOST: `unix://${join(dir, 'docker.sock')}` })

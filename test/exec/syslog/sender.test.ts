@@ -123,32 +123,32 @@ describe('messages arrive over', () => {
   test('udp', async () => {
     await using receiver = await UdpReceiver.listen(0)
     await expectDelivery(`udp://127.0.0.1:${receiver.port}`, receiver, true)
-  }, 60_000)
+  })
 
   test('tcp', async () => {
     await using receiver = await StreamReceiver.listen({ port: 0 })
     await expectDelivery(`tcp://127.0.0.1:${receiver.port}`, receiver, false)
     expect(receiver.parseErrors).toEqual([])
-  }, 60_000)
+  })
 
   test('tcp+tls', async () => {
     await using receiver = await StreamReceiver.listen({ port: 0 }, { isTls: true })
     await expectDelivery(`tcp+tls://localhost:${receiver.port}`, receiver, false)
     expect(receiver.parseErrors).toEqual([])
-  }, 60_000)
+  })
 
   test('unix', async () => {
     const path = freshPath()
     await using receiver = await StreamReceiver.listen({ path })
     await expectDelivery(`unix://${path}`, receiver, false)
     expect(receiver.parseErrors).toEqual([])
-  }, 60_000)
+  })
 
   test('unixgram', async () => {
     const path = freshPath()
     await using receiver = new UnixgramReceiver(path)
     await expectDelivery(`unixgram://${path}`, receiver, true)
-  }, 60_000)
+  })
 })
 
 describe('a receiver that goes down', () => {
@@ -170,7 +170,7 @@ describe('a receiver that goes down', () => {
     expect(entries[1]).toMatchObject({ dropped: 0 })
     expect(sender.stats).toMatchObject({ sentTotal: 51, droppedTotal: 0, heldBytes: 0 })
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 
   test('over udp is probed with one message at a time', async () => {
     const first = await UdpReceiver.listen(0)
@@ -192,7 +192,7 @@ describe('a receiver that goes down', () => {
     expect(second.messages.length).toBe(51 - droppedTotal)
     expect(entries[0]).toMatchObject({ level: 40, reason: expect.stringContaining('ECONNREFUSED') })
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 
   test('over unixgram is reconnected at the same path', async () => {
     const path = freshPath()
@@ -207,7 +207,7 @@ describe('a receiver that goes down', () => {
     await until(() => second.messages.length === 50, 'the buffered messages arrive')
     expect(second.messages.map(textOf)).toEqual(numbers(0, 50))
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 })
 
 describe('a receiver that does not read', () => {
@@ -241,19 +241,19 @@ describe('a receiver that does not read', () => {
     await using receiver = await StreamReceiver.listen({ port: 0 }, { isPaused: true })
     await flood(`tcp://127.0.0.1:${receiver.port}`, receiver)
     expect(receiver.parseErrors).toEqual([])
-  }, 60_000)
+  })
 
   test('tcp+tls: memory is bounded', async () => {
     await using receiver = await StreamReceiver.listen({ port: 0 }, { isTls: true, isPaused: true })
     await flood(`tcp+tls://localhost:${receiver.port}`, receiver)
     expect(receiver.parseErrors).toEqual([])
-  }, 60_000)
+  })
 
   test('unixgram: memory is bounded', async () => {
     const path = freshPath()
     await using receiver = new UnixgramReceiver(path, { isPaused: true })
     await flood(`unixgram://${path}`, receiver)
-  }, 60_000)
+  })
 
   test('is dropped after a while for a new connection', async () => {
     await using receiver = await StreamReceiver.listen({ port: 0 }, { isPaused: true })
@@ -268,7 +268,7 @@ describe('a receiver that does not read', () => {
     expect(entries[0]?.level).toBe(40)
     await sender[Symbol.asyncDispose]()
     expect(sender.stats.heldBytes).toBe(0)
-  }, 60_000)
+  })
 
   test('the buffers of all receivers have a total limit', async () => {
     await using a = await StreamReceiver.listen({ port: 0 })
@@ -286,7 +286,7 @@ describe('a receiver that does not read', () => {
     print('passes')
     await until(() => a.messages.length === 1, 'the working receiver gets a message')
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 })
 
 describe('check', () => {
@@ -300,7 +300,7 @@ describe('check', () => {
     await until(() => receiver.messages.length === 1, 'the message arrives')
     expect(receiver.connections).toBe(1)
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 
   test('accepts udp with a resolvable address, and a unix datagram socket', async () => {
     const path = freshPath()
@@ -328,7 +328,7 @@ describe('check', () => {
       expect(error.message).toStartWith(`Syslog Unavailable: ${url}: `)
       expect(error.message).toMatch(reason)
       await sender[Symbol.asyncDispose]()
-    }, 60_000)
+    })
   }
 
   test('refuses a certificate from an unknown CA, or for another host', async () => {
@@ -342,7 +342,7 @@ describe('check', () => {
     expect(other.message).toMatch(/altnames/)
     expect(receiver.messages).toEqual([])
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 
   test('times out when the handshake does not complete', async () => {
     await using silent = await StreamReceiver.listen({ port: 0 })
@@ -351,7 +351,7 @@ describe('check', () => {
     expect(error.message).toEndWith('no connection in 100 ms')
     await until(() => sender.stats.failuresTotal === 1, 'the attempt has failed')
     await sender[Symbol.asyncDispose]()
-  }, 60_000)
+  })
 })
 
 test('closing sends buffered messages, and counts those that cannot be sent', async () => {
@@ -368,7 +368,7 @@ test('closing sends buffered messages, and counts those that cannot be sent', as
   await lost.sender[Symbol.asyncDispose]()
   expect(lost.sender.stats).toMatchObject({ droppedTotal: 10, heldBytes: 0 })
   expect(lost.entries.at(-1)).toMatchObject({ level: 40, dropped: 10 })
-}, 60_000)
+})
 
 test('nothing is forwarded for an app with no receiver or an unsupported address', () => {
   const { sender, entries } = senderTo('udp://127.0.0.1:9')

@@ -71,7 +71,7 @@ describe('a log that is killed', () => {
       await expectMixedEntries(copy.path, acknowledged)
       last = await expectMixedEntries(dir.path, acknowledged)
     }
-  }, 120_000)
+  })
 })
 
 describe('a journal file', () => {

@@ -39,4 +39,4 @@ test('kill -9 loses no acknowledged call or result', async () => {
   }
   expect(kept.length).toBeGreaterThan(moments.length)
   expect(ended.size).toBeGreaterThan(0)
-}, 120_000)
+})

@@ -54,7 +54,7 @@ test('a snapshot transfers the state and the queue to another node', async () =>
   mustBeFull(other)
   expect(other.status().appliedIndex).toBe(snapshot.index)
   expect(other.status().stateHash).toBe(store.status().stateHash)
-}, 60_000)
+})
 
 test('a snapshot without calls is only the database, as older versions expect', async () => {
   using dir = temporaryDir()
@@ -78,7 +78,7 @@ test('a backup restores the state and the queue, and the log continues', async (
   mustBeFull(restored)
   expect(restored.queue.bodies.sizeOf(hash)).toBe(bytes)
   await expectUsable(restored)
-}, 60_000)
+})
 
 test('a cluster recovered from one node has the state and the queue', async () => {
   using dir = temporaryDir()
@@ -90,7 +90,7 @@ test('a cluster recovered from one node has the state and the queue', async () =
   await using recovered = await openQueueing(dir.path)
   mustBeFull(recovered)
   await expectUsable(recovered)
-}, 60_000)
+})
 
 async function* inPieces(text: string): AsyncGenerator<Uint8Array> {
   yield new TextEncoder().encode(text)

@@ -43,4 +43,4 @@ test('the checker detects stale reads when clients request local consistency', a
   await workload.stop()
   await workload.readAll()
   expect((await workload.violations()).join('\n')).toContain('not linearizable')
-}, 120_000)
+})

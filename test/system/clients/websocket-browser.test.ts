@@ -52,4 +52,4 @@ test('WebSockets work over TLS, also beside an existing HTTP/2 connection', asyn
     await fetch('${url}', { mode: 'no-cors', credentials: 'include' })
     return echo('${url}')`
   expect(await inBrowser(script, ['--ignore-certificate-errors'])).toEqual(echoed)
-}, 120_000)
+})

@@ -33,7 +33,7 @@ test('a deploy survives the immediate loss of the node that received it', async 
     await waitForFunction(node, deployed.id)
     expect(await responseOf(node, deployed.id)).toBe('200 kept')
   }
-}, 120_000)
+})
 
 test('a node that lost its bundles fetches them again', async () => {
   await using cluster = await LocalCluster.start(3)
@@ -49,7 +49,7 @@ test('a node that lost its bundles fetches them again', async () => {
   const names = readdirSync(bundlesOf(second)).filter(name => name.endsWith('.tar'))
   expect(names).toHaveLength(1)
   expect(await second.currentMetric('fnd_bundles_fetched_total')).toBe(1)
-}, 120_000)
+})
 
 test('without a majority a deploy is refused, and calls still work', async () => {
   await using cluster = await LocalCluster.start(3)
@@ -62,4 +62,4 @@ test('without a majority a deploy is refused, and calls still work', async () =>
     /upload: 503 .*1 of 3 voters have it and 2 are needed/,
   )
   expect(await responseOf(third, deployed.id)).toBe('200 calm')
-}, 120_000)
+})

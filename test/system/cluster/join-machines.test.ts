@@ -129,7 +129,7 @@ describe('from another machine, without a token', () => {
     await until(() => first.server.pending().length === 8)
     const failed = many.flatMap(({ lines }) => lines).find(({ kind }) => kind === 'failed')
     expect(failed).toMatchObject({ message: expect.stringContaining('Use a token') })
-  }, 30_000)
+  })
 })
 
 test('with a token, a node on another machine joins at once', async () => {
@@ -197,4 +197,4 @@ test('an unplugged peer is reported as unresponsive, and reconnects later', asyn
   await until(() => first.unreachable.length > tries)
   machine.cable('up')
   await until(isConnected)
-}, 60_000)
+})

@@ -32,4 +32,4 @@ test('trials and calls go to the node that fits', async () => {
     })
     expect(await run('typeof Bun', node)).toBe('undefined')
   }
-}, 120_000)
+})

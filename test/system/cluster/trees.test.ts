@@ -15,7 +15,7 @@ let nodes: readonly [TmpfsNode, TmpfsNode, TmpfsNode]
 beforeAll(async () => {
   cluster = await startCluster()
   nodes = cluster.nodes
-}, 120_000)
+})
 afterAll(() => cluster[Symbol.asyncDispose]())
 
 const lister = `const { readdirSync, readFileSync } = require('fs')

@@ -99,7 +99,7 @@ test('when the daemon is killed, live containers respond and the rest recovers',
   await waitUntilServed(warm, 'the other one')
   expect(await fnd.stop()).toBe(0)
   await expectNoContainers(daemon)
-}, 120_000)
+})
 
 test('containers survive a live restore, and fnd survives a daemon that hangs', async () => {
   const daemon = await daemonWith({ liveRestore: true }, 'fn-contract')
@@ -149,7 +149,7 @@ test('containers survive a live restore, and fnd survives a daemon that hangs', 
   )
   expect(await fnd.stop()).toBe(0)
   await expectNoContainers(daemon)
-}, 120_000)
+})
 
 test('a full daemon disk gives 503 until space is freed', async () => {
   const daemon = await daemonWith({ diskMb: 30 })
@@ -168,7 +168,7 @@ test('a full daemon disk gives 503 until space is freed', async () => {
   await waitUntilServed(other, 'a start with room')
   expect(await fnd.stop()).toBe(0)
   await expectNoContainers(daemon)
-}, 120_000)
+})
 
 /** Fills the disk completely. */
 function fill(path: string): void {
@@ -205,7 +205,7 @@ test('a container that is created after fnd gave up on it is removed', async () 
     longMs,
   )
   expect(await (await call(instance)).text()).toBe('hello')
-}, 120_000)
+})
 
 /** Forwards all traffic, but drops the responses to container creations while it is lossy. */
 async function proxyTo(target: string, state: { isLossy: boolean }): Promise<string> {

@@ -155,7 +155,7 @@ test("an FDK image can be deployed and called as Fn's tools do it", async () => 
   )
   expect(await fnd.stop()).toBe(0)
   await expectNothingLeft(fnd)
-}, 120_000)
+})
 
 test('doctor reports a missing daemon, and so does /readyz once it is needed', async () => {
   const fnd = await startFnd({ DOCKER_HOST: 'unix:///nowhere/docker.sock' })
@@ -170,7 +170,7 @@ test('doctor reports a missing daemon, and so does /readyz once it is needed', a
   const fn = await fnd.create('static', 'fn-static:1')
   const refused = await post(fn.invokeUrl)
   expect([refused.status, refused.headers.get('retry-after')]).toEqual([503, '5'])
-}, 60_000)
+})
 
 describe('shutdown', () => {
   test('after kill -9 during container starts, the next start cleans up', async () => {
@@ -192,7 +192,7 @@ describe('shutdown', () => {
     expect((await post(`${fnd.url}/t/e2e/warm`)).status).toBe(200)
     expect(await fnd.stop()).toBe(0)
     await expectNothingLeft(fnd)
-  }, 120_000)
+  })
 
   test('SIGTERM during container starts leaves nothing', async () => {
     const fnd = await startFnd({ FND_DRAIN_TIMEOUT: '1ms' })
@@ -209,7 +209,7 @@ describe('shutdown', () => {
     expect(await fnd.stop()).toBe(0)
     for (const status of await Promise.all(calls)) expect([0, 200, 503]).toContain(status)
     await expectNothingLeft(fnd)
-  }, 120_000)
+  })
 })
 
 /** Asserts that a call gets either its function's response or a retryable error. */

@@ -73,11 +73,11 @@ test('fnd in a container calls its functions through the shared directory', asyn
     status: 200,
     text: 'hello',
   })
-}, 60_000)
+})
 
 test('SIGTERM leaves none of its containers', async () => {
   await outer.kill({ signal: 'SIGTERM' })
   await outer.wait()
   const left = await daemon.docker.listContainers({ all: true })
   expect(left.map(({ Id }) => Id)).toEqual([outer.id])
-}, 60_000)
+})

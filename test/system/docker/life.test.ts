@@ -262,7 +262,7 @@ describe('leftovers of a killed fnd', () => {
     expect(await (await call(instance)).text()).toBe('hello')
     expect(mounts().length).toBe(2)
     for (const name of ['plain', 'foreign']) await daemon.docker.getContainer(name).remove()
-  }, 60_000)
+  })
 
   const iofsEnv: Record<string, () => Record<string, string>> = {
     'in a file system of its own': () => ({}),
@@ -299,7 +299,7 @@ describe('leftovers of a killed fnd', () => {
       const left = () =>
         ['me', 'other'].flatMap(nodeId => readdirSync(join(dataDir, baseName(nodeId))))
       await until(async () => left().length === 0, 'all directories are removed')
-    }, 60_000)
+    })
   }
 })
 

@@ -47,7 +47,7 @@ test('fnd recovers after clients have used up its file descriptors', async () =>
   await until(async () => (await fetch(cold.url)).status === 200, 'the cold function starts')
   expect((await fetch(warm.url)).status).toBe(200)
   expect(fnd.process.exitCode).toBeNull()
-}, 30_000)
+})
 
 /** Like `wrapperScript`, but runs the lines in a private mount namespace. */
 function wrapperWithMounts(name: string, lines: string): string {
@@ -71,7 +71,7 @@ test('fnd runs without cgroups if they have become read-only', async () => {
   await until(() => processesOf(fnd.dataDir).length === 0)
   await fnd.start(wrapperWithMounts('read-only-groups', readOnlyGroups))
   expect((await fetch(`${fnd.url}${new URL(fn.url).pathname}`)).status).toBe(200)
-}, 30_000)
+})
 
 test('fnd starts although it cannot record its address in the home directory', async () => {
   await using fnd = await Fnd.start({ XDG_STATE_HOME: '/proc/none' })
@@ -85,4 +85,4 @@ test('fnd starts although /tmp is read-only', async () => {
   await fnd.start(wrapperWithMounts('read-only-tmp', `${bind} && mount -o remount,bind,ro /tmp`))
   const fn = await fnd.deploy('hello', hello)
   expect((await fetch(fn.url)).status).toBe(200)
-}, 30_000)
+})

@@ -56,7 +56,7 @@ describe('a burst of first calls', () => {
       }),
       seeded(25),
     )
-  }, 60_000)
+  })
 })
 
 /** Schedules `perS` calls per second at random times, each to a random node. */
@@ -142,7 +142,7 @@ test('a full cluster refuses calls after few tries, and tries no node twice', ()
     }),
     seeded(10),
   )
-}, 60_000)
+})
 
 test('a CPU-bound function spreads evenly over as many nodes as it needs', () => {
   const cluster = new Cluster({ nodes: 5, memoryMb: 16_000 })

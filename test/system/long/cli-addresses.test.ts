@@ -11,7 +11,7 @@ let node: Awaited<ReturnType<typeof startServer>>
 
 beforeAll(async () => {
   node = await startServer(join(dir, 'data'), { env })
-}, 60_000)
+})
 
 afterAll(async () => {
   node.process.kill('SIGTERM')
@@ -50,21 +50,21 @@ test('code with its own routes is served at its URL and every path below it', as
   expect(await fetchText(`${url}/`)).toBe('/ /t/default/app ')
   expect(await fetchText(`${url}/a%2Fb/c?d=/e`)).toBe('/a%2Fb/c /t/default/app ')
   expect(await fetchText(`${url}s`)).toBe('404')
-}, 60_000)
+})
 
 test('code at the root of its app sees the path /, with or without a final slash', async () => {
   await deploySource('root.js', app, '--app', 'whole', '--path', '/*')
   for (const end of ['', '/', '?a=b', '?next=/x']) {
     expect(await fetchText(`${node.url}/t/whole${end}`)).toBe('/ /t/whole ')
   }
-}, 60_000)
+})
 
 test('a GET without a body has no Content-Length, and an empty POST has one', async () => {
   const source = `require('node:http')
     .createServer((req, res) => res.end(req.headers['content-length'] ?? 'none')).listen(3000)`
   const url = await deploySource('length.cjs', source)
   expect([await fetchText(url), await fetchText(url, { method: 'POST' })]).toEqual(['none', '0'])
-}, 60_000)
+})
 
 test('code that starts its own server sees the same path and headers', async () => {
   const source = `require('node:http').createServer((req, res) => {
@@ -76,7 +76,7 @@ test('code that starts its own server sees the same path and headers', async () 
     '/a?b /t/default/shops/7 shop=7',
   )
   expect(url).toBe(`${node.url}/t/default/shops/:shop`)
-}, 60_000)
+})
 
 test('a plain function is served only at its URL, and sees the whole path', async () => {
   const url = await deploySource('plain.js', plain)
@@ -85,14 +85,14 @@ test('a plain function is served only at its URL, and sees the whole path', asyn
     `${node.url}/t/default/below`,
   )
   expect(await fetchText(`${node.url}/t/default/below/x`)).toBe('/x /t/default/below ')
-}, 60_000)
+})
 
 test('a function that gains routes keeps its URL', async () => {
   const url = await deploySource('grows.js', plain)
   expect(await fetchText(`${url}/x`)).toBe('404')
   expect(await deploySource('grows.js', app)).toBe(url)
   expect(await fetchText(`${url}/x`)).toBe('/x /t/default/grows ')
-}, 60_000)
+})
 
 test('a deploy warns once that the current version gets a prefix too', async () => {
   const url = await deploySource('tried.js', plain)
@@ -105,7 +105,7 @@ test('a deploy warns once that the current version gets a prefix too', async () 
   expect(await deploy()).not.toContain('became')
   await deploySource('tried.js', plain, '--path', '/tried')
   expect(await fetchText(url)).toBe('/t/default/tried  ')
-}, 60_000)
+})
 
 test('parameters, methods and host names of a trigger', async () => {
   await deploySource('user.js', plain)
@@ -131,7 +131,7 @@ test('parameters, methods and host names of a trigger', async () => {
   const atHost = (path: string, host: string) => fetchText(node.url + path, { headers: { host } })
   expect(await atHost('/v2/apps?x=/y', 'users.example:8080')).toBe('/v2/apps  ')
   expect(await atHost('/healthz', 'other.example')).toContain('ok')
-}, 60_000)
+})
 
 test('two functions with different methods share a path, and can be redeployed', async () => {
   const code = (name: string) => `export default () => '${name}'`
@@ -155,7 +155,7 @@ test('two functions with different methods share a path, and can be redeployed',
   expect(await responses(moved)).toEqual(['list', 'added'])
   const third = await fnd('deploy', 'add.js', '--app', 'rest', '--name', 'c', '--path', '/things')
   expect(third.stderr).toContain('another function of app rest already uses this path')
-}, 60_000)
+})
 
 test("a function's host name takes all paths, and other hosts still reach fnd", async () => {
   writeFileSync(join(dir, 'site.js'), app)
@@ -175,7 +175,7 @@ test("a function's host name takes all paths, and other hosts still reach fnd", 
   const other = await fnd('deploy', 'plain.js', '--name', 'rival', '--host', 'shop.example')
   expect(other).toMatchObject({ exitCode: 1 })
   expect(other.stderr).toContain('Another trigger already uses this host')
-}, 60_000)
+})
 
 test('a refused deploy changes nothing', async () => {
   await deploySource('first.js', plain, '--app', 'whole')
@@ -193,7 +193,7 @@ test('a refused deploy changes nothing', async () => {
   }
   expect(await state()).toBe(before)
   expect((await fnd('apps', 'list', '--json')).stdout).not.toContain('fresh')
-}, 60_000)
+})
 
 test.each(['/q&a', "/it's", '/$metadata', '/items(1)', '/[id]', '/{a,b}', '/a;b|c/*'])(
   'the printed address of %s can be pasted into a shell',
@@ -218,11 +218,11 @@ test('a path that would not match as intended gets an error or a warning', async
       stderr: expect.stringContaining(`written with a colon: /v${at}.0/:id`),
     })
   }
-}, 60_000)
+})
 
 test('a name that is valid for functions but not triggers gets a movable URL', async () => {
   const url = await deploySource('dotted.js', plain, '--name', 'pay.v2')
   expect(await fetchText(url)).toBe('/t/default/pay.v2  ')
   await deploySource('dotted.js', plain, '--name', 'pay.v2', '--path', '/moved')
   expect(await fetchText(url)).toBe('404')
-}, 60_000)
+})

@@ -91,7 +91,7 @@ test(`any path, method, query and body (FND_SEED=${seed})`, async () => {
     expectServed(await statusOf(new Request(url, hasBody ? { ...init, body: text } : init)))
   })
   await fc.assert(property, parameters)
-}, 60_000)
+})
 
 test(`any object on the routes that write (FND_SEED=${seed})`, async () => {
   const target = fc.constantFrom<[string, () => string]>(
@@ -114,7 +114,7 @@ test(`any object on the routes that write (FND_SEED=${seed})`, async () => {
   await fc.assert(property, parameters)
   const lists = [`/v2/apps`, `/v2/fns?app_id=${appId}`, `/v2/triggers?app_id=${appId}`]
   for (const list of lists) expect((await api.call('GET', list)).status).toBe(200)
-}, 60_000)
+})
 
 test(`any headers (FND_SEED=${seed})`, async () => {
   const name = fc.constantFrom('authorization', 'host', 'origin', 'content-length', 'content-type')
@@ -125,7 +125,7 @@ test(`any headers (FND_SEED=${seed})`, async () => {
     expectServed(await statusOf(new Request(`http://fnd.test${where}`, init)))
   })
   await fc.assert(property, parameters)
-}, 60_000)
+})
 
 test(`any authorization but the valid token is rejected (FND_SEED=${seed})`, async () => {
   const text = fc.stringMatching(/^[\x21-\x7e]{0,60}$/)

@@ -207,7 +207,7 @@ test('fuzzed requests get no 5xx and do no harm', async () => {
   await until(async () => (await fnd.describe(fn.id)).busy === 0, 'no call is left behind')
   await until(() => openSockets(fnd.pid) <= before + 60, 'connections are closed')
   expect(fnd.logText()).not.toMatch(/"level":(50|60)|"level":"(error|fatal)"/)
-}, 60_000)
+})
 
 test('huge heads, endless heads and pipelines do no harm', async () => {
   const big = `GET / HTTP/1.1\r\nhost: f\r\nx: ${'y'.repeat(8 << 20)}\r\n\r\n`

@@ -132,7 +132,7 @@ test('any sequence of writes matches a plain list, also after a crash', async ()
     seeded(100),
   )
   expect(crashes).toBeGreaterThan(100)
-}, 60_000)
+})
 
 function expectContents(
   log: JournaledLog,

@@ -45,5 +45,5 @@ for (const seed of seeds) {
       }),
       { seed, numRuns: 1000, examples: [[found]] },
     )
-  }, 60_000)
+  })
 }

@@ -321,7 +321,7 @@ test('an export deploys to another server, whose export is the same', async () =
   expect(await work.get('/t/moved/f')).toBe('401')
   expect((await work.run('export three --app moved')).stderr).toContain('the invoke key of moved')
   expect(await work.fails('deploy three', { server })).toContain('no key to keep')
-}, 120_000)
+})
 
 test.each(
   [1, [1], [{}], [{ name: { toString: 1 } }], [{ name: 'a', triggers: [[]] }], [{ name: 'a' }]].map(

@@ -145,4 +145,4 @@ test('any commands match the list model, whenever rows are flushed', () => {
     }
   })
   fc.assert(property, seeded(500))
-}, 120_000)
+})

@@ -199,4 +199,4 @@ test('a cluster that follows the hint converges and never reverses', () => {
     }),
     seeded(40),
   )
-}, 60_000)
+})

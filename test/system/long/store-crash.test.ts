@@ -94,7 +94,7 @@ test('kill -9 at any moment loses nothing acknowledged', async () => {
   }
   expect(acknowledged.length).toBeGreaterThan(moments.length)
   expect(replayed).toBeGreaterThan(0)
-}, 60_000)
+})
 
 test('kill -9 around log flushes and compactions loses nothing acknowledged', async () => {
   using dir = temporaryDir()
@@ -118,7 +118,7 @@ test('kill -9 around log flushes and compactions loses nothing acknowledged', as
   }
   expect(acknowledged.length).toBeGreaterThan(10)
   expect(cuts).toBeGreaterThan(3)
-}, 120_000)
+})
 
 test('a restarted single node immediately serves what it acknowledged', async () => {
   using dir = temporaryDir()
@@ -126,7 +126,7 @@ test('a restarted single node immediately serves what it acknowledged', async ()
   await using store = await openStore({ dataDir: dir.path, onFatal: fail })
   await store.start()
   expectContents(store, acknowledged)
-}, 20_000)
+})
 
 describe('after a crash', () => {
   /** A directory as the kill left it, with its WAL; each test damages a copy. */

@@ -18,4 +18,4 @@ test('while the service is down, doctor checks its settings', async () => {
   expect(out).toContain('FAIL  certificate /etc/fnd/lost.pem: ENOENT')
   expect(out).toContain('ok    function: a test function started and responded')
   expect(code).toBe(1)
-}, 60_000)
+})

@@ -99,7 +99,7 @@ test('the second deploys a function, and prints how to call it', async () => {
   const call = /^ {2}(curl \S+)$/m.exec(printed)?.[1]
   expect(call).toBe(`curl ${env.FND_URL}/t/default/hello`)
   expect(await run(call ?? '')).toBe('hello, world\n')
-}, 60_000)
+})
 
 test('the remaining commands work as written', async () => {
   const printed = new Map<string, string>()
@@ -110,4 +110,4 @@ test('the remaining commands work as written', async () => {
   expect(JSON.parse(of('call default/sum'))).toMatchObject({ sum: 6 })
   expect(of('curl -N')).toContain('data: tick 5')
   expect(of('doctor')).toContain('isolation')
-}, 60_000)
+})

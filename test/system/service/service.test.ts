@@ -54,7 +54,7 @@ beforeAll(async () => {
 beforeEach(async () => {
   await run(`./fnd service uninstall; systemctl stop other || true
     rm -rf /var/lib/fnd /etc/fnd /srv/* /etc/systemd/system/fnd.service.d`)
-}, 60_000)
+})
 
 afterAll(() => machine?.[Symbol.asyncDispose](), 60_000)
 
@@ -89,7 +89,7 @@ test('a failed start names its cause and leaves the previous state', async () =>
   await expectFailure('fnd service install --join 127.0.0.1:7500', 1, 'holds a cluster of its own')
   expect(await settings()).toBe('FND_NAME=kept')
   expect(await run(hello)).toBe('Hello')
-}, 120_000)
+})
 
 test('a token file is read once, and may be deleted', async () => {
   await machine.write('/tmp/token', await startOther())
@@ -105,7 +105,7 @@ test('no call fails while a single node restarts or upgrades; a stopped one refu
   await run('systemctl stop fnd')
   await expectFailure(`${hello} -m 10`, 7, 'connect')
   await expectFailure('fnd status', 3, 'systemctl status fnd')
-}, 120_000)
+})
 
 test('an invalid setting fails the restart, and clients are refused', async () => {
   await run('./fnd service install; echo FND_VOTERS=2 >> /etc/fnd/fnd.env')
@@ -151,7 +151,7 @@ test('TLS from relative paths in /root: commands, restarts and reloads work', as
   await run('echo FND_LOG_LEVEL=loud >> /etc/fnd/fnd.env; systemctl reload fnd')
   await untilSucceeds('journalctl -u fnd | grep "cannot reload.*loud"')
   expect(await show('MainPID')).toBe(pid)
-}, 120_000)
+})
 
 test('the watchdog leaves a healthy server alone and replaces a stuck one', async () => {
   await machine.write('/etc/systemd/system/fnd.service.d/fast.conf', '[Service]\nWatchdogSec=4\n')
@@ -227,4 +227,4 @@ test('a web service writes to an overlay under the unit', async () => {
     ./fnd service install
     ./fnd deploy site --app default --start 'stat -fc %T . >> a.txt && node server.js'`)
   expect(await run('curl -fsS http://127.0.0.1:8080/t/default/site')).toMatch(/^deployed\noverlay/)
-}, 120_000)
+})

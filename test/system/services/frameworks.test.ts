@@ -31,7 +31,7 @@ const next = `echo '{ "scripts": { "build": "next build", "start": "next start" 
 let cluster: LocalCluster
 beforeAll(async () => {
   cluster = await LocalCluster.start(3)
-}, 120_000)
+})
 afterAll(() => cluster[Symbol.asyncDispose]())
 
 const origins = 'sails_sockets__onlyAllowOrigins=["http://localhost"]'

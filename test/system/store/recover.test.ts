@@ -52,4 +52,4 @@ test('that is killed at any step is completed by the next run', async () => {
     await expectOnlyMember(own)
     rmSync(own, { recursive: true })
   }
-}, 120_000)
+})

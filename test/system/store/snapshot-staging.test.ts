@@ -38,7 +38,7 @@ describe('a received snapshot', () => {
       rmSync(own, { recursive: true })
     }
     expect(seen.size).toBe(2)
-  }, 120_000)
+  })
 
   test('is flushed before it gets its final name', async () => {
     using dir = temporaryDir()

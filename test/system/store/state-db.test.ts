@@ -105,4 +105,4 @@ test('state reported as durable was flushed, and rarely by the event loop', () =
   }
   expect(durableReports).toBeGreaterThan(3)
   expect(flushes.loop).toBeLessThanOrEqual(flushes.threads / 10)
-}, 60_000)
+})

@@ -17,7 +17,7 @@ beforeAll(() => {
   const flags = ['--command-version', String(commandVersion + 1), '--outfile', next]
   const built = Bun.spawnSync([process.execPath, join(root, 'build.ts'), ...flags])
   if (built.exitCode !== 0) throw new Error(built.stderr.toString())
-}, 120_000)
+})
 
 afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
