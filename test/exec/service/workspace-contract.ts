@@ -40,7 +40,7 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
     await until(async () => (await logs()).includes('stopped gracefully'), 'SIGTERM arrives')
   })
 
-  test('later instances get what was transpiled before the first request, and no more', async () => {
+  test('later instances get only what was transpiled before the first request', async () => {
     const large = (value: string) => `module.exports = '${value}'\n${'void 0\n'.repeat(20_000)}`
     const { run } = await deployService(fnd, {
       web: 'node main.js',

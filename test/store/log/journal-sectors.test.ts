@@ -176,42 +176,38 @@ describe('a flipped bit', () => {
   test.each([
     ['one sector', 300],
     ['three sectors', 1200],
-  ])(
-    'is detected in live writes, even the last of %s, and is harmless elsewhere',
-    (_, length) => {
-      const disk = threeLive(length)
-      const { files, settled, live } = disk
-      const before = scanJournal(files, settled)
-      expect(before.writes).toEqual(live)
-      const isLive = (file: number, byte: number) =>
-        disk.positions.some(
-          position => position.file === file && position.at === Math.floor(byte / sectorBytes),
-        )
-      const missed: string[] = []
-      let found = 0
-      for (const [nth, file] of files.entries()) {
-        for (let byte = 0; byte < file.length; byte++) {
-          // Flips every bit of the headers, and one bit of each byte after them.
-          const bits = byte % sectorBytes < 20 ? [0, 1, 2, 3, 4, 5, 6, 7] : [byte % 8]
-          for (const bit of bits) {
-            const mask = 1 << bit
-            file[byte] = (file[byte] ?? 0) ^ mask
-            const outcome = tryScan(files, settled)
-            file[byte] = (file[byte] ?? 0) ^ mask
-            if (outcome === 'found') {
-              found += 1
-              continue
-            }
-            if (isLive(nth, byte)) missed.push(`file ${nth} byte ${byte} bit ${bit}`)
-            else expect(outcome).toEqual(before)
+  ])('is detected in live writes, even the last of %s, and is harmless elsewhere', (_, length) => {
+    const disk = threeLive(length)
+    const { files, settled, live } = disk
+    const before = scanJournal(files, settled)
+    expect(before.writes).toEqual(live)
+    const isLive = (file: number, byte: number) =>
+      disk.positions.some(
+        position => position.file === file && position.at === Math.floor(byte / sectorBytes),
+      )
+    const missed: string[] = []
+    let found = 0
+    for (const [nth, file] of files.entries()) {
+      for (let byte = 0; byte < file.length; byte++) {
+        // Flips every bit of the headers, and one bit of each byte after them.
+        const bits = byte % sectorBytes < 20 ? [0, 1, 2, 3, 4, 5, 6, 7] : [byte % 8]
+        for (const bit of bits) {
+          const mask = 1 << bit
+          file[byte] = (file[byte] ?? 0) ^ mask
+          const outcome = tryScan(files, settled)
+          file[byte] = (file[byte] ?? 0) ^ mask
+          if (outcome === 'found') {
+            found += 1
+            continue
           }
+          if (isLive(nth, byte)) missed.push(`file ${nth} byte ${byte} bit ${bit}`)
+          else expect(outcome).toEqual(before)
         }
       }
-      expect(missed).toEqual([])
-      expect(found).toBeGreaterThanOrEqual(disk.positions.length * (20 * 8 + 492))
-    },
-    30_000,
-  )
+    }
+    expect(missed).toEqual([])
+    expect(found).toBeGreaterThanOrEqual(disk.positions.length * (20 * 8 + 492))
+  })
 
   test('is detected or harmless after any sequence of writes', () => {
     fc.assert(

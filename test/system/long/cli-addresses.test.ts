@@ -202,7 +202,6 @@ test.each(['/q&a', "/it's", '/$metadata', '/items(1)', '/[id]', '/{a,b}', '/a;b|
     expect(url).toMatch(/^[\w:/.,%]+$/)
     expect(await fetchText(url)).toBe('here')
   },
-  60_000,
 )
 
 test('a path that would not match as intended gets an error or a warning', async () => {

@@ -196,34 +196,30 @@ describe('after a crash', () => {
   test.each([
     ['log.mdb', 1],
     ['log-0.journal', 0.01],
-  ])(
-    'a changed byte in %s is either detected or harmless',
-    async (name, share) => {
-      using dir = temporaryDir()
-      const { acknowledged } = await copyOfCrashed(dir.path)
-      const path = join(dir.path, 'store', name)
-      const good = readFileSync(path)
-      // The journal is written from its start.
-      const end = Math.floor(good.length * share)
-      const offsets = fc.sample(fc.nat(end - 1), { ...seeded(), numRuns: 10 })
-      let refused = 0
-      for (const offset of offsets) {
-        rmSync(dir.path, { recursive: true })
-        cpSync(crashed.path, dir.path, { recursive: true })
-        corrupt(path, offset, 1, (good[offset] ?? 0) ^ 0x20)
-        // Use a separate process, because LMDB may crash it when its pages are corrupt.
-        const child = Bun.spawn(
-          [process.execPath, join(import.meta.dir, '../../store/fixtures', 'reader.ts'), dir.path],
-          { stdout: 'pipe', stderr: 'ignore' },
-        )
-        const ids = new Set((await new Response(child.stdout).text()).split('\n'))
-        if ((await child.exited) !== 0) refused += 1
-        else expect(acknowledged.filter(id => !ids.has(id))).toEqual([])
-      }
-      expect(refused).toBeLessThanOrEqual(offsets.length)
-    },
-    60_000,
-  )
+  ])('a changed byte in %s is either detected or harmless', async (name, share) => {
+    using dir = temporaryDir()
+    const { acknowledged } = await copyOfCrashed(dir.path)
+    const path = join(dir.path, 'store', name)
+    const good = readFileSync(path)
+    // The journal is written from its start.
+    const end = Math.floor(good.length * share)
+    const offsets = fc.sample(fc.nat(end - 1), { ...seeded(), numRuns: 10 })
+    let refused = 0
+    for (const offset of offsets) {
+      rmSync(dir.path, { recursive: true })
+      cpSync(crashed.path, dir.path, { recursive: true })
+      corrupt(path, offset, 1, (good[offset] ?? 0) ^ 0x20)
+      // Use a separate process, because LMDB may crash it when its pages are corrupt.
+      const child = Bun.spawn(
+        [process.execPath, join(import.meta.dir, '../../store/fixtures', 'reader.ts'), dir.path],
+        { stdout: 'pipe', stderr: 'ignore' },
+      )
+      const ids = new Set((await new Response(child.stdout).text()).split('\n'))
+      if ((await child.exited) !== 0) refused += 1
+      else expect(acknowledged.filter(id => !ids.has(id))).toEqual([])
+    }
+    expect(refused).toBeLessThanOrEqual(offsets.length)
+  })
 })
 
 function corrupt(path: string, at: number, count: number, byte = 0xa5): void {

@@ -76,8 +76,8 @@ describe('a log without a journal', () => {
   const opener = (dir: string) => [process.execPath, fixture('opener'), dir, `${smallJournal}`]
 
   /**
-   * Kills the opening of a log at each call that changes one of its files, and returns the names of
-   * those calls and files. strace counts by thread and by call, so each pair is a series of its own.
+   * Kills the opening of a log at each call that changes one of its files, and returns those calls
+   * and files. strace counts by thread and by call, so each pair is a series of its own.
    */
   async function killAtEachChange(
     prepare: (dir: string) => Promise<void>,
