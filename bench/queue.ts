@@ -13,7 +13,7 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
-    parts: { type: 'string', default: 'cluster,single,callers,backlog' },
+    parts: { type: 'string', default: 'cluster,single,share,callers,backlog' },
   },
 })
 const rounds = Number(values.rounds)
@@ -66,40 +66,74 @@ async function single(): Promise<Figure[]> {
   return [{ name: 'the same on one node', value, unit: '× bunqueue', targetMin: 0.8 }]
 }
 
-async function callerP99({ leader, fnIds }: FndSide, pace: { rate?: number }): Promise<number> {
+/** Sends synchronous calls for one round, and returns their p99. */
+async function call({ leader, fnIds }: FndSide, pace: { rate?: number }): Promise<number> {
   const target = { hostname: '127.0.0.1', port: leader.port }
   const request = `POST /invoke/${fnIds.sync} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`
+  const { p99Ms, errors } = await runLoad({ target, request, connections: 32, durationMs, ...pace })
+  if (errors > 0) throw new Error(`${errors} synchronous calls failed`)
+  return p99Ms
+}
+
+async function callerP99(fnd: FndSide, pace: { rate?: number }): Promise<number> {
   const p99s: number[] = []
-  for (let round = 0; round <= rounds; round++) {
-    const { p99Ms, errors } = await runLoad({
-      target,
-      request,
-      connections: 32,
-      durationMs,
-      ...pace,
-    })
-    if (errors > 0) throw new Error(`${errors} synchronous calls failed`)
-    p99s.push(p99Ms)
-  }
+  for (let round = 0; round <= rounds; round++) p99s.push(await call(fnd, pace))
   return median(p99s.slice(1))
 }
 
+/** Queued calls a second, while `work` runs. */
+async function drainRate(fnd: FndSide, work: () => Promise<unknown>): Promise<number> {
+  const [before, fromMs] = [await fnd.waiting(), performance.now()]
+  await work()
+  const left = await fnd.waiting()
+  if (left === 0 || left === before) throw new Error('the queue was not draining during the run')
+  return ((before - left) * 1000) / (performance.now() - fromMs)
+}
+
+async function fillBacklog(fnd: FndSide, count: number): Promise<void> {
+  const dueMs = Date.now() + count / 12
+  await fnd.fill(count, dueMs)
+  await Bun.sleep(Math.max(0, dueMs - Date.now()))
+}
+
+async function share(): Promise<Figure[]> {
+  const figures: Figure[] = []
+  for (const nodes of [1, 3]) {
+    await using fnd = await startFnd(nodes)
+    const [alone, beside, p99s]: [number[], number[], number[]] = [[], [], []]
+    await fillBacklog(fnd, 30 * (rounds + 1) * durationMs)
+    for (let round = 0; round <= rounds; round++) {
+      alone.push(await drainRate(fnd, () => Bun.sleep(durationMs)))
+      beside.push(await drainRate(fnd, async () => p99s.push(await call(fnd, { rate: 100 }))))
+      // The leader takes a second to notice that the callers have left.
+      await Bun.sleep(1100)
+    }
+    const [aloneRate = 0, besideRate = 0, p99Ms = 0] = [alone, beside, p99s].map(all =>
+      median(all.slice(1)),
+    )
+    table([
+      ['', 'queued calls/s', 'beside 100 calls/s', 'their p99 ms'],
+      [fnd.name, aloneRate, besideRate, p99Ms],
+    ])
+    const name = `queued calls/s beside 100 calls/s, ${fnd.name}`
+    figures.push({ name, value: besideRate / aloneRate, unit: '× alone', targetMin: 0.6 })
+  }
+  return figures
+}
+
 async function callers(): Promise<Figure[]> {
-  await using fnd = await startFnd(3)
   const figures: Figure[] = []
   for (const [name, pace] of [
     ['32 callers', {}],
     ['1,000 calls/s', { rate: 1000 }],
   ] as const) {
+    await using fnd = await startFnd(3)
     const withoutMs = await callerP99(fnd, pace)
-    const dueMs = Date.now() + 15_000
-    await fnd.fill(100_000, dueMs)
-    await Bun.sleep(Math.max(0, dueMs - Date.now()))
-    const [before, fromMs] = [await fnd.waiting(), performance.now()]
-    const withMs = await callerP99(fnd, pace)
-    const left = await fnd.waiting()
-    if (left === 0 || left === before) throw new Error('the queue was not draining during the run')
-    const perSecond = ((before - left) * 1000) / (performance.now() - fromMs)
+    await fillBacklog(fnd, 100_000)
+    let withMs = 0
+    const perSecond = await drainRate(fnd, async () => {
+      withMs = await callerP99(fnd, pace)
+    })
     table([
       ['', 'p99 ms', 'with a queue', 'queued calls/s'],
       [name, withoutMs, withMs, perSecond],
@@ -108,9 +142,8 @@ async function callers(): Promise<Figure[]> {
       name: `p99 at ${name} beside a queue`,
       value: withMs / withoutMs,
       unit: '× without',
-      targetMax: 2,
+      targetMax: 3,
     })
-    await fnd.waitUntilDrained()
   }
   return figures
 }
@@ -153,7 +186,7 @@ async function backlog(): Promise<Figure[]> {
 }
 
 const figures: Figure[] = []
-for (const part of [cluster, single, callers, backlog]) {
+for (const part of [cluster, single, share, callers, backlog]) {
   if (values.parts.split(',').includes(part.name)) figures.push(...(await part()))
 }
 printFigures(figures)

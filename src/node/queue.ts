@@ -10,7 +10,6 @@ import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { QueueMetrics } from '../metrics/queue-metrics.ts'
 import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/retry-policy.ts'
-import { CallerWatch } from '../queue/caller-watch.ts'
 import { QueuedCalls } from '../queue/calls.ts'
 import { Contents } from '../queue/contents.ts'
 import type { Placement } from '../queue/dispatch.ts'
@@ -18,6 +17,7 @@ import { isDelivery } from '../queue/envelope.ts'
 import { Intake } from '../queue/intake.ts'
 import { Leadership } from '../queue/leadership.ts'
 import type { LeaderPort, WorkerPort } from '../queue/ports.ts'
+import { Pressure } from '../queue/pressure.ts'
 import { queueHandlers, remoteLeader, remoteWorker } from '../queue/remote.ts'
 import { Scheduler } from '../queue/scheduler.ts'
 import { Upkeep } from '../queue/upkeep.ts'
@@ -62,14 +62,19 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const { queue, member, routes } = store
   const { nodeId } = store.identity
   const opened = new AsyncDisposableStack()
-  const callers = new CallerWatch(() => balancer.arrived)
+  const callers = opened.use(
+    new Pressure({
+      callCount: () => balancer.arrived,
+      hasQueuedCalls: () => queue.totals.waiting > 0,
+    }),
+  )
   const queueMetrics = new QueueMetrics()
   const disk = new DiskSpace(config.dataDir, systemClock)
   const contents = new Contents(cluster.bodies, config.queue.bodyBytesMax, () => disk.freeBytes())
   const { nodes, nodeName } = trackNodeNames(store)
   const newId = () => ids.next()
   const linearize = () => readBarrier.linearize()
-  const hasCallers = () => callers.hasCallers
+  const pressure = () => callers.value
   const routeOf = (id: string) => store.versions.chooseById(id)
   const lanePolicy = (lane: string) => policyOfLane(store, lane)
   const workerOn = (node: number): WorkerPort =>
@@ -86,7 +91,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       propose: cluster.files.proposeQueued,
       limits: config.queue,
       isPaused: trackPause(store),
-      hasCallers,
+      pressure,
       metrics: queueMetrics,
       log,
     }),
@@ -105,7 +110,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       routeOf,
       policyOf: lanePolicy,
       resolve: (fnId, name) => resolveDestination(store, fnId, name),
-      hasCallers,
+      pressure,
       isStopping,
       log,
     }),

@@ -5,6 +5,7 @@ import type { AttemptEnd } from '../store/queue/commands.ts'
 import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
+import { nextLimit, turnAt, unlimited } from './pace.ts'
 import { type AttemptReport, lostAfterMs, type WorkerPort } from './ports.ts'
 
 export interface QueueLeaderDeps {
@@ -14,8 +15,8 @@ export interface QueueLeaderDeps {
   readonly nodes: () => readonly number[]
   readonly worker: (node: number) => WorkerPort
   readonly appliedIndex: () => number
-  /** Whether callers wait for synchronous calls on this node. */
-  readonly hasCallers: () => boolean
+  /** That of this node. */
+  readonly pressure: () => number | undefined
   readonly record: (ends: readonly AttemptEnd[]) => Promise<unknown>
   readonly sweep: () => Promise<unknown>
   readonly log: Logger
@@ -28,14 +29,10 @@ interface Peer {
   /** When the first survey without a response was sent. */
   unresponsiveSinceMs: number | undefined
   revoked: readonly Grant[]
-  hasCallers: boolean
+  pressure: number | undefined
 }
 
 const surveyEveryMs = 1000
-/** Grants in one turn of the event loop. */
-const grantsMax = 256
-/** While callers wait for synchronous calls, the queue gets short turns with pauses between. */
-const yielding = { grantsMax: 8, pauseMs: 20 }
 
 export class QueueLeader implements Disposable {
   readonly #deps: QueueLeaderDeps
@@ -43,6 +40,7 @@ export class QueueLeader implements Disposable {
   readonly #peers = new Map<number, Peer>()
   readonly #stopListening: () => void
   #surveyedMs = 0
+  #limit = unlimited
   #isGrantDue = false
   #isCleaningUp = false
   #isDisposed = false
@@ -74,6 +72,9 @@ export class QueueLeader implements Disposable {
       this.#dispatch.rewind()
       if (!this.#isCleaningUp) void this.#cleanUp()
     }
+    const pressures = [this.#deps.pressure(), ...this.#peers.values().map(peer => peer.pressure)]
+    const known = pressures.filter(pressure => pressure !== undefined)
+    this.#limit = nextLimit(this.#limit, known.length === 0 ? undefined : Math.max(...known))
     this.#dispatch.wakeDue(Date.now())
     this.#grantSoon()
   }
@@ -98,13 +99,10 @@ export class QueueLeader implements Disposable {
 
   #grantSoon(): void {
     if (this.#isGrantDue || !this.#dispatch.isReady) return
-    let hasCallers = this.#deps.hasCallers()
-    for (const peer of this.#peers.values()) {
-      if (peer.state === 'unsurveyed') return
-      hasCallers ||= peer.hasCallers
-    }
+    for (const peer of this.#peers.values()) if (peer.state === 'unsurveyed') return
     this.#isGrantDue = true
-    if (hasCallers) setTimeout(this.#grant, yielding.pauseMs, yielding.grantsMax)
+    const { pauseMs, grantsMax } = turnAt(this.#limit)
+    if (pauseMs > 0) setTimeout(this.#grant, pauseMs, grantsMax)
     else setImmediate(this.#grant, grantsMax)
   }
 
@@ -120,7 +118,8 @@ export class QueueLeader implements Disposable {
     const { term, worker, appliedIndex } = this.#deps
     const grants = leases.map(({ id, attempt, token }) => ({ id, attempt, token }))
     try {
-      await worker(node).run({ term, index: appliedIndex(), grants })
+      const { pressure } = await worker(node).run({ term, index: appliedIndex(), grants })
+      if (pressure !== undefined) this.#peerOf(node).pressure = pressure
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       // The next survey shows whether the grants arrived.
@@ -149,7 +148,7 @@ export class QueueLeader implements Disposable {
     peer.isSurveying = true
     const sentMs = performance.now()
     try {
-      const { grants, hasCallers } = await worker(node).survey({ term, revoked: peer.revoked })
+      const { grants, pressure } = await worker(node).survey({ term, revoked: peer.revoked })
       if (this.#isDisposed) return
       const tokens = new Set(grants.map(grant => grant.token))
       for (const lease of leases) lease.isLost ||= !tokens.has(lease.token)
@@ -157,13 +156,13 @@ export class QueueLeader implements Disposable {
       peer.state = 'alive'
       peer.unresponsiveSinceMs = undefined
       peer.revoked = revoked
-      peer.hasCallers = hasCallers
+      peer.pressure = pressure
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       // One survey that timed out may only show that this node itself was paused.
       const isLost = performance.now() - (peer.unresponsiveSinceMs ?? Number.NaN) >= lostAfterMs
       peer.unresponsiveSinceMs ??= sentMs
-      peer.hasCallers = false
+      peer.pressure = undefined
       if (!isLost) return
       if (peer.state !== 'lost') log.warn({ node }, 'node unresponsive; retrying its queued calls')
       peer.state = 'lost'
@@ -196,7 +195,7 @@ export class QueueLeader implements Disposable {
       isSurveying: false,
       unresponsiveSinceMs: undefined,
       revoked: [],
-      hasCallers: false,
+      pressure: undefined,
     }
     this.#peers.set(node, peer)
     return peer

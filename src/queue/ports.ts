@@ -4,17 +4,20 @@ import type { Grant } from './dispatch.ts'
 
 export interface WorkerPort {
   /** The calls are in the log up to `index`. */
-  run(request: { term: number; index: number; grants: readonly Grant[] }): Promise<void>
+  run(request: { term: number; index: number; grants: readonly Grant[] }): Promise<NodePressure>
   /** Stops attempts whose tokens are void, and refuses leaders before `term` from now on. */
   survey(request: { term: number; revoked: readonly Grant[] }): Promise<HeldGrants>
   /** Returns the start times of those of the calls that run on this node. */
   running(ids: readonly string[]): Promise<Readonly<Record<string, number>>>
 }
 
-export interface HeldGrants {
+export interface NodePressure {
+  /** See pressure.ts. Undefined if the node has no synchronous calls. */
+  readonly pressure: number | undefined
+}
+
+export interface HeldGrants extends NodePressure {
   readonly grants: readonly Grant[]
-  /** Callers wait for synchronous calls on this node. */
-  readonly hasCallers: boolean
 }
 
 export interface LeaderPort {

@@ -5,7 +5,7 @@ import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import type { QueueCommand } from '../store/queue/commands.ts'
 import { decodeEntry, encodeEntry } from '../store/queue/entry.ts'
 import type { Grant } from './dispatch.ts'
-import type { LeaderPort, Receipt, WorkerPort } from './ports.ts'
+import type { LeaderPort, NodePressure, Receipt, WorkerPort } from './ports.ts'
 
 /** Placeholders in a command, which the leader replaces with its own time and limits. */
 export const unstamped = {
@@ -19,12 +19,11 @@ const commitTimeoutMs = 4000
 export function remoteWorker(peers: Pick<Peers, 'call'>, node: number): WorkerPort {
   return {
     async run(request) {
-      await peers.call(node, 'queue.run', request, workerCallOptions)
+      return parsePressure((await peers.call(node, 'queue.run', request, workerCallOptions)).head)
     },
     async survey(request) {
       const { head } = await peers.call(node, 'queue.survey', request, workerCallOptions)
-      const { grants, hasCallers } = Object(head)
-      return { grants: parseGrants(grants), hasCallers: hasCallers === true }
+      return { grants: parseGrants(Object(head).grants), ...parsePressure(head) }
     },
     running: async ids =>
       Object((await peers.call(node, 'queue.running', ids, workerCallOptions)).head),
@@ -50,18 +49,17 @@ export function queueHandlers(worker: WorkerPort, leader: LeaderPort): PeerHandl
   return {
     async 'queue.run'({ head }) {
       const { term, index, grants } = Object(head)
-      await worker.run({
+      const response = await worker.run({
         term: parseCount(term),
         index: parseCount(index),
         grants: parseGrants(grants),
       })
-      return { head: null }
+      return { head: response }
     },
     async 'queue.survey'({ head }) {
       const { term, revoked } = Object(head)
-      return {
-        head: await worker.survey({ term: parseCount(term), revoked: parseGrants(revoked) }),
-      }
+      const held = await worker.survey({ term: parseCount(term), revoked: parseGrants(revoked) })
+      return { head: { ...held, hasCallers: held.pressure !== undefined } }
     },
     async 'queue.running'({ head }) {
       return { head: await worker.running(Array.isArray(head) ? head : invalid('ids')) }
@@ -94,6 +92,13 @@ function parseGrants(value: unknown): readonly Grant[] {
   const isGrant = (one: Partial<Grant> | null) =>
     one?.id?.length === 26 && Number.isInteger(one.attempt) && Number.isInteger(one.token)
   return Array.isArray(value) && value.every(isGrant) ? value : invalid('grants')
+}
+
+/** Releases up to 0.2 only say `hasCallers`, and only in a survey. */
+function parsePressure(head: unknown): NodePressure {
+  const { pressure, hasCallers } = Object(head)
+  if (typeof pressure === 'number') return { pressure }
+  return { pressure: hasCallers === true ? Number.POSITIVE_INFINITY : undefined }
 }
 
 function parseCount(value: unknown): number {

@@ -25,7 +25,7 @@ export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly leader: Pick<LeaderPort, 'report'>
   readonly routeOf: (fnId: string) => FnRoute | undefined
   readonly policyOf: (fnId: string) => Policy
-  readonly hasCallers: () => boolean
+  readonly pressure: () => number | undefined
   readonly log: Logger
   readonly isStopping: () => boolean
 }
@@ -81,13 +81,14 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
       this.#held.set(grant.id, { grant })
     }
     void this.#start(index, grants)
+    return { pressure: this.#deps.pressure() }
   }
 
   readonly survey: WorkerPort['survey'] = async ({ term, revoked }) => {
     this.#acceptTerm(term)
     for (const grant of revoked) if (this.#holds(grant)) this.#stop(grant.id)
     const grants = Array.from(this.#held.values(), held => held.grant)
-    return { grants, hasCallers: this.#deps.hasCallers() }
+    return { grants, pressure: this.#deps.pressure() }
   }
 
   readonly running: WorkerPort['running'] = async ids => {
