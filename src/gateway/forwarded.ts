@@ -60,6 +60,8 @@ export interface Caller {
   readonly scheme: string
   readonly host: string
   readonly headers: ForwardedHeaders
+  /** Set behind a trusted proxy. A function cannot tell from `headers` whether there is one. */
+  readonly address?: string | undefined
 }
 
 /** `peer` is the remote address of the connection, and `host` is the request's `Host`. */
@@ -111,7 +113,7 @@ function callerBehind(
     'x-forwarded-host': host,
     ...(forwarded === undefined ? {} : { forwarded: forwarded.join().trim() }),
   }
-  return { scheme, host, headers }
+  return { scheme, host, headers, address: addresses[0] }
 }
 
 interface ForwardedElement {

@@ -70,7 +70,7 @@ function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<F
   if (!deps.callers.mayChooseUrl) head.dropClaimedUrl()
   if (head.forwarded !== undefined) {
     const host = request.headers.get('host') ?? ''
-    head.forward(deps.callers.of(request, host, head.forwarded).headers)
+    head.forward(deps.callers.of(request, host, head.forwarded))
   }
   return { route, head, trigger: undefined }
 }

@@ -1,7 +1,7 @@
 /** Sorts a caller's headers into those that fnd acts on and those that the function gets. */
 import { connectionOptions, hopByHopNames } from '../http/headers.ts'
 import type { HeaderReader } from '../http/server/request.ts'
-import { type ForwardedHeaders, forwardedNames } from './forwarded.ts'
+import { type Caller, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
 
 type Special = 'forwarded' | 'te' | 'length' | 'coding' | 'kind' | 'hop' | 'explain'
 
@@ -23,6 +23,7 @@ const reserved = new RegExp(
   `^(?:fn-http-h-)*(?:${[
     'fnd-(?:attempt|schedule|scheduled-at|source-.*|params|prefix|ticket|url)',
     'fn-(?:call-id|deadline)',
+    'fnd-client-address',
     'x-forwarded-prefix',
     ...forwardedNames,
   ].join('|')})$`.replaceAll('-', '[-_]'),
@@ -54,7 +55,8 @@ export class IncomingHead {
   }
 
   /** Adds the forwarding headers that the function receives. */
-  forward(headers: ForwardedHeaders): void {
+  forward({ headers, address }: Caller): void {
+    if (address !== undefined) this.fields.push('fnd-client-address', address)
     for (const name of forwardedNames) {
       const value = headers[name]
       if (value !== undefined) this.fields.push(name, value)

@@ -112,7 +112,7 @@ export function planTriggerCall(
   } else {
     const path = pathStart(url)
     const caller = callers.of(request, url.slice(url.indexOf('://') + 3, path), head.forwarded)
-    head.forward(caller.headers)
+    head.forward(caller)
     url = `${caller.scheme}://${caller.host}${url.slice(path)}`
   }
   const prefix = found.prefix === undefined ? undefined : basePath + found.prefix
