@@ -7,6 +7,11 @@ import type { Clock } from './clock.ts'
 const alphabet = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 export const idForm = new RegExp(`^[${alphabet}]{26}$`)
 
+/** When an id was made, in milliseconds since 1970. */
+export function timeOfId(id: string): number {
+  return [...id.slice(0, 10)].reduce((ms, char) => ms * 32 + alphabet.indexOf(char), 0)
+}
+
 export class IdSource {
   readonly #clock: Clock
   /** The 48 machine bits. */

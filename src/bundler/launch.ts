@@ -1,4 +1,5 @@
 /** Reads from a module's code how it has to be started, for the manifest of its bundle. */
+import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import type { Manifest } from '../model/manifest.ts'
 import { installedProgram, type StartScript, startScriptOf } from './start-script.ts'
@@ -37,7 +38,16 @@ export function findLauncher(
 
 type Launch = Pick<
   Manifest,
-  'listens' | 'deno' | 'platform' | 'main' | 'form' | 'concurrency' | 'nativeEnv' | 'clustered'
+  | 'listens'
+  | 'deno'
+  | 'platform'
+  | 'main'
+  | 'form'
+  | 'concurrency'
+  | 'nativeEnv'
+  | 'clustered'
+  | 'connectingIp'
+  | 'encodesBody'
 >
 
 export function launchOf(entry: string, traced: Traced, hasWranglerConfig: boolean): Launch {
@@ -52,10 +62,23 @@ export function launchOf(entry: string, traced: Traced, hasWranglerConfig: boole
     ...(all.some(needsDeno) ? { deno: true } : {}),
     ...(isLambda(code) ? { platform: 'lambda' } : {}),
     ...(hasWranglerConfig || all.some(needsCloudflare) ? { platform: 'cloudflare' } : {}),
+    ...cloudflareHeadersOf(traced, hasWranglerConfig),
     ...(hasAddon || all.some(one => nativeEnvUse.test(one)) ? { nativeEnv: true } : {}),
     ...(all.some(listensInWorkers) ? { clustered: true } : {}),
     ...(runsAsMain(code) ? { main: true } : {}),
     ...(isFdk ? { form: 'fdk' } : { concurrency: isLambda(code) ? 1 : moduleConcurrency }),
+  }
+}
+
+/** These cost time in every call. Packages count only in a project that is surely a Worker. */
+function cloudflareHeadersOf({ own, files }: Traced, hasWranglerConfig: boolean): Launch {
+  const isPackaged = (path: string) => /\.[cm]?js$/.test(path) && !own.has(path)
+  const packaged = hasWranglerConfig ? [...files.keys()].filter(isPackaged) : []
+  const all = [...own.values(), ...packaged.map(path => readFileSync(path, 'latin1'))]
+  const uses = (header: RegExp) => all.some(code => header.test(code))
+  return {
+    ...(uses(/cf-connecting-ip|"hono\/cloudflare-workers"/i) ? { connectingIp: true } : {}),
+    ...(uses(/content-encoding/i) ? { encodesBody: true } : {}),
   }
 }
 

@@ -37,6 +37,10 @@ export interface Manifest {
   readonly takes?: (typeof argumentKinds)[number]
   /** The platform whose globals and variables the code expects. */
   readonly platform?: 'lambda' | 'cloudflare'
+  /** `fetch` gets the client's address in `CF-Connecting-IP`. */
+  readonly connectingIp?: true
+  /** `fetch` may return a plain body with a `Content-Encoding`, for the runtime to compress. */
+  readonly encodesBody?: true
   /** The `tsconfig.json` that the runtime must compile with; if absent, it uses its defaults. */
   readonly tsconfig?: string
   /** Modules that are imported before the entry. */
@@ -64,6 +68,8 @@ const flags = [
   'clustered',
   'routes',
   'writable',
+  'connectingIp',
+  'encodesBody',
 ] as const
 
 export const manifestBytesMax = 64 * 1024

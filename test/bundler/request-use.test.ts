@@ -116,3 +116,23 @@ test.each([
 ] as const)('%s takes %p', (code, takes) => {
   expect(manifestOf(`export default ${code}`).takes).toBe(takes)
 })
+
+test("only code that names Cloudflare's headers gets their handling", () => {
+  const flagsOf = (body: string) => {
+    const { connectingIp, encodesBody } = manifestOf(worker(body))
+    return { connectingIp, encodesBody }
+  }
+  expect<object>(flagsOf('return kit(req)')).toEqual({})
+  expect<object>(flagsOf(`req.headers.get('CF-Connecting-IP')`)).toEqual({ connectingIp: true })
+  expect<object>(flagsOf(`return { 'Content-Encoding': 'br' }`)).toEqual({ encodesBody: true })
+})
+
+test("with a wrangler file, a package may name Cloudflare's headers", () => {
+  const root = mkdtempSync(join(dir, 'project-'))
+  mkdirSync(join(root, 'node_modules/kit'), { recursive: true })
+  writeFileSync(join(root, 'node_modules/kit/index.js'), `export default 'cf-connecting-ip'`)
+  writeFileSync(join(root, 'main.ts'), worker('return kit'))
+  expect(bundleModule(join(root, 'main.ts')).manifest.connectingIp).toBeUndefined()
+  writeFileSync(join(root, 'wrangler.toml'), 'main = "main.ts"')
+  expect(bundleModule(join(root, 'main.ts')).manifest.connectingIp).toBe(true)
+})

@@ -74,7 +74,7 @@ function whyUnserved(dir: string, entry: string): string | undefined {
 
 const platformHandler = new RegExp(
   String.raw`\bexports?\b[^;\n]*\b(?:(?:lambdaH|h)andler|GET|POST|onRequest\w*)\b|` +
-    String.raw`@fnproject/fdk|\bFN_LISTENER\b|\baddEventListener\(['"]fetch|\bDeno\.serve\(`,
+    String.raw`@fnproject/fdk|\bFN_LISTENER\b|\baddEventListener\(['"](?:fetch|scheduled)|\bDeno\.serve\(`,
 )
 const defaultExport = /\bexport default\b|\bas default\b|\bmodule\.exports\s*=\s*[^\s{]/
 const anyExport = /^\s*export\s|\bexports(?:\.\w+)?\s*=/m

@@ -212,9 +212,25 @@ export async function inputFrom(request: Request): Promise<unknown> {
   return isText ? textOf(request, type) : new Uint8Array(await request.arrayBuffer())
 }
 
+function charsetOf(type: string): string {
+  return /;\s*charset="?([^\s;"]+)/i.exec(type)?.[1] ?? 'utf-8'
+}
+
+/** As `textOf`, but undefined where decoding would lose bytes. */
+export function strictTextOf(bytes: Uint8Array, type: string): string | undefined {
+  try {
+    const charset = charsetOf(type) as Bun.Encoding
+    return new TextDecoder(charset, { fatal: true, ignoreBOM: /8$/.test(charset) }).decode(bytes)
+  } catch (cause) {
+    if (cause instanceof RangeError) return strictTextOf(bytes, '')
+    if (cause instanceof TypeError) return undefined
+    throw cause
+  }
+}
+
 /** The body in the declared charset; UTF-8 where that is absent or unknown. */
 export async function textOf(request: Request | Blob, type: string): Promise<string> {
-  const [, charset = 'utf-8'] = /;\s*charset="?([^\s;"]+)/.exec(type) ?? []
+  const charset = charsetOf(type)
   if (/^utf-?8$/.test(charset)) return request.text()
   try {
     const decoder = new TextDecoder(charset as Bun.Encoding)

@@ -7,6 +7,15 @@ import type { RequestListener, Server } from 'node:http'
 import type { Manifest } from '../../model/manifest.ts'
 import { isApp, isAppFetch, isBoundToApp } from './app.ts'
 import { withOriginalUrl } from './caller.ts'
+import {
+  eventNames,
+  eventsCaller,
+  handlersOf,
+  hasEventHandler,
+  missingFetch,
+  type WorkerHandlers,
+} from './cloudflare-events.ts'
+import { withCloudflareHeaders } from './cloudflare-http.ts'
 import { Context } from './context.ts'
 import { callerRequest, encodeResponse, encodeValue, type FdkInfo, inputFrom } from './contract.ts'
 import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
@@ -34,7 +43,7 @@ interface HandlerForm {
 export interface FormDeps {
   readonly env: Readonly<Record<string, string>>
   readonly stamp: FdkInfo
-  readonly manifest: Pick<Manifest, 'entry' | 'form' | 'traced' | 'routes' | 'takes' | 'start'>
+  readonly manifest: Omit<Manifest, 'version'>
   /** Loads a package that the module's own code can load. */
   readonly load: (name: string) => Promise<Record<string, unknown>>
 }
@@ -57,7 +66,20 @@ export async function formOf(module: Exports, deps: FormDeps): Promise<Form | un
   }
   // An FDK program opens its socket itself, whatever it exports for its tests.
   if (deps.manifest.form === 'fdk') return undefined
-  return formOfNamed(namedOf(module), deps)
+  const worker = workerWithoutFetch(module, deps)
+  if (worker === undefined) return formOfNamed(namedOf(module), deps)
+  const { scheduled: _, queue: __, ...others } = namedOf(module)
+  return (await formOfNamed(others, deps)) ?? workerForm(worker, deps, 'whole')
+}
+
+/** A default export with `scheduled` or `queue`. */
+function workerWithoutFetch(module: Exports, { manifest }: FormDeps): WorkerHandlers | undefined {
+  // Lambda handlers and servers export these names too, and CommonJS puts them in the default.
+  const named = eventNames.filter(name => name in module).map(name => String(module[name]))
+  const isForWorker = (code: string) => /^[^(]*\(_?(?:controller|batch|\w+, _?env)\b/.test(code)
+  if (manifest.platform !== 'cloudflare' && !named.every(isForWorker)) return undefined
+  if (manifest.start !== undefined) return undefined
+  return candidatesOf(module).map(handlersOf).find(hasEventHandler)
 }
 
 /** CommonJS has its exports in the default one. */
@@ -73,7 +95,7 @@ function oldFormOf(exported: unknown, deps: FormDeps): Form | undefined {
     return { handle: inputCaller(exported as Method, deps), kind: 'function' }
   }
   const fetch = (exported as Exports | undefined)?.fetch
-  return typeof fetch === 'function' ? webForm(fetch.bind(exported), deps, false) : undefined
+  return typeof fetch === 'function' ? workerForm(handlersOf(exported), deps, 'whole') : undefined
 }
 
 async function formOfNamed(named: Exports, deps: FormDeps): Promise<Form | undefined> {
@@ -91,10 +113,17 @@ async function formOfNamed(named: Exports, deps: FormDeps): Promise<Form | undef
   const listener = [handler, only].find(isRequestListener)
   const fetch = typeof named.fetch === 'function' ? { fetch: named.fetch } : undefined
   const form = await formOfExport(
-    listener ?? named.app ?? serviceWorker() ?? onlyApp(named) ?? fetch,
+    listener ?? named.app ?? fetchListener() ?? onlyApp(named) ?? fetch,
     deps,
   )
-  return form ?? (takesEvent(only) ? lambdaForm(only, deps) : undefined)
+  if (form !== undefined) return form
+  if (takesEvent(only)) return lambdaForm(only, deps)
+  const listeners = handlersOf(serviceWorker())
+  return hasEventHandler(listeners) ? workerForm(listeners, deps, 'whole') : undefined
+}
+
+function fetchListener(): object | undefined {
+  return [serviceWorker()].find(app => app !== undefined && 'fetch' in app)
 }
 
 /** An app or a server under a name of its own. */
@@ -135,8 +164,7 @@ async function formOfExport(exported: unknown, deps: FormDeps): Promise<Form | u
   const listener = await listenerOf(app, deps)
   if (listener !== undefined) return { listener }
   if (app.prototype instanceof WorkerEntrypoint && 'fetch' in app.prototype) {
-    const Entrypoint = exported as new (ctx: unknown, env: unknown) => { fetch: Method }
-    return appForm((request, env, ctx) => new Entrypoint(ctx, env).fetch(request), deps)
+    return workerForm(handlersOf(app), deps, 'mounted')
   }
   if (typeof exported !== 'function' || /^class\b/.test(String(exported))) return undefined
   const call = exported as (...args: unknown[]) => unknown
@@ -260,8 +288,28 @@ function inputCaller(call: Method, { env, stamp }: FormDeps, read = inputFrom): 
 function fetchForm(app: Exports, deps: FormDeps): Form {
   const fetch = app.fetch as Method
   const call: Method = (request, env, ctx) => fetch.call(app, request, env, ctx)
-  if (isApp(app)) return appForm(call, deps)
-  return webForm(call, deps, deps.manifest.routes ?? isBoundToApp(fetch))
+  const handlers = { ...handlersOf(app), fetch: call }
+  if (isApp(app)) return workerForm(handlers, deps, 'mounted')
+  const hasOwnRoutes = deps.manifest.routes ?? isBoundToApp(fetch)
+  return workerForm(handlers, deps, hasOwnRoutes ? 'routed' : 'whole')
+}
+
+/**
+ * What `fetch` sees of the URL: the `whole` of it unless the trigger is a prefix, the same with a
+ * prefix as the default trigger (`routed`), or always the part below the mount path.
+ */
+type UrlView = 'whole' | 'routed' | 'mounted'
+
+function workerForm(handlers: WorkerHandlers, deps: FormDeps, view: UrlView): Form {
+  const { fetch = missingFetch(handlers) } = handlers
+  const hasEvents = hasEventHandler(handlers)
+  // A plain request does not tell whether a queued call came through a trigger.
+  if (view === 'mounted' && !hasEvents) return appForm(fetch, deps)
+  const web = webForm(fetch, deps, view !== 'whole', view === 'mounted')
+  if (!hasEvents) return web
+  const callEvent = eventsCaller(handlers, deps.env, executionContext)
+  const encode = (response: Response) => encodeResponse(response, deps.stamp)
+  return { ...web, handle: request => callEvent(request)?.then(encode) ?? web.handle(request) }
 }
 
 /** The third argument of a Worker's `fetch`. */
@@ -279,7 +327,8 @@ function requireResponse(value: unknown): Response {
 }
 
 /** A framework's app, whose URLs are relative to its mount path. */
-function appForm(call: Method, { env }: FormDeps): Form {
+function appForm(fetch: Method, { env, manifest }: FormDeps): Form {
+  const call = withCloudflareHeaders(fetch, manifest)
   const settings = { ...env }
   const handle: Handle = request => {
     const value = call(withOriginalUrl(request), settings, executionContext)
@@ -289,12 +338,18 @@ function appForm(call: Method, { env }: FormDeps): Form {
 }
 
 /** A plain `fetch`, which sees the whole URL unless its trigger is a path prefix. */
-function webForm(call: Method, { env, stamp }: FormDeps, hasOwnRoutes: boolean): Form {
+function webForm(
+  fetch: Method,
+  { env, stamp, manifest }: FormDeps,
+  hasOwnRoutes: boolean,
+  isMounted = false,
+): HandlerForm {
+  const call = withCloudflareHeaders(fetch, manifest)
   const invokeUrl = invokeUrlOf(env)
   const settings = { ...env }
   const encode = (value: unknown) => encodeResponse(requireResponse(value), stamp)
   const handle: Handle = request => {
-    const value = call(callerRequest(request, invokeUrl), settings, executionContext)
+    const value = call(callerRequest(request, invokeUrl, isMounted), settings, executionContext)
     return value instanceof Promise ? value.then(encode) : encode(value)
   }
   return { handle, kind: hasOwnRoutes ? 'app' : 'function' }

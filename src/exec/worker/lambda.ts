@@ -1,20 +1,15 @@
 /**
- * Calls AWS Lambda handlers as an HTTP API or a function URL would. Events have payload version
- * 2.0, plus those fields of version 1.0 whose names do not conflict.
+ * Calls AWS Lambda handlers. A request reaches them as from an HTTP API or a function URL: events
+ * have payload version 2.0, plus those fields of version 1.0 whose names do not conflict.
  */
 
 import type { PassThrough } from 'node:stream'
 import { peerOf } from './caller.ts'
 import type { FdkInfo } from './contract.ts'
-import {
-  callerRequest,
-  encodeResponse,
-  encodeValue,
-  inputFrom,
-  isTrigger,
-  textOf,
-} from './contract.ts'
+import { callerRequest, encodeResponse, encodeValue, isTrigger, strictTextOf } from './contract.ts'
+import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
 import { isRequestListener } from './node.ts'
+import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from './queued.ts'
 
 type Env = Readonly<Record<string, string>>
 type Callback = (error: unknown, value?: unknown) => void
@@ -28,9 +23,9 @@ export interface LambdaHandler {
 /** A handler's result when it describes an HTTP response. */
 interface LambdaResponse {
   readonly statusCode?: number | string
-  readonly headers?: Readonly<Record<string, string | number | boolean>>
-  readonly multiValueHeaders?: Readonly<Record<string, readonly string[]>>
-  readonly cookies?: readonly string[]
+  readonly headers?: Readonly<Record<string, unknown>>
+  readonly multiValueHeaders?: Readonly<Record<string, unknown>>
+  readonly cookies?: readonly unknown[]
   readonly body?: string
   readonly isBase64Encoded?: boolean
 }
@@ -70,20 +65,37 @@ export function lambdaCaller(
   stamp: FdkInfo,
 ): (request: Request) => Promise<Response> {
   const routes = routesOf(handler)
+  const isConsumer = takesSqs(handler, env)
   return async request => {
-    const isHttp = isTrigger(request.headers)
-    const event = isHttp
-      ? await eventOf(callerRequest(request, '', true), routes)
-      : await inputFrom(request)
+    const call = queuedCallOf(request.headers)
+    const isTick = call?.schedule !== undefined && request.headers.get('content-length') === '0'
+    const isMessage = isConsumer && call !== undefined && !isTick
+    const isHttp = !isMessage && (call?.isHttp ?? isTrigger(request.headers))
+    let event: unknown
+    if (isMessage) event = await sqsEventOf(request, call, env)
+    else if (isHttp) event = await eventOf(callerRequest(request, rootUrl, true), routes)
+    else event = await directEventOf(request, call)
+    if (event === undefined) return encodeResponse(finalFailureResponse(notText), stamp)
     const context = contextOf(request.headers, env)
     if (handler[streams] === true)
       return encodeResponse(await invokeStreaming(handler, event, context), stamp)
     const value = await invoke(handler, event, context)
+    if (isMessage && reportsFailure(value))
+      return encodeResponse(retryResponse('The handler returned batchItemFailures.'), stamp)
     const isResponse = /^\d{3}$/.test(String((value as LambdaResponse | undefined)?.statusCode))
     if (isHttp && isResponse) return encodeResponse(responseOf(value as LambdaResponse), stamp)
     const headers = new Headers({ 'content-type': 'application/json' })
-    return encodeValue(value ?? null, 200, headers, stamp)
+    return encodeValue(isHttp ? value : asJson(value), 200, headers, stamp)
   }
+}
+
+const rootUrl = 'http://localhost/'
+const notText = 'The body of an SQS message must be text. Encode binary data as Base64.'
+
+/** Serialises what `encodeValue` would not. A JSON document in a string is not quoted again. */
+function asJson(value: unknown): unknown {
+  if (value === undefined || value === null) return 'null'
+  return typeof value === 'string' && !documentIn(value) ? JSON.stringify(value) : value
 }
 
 /** The handler's result, from its promise or from the callback of older handlers. */
@@ -160,6 +172,8 @@ function routeOf(routes: Routes, target: string, given = '') {
 async function eventOf(request: Request, routes: Routes): Promise<object> {
   const url = new URL(request.url)
   const headers = Object.fromEntries(request.headers)
+  headers['x-forwarded-proto'] ??= url.protocol.slice(0, -1)
+  headers['x-forwarded-port'] ??= url.port || (url.protocol === 'https:' ? '443' : '80')
   const { cookie } = headers
   const pairs = [...new Set(url.searchParams.keys())].map(
     name => [name, url.searchParams.getAll(name)] as const,
@@ -167,12 +181,8 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
   const query = Object.fromEntries(pairs.map(([name, values]) => [name, values.join()]))
   const bytes = Buffer.from(await request.arrayBuffer())
   const type = headers['content-type']?.toLowerCase() ?? 'text/plain'
-  const isText = textTypes.test(type)
-  const isUtf8 = !/charset=(?!"?utf-?8)/.test(type)
-  const body =
-    isText && !isUtf8
-      ? await textOf(new Blob([bytes]), type)
-      : bytes.toString(isText ? 'utf8' : 'base64')
+  const isPlain = (headers['content-encoding'] ?? 'identity') === 'identity'
+  const text = isPlain && textTypes.test(type) ? strictTextOf(bytes, type) : undefined
   const { method } = request
   const path = url.pathname
   const now = new Date()
@@ -190,6 +200,7 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
       accountId: 'anonymous',
       apiId: 'fnd',
       domainName: url.hostname,
+      domainPrefix: url.hostname.replace(/\..*/, ''),
       http: {
         method,
         path,
@@ -203,11 +214,11 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
       identity: { sourceIp },
       routeKey: route.routeKey,
       stage: '$default',
-      time: now.toUTCString(),
+      time: now.toUTCString().replace(/^\w+, (\d+) (\w+) (\d+) (\S+) GMT$/, '$1/$2/$3:$4 +0000'),
       timeEpoch: now.getTime(),
     },
-    ...(bytes.length === 0 ? {} : { body }),
-    isBase64Encoded: bytes.length > 0 && !isText,
+    ...(bytes.length === 0 ? {} : { body: text ?? bytes.toString('base64') }),
+    isBase64Encoded: bytes.length > 0 && text === undefined,
     // Fields of version 1.0, used by REST APIs and Netlify.
     httpMethod: method,
     path,
@@ -222,7 +233,7 @@ function contextOf(headers: Headers, env: Env): object {
   return {
     functionName: name,
     functionVersion: '$LATEST',
-    invokedFunctionArn: `arn:aws:lambda:local:0:function:${name}`,
+    invokedFunctionArn: arnOf('lambda', `function:${name}`),
     memoryLimitInMB: env.FN_MEMORY ?? '',
     awsRequestId: headers.get('fn-call-id') ?? '',
     logGroupName: `/aws/lambda/${name}`,
@@ -232,13 +243,28 @@ function contextOf(headers: Headers, env: Env): object {
   }
 }
 
+/** On AWS the result travels as JSON, which has no `undefined`. */
+function valuesOf(given: unknown): string[] {
+  return [given].flat().flatMap(value => (value === undefined || value === null ? [] : `${value}`))
+}
+
+function valuesByName(given: LambdaResponse['headers']): Map<string, string[]> {
+  const entries = Object.entries(given ?? {}).map(
+    ([name, value]) => [name.toLowerCase(), valuesOf(value)] as const,
+  )
+  return new Map(entries.filter(([, values]) => values.length > 0))
+}
+
 function headersOf({ headers, multiValueHeaders, cookies }: LambdaResponse): Headers {
-  const all = new Headers()
-  for (const [name, values] of Object.entries({ ...headers, ...multiValueHeaders })) {
-    all.delete(name)
-    for (const value of [values].flat()) all.append(name, String(value))
+  const merged = valuesByName(headers)
+  for (const [name, values] of valuesByName(multiValueHeaders)) {
+    // Adapters repeat a header in both fields, whole or joined.
+    const repeats = [...values, values.join(), values.join(', ')]
+    merged.set(name, [...(merged.get(name) ?? []).filter(one => !repeats.includes(one)), ...values])
   }
-  for (const cookie of cookies ?? []) all.append('set-cookie', cookie)
+  const all = new Headers()
+  for (const [name, values] of merged) for (const value of values) all.append(name, value)
+  for (const cookie of valuesOf(cookies)) all.append('set-cookie', cookie)
   if (!all.has('content-type')) all.set('content-type', 'text/plain;charset=UTF-8')
   return all
 }

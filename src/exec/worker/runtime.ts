@@ -3,13 +3,13 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { awslambda } from './lambda.ts'
 import type { ServerInterceptor } from './listen.ts'
-import { installFetchEvents } from './service-worker.ts'
+import { installWorkerEvents } from './service-worker.ts'
 import { WebSocketPair } from './websocket.ts'
 
 export function installRuntime(interceptor: ServerInterceptor): void {
   Object.assign(globalThis, { awslambda, WebSocketPair })
   installFetch(interceptor)
-  installFetchEvents()
+  installWorkerEvents()
   if (process.pid === 1) process.on('SIGCHLD', reapLater)
 }
 

@@ -1,19 +1,26 @@
 /** The older form of Workers: `addEventListener('fetch', event => event.respondWith(…))`. */
-let listener: ((event: object) => void) | undefined
+type Listener = (event: object) => unknown
 
-export function installFetchEvents(): void {
+const listeners = new Map<string, Listener>()
+
+export function installWorkerEvents(): void {
   const add = globalThis.addEventListener as (...args: unknown[]) => void
-  const addEventListener = (type: string, given: typeof listener, options: unknown) => {
-    if (type === 'fetch') listener ??= given
-    else add(type, given, options)
+  const addEventListener = (type: string, given: Listener, options: unknown) => {
+    if (!['fetch', 'scheduled', 'queue'].includes(type)) add(type, given, options)
+    else if (!listeners.has(type)) listeners.set(type, given)
   }
   Object.assign(globalThis, { addEventListener })
 }
 
-/** The listener as an app; undefined when the code has added none. */
+/** The listeners as an app; undefined when the code has added none. */
 export function serviceWorker(): object | undefined {
-  if (listener === undefined) return undefined
-  const fetch = (request: Request, _env: unknown, ctx: object) =>
-    new Promise(respondWith => listener?.({ ...ctx, type: 'fetch', request, respondWith }))
-  return { port: process.env.PORT, fetch }
+  if (listeners.size === 0) return undefined
+  const handlers = [...listeners].map(([type, listener]) => [
+    type,
+    (given: object, _env: unknown, ctx: object) =>
+      type === 'fetch'
+        ? new Promise(respondWith => listener({ ...ctx, type, request: given, respondWith }))
+        : listener({ ...ctx, ...given, type }),
+  ])
+  return { port: process.env.PORT, ...Object.fromEntries(handlers) }
 }

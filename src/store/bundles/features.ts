@@ -22,8 +22,10 @@ const manifestFeatures: Readonly<Record<keyof Manifest, Feature | undefined>> = 
   concurrency: undefined,
   form: undefined,
   traced: undefined,
-  // An older node runs the program read-only, as it always did.
+  // An older node ignores these three, and runs the code as it always did.
   writable: undefined,
+  connectingIp: undefined,
+  encodesBody: undefined,
   // Set for any code that imports `node:http`, clients too.
   listens: undefined,
   // Set for any CommonJS module.
@@ -46,6 +48,10 @@ const manifestFeatures: Readonly<Record<keyof Manifest, Feature | undefined>> = 
 const codePatterns: readonly (readonly [RegExp, Feature])[] = [
   [/\.listen\(|\bBun\.serve\(/, webServer],
   [/\bWebSocket(?:Pair|Server)\b|\bupgradeWebSocket\b/, { name: 'WebSockets', since: 5 }],
+  [
+    /(?<!function |[\w.])(?:scheduled\(\s*_?(?:controller|event)|queue\(\s*batch)\b.*\{/,
+    { name: "a Worker's scheduled and queue handlers", since: 6 },
+  ],
 ]
 /** `(req, res)`, and a Worker's `fetch(request, env)`. */
 const foreignParameters = /\(\s*_?req\w*(?::[^,()]+)?,\s*(?:res|response|env)\b/
