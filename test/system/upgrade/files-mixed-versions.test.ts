@@ -22,6 +22,9 @@ for (const release of releases) {
     }
     await until(leads, 'the upgraded node leads', clusterTimeoutMs)
     const fn = await first.deploy('f', { source: 'export default () => 1' })
+    // The older nodes could not apply a Redis entry.
+    const redis = await first.request('PUT', `/fnd/v1/apps/${await first.appId('shop')}/redis`)
+    expect([redis.status, await redis.text()]).toEqual([409, expect.stringContaining('Redis')])
     // The first release has no queue, so its only files are bundles.
     const hasQueue = release.commit !== 'ae7da61'
     if (hasQueue) {
