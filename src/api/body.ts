@@ -1,9 +1,9 @@
 /** Reads the body of an admin request, with a size limit and Fn's rules for JSON. */
 
 import { FndError } from '../base/errors.ts'
+import { parseFirstObject } from '../base/json-text.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { tooLarge } from '../http/too-large.ts'
-import { parseFirstObject } from './json-text.ts'
 import { parseTime } from './objects/json.ts'
 
 /** Streams the body. A disconnect throws `client-gone`. The server discards any unread rest. */

@@ -12,6 +12,7 @@ import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
 import { servesProject } from './references.ts'
 import { requestUseOf } from './request-use.ts'
+import { type DeclaredSchedule, declaredSchedules } from './schedules.ts'
 import { checkExecutable, filesUsedByScript } from './script.ts'
 import { startScriptOf } from './start-script.ts'
 import { manifestOf, type Traced, type TraceOptions, trace } from './trace.ts'
@@ -47,6 +48,8 @@ export interface BundleContent {
   readonly inputDir?: string
   /** What was left out of a service's directory, relative to it. */
   readonly omitted?: readonly string[]
+  /** The schedules that the project declares for another platform. */
+  readonly schedules?: readonly DeclaredSchedule[]
   /** Notes for the user. */
   readonly notes?: readonly string[]
 }
@@ -132,7 +135,9 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   }
   if (worker?.unsupported.length)
     notes.push(`unsupported wrangler settings were ignored: ${worker.unsupported.join(', ')}`)
-  return { manifest, files, links, inputs: [...traced.files.keys()], notes }
+  const code = traced.own.get(entry) ?? ''
+  const schedules = declaredSchedules({ dir: project, entry: { file: entry, code } })
+  return { manifest, files, links, inputs: [...traced.files.keys()], schedules, notes }
 }
 
 /** The variables of `npm start` that the code reads. */

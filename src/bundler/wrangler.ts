@@ -1,6 +1,6 @@
 /** Reads the project file of a Cloudflare Worker. */
 import { existsSync, readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { basename, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { decodeText } from './source.ts'
 
@@ -8,6 +8,9 @@ export interface Wrangler {
   /** The Worker's module, absolute. */
   readonly file: string
   readonly env: Readonly<Record<string, string>>
+  /** The name of the project file. */
+  readonly configName: string
+  readonly crons: readonly string[]
   /** The settings that need Cloudflare's services. */
   readonly unsupported: readonly string[]
 }
@@ -17,18 +20,21 @@ export function wranglerOf(dir: string): Wrangler | undefined {
     .map(extension => resolve(dir, `wrangler.${extension}`))
     .find(existsSync)
   if (path === undefined) return undefined
-  const { main, vars, env: _stages, ...rest } = parseConfig(path)
+  const { main, vars, triggers, env: _stages, ...rest } = parseConfig(path)
   if (typeof main !== 'string') return undefined
   const textOf = (value: unknown) => (typeof value === 'string' ? value : JSON.stringify(value))
-  const service = /"(?:bindings?|crons|consumers|directory)":/
+  const service = /"(?:bindings?|consumers|directory)":/
   return {
     file: resolve(dir, main),
     env: Object.fromEntries(Object.entries(vars ?? {}).map(([name, one]) => [name, textOf(one)])),
+    configName: basename(path),
+    crons: [Object(triggers).crons ?? []].flat().map(textOf),
     unsupported: Object.keys(rest).filter(name => service.test(textOf(rest[name]))),
   }
 }
 
-function parseConfig(path: string): Record<string, unknown> {
+/** Reads TOML, or JSON with comments. */
+export function parseConfig(path: string): Record<string, unknown> {
   const text = decodeText(path, readFileSync(path))
   try {
     return Object((path.endsWith('.toml') ? Bun.TOML : Bun.JSONC).parse(text))

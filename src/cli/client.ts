@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { CliError, type ExitReason } from '../base/cli-error.ts'
+import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { findServer, findServers, isThisHost } from '../config/local-servers.ts'
 import { hasService, withService } from './service/find.ts'
@@ -84,7 +85,8 @@ export class FndClient {
     if (!response.ok) throw await this.failure(response)
     if (response.status === 204) return undefined
     try {
-      return (await response.json()) as unknown
+      // A number in an annotation may have more digits than a double.
+      return parseExact(await response.text())
     } catch (cause) {
       throw new CliError('failed', `${this.url} did not respond with JSON`, {
         hint: 'is this an fnd server? check --url',

@@ -95,6 +95,12 @@ export async function findFn(
   return (await collect<WireFn>(client.items(path)))[0]
 }
 
+/** The annotations of a function, or none if it does not exist yet. */
+export async function storedAnnotations(client: FndClient, appName: string, name: string) {
+  const app = await findApp(client, appName)
+  return (app && (await findFn(client, app.id, name))?.annotations) ?? {}
+}
+
 export async function requireApp(client: FndClient, name: string): Promise<WireApp> {
   const app = await findApp(client, name)
   if (app !== undefined) return app

@@ -1,6 +1,8 @@
 /** Helpers for help texts, and parsers for the values of flags. */
 import { type Command, InvalidArgumentError } from 'commander'
 import { parseSeconds } from '../base/duration.ts'
+import { parseExact } from '../base/json-text.ts'
+import { isScheduleKey } from '../model/schedule.ts'
 import type { EnvFiles } from './env-file.ts'
 
 /** Adds examples to a command's help. Each is a command line and a comment. */
@@ -32,7 +34,7 @@ export function keyJson(
 ): Record<string, unknown> {
   const [[key, value]] = Object.entries(keyValue(text)) as [[string, string]]
   try {
-    return { ...before, [key]: JSON.parse(value) as unknown }
+    return { ...before, [key]: isScheduleKey(key) ? parseExact(value) : JSON.parse(value) }
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause
     return { ...before, [key]: value }

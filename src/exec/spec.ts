@@ -8,6 +8,7 @@ import {
   readSettings,
 } from '../model/function-settings.ts'
 import type { App, Fn } from '../model/objects.ts'
+import { isScheduleKey } from '../model/schedule.ts'
 import { type FnSettings, routeSettings } from '../model/settings.ts'
 import type { FnSpec, Format } from './driver.ts'
 
@@ -67,7 +68,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const identity = JSON.stringify([
     { ...spec, env: sorted(spec.env) },
     sorted(app.annotations),
-    sorted(fn.annotations).filter(([key]) => !keysWithoutRestart.has(key)),
+    sorted(fn.annotations).filter(([key]) => !keysWithoutRestart.has(key) && !isScheduleKey(key)),
   ])
   return { ...spec, key: createHash('sha256').update(identity).digest('hex') }
 }

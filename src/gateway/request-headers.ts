@@ -21,7 +21,7 @@ const special: ReadonlyMap<string, Special> = new Map([
  */
 const reserved = new RegExp(
   `^(?:fn-http-h-)*(?:${[
-    'fnd-(?:attempt|schedule|scheduled-at|source-.*|params|prefix|ticket|url)',
+    'fnd-(?:attempt|schedule|schedule-.*|scheduled-at|source-.*|params|prefix|ticket|url)',
     'fn-(?:call-id|deadline)',
     'fnd-client-address',
     'x-forwarded-prefix',

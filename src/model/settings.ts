@@ -26,7 +26,7 @@ import {
 } from './hosts.ts'
 import { methodsSetting } from './methods.ts'
 import type { Annotations } from './objects.ts'
-import { scheduleError, schedulePrefix } from './schedule.ts'
+import { isScheduleKey, scheduleError } from './schedule.ts'
 import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'
@@ -105,7 +105,7 @@ export function settingError(
   text: string,
 ): string | undefined {
   if (!key.startsWith(settingPrefix)) return undefined
-  if (kind === 'fn' && key.startsWith(schedulePrefix)) return scheduleError(key, JSON.parse(text))
+  if (kind === 'fn' && isScheduleKey(key)) return scheduleError(key, JSON.parse(text))
   const check = checks[kind].get(key)
   if (check === undefined) {
     const known = [...checks[kind].keys()].join(', ')

@@ -24,7 +24,7 @@ export interface QueueApiDeps {
 
 export function queueApi(deps: QueueApiDeps) {
   const { config, authorizer, cluster, queue, queries, catchUp, callers } = deps
-  const { intake, contents, calls, nodeName } = queue
+  const { intake, contents, calls, starts, nodeName } = queue
   const { routes } = cluster.store
   const acceptor = new Acceptor({
     intake,
@@ -36,8 +36,8 @@ export function queueApi(deps: QueueApiDeps) {
     requestBytesMax: config.limits.requestBytesMax,
   })
   const apiDeps = {
-    intake,
     calls,
+    starts,
     nodeName,
     acceptor,
     authorizer,
@@ -51,7 +51,7 @@ export function queueApi(deps: QueueApiDeps) {
       callApi(apiDeps),
       batchApi(apiDeps, catchUp),
       callsAdminApi(apiDeps),
-      schedulesApi(apiDeps),
+      schedulesApi(apiDeps, cluster.state),
       resumeApi(apiDeps, cluster.state),
       callRecordsApi(apiDeps, queries.logs),
     ],

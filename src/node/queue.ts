@@ -19,6 +19,7 @@ import { Leadership } from '../queue/leadership.ts'
 import type { LeaderPort, WorkerPort } from '../queue/ports.ts'
 import { Pressure } from '../queue/pressure.ts'
 import { queueHandlers, remoteLeader, remoteWorker } from '../queue/remote.ts'
+import { ScheduledStarts } from '../queue/scheduled-starts.ts'
 import { Scheduler } from '../queue/scheduler.ts'
 import { Upkeep } from '../queue/upkeep.ts'
 import { QueueWorker } from '../queue/worker.ts'
@@ -26,6 +27,7 @@ import type { Store } from '../store/replica.ts'
 import { localExecutorOf } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ExecNode } from './exec.ts'
+import { variableOf } from './secrets.ts'
 
 export interface QueueNodeDeps {
   readonly config: Config
@@ -43,6 +45,7 @@ export interface QueueNode extends AsyncDisposable {
   readonly intake: Intake
   readonly leader: LeaderPort
   readonly calls: QueuedCalls
+  readonly starts: ScheduledStarts
   readonly contents: Contents
   readonly nodeName: (id: number) => string
   readonly warnings: () => readonly Warning[]
@@ -108,6 +111,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       memoryMb: exec.runner.load().memoryMbMax,
       newId,
       routeOf,
+      variableOf: (route, name) => variableOf(store.state, cluster.secrets, route, name),
       policyOf: lanePolicy,
       resolve: (fnId, name) => resolveDestination(store, fnId, name),
       pressure,
@@ -124,24 +128,6 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     preview: call => queue.preview(call, config.queue),
     metrics: queueMetrics,
   })
-  const scheduler = new Scheduler(
-    (fn, schedule, atMs) => intake.submitScheduled(fn, schedule, atMs),
-    log,
-  )
-  for (const { fn } of routes.all()) scheduler.set(fn.id, fn)
-  routes.onChange(({ fnId, after }) => {
-    scheduler.set(fnId, after?.fn)
-    if (after === undefined) queueMetrics.forget(fnId)
-  })
-  const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, log }))
-  for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
-  const timer = setInterval(() => {
-    callers.tick()
-    worker.tick()
-    leadership.tick()
-    if (leadership.isLeading) scheduler.tick(Date.now())
-  }, tickMs)
-  opened.defer(() => clearInterval(timer))
   const calls = new QueuedCalls({
     queue,
     contents,
@@ -154,15 +140,41 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       ...peers.states().flatMap(({ id, isConnected }) => (isConnected ? [id] : [])),
     ],
   })
+  const fnOf = (id: string) => routes.fnById(id)?.fn
+  const starts = new ScheduledStarts({ queue, intake, calls, linearize, fnOf, log })
+  const scheduler = followSchedules(store, starts, log)
+  routes.onChange(({ fnId, after }) => {
+    if (after === undefined) queueMetrics.forget(fnId)
+  })
+  const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, log }))
+  for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
+  const timer = setInterval(() => {
+    callers.tick()
+    worker.tick()
+    leadership.tick()
+    if (leadership.isLeading) scheduler.tick(Date.now())
+  }, tickMs)
+  opened.defer(() => clearInterval(timer))
   return {
     intake,
     contents,
     nodeName,
     leader,
     calls,
+    starts,
     warnings: () => [...upkeep.warnings(), ...(store.state.isQueuePaused() ? [paused] : [])],
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
   }
+}
+
+function followSchedules({ routes, member }: Store, starts: ScheduledStarts, log: Logger) {
+  const scheduler = new Scheduler((fn, schedule, atMs) => starts.start(fn, schedule, atMs), log)
+  for (const { fn } of routes.all()) scheduler.set(fn.id, fn)
+  routes.onChange(({ fnId, before, after }) => {
+    scheduler.set(fnId, after?.fn)
+    if (before && after && member.role === 'leader') starts.cancelRemoved(before.fn, after.fn)
+  })
+  return scheduler
 }
 
 /** Cached, because every tick reads it. */

@@ -6,7 +6,7 @@ import { type App, type Fn, ownerOfLogin } from '../model/objects.ts'
 import type { Store } from '../store/replica.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import { ownerOfSecret } from '../store/state/kinds/secrets.ts'
-import type { Reads } from '../store/state/state.ts'
+import type { FnRoute, Reads } from '../store/state/state.ts'
 
 /** Wraps a driver so that `reveal` completes each start's spec. No other part sees plaintext. */
 export function withSecrets(driver: Driver, reveal: (spec: FnSpec) => Promise<FnSpec>): Driver {
@@ -69,5 +69,23 @@ function decrypt(
   } catch (cause) {
     if (!(cause instanceof StartError)) throw cause
     throw new FndError(code, { detail: cause.message, cause })
+  }
+}
+
+/** One variable as the function's instances get it. Undefined also if it cannot be decrypted. */
+export function variableOf(
+  state: Reads,
+  box: SecretBox,
+  { app, fn }: FnRoute,
+  name: string,
+): string | undefined {
+  const secret = state.secretsFor(app.id, fn.id).findLast(one => one.name === name)
+  if (secret === undefined) return fn.config[name] ?? app.config[name]
+  try {
+    return box.open(secret.sealed, ownerOfSecret(secret, name))
+  } catch (cause) {
+    // The start of an instance reports a damaged key file.
+    if (!(cause instanceof StartError)) throw cause
+    return undefined
   }
 }

@@ -8,6 +8,7 @@ import type { CallRow } from '../store/queue/rows.ts'
 import { type Contents, noBytes } from './contents.ts'
 import type { Grant } from './dispatch.ts'
 import { decodeHead, type Envelope, headerPairs, storedResponseHead } from './envelope.ts'
+import { methodHintOf } from './scheduled-call.ts'
 
 export interface AttemptResult {
   /** The function's own status; 0 when there was no response. */
@@ -47,6 +48,7 @@ export class Attempt implements CallRequest {
   readonly envelope: Envelope
   readonly policy: Policy
   body: Uint8Array | ReadableStream<Uint8Array> = noBytes
+  bearerToken = ''
   /** 0 until it has a slot. */
   startedMs = 0
   isOver = false
@@ -70,7 +72,8 @@ export class Attempt implements CallRequest {
   get headers(): string {
     const { lines } = this.envelope
     const prefix = lines.startsWith('fn-intent: httprequest') ? 'fn-http-h-' : ''
-    return `${lines}${prefix}fnd-attempt: ${this.grant.attempt}\r\n`
+    const token = this.bearerToken && `${prefix}authorization: Bearer ${this.bearerToken}\r\n`
+    return `${lines}${token}${prefix}fnd-attempt: ${this.grant.attempt}\r\n`
   }
 
   get length(): number | undefined {
@@ -114,7 +117,8 @@ export class Attempt implements CallRequest {
 
   onResponse(_call: FinishedCall, result: FnResponse): void {
     const { status, retryAfter, head } = storedResponseHead(result.headers)
-    const error = status < 400 ? '' : `The function responded with status ${status}`
+    const hint = status === 405 ? methodHintOf(this.envelope) : ''
+    const error = status < 400 ? '' : `The function responded with status ${status}${hint}`
     this.#deps.contents.store(head, result.body).then(
       response => this.#deps.onFinished(this, { status, error, retryAfter, response }),
       cause => {

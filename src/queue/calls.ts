@@ -147,6 +147,34 @@ export class QueuedCalls {
     return count
   }
 
+  /** Cancels those of a function's calls, given oldest first, that are not running. */
+  async cancelUnstarted(fnId: string, ids: readonly string[]): Promise<number> {
+    const { queue, leader, policyOf } = this.#deps
+    const keepMs = policyOf(fnId).keepResultsMs
+    let count = 0
+    // The newest first, so that cancelling one does not let the next one start.
+    for (let end = ids.length; end > 0; end -= callsMax) {
+      const page = ids.slice(Math.max(0, end - callsMax), end).reverse()
+      const views = await this.#views(
+        page.flatMap(id => {
+          const row = queue.call(id)
+          return row === undefined ? [] : [{ id, row }]
+        }),
+      )
+      const idle = views.filter(({ row, running }) => !running && !isFinished(row))
+      if (idle.length === 0) continue
+      const command = {
+        type: 'cancel',
+        ...unstamped,
+        keepMs,
+        ids: idle.map(({ id }) => id),
+      } as const
+      const results = (await leader.commit(command)).result as ChangeResults
+      count += results.filter(outcome => outcome === 'ok').length
+    }
+    return count
+  }
+
   #lanesOf({ fnIds, which }: CallFilter): readonly string[] {
     if (fnIds !== undefined) return fnIds.flatMap(fnId => [fnId, deliveryLane(fnId)])
     const lanes = this.#deps.queue.functions()

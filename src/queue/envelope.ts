@@ -13,6 +13,10 @@ export interface Instructions {
   readonly hops?: number
   /** Set for a call to a version's own address. */
   readonly routeId?: string | undefined
+  /** Set for a schedule's call that a user requested. */
+  readonly isManual?: true | undefined
+  /** The function's variable that each attempt sends as a bearer token. Its value is not stored. */
+  readonly bearer?: string | undefined
 }
 
 export interface Envelope extends Instructions {

@@ -4,7 +4,6 @@ import { type ErrorCode, FndError } from '../base/errors.ts'
 import type { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Fn } from '../model/objects.ts'
 import { policyOf } from '../model/retry-policy.ts'
-import type { Schedule } from '../model/schedule.ts'
 import type {
   Content,
   EnqueueResult,
@@ -16,7 +15,7 @@ import { queueVersion } from '../store/queue/entry.ts'
 import type { Feature } from '../store/state/features.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import { type Contents, noBytes } from './contents.ts'
-import { encodeHead, payloadOf } from './envelope.ts'
+import { encodeHead, type Instructions } from './envelope.ts'
 import type { LeaderPort, Receipt } from './ports.ts'
 import { unstamped } from './remote.ts'
 
@@ -34,6 +33,7 @@ export interface Submission {
   readonly lines: string
   readonly body: Uint8Array | AsyncIterable<Uint8Array>
   readonly options: CallOptions
+  readonly instructions?: Instructions
 }
 
 export interface Accepted {
@@ -110,16 +110,6 @@ export class Intake {
     }
   }
 
-  /** Enqueues a schedule's run. With `atMs`, repeating the request enqueues it only once. */
-  submitScheduled(fn: Fn, { name, body: given }: Schedule, atMs?: number): Promise<Accepted> {
-    const { type, body } = payloadOf(given)
-    const time = new Date(atMs ?? Date.now()).toISOString()
-    const lines = `content-type: ${type}\r\nfnd-schedule: ${name}\r\nfnd-scheduled-at: ${time}\r\n`
-    // No caller's key has a line feed in it.
-    const idempotencyKey = atMs === undefined ? undefined : `${name}\n${time}`
-    return this.submit({ fn, lines, body, options: { idempotencyKey } })
-  }
-
   #refusal(reason: QueueLimit | 'key-reused', prefix: string): FndError {
     this.#deps.metrics.recordRefusal(reason)
     return queueRefusal(reason, prefix)
@@ -133,12 +123,13 @@ export class Intake {
     return bytes
   }
 
-  async #buildCall({ fn, routeId, lines, body, options }: Submission): Promise<NewCall> {
+  async #buildCall(submission: Submission): Promise<NewCall> {
+    const { fn, routeId, lines, body, options, instructions } = submission
     const { contents, newId, preview, gate } = this.#deps
     if (!gate.isOpen) await gate.require([queuedCalls])
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
     contents.checkFits(0)
-    const head = encodeHead(lines, { callback, routeId })
+    const head = encodeHead(lines, { callback, routeId, ...instructions })
     const callOf = (request: Content): NewCall => ({
       id: newId(),
       fnId: fn.id,
@@ -201,7 +192,7 @@ function idempotencyOf(fn: Fn, key: string, lines: string, { body, file }: Conte
   return { key: digest(`${fn.id} ${key}`), request }
 }
 
-function digest(value: string | Uint8Array): string {
+export function digest(value: string | Uint8Array): string {
   return Bun.CryptoHasher.hash('sha256', value, 'base64url').slice(0, 24)
 }
 

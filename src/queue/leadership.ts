@@ -69,7 +69,8 @@ export class Leadership implements LeaderPort, Disposable {
     const { term } = member.status()
     const stamped = { ...command, atMs: Date.now(), limits }
     const { index, result } = await propose(stamped)
-    if (command.type === 'cancel' && (result as ChangeResults)[0] === 'ok') metrics.cancelled += 1
+    if (command.type === 'cancel')
+      metrics.cancelled += (result as ChangeResults).filter(one => one === 'ok').length
     const ackedBy: string[] = []
     if (command.type === 'keep') {
       const { progress } = member.status()

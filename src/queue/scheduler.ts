@@ -4,8 +4,9 @@
  */
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
+import { dueStart, nextStart } from '../model/cron.ts'
 import type { Fn } from '../model/objects.ts'
-import { dueStart, nextStart, type Schedule, schedulesOf } from '../model/schedule.ts'
+import { type Schedule, schedulesOf } from '../model/schedule.ts'
 
 interface Timetable {
   readonly schedule: Schedule
@@ -37,7 +38,8 @@ export class Scheduler {
     const before = this.#byFn.get(fnId)?.timetables ?? []
     this.#byFn.delete(fnId)
     if (fn === undefined) return
-    const timetables = schedulesOf(fn.annotations).map(schedule => {
+    const active = schedulesOf(fn.annotations).filter(({ paused }) => !paused)
+    const timetables = active.map(schedule => {
       const same = before.find(old => Bun.deepEquals(old.schedule, schedule))
       return same ?? { schedule, doneMs: fn.updatedMs, nextMs: 0 }
     })

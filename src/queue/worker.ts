@@ -24,6 +24,8 @@ export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly consistency: Pick<ReadConsistency, 'linearize' | 'atLeast' | 'appliedIndex'>
   readonly leader: Pick<LeaderPort, 'report'>
   readonly routeOf: (fnId: string) => FnRoute | undefined
+  /** The value of a function's environment variable, from its config or secrets. */
+  readonly variableOf: (route: FnRoute, name: string) => string | undefined
   readonly policyOf: (fnId: string) => Policy
   readonly pressure: () => number | undefined
   readonly log: Logger
@@ -161,8 +163,12 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     }
     const attempt = new Attempt(this.#attemptDeps, grant, row, request, policyOf(row.fnId))
     this.#held.set(grant.id, { grant, attempt })
-    const { url, routeId } = attempt.envelope
+    const { url, routeId, bearer } = attempt.envelope
     const route = routeOf(routeId ?? row.fnId)
+    if (bearer !== undefined && route !== undefined) {
+      const token = this.#deps.variableOf(route, bearer) ?? ''
+      if (/^[ -~]+$/.test(token)) attempt.bearerToken = token
+    }
     if (url !== undefined) attempt.open(() => void attempt.deliver(url))
     else if (route !== undefined) this.#admission.add(attempt, route)
     else

@@ -14,7 +14,7 @@ const forms = {
 describe.each(Object.entries(forms))('headers that fnd sets, for a %s', (_, code) => {
   const names = `Fnd-Schedule Fnd-Scheduled-At Fnd-Source-Call-Id Fnd-Source-State Fnd-Attempt
     Fnd-Params Fnd-Prefix Fnd-Url Fnd-Ticket Fn-Call-Id Fn-Deadline X-Forwarded-Prefix
-    Fnd-Client-Address`.split(/\s+/)
+    Fnd-Client-Address Fnd-Schedule-Cron Fnd-Schedule-Http`.split(/\s+/)
   const spellings = names.flatMap(name => [name, `Fn-Http-H-${name}`, name.replaceAll('-', '_')])
   const forged = Object.fromEntries(spellings.map(name => [name, 'forged']))
   const headers = { ...forged, 'x-own': 'kept' }

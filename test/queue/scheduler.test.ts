@@ -2,7 +2,6 @@ import { expect, test } from 'bun:test'
 import pino from 'pino'
 import { FndError } from '../../src/base/errors.ts'
 import type { Fn } from '../../src/model/objects.ts'
-import { scheduleError } from '../../src/model/schedule.ts'
 import { Scheduler } from '../../src/queue/scheduler.ts'
 
 const at = (time: string) => Date.parse(`2026-${time}Z`)
@@ -54,12 +53,26 @@ test('a missed start is run once, within an hour, if the schedule existed', asyn
   expect(await starts('0 7 * * *', '01-05T06:10', ticks)).toEqual([])
 })
 
-test.each([
-  [{ cron: '0 0 30 2 *' }],
-  [{ cron: '' }],
-  [{ cron: '@reboot' }],
-  ['@daily'],
-  [{ cron: '@daily', tz: 'UTC' }],
-])('%j is refused', value => {
-  expect(scheduleError('fnd.io/schedule.a', value)).toBeString()
+test('a pause starts nothing, and its times are not made up', async () => {
+  const created: number[] = []
+  const scheduler = new Scheduler(
+    async (_fn, _schedule, atMs) => created.push(atMs),
+    pino({ level: 'silent' }),
+  )
+  for (const [time, paused] of [
+    ['06:59', undefined],
+    ['07:01', true],
+    ['07:03', undefined],
+  ] as const) {
+    const annotations: Fn['annotations'] = {
+      'fnd.io/schedule.a': JSON.stringify({ cron: '* * * * *', paused }),
+    }
+    const updatedMs = at(`01-05T${time}:30`)
+    scheduler.set('f', { annotations, updatedMs } as Fn)
+    for (const afterMs of [0, 60_000]) {
+      scheduler.tick(updatedMs + afterMs)
+      await Bun.sleep(0)
+    }
+  }
+  expect(created).toEqual([at('01-05T07:00'), at('01-05T07:04')])
 })

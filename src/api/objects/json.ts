@@ -1,8 +1,9 @@
 /** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
+
+import { parseExact, stringifyExact } from '../../base/json-text.ts'
 import { textResponse } from '../../http/server/response.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hiddenValue, invokeKeySetting } from '../../model/settings.ts'
-import { parseExact, stringifyExact } from '../json-text.ts'
 
 export const invokeEndpointKey = 'fnproject.io/fn/invokeEndpoint'
 export const httpEndpointKey = 'fnproject.io/trigger/httpEndpoint'

@@ -3,10 +3,12 @@
  * objects and patches to store. Pure: the caller supplies ids and times.
  */
 import { type ErrorCode, FndError } from '../../base/errors.ts'
+import { stringifyExact } from '../../base/json-text.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { hostSetting, shareHostSetting } from '../../model/hosts.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { patternError } from '../../model/patterns.ts'
+import { isScheduleKey, replacingSchedule } from '../../model/schedule.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -19,7 +21,6 @@ import {
 } from '../../model/settings.ts'
 import { parseSyslogUrl } from '../../model/syslog-url.ts'
 import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
-import { stringifyExact } from '../json-text.ts'
 import { checkHostClaim, type HostClaimDeps, hostClashMessage } from './host-claim.ts'
 import { derivedKeys, parseTime } from './json.ts'
 
@@ -98,12 +99,13 @@ function checkName(name: string, kind: Kind): void {
 }
 
 /** The annotations to store, without derived keys and the placeholder of a hidden value. */
-function annotationsFrom(input: CommonInput): Annotations {
+function annotationsFrom(input: CommonInput, old: Annotations): Annotations {
   const texts: [string, string][] = []
   for (const [key, value] of Object.entries(input.annotations ?? {})) {
     if (derivedKeys.has(key)) continue
     if (key === invokeKeySetting && value === hiddenValue) continue
-    texts.push([key, stringifyExact(value)])
+    const text = stringifyExact(value)
+    texts.push([key, isScheduleKey(key) ? replacingSchedule(text, old[key]) : text])
   }
   return Object.fromEntries(texts)
 }
@@ -114,7 +116,11 @@ function checkAnnotation(kind: Kind, key: string, text: string): void {
   refuseIf(key.length > annotationKeyBytesMax, 'annotation-key-long', field)
   refuseIf(isEmptyJson(text), 'annotation-value-invalid', field)
   const isLong = Buffer.byteLength(text) > annotationValueBytesMax
-  refuseIf(isLong && !longSettings.includes(key), 'annotation-value-long', field)
+  refuseIf(
+    isLong && !longSettings.includes(key) && !isScheduleKey(key),
+    'annotation-value-long',
+    field,
+  )
   const error = settingError(kind, key, text)
   if (error !== undefined) {
     throw new FndError('invalid-field', { field, message: `${key} ${error}` })
@@ -135,13 +141,15 @@ function validateAnnotations(
   old: Annotations,
   isNew: boolean,
 ): Annotations {
-  const patch = annotationsFrom(input)
+  const patch = annotationsFrom(input, old)
   const merged = new Map(Object.entries(old))
   for (const [key, text] of Object.entries(patch)) {
     if (!isNew && isEmptyJson(text)) {
       merged.delete(key)
       continue
     }
+    // Fn's tools send back what they read, and an older release may have accepted this schedule.
+    if (isScheduleKey(key) && text === old[key]) continue
     checkAnnotation(kind, key, text)
     merged.set(key, text)
   }

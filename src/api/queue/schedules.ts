@@ -1,31 +1,51 @@
-/** Lists schedules, and runs one on demand. They are edited as annotations of their function. */
+/** Lists, runs, pauses and removes schedules. They are set as annotations of their function. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import { nextStart, schedulesOf } from '../../model/schedule.ts'
-import type { Intake } from '../../queue/intake.ts'
-import type { FnRoute } from '../../store/state/state.ts'
-import { adminOnly } from '../admin.ts'
+import { nextStart } from '../../model/cron.ts'
+import { type Schedule, schedulePrefix, schedulesOf, withPause } from '../../model/schedule.ts'
+import type { ScheduledStarts } from '../../queue/scheduled-starts.ts'
+import type { FnRoute, State } from '../../store/state/state.ts'
+import { adminOnly, fnOf } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import { type CallsApiDeps, callRouteOptions, mustRoute } from './routes.ts'
 
 export interface SchedulesApiDeps extends CallsApiDeps {
-  readonly intake: Intake
+  readonly starts: ScheduledStarts
   readonly allRoutes: () => Iterable<FnRoute>
   readonly linearize: () => Promise<void>
 }
 
-export type WireSchedule = ReturnType<typeof schedulesToWire>[number]
+export type WireSchedule = ReturnType<typeof scheduleToWire>
 
-function schedulesToWire({ app, fn }: FnRoute) {
-  return schedulesOf(fn.annotations).map(schedule => {
-    const nextMs = nextStart(schedule, Date.now())
-    const next = Number.isFinite(nextMs) ? timeText(nextMs) : null
-    return { fn_id: fn.id, function: `${app.name}/${fn.name}`, ...schedule, next_at: next }
-  })
+function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule) {
+  const nextMs = nextStart(schedule, Date.now())
+  const next = Number.isFinite(nextMs) && !schedule.paused ? timeText(nextMs) : null
+  return { fn_id: fn.id, function: `${app.name}/${fn.name}`, ...schedule, next_at: next }
 }
 
-export function schedulesApi(deps: SchedulesApiDeps) {
-  const { intake, acceptor, linearize } = deps
+const params = t.Object({ fn_id: t.String(), name: t.String() })
+type Params = typeof params.static
+
+export function schedulesApi(deps: SchedulesApiDeps, state: State) {
+  const { starts, acceptor, linearize } = deps
+  const find = async ({ fn_id: fnId, name }: Params) => {
+    await linearize()
+    const route = mustRoute(deps, fnId)
+    const schedule = schedulesOf(route.fn.annotations).find(one => one.name === name)
+    if (schedule === undefined) throw new FndError('schedule-not-found')
+    return { route, schedule, text: route.fn.annotations[schedulePrefix + name] as string }
+  }
+  const store = async ({ fn_id: id, name }: Params, text: string) => {
+    const patch = { annotations: { [schedulePrefix + name]: text } }
+    fnOf(await state.propose({ type: 'fn.update', id, atMs: Date.now(), patch }))
+  }
+  const setPause = async (params: Params, isPaused: boolean) => {
+    const { route, schedule, text } = await find(params)
+    await store(params, withPause(text, isPaused))
+    const { length } = await starts.unfinished(params.fn_id, params.name)
+    const wire = scheduleToWire(route, { ...schedule, paused: isPaused })
+    return jsonResponse({ ...wire, unfinished: length })
+  }
   return new Elysia({ prefix: '/fnd/v1' })
     .use(adminOnly(deps.authorizer))
     .get(
@@ -33,7 +53,10 @@ export function schedulesApi(deps: SchedulesApiDeps) {
       async ({ query }) => {
         await linearize()
         const routes = query.fn_id === undefined ? deps.allRoutes() : [mustRoute(deps, query.fn_id)]
-        return jsonResponse({ items: [...routes].flatMap(schedulesToWire) })
+        const items = [...routes].flatMap(route =>
+          schedulesOf(route.fn.annotations).map(schedule => scheduleToWire(route, schedule)),
+        )
+        return jsonResponse({ items })
       },
       {
         query: t.Object({ fn_id: t.Optional(t.String()) }),
@@ -43,15 +66,30 @@ export function schedulesApi(deps: SchedulesApiDeps) {
     .post(
       '/fns/:fn_id/schedules/:name/run',
       async ({ request, params }) => {
-        await linearize()
-        const { fn } = mustRoute(deps, params.fn_id)
-        const schedule = schedulesOf(fn.annotations).find(({ name }) => name === params.name)
-        if (schedule === undefined) throw new FndError('schedule-not-found')
-        return acceptor.respond(request, await intake.submitScheduled(fn, schedule))
+        const { route, schedule } = await find(params)
+        return acceptor.respond(request, await starts.startNow(route.fn, schedule))
       },
-      {
-        params: t.Object({ fn_id: t.String(), name: t.String() }),
-        ...callRouteOptions('Enqueue the call of a schedule now', 202, 429),
+      { params, ...callRouteOptions('Enqueue the call of a schedule now', 202, 429) },
+    )
+    .post('/fns/:fn_id/schedules/:name/pause', ({ params }) => setPause(params, true), {
+      params,
+      ...callRouteOptions('Pause a schedule', 200, 409),
+    })
+    .post('/fns/:fn_id/schedules/:name/resume', ({ params }) => setPause(params, false), {
+      params,
+      ...callRouteOptions('Resume a paused schedule', 200),
+    })
+    .delete(
+      '/fns/:fn_id/schedules/:name',
+      async ({ params }) => {
+        const { fn_id: fnId, name } = params
+        await find(params)
+        const ids = await starts.unfinished(fnId, name)
+        await store(params, 'null')
+        // The leader cancels them too, but the response must not come before that is done.
+        await starts.cancel(fnId, name)
+        return jsonResponse({ deleted: name, ...(await starts.count(ids)) })
       },
+      { params, ...callRouteOptions('Remove a schedule, and cancel its waiting calls', 200) },
     )
 }

@@ -6,6 +6,7 @@ import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { BundleContent } from '../bundle.ts'
 import { type DirectoryOptions, describeLeftOut, listDirectory } from '../directory/list.ts'
 import { statOf } from '../references.ts'
+import { declaredSchedules } from '../schedules.ts'
 import { manifestOf, trace } from '../trace.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
 
@@ -48,7 +49,9 @@ export function bundleService(
     ...keys.map(key => `deployed because the config names it: ${relative(dir, key)}`),
   ]
   const omitted = leftOut.map(one => one.path)
-  return { manifest, files, links, dirs, omitted, inputs: [], inputDir: resolve(dir), notes }
+  const inputDir = resolve(dir)
+  const schedules = declaredSchedules({ dir: inputDir })
+  return { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
 }
 
 /** A project without `node_modules` may use those of a parent, which only the parent declares. */

@@ -13,6 +13,7 @@ import {
   type WireFn,
 } from '../objects.ts'
 import { addExamples, type FnOptions } from '../options.ts'
+import { describeScheduleWrite } from '../schedule-text.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { entries } from './apps.ts'
@@ -112,13 +113,15 @@ function addUpdate(fns: Command, host: Host): void {
     .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')
     .action(
       withSession(host, async (session, path: string, options: FnOptions & { image?: string }) => {
-        const { fn } = await requireFn(session.client, path)
+        const { app, fn } = await requireFn(session.client, path)
         const fields = fnFieldsFrom(options, { emptyRemoves: true })
         if (options.image !== undefined) {
           fields.image = await expandImage(session.client, fn, options.image)
         }
         const changed = await session.client.json('PUT', `/v2/fns/${fn.id}`, fields)
-        await session.print(changed, () => `updated function ${path}`)
+        const write = { stored: fn.annotations, sent: options.annotation }
+        const schedules = await describeScheduleWrite(`${app.name}/${fn.name}`, write)
+        await session.print(changed, () => [`updated function ${path}`, ...schedules].join('\n'))
       }),
     )
   addExamples(command, [

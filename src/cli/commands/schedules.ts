@@ -1,17 +1,29 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { WireSchedule } from '../../api/queue/schedules.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { parseExact } from '../../base/json-text.ts'
+import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
+import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
+import {
+  describeSchedule,
+  localTime,
+  meaningOf,
+  misreadWarnings,
+  upcomingStarts,
+} from '../schedule-text.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-import { printAccepted } from './call.ts'
+import { headerLine, printAccepted } from './call.ts'
 import { fnQuery } from './calls.ts'
 
-interface AddOptions {
+interface AddOptions extends Pick<ScheduleFields, 'method' | 'path' | 'overlap'> {
   readonly zone: string
   readonly name?: string
   readonly data?: string
+  readonly dataFile?: string
+  readonly header?: Headers
 }
 
 const weekdays = [
@@ -33,8 +45,22 @@ export function addSchedules(program: Command, host: Host): void {
     .option('--zone <zone>', 'time zone, such as Europe/Berlin', 'UTC')
     .option('--name <name>', 'schedule name (default: the next free number)')
     .option('-d, --data <text>', 'request body of each call')
+    .addOption(new Option('--data-file <file>', 'read the body from a text file').conflicts('data'))
+    .option('-X, --method <method>', 'HTTP method of each call (default: POST)')
+    .option('--path <path>', 'path and query, as the function sees them (default: /)')
+    .option('-H, --header <header>', 'request header, as "Name: value"; repeatable', headerLine)
+    .addOption(
+      new Option(
+        '--overlap <policy>',
+        'while an earlier call is unfinished: start anyway, skip, or queue one (default: allow)',
+      ).choices(overlapPolicies),
+    )
     .action(withSession(host, add))
-  addExamples(adding, [weekdays])
+  addExamples(adding, [
+    weekdays,
+    ['fnd schedules add shop/site @daily -X GET --path /api/cleanup', 'request a route'],
+    ["fnd schedules add shop/sync '* * * * *' --overlap skip", 'never two at once'],
+  ])
   const listing = schedules
     .command('list', { isDefault: true })
     .alias('ls')
@@ -42,16 +68,26 @@ export function addSchedules(program: Command, host: Host): void {
     .argument('[app/fn]', 'only schedules of this function')
     .action(withSession(host, list))
   addExamples(listing, [['fnd schedules ls', 'for all functions']])
-  const removing = schedules
-    .command('rm')
-    .aliases(['remove', 'delete'])
-    .description('remove a schedule')
-    .action(withSession(host, remove))
-  const running = schedules
-    .command('run')
-    .description("queue a schedule's call now")
-    .action(withSession(host, run))
-  for (const command of [removing, running]) {
+  const commands = [
+    schedules
+      .command('rm')
+      .aliases(['remove', 'delete'])
+      .description('remove a schedule, and cancel its calls that are not running')
+      .action(withSession(host, remove)),
+    schedules
+      .command('run')
+      .description("queue a schedule's call now")
+      .action(withSession(host, run)),
+    schedules
+      .command('pause')
+      .description('start no calls until the schedule is resumed')
+      .action(withSession(host, pauseOrResume('pause'))),
+    schedules
+      .command('resume')
+      .description('resume a paused schedule, from its next time on')
+      .action(withSession(host, pauseOrResume('resume'))),
+  ]
+  for (const command of commands) {
     command
       .argument('<app/fn>', 'function, as app/name or just its name')
       .argument('[name]', 'schedule name; needed if the function has several')
@@ -91,7 +127,7 @@ async function store(
   value: object | null,
 ): Promise<void> {
   await client.json('PUT', `/v2/fns/${fnId}`, {
-    annotations: { [`fnd.io/schedule.${name}`]: value },
+    annotations: { [schedulePrefix + name]: value },
   })
 }
 
@@ -102,33 +138,53 @@ async function add(
   options: AddOptions,
 ): Promise<void> {
   const { fn } = await requireFn(session.client, path)
-  const value = { cron, zone: options.zone, body: bodyFrom(options.data) }
+  const { zone, data, dataFile, method, header, overlap } = options
+  const value = {
+    cron,
+    zone,
+    body: bodyFrom(dataFile === undefined ? data : readTextFile(dataFile)),
+    method: method?.toUpperCase(),
+    path: options.path,
+    headers: header && Object.fromEntries(header),
+    overlap,
+  }
   const all = await fetchAll(session, path)
   // Running the same command twice must not create a second schedule.
-  const same = all.find(({ cron, zone, body }) => Bun.deepEquals({ cron, zone, body }, value))
+  const same = all.find(one => Bun.deepEquals(identityOf(one), identityOf(value)))
   const free = String(Math.max(0, ...all.map(one => Number(one.name) || 0)) + 1)
   const name = options.name ?? same?.name ?? free
   await store(session, fn.id, name, value)
-  const schedule = await requireSchedule(session, path, name)
-  await session.print(
-    schedule,
-    () =>
-      `schedule ${name} of ${schedule.function} starts next: ${nextText(schedule)} (${schedule.zone})`,
-  )
+  await printSchedule(session, await requireSchedule(session, path, name))
+}
+
+function identityOf({ cron, zone, body, method, path, headers, platform }: ScheduleFields) {
+  return { cron, zone, body, method, path, headers, platform }
+}
+
+async function printSchedule(
+  session: Session,
+  schedule: WireSchedule,
+  more: readonly string[] = [],
+): Promise<void> {
+  const nowMs = Date.now()
+  const lines = await describeSchedule(schedule.function, schedule, nowMs)
+  const starts = upcomingStarts(schedule, nowMs).map(atMs => new Date(atMs).toISOString())
+  const document = { ...schedule, meaning: await meaningOf(schedule), next_starts: starts }
+  await session.print(document, () => [...lines, ...more].join('\n'))
 }
 
 /** Stores a JSON object or array as JSON, so that the call gets the JSON content type. */
 function bodyFrom(text: string | undefined): unknown {
   try {
-    return /^\s*[[{]/.test(text ?? '') ? JSON.parse(text ?? '') : text
+    return /^\s*[[{]/.test(text ?? '') ? parseExact(text ?? '') : text
   } catch {
     return text
   }
 }
 
-function nextText({ next_at: next, zone }: WireSchedule): string {
-  // Swedish dates read like ISO 8601.
-  return next === null ? 'never' : new Date(next).toLocaleString('sv', { timeZone: zone })
+function nextText({ next_at: next, zone, paused }: WireSchedule): string {
+  if (paused) return 'paused'
+  return next === null ? 'never' : localTime(next, zone)
 }
 
 async function list(session: Session, path: string | undefined): Promise<void> {
@@ -139,19 +195,60 @@ async function list(session: Session, path: string | undefined): Promise<void> {
       ? 'no schedules'
       : formatTable(['FUNCTION', 'NAME', 'CRON', 'ZONE', 'NEXT'], rows),
   )
+  for (const warning of all.flatMap(one => misreadWarnings(one.function, one)))
+    session.terminal.note(warning)
+}
+
+function urlOf({ fn_id: fnId, name }: WireSchedule): string {
+  return `/fnd/v1/fns/${fnId}/schedules/${name}`
+}
+
+/** An older server lacks the route. */
+function isUnknownRoute(error: unknown): boolean {
+  return error instanceof CliError && error.message.startsWith('Path not found')
+}
+
+function counted(count: number, kind: string): string {
+  return `${count} ${kind} call${count === 1 ? '' : 's'}`
 }
 
 async function remove(session: Session, path: string, given: string | undefined): Promise<void> {
-  const { fn_id: fnId, name } = await requireSchedule(session, path, given)
-  await store(session, fnId, name, null)
-  await session.print({ deleted: name }, () => `removed schedule ${name} of ${path}`)
+  const schedule = await requireSchedule(session, path, given)
+  const { name } = schedule
+  const result = await session.client.json('DELETE', urlOf(schedule)).catch(async error => {
+    if (!isUnknownRoute(error)) throw error
+    await store(session, schedule.fn_id, name, null)
+    session.terminal.note(`this server still runs the queued calls; see: fnd calls ${path}`)
+    return { deleted: name }
+  })
+  const { cancelled = 0, running = 0 } = result as { cancelled?: number; running?: number }
+  const lines = [
+    `removed schedule ${name} of ${path}`,
+    ...(cancelled > 0 ? [`cancelled ${counted(cancelled, 'waiting')}`] : []),
+    ...(running > 0 ? [`${counted(running, 'running')} will finish; see: fnd calls ${path}`] : []),
+  ]
+  await session.print(result, () => lines.join('\n'))
+}
+
+function pauseOrResume(verb: 'pause' | 'resume') {
+  return async (session: Session, path: string, given: string | undefined): Promise<void> => {
+    const { client } = session
+    const url = `${urlOf(await requireSchedule(session, path, given))}/${verb}`
+    const schedule = (await client.json('POST', url).catch(error => {
+      if (!isUnknownRoute(error)) throw error
+      throw new CliError('failed', `the server at ${client.url} is too old to ${verb} a schedule`, {
+        hint: 'upgrade fnd on every node and retry',
+      })
+    })) as WireSchedule & { unfinished: number }
+    const { unfinished } = schedule
+    const note = `${counted(unfinished, 'queued')} will still run; see: fnd calls ${path}`
+    await printSchedule(session, schedule, unfinished > 0 ? [note] : [])
+  }
 }
 
 async function run(session: Session, path: string, given: string | undefined): Promise<void> {
-  const { fn_id: fnId, name } = await requireSchedule(session, path, given)
-  const response = await session.client.send(`/fnd/v1/fns/${fnId}/schedules/${name}/run`, {
-    method: 'POST',
-  })
+  const schedule = await requireSchedule(session, path, given)
+  const response = await session.client.send(`${urlOf(schedule)}/run`, { method: 'POST' })
   if (!response.ok) throw await session.client.failure(response)
   await printAccepted(session, response)
 }

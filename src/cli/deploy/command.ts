@@ -7,7 +7,9 @@ import { buildBundleContent } from '../../bundler/content.ts'
 import { processNotes } from '../commands/processes.ts'
 import { percentage } from '../commands/versions.ts'
 import { addFnOptions } from '../function-options.ts'
+import { storedAnnotations } from '../objects.ts'
 import { addExamples } from '../options.ts'
+import { describeScheduleWrite } from '../schedule-text.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { checkPathFlag } from './address-check.ts'
 import { addCodeOptions } from './code-options.ts'
@@ -16,6 +18,7 @@ import { addHostOptions, hostNotes } from './hosts.ts'
 import { deployImage } from './image.ts'
 import { hintAtRedis } from './redis-hint.ts'
 import { release } from './release.ts'
+import { adoptSchedules } from './schedules.ts'
 import type { Deployed, DeployOptions } from './types.ts'
 
 export function addDeploy(program: Command, host: Host): void {
@@ -182,11 +185,14 @@ async function deployOfImage(
   const path = image.replace(/@.*$/, '').replace(/:[^:/]*$/, '')
   const name = options.name ?? nameFrom(basename(path))
   const names = { app: options.app ?? 'default', name }
+  const stored = options.annotation && (await storedAnnotations(session.client, names.app, name))
   const deployed = await deployImage(session, image, { ...options, ...names })
   const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
+  const write = { stored, sent: options.annotation }
+  const schedules = await describeScheduleWrite(`${names.app}/${name}`, write)
   await session.print(deployed, () => {
     const pin = deployed.digest === null ? [] : [`  pinned to ${deployed.digest}`]
-    return [describe(deployed, tookS), ...pin].join('\n')
+    return [describe(deployed, tookS), ...pin, ...schedules].join('\n')
   })
 }
 
@@ -203,14 +209,23 @@ async function deploy(
   const config = { ...options.envFile?.values, ...options.config }
   await hintAtRedis(session, { ...names, config }, path)
   const origin = { source: sourceOf(path), isNamed: options.name !== undefined }
-  const deployed = await release(session, content, { ...options, ...names, ...origin })
+  const stored = await storedAnnotations(session.client, names.app, names.name)
+  const adopted = await adoptSchedules(
+    session,
+    { declared: content.schedules ?? [], stored },
+    options,
+  )
+  const annotation = { ...adopted, ...options.annotation }
+  const deployed = await release(session, content, { ...options, ...names, ...origin, annotation })
   const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
   if (session.isJson) {
     // While watching, print one document per line.
     const text = JSON.stringify(deployed, null, options.watch === true ? 0 : 2)
     await session.terminal.line(text)
   } else {
-    await session.terminal.line(describe(deployed, tookS))
+    const write = { stored, sent: annotation }
+    const schedules = await describeScheduleWrite(`${names.app}/${names.name}`, write)
+    await session.terminal.line([describe(deployed, tookS), ...schedules].join('\n'))
   }
   return content
 }

@@ -45,8 +45,12 @@ function textOf({ content }: BundleFile): string {
 }
 
 /** Whether every node of the cluster runs web services. */
-export async function hasServices(client: FndClient): Promise<boolean> {
+export function hasServices(client: FndClient): Promise<boolean> {
+  return hasCommandVersion(client, webServices.since)
+}
+
+export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {
   const nodes = await client.json('GET', '/fnd/v1/nodes')
   const { items } = nodes as { items: { command_version: number }[] }
-  return items.every(node => node.command_version >= webServices.since)
+  return items.every(node => node.command_version >= version)
 }

@@ -8,10 +8,12 @@ import { hostNotes } from '../deploy/hosts.ts'
 import { hintAtRedis } from '../deploy/redis-hint.ts'
 import { type DeployResponse, deployedFrom, percentOf } from '../deploy/release.ts'
 import { afterRelease, hasRelease } from '../deploy/release-command.ts'
+import { adoptSchedules } from '../deploy/schedules.ts'
 import { type Candidate, sendTrial } from '../deploy/trial.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../function-options.ts'
-import { findApp } from '../objects.ts'
+import { findApp, listFns } from '../objects.ts'
+import { describeScheduleWrite, type ScheduleWrite } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../table.ts'
 import { type ProjectOptions, prepareCode } from './code.ts'
@@ -26,6 +28,8 @@ interface Result {
 interface Prepared {
   readonly body: object
   readonly candidates: ReadonlyMap<string, Candidate>
+  /** By `app/function`. */
+  readonly writes: ReadonlyMap<string, ScheduleWrite>
 }
 
 /** Prepares the code of all apps, then changes each app atomically. */
@@ -49,8 +53,10 @@ export async function deployProjects(
     const needsRelease = !options.isDry && candidates.values().some(one => hasRelease(one.content))
     const path = '/fnd/v1/projects'
     const result = await (needsRelease ? afterRelease(session, { path, body }, deploy) : deploy())
-    if (!session.isJson)
-      await session.terminal.line(describe(projects[at] as Project, result, options))
+    if (!session.isJson) {
+      const text = describe(projects[at] as Project, result, options)
+      await session.terminal.line([text, ...(await describeSchedules(request, result))].join('\n'))
+    }
     all.changes.push(...result.changes)
     all.functions.push(...result.functions)
   }
@@ -122,6 +128,8 @@ async function prepareRequest(
   const variables = { ...session.host.env, ...options.envFile?.values }
   const app = appRequest(project, variables)
   const appId = (await findApp(session.client, project.name))?.id ?? ''
+  const storedFns = appId === '' ? [] : await listFns(session.client, appId)
+  const writes = new Map<string, ScheduleWrite>()
   const functions: object[] = []
   const candidates = new Map<string, Candidate>()
   if (project.file !== undefined) inputs.push(resolve(project.file))
@@ -141,8 +149,16 @@ async function prepareRequest(
         ...(hint && { hint }),
       })
     })
+    const stored = storedFns.find(({ name }) => name === fn.name)?.annotations ?? {}
+    const adoption = {
+      declared: code.content?.schedules ?? [],
+      stored,
+      isPruned: options.prune,
+      obstacle: fn.fields.schedules && `${fn.file} lists the function's schedules`,
+    }
+    const adopted = await adoptSchedules(session, adoption, options, `${fn.name}: `)
     // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
-    const all = { ...annotations, 'fnd.io/runtime': undefined, ...code.annotations }
+    const all = { ...adopted, ...annotations, 'fnd.io/runtime': undefined, ...code.annotations }
     const isService = code.content?.manifest.kind === 'service'
     functions.push({
       ...fields,
@@ -151,11 +167,12 @@ async function prepareRequest(
       ...(isService && { is_app: true }),
     })
     candidates.set(`function ${fn.name}`, { content: code.content, annotations: all })
+    writes.set(`${project.name}/${fn.name}`, { stored, sent: all, isPruned: options.prune })
     inputs.push(resolve(fn.file), ...code.inputs)
   }
   const { prune, check, isDry } = options
   const body = { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
-  return { body, candidates }
+  return { body, candidates, writes }
 }
 
 async function send(session: Session, { body, candidates }: Prepared): Promise<Result> {
@@ -181,6 +198,15 @@ async function send(session: Session, { body, candidates }: Prepared): Promise<R
     functions: DeployResponse[]
   }
   return { changes, functions: functions.map(one => deployedFrom(client, one)) }
+}
+
+async function describeSchedules({ writes }: Prepared, { changes }: Result): Promise<string[]> {
+  const lines: string[] = []
+  for (const { action, name } of changes) {
+    const write = action === 'keep' ? undefined : writes.get(name)
+    if (write !== undefined) lines.push(...(await describeScheduleWrite(name, write)))
+  }
+  return lines
 }
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }

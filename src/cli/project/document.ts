@@ -10,6 +10,7 @@ import {
   parseDocument,
 } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
+import { parseExact } from '../../base/json-text.ts'
 import {
   isApiField,
   parseSetting,
@@ -132,6 +133,28 @@ export function json(yaml: YamlValue): unknown {
   } catch (cause) {
     return fail(yaml, `is not JSON: ${(cause as Error).message}`)
   }
+}
+
+/** Like `json`, but numbers keep their digits. */
+export function exactJson(yaml: YamlValue): unknown {
+  // This refuses cycles of aliases.
+  json(yaml)
+  return exactValue(yaml)
+}
+
+function exactValue(yaml: YamlValue): unknown {
+  if (isMap(yaml.node)) return map(exactValue)(yaml)
+  if (isSeq(yaml.node)) return list(exactValue)(yaml)
+  if (!isScalar(yaml.node) || typeof yaml.node.value !== 'number') return json(yaml)
+  const written = text(yaml)
+  // YAML also has hexadecimal and octal numbers, `+1`, `007`, `.5` and `5.`.
+  if (/^0[xo]/.test(written)) return parseExact(String(BigInt(written)))
+  const digits = written
+    .replace(/^\+?(-?)0*(?=\d)/, '$1')
+    .replace(/^\+?(-?)\./, '$10.')
+    .replace(/\.(?!\d)/, '')
+  const isNumber = /^-?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i.test(digits)
+  return isNumber ? parseExact(digits) : json(yaml)
 }
 
 /** A single item counts as a list of one. */

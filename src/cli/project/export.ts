@@ -2,15 +2,16 @@
 
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { stringify } from 'yaml'
+import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
+import { isExactNumber } from '../../base/json-text.ts'
 import {
   annotationKeyOf,
   fieldNameOf,
   flagSettings,
   parseSetting,
 } from '../../model/function-settings.ts'
-import { schedulePrefix } from '../../model/schedule.ts'
+import { isScheduleKey, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
 import { invokeKeySetting } from '../../model/settings.ts'
 import type { WireRedis } from '../commands/redis.ts'
 import { digestKey } from '../deploy/conflicts.ts'
@@ -146,7 +147,8 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
     // A field is parsed as text, so a duration that the API stored as a number stays an annotation.
     const isField = setting !== undefined && parseSetting(setting, String(value)) === value
     if (isField) settings[fieldNameOf(setting)] = value
-    else if (key.startsWith(schedulePrefix)) schedules[key.slice(schedulePrefix.length)] = value
+    else if (isScheduleKey(key))
+      schedules[key.slice(schedulePrefix.length)] = scheduleFieldsOf(value as ScheduleFields)
     else if (key !== invokeEndpoint && !key.startsWith('fnd-deploy/')) annotations[key] = value
   }
   return {
@@ -167,6 +169,10 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
   }
 }
 
+function scheduleFieldsOf(fields: ScheduleFields): object {
+  return { ...fields, ...(fields.headers && { headers: escapeVariables(fields.headers) ?? {} }) }
+}
+
 function escapeVariables(
   map: Readonly<Record<string, unknown>> | null | undefined,
 ): object | undefined {
@@ -177,12 +183,26 @@ function unlessEmpty(map: object): object | undefined {
   return Object.keys(map).length === 0 ? undefined : map
 }
 
+/** Writes a number with the digits that the server has. */
+const exactNumber: ScalarTag = {
+  tag: 'tag:yaml.org,2002:float',
+  default: true,
+  identify: isExactNumber,
+  resolve: Number,
+  stringify: ({ value }) => JSON.stringify(value),
+}
+
 /** Only the owner may read the file, since config often holds passwords. */
 function writeYaml(dir: string, name: string, value: object): void {
   mkdirSync(dir, { recursive: true })
   writeFileSync(
     join(dir, name),
-    stringify(value, { lineWidth: 0, blockQuote: false, doubleQuotedAsJSON: true }),
+    stringify(value, {
+      lineWidth: 0,
+      blockQuote: false,
+      doubleQuotedAsJSON: true,
+      customTags: [exactNumber],
+    }),
     { mode: 0o600 },
   )
 }

@@ -6,7 +6,9 @@ import {
   type SettingRow,
   type StoredValue,
 } from '../../model/function-settings.ts'
+import { overlapPolicies, schedulePlatforms, schedulePrefix } from '../../model/schedule.ts'
 import {
+  exactJson,
   fields,
   flag,
   json,
@@ -34,6 +36,24 @@ const trigger = fields(
   'source',
 )
 
+const schedule = fields(
+  {
+    cron: text,
+    zone: text,
+    body: exactJson,
+    method: yaml => text(yaml).toUpperCase(),
+    path: text,
+    headers: map(text),
+    overlap: oneOf(...overlapPolicies),
+    platform: oneOf(...schedulePlatforms),
+    paused: flag,
+  },
+  'cron',
+)
+
+const fnAnnotation: Reader<unknown> = yaml =>
+  yaml.field.includes(schedulePrefix) ? exactJson(yaml) : json(yaml)
+
 type SnakeCase<Name> = Name extends `${infer Head}-${infer Tail}`
   ? `${Head}_${SnakeCase<Tail>}`
   : Name
@@ -60,7 +80,7 @@ const func = {
   build_image: text,
   run_image: text,
   config: map(text),
-  annotations: map(json),
+  annotations: map(fnAnnotation),
   triggers: list(trigger),
   expects: fields({ config: list(fields({ name: text, required: flag }, 'name')) }),
   // Routes of IronFunctions and Fn 0.3.
@@ -86,7 +106,7 @@ const func = {
   image: text,
   pin: flag,
   ...hosts,
-  schedules: map(fields({ cron: text, zone: text, body: json }, 'cron')),
+  schedules: map(schedule),
   ...settings,
   processes: pairs(settings.processes),
   // Fn's language, or the setting of a web service.

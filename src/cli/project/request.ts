@@ -56,6 +56,7 @@ export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
       ...annotations,
       ...base.annotations,
       ...settingsOf(fields),
+      ...schedulesOf(fn, variables),
       ...flags.annotations,
     },
     triggers: (fields.triggers ?? ofRoute)?.map(one => triggerRequest(one, share_host)),
@@ -74,11 +75,17 @@ function settingsOf(fields: FuncFile): Record<string, unknown> {
     // Fn's CLI writes an empty format for the default. Any other empty field resets its setting.
     return value === '' && setting.name === 'format' ? undefined : value
   })
-  const schedules = Object.entries(fields.schedules ?? {}).map(([name, schedule]) => [
-    schedulePrefix + name,
-    schedule,
-  ])
-  return { ...annotations, ...Object.fromEntries(schedules) }
+  return annotations
+}
+
+function schedulesOf({ file, fields }: ProjectFn, variables: Variables): Record<string, unknown> {
+  const expand = (text: string) => expandVariables(file, text, variables)
+  return Object.fromEntries(
+    Object.entries(fields.schedules ?? {}).map(([name, schedule]) => [
+      schedulePrefix + name,
+      { ...schedule, ...(schedule.headers && { headers: mapTexts(schedule.headers, expand) }) },
+    ]),
+  )
 }
 
 function triggerRequest(trigger: NonNullable<FuncFile['triggers']>[number], isShared?: boolean) {

@@ -16,6 +16,7 @@ import {
   listed,
   noTotals,
   numberFrom,
+  ordered,
   requests,
   responses,
   type Table,
@@ -122,9 +123,16 @@ export class QueueReads {
 
   /** A function's calls, newest first. The next page is `after` the last `position`. */
   list(fnId: string, which: 'all' | 'failed', max: number, after = ''): readonly ListedCall[] {
+    return this.#page(which === 'all' ? listed : failed, `${fnId} `, max, after)
+  }
+
+  /** A function's unfinished calls with this order key, oldest first. Paged like `list`. */
+  withKey(fnId: string, orderKey: string, max: number, after = ''): readonly ListedCall[] {
+    return this.#page(ordered, `${fnId} ${orderKey} `, max, after)
+  }
+
+  #page(table: Table<string>, start: string, max: number, after: string): readonly ListedCall[] {
     const rows = this.#rows()
-    const table = which === 'all' ? listed : failed
-    const start = `${fnId} `
     return rows
       .keys(table, start, after === '' ? start : `${start}${after} `, max)
       .map(key => ({ id: rows.get(table, key) ?? '', position: key.slice(start.length) }))

@@ -6,7 +6,7 @@
 import { hostSetting } from '../../model/hosts.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { patternOf } from '../../model/patterns.ts'
-import { schedulePrefix } from '../../model/schedule.ts'
+import { isExtendedSchedule, isScheduleKey, schedulePrefix } from '../../model/schedule.ts'
 import { settingPrefix } from '../../model/settings.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
 import type { AppPatch, Command, FnPatch, TriggerPatch } from './commands.ts'
@@ -177,7 +177,11 @@ function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotation
   return Object.entries(written)
     .filter(([key, text]) => key.startsWith(settingPrefix) && !isRemoval(text) && old[key] !== text)
     .map(([key, text]) => {
-      const isSchedule = key.startsWith(schedulePrefix)
+      const isSchedule = isScheduleKey(key)
+      if (isSchedule && isExtendedSchedule(text)) {
+        const name = 'schedules with more than cron, zone and body, or over 512 bytes'
+        return { name, since: 6 }
+      }
       const setting = (isSchedule ? schedulePrefix : key).slice(settingPrefix.length)
       const valueVersion = versions.get(`${setting}=${text}`)
       if (valueVersion !== undefined)

@@ -84,6 +84,16 @@ test('the commands within a batch are checked', () => {
   expect(newImagesOf(batch, objects)).toEqual(['new'])
 })
 
+test('a schedule that an older node would misread or refuse needs version 6', () => {
+  const versionOf = (fields: object) =>
+    newer(annotate({ 'fnd.io/schedule.a': JSON.stringify({ cron: '@daily', ...fields }) }))[0]?.at(
+      -1,
+    )
+  const known = [{}, { zone: 'UTC', body: { path: '/' } }]
+  const added = [{ path: '/' }, { overlap: 'skip' }, { paused: true }, { body: 'x'.repeat(512) }]
+  expect([...known, ...added].map(versionOf).join('')).toBe('556666')
+})
+
 test('a list of hosts and a wildcard need a newer version than one host', () => {
   const none = { app: () => undefined, fn: () => undefined, trigger: () => undefined }
   const versionOf = (host: unknown) => {

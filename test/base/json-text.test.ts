@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { parseExact, parseFirstObject, stringifyExact } from '../../src/api/json-text.ts'
+import { parseExact, parseFirstObject, stringifyExact } from '../../src/base/json-text.ts'
 
 const seed = Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)
 

@@ -12,6 +12,7 @@ interface ExactJson {
     reviver: (key: string, value: unknown, context: { readonly source?: string }) => unknown,
   ): unknown
   rawJSON(text: string): object
+  isRawJSON(value: unknown): boolean
 }
 
 const exact = JSON as unknown as ExactJson
@@ -98,6 +99,11 @@ export function parseFirstObject(text: string): Record<string, unknown> | undefi
 /** Parses a whole text that `stringifyExact` wrote. */
 export function parseExact(text: string): unknown {
   return exact.parse(text, revive)
+}
+
+/** Whether the parser kept this number as its digits. */
+export function isExactNumber(value: unknown): boolean {
+  return exact.isRawJSON(value)
 }
 
 /** Writes compact JSON in which numbers keep the digits that the client sent. */

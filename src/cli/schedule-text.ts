@@ -1,0 +1,112 @@
+/** Describes schedules in words, so that a misread expression is noticed when it is set. */
+import { fieldsOf, fromAws, nextStarts, standardCron, type Times } from '../model/cron.ts'
+import {
+  isHttpSchedule,
+  isScheduleKey,
+  type Schedule,
+  type ScheduleFields,
+  scheduleFrom,
+  schedulePrefix,
+} from '../model/schedule.ts'
+import { printable } from './table.ts'
+
+export type WireAnnotations = Readonly<Record<string, unknown>>
+
+const overlapTexts = {
+  allow: [],
+  skip: ['a start is skipped while an earlier call is unfinished'],
+  queue: ['one start waits while an earlier call is unfinished; others are skipped'],
+}
+
+export async function meaningOf(times: Times): Promise<string> {
+  const { default: cronstrue } = await import('cronstrue')
+  // The library lacks some of the parser's spellings, and would take `?` as a sign of AWS's fields.
+  const cron = fieldsOf(standardCron(times).toLowerCase())
+    .join(' ')
+    .replaceAll('?', '*')
+    .replaceAll('#l', 'l')
+  try {
+    const options = { use24HourTimeFormat: true, logicalAndDayFields: cron.includes('+') }
+    const words = cronstrue.toString(cron.replace('+', ''), { ...options, verbose: true })
+    return words.replace(/^\w/, letter => letter.toLowerCase())
+  } catch {
+    return `at "${cron}"`
+  }
+}
+
+export function localTime(time: number | string, zone: string): string {
+  // Swedish dates read like ISO 8601.
+  return new Date(time).toLocaleString('sv', { timeZone: zone })
+}
+
+export function upcomingStarts(schedule: Schedule, nowMs: number): number[] {
+  return schedule.paused ? [] : nextStarts(schedule, nowMs, 3)
+}
+
+/** Older releases stored AWS's expressions, and those keep the meaning that they had. */
+export function misreadWarnings(path: string, { name, cron }: Schedule): string[] {
+  const meant = fromAws(cron)
+  if (meant === undefined) return []
+  const reading = `schedule ${name} of ${path} reads "${cron}" with seconds first`
+  return [printable(`warning: ${reading}; for AWS's meaning, write "${meant}"`)]
+}
+
+function requestText(schedule: Schedule): string {
+  const { method = 'POST', path = '/', platform } = schedule
+  if (isHttpSchedule(schedule)) return `sends ${method} ${path}`
+  if (platform === 'cloudflare') return "runs the Worker's scheduled()"
+  return "runs the function's handler, or sends POST /; a GET route needs the method GET"
+}
+
+/** `path` is the function's `app/name`. */
+export async function describeSchedule(
+  path: string,
+  schedule: Schedule,
+  nowMs = Date.now(),
+): Promise<string[]> {
+  const { name, zone, overlap = 'allow', paused } = schedule
+  const starts = upcomingStarts(schedule, nowMs).map(atMs => {
+    const weekday = new Date(atMs).toLocaleString('en', { timeZone: zone, weekday: 'short' })
+    return `${weekday} ${localTime(atMs, zone)}`
+  })
+  const details = [
+    paused
+      ? `paused; resume it with: fnd schedules resume ${path} ${name}`
+      : `starts next: ${starts.join(', ') || 'never'}`,
+    requestText(schedule),
+    ...overlapTexts[overlap],
+  ]
+  return [
+    `schedule ${name} of ${path}: ${await meaningOf(schedule)} (${zone})`,
+    ...details.map(line => `  ${line}`),
+    ...misreadWarnings(path, schedule),
+  ].map(printable)
+}
+
+export interface ScheduleWrite {
+  /** The function's annotations before the write. */
+  readonly stored: WireAnnotations | undefined
+  /** The annotations that the server has accepted. */
+  readonly sent: WireAnnotations | undefined
+  readonly isPruned?: boolean | undefined
+}
+
+/** Describes the schedules that a write of a function sets or removes. */
+export async function describeScheduleWrite(
+  path: string,
+  { stored = {}, sent = {}, isPruned }: ScheduleWrite,
+): Promise<string[]> {
+  const lines: string[] = []
+  for (const key of Object.keys({ ...stored, ...sent }).filter(isScheduleKey)) {
+    const fields = sent[key] as ScheduleFields | '' | null | undefined
+    const old = stored[key] as ScheduleFields | undefined
+    if (fields) {
+      const schedule = scheduleFrom(key, { ...fields, paused: fields.paused ?? old?.paused })
+      lines.push(...(await describeSchedule(path, schedule)))
+    } else if (old !== undefined && (fields !== undefined || isPruned)) {
+      const name = key.slice(schedulePrefix.length)
+      lines.push(`schedule ${name} of ${path} is removed, and its waiting calls are cancelled`)
+    }
+  }
+  return lines
+}
