@@ -1,5 +1,4 @@
 /** Cron expressions: their dialects, and the times that they stand for. */
-import { Cron } from 'croner'
 
 export interface Times {
   readonly cron: string
@@ -87,6 +86,8 @@ export function timesError(times: Times): string | undefined {
 
 /** The first start after `afterMs`; infinite when there is none. */
 export function nextStart(times: Times, afterMs: number): number {
+  // Loaded on first use, because every command imports this file.
+  const { Cron } = require('croner') as typeof import('croner')
   const next = new Cron(standardCron(times), { timezone: times.zone }).nextRun(new Date(afterMs))
   return next?.getTime() ?? Number.POSITIVE_INFINITY
 }
