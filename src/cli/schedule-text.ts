@@ -27,8 +27,8 @@ export async function meaningOf(times: Times): Promise<string> {
     .replaceAll('#l', 'l')
   try {
     const options = { use24HourTimeFormat: true, logicalAndDayFields: cron.includes('+') }
-    const words = cronstrue.toString(cron.replace('+', ''), { ...options, verbose: true })
-    return words.replace(/^\w/, letter => letter.toLowerCase())
+    const words = cronstrue.toString(cron.replace('+', ''), options)
+    return words.replace(/^At [\d:]+$/, '$&, every day').replace(/^\w/, one => one.toLowerCase())
   } catch {
     return `at "${cron}"`
   }

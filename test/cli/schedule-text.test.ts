@@ -11,7 +11,7 @@ test.each([
   ['0 9 LW JUL *', 'at 09:00, on the last weekday of the month, only in July'],
   ['0 9 * * ? *', 'at 9 minutes past the hour'],
 ])('%s means %s', async (cron, words) => {
-  expect(await meaningOf({ cron, zone: 'UTC' })).toStartWith(words)
+  expect(await meaningOf({ cron, zone: 'UTC' })).toBe(words)
 })
 
 test('a schedule is described with its next three starts in its zone', async () => {

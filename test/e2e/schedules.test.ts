@@ -97,7 +97,7 @@ test('a removal cancels the starts that piled up, and no other call', async () =
   // The other call, two of `second`, and at least one of `first`.
   await until(async () => (await countOf('waiting')) >= 5, 'starts pile up', 40_000)
 
-  expect(await schedules('pause', 'slow', 'first')).toMatch(/paused.*\n\d+ queued calls will/)
+  expect(await schedules('pause', 'slow', 'first')).toMatch(/paused.*\n\d+ queued calls will/s)
   expect(await schedules('rm', 'slow', 'first')).toMatch(
     /\ncancelled \d+ waiting calls?\n1 running call will finish/,
   )
