@@ -89,19 +89,22 @@ export interface ScheduleWrite {
   /** The annotations that the server has accepted. */
   readonly sent: WireAnnotations | undefined
   readonly isPruned?: boolean | undefined
+  readonly omitsUnchanged?: boolean
 }
 
 /** Describes the schedules that a write of a function sets or removes. */
 export async function describeScheduleWrite(
   path: string,
-  { stored = {}, sent = {}, isPruned }: ScheduleWrite,
+  { stored = {}, sent = {}, isPruned, omitsUnchanged }: ScheduleWrite,
 ): Promise<string[]> {
   const lines: string[] = []
   for (const key of Object.keys({ ...stored, ...sent }).filter(isScheduleKey)) {
     const fields = sent[key] as ScheduleFields | '' | null | undefined
     const old = stored[key] as ScheduleFields | undefined
     if (fields) {
-      const schedule = scheduleFrom(key, { ...fields, paused: fields.paused ?? old?.paused })
+      const paused = (fields.paused ?? old?.paused) || undefined
+      const schedule = scheduleFrom(key, { ...fields, paused })
+      if (omitsUnchanged && old && Bun.deepEquals(schedule, scheduleFrom(key, old))) continue
       lines.push(...(await describeSchedule(path, schedule)))
     } else if (old !== undefined && (fields !== undefined || isPruned)) {
       const name = key.slice(schedulePrefix.length)

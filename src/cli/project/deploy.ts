@@ -55,7 +55,7 @@ export async function deployProjects(
     const result = await (needsRelease ? afterRelease(session, { path, body }, deploy) : deploy())
     if (!session.isJson) {
       const text = describe(projects[at] as Project, result, options)
-      await session.terminal.line([text, ...(await describeSchedules(request, result))].join('\n'))
+      await session.terminal.line([text, ...(await describeSchedules(request))].join('\n'))
     }
     all.changes.push(...result.changes)
     all.functions.push(...result.functions)
@@ -200,13 +200,11 @@ async function send(session: Session, { body, candidates }: Prepared): Promise<R
   return { changes, functions: functions.map(one => deployedFrom(client, one)) }
 }
 
-async function describeSchedules({ writes }: Prepared, { changes }: Result): Promise<string[]> {
-  const lines: string[] = []
-  for (const { action, name } of changes) {
-    const write = action === 'keep' ? undefined : writes.get(name)
-    if (write !== undefined) lines.push(...(await describeScheduleWrite(name, write)))
-  }
-  return lines
+async function describeSchedules({ writes }: Prepared): Promise<string[]> {
+  const described = Array.from(writes, ([path, write]) =>
+    describeScheduleWrite(path, { ...write, omitsUnchanged: true }),
+  )
+  return (await Promise.all(described)).flat()
 }
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }

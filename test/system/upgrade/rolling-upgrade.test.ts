@@ -118,6 +118,7 @@ function changesOf({ id, appId }: { readonly id: string; readonly appId: string 
   const shared = { 'fnd.io/host': 'shop.example/part/*', 'fnd.io/share-host': true }
   const sinceSix: [string, Attempt][] = [
     ['web services', deploy('service', 'service', '--mode', 'service')],
+    ['schedules with more', setting('schedule.get', { cron: '0 0 1 1 *', method: 'GET' })],
     ['fnd.io/share-host', trigger('shared', { source: '/shared', annotations: shared })],
   ]
   return [
