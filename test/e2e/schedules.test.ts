@@ -172,6 +172,20 @@ test('a schedule without a method says that it posts, and a 405 names the fix', 
   ])
 })
 
+test("wrangler's cron runs scheduled() with the expression as written", async () => {
+  using work = new Workspace(fnd, {
+    'wrangler.toml': 'main = "w.js"\n[triggers]\ncrons = ["0 9 * 2 2#1"]',
+    'w.js': `export default {
+      fetch: () => new Response('home'),
+      scheduled: ({ cron }) => fetch('${observer.hook}', { method: 'POST', body: cron }),
+    }`,
+  })
+  expect(await work.ok('deploy . --app edge --name site')).toMatch(/starts next: Mon \d{4}-02-0/)
+  await work.ok(`calls result ${(await work.ok('schedules run edge/site')).trim()}`)
+  const hooks = observer.events.filter(({ event }) => event === 'hook')
+  expect(hooks.map(({ body }) => body)).toEqual(['0 9 * 2 2#1'])
+})
+
 test("Netlify's scheduled function is adopted in a project, and told its next run", async () => {
   using work = new Workspace(fnd, {
     'digest.js': `export default ${show}\nexport const config = { schedule: '@yearly' }`,
