@@ -115,9 +115,15 @@ function codeOfStatus(status: number): ErrorCode | undefined {
  * Decides whether the instance may take another call. An FDK that responds within its contract is
  * healthy, even if it reports a failure or a timeout. After an abandoned call the instance may
  * still be busy with it: it is stopped if it takes one call at a time, and otherwise keeps serving.
+ * The same holds for a stream that is cut off at the time limit, since the instance did respond.
  * Every other outcome makes it unfit.
  */
-export function verdictOf(outcome: CallOutcome, concurrency: number): 'keep' | 'unfit' {
+export function verdictOf(
+  outcome: CallOutcome,
+  concurrency: number,
+  hasResponded = false,
+): 'keep' | 'unfit' {
   if (outcome === 200 || outcome === 502 || outcome === 504) return 'keep'
-  return outcome === 'client-gone' && concurrency > 1 ? 'keep' : 'unfit'
+  const isAbandoned = outcome === 'client-gone' || (outcome === 'timed-out' && hasResponded)
+  return isAbandoned && concurrency > 1 ? 'keep' : 'unfit'
 }

@@ -6,7 +6,7 @@ import type { Tickets } from './tickets.ts'
 
 /** Everything needed to start an instance. Two specs with the same `key` may share instances. */
 export interface FnSpec {
-  /** SHA-256 over all that an instance depends on: image, config, limits, annotations. */
+  /** SHA-256 over all that an instance depends on: image, config, memory and the like. */
   readonly key: string
   readonly fnId: string
   /** Set for instances of one version, whose load is counted apart from the function's. */
@@ -18,6 +18,8 @@ export interface FnSpec {
   readonly memoryMb: number
   readonly timeoutMs: number
   readonly idleTimeoutMs: number
+  /** Time between SIGTERM and SIGKILL; absent: the default. */
+  readonly stopTimeoutS?: number
   /** App config, then fn config, then the reserved FN_* names, which win. */
   readonly env: Readonly<Record<string, string>>
   /** Encrypted; they are added to `env` when an instance starts. */
@@ -86,10 +88,13 @@ export interface Instance {
    * If present, a failed call does not replace the instance, which holds files and sessions.
    * This is called instead, and the instance stops by itself unless it still responds.
    */
-  recheck?(): void
+  recheck?(callTimeoutMs: number): void
   /** Settles when every process of the instance is gone. Never rejects. */
   readonly exited: Promise<Exit>
-  /** SIGTERM, then SIGKILL after `graceMs`, even if paused. Resolves once it is cleaned up. */
+  /**
+   * SIGTERM, then SIGKILL after `graceMs`, even if paused. Resolves once it is cleaned up. A later
+   * `stop(0)` ends the grace period.
+   */
   stop(graceMs: number): Promise<void>
   /** Resident bytes of all its processes; undefined if unavailable. */
   memoryBytes(): number | undefined

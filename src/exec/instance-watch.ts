@@ -1,7 +1,7 @@
 /** Observes instances: attributes their output to calls, and counts and logs their events. */
 import type { Logger } from '../base/log.ts'
 import type { CallOutput } from './logs/output.ts'
-import type { InstanceEvent, InstanceObserver } from './observers.ts'
+import type { CutOff, InstanceEvent, InstanceObserver } from './observers.ts'
 import type { SyslogSender } from './syslog/sender.ts'
 
 export class InstanceWatch implements InstanceObserver {
@@ -56,9 +56,38 @@ export class InstanceWatch implements InstanceObserver {
         if (event.why === 'evicted') this.evictionsTotal += 1
         this.#log.debug({ ...about, why: event.why }, 'stopping instance')
         return
+      case 'cut-off':
+        return this.#warn(about, describeCutOff(event.cutOff))
+      case 'out-of-files':
+        return this.#warn(
+          about,
+          `the instance has reached its limit of ${event.limit} open files and accepts no ` +
+            'connections; close unused files and sockets, or raise FND_MAX_OPEN_FILES',
+        )
       case 'gone':
         this.#output.close(instanceId)
         this.#log.debug({ ...about, reason: event.reason }, 'instance exited')
     }
   }
+
+  /** Writes to the server's log and to the function's. */
+  #warn(about: { readonly instance: string }, text: string): void {
+    this.#log.warn(about, text)
+    void this.#output.output(about.instance, 'stderr', Buffer.from(`fnd: ${text}\n`))
+  }
+}
+
+const cutOffReasons = {
+  limit: 'raise --stop-timeout if it needs longer',
+  memory: 'another instance needed its memory',
+  shutdown: 'fnd is stopping, and FND_DRAIN_TIMEOUT has passed',
+}
+
+function describeCutOff({ tasks, afterMs, cause }: CutOff): string {
+  const time = `${Math.round(afterMs / 100) / 10} s`
+  const what =
+    tasks === 0
+      ? `killed the instance ${time} after SIGTERM`
+      : `stopped the instance after ${time} with unfinished waitUntil tasks (${tasks})`
+  return `${what}; ${cutOffReasons[cause]}`
 }

@@ -8,6 +8,7 @@ import type { ActiveCall, RunningInstance } from './active-call.ts'
 import type { Driver, FnSpec, Instance } from './driver.ts'
 import type { InstanceEventBody, InstanceObserver } from './observers.ts'
 import type { InstanceId, Pool } from './pool/pool.ts'
+import { Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
   readonly clock: Clock
@@ -16,10 +17,6 @@ export interface LifecycleOptions extends ExchangeLimits {
   readonly instances: InstanceObserver
 }
 
-/** Time between SIGTERM and SIGKILL. */
-const stopGraceMs = 500
-/** The longest that a start waits for stops, which never finish while a Docker daemon hangs. */
-const stopsWaitMs = 2000
 /** A start that is not prepared after this time counts as fetching. */
 const fetchingFromMs = 250
 
@@ -29,8 +26,7 @@ export class Lifecycle {
   readonly #pool: Pool<ActiveCall>
   readonly #applyEffects: () => void
   readonly #pauses = new Pauses()
-  /** Stops under way: a start waits a while for them, so that memory is not used twice. */
-  readonly #stopping = new Set<Promise<void>>()
+  readonly stops = new Stops()
 
   /** `applyEffects` is called whenever the pool may have new effects. */
   constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, applyEffects: () => void) {
@@ -110,9 +106,7 @@ export class Lifecycle {
       })
     }
     try {
-      if (this.#stopping.size > 0) {
-        await Promise.race([Promise.all(this.#stopping), Bun.sleep(stopsWaitMs)])
-      }
+      await this.stops.makeWayFor(spec, this.#pool.memoryMbFree)
       await this.#prepare(running, driver)
       return await driver.start(spec, name, starting.signal)
     } catch (cause) {
@@ -133,20 +127,19 @@ export class Lifecycle {
     this.#applyEffects()
   }
 
-  async stop(id: InstanceId, why: string): Promise<void> {
+  /** `spec` is the function's current one, if its limits may have changed since the start. */
+  async stop(id: InstanceId, why: string, spec?: FnSpec): Promise<void> {
     const running = this.running.get(id)
     if (running === undefined) return
     this.#emit(running, { kind: 'stopping', why })
     if (running.instance === null) return running.starting.abort()
-    const stop = this.#stopInstance(id, running.instance)
-    this.#stopping.add(stop)
-    await stop
-    this.#stopping.delete(stop)
-  }
-
-  async #stopInstance(id: InstanceId, instance: Instance): Promise<void> {
-    await this.#pauses.settled(id)
-    await instance.stop(stopGraceMs)
+    await this.stops.stop({
+      running,
+      instance: running.instance,
+      spec: spec ?? running.spec,
+      settled: this.#pauses.settled(id),
+      onCutOff: cutOff => this.#emit(running, { kind: 'cut-off', cutOff }),
+    })
   }
 
   async pause(id: InstanceId): Promise<void> {

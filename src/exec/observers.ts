@@ -23,6 +23,15 @@ export interface InstanceObserver {
   event(event: InstanceEvent): void
 }
 
+/** A stop ended before the instance had finished. */
+export interface CutOff {
+  /** Unfinished `waitUntil` tasks; 0 if the instance was killed after SIGTERM. */
+  readonly tasks: number
+  readonly afterMs: number
+  /** `limit`: it had all of its time. The others say why it had less. */
+  readonly cause: 'limit' | 'memory' | 'shutdown'
+}
+
 export type InstanceEvent = {
   readonly instanceId: string
   readonly spec: FnSpec
@@ -35,6 +44,8 @@ export type InstanceEvent = {
   | { readonly kind: 'resumed' }
   | { readonly kind: 'resume-failed'; readonly error: FndError }
   | { readonly kind: 'stopping'; readonly why: string }
+  | { readonly kind: 'cut-off'; readonly cutOff: CutOff }
+  | { readonly kind: 'out-of-files'; readonly limit: number }
   | { readonly kind: 'gone'; readonly reason: string }
 )
 

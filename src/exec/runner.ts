@@ -4,19 +4,23 @@
  * sets no timer and touches no disk; one periodic sweep enforces all deadlines.
  */
 import { assert, type ErrorCode, FndError } from '../base/errors.ts'
+import { waitAtMost } from '../base/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ExchangeError } from '../http/client/exchange-error.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './call.ts'
 import { CallList } from './call-list.ts'
+import { DeadlineFormatter } from './deadline-header.ts'
 import { StdioErrorResponse } from './docker/stdio/format-error.ts'
 import type { FnSpec } from './driver.ts'
 import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
 import type { CallObserver } from './observers.ts'
+import { OpenFilesWatch } from './open-files.ts'
 import { Pins, pollTimeoutMs } from './pins.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './pool/pool.ts'
+import { lastGraceMsMax, shortGraceMs } from './stops.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
@@ -31,6 +35,8 @@ const watchedFromMs = 100
 const coresEvery = 2
 /** Sweeps between samples of the CPU time of instances: twenty ticks of the kernel's clock. */
 const sharesEvery = 4
+/** Sweeps between searches for instances that are out of files. */
+const filesEvery = 20
 /** How long to wait for an instance's exit status before its calls are failed. */
 const exitStatusWaitMs = 250
 
@@ -45,6 +51,7 @@ export class Runner {
   /** Calls that wait for a slot or hold one. */
   readonly #calls = new CallList()
   readonly #deadlines = new DeadlineFormatter()
+  readonly #openFiles: OpenFilesWatch
   readonly #sweep: ReturnType<typeof setInterval>
   #isDraining = false
   #isApplyScheduled = false
@@ -63,6 +70,7 @@ export class Runner {
       place: call => this.#placeAgain(call, this.#now()),
       refuse: (call, code) => this.#refuse(call, new FndError(code)),
     })
+    this.#openFiles = new OpenFilesWatch(options.instances)
     this.#sweep = setInterval(() => this.#onSweep(), sweepMs)
   }
 
@@ -124,9 +132,9 @@ export class Runner {
     return found
   }
 
-  /** Registers a spec, and starts its `instancesMin`. */
+  /** Registers a spec and starts its `instancesMin`, or applies new limits to a known key. */
   define(spec: FnSpec): void {
-    const isKnown = this.#pool.has(spec.key) && this.#specs.has(spec.key)
+    const isKnown = this.#pool.has(spec.key) && this.#specs.get(spec.key) === spec
     // A retiring spec that is wanted again, because a change was undone, is kept.
     if (isKnown && !this.#retired.has(spec.key)) return
     this.#retired.delete(spec.key)
@@ -287,10 +295,10 @@ export class Runner {
     this.#options.instances.end(running.name, call.id)
     this.#options.calls.released(call, outcome)
     // The instance of a session takes several calls at a time, whatever its setting says.
-    const isSession = call.request.pin?.kind === 'session'
-    let verdict = verdictOf(outcome, isSession ? Infinity : call.spec.concurrency)
+    const concurrency = call.request.pin?.kind === 'session' ? Infinity : call.spec.concurrency
+    let verdict = verdictOf(outcome, concurrency, call.respondedMs > 0)
     if (verdict === 'unfit' && running.instance?.recheck !== undefined) {
-      running.instance.recheck()
+      running.instance.recheck(call.spec.timeoutMs)
       verdict = 'keep'
     }
     if (verdict === 'unfit') running.isUnfit = true
@@ -337,7 +345,7 @@ export class Runner {
         void this.#lifecycle.start(effect.instance, this.#specs.get(effect.key))
         return
       case 'stop':
-        void this.#lifecycle.stop(effect.instance, effect.why)
+        void this.#lifecycle.stop(effect.instance, effect.why, this.#specs.get(effect.key))
         return
       case 'pause':
         void this.#lifecycle.pause(effect.instance)
@@ -358,6 +366,7 @@ export class Runner {
     this.#sweeps += 1
     if (this.#sweeps % coresEvery === 0) this.#pool.isSaturated = this.#options.isSaturated()
     if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
+    if (this.#sweeps % filesEvery === 0) this.#openFiles.check(this.#calls.copy(), nowMs)
     this.#recallFromBlocked(nowMs)
     this.#pool.tick(nowMs)
     this.#applyEffects()
@@ -386,7 +395,7 @@ export class Runner {
   #blocksStop({ webSocket, running }: ActiveCall): boolean {
     if (webSocket !== 'open' || running === null) return false
     const isReplaced = this.#retired.has(running.spec.key) && !this.#pins.isHeld(running)
-    return this.#isDraining || isReplaced || running.isUnfit
+    return this.#isDraining || isReplaced || running.isUnfit || this.#pool.isSurplus(running.id)
   }
 
   /** Closes the WebSockets that are open now, so that their clients connect to another node. */
@@ -411,10 +420,11 @@ export class Runner {
   }
 
   /**
-   * Refuses new calls, waits at most `timeoutMs` for current ones to finish, then stops every
-   * instance. Resolves when none is left.
+   * Refuses new calls, waits at most `timeoutMs` for current ones and for background work, and
+   * stops every instance. Resolves when none is left.
    */
   async drain(timeoutMs: number): Promise<void> {
+    const untilMs = this.#now() + timeoutMs
     this.#isDraining = true
     this.#pool.drain(this.#now())
     this.#applyEffects()
@@ -422,14 +432,19 @@ export class Runner {
       this.#onDrained = resolve
     })
     this.#checkDrained()
-    await Promise.race([drained, Bun.sleep(timeoutMs)])
+    await waitAtMost(drained, timeoutMs)
     clearInterval(this.#sweep)
     for (const call of this.#calls.copy()) {
       if (this.#pool.cancel(call, this.#now())) this.#refuse(call, new FndError('shutting-down'))
     }
-    await Promise.all(
-      [...this.#lifecycle.running.keys()].map(id => this.#lifecycle.stop(id, 'draining')),
+    const stopped = Promise.all(
+      [...this.#lifecycle.running.values()].map(({ id, spec }) =>
+        this.#lifecycle.stop(id, 'draining', this.#specs.get(spec.key)),
+      ),
     )
+    await waitAtMost(stopped, Math.max(0, untilMs - this.#now()))
+    this.#lifecycle.stops.hurryAll(Math.max(shortGraceMs, Math.min(timeoutMs, lastGraceMsMax)))
+    await stopped
   }
 
   #checkDrained(): void {
@@ -438,21 +453,6 @@ export class Runner {
 
   #now(): number {
     return this.#options.clock.monotonicMs()
-  }
-}
-
-/** Formats `Fn-Deadline`. The header has whole seconds, so the last value is cached. */
-class DeadlineFormatter {
-  #lastS = 0
-  #lastText = ''
-
-  format(deadlineMs: number): string {
-    const deadlineS = Math.floor(deadlineMs / 1000)
-    if (deadlineS !== this.#lastS) {
-      this.#lastS = deadlineS
-      this.#lastText = `${new Date(deadlineS * 1000).toISOString().slice(0, 19)}Z`
-    }
-    return this.#lastText
   }
 }
 

@@ -1,14 +1,7 @@
 /** Builds the spec from which a function's instances are started. Pure. */
 import { createHash } from 'node:crypto'
-import {
-  allSettings,
-  annotationKeyOf,
-  defaultsOf,
-  functionSettings,
-  readSettings,
-} from '../model/function-settings.ts'
+import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import type { App, Fn } from '../model/objects.ts'
-import { isScheduleKey } from '../model/schedule.ts'
 import { type FnSettings, routeSettings } from '../model/settings.ts'
 import type { FnSpec, Format } from './driver.ts'
 
@@ -29,11 +22,6 @@ export interface SpecDefaults {
 }
 
 const tableDefaults = defaultsOf(functionSettings.instance)
-
-/** Annotations whose change leaves running instances alone. */
-const keysWithoutRestart = new Set(
-  allSettings.filter(setting => !setting.restarts).map(annotationKeyOf),
-)
 
 export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefaults): FnSpec {
   const { digest, routeId, secrets, redis, isSticky, ...settings } = { ...tableDefaults, ...given }
@@ -64,13 +52,15 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(secrets?.length ? { secrets } : {}),
     ...(redis === undefined ? {} : { redis }),
   } as const
-  // A new key replaces the instances. As in Fn, it covers the syslog URL and foreign annotations.
-  const identity = JSON.stringify([
-    { ...spec, env: sorted(spec.env) },
-    sorted(app.annotations),
-    sorted(fn.annotations).filter(([key]) => !keysWithoutRestart.has(key) && !isScheduleKey(key)),
-  ])
-  return { ...spec, key: createHash('sha256').update(identity).digest('hex') }
+  return { ...spec, key: keyOf(spec) }
+}
+
+/** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */
+function keyOf(spec: Omit<FnSpec, 'key'>): string {
+  const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
+  const { stopTimeoutS, env, service: { startTimeoutS, ...service } = {}, ...inside } = rest
+  const identity = JSON.stringify([inside, service, sorted(env)])
+  return createHash('sha256').update(identity).digest('hex')
 }
 
 /** As in Fn, the function's config overrides the app's, and reserved names override both. */

@@ -2,16 +2,18 @@
  * Decides whether a call that was sent to a worker runs there or is recalled. The call carries a
  * number, its ticket, which is also stored in memory shared with the worker. The worker takes
  * the ticket before it begins the call, fnd takes it to recall the call, and only one can succeed.
+ * The worker also keeps there what fnd needs to know to stop it.
  * A function that writes to this memory can lose or repeat only its own calls.
  */
 
 export const ticketHeader = 'fnd-ticket'
-export const ticketsBytes = 4096
+const slots = 1023
+/** The words that follow the slots. */
+const [checkedAt, backgroundAt, exitsAt] = [slots, slots + 1, slots + 2]
+export const ticketsBytes = 4 * (exitsAt + 1)
 /** The descriptor by which a worker inherits the memory. */
 export const ticketsFd = 3
 
-/** The last word says whether the worker checks tickets. */
-const slots = ticketsBytes / 4 - 1
 const ticketMax = 2 ** 31 - 1
 
 export class Tickets {
@@ -25,11 +27,29 @@ export class Tickets {
 
   /** Whether every call passes the worker's check. Without that, none may be recalled. */
   get isChecked(): boolean {
-    return this.#words[slots] === 1
+    return this.#words[checkedAt] === 1
   }
 
   set isChecked(isChecked: boolean) {
-    this.#words[slots] = Number(isChecked)
+    this.#words[checkedAt] = Number(isChecked)
+  }
+
+  /** Promises that were given to `waitUntil` and have not settled. */
+  get backgroundTasks(): number {
+    return Atomics.load(this.#words, backgroundAt)
+  }
+
+  countBackgroundTask(change: 1 | -1): void {
+    Atomics.add(this.#words, backgroundAt, change)
+  }
+
+  /** Whether the function has no handler for SIGTERM, so that the worker exits on it at once. */
+  get exitsOnSigterm(): boolean {
+    return this.#words[exitsAt] === 1
+  }
+
+  set exitsOnSigterm(exits: boolean) {
+    this.#words[exitsAt] = Number(exits)
   }
 
   /** A new ticket, or 0 when there is none and the call cannot be recalled. */

@@ -62,7 +62,7 @@ const limits = {
     default: 30,
     help: 'time limit of a call, in seconds or with a unit',
     note: 'It runs from when the call gets an instance to the last byte of the response.',
-    restarts: true,
+    restarts: false,
   },
   idleTimeoutS: {
     name: 'idle-timeout',
@@ -70,7 +70,7 @@ const limits = {
     default: 30,
     help: 'stop an instance that has been idle this long, in seconds or with a unit',
     note: 'A new web service gets 3600.',
-    restarts: true,
+    restarts: false,
   },
 } as const satisfies Section
 
@@ -89,14 +89,22 @@ const instance = {
     default: 0,
     help: 'instances to keep running even without calls',
     note: 'They are kept as long as memory is free. It must not exceed `max_instances`.',
-    restarts: true,
+    restarts: false,
   },
   instancesMax: {
     name: 'max-instances',
     type: integer(1, 1000),
     defaultText: 'no limit',
     help: 'maximum number of instances; further calls wait',
-    restarts: true,
+    restarts: false,
+  },
+  stopTimeoutS: {
+    name: 'stop-timeout',
+    type: seconds(1, 600),
+    default: 10,
+    help: 'time between SIGTERM and SIGKILL, in seconds or with a unit',
+    note: 'See [Stopping](runtime.md#stopping).',
+    restarts: false,
   },
   isSticky: {
     name: 'sticky',
@@ -104,7 +112,7 @@ const instance = {
     default: false,
     help: 'send each visitor to the same instance and version, by a cookie',
     note: 'See [Session affinity](routing.md#session-affinity). Its containers are not paused.',
-    restarts: true,
+    restarts: false,
   },
   network: {
     name: 'network',
@@ -142,7 +150,7 @@ const instance = {
     type: millisecondsOrNever(3_600_000),
     defaultText: "the server's FND_FREEZE_IDLE_MSECS",
     help: 'pause a container that has been idle this long, in ms or with a unit; -1 means never',
-    restarts: true,
+    restarts: false,
   },
   digest: {
     name: 'digest',
@@ -178,7 +186,7 @@ const service = {
     type: seconds(1, 600),
     default: 60,
     help: 'time that a web service has for its first response, in seconds or with a unit',
-    restarts: true,
+    restarts: false,
   },
   diskMb: {
     name: 'disk',
@@ -307,14 +315,14 @@ const route = {
     name: 'headers',
     type: headerMap,
     help: 'headers to add to responses under `/r/`',
-    restarts: true,
+    restarts: false,
     isAnnotationOnly: true,
   },
   jwtKey: {
     name: 'jwt-key',
     type: string('key', 'a string of at most 4096 characters', text => text.length <= 4096),
     help: 'every call needs a JWT signed with this key',
-    restarts: true,
+    restarts: false,
     isAnnotationOnly: true,
   },
   milliCpus: {
@@ -336,7 +344,7 @@ const route = {
     type: integer(1, 2 ** 31 - 1),
     help: 'maximum number of instances on one node, as in IronFunctions',
     note: 'It is ignored if the format is `default` or `max_instances` is set.',
-    restarts: true,
+    restarts: false,
     isAnnotationOnly: true,
   },
 } as const satisfies Section

@@ -126,6 +126,10 @@ export function fnSettings(annotations: Annotations): FnSettings {
   return readSettings(instance, annotations)
 }
 
+export function stopTimeoutMsOf({ stopTimeoutS }: Pick<FnSettings, 'stopTimeoutS'>): number {
+  return (stopTimeoutS ?? instance.stopTimeoutS.default) * 1000
+}
+
 /** Caches `routeSettings`, which every call reads. */
 const parsedRoutes = new WeakMap<Annotations, RouteSettings>()
 

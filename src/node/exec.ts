@@ -28,6 +28,7 @@ import { fnSettings } from '../model/settings.ts'
 import type { Store } from '../store/replica.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
+import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis/redis.ts'
 import { addSecrets, credentialsOf, sealedRedisPassword, withSecrets } from './secrets.ts'
 import { FunctionProbe } from './status/probe.ts'
@@ -39,6 +40,8 @@ export interface ExecNodeDeps {
   readonly ids: IdSource
   readonly metrics: Metrics
   readonly redis: Pick<RedisNode, 'connect'>
+  /** Settles once the node listens; undefined if it failed to. */
+  readonly ownUrls: Promise<OwnUrls | undefined>
 }
 
 export interface ExecNode extends AsyncDisposable {
@@ -114,7 +117,11 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       log,
     }),
   )
-  const reveal = async (spec: FnSpec) => deps.redis.connect(addSecrets(spec, secrets))
+  const reveal = async (spec: FnSpec) => {
+    const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
+    const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
+    return deps.redis.connect(addSecrets({ ...spec, env }, secrets))
+  }
   const drivers = [withSecrets(driver, reveal), withSecrets(docker.driver, reveal)]
 
   const cpus = availableCores()

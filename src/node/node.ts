@@ -22,6 +22,7 @@ import { VirtualIp } from './cluster/virtual-ip.ts'
 import { openExec } from './exec.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { type Listen, openListener } from './listener.ts'
+import { type OwnUrls, ownUrlsOf } from './own-url.ts'
 import { openProcesses } from './processes/open.ts'
 import { openQueue } from './queue.ts'
 import { RedisNode } from './redis/redis.ts'
@@ -84,7 +85,10 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const redis = opening.use(
     new RedisNode({ config, log, cluster, peerCalls, metrics, tls: tls?.terminator }),
   )
-  const exec = opening.use(await openExec({ config, log, cluster, ids, metrics, redis }))
+  const listening = Promise.withResolvers<OwnUrls | undefined>()
+  const exec = opening.use(
+    await openExec({ config, log, cluster, ids, metrics, redis, ownUrls: listening.promise }),
+  )
   const { invocations, runner, cores } = exec
   const balancing = opening.use(
     openBalancer(cluster, peerCalls, {
@@ -118,6 +122,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const processes = opening.use(
     openProcesses({ cluster, handlers, exec, queries, log, isDraining }),
   )
+  // The queue and the processes may be starting instances, and wait for those when they close.
+  opening.defer(() => listening.resolve(undefined))
   const status = opening.use(openStatus({ config, log, cluster, handlers, exec, queue, metrics }))
   const reports = makeReports({ config, store, exec, status, virtualIp, queries, redis, processes })
   metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
@@ -159,6 +165,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   virtualIp.start({ cluster, metrics, log, readyChecks })
 
   const { url } = server
+  listening.resolve(ownUrlsOf(config, url))
   cluster.announce(server.port)
   opening.defer(announceServer(config.stateDir, { url, dataDir: config.dataDir, pid: process.pid }))
   exec.loadFunctions()

@@ -100,6 +100,7 @@ const samples: Readonly<Record<string, Samples>> = {
   concurrency: counts(1, 1000),
   'min-instances': counts(0, 1000),
   'max-instances': counts(1, 1000),
+  'stop-timeout': { valid: [...numbers(600, 1), ['1m', 60]], invalid: numbers(0, 601) },
   sticky: { valid: [['true', true]], invalid: texts('maybe') },
   network: words('none', 'host'),
   format: words('cloudevent', 'http-stream', 'http', 'json', 'default'),

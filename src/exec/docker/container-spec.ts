@@ -5,6 +5,7 @@
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec } from '../driver.ts'
+import { openFilesMaxFor } from '../open-files.ts'
 import type { EngineFacts } from './engine.ts'
 
 export const nodeLabel = 'fnd.io/node'
@@ -128,7 +129,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ...(milliCpus && { CpuPeriod: 100_000, CpuQuota: Math.max(1000, milliCpus * 100) }),
     PidsLimit: limits.pidsMax,
     Ulimits: [
-      ulimit('nofile', limits.openFilesMax),
+      ulimit('nofile', openFilesMaxFor(spec.concurrency, limits.openFilesMax)),
       ulimit('memlock', config.lockedMemoryBytesMax),
       ulimit('sigpending', config.pendingSignalsMax),
       ulimit('msgqueue', config.messageQueueBytesMax),

@@ -7,6 +7,7 @@
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
+import { waitAtMost } from '../../base/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
 import { DockerError, type Engine } from './engine.ts'
@@ -43,6 +44,7 @@ const attachAgainMs = 1000
 /** The poll interval while the daemon is down, when a poll costs no request. */
 const downPollMs = 200
 const pauseTimeoutMs = 5000
+const exitStatusWaitMs = 500
 const killTimeoutMs = 5000
 const oomSettleMs = 50
 const oomSettlePolls = 10
@@ -61,6 +63,7 @@ export class Container {
   #removing: Promise<void> | undefined
   #isKilled = false
   #hasStarted = false
+  #isPaused = false
   #hasServed = false
   #pid: number | undefined
   readonly #exited = Promise.withResolvers<Exit>()
@@ -119,13 +122,16 @@ export class Container {
   async stop(graceMs: number): Promise<void> {
     if (this.#exit === undefined && graceMs > 0 && this.#removing === undefined) {
       try {
+        // Podman, and Docker for some images, would leave it frozen for all of its grace period.
+        if (this.#isPaused) await this.resume()
         await this.#request(handle => handle.kill({ signal: 'SIGTERM' }), killTimeoutMs)
-        await Promise.race([this.exited, Bun.sleep(graceMs)])
+        await waitAtMost(this.exited, graceMs)
       } catch (cause) {
         // The container exited meanwhile, or the daemon is down: either way it is removed next.
         if (!isOperational(cause)) throw cause
         // Its exit status arrives in a moment, and is lost once it is removed.
-        if (cause instanceof DockerError) await Promise.race([this.exited, Bun.sleep(graceMs)])
+        const isRefused = !(cause instanceof FndError) || cause.code === 'container-refused'
+        if (isRefused) await waitAtMost(this.exited, Math.min(graceMs, exitStatusWaitMs))
       }
     }
     await this.remove()
@@ -161,6 +167,7 @@ export class Container {
   async pause(): Promise<void> {
     try {
       await this.#change(handle => handle.pause())
+      this.#isPaused = true
     } catch (cause) {
       if (cause instanceof FndError && cause.code === 'docker-unavailable') void this.remove()
       throw cause
@@ -169,6 +176,7 @@ export class Container {
 
   async resume(): Promise<void> {
     await this.#change(handle => handle.unpause())
+    this.#isPaused = false
   }
 
   async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {

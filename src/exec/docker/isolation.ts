@@ -1,5 +1,6 @@
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec, Isolation, IsolationMeasure } from '../driver.ts'
+import { openFilesMaxFor } from '../open-files.ts'
 import { type ContainerLimits, isOldRoute } from './container-spec.ts'
 
 export interface ContainerFacts {
@@ -43,7 +44,11 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
       measure('pids', true, 'sees and signals only its own processes'),
       measure('process-count', true, `at most ${limits.pidsMax} processes and threads`),
       measure('memory', true, 'by the kernel, in a cgroup'),
-      measure('open-files', true, `at most ${limits.openFilesMax} descriptors`),
+      measure(
+        'open-files',
+        true,
+        `at most ${openFilesMaxFor(spec?.concurrency ?? 1, limits.openFilesMax)} descriptors`,
+      ),
       measure(
         'no-new-privileges',
         isConfined,

@@ -29,3 +29,26 @@ export function chooseVictims<V extends Candidate>(candidates: V[], needMb: numb
   }
   return victims
 }
+
+export interface Stopping {
+  readonly isHurried: boolean
+  readonly hasBackgroundWork: boolean
+  usedMb(): number
+}
+
+/**
+ * The stopping instances that must exit soon, so that the others fit into `roomMb`. Those that are
+ * hurried already go first, then the oldest, and those with background work last.
+ */
+export function chooseToHurry<S extends Stopping>(oldestFirst: readonly S[], roomMb: number): S[] {
+  const rank = (one: S) => (one.isHurried ? 0 : one.hasBackgroundWork ? 2 : 1)
+  const sized = oldestFirst.map(one => ({ one, mb: one.usedMb(), rank: rank(one) }))
+  let excessMb = sized.reduce((sum, { mb }) => sum + mb, 0) - roomMb
+  const chosen: S[] = []
+  for (const { one, mb } of sized.sort((a, b) => a.rank - b.rank)) {
+    if (excessMb <= 0) break
+    chosen.push(one)
+    excessMb -= mb
+  }
+  return chosen
+}

@@ -11,7 +11,7 @@ import { Spread } from './spread.ts'
 export type PoolInstance<C extends object> = InstanceState<Fleet<C>>
 
 export interface Demand {
-  /** Identifies the spec; the same key always comes with the same demand. */
+  /** Identifies the spec; app, memory and concurrency are the same for the same key. */
   readonly key: string
   /** A full node is shared between apps. */
   readonly appId: string
@@ -75,7 +75,7 @@ export class Waiter<C extends object> {
 export const pauseRetryMs = 1000
 
 export class Fleet<C extends object> {
-  readonly demand: Demand
+  demand: Demand
   readonly instances = new Set<PoolInstance<C>>()
   readonly runTime = new Estimate(runSamplesMin)
   readonly runTimeUncrowded = new Estimate(runSamplesMin)

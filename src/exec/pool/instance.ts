@@ -26,6 +26,8 @@ export class InstanceState<F> {
   canPause = false
   /** It has sessions, so it is not stopped yet when its function changes. */
   isHeld = false
+  /** It is doomed because `instancesMax` was lowered. */
+  isSurplus = false
   /** The time from which `pauseAfterMs` is counted. */
   pauseFromMs = 0
   /**

@@ -6,7 +6,7 @@
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import { instancesPerCoreMax, suspectMs } from './blocking.ts'
 import { chooseVictims } from './eviction.ts'
-import type { Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
+import type { Demand, Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
 import { type InstanceId, InstanceState } from './instance.ts'
 import { shareBetween } from './spread.ts'
 
@@ -234,6 +234,26 @@ export class Inventory<C extends object> {
     }
     this.updateEvictable(fleet)
     this.forgetIfRetired(fleet)
+  }
+
+  /**
+   * Applies new limits to a function's instances. Those beyond `instancesMax` stop, the least used
+   * first; returns the ones among them that have calls to finish.
+   */
+  setDemand(fleet: Fleet<C>, demand: Demand, nowMs: number): PoolInstance<C>[] {
+    fleet.demand = demand
+    // The next tick computes both times anew.
+    fleet.pauseDueMs = nowMs
+    this.idleWakeMs = nowMs
+    const use = ({ phase, running }: PoolInstance<C>) =>
+      phase === 'doomed' ? -2 : phase === 'ready' ? running : -1
+    const surplus = [...fleet.instances].sort((a, b) => use(b) - use(a)).slice(demand.instancesMax)
+    for (const instance of surplus) {
+      instance.isSurplus = true
+      if (instance.running === 0) this.stop(instance, 'retired')
+      else fleet.doom(instance)
+    }
+    return surplus.filter(({ running }) => running > 0)
   }
 
   forgetIfRetired(fleet: Fleet<C>): void {

@@ -6,8 +6,8 @@
  * Invariants after each operation: the memory of all instances fits the node; no call waits while
  * an instance of its function has a free slot, or is paused and not being resumed; every waiting
  * call is assigned, failed or cancelled exactly once. A stopped instance counts as gone at once,
- * so to avoid using memory twice the runner awaits stops before a start that follows them. Reports
- * about an instance that was already stopped are ignored, because the two can race.
+ * and `Stops` keeps its memory from being used twice. Reports about an instance that was already
+ * stopped are ignored, because the two can race.
  */
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
@@ -73,16 +73,21 @@ export class Pool<C extends object> {
     return this.#inventory.fleets.has(key)
   }
 
-  /** Registers a function. Idempotent, and puts a retired key back into use. */
+  /** Registers a function or changes its limits. Idempotent; puts a retired key back into use. */
   define(demand: Demand, nowMs: number): void {
-    let fleet = this.#inventory.fleets.get(demand.key)
-    if (fleet === undefined) {
-      fleet = new Fleet(demand)
-      this.#inventory.fleets.set(demand.key, fleet)
-    } else if (!fleet.isRetired) return
+    const fleet = this.#inventory.fleets.get(demand.key) ?? new Fleet<C>(demand)
+    this.#inventory.fleets.set(demand.key, fleet)
     fleet.isRetired = false
+    if (fleet.demand !== demand) {
+      for (const one of this.#inventory.setDemand(fleet, demand, nowMs)) this.#fairness.forget(one)
+      this.#scaler.afterChange(fleet, nowMs)
+    }
     this.#inventory.updateEvictable(fleet)
     this.#scaler.keepMin(fleet, nowMs)
+  }
+
+  isSurplus(id: InstanceId): boolean {
+    return this.#inventory.find(id)?.isSurplus === true
   }
 
   /** The function changed or was deleted: idle instances stop now, busy ones when they finish. */
@@ -302,7 +307,8 @@ export class Pool<C extends object> {
     }
     if (instance.phase === 'doomed') {
       if (instance.running === 0) {
-        this.#inventory.stop(instance, this.#fairness.forget(instance) ? 'evicted' : 'unfit')
+        const why = instance.isSurplus ? 'retired' : 'unfit'
+        this.#inventory.stop(instance, this.#fairness.forget(instance) ? 'evicted' : why)
       }
       this.#scaler.afterChange(fleet, nowMs)
       return

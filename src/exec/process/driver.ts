@@ -5,19 +5,16 @@
  */
 
 import { createHash } from 'node:crypto'
-import { closeSync, existsSync, mkdirSync } from 'node:fs'
+import { existsSync, mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { ExecConfig } from '../../config/config.ts'
-import { Client } from '../../http/client/client.ts'
-import { PlainClient, WorkerClient } from '../../http/client/plain.ts'
 import type { Manifest } from '../../model/manifest.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { openFilesHardMax } from '../host.ts'
 import { HostNode } from '../host-node.ts'
-import { findListener } from '../listener.ts'
 import { removeTree } from '../remove-tree.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { CommandOptions, Services } from '../service/services.ts'
@@ -36,9 +33,11 @@ import { isolationOf } from './isolation.ts'
 import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
 import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
+import { waitUntilReady } from './ready.ts'
 import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
 import { openSandbox, plainSandbox } from './sandbox.ts'
 import {
+  openFilesMaxOn,
   type ProcessHost,
   type ProcessSpec,
   readIfRunning,
@@ -78,6 +77,11 @@ export interface ProcessDriverOptions {
   readonly onOverlayRefused?: (detail: string) => void
   /** Confines less than the host allows; for tests and for `fnd run`. */
   readonly levelMax?: 'namespaces' | 'process'
+}
+
+interface WorkerOptions extends Pick<ProcessSpec, 'concurrency'> {
+  readonly flags?: readonly string[]
+  readonly env?: Env | undefined
 }
 
 const scheme = 'bundle:'
@@ -140,6 +144,7 @@ export class ProcessDriver implements Driver {
       uids,
       reaper: new Reaper(),
       limits: { pidsMax, openFilesMax, tmpBytesMax },
+      openFilesHardMax: openFilesHardMax(),
       socketsDir,
     }
     const refusals = { namespaces: refusal, cgroups: groups.refusal }
@@ -191,7 +196,7 @@ export class ProcessDriver implements Driver {
     const writable = manifest.writable && (await this.#startWritable(spec, bundle, instanceId))
     const sandboxed = writable?.sandboxed ?? (await this.#startProcess(spec, bundle, instanceId))
     try {
-      const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal)
+      const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal, spec.env.FND_URL)
       if (writable && spec.isTrial && sandboxed.port() !== undefined) {
         // It may listen before it has loaded its code, so the trial sends it a request.
         const web = { id: instanceId, port: Number(spec.env.PORT ?? programEnv.PORT), signal }
@@ -258,7 +263,7 @@ export class ProcessDriver implements Driver {
       hasMemoryGroup: cgroups?.hasMemory === true,
       hasSeccomp: existsSync('/proc/sys/kernel/seccomp/actions_avail'),
       hasPidsGroup: cgroups?.hasPids === true,
-      limits,
+      limits: { ...limits, openFilesMax: openFilesMaxOn(this.#host, spec?.concurrency) },
       refusals: this.#refusals,
       network: spec?.network ?? 'host',
     })
@@ -327,12 +332,16 @@ export class ProcessDriver implements Driver {
     const path = `${workerEnv.PATH}:${this.#host.sandbox.binDir}`
     const env = { ...moduleEnv, PATH: path, ...bundle.manifest.env, ...spec.env }
     const atStart = startEnvOf(bundle.manifest, env)
-    const canUseSpare = spec.network === 'host' && tsconfig === undefined && atStart === undefined
+    const { network, concurrency } = spec
+    // A running process cannot be given a higher limit.
+    const needsMoreFiles = openFilesMaxOn(this.#host, concurrency) > this.#host.limits.openFilesMax
+    const canUseSpare =
+      network === 'host' && tsconfig === undefined && atStart === undefined && !needsMoreFiles
     const spare = canUseSpare ? this.#claimSpare(bundle.dir, memoryBytesMax) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
-    const sandboxed =
-      spare ?? this.#startWorker(bundle.dir, spec.network, memoryBytesMax, { flags, env: atStart })
+    const options = { flags, env: atStart, concurrency }
+    const sandboxed = spare ?? this.#startWorker(bundle.dir, network, memoryBytesMax, options)
     const job: WorkerJob = {
       env: { ...env, FN_LISTENER: sandboxed.listener },
       cwd: dir,
@@ -363,7 +372,7 @@ export class ProcessDriver implements Driver {
     fnDir: string | undefined,
     network: 'host' | 'none',
     memoryBytesMax: number | undefined,
-    { flags = [], env }: { flags?: readonly string[]; env?: Env | undefined } = {},
+    { flags = [], env, concurrency }: WorkerOptions = {},
   ): SandboxedProcess {
     const { fndPath, workerPath } = this.#host.sandbox
     return this.#spawn({
@@ -376,6 +385,7 @@ export class ProcessDriver implements Driver {
       fnDir,
       network,
       memoryBytesMax,
+      concurrency,
       hasStdin: true,
     })
   }
@@ -412,6 +422,7 @@ export class ProcessDriver implements Driver {
       fnDir: bundle.dir,
       network: spec.network,
       memoryBytesMax: spec.memoryMb * mib,
+      concurrency: spec.concurrency,
       hasStdin: false,
       needsInit: true,
       mayListen: spec.network === 'host',
@@ -448,40 +459,6 @@ function socketsDirFor(runDir: string, name: string): string {
   return isShort ? dir : join(tmpdir(), name)
 }
 
-const clients = { server: PlainClient, worker: WorkerClient, fdk: Client } as const
-
-/** Waits until the function listens. Rejects with `FndError`; the caller must then stop it. */
-async function waitUntilReady(
-  sandboxed: SandboxedProcess,
-  deadlineMs: number,
-  signal: AbortSignal,
-): Promise<Pick<Instance, 'connect' | 'isApp'>> {
-  const dirFd = sandboxed.openSocketsDir()
-  try {
-    for (let polls = 0; ; polls++) {
-      const listener = dirFd === undefined ? undefined : findListener(dirFd)
-      if (listener?.kind === 'ready') {
-        sandboxed.keep(listener.fd)
-        const Kind = clients[listener.protocol]
-        return { connect: limits => new Kind(listener.path, limits), isApp: listener.isApp }
-      }
-      if (listener?.kind === 'refused') {
-        throw new FndError('init-failed', { detail: listener.reason })
-      }
-      const port = sandboxed.port()
-      if (port !== undefined) {
-        return { connect: limits => new PlainClient(port, limits), isApp: true }
-      }
-      if (sandboxed.child.hasExited) throw await failureOf(sandboxed)
-      if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
-      if (performance.now() >= deadlineMs) throw new FndError('init-timeout')
-      await Bun.sleep(polls < 100 ? 1 : 10)
-    }
-  } finally {
-    if (dirFd !== undefined) closeSync(dirFd)
-  }
-}
-
 /** Turns a system error into `init-failed`, keeping its message. */
 function startFailure(cause: unknown): unknown {
   if (!isSystemError(cause)) return cause
@@ -489,12 +466,4 @@ function startFailure(cause: unknown): unknown {
   const isInterpreter = /^execve .*: ENOENT$/.test(cause.message)
   const why = isInterpreter ? ' (the server lacks the interpreter or loader that it names)' : ''
   return new FndError('init-failed', { detail: cause.message + why, cause })
-}
-
-async function failureOf(sandboxed: SandboxedProcess): Promise<FndError> {
-  const exit = await sandboxed.released
-  const status = exit.signal === null ? `exit code ${exit.code}` : exit.signal
-  const why = exit.outOfMemory ? 'out of memory, raise the memory of the function' : status
-  const { tail } = sandboxed.child
-  return new FndError('init-failed', { detail: tail === '' ? why : `${why}: ${tail}` })
 }

@@ -37,9 +37,9 @@ function readProc(path: string): string | undefined {
   }
 }
 
-function pidsIn(proc: string): number[] {
+function numbersIn(dir: string): number[] {
   try {
-    return readdirSync(proc).map(Number).filter(Number.isInteger)
+    return readdirSync(dir).map(Number).filter(Number.isInteger)
   } catch (cause) {
     const { code = '' } = cause as NodeJS.ErrnoException
     if (['ENOENT', 'ESRCH', 'EACCES'].includes(code)) return []
@@ -78,7 +78,7 @@ export function mainThread(pid: number): ThreadReading {
 /** CPU time of all processes in the pid namespace of `pid`. */
 export function namespaceCpuMs(pid: number): number {
   const proc = `/proc/${pid}/root/proc`
-  return pidsIn(proc).reduce((sum, each) => sum + usedCpuMs(proc, each), 0)
+  return numbersIn(proc).reduce((sum, each) => sum + usedCpuMs(proc, each), 0)
 }
 
 /** Excludes children that still run: finding them would mean scanning every process. */
@@ -89,7 +89,7 @@ export function processCpuMs(pid: number): number {
 /** Resident bytes of all processes in the pid namespace of `pid`. */
 export function namespaceBytes(pid: number): number {
   const proc = `/proc/${pid}/root/proc`
-  return pidsIn(proc).reduce((sum, each) => sum + residentBytes(proc, each), 0)
+  return numbersIn(proc).reduce((sum, each) => sum + residentBytes(proc, each), 0)
 }
 
 interface ProcessEntry {
@@ -99,7 +99,7 @@ interface ProcessEntry {
 }
 
 function scanProcesses(): ProcessEntry[] {
-  return pidsIn('/proc').flatMap(pid => {
+  return numbersIn('/proc').flatMap(pid => {
     const [state, parent, , session] = statFields(`/proc/${pid}/stat`)
     const isRunning = session !== undefined && state !== 'Z'
     return isRunning ? { pid, parent: Number(parent), session: Number(session) } : []
@@ -135,7 +135,7 @@ export function sessionBytes(leader: number): number {
 
 /** Processes that were started with this text in their environment. */
 export function pidsWithEnv(text: string): number[] {
-  return pidsIn('/proc').filter(pid => {
+  return numbersIn('/proc').filter(pid => {
     if (pid === process.pid) return false
     return readProc(`/proc/${pid}/environ`)?.includes(text) ?? false
   })
@@ -143,7 +143,7 @@ export function pidsWithEnv(text: string): number[] {
 
 /** Processes of a range of uids. */
 export function pidsWithUid(first: number, count: number): number[] {
-  return pidsIn('/proc').filter(pid => {
+  return numbersIn('/proc').filter(pid => {
     const uid = uidOf(pid)
     return uid !== undefined && uid >= first && uid < first + count
   })
@@ -158,6 +158,14 @@ export function catchesTermination(pid: number): boolean {
   const caught = /^SigCgt:\s*([0-9a-f]+)/m.exec(readProc(`/proc/${pid}/status`) ?? '')?.[1]
   const termination = 15n
   return caught !== undefined && (BigInt(`0x${caught}`) & (1n << (termination - 1n))) !== 0n
+}
+
+/** The limit of open files, if the process or one of its descendants has reached it. */
+export function reachedFileLimit(pid: number): number | undefined {
+  const limit = Number(/^Max open files +(\d+)/m.exec(readProc(`/proc/${pid}/limits`) ?? '')?.[1])
+  if (numbersIn(`/proc/${pid}/fd`).length >= limit) return limit
+  const children = readProc(`/proc/${pid}/task/${pid}/children`)?.match(/\d+/g) ?? []
+  return children.map(child => reachedFileLimit(Number(child))).find(one => one !== undefined)
 }
 
 /** Sends SIGKILL to each process, ignoring those that have already exited. */

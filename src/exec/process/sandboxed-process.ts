@@ -5,8 +5,10 @@
 import { closeSync, fchownSync, mkdirSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../../base/errors.ts'
+import { waitAtMost } from '../../base/wait.ts'
 import type { Exit } from '../driver.ts'
 import { openListenerDir } from '../listener.ts'
+import { openFilesMaxFor } from '../open-files.ts'
 import { removeTree } from '../remove-tree.ts'
 import { Tickets, ticketsBytes } from '../tickets.ts'
 import { BindWatch, isListening, openChannel, receiveWatch } from './binds.ts'
@@ -32,6 +34,8 @@ export interface ProcessHost {
   readonly uids: UidRange
   readonly reaper: Reaper
   readonly limits: ChildLimits
+  /** The most open files that fnd can allow a child. */
+  readonly openFilesHardMax: number
   /** Where socket directories are created at level `process`. */
   readonly socketsDir: string
 }
@@ -60,6 +64,8 @@ export interface ProcessSpec {
   readonly hasLifeline?: boolean
   readonly mounts?: Mounts | undefined
   readonly pidsMax?: number
+  /** Calls that it takes at a time, from which its limit of open files follows. */
+  readonly concurrency?: number | undefined
   /** A port that it may listen on as it is. */
   readonly freePort?: number | undefined
 }
@@ -142,6 +148,7 @@ export class SandboxedProcess {
 
   #spawn(spec: ProcessSpec): { child: Child; stdinFd: number } {
     const { sandbox, limits, reaper } = this.#host
+    const openFilesMax = openFilesMaxOn(this.#host, spec.concurrency)
     const opened: number[] = []
     const open = (blocks: boolean) => {
       const pipe = makePipe({ blocks })
@@ -170,7 +177,7 @@ export class SandboxedProcess {
         ticketsFd: spec.hasStdin ? this.#shareTickets(opened) : -1,
         cgroupFds,
         bindsFd: channel?.childFd ?? -1,
-        limits: { ...limits, pidsMax: spec.pidsMax ?? limits.pidsMax },
+        limits: { ...limits, pidsMax: spec.pidsMax ?? limits.pidsMax, openFilesMax },
         uid: this.#uid,
       })
       this.#initPid = initPid
@@ -369,12 +376,8 @@ export class SandboxedProcess {
   }
 }
 
-/** Waits for `promise`, but not longer; leaves no timer behind. */
-async function waitAtMost(promise: Promise<unknown>, ms: number): Promise<void> {
-  const { promise: timeout, resolve } = Promise.withResolvers<void>()
-  const timer = setTimeout(resolve, ms)
-  await Promise.race([promise, timeout])
-  clearTimeout(timer)
+export function openFilesMaxOn(host: ProcessHost, concurrency = 1): number {
+  return Math.min(openFilesMaxFor(concurrency, host.limits.openFilesMax), host.openFilesHardMax)
 }
 
 /** Undefined if the process has exited or the read fails, for example for lack of descriptors. */

@@ -134,6 +134,7 @@ export class Services {
       isTrial: spec.isTrial === true,
       startTimeoutMs: startTimeoutS * 1000,
       callTimeoutMs: spec.timeoutMs,
+      fndUrl: spec.env.FND_URL,
     })
     const instance = await web.start()
     this.#workspaces.prepare(spec.image)
@@ -179,6 +180,7 @@ export class Services {
         network: spec.network,
         memoryBytesMax: spec.memoryMb * mib,
         pidsMax: pidsMax * pidsFactor,
+        concurrency: spec.concurrency,
         hasStdin: false,
         needsInit: true,
         isShell: true,

@@ -24,6 +24,7 @@ export interface WebOptions {
   readonly isTrial: boolean
   readonly startTimeoutMs: number
   readonly callTimeoutMs: number
+  readonly fndUrl: string | undefined
   readonly signal: AbortSignal
 }
 
@@ -33,7 +34,6 @@ const healthEveryMs = 5000
 const retryMs = 1000
 const failuresMax = 3
 const probeMsMax = 10_000
-const stopGraceMs = 10_000
 
 export class Web {
   readonly #process: ServiceProcess
@@ -43,12 +43,14 @@ export class Web {
   #otherSinceMs: number | undefined
   #client: PlainClient | undefined
   #timer: ReturnType<typeof setTimeout> | undefined
+  #callTimeoutMs: number
   #isChecking = false
   #isStopping = false
 
   constructor(process: ServiceProcess, options: WebOptions) {
     this.#process = process
     this.#options = options
+    this.#callTimeoutMs = options.callTimeoutMs
   }
 
   /** Rejects with `FndError`; the caller must then stop the process. */
@@ -72,16 +74,17 @@ export class Web {
       isApp: true,
       ...(status !== undefined && { status }),
       connect: limits => {
-        this.#client = new PlainClient(this.#target, limits)
+        this.#client = new PlainClient(this.#target, limits, this.#options.fndUrl)
         return this.#client
       },
       stop: graceMs => {
         this.#stopChecks()
-        // A server that stops gracefully waits for its connections.
-        this.#client?.retarget(this.#target)
-        return this.#process.stop(graceMs === 0 ? 0 : stopGraceMs)
+        return this.#process.stop(graceMs)
       },
-      recheck: () => this.#checkAfter(0),
+      recheck: callTimeoutMs => {
+        this.#callTimeoutMs = callTimeoutMs
+        this.#checkAfter(0)
+      },
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
       cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
     }
@@ -182,10 +185,10 @@ export class Web {
   }
 
   async #check(): Promise<void> {
-    const { healthPath, callTimeoutMs } = this.#options
+    const { healthPath } = this.#options
     this.#isChecking = true
     for (let failures = 1; !this.#isStopping; failures++) {
-      const status = await this.#probe(Math.min(probeMsMax, callTimeoutMs))
+      const status = await this.#probe(Math.min(probeMsMax, this.#callTimeoutMs))
       if (this.#passes(status) || this.#isStopping) break
       if (failures === failuresMax) {
         const result = status === undefined ? 'no response' : `status ${status}`

@@ -10,6 +10,11 @@ export function openTickets(): void {
   closeSync(ticketsFd)
 }
 
+/** Undefined where the host refuses shared memory. */
+export function sharedTickets(): Tickets | undefined {
+  return tickets
+}
+
 /** Notifies fnd that the server which is about to be published checks every call. */
 export function announceChecks(): void {
   if (tickets !== undefined) tickets.isChecked = true

@@ -22,8 +22,9 @@ import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from '.
 import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
 import { WorkerEntrypoint } from './platform.ts'
-import { eventCaller, methodsCaller, methodsOf, requestCaller, waitUntil } from './routes.ts'
+import { eventCaller, methodsCaller, methodsOf, requestCaller } from './routes.ts'
 import { serviceWorker } from './service-worker.ts'
+import { waitUntil } from './stopping.ts'
 
 export type HandlerResult = Response | Promise<Response>
 export type Handle = (request: Request) => HandlerResult
@@ -272,7 +273,10 @@ async function hasField(request: Request, fields: RegExp): Promise<boolean> {
 }
 
 function invokeUrlOf(env: FormDeps['env']): string {
-  return `http://localhost/invoke/${env.FN_FN_ID ?? ''}`
+  const origin = /^https?:/.test(env.FND_URL ?? '')
+    ? URL.parse(env.FND_URL ?? '')?.origin
+    : undefined
+  return `${origin ?? 'http://localhost'}/invoke/${env.FN_FN_ID ?? ''}`
 }
 
 /** fnd's own form: the handler gets the parsed input and a context. */

@@ -19,6 +19,7 @@ import { ServerInterceptor } from './listen.ts'
 import { CallOutput } from './output.ts'
 import { becomeClusterWorker, installPlatform } from './platform.ts'
 import { installRuntime } from './runtime.ts'
+import { handleSigterm } from './stopping.ts'
 import { FunctionSocket, serveHandshake } from './websocket.ts'
 
 /** The line that turns a spare into an instance. */
@@ -135,10 +136,6 @@ function installHandlers(): void {
     output.endAll()
     process.exit(1)
   })
-  // Pid 1 of a namespace ignores a signal it has no handler for.
-  process.on('SIGTERM', () => {
-    if (process.listenerCount('SIGTERM') === 1) process.exit(0)
-  })
   process.on('exit', () => output.endAll())
 }
 
@@ -155,6 +152,7 @@ async function main(): Promise<void> {
   Object.assign(process.env, job.env)
   stamp.version = `fnd/${job.version}`
   installHandlers()
+  handleSigterm(() => void server.stop())
   await run(job, server)
 }
 
@@ -268,7 +266,7 @@ async function waitUntilListening(
   setArguments(file, start.args)
   Object.assign(Bun, { main: file })
   await import(file)
-  void idle().then(exitWithoutHandler)
+  void idle().then(() => (interceptor.hasBegun ? undefined : exitWithoutHandler()))
   await interceptor.begun
 }
 

@@ -1,6 +1,6 @@
 /** Platform-specific globals, installed only on demand: other code would misdetect its platform. */
 import { readFileSync } from 'node:fs'
-import { waitUntil } from './routes.ts'
+import { waitUntil } from './stopping.ts'
 
 function lambda(): void {
   const { env } = process

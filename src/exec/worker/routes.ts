@@ -1,5 +1,7 @@
 /** Handlers named after methods (`GET`, `POST` …), as in Next.js, SvelteKit and Astro. */
+
 import { peerOf } from './caller.ts'
+import { waitUntil } from './stopping.ts'
 
 const names = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'] as const
 
@@ -46,10 +48,6 @@ export function requestCaller(call: (...args: unknown[]) => unknown): typeof cal
   }
   if (!/\b(?:nextUrl|cookies)\b/.test(text)) return call
   return (request, ...rest) => call(Object.defineProperties(request, nextFields), ...rest)
-}
-
-export function waitUntil(work: unknown): void {
-  Promise.resolve(work).catch(error => console.error('Error in waitUntil:', error))
 }
 
 export function methodsCaller(methods: Methods, entry: string): (...args: unknown[]) => unknown {

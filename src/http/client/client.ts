@@ -55,6 +55,10 @@ export class Client implements Exchanger {
   /** Sends later exchanges over new connections to this port. */
   retarget(port: number): void {
     this.#target = { hostname: '127.0.0.1', port }
+    this.retireConnections()
+  }
+
+  retireConnections(): void {
     this.#retired = new Set(this.#all)
     for (const connection of this.#idle.splice(0)) connection.abort('closed')
   }

@@ -69,4 +69,6 @@ export interface Exchanger {
   ): Exchange
   /** Fails every exchange with `closed`. No exchange may start afterwards. */
   close(): void
+  /** Closes the idle connections now, and the others when their exchanges end. */
+  retireConnections?(): void
 }

@@ -14,7 +14,13 @@ import {
 import { splitAtMountPath } from '../mount-path.ts'
 import { callerPrefix, parseContractLines, type TriggerRequest } from '../trigger-request.ts'
 import { Client } from './client.ts'
-import type { Exchange, ExchangeSink, FnResponse, OutgoingBody } from './exchange.ts'
+import type {
+  Exchange,
+  ExchangeLimits,
+  ExchangeSink,
+  FnResponse,
+  OutgoingBody,
+} from './exchange.ts'
 import type { ExchangeFailure } from './exchange-error.ts'
 
 /** Headers of the caller that are replaced by fnd, or by the connection to the function. */
@@ -30,21 +36,26 @@ const notPassed: ReadonlySet<string | undefined> = new Set([
   'x-forwarded-prefix',
 ])
 
+/** The URL and host that a call without a trigger appears to have. */
+const localhost = { url: 'http://localhost/', host: 'localhost' }
+
 /** The request line and headers as the server gets them. `fndHeaders` is what fnd adds. */
-export function plainHead(fndHeaders: string, trigger: TriggerRequest): string {
-  const { method, url, parameters, fields } = trigger
-  let host = 'localhost'
+export function plainHead(fndHeaders: string, trigger: TriggerRequest, own = localhost): string {
+  const { method, parameters, fields } = trigger
+  const url = trigger.url || own.url
+  let { host } = own
   let lines = fndHeaders
   for (let at = 0; at < fields.length; at += 2) {
     const name = fields[at]
     if (name === 'host') host = fields[at + 1] ?? ''
     else if (!notPassed.has(name)) lines += `${name}: ${fields[at + 1]}\r\n`
   }
-  const { target, prefix } = splitAtMountPath(url, trigger.prefix)
+  const { target, prefix } = splitAtMountPath(trigger.url, trigger.prefix)
   if (prefix !== '') lines += `x-forwarded-prefix: ${prefix}\r\n`
   if (parameters !== '') lines += `fnd-params: ${parameters}\r\n`
   // Behind TLS or a proxy, the request line and Host do not add up to the caller's URL.
-  if (url !== '' && !isPlainUrlOf(url, host)) {
+  // A call by id may name a host, which then decides.
+  if (!isPlainUrlOf(url, host) && (trigger.url !== '' || host === own.host)) {
     lines += `fnd-url: ${url.slice(0, url.indexOf('/', 8))}${target}\r\n`
   }
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}\r\n${lines}`
@@ -83,6 +94,14 @@ function toContractResponse({ status, headers, length, body }: FnResponse): FnRe
 
 export class PlainClient extends Client {
   readonly takesWebSockets = true
+  readonly #own: typeof localhost
+
+  /** Calls without a trigger get the origin of `fndUrl`. */
+  constructor(target: string | number, limits: ExchangeLimits, fndUrl = '') {
+    super(target, limits)
+    const url = /^https?:/.test(fndUrl) ? URL.parse(fndUrl) : null
+    this.#own = url === null ? localhost : { url: `${url.origin}/`, host: url.host }
+  }
 
   override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
     const { own: fndHeaders, trigger } = parseContractLines(head.slice(head.indexOf('\n') + 1))
@@ -96,7 +115,7 @@ export class PlainClient extends Client {
     sink: ExchangeSink,
   ): Exchange {
     const outgoing = { body, length, frames, method: trigger.method }
-    return super.exchange(plainHead(fndHeaders, trigger), outgoing, new PlainSink(sink))
+    return super.exchange(plainHead(fndHeaders, trigger, this.#own), outgoing, new PlainSink(sink))
   }
 }
 

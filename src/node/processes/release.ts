@@ -4,8 +4,9 @@ import { FndError } from '../../base/errors.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../../base/json-lines.ts'
 import { defaultsOf, functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
+import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import { exitText, stopGraceMs } from './supervisor.ts'
+import { exitText } from './supervisor.ts'
 import type { ProcessesDeps } from './types.ts'
 
 interface ReleaseDeps extends ProcessesDeps {
@@ -122,7 +123,7 @@ async function runHere({ exec }: ProcessesDeps, route: FnRoute, writer: Writer) 
     const exit = await Promise.race([process.exited, late.promise])
     clearTimeout(timer)
     if (exit !== undefined) return exit.code === 0 ? undefined : exitText(exit)
-    await process.stop(stopGraceMs)
+    await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
     return `it ran for more than ${releaseTimeoutS} s; raise --release-timeout`
   } catch (error) {
     if (error instanceof FndError) return error.detail ?? error.message

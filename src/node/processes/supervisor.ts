@@ -1,8 +1,12 @@
 /** Keeps the processes running that were assigned to this node, each in its current version. */
 import { FndError } from '../../base/errors.ts'
+import { waitAtMost } from '../../base/wait.ts'
 import type { Warning } from '../../cluster/members/control.ts'
 import type { Exit } from '../../exec/driver.ts'
+import type { ServiceProcess } from '../../exec/service/service-process.ts'
+import { lastGraceMsMax } from '../../exec/stops.ts'
 import { keyOf, type ProcessId } from '../../lb/process-assignment.ts'
+import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
 export interface ProcessReport extends ProcessId {
@@ -25,8 +29,6 @@ interface Supervised {
   interrupt: () => void
 }
 
-/** Time between SIGTERM and SIGKILL, in which a worker can finish its job. */
-export const stopGraceMs = 10_000
 const backoffMsMin = 500
 const backoffMsMax = 60_000
 /** A run of this length ends a crash loop. */
@@ -41,6 +43,7 @@ export class Supervisor {
   readonly #deps: ProcessesDeps
   readonly #formations: ReadonlyMap<string, Formation>
   readonly #all = new Map<string, Supervised>()
+  readonly #stopping = new Set<ServiceProcess>()
   readonly #loops = new Set<Promise<void>>()
 
   constructor(deps: ProcessesDeps, formations: ReadonlyMap<string, Formation>) {
@@ -90,6 +93,8 @@ export class Supervisor {
 
   async close(): Promise<void> {
     for (const { report } of this.#all.values()) this.stop(report)
+    await waitAtMost(Promise.all(this.#loops), lastGraceMsMax)
+    for (const process of this.#stopping) void process.stop(0)
     await Promise.all(this.#loops)
   }
 
@@ -170,7 +175,10 @@ export class Supervisor {
       if (exit !== undefined) return exitText(exit)
       report.state = 'stopping'
       this.#note(report, `stopping ${report.name}`)
-      await process.stop(stopGraceMs)
+      const { fn } = this.#formations.get(report.fnId)?.route ?? route
+      this.#stopping.add(process)
+      await process.stop(stopTimeoutMsOf(fnSettings(fn.annotations)))
+      this.#stopping.delete(process)
       return undefined
     } catch (error) {
       if (error instanceof FndError) return error.detail ?? error.message

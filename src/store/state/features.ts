@@ -55,6 +55,7 @@ export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
     'on-failure': 5,
     'schedule.': 5,
     sticky: 6,
+    'stop-timeout': 6,
     processes: 6,
     'release-timeout': 6,
     runtime: 6,

@@ -1,0 +1,25 @@
+/** The worker's side of a stop: tells fnd of unfinished work, and handles SIGTERM. */
+import { sharedTickets } from './admission.ts'
+
+export function waitUntil(work: unknown): void {
+  const tickets = sharedTickets()
+  tickets?.countBackgroundTask(1)
+  void Promise.resolve(work)
+    .catch(error => console.error('Error in waitUntil:', error))
+    .finally(() => tickets?.countBackgroundTask(-1))
+}
+
+/** `stopServing` lets a function with a handler of its own exit when nothing is left to do. */
+export function handleSigterm(stopServing: () => void): void {
+  // Pid 1 of a namespace ignores a signal it has no handler for.
+  process.on('SIGTERM', () => {
+    if (process.listenerCount('SIGTERM') === 1) process.exit(0)
+    stopServing()
+  })
+  const tickets = sharedTickets()
+  if (tickets === undefined) return
+  tickets.exitsOnSigterm = true
+  process.on('newListener', event => {
+    if (event === 'SIGTERM') tickets.exitsOnSigterm = false
+  })
+}
