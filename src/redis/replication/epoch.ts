@@ -37,11 +37,6 @@ export interface EpochDeps {
   readonly onThreadDied: (reason: string) => void
 }
 
-/**
- * No turn starts while this many entries are uncommitted. Its answers would wait for them anyway,
- * and fewer, larger entries cost less. It also bounds the uncommitted rows.
- */
-const uncommittedMax = 2
 /** A turn that takes this long has escaped the limits of commands. */
 const stuckMs = 30_000
 
@@ -61,7 +56,8 @@ export class Epoch {
   #isBusy = false
   #isConfirming = false
   #isOver = false
-  #uncommittedCount = 0
+  /** No turn starts meanwhile. Its answers would wait anyway, and larger entries cost less. */
+  #isCommitting = false
   /** Wakes the idle thread, or gives up on the busy one. */
   #cancelTimer: (() => void) | undefined
 
@@ -133,8 +129,7 @@ export class Epoch {
 
   /** One turn runs at a time, so that what arrives meanwhile shares the next. */
   #pump(): void {
-    if (!this.#isDue || this.#isBusy || this.#isOver) return
-    if (this.#uncommittedCount >= uncommittedMax) return
+    if (!this.#isDue || this.#isBusy || this.#isCommitting || this.#isOver) return
     const { db, apps, isDiskFull } = this.#deps
     const durable = db.durablePosition
     this.#isBusy = true
@@ -168,14 +163,15 @@ export class Epoch {
 
   /** An entry that takes effect also proves that the epoch was current when the turn ran. */
   #propose({ entry, parcels }: TurnOutput): void {
-    const { member } = this.#deps
-    this.#uncommittedCount += 1
+    const { member, scheduler } = this.#deps
+    this.#isCommitting = true
     member.propose(toBuffer(entry), (_error, applied) => {
       if (applied?.result !== true) return this.end()
-      this.#uncommittedCount -= 1
+      this.#isCommitting = false
       this.#release()
       this.#send(parcels)
-      this.#pump()
+      // The clients that were just answered can join the next turn if their sockets are read first.
+      scheduler.soon(() => scheduler.soon(() => this.#pump()))
     })
   }
 
