@@ -23,6 +23,8 @@ export type RowChanges = ReadonlyMap<Bytes, Bytes | undefined>
 export interface RedisRecords {
   /** Throws `StartError` if the row is damaged. */
   get(key: Bytes): Bytes | undefined
+  /** Whether the file has so few pages that the rows of one write share them. */
+  readonly isSmall?: boolean
   /** Like `QueueRecords.write`. */
   write(changes: RowChanges, done: (error: FndError | undefined) => void): void
 }
@@ -54,6 +56,8 @@ export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => 
 /** Sorts before all other rows. */
 const positionKey = '\0'
 const formatVersion = 1
+/** In a small file, this many changed rows count as one towards the limit of a write. */
+const rowsPerPage = 5
 const initial: RedisPosition = { index: 0, epoch: 0, leader: 0, sequence: 0, nowMs: 0, hash: 0n }
 
 export class RedisDb {
@@ -75,7 +79,10 @@ export class RedisDb {
       scheduler,
       limits,
       initial,
-      changes: () => ({ count: this.#active.size, bytes: this.#activeBytes }),
+      changes: () => ({
+        count: this.#active.size / (this.#records?.isSmall === true ? rowsPerPage : 1),
+        bytes: this.#activeBytes,
+      }),
       write: (at, isRetry, done) => this.#write(at, isRetry, done),
       onDurable: at => {
         this.#frozen = new Map()

@@ -1,4 +1,5 @@
 /** Redis rows in an LMDB environment of their own. Each value follows its checksum. */
+import { statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import { type FndError, StartError } from '../../base/errors.ts'
@@ -13,6 +14,7 @@ import type { RedisRecords, RowChanges } from './db.ts'
 /** In the worst case each row dirties its own page. */
 const pageBytes = 4096
 const checksumBytes = 4
+const smallFileBytes = 16 * 2 ** 20
 
 /** An internal method of `Buffer` that works on any `Uint8Array`. */
 const { latin1Write } = Buffer.prototype as unknown as {
@@ -31,9 +33,13 @@ const keyEncoder = {
 export class LmdbRedis implements RedisRecords {
   readonly #root: RootDatabase<Uint8Array, Bytes>
   readonly #records: LmdbRecords<Bytes>
+  readonly #path: string
+  /** As of the start of the last write. */
+  isSmall = false
 
   /** Opens the file; one thread may write, and create it. Throws `StartError`. */
   constructor(path: string, readOnly = false) {
+    this.#path = path
     this.#root = openEnvironment(path, freeBytesOf(dirname(path)), { keyEncoder, readOnly })
     this.#records = new LmdbRecords({ root: this.#root, path, slackOf: () => pageBytes })
   }
@@ -58,6 +64,8 @@ export class LmdbRedis implements RedisRecords {
   }
 
   write(changes: RowChanges, done: (error: FndError | undefined) => void): void {
+    const size = statSync(this.#path, { throwIfNoEntry: false })?.size
+    this.isSmall = size !== undefined && size < smallFileBytes
     let bytes = 0
     for (const value of changes.values()) bytes += checksumBytes + (value?.length ?? 0)
     const buffer = Buffer.allocUnsafeSlow(bytes)
