@@ -10,7 +10,10 @@ import type { Annotations } from './objects.ts'
 
 const { queue } = functionSettings
 
-export type Policy = Omit<SettingsWithDefaults<typeof queue>, 'isAsync'>
+export type Policy = Omit<SettingsWithDefaults<typeof queue>, 'isAsync'> & {
+  /** Statuses from 400 to 499 that are retried even without `Retry-After`. */
+  readonly retriedStatuses?: readonly number[]
+}
 
 export const asyncSetting = annotationKeyOf(queue.isAsync)
 
@@ -34,7 +37,12 @@ const defaultPolicy = policyOf({})
 export const orphanPolicy: Policy = { ...defaultPolicy, attempts: 1, keepFailedMs: 3_600_000 }
 
 /** Deliveries to URLs are retried for about an hour. */
-export const deliveryPolicy: Policy = { ...defaultPolicy, attempts: 16, runningMax: 16 }
+export const deliveryPolicy: Policy = {
+  ...defaultPolicy,
+  attempts: 16,
+  runningMax: 16,
+  retriedStatuses: [408, 429],
+}
 
 export interface Result {
   /** The function's HTTP status; 0 if it did not respond. */
@@ -56,7 +64,8 @@ export function decideRetry(
 ): RetryDecision {
   const { status, retryAfterMs } = result
   if (status > 0 && status < 400) return { outcome: 'done', pauseMs: 0 }
-  const isRetryRequested = status === 429 && retryAfterMs !== undefined
+  const isRetryRequested =
+    (status === 429 && retryAfterMs !== undefined) || policy.retriedStatuses?.includes(status)
   const isFinal = status >= 400 && status < 500 && !isRetryRequested
   if (isFinal || attempt >= policy.attempts) return { outcome: 'failed', pauseMs: 0 }
   const backoffMs = Math.min(policy.retryDelayMs * 2 ** (attempt - 1), policy.retryDelayMsMax)

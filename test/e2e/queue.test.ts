@@ -328,7 +328,7 @@ describe('the result of a call', () => {
   })
 
   test('is posted to a URL until it is delivered', async () => {
-    observer.hookStatuses.push(500)
+    observer.hookStatuses.push(429)
     const { id } = await enqueue(fn.url, 'result', { 'fnd-callback': observer.hook })
     expect((await observer.waitForEvents(2, id, source)).map(one => one.body)).toEqual([
       'result',

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { readOptions } from '../../src/api/queue/options.ts'
 import { parseDuration } from '../../src/base/duration.ts'
-import { decideRetry, policyOf } from '../../src/model/retry-policy.ts'
+import { decideRetry, deliveryPolicy, policyOf } from '../../src/model/retry-policy.ts'
 
 test('the backoff doubles up to its limit, with jitter', () => {
   const policy = policyOf({ 'fnd.io/attempts': '9', 'fnd.io/max-retry-delay': '"5s"' })
@@ -22,6 +22,16 @@ test.each([
   [403, 5, 'failed'],
 ] as const)('status %d with Retry-After %p is %s', (status, retryAfterMs, outcome) => {
   expect(decideRetry(policyOf({}), { status, retryAfterMs }, 1, 0).outcome).toBe(outcome)
+})
+
+test.each([
+  [408, 1, 'retry'],
+  [429, 15, 'retry'],
+  [429, 16, 'failed'],
+  [410, 1, 'failed'],
+] as const)('a delivery that gets %d in attempt %d is %s', (status, made, outcome) => {
+  const result = { status, retryAfterMs: undefined }
+  expect(decideRetry(deliveryPolicy, result, made, 0).outcome).toBe(outcome)
 })
 
 test('durations', () => {
