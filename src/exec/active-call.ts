@@ -39,6 +39,8 @@ export interface CallRequest {
   readonly length: number | undefined
   readonly caller: Caller
   readonly pin?: Pin | undefined
+  /** The call gets an extra instance to itself. */
+  readonly isIsolated?: boolean
   onResponse(call: FinishedCall, response: FnResponse): void
   onFailure(call: FinishedCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
@@ -81,6 +83,8 @@ export interface RunningInstance {
   readyMs: number
   /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
+  /** Calls whose connections it closed without a complete response. */
+  brokenCalls: number
 }
 
 /** What a call needs of the runner. */
@@ -116,6 +120,8 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   /** When the response head arrived or the call failed; 0 until then. */
   respondedMs = 0
   running: RunningInstance | null = null
+  /** 0 until it is done. */
+  outcome: CallOutcome = 0
   /** Set while an exchange is under way. */
   exchange: Exchange | null = null
   /** The request was already notified that the call begins, and is not notified again. */

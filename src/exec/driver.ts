@@ -32,6 +32,8 @@ export interface FnSpec {
   readonly concurrency: number
   readonly instancesMin: number
   readonly instancesMax: number
+  /** Set for the instances of `isolated.ts`. */
+  readonly isIsolated?: boolean
   /** `none` cuts the instance off from every network, loopback included. */
   readonly network: 'host' | 'none'
   /** The protocol of the function; all but http-stream are for containers only. */

@@ -12,6 +12,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { ActiveCall, CallRequest } from './active-call.ts'
 import { type CallOutcome, codeOf } from './call.ts'
 import type { FnSpec } from './driver.ts'
+import { isolatedKey } from './isolated.ts'
 import type { CallObserver } from './observers.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { Runner } from './runner.ts'
@@ -76,6 +77,11 @@ export class Invocations {
   loadOf(route: FnRoute): FnLoad | undefined {
     const target = this.#targets.get(routeId(route))
     return target?.route === route ? this.#deps.runner.loadOf(target.spec.key) : undefined
+  }
+
+  isolatedLoadOf(route: FnRoute): FnLoad | undefined {
+    const target = this.#targets.get(routeId(route))
+    return target && this.#deps.runner.loadOf(isolatedKey(target.spec.key))
   }
 
   /** Memory and concurrency of one instance; provisional until the code is local. */

@@ -47,6 +47,7 @@ export class Lifecycle {
       startedMs: this.#now(),
       readyMs: 0,
       isUnfit: false,
+      brokenCalls: 0,
     }
     this.running.set(id, running)
     this.#emit(running, { kind: 'starting' })

@@ -9,10 +9,12 @@ import type { FnResponse } from '../http/client/exchange.ts'
 import { ExchangeError } from '../http/client/exchange-error.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './call.ts'
+import { type CallEnd, endOf, exitStatusWaitMs } from './call-end.ts'
 import { CallList } from './call-list.ts'
 import { DeadlineFormatter } from './deadline-header.ts'
 import { StdioErrorResponse } from './docker/stdio/format-error.ts'
 import type { FnSpec } from './driver.ts'
+import { IsolatedSpecs } from './isolated.ts'
 import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
 import type { CallObserver } from './observers.ts'
 import { OpenFilesWatch } from './open-files.ts'
@@ -37,8 +39,6 @@ const coresEvery = 2
 const sharesEvery = 4
 /** Sweeps between searches for instances that are out of files. */
 const filesEvery = 20
-/** How long to wait for an instance's exit status before its calls are failed. */
-const exitStatusWaitMs = 250
 
 export class Runner {
   readonly #options: RunnerOptions
@@ -48,6 +48,7 @@ export class Runner {
   readonly #retired = new Set<string>()
   readonly #lifecycle: Lifecycle
   readonly #pins: Pins
+  readonly #isolated = new IsolatedSpecs(this)
   /** Calls that wait for a slot or hold one. */
   readonly #calls = new CallList()
   readonly #deadlines = new DeadlineFormatter()
@@ -115,7 +116,8 @@ export class Runner {
   load(): PoolLoad {
     const { fns, ...load } = this.#pool.load(this.#now())
     const idOf = (key: string) => this.#specs.get(key)?.routeId ?? this.#specs.get(key)?.fnId ?? key
-    return { ...load, fns: new Map(Array.from(fns, ([key, each]) => [idOf(key), each])) }
+    const shared = [...fns].filter(([key]) => this.#specs.get(key)?.isIsolated !== true)
+    return { ...load, fns: new Map(shared.map(([key, each]) => [idOf(key), each])) }
   }
 
   knownSpecs(): FnSpec[] {
@@ -156,7 +158,7 @@ export class Runner {
    * synchronously. Callbacks are used because each promise would cost as much as the pool does.
    */
   call(spec: FnSpec, request: CallRequest): void {
-    const call = this.#createCall(spec, request)
+    const call = this.#createCall(request.isIsolated ? this.#isolated.define(spec) : spec, request)
     if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
     this.#place(call, call.arrivedMs)
     this.#applyEffectsSoon()
@@ -205,6 +207,15 @@ export class Runner {
     this.#refuse(call, new FndError('call-moved'))
     this.#applyEffectsSoon()
     return true
+  }
+
+  /** Resolves when the code of a failed call has stopped, which may take its instance's exit. */
+  endOf(call: ActiveCall): Promise<CallEnd> {
+    return endOf(call, id => {
+      const isReplaced = this.#pool.replace(id, this.#now() >= call.deadlineMs, this.#now())
+      this.#applyEffectsSoon()
+      return isReplaced
+    })
   }
 
   /** Fails a call that has no slot. */
@@ -292,6 +303,7 @@ export class Runner {
     this.#calls.delete(call)
     const nowMs = this.#now()
     call.finish(nowMs)
+    call.outcome = outcome
     this.#options.instances.end(running.name, call.id)
     this.#options.calls.released(call, outcome)
     // The instance of a session takes several calls at a time, whatever its setting says.
@@ -308,6 +320,7 @@ export class Runner {
     this.#pins.releasing(call, running, nowMs)
     this.#pool.release(running.id, runMs, verdict, nowMs)
     const code = codeOf(outcome)
+    if (code === 'function-died') running.brokenCalls += 1
     if (call.respondedMs === 0 && code !== undefined) void this.#failWithoutResponse(call, code)
     this.#applyEffectsSoon()
     if (this.#isDraining) this.#checkDrained()
@@ -363,6 +376,7 @@ export class Runner {
       if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
     }
     this.#pins.sweep(nowMs, this.#isDraining)
+    this.#isolated.sweep()
     this.#sweeps += 1
     if (this.#sweeps % coresEvery === 0) this.#pool.isSaturated = this.#options.isSaturated()
     if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)

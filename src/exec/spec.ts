@@ -12,7 +12,7 @@ export interface SpecSettings extends FnSettings {
 }
 
 /** Fn has no limit; no node reaches this one. */
-const instancesMaxDefault = 10_000
+export const instancesMaxDefault = 10_000
 
 /** The defaults that depend on the node or on the code, and so are not in the settings table. */
 export interface SpecDefaults {

@@ -2,25 +2,35 @@
  * Admits attempts to this node's pool, up to the queue's share of the memory. They wait in the
  * pool, so that it starts instances for them, and are withdrawn when a synchronous call waits
  * behind them. Attempts of a function that makes no progress return to the leader, which tries
- * other nodes.
+ * other nodes. Attempts that need an instance to themselves have a lane of their own.
  */
 import { FndError } from '../base/errors.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { FnLoad } from '../exec/pool/fleet.ts'
+import { instancesMaxDefault } from '../exec/spec.ts'
 import type { LocalExecutor } from '../lb/balancer.ts'
 import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Attempt } from './attempt.ts'
+import { type Isolation, isolationOf } from './suspicion.ts'
 
 export interface AdmissionDeps {
   readonly local: LocalExecutor
+  readonly specOf: (route: FnRoute) => FnSpec
+  readonly isolatedLoadOf: (route: FnRoute) => FnLoad | undefined
   /** Memory for all instances of this node. */
   readonly memoryMb: number
 }
 
 interface Lane {
+  readonly id: string
+  readonly isIsolated: boolean
   /** The function as of the newest attempt. */
   route: FnRoute
   readonly backlog: Attempt[]
   readonly admitted: Set<Attempt>
+  /** The attempt that was admitted last must run alone. */
+  isExclusive: boolean
   /** Admitted attempts that have no slot yet. */
   readonly pending: Set<Attempt>
   /** When one of its attempts last began, or its instance was starting. */
@@ -50,11 +60,16 @@ export class Admission {
   }
 
   add(attempt: Attempt, route: FnRoute): void {
-    const id = routeId(route)
+    if (attempt.suspicion !== undefined) attempt.isolation = this.#isolationOf(attempt, route)
+    const { isIsolated } = attempt
+    const id = isIsolated ? `${routeId(route)} isolated` : routeId(route)
     const lane: Lane = this.#lanes.get(id) ?? {
+      id,
+      isIsolated,
       route,
       backlog: [],
       admitted: new Set(),
+      isExclusive: false,
       pending: new Set(),
       progressMs: 0,
       sharedMs: performance.now(),
@@ -66,6 +81,19 @@ export class Admission {
     if (lane.backlog.push(attempt) === 1 && lane.pending.size === 0)
       lane.progressMs = performance.now()
     this.#admit(lane)
+  }
+
+  #isolationOf({ suspicion }: Attempt, route: FnRoute): Isolation {
+    const { local, specOf, memoryMb } = this.#deps
+    const spec = specOf(route)
+    // The concurrency is provisional until the code is here and the pool knows the function.
+    if (spec.concurrency === 1 && local.loadOf(route) !== undefined) return undefined
+    const isCapped = spec.instancesMax < instancesMaxDefault
+    return isolationOf(suspicion, { ...spec, isCapped }, memoryMb * queueShare)
+  }
+
+  #loadOf({ route, isIsolated }: Lane): FnLoad | undefined {
+    return isIsolated ? this.#deps.isolatedLoadOf(route) : this.#deps.local.loadOf(route)
   }
 
   onStarted(attempt: Attempt): void {
@@ -82,15 +110,14 @@ export class Admission {
   }
 
   tick(): void {
-    const { local } = this.#deps
     for (const [id, lane] of this.#lanes) {
       this.#admit(lane)
-      const load = local.loadOf(lane.route)
+      const load = this.#loadOf(lane)
       // A start is progress: calls that left now would start the function on other nodes too.
       const nowMs = performance.now()
       const count = lane.pending.size + lane.backlog.length
       if (count === 0 || (load?.starting ?? 0) > 0) lane.progressMs = lane.sharedMs = nowMs
-      if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, 0)
+      if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, isNextInTurn(lane) ? 1 : 0)
       else if (nowMs - lane.sharedMs > stuckMs) {
         lane.sharedMs = nowMs
         this.#returnToLeader(lane, Math.ceil(count / 2))
@@ -111,11 +138,12 @@ export class Admission {
 
   #admit(lane: Lane): void {
     const { local } = this.#deps
-    const load = local.loadOf(lane.route)
+    const load = this.#loadOf(lane)
     if (load !== undefined && load.waiting > lane.pending.size) return this.#returnToLeader(lane, 0)
-    while (lane.backlog.length > 0 && this.#hasRoom(lane)) {
+    while (lane.backlog.length > 0 && !isTakingTurns(lane) && this.#hasRoom(lane)) {
       const attempt = lane.backlog.shift() as Attempt
       lane.admitted.add(attempt)
+      lane.isExclusive = needsTurn(attempt)
       lane.pending.add(attempt)
       attempt.open(() => local.call(lane.route, attempt))
     }
@@ -145,14 +173,27 @@ export class Admission {
     // Past its first instance a function takes at most two thirds of what other lanes leave.
     if (size > 0) return neededMb <= ((shareMb - othersMb) * 2) / 3
     lane.turnFromMs = nowMs
-    const id = routeId(lane.route)
+    const { id } = lane
     if (next !== undefined && next.id !== id) return fits(neededMb) && !fits(next.neededMb)
     this.#next = fits(neededMb) ? undefined : { id, neededMb, untilMs: nowMs + turnMs }
     return fits(neededMb)
   }
 
-  #memoryMbOf({ route }: Lane, calls: number): number {
+  #memoryMbOf({ route, isIsolated }: Lane, calls: number): number {
     const { memoryMb, concurrency } = this.#deps.local.sizeOf(route)
-    return Math.ceil(calls / concurrency) * memoryMb
+    return Math.ceil(calls / (isIsolated ? 1 : concurrency)) * memoryMb
   }
+}
+
+function needsTurn(attempt: Attempt | undefined): boolean {
+  return attempt?.isolation === 'turn' && !attempt.isAborted
+}
+
+function isTakingTurns({ admitted, isExclusive, backlog }: Lane): boolean {
+  return admitted.size > 0 && (isExclusive || needsTurn(backlog[0]))
+}
+
+/** Such an attempt stays while its lane drains, since no node would drain if it moved on. */
+function isNextInTurn({ admitted, pending, backlog }: Lane): boolean {
+  return admitted.size > 0 && pending.size === 0 && needsTurn(backlog[0])
 }

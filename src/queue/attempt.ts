@@ -1,7 +1,9 @@
 /** One attempt on this node: it calls the function or posts a delivery, and stores the response. */
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
 import type { ActiveCall, CallRequest, FinishedCall } from '../exec/active-call.ts'
+import type { CallEnd } from '../exec/call-end.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
+import { ExchangeError } from '../http/client/exchange-error.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import type { Content } from '../store/queue/commands.ts'
 import type { CallRow } from '../store/queue/rows.ts'
@@ -9,6 +11,7 @@ import { type Contents, noBytes } from './contents.ts'
 import type { Grant } from './dispatch.ts'
 import { decodeHead, type Envelope, headerPairs, storedResponseHead } from './envelope.ts'
 import { methodHintOf } from './scheduled-call.ts'
+import { type Isolation, type Suspicion, suspicionOf } from './suspicion.ts'
 
 export interface AttemptResult {
   /** The function's own status; 0 when there was no response. */
@@ -16,11 +19,13 @@ export interface AttemptResult {
   readonly error: string
   readonly retryAfter?: string | undefined
   readonly response?: Content | undefined
+  readonly isSharedCrash?: boolean
 }
 
 export interface AttemptDeps {
   readonly contents: Contents
-  /** Called once. Without a result the attempt did not begin, which is not a failure. */
+  readonly endOf: (call: ActiveCall) => Promise<CallEnd>
+  /** Called once, when its code has stopped. Without a result it did not begin. */
   readonly onFinished: (attempt: Attempt, result: AttemptResult | undefined) => void
   /** Whether this node is up to date enough to know if the call has finished elsewhere. */
   readonly isCurrent: () => boolean
@@ -47,13 +52,18 @@ export class Attempt implements CallRequest {
   readonly request: Content
   readonly envelope: Envelope
   readonly policy: Policy
+  readonly suspicion: Suspicion
+  isolation: Isolation
   body: Uint8Array | ReadableStream<Uint8Array> = noBytes
   bearerToken = ''
   /** 0 until it has a slot. */
   startedMs = 0
   isOver = false
+  /** Its call was cancelled, or its grant revoked. */
+  isAborted = false
   /** Set while it waits in the pool. */
   waiting: ActiveCall | undefined
+  #call: ActiveCall | undefined
   #abort: AbortController | undefined
 
   constructor(deps: AttemptDeps, grant: Grant, row: CallRow, request: Content, policy: Policy) {
@@ -63,6 +73,11 @@ export class Attempt implements CallRequest {
     this.request = request
     this.envelope = decodeHead(request.head)
     this.policy = policy
+    this.suspicion = suspicionOf(row)
+  }
+
+  get isIsolated(): boolean {
+    return this.isolation === 'instance'
   }
 
   get callId(): string {
@@ -90,6 +105,11 @@ export class Attempt implements CallRequest {
     return this.#abort
   }
 
+  abort(): void {
+    this.isAborted = true
+    this.caller.abort()
+  }
+
   /** Calls `send` when the body is available; for an inline body, at once. */
   open(send: () => void): void {
     this.body = this.request.body
@@ -107,9 +127,10 @@ export class Attempt implements CallRequest {
     this.waiting = call
   }
 
-  tryStart(): boolean {
+  tryStart(call?: ActiveCall): boolean {
     this.waiting = undefined
-    if (this.#abort?.signal.aborted === true || !this.#deps.isCurrent()) return false
+    if (this.isAborted || !this.#deps.isCurrent()) return false
+    this.#call = call
     this.startedMs = Date.now()
     this.#deps.onStarted(this)
     return true
@@ -122,7 +143,9 @@ export class Attempt implements CallRequest {
     this.#deps.contents.store(head, result.body).then(
       response => this.#deps.onFinished(this, { status, error, retryAfter, response }),
       cause => {
-        if (cause.fault === 'timed-out') return this.fail(new FndError('call-timeout'))
+        const failure = cause instanceof ExchangeError ? cause.failure : undefined
+        if (failure === 'timed-out') return this.fail(new FndError('call-timeout'))
+        if (failure === 'closed') return this.fail(new FndError('function-died'))
         if (cause.code !== 'request-body-too-large') return this.fail(cause)
         // The work is done, and running it again would not make the response fit.
         const reason = `The response was not kept: ${cause.detail}`
@@ -140,7 +163,12 @@ export class Attempt implements CallRequest {
     const isTransient =
       this.startedMs === 0 && error instanceof FndError && transientRefusals.has(error.code)
     if (isTransient && !routineRefusals.includes(error.code)) this.#deps.onBlocked(this, error)
-    this.#deps.onFinished(this, isTransient ? undefined : { status: 0, error: error.message })
+    const result = isTransient ? undefined : { status: 0, error: error.message }
+    const hasThrown = error instanceof FndError && error.code === 'function-failed'
+    if (this.#call === undefined || hasThrown) return this.#deps.onFinished(this, result)
+    void this.#deps
+      .endOf(this.#call)
+      .then(end => this.#deps.onFinished(this, result && { ...result, ...end }))
   }
 
   /** Redirects are not followed: they could lead past the hosts that the operator allowed. */

@@ -2,23 +2,30 @@
  * Assigns queued calls to nodes. The state lives in the leader's memory for one term. Pure.
  *
  * A call has at most one lease, and only the lease's token can end its attempt. Each function is a
- * lane with its own limit, and lanes take turns, so that a slow function holds up no other.
+ * lane with its own limit, and lanes take turns, so that a slow function holds up no other. A
+ * lease outlasts the cancelling of its call, because the attempt takes time to end.
  */
 import type { QueueReads } from '../store/queue/reads.ts'
+import type { CallRow } from '../store/queue/rows.ts'
 
 /** All that is sent to a node, which has the call itself in its own replica. */
 export interface Grant {
   readonly id: string
   readonly attempt: number
   readonly token: number
+  /** Set in a survey, for an attempt that has begun. Its call may have been deleted since. */
+  readonly running?: Owner
 }
 
-export interface Lease extends Grant {
-  readonly fnId: string
+type Owner = Pick<CallRow, 'fnId' | 'orderKey'>
+
+export interface Lease extends Grant, Owner {
   readonly node: number
   readonly grantedMs: number
   /** The token is void. The lease stays until the log records that, to prevent a second grant. */
   isLost: boolean
+  /** Its result is not wanted. It keeps its slot and its key until the attempt has ended. */
+  isAborted: boolean
 }
 
 export interface Placement {
@@ -31,6 +38,7 @@ export interface Placement {
 
 interface Lane {
   leases: number
+  readonly aborted: Set<Lease>
   /** The queue position of the last call that was considered. */
   cursor: string
   /** Nodes that had no room for its calls. */
@@ -110,7 +118,8 @@ export class Dispatch {
   #grantFromLane(fnId: string, nowMs: number, until: number, granted: Lease[]): void {
     const queue = this.#queue
     const lane = this.#laneOf(fnId)
-    const wanted = Math.min(this.#placement.runningMax(fnId), queue.function(fnId).waiting)
+    const unfinished = queue.function(fnId).waiting + lane.aborted.size
+    const wanted = Math.min(this.#placement.runningMax(fnId), unfinished)
     let isRewound = lane.cursor === ''
     while (lane.leases < wanted) {
       if (granted.length >= until) return this.wake(fnId)
@@ -118,12 +127,13 @@ export class Dispatch {
       const due = queue.due(fnId, nowMs, count + (isRewound ? lane.leases : 0), lane.cursor)
       for (const { id, position } of due) {
         if (lane.leases >= wanted || granted.length >= until) break
-        if (!this.#leases.has(id)) {
+        const row = this.#grantable(id, lane)
+        if (row !== undefined) {
           const node = this.#placement.place(fnId, lane.avoid)
           lane.isBlocked = node === undefined
           if (node === undefined) return
-          const grant = { id, attempt: queue.call(id)?.attempt ?? 0, token: this.#nextToken() }
-          granted.push(this.#lease(grant, fnId, node, nowMs))
+          const grant = { id, attempt: row.attempt, token: this.#nextToken() }
+          granted.push(this.#lease(grant, row, node, nowMs))
         }
         lane.cursor = position
       }
@@ -138,6 +148,12 @@ export class Dispatch {
     if (lane.leases === 0) this.#lanes.delete(fnId)
   }
 
+  #grantable(id: string, { aborted }: Lane): CallRow | undefined {
+    const row = this.#leases.has(id) ? undefined : this.#queue.call(id)
+    if (!row?.orderKey || aborted.size === 0) return row
+    return aborted.values().some(({ orderKey }) => orderKey === row.orderKey) ? undefined : row
+  }
+
   /**
    * The lease under which a node holds a grant; undefined when its token is void. A grant of an
    * earlier leader is adopted unless the call has been given out again.
@@ -146,15 +162,25 @@ export class Dispatch {
     const lease = this.#leases.get(grant.id)
     if (lease !== undefined) return lease.token === grant.token && !lease.isLost ? lease : undefined
     const row = this.#queue.call(grant.id)
-    const isEarlier = grant.token < this.#term * tokensPerTerm
-    if (!isEarlier || row?.state !== 'waiting' || row.attempt !== grant.attempt) return undefined
-    return this.#lease(grant, row.fnId, node, nowMs)
+    if (grant.token >= this.#term * tokensPerTerm) return undefined
+    if (row?.state === 'waiting' && row.attempt === grant.attempt)
+      return this.#lease(grant, row, node, nowMs)
+    return grant.running && this.#abort(this.#lease(grant, grant.running, node, nowMs))
   }
 
   /** The call finished, by its attempt or because it was cancelled. */
   ended(id: string): void {
     const lease = this.#leases.get(id)
-    if (lease !== undefined) this.release(lease, 'recorded')
+    if (lease === undefined) return
+    const state = this.#queue.call(id)?.state
+    if (state === 'done' || state === 'failed') this.release(lease, 'recorded')
+    else this.#abort(lease)
+  }
+
+  #abort(lease: Lease): Lease {
+    lease.isAborted = true
+    this.#laneOf(lease.fnId).aborted.add(lease)
+    return lease
   }
 
   /** `returned`: the attempt did not begin, and the call keeps its position. */
@@ -165,15 +191,29 @@ export class Dispatch {
     const lane = this.#laneOf(lease.fnId)
     lane.leases -= 1
     if (lane.avoid.length > 0) lane.avoid = lane.avoid.filter(node => node !== lease.node)
-    if (how === 'returned') {
+    if (lease.isAborted) {
+      lane.aborted.delete(lease)
+      lane.cursor = ''
+    } else if (how === 'returned') {
       lane.cursor = ''
       lane.avoid.push(lease.node)
     }
     this.wake(lease.fnId)
   }
 
-  #lease({ id, attempt, token }: Grant, fnId: string, node: number, grantedMs: number): Lease {
-    const lease = { id, attempt, token, fnId, node, grantedMs, isLost: false }
+  #lease({ id, attempt, token }: Grant, owner: Owner, node: number, grantedMs: number): Lease {
+    const { fnId, orderKey } = owner
+    const lease = {
+      id,
+      attempt,
+      token,
+      fnId,
+      orderKey,
+      node,
+      grantedMs,
+      isLost: false,
+      isAborted: false,
+    }
     this.#leases.set(id, lease)
     this.#laneOf(fnId).leases += 1
     this.#placement.leased(lease)
@@ -188,7 +228,7 @@ export class Dispatch {
   #laneOf(fnId: string): Lane {
     let lane = this.#lanes.get(fnId)
     if (lane === undefined) {
-      lane = { leases: 0, cursor: '', avoid: [], isBlocked: false }
+      lane = { leases: 0, aborted: new Set(), cursor: '', avoid: [], isBlocked: false }
       this.#lanes.set(fnId, lane)
     }
     return lane

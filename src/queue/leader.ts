@@ -85,7 +85,7 @@ export class QueueLeader implements Disposable {
     for (const { grant, end } of reports) {
       const lease = this.#dispatch.claim(node, grant, nowMs)
       if (lease === undefined) continue
-      if (end === undefined) this.#dispatch.release(lease, 'returned')
+      if (end === undefined || lease.isAborted) this.#dispatch.release(lease, 'returned')
       else ended.set(lease, end)
     }
     await this.#record(ended)
@@ -131,13 +131,15 @@ export class QueueLeader implements Disposable {
 
   #surveyAll(): void {
     const { queue, nodes } = this.#deps
-    this.#surveyedMs = performance.now()
     const byNode = Map.groupBy(this.#dispatch.leases, lease => lease.node)
+    // The attempts of cancelled calls may still run, also for an earlier leader.
+    const isIdle = queue.totals.waiting === 0 && byNode.size === 0 && this.#surveyedMs > 0
+    this.#surveyedMs = performance.now()
     const all = new Set([...nodes(), ...byNode.keys()])
     for (const node of this.#peers.keys()) if (!all.has(node)) this.#peers.delete(node)
     for (const node of all) {
       const peer = this.#peerOf(node)
-      if (queue.totals.waiting === 0) this.#peers.delete(node)
+      if (isIdle) this.#peers.delete(node)
       else if (!peer.isSurveying) void this.#survey(node, peer, byNode.get(node) ?? [])
     }
   }
@@ -152,7 +154,9 @@ export class QueueLeader implements Disposable {
       if (this.#isDisposed) return
       const tokens = new Set(grants.map(grant => grant.token))
       for (const lease of leases) lease.isLost ||= !tokens.has(lease.token)
-      const revoked = grants.filter(one => !this.#dispatch.claim(node, one, Date.now()))
+      const revoked = grants.filter(
+        one => this.#dispatch.claim(node, one, Date.now())?.isAborted ?? true,
+      )
       peer.state = 'alive'
       peer.unresponsiveSinceMs = undefined
       peer.revoked = revoked

@@ -90,7 +90,10 @@ function parseCommand(bytes: Uint8Array): QueueCommand {
 
 function parseGrants(value: unknown): readonly Grant[] {
   const isGrant = (one: Partial<Grant> | null) =>
-    one?.id?.length === 26 && Number.isInteger(one.attempt) && Number.isInteger(one.token)
+    one?.id?.length === 26 &&
+    Number.isInteger(one.attempt) &&
+    Number.isInteger(one.token) &&
+    (one.running === undefined || typeof one.running?.fnId === 'string')
   return Array.isArray(value) && value.every(isGrant) ? value : invalid('grants')
 }
 

@@ -1,6 +1,7 @@
 /**
  * Runs the queued calls that a leader grants this node. A grant is held until some leader has
- * taken its report, so an attempt outlives the leader that gave it out.
+ * taken its report, so an attempt outlives the leader that gave it out. An aborted attempt is
+ * reported only when its code has stopped, which holds back its successors.
  */
 
 import { FndError } from '../base/errors.ts'
@@ -21,6 +22,7 @@ import { type AttemptReport, type LeaderPort, lostAfterMs, type WorkerPort } fro
 export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly queue: Queue
   readonly contents: Contents
+  readonly endOf: AttemptDeps['endOf']
   readonly consistency: Pick<ReadConsistency, 'linearize' | 'atLeast' | 'appliedIndex'>
   readonly leader: Pick<LeaderPort, 'report'>
   readonly routeOf: (fnId: string) => FnRoute | undefined
@@ -60,6 +62,7 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     this.#admission = new Admission(deps)
     this.#attemptDeps = {
       contents: deps.contents,
+      endOf: deps.endOf,
       onFinished: (attempt, result) => this.#onFinished(attempt, result),
       isCurrent: () => this.#confirmedAgoMs <= confirmedMsMax,
       onBlocked: ({ row }, { message: reason }) => {
@@ -80,7 +83,8 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     this.#acceptTerm(term)
     for (const grant of grants) {
       this.#stop(grant.id)
-      this.#held.set(grant.id, { grant })
+      if (this.#held.has(grant.id)) this.#reports.add({ grant, end: undefined })
+      else this.#held.set(grant.id, { grant })
     }
     void this.#start(index, grants)
     return { pressure: this.#deps.pressure() }
@@ -89,12 +93,15 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
   readonly survey: WorkerPort['survey'] = async ({ term, revoked }) => {
     this.#acceptTerm(term)
     for (const grant of revoked) if (this.#holds(grant)) this.#stop(grant.id)
-    const grants = Array.from(this.#held.values(), held => held.grant)
+    const grants = Array.from(this.#held.values(), surveyed)
     return { grants, pressure: this.#deps.pressure() }
   }
 
   readonly running: WorkerPort['running'] = async ids => {
-    const starts = ids.map(id => [id, this.#held.get(id)?.attempt?.startedMs ?? 0] as const)
+    const starts = ids.map(id => {
+      const attempt = this.#held.get(id)?.attempt
+      return [id, attempt?.isAborted === false ? attempt.startedMs : 0] as const
+    })
     return Object.fromEntries(starts.filter(([, startedMs]) => startedMs > 0))
   }
 
@@ -182,8 +189,9 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     const { grant } = attempt
     attempt.isOver = true
     this.#admission.onFinished(attempt)
-    if (this.#holds(grant))
-      this.#reports.add({ grant, end: result && this.#recordOf(attempt, result) })
+    if (!this.#holds(grant)) return
+    const end = result && !attempt.isAborted ? this.#recordOf(attempt, result) : undefined
+    this.#reports.add({ grant, end })
   }
 
   #recordOf(attempt: Attempt, result: AttemptResult): AttemptEnd {
@@ -210,11 +218,26 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     return this.#held.get(id)?.grant.token === token
   }
 
+  /** An attempt that has begun stays held until it ends. */
   #stop(id: string): void {
-    const attempt = this.#held.get(id)?.attempt
-    this.#held.delete(id)
-    if (attempt?.isOver === false) attempt.caller.abort()
+    const held = this.#held.get(id)
+    if (held === undefined) return
+    const { grant, attempt } = held
+    if (!isRunning(attempt)) this.#held.delete(id)
+    if (attempt?.isOver === true) return
+    if (!this.#held.has(id)) this.#reports.add({ grant, end: undefined })
+    attempt?.abort()
   }
+}
+
+function isRunning(attempt: Attempt | undefined): boolean {
+  return attempt !== undefined && attempt.startedMs > 0 && !attempt.isOver
+}
+
+function surveyed({ grant, attempt }: HeldGrant): Grant {
+  if (attempt === undefined || !isRunning(attempt)) return grant
+  const { fnId, orderKey } = attempt.row
+  return { ...grant, running: { fnId, orderKey } }
 }
 
 function reportBytes({ end }: AttemptReport): number {

@@ -43,6 +43,41 @@ test('a new leader adopts a grant unless it has dispatched the call again', () =
   expect(dispatch.claim(1, late, 0)).toBeUndefined()
 })
 
+test('the lease of a cancelled call keeps its key and its slot until it is reported', () => {
+  const queue = memoryQueue()
+  queue.keep(2, { orderKey: 'k' })
+  queue.keep(3)
+  const dispatch = new Dispatch(1, queue, placement)
+  const [cancelled, other] = dispatch.grant(0, 9) as [Lease, Lease]
+  const grant = () => {
+    dispatch.wake('f')
+    return dispatch.grant(0, 9).map(({ id }) => id)
+  }
+  queue.apply({ type: 'cancel', atMs: 0, keepMs: 1000, ids: [cancelled.id] })
+  dispatch.ended(cancelled.id)
+  expect(grant()).toEqual([])
+  queue.apply({ type: 'end', atMs: 0, limits, ends: [anEnd(other.id)] })
+  dispatch.ended(other.id)
+  expect(grant()).toEqual(['c5'])
+  dispatch.release(cancelled, 'returned')
+  expect(dispatch.grant(0, 9)).toMatchObject([{ id: 'c2', node: cancelled.node }])
+})
+
+test('a new leader waits for the attempt of a call that was cancelled and deleted', () => {
+  const queue = memoryQueue()
+  queue.keep(2, { orderKey: 'k' })
+  queue.keep(1, { orderKey: 'other' })
+  const [{ id, attempt, token }] = new Dispatch(1, queue, placement).grant(0, 1) as [Lease]
+  queue.apply({ type: 'cancel', atMs: 0, keepMs: 0, ids: [id] })
+  queue.apply({ type: 'sweep', atMs: 0 })
+  expect(queue.call(id)).toBeUndefined()
+  const dispatch = new Dispatch(2, queue, placement)
+  const lease = dispatch.claim(1, { id, attempt, token, running: { fnId: 'f', orderKey: 'k' } }, 0)
+  expect(dispatch.grant(0, 9)).toMatchObject([{ id: 'c3' }])
+  dispatch.release(lease as Lease, 'returned')
+  expect(dispatch.grant(0, 9)).toMatchObject([{ id: 'c2' }])
+})
+
 test('no call is leased early or twice, and no due call waits while a slot is free', () => {
   const step = fc.record({
     kind: fc.constantFrom('keep', 'keep', 'done', 'retry'),

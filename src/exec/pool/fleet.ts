@@ -339,6 +339,11 @@ export class Fleet<C extends object> {
     return canPause ? pauseFromMs + this.demand.pauseAfterMs : Number.POSITIVE_INFINITY
   }
 
+  canSpare({ running, webSockets, isHeld }: PoolInstance<C>): boolean {
+    if (isHeld || webSockets > 0) return false
+    return running === 0 || this.instances.size < this.demand.instancesMax
+  }
+
   /** Stops giving calls to an instance; its running calls continue. */
   doom(instance: PoolInstance<C>): void {
     if (instance.phase === 'ready') {

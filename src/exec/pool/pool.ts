@@ -321,6 +321,18 @@ export class Pool<C extends object> {
     } else if (this.#scaler.hasDeferred) this.#scaler.retryDeferred(nowMs)
   }
 
+  /** Stops an instance after its running calls. Unless forced, false if callers would notice. */
+  replace(id: InstanceId, isForced: boolean, nowMs: number): boolean {
+    const instance = this.#inventory.find(id)
+    if (instance === undefined) return true
+    if (!isForced && !instance.fleet.canSpare(instance)) return false
+    this.#fairness.forget(instance)
+    if (instance.running === 0) this.#inventory.stop(instance, 'unfit')
+    else instance.fleet.doom(instance)
+    this.#scaler.afterChange(instance.fleet, nowMs)
+    return true
+  }
+
   /** A running call became an open WebSocket (1), or one is about to be released (-1). */
   countWebSocket(id: InstanceId, change: 1 | -1): void {
     const instance = this.#inventory.find(id)

@@ -60,7 +60,9 @@ function localInstances(
   fnId: string,
 ): FnInstances {
   const route = store.routes.fnById(fnId)
-  const versions = runner.knownSpecs().filter(spec => spec.fnId === fnId && spec.routeId)
+  const versions = runner
+    .knownSpecs()
+    .filter(spec => spec.fnId === fnId && (spec.routeId || spec.isIsolated))
   const keys = [...(route ? [invocations.specOf(route)] : []), ...versions].map(spec => spec.key)
   const counts = runner.stats().fns.filter(one => keys.includes(one.key))
   const sum = (state: Exclude<keyof FnInstances, 'instances' | 'data_file'>) =>

@@ -54,7 +54,7 @@ export interface AttemptEnd {
   readonly id: string
   /** The call's `attempt` when it was dispatched. */
   readonly attempt: number
-  /** `lost` is a retry that does not count against the call's attempts: it may never have begun. */
+  /** `lost` is a retry that does not count: the node or another call was at fault. */
   readonly outcome: 'done' | 'failed' | 'retry' | 'lost'
   /** When to retry. */
   readonly dueMs: number

@@ -1,0 +1,29 @@
+import { expect, test } from 'bun:test'
+import { FndError } from '../../src/base/errors.ts'
+import { isolationOf, sharedCrashError, suspicionOf } from '../../src/queue/suspicion.ts'
+
+const outOfMemory = new FndError('function-out-of-memory').message
+
+test.each([
+  [[], undefined],
+  [['The node was lost'], undefined],
+  [['error receiving function response', 'Timed out'], 'crash'],
+  [[sharedCrashError(outOfMemory), 'The node was lost'], 'crash'],
+  [['Timed out'], 'hang'],
+  [['Timed out', 'The function responded with status 500'], undefined],
+] as const)('the recorded errors %j raise the suspicion %p', (errors, suspicion) => {
+  const attempts = errors.map(error => ({ startedMs: 0, endedMs: 0, nodeId: 1, status: 0, error }))
+  expect(suspicionOf({ attempts })).toBe(suspicion)
+})
+
+test.each([
+  ['crash', {}, 'instance'],
+  ['hang', {}, 'instance'],
+  ['crash', { isCapped: true }, 'turn'],
+  ['crash', { instancesMin: 2 }, 'turn'],
+  ['crash', { memoryMb: 200 }, 'turn'],
+  ['hang', { isCapped: true }, undefined],
+] as const)('a suspected %s of a function with %j is isolated by %p', (suspicion, own, way) => {
+  const spec = { memoryMb: 128, instancesMin: 0, isCapped: false, ...own }
+  expect(isolationOf(suspicion, spec, 256)).toBe(way)
+})
