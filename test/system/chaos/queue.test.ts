@@ -13,5 +13,11 @@ test('every accepted call runs while nodes are killed, partitioned and paused', 
     seed,
     log: console.log,
   })
-  expect(faults).toEqual({ neverRan: 0, ranUnderAnotherId: 0, failed: 0 })
+  expect(faults).toEqual({
+    neverRan: 0,
+    ranUnderAnotherId: 0,
+    failed: 0,
+    wrongOutcome: 0,
+    overlapped: 0,
+  })
 }, 400_000)
