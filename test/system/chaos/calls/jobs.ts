@@ -5,12 +5,13 @@ import { uploadSource } from './functions.ts'
 import { CallRecorder } from './recorder.ts'
 import type { Loss } from './verdict.ts'
 
-/** Reports that it is running, by the clock that all machines share. It ignores aborts. */
+/** Reports that it is running, by the clock that all machines share. It ignores being stopped. */
 const source = `export default {
   async fetch(request) {
     const { key, kind } = await request.json()
     const run = [key, crypto.randomUUID(), Date.now()].join(' ')
     const hangs = kind === 'hangs' && request.headers.get('fnd-attempt') === '1'
+    if (hangs) process.on('SIGTERM', () => {})
     for (let step = 0; hangs || step < 5; step++) {
       book.write(run + ' ' + Date.now() + '\\n')
       await Bun.sleep(50)

@@ -97,7 +97,7 @@ export async function runQueueRounds(cluster: Cluster, options: QueueRoundsOptio
   for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
     const before = left
     await until(async () => {
-      await Bun.sleep(2000)
+      await Bun.sleep(1000)
       left = await gauge(first, 'fnd_async_waiting')
       return left < before
     }, `fewer than ${before} calls are left`)
