@@ -66,6 +66,29 @@ describe('on loopback', () => {
     expect(observer.of(call.id)).toHaveLength(1)
   })
 
+  test('a new leader holds a key until the attempt of a cancelled call has ended', async () => {
+    const node = cluster.node(0)
+    const capped = await observer.deploy(node, 'capped', { 'max-instances': 1 })
+    const key = { 'fnd-key': 'k' }
+    const start = async (headers = {}) => {
+      const call = await enqueue(capped.url, { hold: true }, headers)
+      await observer.waitForEvents(1, call.id)
+      return { ...call, node: (await stateOf(node, call)).running?.node }
+    }
+    const first = await start(key)
+    // A neighbour keeps the instance, and so the cancelled attempt, alive.
+    const others = [await start()]
+    while (others.at(-1)?.node !== first.node) others.push(await start())
+    const next = await enqueue(capped.url, 'next', key)
+    await fetch(first.location, { method: 'DELETE' })
+    await transfer()
+    await waitForResult(node, await enqueue(urlAt(0)))
+    expect((await stateOf(node, next, 0.3)).state).toBe('waiting')
+    for (const { id } of others) observer.release(id)
+    for (const call of [...others, next])
+      expect(await waitForResult(node, call)).toMatchObject({ state: 'done', attempts: [{}] })
+  })
+
   test('calls go to other nodes when the function is at capacity on one', async () => {
     const one = await observer.deploy(cluster.node(0), 'one', {
       concurrency: 1,
