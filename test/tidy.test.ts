@@ -48,7 +48,7 @@ const coreFiles = [
   /^src\/cluster\/files\/(census|warnings)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
   /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
-  /^src\/queue\/(dispatch|growth)\.ts$/,
+  /^src\/queue\/(dispatch|growth|start-rate)\.ts$/,
 ]
 /** Pure helper files that a core may import. They obey the same rules. */
 const coreHelpers = [

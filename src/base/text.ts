@@ -16,3 +16,8 @@ export function decodeText(bytes: Uint8Array): string {
   if (!text.includes('\0')) return text
   throw new Error('it contains NUL characters, like UTF-16 without a BOM; save it as UTF-8')
 }
+
+/** Returns `1 call` or `2 calls`. */
+export function countOf(count: number, word: string): string {
+  return `${count} ${word}${count === 1 ? '' : 's'}`
+}

@@ -9,7 +9,7 @@ import { connectionOptionsIn, isHopByHop, untypedHeader } from '../http/headers.
 import type { HttpRequest } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import { decodeSegment } from '../model/patterns.ts'
-import { asyncSetting } from '../model/retry-policy.ts'
+import { asyncSetting, policyOf } from '../model/retry-policy.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
 import { type CallPlan, type CallRoute, handleCall, handleRoutedCall } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
@@ -105,6 +105,7 @@ export function planTriggerCall(
   // A browser needs the function's own response to its preflight.
   head.isDetached ||=
     route.fn.annotations[asyncSetting] === 'true' &&
+    policyOf(route.fn.annotations).asyncMethods?.includes(method) !== false &&
     !(method === 'OPTIONS' && headers.has('access-control-request-method'))
   let { url } = request
   if (head.forwarded === undefined && callers.isPlain) {

@@ -10,6 +10,8 @@ export interface Times {
 const missedMsMax = 3_600_000
 
 const weekdays = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT']
+/** The last minute, hour, day, month and weekday. */
+const lastValues = [59, 23, 31, 12, 7]
 
 export function fieldsOf(cron: string): string[] {
   return cron.trim().split(/\s+/)
@@ -17,7 +19,20 @@ export function fieldsOf(cron: string): string[] {
 
 /** The expression in fnd's own dialect. */
 export function standardCron({ cron, platform }: Omit<Times, 'zone'>): string {
-  return platform === 'cloudflare' ? fromQuartz(fieldsOf(cron)).join(' ') : cron
+  const fields = fieldsOf(cron)
+  if (platform === 'cloudflare') return fromQuartz(fields).join(' ')
+  if (!hasOpenStep(cron)) return cron
+  const lasts = fields.length > 5 ? [59, ...lastValues, 9999] : lastValues
+  return fields.map((field, at) => withRanges(field, lasts[at])).join(' ')
+}
+
+/** Whether a step starts at a single value, as in `5/15`. Older releases cannot read that. */
+export function hasOpenStep(cron: string): boolean {
+  return /(?:^|[\s,])\w+\//.test(cron)
+}
+
+function withRanges(field: string, last: number | undefined): string {
+  return field.replace(/(?<=^|,)(\w+)\//g, `$1-${last}/`)
 }
 
 /**
@@ -25,12 +40,8 @@ export function standardCron({ cron, platform }: Omit<Times, 'zone'>): string {
  * and a step may start at a single value.
  */
 function fromQuartz(fields: readonly string[]): string[] {
-  const lastValues = [59, 23, 31, 12, 7]
   return fields.map((field, at) => {
-    const items = field
-      .replace('?', '*')
-      .split(',')
-      .map(item => item.replace(/^(\w+)\//, `$1-${lastValues[at]}/`))
+    const items = withRanges(field.replace('?', '*'), lastValues[at]).split(',')
     return (at === 4 ? items.map(weekdaysFromQuartz) : items).join()
   })
 }

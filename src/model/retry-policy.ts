@@ -16,6 +16,7 @@ export type Policy = Omit<SettingsWithDefaults<typeof queue>, 'isAsync'> & {
 }
 
 export const asyncSetting = annotationKeyOf(queue.isAsync)
+export const pausedSetting = annotationKeyOf(queue.isPaused)
 
 const dayMs = 86_400_000
 const defaults = defaultsOf(queue)
@@ -33,8 +34,11 @@ export function policyOf(annotations: Annotations): Policy {
 
 const defaultPolicy = policyOf({})
 
-/** Calls of a deleted function fail immediately, and are kept so that callers can see that. */
-export const orphanPolicy: Policy = { ...defaultPolicy, attempts: 1, keepFailedMs: 3_600_000 }
+/** Calls of a deleted function fail at once. `annotations` has the retention that it had. */
+export function orphanPolicy(annotations: Annotations): Policy {
+  const { keepFailedMs, keepResultsMs } = policyOf(annotations)
+  return { ...defaultPolicy, attempts: 1, keepFailedMs, keepResultsMs }
+}
 
 /** Deliveries to URLs are retried for about an hour. */
 export const deliveryPolicy: Policy = {

@@ -1,6 +1,6 @@
 /** Reads and validates a function's `fnd.io/schedule.<name>` annotations. */
 import { parseExact, stringifyExact } from '../base/json-text.ts'
-import { timesError } from './cron.ts'
+import { hasOpenStep, timesError } from './cron.ts'
 import type { Annotations } from './objects.ts'
 
 export const schedulePrefix = 'fnd.io/schedule.'
@@ -65,8 +65,8 @@ export function replacingSchedule(text: string, oldText = '{}'): string {
 
 /** Whether the annotation has more than nodes of command version 5 understand or accept. */
 export function isExtendedSchedule(text: string): boolean {
-  const { cron: _cron, zone: _zone, body: _body, ...rest } = Object(JSON.parse(text))
-  return Object.keys(rest).length > 0 || Buffer.byteLength(text) > 512
+  const { cron, zone: _zone, body: _body, ...rest } = Object(JSON.parse(text))
+  return Object.keys(rest).length > 0 || Buffer.byteLength(text) > 512 || hasOpenStep(String(cron))
 }
 
 type FieldCheck = (value: unknown) => string | undefined

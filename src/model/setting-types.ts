@@ -141,6 +141,31 @@ export const destination = string(
   text => isHttpUrl(text) || /^([\w-]+\/)?[\w.~$&+:=@-]+$/.test(text),
 )
 
+const periodsMs: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000 }
+
+function intervalMsOf(text: string): number | undefined {
+  const [, count, unit = ''] = /^([1-9]\d{0,5})\/([smh])$/.exec(text) ?? []
+  return count === undefined ? undefined : (periodsMs[unit] as number) / Number(count)
+}
+
+/** Stored as it is written, `10/s`, and read as the milliseconds between two events. */
+export const rate: SettingType<string, number> = {
+  ...string(
+    'rate',
+    'a count from 1 to 999999 per second, minute or hour, as in 10/s, 600/m or 50/h',
+    text => intervalMsOf(text) !== undefined,
+  ),
+  read: intervalMsOf,
+}
+
+/** Stored as it is written: `POST,PUT`. */
+export const methodNames: SettingType<string, readonly string[]> = {
+  ...string('methods', 'HTTP methods in upper case, as in POST,PUT', text =>
+    /^[A-Z]{1,20}(, ?[A-Z]{1,20})*$/.test(text),
+  ),
+  read: stored => stored.split(/, ?/),
+}
+
 export type RouteHeaders = Readonly<Record<string, readonly string[]>>
 
 export const headerMap: SettingType<RouteHeaders> = {

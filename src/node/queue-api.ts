@@ -1,6 +1,7 @@
 /** Wires the HTTP routes of the durable queue. */
 import type { Authorizer } from '../api/auth.ts'
 import { Acceptor } from '../api/queue/accept.ts'
+import { backlogsApi } from '../api/queue/backlogs.ts'
 import { resumeApi } from '../api/queue/resume.ts'
 import { batchApi, callApi, callsAdminApi } from '../api/queue/routes.ts'
 import { schedulesApi } from '../api/queue/schedules.ts'
@@ -24,7 +25,7 @@ export interface QueueApiDeps {
 
 export function queueApi(deps: QueueApiDeps) {
   const { config, authorizer, cluster, queue, queries, catchUp, callers } = deps
-  const { intake, contents, calls, starts, nodeName } = queue
+  const { intake, contents, calls, bulk, functions, starts, nodeName } = queue
   const { routes } = cluster.store
   const acceptor = new Acceptor({
     intake,
@@ -37,6 +38,8 @@ export function queueApi(deps: QueueApiDeps) {
   })
   const apiDeps = {
     calls,
+    bulk,
+    functions,
     starts,
     nodeName,
     acceptor,
@@ -51,6 +54,7 @@ export function queueApi(deps: QueueApiDeps) {
       callApi(apiDeps),
       batchApi(apiDeps, catchUp),
       callsAdminApi(apiDeps),
+      backlogsApi(apiDeps),
       schedulesApi(apiDeps, cluster.state),
       resumeApi(apiDeps, cluster.state),
       callRecordsApi(apiDeps, queries.logs),

@@ -9,11 +9,11 @@ import { DiskSpace } from '../health/disk.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { QueueMetrics } from '../metrics/queue-metrics.ts'
-import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/retry-policy.ts'
+import { BulkChanges } from '../queue/bulk-changes.ts'
 import { QueuedCalls } from '../queue/calls.ts'
 import { Contents } from '../queue/contents.ts'
 import type { Placement } from '../queue/dispatch.ts'
-import { isDelivery } from '../queue/envelope.ts'
+import { QueueFunctions } from '../queue/functions.ts'
 import { Intake } from '../queue/intake.ts'
 import { Leadership } from '../queue/leadership.ts'
 import type { LeaderPort, WorkerPort } from '../queue/ports.ts'
@@ -45,6 +45,8 @@ export interface QueueNode extends AsyncDisposable {
   readonly intake: Intake
   readonly leader: LeaderPort
   readonly calls: QueuedCalls
+  readonly bulk: BulkChanges
+  readonly functions: QueueFunctions
   readonly starts: ScheduledStarts
   readonly contents: Contents
   readonly nodeName: (id: number) => string
@@ -79,7 +81,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const linearize = () => readBarrier.linearize()
   const pressure = () => callers.value
   const routeOf = (id: string) => store.versions.chooseById(id)
-  const lanePolicy = (lane: string) => policyOfLane(store, lane)
+  const functions = new QueueFunctions(store)
+  const policyOf = (lane: string) => functions.policyOf(lane)
   const workerOn = (node: number): WorkerPort =>
     node === nodeId ? worker : remoteWorker(peers, node)
 
@@ -90,7 +93,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       nodes,
       nodeName,
       worker: workerOn,
-      placement: makePlacement(store, balancer),
+      placement: makePlacement(store, functions, balancer),
       propose: cluster.files.proposeQueued,
       limits: config.queue,
       isPaused: trackPause(store),
@@ -115,8 +118,9 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       newId,
       routeOf,
       variableOf: (route, name) => variableOf(store.state, cluster.secrets, route, name),
-      policyOf: lanePolicy,
-      resolve: (fnId, name) => resolveDestination(store, fnId, name),
+      policyOf,
+      mayStart: lane => functions.mayStart(lane, performance.now()),
+      resolve: (fnId, name) => functions.resolve(fnId, name),
       pressure,
       isStopping,
       log,
@@ -128,6 +132,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     contents,
     newId,
     gate: cluster.gate,
+    hasIdempotencyKey: key => queue.hasIdempotencyKey(key),
     preview: call => queue.preview(call, config.queue),
     metrics: queueMetrics,
   })
@@ -137,7 +142,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     leader,
     linearize,
     worker: workerOn,
-    policyOf: lanePolicy,
+    policyOf,
+    gate: cluster.gate,
     reachable: () => [
       nodeId,
       ...peers.states().flatMap(({ id, isConnected }) => (isConnected ? [id] : [])),
@@ -147,9 +153,12 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const starts = new ScheduledStarts({ queue, intake, calls, linearize, fnOf, log })
   const scheduler = followSchedules(store, starts, log)
   routes.onChange(({ fnId, after }) => {
-    if (after === undefined) queueMetrics.forget(fnId)
+    leadership.wake(fnId)
+    if (after !== undefined) return
+    queueMetrics.forget(fnId)
+    functions.forget(fnId)
   })
-  const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, log }))
+  const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, routes, log }))
   for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
   const timer = setInterval(() => {
     callers.tick()
@@ -164,6 +173,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     nodeName,
     leader,
     calls,
+    bulk: new BulkChanges({ queue, calls, functions, linearize }),
+    functions,
     starts,
     warnings: () => [...upkeep.warnings(), ...(store.state.isQueuePaused() ? [paused] : [])],
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
@@ -215,16 +226,10 @@ function routeToLeader({ store, peers, members }: ClusterNode, own: LeaderPort):
   }
 }
 
-function policyOfLane({ routes }: Store, lane: string): Policy {
-  if (isDelivery(lane)) return deliveryPolicy
-  const route = routes.fnById(lane)
-  return route === undefined ? orphanPolicy : policyOf(route.fn.annotations)
-}
-
 /** Deliveries and calls of deleted functions need no instance: the leader runs them itself. */
-function makePlacement(store: Store, balancer: Balancer): Placement {
+function makePlacement(store: Store, functions: QueueFunctions, balancer: Balancer): Placement {
   return {
-    runningMax: lane => policyOfLane(store, lane).runningMax,
+    limitsOf: lane => functions.limitsOf(lane),
     place(lane, avoid) {
       const route = store.routes.fnById(lane)
       if (route !== undefined) return balancer.placeQueued(route, avoid)
@@ -233,15 +238,4 @@ function makePlacement(store: Store, balancer: Balancer): Placement {
     leased: ({ node, fnId }) => balancer.countQueued(node, fnId, 1),
     released: ({ node, fnId }) => balancer.countQueued(node, fnId, -1),
   }
-}
-
-/** Returns the id of the function that `fnId` refers to as `name` or `app/name`. */
-function resolveDestination(
-  { routes, state }: Store,
-  fnId: string,
-  path: string,
-): string | undefined {
-  const [name = '', appName] = path.split('/').reverse()
-  const app = appName === undefined ? routes.fnById(fnId)?.app : routes.appByName(appName)
-  return app && state.fns({ appId: app.id, name }, { after: '', limit: 1 })[0]?.id
 }

@@ -29,6 +29,8 @@ export interface AttemptDeps {
   readonly onFinished: (attempt: Attempt, result: AttemptResult | undefined) => void
   /** Whether this node is up to date enough to know if the call has finished elsewhere. */
   readonly isCurrent: () => boolean
+  /** Asked when it gets a slot, which may be long after it was granted. */
+  readonly mayStart: (attempt: Attempt) => boolean
   readonly onBlocked: (attempt: Attempt, reason: FndError) => void
   readonly onStarted: (attempt: Attempt) => void
 }
@@ -130,6 +132,7 @@ export class Attempt implements CallRequest {
   tryStart(call?: ActiveCall): boolean {
     this.waiting = undefined
     if (this.isAborted || !this.#deps.isCurrent()) return false
+    if (this.startedMs === 0 && !this.#deps.mayStart(this)) return false
     this.#call = call
     this.startedMs = Date.now()
     this.#deps.onStarted(this)

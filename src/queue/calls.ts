@@ -5,9 +5,11 @@
 import { FndError } from '../base/errors.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
-import { callsMax } from '../store/queue/entry.ts'
+import { callsMax, moveVersion } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { type CallRow, isFinished } from '../store/queue/rows.ts'
+import type { Feature } from '../store/state/features.ts'
+import { type CallFilter, indexFor, needsNodes, rowTestOf, type ShownState } from './call-filter.ts'
 import type { Contents } from './contents.ts'
 import { decodeHead, deliveryLane, fnIdOf, headerPairs, isDelivery } from './envelope.ts'
 import { queueRefusal } from './intake.ts'
@@ -24,24 +26,20 @@ export interface QueuedCallsDeps {
   readonly reachable: () => readonly number[]
   readonly worker: (node: number) => WorkerPort
   readonly policyOf: (fnId: string) => Policy
+  readonly gate: { require(features: readonly Feature[]): Promise<void> }
 }
 
 export interface CallView {
   readonly id: string
   readonly fnId: string
-  readonly state: 'waiting' | 'delayed' | 'running' | 'done' | 'failed' | 'cancelled'
+  readonly state: ShownState
   readonly row: CallRow
   readonly running: { readonly node: number; readonly sinceMs: number } | undefined
   /** Where a delivery goes. */
   readonly url: string | undefined
 }
 
-export interface CallFilter {
-  /** Undefined: all functions. */
-  readonly fnIds: readonly string[] | undefined
-  readonly which: 'all' | 'failed'
-  readonly accepts?: (row: CallRow) => boolean
-}
+export type ChangeType = 'cancel' | 'redrive' | 'drop'
 
 export interface StoredMessage {
   readonly headers: [string, string][]
@@ -52,6 +50,7 @@ export interface StoredMessage {
 const waitersMax = 10_000
 /** Limit of the rows scanned for one page. A filtered page may be short and still have a cursor. */
 const scannedMax = 5000
+const movedCalls: Feature = { name: 'redriving calls to another function', since: moveVersion }
 
 export class QueuedCalls {
   readonly #deps: QueuedCallsDeps
@@ -80,23 +79,28 @@ export class QueuedCalls {
     after = '',
   ): Promise<{ views: CallView[]; next: string | undefined }> {
     const { queue, linearize } = this.#deps
-    const { which, accepts } = filter
     await linearize()
-    const lanes = this.#lanesOf(filter)
+    const lanes = this.lanesOf(filter)
+    const accepts = rowTestOf(filter, this.nowMs)
     const wanted = accepts === undefined ? max : scannedMax
     const count = Math.min(wanted, Math.ceil(scannedMax / lanes.length))
-    const pages = lanes.map(lane => queue.list(lane, which, count, after))
+    const pages = lanes.map(lane => queue.list(lane, indexFor(filter), count, after))
     // After a full page, that lane may have more calls that were not read.
     let [next] = pages.flatMap(page => page[count - 1]?.position ?? []).sort()
-    const found: { id: string; row: CallRow }[] = []
+    // Few of the calls that might be running are, so more of them are looked at.
+    const foundMax = needsNodes(filter) ? callsMax : max
+    const found = new Map<string, string>()
     for (const { id, position } of pages
       .flat()
       .sort((a, b) => (a.position < b.position ? -1 : 1))) {
       if (next !== undefined && position > next) break
-      const row = this.#requireRow(id)
-      if (accepts?.(row) !== false && found.push({ id, row }) === max) next = position
+      if (accepts?.(this.#requireRow(id)) === false) continue
+      if (found.set(id, position).size === foundMax) next = position
     }
-    return { views: await this.#views(found), next }
+    const all = await this.viewsOf([...found.keys()])
+    const views = all.filter(({ state }) => filter.states?.includes(state) !== false)
+    if (views.length > max) next = found.get((views[max - 1] as CallView).id)
+    return { views: views.slice(0, max), next }
   }
 
   request({ id }: CallView): Promise<StoredMessage> {
@@ -111,11 +115,9 @@ export class QueuedCalls {
     return this.#open(isFinished(row) ? this.#deps.queue.response(id) : undefined, absent)
   }
 
-  async change(type: 'cancel' | 'redrive' | 'drop', { id, row }: CallView): Promise<CallView> {
-    const { leader, policyOf } = this.#deps
-    const keepMs = policyOf(row.fnId).keepResultsMs
-    const { result } = await leader.commit({ type, ...unstamped, keepMs, ids: [id] })
-    const [outcome = 'unknown'] = result as ChangeResults
+  /** A redrive with `toFnId` moves the call to that function. */
+  async change(type: ChangeType, { id, row }: CallView, toFnId?: string): Promise<CallView> {
+    const [outcome = 'unknown'] = await this.commit(type, row.fnId, [id], toFnId)
     if (outcome !== 'ok') throw errorOf(outcome)
     await this.#deps.linearize()
     // A call that is kept for no time may be gone already.
@@ -124,61 +126,59 @@ export class QueuedCalls {
     return view as CallView
   }
 
-  /** Changes all calls that have failed by now, and returns how many. */
-  async changeFailed(type: 'redrive' | 'drop', fnIds: CallFilter['fnIds']): Promise<number> {
-    const { queue, leader, linearize } = this.#deps
-    await linearize()
-    let count = 0
-    for (const lane of this.#lanesOf({ fnIds, which: 'failed' })) {
-      const pages: string[][] = []
-      for (let after: string | undefined = ''; after !== undefined; await Bun.sleep(0)) {
-        const page = queue.list(lane, 'failed', callsMax, after)
-        if (page.length > 0) pages.push(page.map(({ id }) => id).reverse())
-        after = page[callsMax - 1]?.position
-      }
-      // The oldest first, so that calls with one key run in their order again.
-      for (const ids of pages.reverse()) {
-        const results = (await leader.commit({ type, ...unstamped, ids })).result as ChangeResults
-        count += results.filter(outcome => outcome === 'ok').length
-        if (results.includes('queue-full'))
-          throw queueRefusal('queue-full', `after ${count} calls, `)
-      }
-    }
-    return count
+  /** Changes up to `callsMax` calls of a lane in one log entry. */
+  async commit(
+    type: ChangeType,
+    lane: string,
+    ids: readonly string[],
+    toFnId = lane,
+  ): Promise<ChangeResults> {
+    const { leader, policyOf, gate } = this.#deps
+    if (ids.length === 0) return []
+    const isMove = type === 'redrive' && toFnId !== lane
+    if (isMove) await gate.require([movedCalls])
+    const { result } = await leader.commit(
+      isMove
+        ? { type: 'move', ...unstamped, fnId: toFnId, ids }
+        : { type, ...unstamped, keepMs: policyOf(lane).keepResultsMs, ids },
+    )
+    return result as ChangeResults
   }
 
   /** Cancels those of a function's calls, given oldest first, that are not running. */
   async cancelUnstarted(fnId: string, ids: readonly string[]): Promise<number> {
-    const { queue, leader, policyOf } = this.#deps
-    const keepMs = policyOf(fnId).keepResultsMs
     let count = 0
     // The newest first, so that cancelling one does not let the next one start.
     for (let end = ids.length; end > 0; end -= callsMax) {
-      const page = ids.slice(Math.max(0, end - callsMax), end).reverse()
-      const views = await this.#views(
-        page.flatMap(id => {
-          const row = queue.call(id)
-          return row === undefined ? [] : [{ id, row }]
-        }),
-      )
-      const idle = views.filter(({ row, running }) => !running && !isFinished(row))
-      if (idle.length === 0) continue
-      const command = {
-        type: 'cancel',
-        ...unstamped,
-        keepMs,
-        ids: idle.map(({ id }) => id),
-      } as const
-      const results = (await leader.commit(command)).result as ChangeResults
+      const views = await this.viewsOf(ids.slice(Math.max(0, end - callsMax), end).reverse())
+      const idle = views.flatMap(({ id, row, running }) => (running || isFinished(row) ? [] : id))
+      const results = await this.commit('cancel', fnId, idle)
       count += results.filter(outcome => outcome === 'ok').length
     }
     return count
   }
 
-  #lanesOf({ fnIds, which }: CallFilter): readonly string[] {
+  lanesOf(filter: CallFilter): readonly string[] {
+    const { fnIds } = filter
     if (fnIds !== undefined) return fnIds.flatMap(fnId => [fnId, deliveryLane(fnId)])
     const lanes = this.#deps.queue.functions()
-    return lanes.filter(({ failed }) => which === 'all' || failed > 0).map(({ fnId }) => fnId)
+    const wantsAll = indexFor(filter) === 'all'
+    return lanes.filter(({ failed }) => wantsAll || failed > 0).map(({ fnId }) => fnId)
+  }
+
+  /** Leaves out the calls that no longer exist. */
+  viewsOf(ids: readonly string[]): Promise<CallView[]> {
+    return this.#views(
+      ids.flatMap(id => {
+        const row = this.#deps.queue.call(id)
+        return row === undefined ? [] : [{ id, row }]
+      }),
+    )
+  }
+
+  /** The time by which calls are due. An earlier leader's clock may have been ahead. */
+  get nowMs(): number {
+    return Math.max(Date.now(), this.#deps.queue.totals.nowMs)
   }
 
   #requireRow(id: string): CallRow {
@@ -195,7 +195,7 @@ export class QueuedCalls {
   /** Only the node that runs a call knows that it has begun. */
   async #views(calls: readonly { id: string; row: CallRow }[]): Promise<CallView[]> {
     const { queue, reachable, worker } = this.#deps
-    const nowMs = Math.max(Date.now(), queue.totals.nowMs)
+    const { nowMs } = this
     const due = calls.filter(({ row }) => row.state === 'waiting' && row.dueMs <= nowMs)
     const runs = new Map<string, CallView['running']>()
     const queryNode = async (node: number) => {

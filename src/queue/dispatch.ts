@@ -7,6 +7,7 @@
  */
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { CallRow } from '../store/queue/rows.ts'
+import { StartRate } from './start-rate.ts'
 
 /** All that is sent to a node, which has the call itself in its own replica. */
 export interface Grant {
@@ -28,8 +29,17 @@ export interface Lease extends Grant, Owner {
   isAborted: boolean
 }
 
+export interface LaneLimits {
+  readonly runningMax: number
+  readonly startIntervalMs?: number | undefined
+  readonly isPaused?: boolean
+  /** Its calls can only fail, so they do not wait for their time. */
+  readonly isDeleted?: boolean
+}
+
 export interface Placement {
-  runningMax(fnId: string): number
+  /** After a change, the lane must be woken. */
+  limitsOf(fnId: string): LaneLimits
   /** Returns undefined if only the nodes in `avoid` could run it. */
   place(fnId: string, avoid: readonly number[]): number | undefined
   leased(lease: Lease): void
@@ -62,6 +72,7 @@ export class Dispatch {
   readonly #ready = new Set<string>()
   /** Lanes whose next call is delayed, and until when. */
   readonly #sleeping = new Map<string, number>()
+  readonly #rate = new StartRate()
   #count = 0
   #rewinds = 0
 
@@ -118,20 +129,27 @@ export class Dispatch {
   #grantFromLane(fnId: string, nowMs: number, until: number, granted: Lease[]): void {
     const queue = this.#queue
     const lane = this.#laneOf(fnId)
+    const { runningMax, startIntervalMs, isPaused, isDeleted } = this.#placement.limitsOf(fnId)
     const unfinished = queue.function(fnId).waiting + lane.aborted.size
-    const wanted = Math.min(this.#placement.runningMax(fnId), unfinished)
+    const wanted = isPaused ? 0 : Math.min(runningMax, unfinished)
+    if (startIntervalMs === undefined) this.#rate.forget(fnId)
     let isRewound = lane.cursor === ''
     while (lane.leases < wanted) {
       if (granted.length >= until) return this.wake(fnId)
-      const count = Math.min(wanted - lane.leases, until - granted.length)
-      const due = queue.due(fnId, nowMs, count + (isRewound ? lane.leases : 0), lane.cursor)
+      const allowed = this.#startsAllowed(fnId, startIntervalMs, nowMs)
+      if (allowed === 0) return
+      const end = Math.min(until, granted.length + allowed)
+      const count = Math.min(wanted - lane.leases, end - granted.length)
+      const max = count + (isRewound ? lane.leases : 0)
+      const due = queue.due(fnId, isDeleted ? never : nowMs, max, lane.cursor)
       for (const { id, position } of due) {
-        if (lane.leases >= wanted || granted.length >= until) break
+        if (lane.leases >= wanted || granted.length >= end) break
         const row = this.#grantable(id, lane)
         if (row !== undefined) {
           const node = this.#placement.place(fnId, lane.avoid)
           lane.isBlocked = node === undefined
           if (node === undefined) return
+          if (startIntervalMs !== undefined) this.#rate.tryStart(fnId, startIntervalMs, nowMs)
           const grant = { id, attempt: row.attempt, token: this.#nextToken() }
           granted.push(this.#lease(grant, row, node, nowMs))
         }
@@ -152,6 +170,15 @@ export class Dispatch {
     const row = this.#leases.has(id) ? undefined : this.#queue.call(id)
     if (!row?.orderKey || aborted.size === 0) return row
     return aborted.values().some(({ orderKey }) => orderKey === row.orderKey) ? undefined : row
+  }
+
+  /** How many starts the rate limit allows now. If none, the lane sleeps until the next. */
+  #startsAllowed(fnId: string, intervalMs: number | undefined, nowMs: number): number {
+    if (intervalMs === undefined) return never
+    const nextMs = this.#rate.nextMs(fnId, intervalMs, nowMs)
+    if (nextMs <= nowMs) return 1 + Math.floor((nowMs - nextMs) / intervalMs)
+    this.wake(fnId, nextMs)
+    return 0
   }
 
   /**
@@ -194,9 +221,12 @@ export class Dispatch {
     if (lease.isAborted) {
       lane.aborted.delete(lease)
       lane.cursor = ''
+      // It may have been redriven to another function meanwhile.
+      this.wake(this.#queue.call(lease.id)?.fnId ?? lease.fnId)
     } else if (how === 'returned') {
       lane.cursor = ''
       lane.avoid.push(lease.node)
+      this.#rate.refund(lease.fnId)
     }
     this.wake(lease.fnId)
   }

@@ -35,6 +35,11 @@ export function decodeHead(head: Uint8Array): Envelope {
   return end <= 0 ? { lines } : { ...JSON.parse(text.slice(0, end)), lines }
 }
 
+/** The id of the version that a call is for, unless the call was moved to another function. */
+export function versionOf({ routeId }: Envelope, fnId: string): string | undefined {
+  return routeId?.startsWith(fnId) ? routeId : undefined
+}
+
 export function headerPairs(head: Uint8Array): [string, string][] {
   const { lines } = decodeHead(head)
   return Array.from(lines.matchAll(/([^:]+): ([^\r]*)\r\n/gy), ([, name = '', value = '']) => [

@@ -48,6 +48,7 @@ export interface IntakeDeps {
   readonly contents: Contents
   readonly newId: () => string
   readonly preview: (call: NewCall) => EnqueueResult
+  readonly hasIdempotencyKey: (digest: string) => boolean
   readonly metrics: QueueMetrics
 }
 
@@ -135,7 +136,8 @@ export class Intake {
       fnId: fn.id,
       dueMs,
       orderKey: orderKey === undefined ? '' : digest(orderKey),
-      idempotency: key === undefined ? undefined : idempotencyOf(fn, key, lines, request),
+      idempotency:
+        key === undefined ? undefined : idempotencyOf(this.#keyDigest(fn, key), lines, request),
       request,
       waitingMax: policyOf(fn.annotations).waitingMax,
     })
@@ -145,6 +147,20 @@ export class Intake {
       if (!result.ok) throw this.#refusal(result.reason, '')
     }
     return callOf(await contents.store(head, body, check))
+  }
+
+  /**
+   * The header's standard quotes the key, and most clients do not. Older releases take the quotes
+   * for part of it, so they stay while such a node runs, and for a key that one has stored.
+   */
+  #keyDigest(fn: Fn, key: string): string {
+    const { gate, hasIdempotencyKey } = this.#deps
+    const literal = digest(`${fn.id} ${key}`)
+    if (key[0] !== '"' || !gate.isOpen || hasIdempotencyKey(literal)) return literal
+    // In a batch, the number of the line follows the header's key.
+    const quoted = /^"((?:[^"\\]|\\["\\])+)"(?=$| line \d+$)/
+    const bare = key.replace(quoted, (_, text: string) => text.replace(/\\(.)/g, '$1'))
+    return digest(`${fn.id} ${bare}`)
   }
 
   async #commitSingles(batch: readonly Pending[]): Promise<void> {
@@ -186,10 +202,10 @@ export class Intake {
 }
 
 /** Requests are equal if method, path and body are. The host varies with the receiving node. */
-function idempotencyOf(fn: Fn, key: string, lines: string, { body, file }: Content) {
+function idempotencyOf(key: string, lines: string, { body, file }: Content) {
   const target = /fn-http-method: (.*)\r\nfn-http-request-url: \w+:\/\/[^/]*(.*)/.exec(lines)
   const request = digest(`${target?.[1]} ${target?.[2]} ${file?.hash ?? digest(body)}`)
-  return { key: digest(`${fn.id} ${key}`), request }
+  return { key, request }
 }
 
 export function digest(value: string | Uint8Array): string {

@@ -79,6 +79,10 @@ export class QueueLeader implements Disposable {
     this.#grantSoon()
   }
 
+  wake(fnId: string): void {
+    this.#dispatch.wake(fnId)
+  }
+
   async report(node: number, reports: readonly AttemptReport[]): Promise<void> {
     const ended = new Map<Lease, AttemptEnd>()
     const nowMs = Date.now()

@@ -64,6 +64,11 @@ export class Leadership implements LeaderPort, Disposable {
     })
   }
 
+  /** Call it when a function has changed, because that may allow its calls to start. */
+  wake(fnId: string): void {
+    this.#leader?.wake(fnId)
+  }
+
   async commit(command: QueueCommand): Promise<Receipt> {
     const { member, propose, limits, nodeName, metrics } = this.#deps
     const { term } = member.status()

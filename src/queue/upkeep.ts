@@ -2,8 +2,10 @@
 
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
+import { countOf } from '../base/text.ts'
 import type { Warning } from '../cluster/members/control.ts'
 import type { Backlog } from '../metrics/queue-metrics.ts'
+import { pausedSetting, policyOf } from '../model/retry-policy.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { deliveryLane, fnIdOf } from './envelope.ts'
@@ -14,6 +16,7 @@ export interface UpkeepDeps {
   /** Resolves when local reads are linearizable. */
   readonly linearize: () => Promise<void>
   readonly routeOf: (fnId: string) => FnRoute | undefined
+  readonly routes: { all(): Iterable<FnRoute> }
   readonly log: Logger
 }
 
@@ -71,17 +74,35 @@ export class Upkeep implements Disposable {
       message: `A leader's clock was ahead, at ${new Date(queueMs).toISOString()}`,
       hint: 'run an NTP client on every node; until that time, delays of queued calls are shortened',
     }
-    return [...this.#growing(), ...(queueMs > Date.now() + sampleEveryMs ? [ahead] : [])]
+    const isAhead = queueMs > Date.now() + sampleEveryMs
+    return [...this.#paused(), ...this.#growing(), ...(isAhead ? [ahead] : [])]
+  }
+
+  #paused(): readonly Warning[] {
+    const { queue, routes } = this.#deps
+    const paused = [...routes.all()].filter(({ fn }) => fn.annotations[pausedSetting] === 'true')
+    return paused.map(({ app, fn }) => {
+      const name = `${app.name}/${fn.name}`
+      const count = queue.isReadable ? queue.function(fn.id).waiting : 0
+      return {
+        code: 'function-paused',
+        message: `The queue of ${name} is paused, with ${countOf(count, 'unfinished call')}`,
+        hint: `to resume it, run: fnd calls resume ${name}`,
+      }
+    })
   }
 
   #growing(): readonly Warning[] {
-    return this.#growth.growing().map(({ fnId, from, to }) => {
+    return this.#growth.growing().flatMap(({ fnId, from, to }) => {
       const route = this.#deps.routeOf(fnId)
+      const { isPaused, startIntervalMs } = policyOf(route?.fn.annotations ?? {})
+      if (isPaused) return []
+      const limit = startIntervalMs === undefined ? '--max-running, or add a node' : '--max-rate'
       const name = route === undefined ? fnId : `${route.app.name}/${route.fn.name}`
       return {
         code: 'queue-growing',
         message: `The queue of ${name} has grown for ten minutes, from ${from} to ${to} calls`,
-        hint: `see fnd calls ${name}; raise its --max-running, or add a node`,
+        hint: `see fnd calls ${name}; raise its ${limit}`,
       }
     })
   }

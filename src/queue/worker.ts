@@ -17,6 +17,7 @@ import { type AttemptResultDeps, recordOfAttempt } from './attempt-result.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import type { Contents } from './contents.ts'
 import type { Grant } from './dispatch.ts'
+import { versionOf } from './envelope.ts'
 import { type AttemptReport, type LeaderPort, lostAfterMs, type WorkerPort } from './ports.ts'
 
 export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
@@ -29,6 +30,7 @@ export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
   /** The value of a function's environment variable, from its config or secrets. */
   readonly variableOf: (route: FnRoute, name: string) => string | undefined
   readonly policyOf: (fnId: string) => Policy
+  readonly mayStart: (fnId: string) => boolean
   readonly pressure: () => number | undefined
   readonly log: Logger
   readonly isStopping: () => boolean
@@ -65,6 +67,7 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
       endOf: deps.endOf,
       onFinished: (attempt, result) => this.#onFinished(attempt, result),
       isCurrent: () => this.#confirmedAgoMs <= confirmedMsMax,
+      mayStart: ({ row }) => deps.mayStart(row.fnId),
       onBlocked: ({ row }, { message: reason }) => {
         if (performance.now() < this.#nextWarningMs) return
         this.#nextWarningMs = performance.now() + warnEveryMs
@@ -170,7 +173,8 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     }
     const attempt = new Attempt(this.#attemptDeps, grant, row, request, policyOf(row.fnId))
     this.#held.set(grant.id, { grant, attempt })
-    const { url, routeId, bearer } = attempt.envelope
+    const { url, bearer } = attempt.envelope
+    const routeId = versionOf(attempt.envelope, row.fnId)
     const route = routeOf(routeId ?? row.fnId)
     if (bearer !== undefined && route !== undefined) {
       const token = this.#deps.variableOf(route, bearer) ?? ''

@@ -1,12 +1,12 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { Dispatch, type Lease, type Placement } from '../../src/queue/dispatch.ts'
+import { Dispatch, type LaneLimits, type Lease, type Placement } from '../../src/queue/dispatch.ts'
 import { seeded } from '../seed.ts'
 import { anEnd, limits } from '../store/queue/calls.ts'
 import { memoryQueue } from './memory-queue.ts'
 
 const placement: Placement = {
-  runningMax: () => 3,
+  limitsOf: () => ({ runningMax: 3 }),
   place: (_fnId, avoid) => [1, 2].find(node => !avoid.includes(node)),
   leased() {},
   released() {},
@@ -63,6 +63,20 @@ test('the lease of a cancelled call keeps its key and its slot until it is repor
   expect(dispatch.grant(0, 9)).toMatchObject([{ id: 'c2', node: cancelled.node }])
 })
 
+test('a call that was moved while its cancelled attempt ran starts once that has ended', () => {
+  const queue = memoryQueue()
+  queue.keep(1)
+  const dispatch = new Dispatch(1, queue, placement)
+  const [lease] = dispatch.grant(0, 9) as [Lease]
+  queue.apply({ type: 'cancel', atMs: 0, keepMs: 1000, ids: [lease.id] })
+  dispatch.ended(lease.id)
+  queue.apply({ type: 'move', atMs: 0, limits, fnId: 'g', ids: [lease.id] })
+  dispatch.wake('g')
+  expect(dispatch.grant(0, 9)).toEqual([])
+  dispatch.release(lease, 'returned')
+  expect(dispatch.grant(0, 9)).toMatchObject([{ id: lease.id, fnId: 'g' }])
+})
+
 test('a new leader waits for the attempt of a call that was cancelled and deleted', () => {
   const queue = memoryQueue()
   queue.keep(2, { orderKey: 'k' })
@@ -76,6 +90,61 @@ test('a new leader waits for the attempt of a call that was cancelled and delete
   expect(dispatch.grant(0, 9)).toMatchObject([{ id: 'c3' }])
   dispatch.release(lease as Lease, 'returned')
   expect(dispatch.grant(0, 9)).toMatchObject([{ id: 'c2' }])
+})
+
+/** A dispatcher with limits that a test can change, and what it grants up to a time. */
+function limited(queue: ReturnType<typeof memoryQueue>, given: Partial<LaneLimits>) {
+  const limits = { runningMax: 10_000, ...given }
+  const dispatch = new Dispatch(1, queue, { ...placement, limitsOf: () => limits })
+  const grantAt = (nowMs: number) => {
+    const granted: Lease[] = []
+    dispatch.wakeDue(nowMs)
+    while (dispatch.isReady) granted.push(...dispatch.grant(nowMs, 7))
+    return granted
+  }
+  return { limits, dispatch, grantAt }
+}
+
+test('a paused function starts nothing until it is resumed', () => {
+  const queue = memoryQueue()
+  queue.keep(2)
+  const { limits, dispatch, grantAt } = limited(queue, { isPaused: true })
+  expect(grantAt(0)).toEqual([])
+  limits.isPaused = false
+  dispatch.wake('f')
+  expect(grantAt(0).map(({ id }) => id)).toEqual(['c1', 'c2'])
+})
+
+test('only the calls of a deleted function are given out before their time', () => {
+  const queue = memoryQueue()
+  queue.keep(2, { dueMs: 5000 })
+  expect(limited(queue, {}).grantAt(0)).toHaveLength(0)
+  expect(limited(queue, { isDeleted: true }).grantAt(0)).toHaveLength(2)
+})
+
+test.each([2, 70, 1000])('starts %i ms apart keep their rate with a coarse timer', intervalMs => {
+  const queue = memoryQueue()
+  queue.keep(1000)
+  queue.keep(1000)
+  const { grantAt } = limited(queue, { startIntervalMs: intervalMs })
+  let count = 0
+  for (let nowMs = 0; nowMs <= 3000; nowMs += 50) {
+    count += grantAt(nowMs).length
+    expect(count).toBe(1 + Math.floor(nowMs / intervalMs))
+  }
+  // A rest earns no burst.
+  expect(grantAt(60_000)).toHaveLength(1)
+})
+
+test('a rate limit does not count a returned call, and survives a clock that is set back', () => {
+  const queue = memoryQueue()
+  queue.keep(5)
+  const { dispatch, grantAt } = limited(queue, { startIntervalMs: 60_000 })
+  dispatch.release(grantAt(1e9)[0] as Lease, 'returned')
+  expect(grantAt(1e9 + 1).map(({ id }) => id)).toEqual(['c1'])
+  dispatch.rewind()
+  expect(grantAt(0)).toEqual([])
+  expect(grantAt(60_000).map(({ id }) => id)).toEqual(['c2'])
 })
 
 test('no call is leased early or twice, and no due call waits while a slot is free', () => {

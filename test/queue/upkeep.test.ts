@@ -4,8 +4,9 @@ import { memoryQueue } from './memory-queue.ts'
 
 test('a queue that grows for ten minutes is reported; bursts and delays are not', () => {
   const queue = memoryQueue()
-  const routeOf = (name: string) => ({ app: { name: 'shop' }, fn: { name } })
-  using upkeep = new Upkeep({ queue, routeOf } as unknown as UpkeepDeps)
+  const routeOf = (name: string) => ({ app: { name: 'shop' }, fn: { name, annotations: {} } })
+  const routes = { all: () => [] }
+  using upkeep = new Upkeep({ queue, routeOf, routes } as unknown as UpkeepDeps)
   for (let minute = 0; minute <= 10; minute++) {
     expect(upkeep.warnings()).toEqual([])
     queue.keep(2, { fnId: 'slow' })

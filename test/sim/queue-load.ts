@@ -24,7 +24,11 @@ const fnIds = ['f', 'g']
 const noBytes = new Uint8Array()
 const keepMs = 1e12
 const callersMax = 2
-const placement = { runningMax: () => 5, place: () => 1, leased() {}, released() {} }
+const limitsOf = (fnId: string) => ({
+  runningMax: 5,
+  startIntervalMs: fnId === 'g' ? 2 : undefined,
+})
+const placement = { limitsOf, place: () => 1, leased() {}, released() {} }
 
 export class QueueLoad {
   isOver = false
@@ -34,6 +38,8 @@ export class QueueLoad {
   readonly #accepted = new Set<string>()
   /** Ids of calls whose result was acknowledged. */
   readonly #ended = new Set<string>()
+  /** Ids of the calls that a move was proposed for, and which may therefore run again. */
+  readonly #moved = new Set<string>()
   /** Attempts whose result was accepted, by call and number. */
   readonly #attempts = new Set<string>()
   /** The call id that was returned for each idempotency key. */
@@ -181,9 +187,21 @@ export class QueueLoad {
         const name = `${id}/${attempt}`
         if (this.#attempts.has(name)) world.fail(`attempt ${attempt} of call ${id} ended twice`)
         this.#attempts.add(name)
-        if (outcome !== 'retry') this.#ended.add(id)
+        if (outcome === 'failed' && this.#prng.chance(0.3)) this.#move(id)
+        if (outcome !== 'retry' && !this.#moved.has(id)) this.#ended.add(id)
       }
       done()
+    })
+  }
+
+  #move(id: string): void {
+    const { world } = this.#cluster
+    const fnId = this.#prng.pick(fnIds) ?? 'f'
+    this.#moved.add(id)
+    this.#propose({ type: 'move', atMs: this.#nowMs(), limits, fnId, ids: [id] }, result => {
+      const [actual] = result as ChangeResults
+      world.count(`queue: move ${actual}`)
+      if (actual === 'unknown') world.fail(`call ${id} is missing`)
     })
   }
 

@@ -1,5 +1,6 @@
 /** Describes how a stored object differs from the desired one. Pure. */
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
+import { pausedSetting } from '../../model/retry-policy.ts'
 import { digestSetting, invokeKeySetting } from '../../model/settings.ts'
 
 type Stored = Partial<App & Fn & Trigger>
@@ -58,7 +59,10 @@ export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   }
 }
 
-/** Deploys write some annotations themselves, and removing an invoke key would open the app. */
+/** Removing an invoke key would open the app, and removing a pause would resume the queue. */
+const unprunable = [digestSetting, invokeKeySetting, pausedSetting]
+
+/** Deploys write some annotations themselves. */
 function isPrunable(key: string): boolean {
-  return key !== digestSetting && key !== invokeKeySetting && !key.startsWith('fnd-deploy/')
+  return !unprunable.includes(key) && !key.startsWith('fnd-deploy/')
 }

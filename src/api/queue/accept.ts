@@ -9,7 +9,8 @@ import type { HttpRequest } from '../../http/server/request.ts'
 import { type RawResponse, toWebResponse } from '../../http/server/response.ts'
 import { baseOf } from '../../http/url.ts'
 import type { Fn } from '../../model/objects.ts'
-import type { Contents } from '../../queue/contents.ts'
+import { policyOf } from '../../model/retry-policy.ts'
+import { type Contents, noBytes } from '../../queue/contents.ts'
 import type { Accepted, Intake } from '../../queue/intake.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { bodyChunks, readText } from '../body.ts'
@@ -60,7 +61,11 @@ export class Acceptor {
       body,
       options,
     })
-    return this.#acceptedResponse(request, accepted, head)
+    const { asyncStatus } = policyOf(route.fn.annotations)
+    // A caller that asks for queuing expects 202, whatever the senders of webhooks need.
+    const isOwnStatus =
+      asyncStatus !== 202 && request.headers.get('fn-invoke-type')?.toLowerCase() !== 'detached'
+    return this.#acceptedResponse(request, accepted, head, isOwnStatus ? asyncStatus : 202)
   }
 
   async enqueueBatch(request: HttpRequest, fn: Fn): Promise<Response> {
@@ -86,12 +91,16 @@ export class Acceptor {
     request: HttpRequest,
     { id, receipt }: Accepted,
     head: IncomingHead,
+    status = 202,
   ): RawResponse {
     const { index, term, ackedBy } = receipt
     const body = JSON.stringify({ call_id: id, index, term, acked_by: ackedBy })
     const location = this.#locationOf(this.#baseOf(request, head), id)
-    const lines = `Content-Type: ${jsonType}\r\nFn-Call-Id: ${id}\r\nLocation: ${location}\r\n`
-    return { status: 202, lines, body: Buffer.from(`${body}\n`), length: undefined }
+    const lines = `Fn-Call-Id: ${id}\r\nLocation: ${location}\r\n`
+    // Some senders show the body of a 200 to their user, or read it as instructions.
+    if (status !== 202) return { status, lines, body: noBytes, length: undefined }
+    const typed = `Content-Type: ${jsonType}\r\n${lines}`
+    return { status, lines: typed, body: Buffer.from(`${body}\n`), length: undefined }
   }
 
   /** Returns the id in `<id>.<MAC>`. Throws `FndError` if the MAC does not match. */

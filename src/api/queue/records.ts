@@ -49,7 +49,7 @@ export async function listRecords(
   const accepts = ({ keptMs }: CallRow) =>
     keptMs > (fromMs ?? 0) && keptMs < (toMs ?? Number.POSITIVE_INFINITY)
   const filter = (fromMs ?? toMs) === undefined ? {} : { accepts }
-  const { views, next } = await calls.list({ fnIds, which: 'all', ...filter }, limit, after)
+  const { views, next } = await calls.list({ fnIds, ...filter }, limit, after)
   return { views: views.filter(view => view.url === undefined), cursor: cursorOf(next) }
 }
 

@@ -13,6 +13,7 @@ import type { Authorizer } from '../auth.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { adminSecurity, responses } from '../openapi-parts.ts'
 import type { Acceptor } from './accept.ts'
+import { filterFrom, filterQuery, optional } from './filter.ts'
 import { invalidField } from './options.ts'
 import { callPageFrom, cursorOf } from './page.ts'
 import { callToWire, type NameLookups } from './wire.ts'
@@ -24,14 +25,13 @@ export interface CallsApiDeps extends NameLookups {
 }
 
 const waitMsMax = 300_000
-const optional = (description: string) => t.Optional(t.String({ description }))
 const params = t.Object({
   call_id: t.String({
     description: 'The id, or `<id>.<MAC>` from `Location`, which needs no token',
   }),
 })
 const query = t.Object({ wait: optional('Seconds to wait for the call to finish, up to 300') })
-const ofFunction = { fn_id: optional('Only calls of this function') }
+export const targetQuery = { to: optional('The id of the function to run instead') }
 
 export function callRouteOptions(summary: string, status: number, ...errors: number[]) {
   const documented = responses({ [status]: { description: summary } }, 404, ...errors, 503)
@@ -96,9 +96,19 @@ export function callApi(deps: CallsApiDeps) {
     )
     .post(
       '/:call_id/redrive',
-      async ({ request, params }) =>
-        show(await calls.change('redrive', await find(request, params.call_id)), 202),
-      { params, ...callRouteOptions('Run a finished call again', 202, 409, 429) },
+      async ({ request, params, query }) => {
+        const view = await find(request, params.call_id)
+        // A call's URL gives no access to other functions.
+        if (query.to !== undefined) authorizer.authorize(request)
+        const toFnId = redriveTarget(deps, view, query.to)
+        if (toFnId !== view.row.fnId) authorizer.authorize(request)
+        return show(await calls.change('redrive', view, toFnId), 202)
+      },
+      {
+        params,
+        query: t.Object(targetQuery, { additionalProperties: true }),
+        ...callRouteOptions('Run a finished call again', 202, 409, 429),
+      },
     )
 }
 
@@ -129,11 +139,8 @@ export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
 
 export function callsAdminApi(deps: CallsApiDeps) {
   const { calls } = deps
-  const changeFailed = async (type: 'redrive' | 'drop', fnId?: string) =>
-    jsonResponse({ count: await calls.changeFailed(type, fnIdsFrom(fnId)) })
   const listQuery = t.Object({
-    ...ofFunction,
-    state: optional('`failed` for failed calls only'),
+    ...filterQuery,
     cursor: optional('`next_cursor` of the previous page'),
     per_page: optional('1 to 100'),
   })
@@ -142,15 +149,8 @@ export function callsAdminApi(deps: CallsApiDeps) {
     .get(
       '/calls',
       async ({ query }) => {
-        const { state: which = 'all' } = query
-        if (which !== 'all' && which !== 'failed')
-          throw invalidField('state', 'must be failed or all')
         const { after, limit } = callPageFrom(query)
-        const { views, next } = await calls.list(
-          { fnIds: fnIdsFrom(query.fn_id), which },
-          limit,
-          after,
-        )
+        const { views, next } = await calls.list(filterFrom(query), limit, after)
         return jsonResponse({
           next_cursor: cursorOf(next),
           items: views.map(view => callToWire(deps, view)),
@@ -171,21 +171,20 @@ export function callsAdminApi(deps: CallsApiDeps) {
       },
       { params, ...callRouteOptions('Delete a finished call', 204, 409) },
     )
-    .post('/failed-calls/redrive', ({ query }) => changeFailed('redrive', query.fn_id), {
-      query: t.Object(ofFunction),
-      ...callRouteOptions('Run all failed calls again', 200, 429),
-    })
-    .post('/failed-calls/drop', ({ query }) => changeFailed('drop', query.fn_id), {
-      query: t.Object(ofFunction),
-      ...callRouteOptions('Delete all failed calls', 200),
-    })
 }
 
-/** The function may have been deleted, and still have failed calls. */
-function fnIdsFrom(fnId: string | undefined): string[] | undefined {
-  if (fnId === undefined) return undefined
-  if (/^\w{26}$/.test(fnId)) return [fnId]
-  throw invalidField('fn_id', 'must be the id of a function')
+/** Returns the function in which a call is to run again. */
+function redriveTarget(deps: CallsApiDeps, view: CallView, to: string | undefined): string {
+  if (to !== undefined) {
+    if (view.url !== undefined) throw invalidField('to', 'does not apply to a delivery to a URL')
+    return mustRoute(deps, to).fn.id
+  }
+  const fnId = deps.functions.successorOf(view.row.fnId)
+  if (fnId !== undefined) return fnId
+  const name = deps.functions.nameOf(view.fnId) ?? view.fnId
+  throw new FndError('fn-not-found', {
+    message: `The function ${name} was deleted. Deploy it again, or redrive to another function.`,
+  })
 }
 
 function waitMsFrom(text = '0'): number {

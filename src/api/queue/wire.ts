@@ -1,23 +1,24 @@
 /** Queued calls as JSON. */
 import type { CallView } from '../../queue/calls.ts'
+import type { QueueFunctions } from '../../queue/functions.ts'
 import type { Routes } from '../../store/state/state.ts'
 import { timeText } from '../objects/json.ts'
 
 export interface NameLookups {
   readonly routes: Pick<Routes, 'fnById'>
+  readonly functions: QueueFunctions
   readonly nodeName: (id: number) => string
 }
 
 export type WireCall = ReturnType<typeof callToWire>
 
-export function callToWire({ routes, nodeName }: NameLookups, view: CallView) {
+export function callToWire({ functions, nodeName }: NameLookups, view: CallView) {
   const { id, fnId, state, row, running, url } = view
-  const route = routes.fnById(fnId)
   const hasEnded = row.endedMs > 0
   return {
     call_id: id,
     fn_id: fnId,
-    function: route && `${route.app.name}/${route.fn.name}`,
+    function: functions.nameOf(fnId),
     delivery_to: url,
     state,
     created_at: timeText(row.keptMs),

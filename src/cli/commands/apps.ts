@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { listApps, listFns, requireApp, type WireApp } from '../objects.ts'
 import { addExamples, keyJson, keyValue } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
@@ -114,8 +115,13 @@ function addRemove(apps: Command, host: Host): void {
             })
           }
         }
+        const queues = (await listBacklogs(session.client)).filter(
+          one => !one.deleted && one.function?.startsWith(`${app.name}/`),
+        )
         await session.client.json('DELETE', `/v2/apps/${app.id}`)
-        await session.print({ deleted: app.id }, () => `deleted app ${name}`)
+        await session.print({ deleted: app.id, ...(queues.length > 0 && { queues }) }, () =>
+          [`deleted app ${name}`, ...queues.flatMap(describeRemoval)].join('\n'),
+        )
       }),
     )
   addExamples(command, [['fnd apps rm shop --recursive', 'delete the app and everything in it']])

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { dataWarning } from '../../model/service-manifest.ts'
+import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import {
@@ -149,8 +150,11 @@ function addRemove(fns: Command, host: Host): void {
     .action(
       withSession(host, async (session, path: string) => {
         const { fn } = await requireFn(session.client, path)
+        const queues = (await listBacklogs(session.client)).filter(one => one.fn_id === fn.id)
         await session.client.json('DELETE', `/v2/fns/${fn.id}`)
-        await session.print({ deleted: fn.id }, () => `deleted function ${path}`)
+        await session.print({ deleted: fn.id, ...(queues.length > 0 && { queues }) }, () =>
+          [`deleted function ${path}`, ...queues.flatMap(describeRemoval)].join('\n'),
+        )
       }),
     )
   addExamples(command, [['fnd fns rm shop/pay', 'delete the function pay of the app shop']])

@@ -3,6 +3,7 @@ import type { WireSchedule } from '../../api/queue/schedules.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { parseExact } from '../../base/json-text.ts'
 import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
+import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
@@ -16,7 +17,6 @@ import {
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { headerLine, printAccepted } from './call.ts'
-import { fnQuery } from './calls.ts'
 
 interface AddOptions extends Pick<ScheduleFields, 'method' | 'path' | 'overlap'> {
   readonly zone: string
@@ -251,4 +251,9 @@ async function run(session: Session, path: string, given: string | undefined): P
   const response = await session.client.send(`${urlOf(schedule)}/run`, { method: 'POST' })
   if (!response.ok) throw await session.client.failure(response)
   await printAccepted(session, response)
+}
+
+async function fnQuery({ client }: Session, path: string | undefined): Promise<string> {
+  if (path === undefined) return ''
+  return `fn_id=${idPattern.test(path) ? path : (await requireFn(client, path)).fn.id}`
 }

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/text.ts'
 import type { WireVirtualIp } from '../../node/cluster/virtual-ip.ts'
 import type { FndClient } from '../client.ts'
 import { mebibytes } from '../commands/redis.ts'
@@ -121,10 +122,6 @@ function virtualIpText({ addresses, holder_id: id, holder_name: name }: WireVirt
 function redisText({ apps, bytes, connections, addresses }: WireRedisStatus): string {
   const here = `${countOf(connections, 'connection')} at ${addresses.join(' and ') || 'no port'}`
   return `${countOf(apps, 'app')} with ${mebibytes(bytes)}, ${here}`
-}
-
-function countOf(count: number, word: string): string {
-  return `${count} ${word}${count === 1 ? '' : 's'}`
 }
 
 function statusText(status: WireStatus, scale: WireScale | undefined, url: string): string {

@@ -1,7 +1,9 @@
 /** `fnd deploy` and `fnd diff` of projects. */
 import { resolve } from 'node:path'
 import type { ProjectChange } from '../../api/projects/schema.ts'
+import type { WireBacklog } from '../../api/queue/backlogs.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { processNotes } from '../commands/processes.ts'
 import { pathWarning } from '../deploy/address-check.ts'
 import { hostNotes } from '../deploy/hosts.ts'
@@ -47,24 +49,40 @@ export async function deployProjects(
   for (const project of projects)
     requests.push(await prepareRequest(session, project, options, inputs))
   const all: Result = { changes: [], functions: [] }
+  const queues: WireBacklog[] = []
   for (const [at, request] of requests.entries()) {
+    const backlogs = options.prune || options.isDry ? await listBacklogs(session.client) : []
     const deploy = () => send(session, request)
     const { body, candidates } = request
     const needsRelease = !options.isDry && candidates.values().some(one => hasRelease(one.content))
     const path = '/fnd/v1/projects'
     const result = await (needsRelease ? afterRelease(session, { path, body }, deploy) : deploy())
+    const removed = backlogs.filter(one => isRemoved(one, result))
+    queues.push(...removed)
     if (!session.isJson) {
       const text = describe(projects[at] as Project, result, options)
-      await session.terminal.line([text, ...(await describeSchedules(request))].join('\n'))
+      const notes = [...removed.flatMap(describeRemoval), ...(await describeSchedules(request))]
+      await session.terminal.line([text, ...notes].join('\n'))
     }
     all.changes.push(...result.changes)
     all.functions.push(...result.functions)
   }
   // With a single function, the document also has the fields that the deploy of a file prints.
-  const document = { ...(all.functions.length === 1 && all.functions[0]), ...all }
+  const document = {
+    ...(all.functions.length === 1 && all.functions[0]),
+    ...all,
+    ...(queues.length > 0 && { queues }),
+  }
   if (session.isJson)
     await session.terminal.line(JSON.stringify(document, null, options.watch ? 0 : 2))
   return { inputs, hasChanges: all.changes.some(({ action }) => action !== 'keep') }
+}
+
+/** Also true for a function that only `--prune` would remove, which is kept without details. */
+function isRemoved(backlog: WireBacklog, { changes }: Result): boolean {
+  const isRemoval = ({ action, details }: ProjectChange) =>
+    action === 'delete' || (action === 'keep' && details.length === 0)
+  return !backlog.deleted && changes.some(one => one.name === backlog.function && isRemoval(one))
 }
 
 function checkUse(projects: readonly Project[], options: ProjectOptions): void {

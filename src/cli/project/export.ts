@@ -11,6 +11,7 @@ import {
   flagSettings,
   parseSetting,
 } from '../../model/function-settings.ts'
+import { pausedSetting } from '../../model/retry-policy.ts'
 import { isScheduleKey, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
 import { invokeKeySetting } from '../../model/settings.ts'
 import type { WireRedis } from '../commands/redis.ts'
@@ -149,7 +150,8 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
     if (isField) settings[fieldNameOf(setting)] = value
     else if (isScheduleKey(key))
       schedules[key.slice(schedulePrefix.length)] = scheduleFieldsOf(value as ScheduleFields)
-    else if (key !== invokeEndpoint && !key.startsWith('fnd-deploy/')) annotations[key] = value
+    else if (key !== invokeEndpoint && key !== pausedSetting && !key.startsWith('fnd-deploy/'))
+      annotations[key] = value
   }
   return {
     schema_version: 20180708,

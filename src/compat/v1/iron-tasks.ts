@@ -53,8 +53,10 @@ export function ironTasks({ store, readBarrier, leader }: IronTasksDeps): Tasks 
     return (result as ChangeResults)[0] === 'ok'
   }
   const reserveFrom = async (route: FnRoute) => {
+    const { runningMax, isPaused, startIntervalMs } = policyOf(route.fn.annotations)
+    // Only the leader can count starts against a rate limit.
+    if (isPaused || startIntervalMs !== undefined) return undefined
     // The calls at the head of the queue are leased to fnd's own nodes.
-    const { runningMax } = policyOf(route.fn.annotations)
     const due = queue.due(route.fn.id, Date.now(), runningMax + candidatesMax, '')
     for (const { id } of due.slice(runningMax)) {
       const [row, request] = [queue.call(id), queue.request(id)]

@@ -198,8 +198,9 @@ export async function inputFrom(request: Request): Promise<unknown> {
   const type = (request.headers.get('content-type') ?? '').toLowerCase()
   const isJson = type === '' || type.startsWith('application/json') || type.includes('+json')
   if (isJson) {
-    const text = await textOf(request, type)
+    const text = await (type === '' ? textOrBytesOf(request, type) : textOf(request, type))
     if (text === '') return undefined
+    if (typeof text !== 'string') return text
     try {
       return JSON.parse(text)
     } catch (cause) {
@@ -208,8 +209,15 @@ export async function inputFrom(request: Request): Promise<unknown> {
       throw cause
     }
   }
-  const isText = type.startsWith('text/') || type.startsWith('application/x-www-form-urlencoded')
-  return isText ? textOf(request, type) : new Uint8Array(await request.arrayBuffer())
+  if (type.startsWith('application/x-www-form-urlencoded')) return textOrBytesOf(request, type)
+  if (type.startsWith('text/')) return textOf(request, type)
+  return new Uint8Array(await request.arrayBuffer())
+}
+
+/** For bodies whose sender chose no type: `curl --data-binary` labels every file as a form. */
+async function textOrBytesOf(request: Request, type: string): Promise<string | Uint8Array> {
+  const bytes = new Uint8Array(await request.arrayBuffer())
+  return strictTextOf(bytes, type)?.replace(/^\ufeff/, '') ?? bytes
 }
 
 function charsetOf(type: string): string {

@@ -50,6 +50,8 @@ function runCommand(tx: QueueTransaction, command: QueueCommand): QueueResult {
       return command.ids.map(id => cancel(tx, id, command.keepMs))
     case 'redrive':
       return command.ids.map(id => redrive(tx, id, command.limits))
+    case 'move':
+      return command.ids.map(id => redrive(tx, id, command.limits, command.fnId))
     case 'drop':
       return command.ids.map(id => drop(tx, id))
     case 'sweep':
@@ -202,15 +204,16 @@ function cancel(tx: QueueTransaction, id: string, keepMs: number): ChangeResult 
 
 // Operations on finished calls.
 
-function redrive(tx: QueueTransaction, id: string, limits: Limits): ChangeResult {
+function redrive(tx: QueueTransaction, id: string, limits: Limits, toFnId?: string): ChangeResult {
   const row = tx.rows.get(calls, id)
   if (row === undefined) return 'unknown'
   if (!isFinished(row)) return 'waiting'
   if (tx.totals.waiting >= limits.waitingMax) return 'queue-full'
   const { attempt } = row
   const revived = tx.revive(id, row)
-  const dueMs = tx.totals.nowMs
-  const next = { ...revived, dueMs, attempt: attempt + 1, attemptsBefore: attempt }
+  const placed =
+    toFnId === undefined ? { ...revived, dueMs: tx.totals.nowMs } : tx.reassign(revived, toFnId)
+  const next = { ...placed, attempt: attempt + 1, attemptsBefore: attempt }
   tx.rows.put(calls, id, tx.enqueue(id, next))
   return 'ok'
 }

@@ -106,6 +106,14 @@ export type QueueCommand =
       readonly limits: Limits
       readonly ids: readonly string[]
     }
+  /** Runs finished calls again as calls of another function. The rest of a delay still holds. */
+  | {
+      readonly type: 'move'
+      readonly atMs: number
+      readonly limits: Limits
+      readonly fnId: string
+      readonly ids: readonly string[]
+    }
   /** Deletes finished calls. */
   | { readonly type: 'drop'; readonly atMs: number; readonly ids: readonly string[] }
   /** Removes expired rows. Other commands do so too, a few at a time. */

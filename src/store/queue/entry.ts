@@ -8,6 +8,8 @@ import type { AttemptEnd, Content, Limits, NewCall, QueueCommand } from './comma
 
 /** The command version that all members must support before a queue command is proposed. */
 export const queueVersion = 4
+/** The same for `move`. */
+export const moveVersion = 6
 
 /** A longer body is stored in a file, and the entry holds its hash. */
 export const inlineBytesMax = 64 * 1024
@@ -21,6 +23,7 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
   redrive: 131,
   drop: 132,
   sweep: 133,
+  move: 134,
 }
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 
@@ -53,6 +56,10 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
       writeLimits(writer, command.limits)
       writeIds(writer, command.ids)
       break
+    case 'move':
+      writeLimits(writer, command.limits)
+      writeIds(writer.text(command.fnId), command.ids)
+      break
     case 'drop':
       writeIds(writer, command.ids)
       break
@@ -75,6 +82,10 @@ export function decodeEntry(bytes: Uint8Array): QueueCommand {
       return { type: 'cancel', atMs, keepMs: reader.u48(), ids: listOf(reader, readText) }
     case kinds.redrive:
       return { type: 'redrive', atMs, limits: readLimits(reader), ids: listOf(reader, readText) }
+    case kinds.move: {
+      const limits = readLimits(reader)
+      return { type: 'move', atMs, limits, fnId: reader.text(), ids: listOf(reader, readText) }
+    }
     case kinds.drop:
       return { type: 'drop', atMs, ids: listOf(reader, readText) }
     case kinds.sweep:

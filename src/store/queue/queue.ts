@@ -13,7 +13,7 @@ import type {
   QueueResult,
 } from './commands.ts'
 import type { QueueDb } from './db.ts'
-import { callsMax, encodeEntry, queueVersion } from './entry.ts'
+import { callsMax, encodeEntry, moveVersion, queueVersion } from './entry.ts'
 import { QueueReads } from './reads.ts'
 
 export interface QueueDeps {
@@ -66,8 +66,9 @@ export class Queue extends QueueReads {
    */
   async propose(command: QueueCommand): Promise<{ index: number; result: QueueResult }> {
     const { group, clusterVersion } = this.#deps
-    if (clusterVersion() < queueVersion) {
-      const detail = `the queue needs version ${queueVersion}, not ${clusterVersion()}`
+    const needed = command.type === 'move' ? moveVersion : queueVersion
+    if (clusterVersion() < needed) {
+      const detail = `the queue needs version ${needed}, not ${clusterVersion()}`
       throw new FndError('upgrade-pending', { detail })
     }
     validateCommand(command)
@@ -96,9 +97,15 @@ function isValid(command: QueueCommand): boolean {
       return command.calls.length <= callsMax && command.calls.every(hasKeys)
     case 'end':
       return command.ends.every(end => isKey(end.id) && end.followUps.every(hasKeys))
+    case 'move':
+      return isKey(command.fnId) && areIds(command.ids)
     default:
-      return command.ids.length <= callsMax && command.ids.every(isKey)
+      return areIds(command.ids)
   }
+}
+
+function areIds(ids: readonly string[]): boolean {
+  return ids.length <= callsMax && ids.every(isKey)
 }
 
 function hasKeys({ id, fnId, orderKey, idempotency }: NewCall): boolean {

@@ -13,6 +13,7 @@ import {
   failed,
   files,
   fns,
+  idempotencyKeys,
   listed,
   noTotals,
   numberFrom,
@@ -62,6 +63,10 @@ export class QueueReads {
   /** The stored response of a finished call, if there is one. */
   response(id: string): Content | undefined {
     return this.#rows().get(responses, id)
+  }
+
+  hasIdempotencyKey(key: string): boolean {
+    return (this.#rows().get(idempotencyKeys, key)?.untilMs ?? 0) > this.totals.nowMs
   }
 
   // Calls to dispatch.

@@ -136,6 +136,13 @@ export class QueueTransaction {
     return { ...row, bytes: row.bytes - responseBytes, endedMs: 0, untilMs: 0 }
   }
 
+  /** Gives a revived call to another function. Returns the updated row. */
+  reassign(revived: CallRow, fnId: string): CallRow {
+    this.#updateCounters(revived.fnId, 0, 0, -revived.bytes)
+    this.#updateCounters(fnId, 0, 0, revived.bytes)
+    return { ...revived, fnId }
+  }
+
   /** Removes all rows of a finished call. */
   remove(id: string, ended: CallRow): void {
     const { fnId, bytes } = this.revive(id, ended)

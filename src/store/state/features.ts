@@ -54,6 +54,10 @@ export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
     'on-success': 5,
     'on-failure': 5,
     'schedule.': 5,
+    'async-methods': 6,
+    'async-status': 6,
+    'max-rate': 6,
+    paused: 6,
     sticky: 6,
     'stop-timeout': 6,
     processes: 6,
@@ -180,7 +184,8 @@ function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotation
     .map(([key, text]) => {
       const isSchedule = isScheduleKey(key)
       if (isSchedule && isExtendedSchedule(text)) {
-        const name = 'schedules with more than cron, zone and body, or over 512 bytes'
+        const name =
+          'schedules with more than cron, zone and body, a step like 5/15, or over 512 bytes'
         return { name, since: 6 }
       }
       const setting = (isSchedule ? schedulePrefix : key).slice(settingPrefix.length)

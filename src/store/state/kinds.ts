@@ -2,6 +2,7 @@
 import type { Kind, Rule } from './kind.ts'
 import { apps } from './kinds/apps.ts'
 import { certificates } from './kinds/certificates.ts'
+import { deletedFns } from './kinds/deleted-fns.ts'
 import { fns } from './kinds/fns.ts'
 import { nodes } from './kinds/nodes.ts'
 import { pause } from './kinds/pause.ts'
@@ -16,6 +17,7 @@ import type { Rows } from './rows.ts'
 const kinds = [
   apps,
   fns,
+  deletedFns,
   triggers,
   versions,
   secrets,

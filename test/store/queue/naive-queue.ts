@@ -12,7 +12,7 @@ import type {
 } from '../../../src/store/queue/commands.ts'
 
 interface NaiveCall {
-  readonly given: NewCall
+  given: NewCall
   state: 'waiting' | 'held' | 'done' | 'failed' | 'cancelled'
   seq: number
   dueMs: number
@@ -77,6 +77,8 @@ export class NaiveQueue {
         )
       case 'redrive':
         return command.ids.map(id => this.#redrive(id, command.limits))
+      case 'move':
+        return command.ids.map(id => this.#redrive(id, command.limits, command.fnId))
       case 'drop':
         return command.ids.map(id =>
           this.#change(
@@ -189,14 +191,15 @@ export class NaiveQueue {
     return 'ok'
   }
 
-  #redrive(id: string, limits: Limits): ChangeResult {
+  #redrive(id: string, limits: Limits, fnId?: string): ChangeResult {
     return this.#change(
       id,
       call => !isOpen(call),
       'waiting',
       call => {
         if (this.calls.filter(isOpen).length >= limits.waitingMax) return 'queue-full'
-        call.dueMs = this.nowMs
+        if (fnId === undefined) call.dueMs = this.nowMs
+        else call.given = { ...call.given, fnId }
         call.attempt += 1
         call.answer = undefined
         this.#enter(call)

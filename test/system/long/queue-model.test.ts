@@ -84,6 +84,7 @@ const command = fc.oneof(
   },
   fc.record({ type: fc.constant('cancel' as const), keepMs: fc.nat(50), ids }),
   fc.record({ type: fc.constant('redrive' as const), limits, ids }),
+  fc.record({ type: fc.constant('move' as const), limits, fnId: fc.constantFrom(...fnIds), ids }),
   fc.record({ type: fc.constant('drop' as const), ids }),
   fc.record({ type: fc.constant('sweep' as const) }),
 )

@@ -25,6 +25,7 @@ import {
   type Tx,
   text,
 } from '../rows.ts'
+import { recordDeletedFn } from './deleted-fns.ts'
 
 export type AppCommand =
   | { readonly type: 'app.create'; readonly app: App }
@@ -133,6 +134,7 @@ function deleteApp(tx: Tx, id: string): Applied {
   }
   for (const row of tx.all('SELECT id FROM fns WHERE app_id = ? ORDER BY id', id)) {
     changes.push({ kind: 'fn', id: String(row.id), row: null })
+    recordDeletedFn(tx, String(row.id))
   }
   changes.push({ kind: 'app', id, row: null })
   if (tx.get('SELECT 1 FROM redis_apps WHERE app_id = ?', id) !== undefined) {

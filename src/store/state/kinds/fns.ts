@@ -26,6 +26,7 @@ import {
   text,
 } from '../rows.ts'
 import { findApp } from './apps.ts'
+import { recordDeletedFn } from './deleted-fns.ts'
 
 export type FnCommand =
   | { readonly type: 'fn.create'; readonly fn: Fn }
@@ -162,6 +163,7 @@ function deleteFn(tx: Tx, id: string): Applied {
     changes.push({ kind: 'trigger', id: String(row.id), row: null })
   }
   changes.push({ kind: 'fn', id, row: null })
+  recordDeletedFn(tx, id)
   tx.run('DELETE FROM triggers WHERE fn_id = ?', id)
   tx.run('DELETE FROM fns WHERE id = ?', id)
   return done(changes)

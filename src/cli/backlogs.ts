@@ -1,0 +1,44 @@
+/** The queued calls of functions, including those of deleted functions. */
+import type { WireBacklog } from '../api/queue/backlogs.ts'
+import { CliError } from '../base/cli-error.ts'
+import { countOf } from '../base/text.ts'
+import type { FndClient } from './client.ts'
+import { requireFn } from './objects.ts'
+
+export const idPattern = /^[\dA-Z]{26}$/
+
+export async function listBacklogs(client: FndClient): Promise<WireBacklog[]> {
+  const response = await client.send('/fnd/v1/queues')
+  // A server of an older release has no such route.
+  if (response.status === 404) return []
+  if (!response.ok) throw await client.failure(response)
+  return ((await response.json()) as { items: WireBacklog[] }).items
+}
+
+/** Returns the ids of the function, and of the deleted ones of its name that still have calls. */
+export async function fnIdsNamed(client: FndClient, path: string): Promise<string[]> {
+  if (idPattern.test(path)) return [path]
+  const deleted = (await listBacklogs(client)).filter(one => one.deleted)
+  const idsOf = (name: string) => deleted.filter(one => one.function === name).map(one => one.fn_id)
+  try {
+    const { app, fn } = await requireFn(client, path)
+    return [fn.id, ...idsOf(`${app.name}/${fn.name}`)]
+  } catch (error) {
+    const ids = idsOf(path)
+    if (ids.length > 0 && error instanceof CliError && error.reason === 'not-found') return ids
+    throw error
+  }
+}
+
+/** Says what becomes of the calls of a function that is removed. Empty if it has none. */
+export function describeRemoval({ function: name, unfinished, failed }: WireBacklog): string[] {
+  if (unfinished + failed === 0) return []
+  const counts = [
+    ...(unfinished > 0 ? [countOf(unfinished, 'unfinished call')] : []),
+    ...(failed > 0 ? [countOf(failed, 'failed call')] : []),
+  ]
+  return [
+    `removing ${name} leaves ${counts.join(' and ')}, kept as failed for its --keep-failed`,
+    `  to run them after a new deploy: fnd calls redrive --failed ${name} [--to <app/fn>]`,
+  ]
+}

@@ -1,0 +1,48 @@
+/** How the subcommands of `fnd calls` name one call, or all that match. */
+import { type Command, Option } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { fnIdsNamed, idPattern } from '../backlogs.ts'
+import type { Session } from '../session.ts'
+
+export const exampleId = '01KD9T4M2E7QW3ZB8R5N00A1X4'
+
+export interface FilterOptions {
+  readonly failed?: true
+  readonly state?: string
+  readonly key?: string
+}
+
+/** Returns the API path of a call, given its id or its `Location`. */
+export function pathOf(call: string): string {
+  const id = call.replace(/^.*\/calls\/(\w+)\..*$/, '$1')
+  if (idPattern.test(id)) return `/fnd/v1/calls/${id}`
+  const hint = 'list ids with: fnd calls; to select the calls of a function, add --state or --key'
+  throw new CliError('usage', `${call} is not the id of a call`, { hint })
+}
+
+const allStates = 'waiting, delayed, running, unfinished, done, failed, cancelled'
+
+export function addFilterOptions(command: Command, states = allStates): Command {
+  if (states.includes('failed')) {
+    command.addOption(new Option('--failed', 'select failed calls').conflicts('state'))
+  }
+  return command
+    .option('--state <states>', `select calls by state, with commas: ${states}`)
+    .option('--key <key>', 'select the calls with this Fnd-Key')
+}
+
+export function hasFilter({ failed, state, key }: FilterOptions): boolean {
+  return (failed ?? state ?? key) !== undefined
+}
+
+export async function filterQuery(
+  { client }: Session,
+  path: string | undefined,
+  { failed, state, key }: FilterOptions,
+): Promise<URLSearchParams> {
+  const query = new URLSearchParams()
+  if (path !== undefined) query.set('fn_id', (await fnIdsNamed(client, path)).join())
+  if (failed || state !== undefined) query.set('state', state ?? 'failed')
+  if (key !== undefined) query.set('key', key)
+  return query
+}

@@ -1,0 +1,161 @@
+/** The subcommands of `fnd calls` that change calls, or pause and resume them. */
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/text.ts'
+import { pausedSetting } from '../../model/retry-policy.ts'
+import { listBacklogs } from '../backlogs.ts'
+import { requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import {
+  addFilterOptions,
+  exampleId,
+  type FilterOptions,
+  filterQuery,
+  hasFilter,
+  pathOf,
+} from './call-selection.ts'
+
+const changes = {
+  cancel: {
+    description: 'cancel unfinished calls',
+    states: 'waiting, delayed, running, unfinished (the default)',
+    example: ['shop/mail --state waiting,delayed', 'all that are not running'],
+    done: 'cancelled',
+  },
+  redrive: {
+    description: 'queue finished calls again',
+    states: 'done, cancelled, failed (the default)',
+    example: ['--failed shop/mail', 'all failed calls of a function'],
+    done: 'enqueued again',
+  },
+  drop: {
+    description: 'delete finished calls',
+    states: 'done, cancelled, failed (the default)',
+    example: ['--failed shop/mail', 'all failed calls of a function'],
+    done: 'dropped',
+  },
+} as const
+
+type Verb = keyof typeof changes
+type ChangeOptions = FilterOptions & { readonly to?: string }
+
+export function addQueueControls(calls: Command, host: Host): void {
+  for (const verb of Object.keys(changes) as Verb[]) {
+    const { description, states, example } = changes[verb]
+    const command = addFilterOptions(calls.command(verb), states)
+      .description(description)
+      .argument('[call-id]', 'id of a call; if options select calls, a function, or none for all')
+      .action(
+        withSession(host, (session, target: string | undefined, options: ChangeOptions) =>
+          (hasFilter(options) ? changeMatching : changeOne)(session, verb, target, options),
+        ),
+      )
+    if (verb === 'redrive') command.option('--to <app/fn>', 'run them in this function instead')
+    addExamples(command, [
+      [`fnd calls ${verb} ${exampleId}`, 'one call'],
+      [`fnd calls ${verb} ${example[0]}`, example[1]],
+    ])
+  }
+  const pause = calls
+    .command('pause')
+    .description("stop starting a function's queued calls; new ones are still accepted")
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .action(withSession(host, (session, path: string) => setPause(session, path, true)))
+  addExamples(pause, [['fnd calls pause shop/mail', 'running attempts finish']])
+  const resume = calls
+    .command('resume')
+    .description("resume a function's queued calls, or the cluster's after `fnd restore --paused`")
+    .argument('[app/fn]', 'function, as app/name or just its name')
+    .action(
+      withSession(host, (session, path: string | undefined) =>
+        path === undefined ? resumeCluster(session) : setPause(session, path, false),
+      ),
+    )
+  addExamples(resume, [
+    ['fnd calls resume shop/mail', 'after fnd calls pause'],
+    ['fnd calls resume', 'after a restore, on any node'],
+  ])
+}
+
+async function targetIdOf({ client }: Session, to: string): Promise<string> {
+  // An older server would ignore the parameter, and run the call in its own function.
+  const response = await client.send('/fnd/v1/queues')
+  await response.body?.cancel()
+  if (response.status === 404) {
+    throw new CliError('failed', `the server at ${client.url} is too old for --to`, {
+      hint: 'upgrade it',
+    })
+  }
+  return (await requireFn(client, to)).fn.id
+}
+
+async function changeOne(
+  session: Session,
+  verb: Verb,
+  id: string | undefined,
+  { to }: ChangeOptions,
+): Promise<void> {
+  const { client } = session
+  if (id === undefined) {
+    const flags = verb === 'cancel' ? '--state or --key' : '--failed, --state or --key'
+    throw new CliError('usage', `pass a call id, or select calls with ${flags}`)
+  }
+  if (verb === 'cancel') {
+    return session.print(await client.json('DELETE', pathOf(id)), () => `cancelled ${id}`)
+  }
+  const query = to === undefined ? '' : `?to=${await targetIdOf(session, to)}`
+  await client.json('POST', `${pathOf(id)}/${verb}${query}`)
+  await session.print({ count: 1 }, () => `${id} ${changes[verb].done}`)
+}
+
+async function changeMatching(
+  session: Session,
+  verb: Verb,
+  path: string | undefined,
+  options: ChangeOptions,
+): Promise<void> {
+  const { state, key, to } = options
+  if (to !== undefined && path === undefined) {
+    throw new CliError('usage', '--to needs the function whose calls are to move', {
+      hint: `as in: fnd calls redrive --failed shop/old --to ${to}`,
+    })
+  }
+  // Servers of older releases have only the first of these routes.
+  const route = (state ?? key ?? to) === undefined ? 'failed-calls' : 'matching-calls'
+  const query = await filterQuery(session, path, route === 'failed-calls' ? {} : options)
+  if (to !== undefined) query.set('to', await targetIdOf(session, to))
+  const result = await session.client.json('POST', `/fnd/v1/${route}/${verb}?${query}`)
+  const { count, skipped } = result as { count: number; skipped?: number }
+  await session.print(result, () => `${countOf(count, 'call')} ${changes[verb].done}`)
+  if (skipped === undefined) return
+  if (to !== undefined) return session.terminal.note(`deliveries to URLs were left: ${skipped}`)
+  const left = `left ${countOf(skipped, 'call')} whose function was deleted`
+  const hint = 'deploy it again, or name another function with --to'
+  if (path !== undefined) throw new CliError('failed', left, { hint })
+  session.terminal.note(`${left}; ${hint}`)
+}
+
+async function setPause(session: Session, path: string, isPaused: boolean): Promise<void> {
+  const { client } = session
+  const { app, fn } = await requireFn(client, path)
+  const wasPaused = fn.annotations?.[pausedSetting] === true
+  await client.json('PUT', `/v2/fns/${fn.id}`, { annotations: { [pausedSetting]: isPaused || '' } })
+  const unfinished = (await listBacklogs(client)).find(one => one.fn_id === fn.id)?.unfinished ?? 0
+  const state = isPaused ? 'is paused' : wasPaused ? 'is resumed' : 'was not paused'
+  await session.print(
+    { paused: isPaused, was_paused: wasPaused, unfinished },
+    () =>
+      `the queue of ${app.name}/${fn.name} ${state}, with ${countOf(unfinished, 'unfinished call')}`,
+  )
+}
+
+async function resumeCluster(session: Session): Promise<void> {
+  const { client, terminal } = session
+  const done = (await client.json('POST', '/fnd/v1/queue/resume')) as { was_paused: boolean }
+  const state = done.was_paused ? 'are resumed' : 'were not paused'
+  await session.print(done, () => `queued calls and schedules ${state} at ${client.url}`)
+  for (const { function: name, paused } of await listBacklogs(client)) {
+    if (paused) terminal.note(`${name} stays paused until: fnd calls resume ${name}`)
+  }
+}

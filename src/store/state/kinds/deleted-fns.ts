@@ -1,0 +1,58 @@
+/** What the queue needs to know about deleted functions, whose calls outlive them. */
+import type { Annotations } from '../../../model/objects.ts'
+import { map, type Rows, type Tx, text } from '../rows.ts'
+
+export interface DeletedFn {
+  readonly appName: string
+  readonly name: string
+  /** Only the settings of retention. */
+  readonly annotations: Annotations
+}
+
+// These constants decide what applying a command does: changing them needs a new command version.
+const since = 6
+const deletedFnsKept = 10_000
+const keptAnnotations = ['fnd.io/keep-failed', 'fnd.io/keep-results']
+
+const tables = `
+CREATE TABLE IF NOT EXISTS deleted_fns (
+  seq INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, app_name TEXT NOT NULL, name TEXT NOT NULL,
+  annotations TEXT NOT NULL
+) STRICT;`
+
+const queries = (rows: Rows) => ({
+  deletedFn(id: string): DeletedFn | undefined {
+    const row = rows.get('SELECT * FROM deleted_fns WHERE id = ?', id)
+    if (row === undefined) return undefined
+    const annotations = map(row, 'annotations')
+    return { appName: text(row, 'app_name'), name: text(row, 'name'), annotations }
+  },
+})
+
+export const deletedFns = { tables, rules: {}, queries }
+
+/** Call it while the rows of the function and its app still exist. */
+export function recordDeletedFn(tx: Tx, id: string): void {
+  // Older nodes record nothing, and all replicas must hold the same rows.
+  if (Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version) < since) return
+  const row = tx.get(
+    `SELECT apps.name AS app_name, fns.name, fns.annotations
+     FROM fns JOIN apps ON apps.id = fns.app_id WHERE fns.id = ?`,
+    id,
+  )
+  if (row === undefined) return
+  const kept = Object.entries(map(row, 'annotations')).filter(([key]) =>
+    keptAnnotations.includes(key),
+  )
+  tx.run(
+    'REPLACE INTO deleted_fns (id, app_name, name, annotations) VALUES (?, ?, ?, ?)',
+    id,
+    text(row, 'app_name'),
+    text(row, 'name'),
+    JSON.stringify(Object.fromEntries(kept)),
+  )
+  tx.run(
+    'DELETE FROM deleted_fns WHERE seq <= (SELECT max(seq) FROM deleted_fns) - ?',
+    deletedFnsKept,
+  )
+}

@@ -1,0 +1,132 @@
+/** Runs every shell block of docs/async.md as it is printed, with bash and curl. */
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import type { WireCall } from '../../src/api/queue/wire.ts'
+import { bareEnv } from '../cli/run-cli.ts'
+import { Workspace } from '../deploy/workspace.ts'
+import { binary, Fnd } from '../e2e/fnd.ts'
+import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
+import { until } from '../until.ts'
+
+const page = readFileSync(join(import.meta.dir, '../../docs/async.md'), 'utf8')
+/** The blocks that have not run yet, by the heading of their section. */
+const blocks = new Map(
+  page
+    .split(/^#+ (?=[A-Z])/m)
+    .map(section => [
+      section.slice(0, section.indexOf('\n')),
+      Array.from(section.matchAll(/^```sh\n(.*?)^```/gms), ([, block = '']) => block),
+    ]),
+)
+
+const photo = Uint8Array.from({ length: 200_000 }, (_, at) => at % 256)
+const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+let work: Workspace
+const payment = () => `${node.url}/t/shop/payment`
+
+beforeAll(async () => {
+  await node.start()
+  work = new Workspace(node, {
+    'photo.jpg': photo,
+    'thumbnail.ts': 'export default (photo: Uint8Array) => photo.subarray(0, 100_000)',
+    'report.ts': "export default () => 'sales'",
+    'mail.ts': 'export default (input: unknown) => input',
+    'payment.ts': `export default { async fetch(request: Request) {
+      const body = await request.text()
+      const text = [process.env.FN_FN_NAME, request.method, body].join(' ')
+      return new Response(text, { status: body === 'invalid' ? 400 : 200 })
+    } }`,
+    // The manual names the default port.
+    '.curlrc': `connect-to = "127.0.0.1:8080:${new URL(node.url).host}"\n`,
+  })
+  mkdirSync(join(work.dir, 'bin'))
+  symlinkSync(binary, join(work.dir, 'bin/fnd'))
+  await work.ok('deploy --app shop mail.ts')
+})
+
+afterAll(async () => {
+  await node[Symbol.asyncDispose]()
+  work[Symbol.dispose]()
+})
+
+/** Runs the next block of a section, and returns its output. */
+async function run(heading: string, variables = {}): Promise<string> {
+  const block = blocks.get(heading)?.shift()
+  if (block === undefined) throw new Error(`no block is left under "${heading}"`)
+  const PATH = `${work.dir}/bin:${process.env.PATH}`
+  const env = bareEnv({ server: node, env: { PATH, HOME: work.dir, ...variables } })
+  const child = Bun.spawn(['bash', '-euc', block], { cwd: work.dir, env, stderr: 'pipe' })
+  const [out, err] = await Promise.all([child.stdout.text(), child.stderr.text()])
+  expect(await child.exited, out + err).toBe(0)
+  return out
+}
+
+const resultOf = ({ location }: { location: string }) => work.get(`${location}/response?wait=30`)
+
+async function waitForMail(body: string): Promise<void> {
+  await until(async () => {
+    const [newest]: WireCall[] = await work.json('calls shop/mail')
+    return (await work.ok(`calls result ${newest?.call_id}`)).trim() === body
+  }, `mail gets ${body}`)
+}
+
+test('the first example', async () => {
+  expect(JSON.parse(await run('Queued calls'))).toEqual({ order: 7 })
+})
+
+test('a job after an upload', async () => {
+  await run('A job after an upload')
+  expect(await Bun.file(join(work.dir, 'small.jpg')).bytes()).toEqual(photo.subarray(0, 100_000))
+})
+
+test('a nightly report', async () => {
+  expect(await run('A nightly report')).toContain('at 02:30')
+  await waitForMail('sales')
+})
+
+test('a webhook', async () => {
+  for (const status of [202, 200]) {
+    await run('A webhook that must not be lost')
+    const response = await fetch(payment(), { method: 'POST', body: 'paid' })
+    expect(response.status).toBe(status)
+    const location = response.headers.get('location') ?? ''
+    expect(await resultOf({ location })).toBe('payment POST paid')
+  }
+  expect(await work.get(payment())).toBe('payment GET ')
+})
+
+test('one at a time per customer', async () => {
+  const ids = (await run('One at a time per customer')).trim().split('\n')
+  const [charge, refund] = await Promise.all(ids.map(id => waitForResult(node, { id })))
+  expect([charge?.state, refund?.state]).toEqual(['done', 'done'])
+  expect(Date.parse(refund?.attempts[0]?.started_at ?? '')).toBeGreaterThanOrEqual(
+    Date.parse(charge?.attempts[0]?.ended_at ?? ''),
+  )
+})
+
+test('handling failures', async () => {
+  const call = await enqueue(payment(), 'invalid')
+  await waitForResult(node, call)
+  expect(await run('Handling failures', { id: call.id })).toContain('1 call enqueued again')
+  expect(await Bun.file(join(work.dir, 'input.json')).text()).toBe('invalid')
+  await waitForMail('invalid')
+})
+
+test('holding calls during an outage', async () => {
+  const call = await enqueue(payment(), '', { 'fnd-key': 'customer-17', 'fnd-delay': '1h' })
+  expect(await run('Holding calls during an outage')).toMatch(/is paused.*is resumed/s)
+  expect((await stateOf(node, call)).state).toBe('cancelled')
+  expect(await resultOf(await enqueue(payment(), 'next'))).toBe('payment POST next')
+})
+
+test('renaming a function that has calls', async () => {
+  await work.ok('calls pause shop/payment')
+  const call = await enqueue(payment(), 'late')
+  expect(await run('Renaming a function that has calls')).toContain('leaves 1 unfinished call')
+  expect(await resultOf(call)).toBe('billing POST late')
+})
+
+test('no block was left out', () => {
+  expect([...blocks.values()].flat()).toEqual([])
+})
