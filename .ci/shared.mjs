@@ -17,7 +17,7 @@ const isInstall = process.argv.includes('--install')
 const cache = process.argv.slice(2).find(one => one !== '--install') ?? join(root, '.tmp/samples')
 const zoo = ['--cache', join(cache, 'zoo')]
 const shim = ['--', 'node', 'scripts/bun.mjs', 'test/raft/conformance/shim.ts']
-const productionFaults = join(shared, 'faults/production')
+const faults = ['production', 'background'].map(name => ['--cases', join(shared, 'faults', name)])
 // The pattern keeps the runner from taking the folder's README for a sample.
 const apps = ['--cases', join(shared, 'apps'), '--only', '*-*', '--cache', join(cache, 'apps')]
 const checks = [
@@ -25,7 +25,7 @@ const checks = [
   { name: 'released', program: 'check.mjs', args: [binary] },
   { name: 'zoo', program: 'run.mjs', args: [binary, ...zoo] },
   { name: 'cases', program: 'run.mjs', args: [binary] },
-  { name: 'cases', program: 'run.mjs', args: [binary, '--cases', productionFaults] },
+  ...faults.map(cases => ({ name: 'cases', program: 'run.mjs', args: [binary, ...cases] })),
 ]
 /** These mostly wait, so they run beside the others. */
 const redisChecks = [
