@@ -45,10 +45,17 @@ export class CallResponseHeaders {
   of(call: FinishedCall, { body }: Pick<FnResponse, 'body'>): string {
     // Without a type, browsers would guess one.
     const isUntyped = this.#needsType && body instanceof Uint8Array && body.length > 0
-    const type = isUntyped ? 'content-type: application/octet-stream\r\n' : ''
+    const type = isUntyped ? `content-type: ${plainTypeOf(body)}\r\n` : ''
     const timing = serverTiming(call) + this.#timing
     return `${this.#lines}${type}Fn-Call-Id: ${call.id}\r\nServer-Timing: ${timing}\r\n`
   }
+}
+
+/** Text or bytes, by the start of the body. Never HTML, which could carry a visitor's script. */
+function plainTypeOf(body: Uint8Array): string {
+  const start = new TextDecoder().decode(body.subarray(0, 512), { stream: body.length > 512 })
+  const isText = !/[^\t\n\r\P{Cc}]|\ufffd/u.test(start)
+  return isText ? 'text/plain; charset=utf-8' : 'application/octet-stream'
 }
 
 function serverTiming(call: FinishedCall): string {

@@ -60,3 +60,14 @@ test.each([
     expect.objectContaining({ status: 502 }),
   )
 })
+
+test.each([
+  ['Grüße\n', 'text/plain; charset=utf-8'],
+  ['<html><script>', 'text/plain; charset=utf-8'],
+  [`x${'ü'.repeat(300)}`, 'text/plain; charset=utf-8'],
+  ['a\0b', 'application/octet-stream'],
+  [Buffer.from('ffd8ffe0', 'hex'), 'application/octet-stream'],
+])('an untyped body is labelled as text or as bytes: %#', (content, type) => {
+  const lines = new CallResponseHeaders([]).of(aCall('id', 0), { body: Buffer.from(content) })
+  expect(new Headers(pairsOf(lines)).get('content-type')).toBe(type)
+})

@@ -42,7 +42,8 @@ export default async request => {
     const child = Bun.spawn(command, { env, stdin, stdout: 'pipe', stderr: 'inherit' })
     const [output, code] = await Promise.all([child.stdout.bytes(), child.exited])
     if (code !== 0) throw new Error(entry + ' ended with exit code ' + code)
-    return new Response(output, { headers: { 'content-type': 'text/plain; charset=utf-8' } })
+    const type = !isIron && output[0] === 0x7b ? 'application/json' : 'text/plain'
+    return new Response(output, { headers: { 'content-type': type + '; charset=utf-8' } })
   } finally {
     await rm(stdin.name, { force: true })
   }

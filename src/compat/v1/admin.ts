@@ -12,7 +12,7 @@ import type { App } from '../../model/objects.ts'
 import type { Dialect } from '../../model/settings.ts'
 import type { Page } from '../../store/state/rows.ts'
 import type { State } from '../../store/state/state.ts'
-import { dialectOf, type Evidence, isGoClient } from './dialect.ts'
+import { dialectOf, type Evidence, isGoClient, storedDialect } from './dialect.ts'
 
 export type V1Deps = AdminDeps & EnvironmentDeps & { readonly readBarrier: ReadBarrier }
 
@@ -32,6 +32,14 @@ export function dialectFor({ config }: V1Deps, evidence: Omit<Evidence, 'configu
 
 export const firstOnly: Page = { after: '', limit: 1 }
 export const unpaged: Page = { after: '', limit: 2 ** 31 - 1 }
+
+/** Only IronFunctions' apps are marked. One of Fn is known by its routes. */
+export function dialectOfApp(state: State, app: App | undefined): Dialect | undefined {
+  const marked = storedDialect(app)
+  if (app === undefined || marked !== undefined) return marked
+  const fns = state.fns({ appId: app.id }, { after: '', limit: 100 })
+  return fns.some(fn => storedDialect(fn) === 'fn') ? 'fn' : undefined
+}
 
 /** Elysia gives null for a parameter that is not valid percent-encoding. */
 export function findApp(state: State, name: string | null): App | undefined {

@@ -9,6 +9,7 @@ import { appFieldsOf } from '../../model/v1-route.ts'
 import {
   cursorOf,
   dialectFor,
+  dialectOfApp,
   firstOnly,
   mustApp,
   operation,
@@ -79,7 +80,7 @@ async function update(deps: V1Deps, request: Request, name: string): Promise<Res
   const body = appEnvelope.open(await readV1Body(deps, request))
   await deps.readBarrier.linearize()
   const old = mustApp(deps.state, name)
-  const dialect = dialectFor(deps, { request, body, stored: storedDialect(old) })
+  const dialect = dialectFor(deps, { request, body, stored: dialectOfApp(deps.state, old) })
   const isRenamed = !!body.name && body.name !== name
   refuseIf(isRenamed && dialect === 'iron', 'Could not update app - name is immutable')
   const patch = appPatch(appFieldsOf(body), old)

@@ -36,6 +36,7 @@ export function dialectOf({ request, configured, body, stored }: Evidence): Dial
     configured ??
     (body && dialectFromBody(request, body)) ??
     stored ??
+    (body && dialectFromClient(request)) ??
     'fn'
   )
 }
@@ -61,8 +62,17 @@ function dialectFromBody(
   if (request.method === 'PUT' || fnFields.some(name => name in body)) return 'fn'
   if (body.format === 'json' || body.format === 'cloudevent') return 'fn'
   if (body.jwt_key || body.max_concurrency || /\/[:*]/.test(String(body.path))) return 'iron'
-  // Fn's Go client sends `created_at` even when it is zero, so this one is IronFunctions'.
-  return isGoClient(request) ? 'iron' : undefined
+  return undefined
+}
+
+/**
+ * Fn's client sends `created_at` from 0.4.67 on. Before that, only its token tells it from
+ * IronFunctions' client, which can send nothing but a JWT.
+ */
+function dialectFromClient(request: HttpRequest): Dialect {
+  const token = /^bearer +(\S+)/i.exec(request.headers.get('authorization') ?? '')?.[1]
+  const isPlainToken = token !== undefined && !/^[\w-]+\.[\w-]+\.[\w-]*$/.test(token)
+  return isGoClient(request) && !isPlainToken ? 'iron' : 'fn'
 }
 
 /** The last two are those of IronFunctions' `fn deploy`. */

@@ -12,6 +12,7 @@ import type { State } from '../../store/state/state.ts'
 import {
   cursorOf,
   dialectFor,
+  dialectOfApp,
   findApp,
   mustApp,
   operation,
@@ -149,7 +150,7 @@ function planWrite(
 ): { commands: ObjectCommand[]; dialect: Dialect; message: string } {
   const known = findApp(deps.state, appName)
   const old = findRoute(deps.state, known, path)
-  const stored = storedDialect(old?.fn) ?? storedDialect(known)
+  const stored = storedDialect(old?.fn) ?? dialectOfApp(deps.state, known)
   const dialect = dialectFor(deps, { request, body, stored })
   checkSamePath(body, path, dialect)
   if (request.method === 'PATCH' || (request.method === 'PUT' && old !== undefined)) {

@@ -79,8 +79,10 @@ export function openOver(
   stdio: Stdio,
   overrides: Partial<FnSpec>,
   own = limits,
+  exited?: Promise<Exit>,
 ): Pick<Hot, 'bridge' | 'client'> {
-  const bridge = new Bridge(specOf('img', overrides), own, { kind: 'hot', stdio })
+  const target = { kind: 'hot', stdio, ...(exited && { exited }) } as const
+  const bridge = new Bridge(specOf('img', overrides), own, target)
   closers.push(() => bridge.dispose())
   return { bridge, client: bridge }
 }

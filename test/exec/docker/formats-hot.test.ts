@@ -6,12 +6,15 @@ import { until } from '../../until.ts'
 import {
   bytesOf,
   call,
+  exitOf,
   fndLines,
   headOf,
   limits,
   mib,
   openHot,
   openOver,
+  spawn,
+  stdioOf,
   streamOf,
   useBridges,
 } from './bridge-harness.ts'
@@ -337,4 +340,12 @@ describe('json', () => {
     expect((await call(client, withBody('more'))).body.toString()).toBe('one')
     expect(await bridge.broken).toBe('unexpected output after the response')
   })
+})
+
+test.each(['http', 'json'] as const)('%s: the caller gets the exit code', async format => {
+  const child = spawn(['sh', '-c', 'read line; exit 7'])
+  const { client, bridge } = openOver(stdioOf(child), { format }, limits, exitOf(child))
+  const { status, refusal } = await call(client)
+  expect([status, refusal?.message]).toEqual([500, 'function failed: exit code 7'])
+  await bridge.broken
 })

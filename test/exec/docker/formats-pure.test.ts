@@ -455,6 +455,14 @@ describe('sniffedType', () => {
     ['%PDF-1.4', 'application/pdf'],
     ['\xc3\xa4', 'text/plain; charset=utf-8'],
   ])('%j', (text, type) => {
-    expect(sniffContentType(Buffer.from(text, 'latin1'))).toBe(type)
+    expect(sniffContentType(Buffer.from(text, 'latin1'), 'iron')).toBe(type)
+  })
+
+  test.each([
+    ['{"a": 1}', 'application/json; charset=utf-8'],
+    ['[1]', 'text/plain; charset=utf-8'],
+    ['', ''],
+  ])('%j is %j on Fn', (text, type) => {
+    expect(sniffContentType(Buffer.from(text), 'fn')).toBe(type)
   })
 })

@@ -162,10 +162,8 @@ describe('containers', () => {
     expect(garbage.refusal?.message).toStartWith('invalid http response from function err:')
     await one.instance.exited
     const two = await open('fn-http:1', { format: 'http' })
-    expect(await call(two.client, { head: header('x-do', 'exit') })).toMatchObject({
-      status: 0,
-      fault: 'closed',
-    })
+    const exit = await call(two.client, { head: header('x-do', 'exit') })
+    expect(exit.refusal?.message).toBe('function failed: exit code 3')
     expect(await two.instance.exited).toMatchObject({ code: 3 })
   })
 

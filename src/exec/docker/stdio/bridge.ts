@@ -11,14 +11,14 @@ import type {
   ExchangeSink,
   OutgoingBody,
 } from '../../../http/client/exchange.ts'
-import type { FnSpec } from '../../driver.ts'
+import type { Exit, FnSpec } from '../../driver.ts'
 import { StdioExchange } from './exchange.ts'
 import { PerCallSession } from './per-call.ts'
 import { PersistentSession } from './persistent.ts'
 import type { OneShot, Stdio } from './protocol.ts'
 
 export type BridgeTarget =
-  | { readonly kind: 'hot'; readonly stdio: Stdio }
+  | { readonly kind: 'hot'; readonly stdio: Stdio; readonly exited?: Promise<Exit> }
   | { readonly kind: 'cold'; readonly oneShot: OneShot }
 
 export class Bridge implements Exchanger {
@@ -36,7 +36,7 @@ export class Bridge implements Exchanger {
     this.#session =
       target.kind === 'cold'
         ? new PerCallSession(spec, target.oneShot)
-        : new PersistentSession(spec, limits, target.stdio)
+        : new PersistentSession(spec, limits, target.stdio, target.exited)
     this.broken =
       this.#session instanceof PersistentSession
         ? this.#session.broken

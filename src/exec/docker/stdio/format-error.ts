@@ -1,6 +1,7 @@
 /** Error responses for calls in the older formats. */
 import { FndError } from '../../../base/errors.ts'
 import type { FnResponse } from '../../../http/client/exchange.ts'
+import type { Exit } from '../../driver.ts'
 
 /** Messages may quote a function's output, which can be long. */
 const messageLengthMax = 500
@@ -24,4 +25,12 @@ export class StdioErrorResponse implements FnResponse {
 export function invalidResponseError(format: 'http' | 'json', why: string): FndError {
   const message = `invalid ${format} response from function err: ${why}`
   return new FndError('function-response-invalid', { message })
+}
+
+/** The error for a container that exited during a call; undefined if it reported success. */
+export function failureOf(exit: Exit): FndError | undefined {
+  if (exit.outOfMemory) return new FndError('function-out-of-memory')
+  if (exit.code === 0) return undefined
+  const detail = exit.signal ?? `exit code ${exit.code}`
+  return new FndError('function-failed', { detail })
 }

@@ -41,7 +41,8 @@ export async function startPersistentInstance(options: StdioInstanceOptions): Pr
   try {
     await container.fetchPid()
     const streams = { stdin: stdinOf(container.stdin), stdout: stdio.stdout }
-    bridge = new Bridge(spec, options.limits, { kind: 'hot', stdio: streams })
+    const target = { kind: 'hot', stdio: streams, exited: container.exited } as const
+    bridge = new Bridge(spec, options.limits, target)
   } catch (cause) {
     await container.remove()
     throw cause

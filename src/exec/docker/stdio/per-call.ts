@@ -2,11 +2,11 @@
  * The format `default`: a container for each call. Its stdin is the request body, its stdout the
  * response body, and its exit code says whether it succeeded.
  */
-import { FndError } from '../../../base/errors.ts'
 import type { Exit, FnSpec } from '../../driver.ts'
 import type { StdioExchange } from './exchange.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'
 import { callEnv } from './format-env.ts'
+import { failureOf } from './format-error.ts'
 import { formatResponseHeaders } from './format-response.ts'
 import { CallerGone, ContainerGone, type OneShot, type Stdio } from './protocol.ts'
 import { sniffContentType } from './sniff.ts'
@@ -32,7 +32,7 @@ export class PerCallSession {
       const container = await this.#oneShot.run(callEnv(this.#spec, call), exchange.signal)
       const payload = this.#spec.dialect === 'iron' ? ironPayload(call) : undefined
       void upload(exchange, container.stdin, payload)
-      await download(exchange, call, container.stdout, container.exited)
+      await download(exchange, call, container, this.#spec.dialect)
       exchange.finish()
     } catch (cause) {
       // Every call has its own container, so a failure never makes the instance unfit.
@@ -76,8 +76,8 @@ async function tryWrite(stdin: Stdio['stdin'], bytes: Uint8Array): Promise<boole
 async function download(
   exchange: StdioExchange,
   call: FormatCall,
-  stdout: ReadableStream<Uint8Array>,
-  exited: Promise<Exit>,
+  { stdout, exited }: Awaited<ReturnType<OneShot['run']>>,
+  dialect: FnSpec['dialect'],
 ): Promise<void> {
   const reader = stdout.getReader() as ReadableStreamDefaultReader<Uint8Array>
   const held: Uint8Array[] = []
@@ -93,14 +93,14 @@ async function download(
     heldBytes += piece.length
     if (heldBytes <= heldBytesMax) continue
     const first = Buffer.concat(held)
-    exchange.begin(formatResponseHeaders(call, null, sniffContentType(first)), undefined)
+    exchange.begin(formatResponseHeaders(call, null, sniffContentType(first, dialect)), undefined)
     await exchange.write(first, false)
   }
   const failure = failureOf(await exited)
   if (failure !== undefined) throw failure
   if (exchange.hasResponded) return
   const body = Buffer.concat(held)
-  exchange.begin(formatResponseHeaders(call, null, sniffContentType(body)), body.length)
+  exchange.begin(formatResponseHeaders(call, null, sniffContentType(body, dialect)), body.length)
   await exchange.write(body, true)
 }
 
@@ -116,11 +116,4 @@ async function readFrom(
     // Truncated output must not pass as complete, even if the program succeeded.
     throw failureOf(await exited) ?? new ContainerGone('stdout was truncated', { cause })
   }
-}
-
-function failureOf(exit: Exit): FndError | undefined {
-  if (exit.outOfMemory) return new FndError('function-out-of-memory')
-  if (exit.code === 0) return undefined
-  const detail = exit.signal ?? `exit code ${exit.code}`
-  return new FndError('function-failed', { detail })
 }

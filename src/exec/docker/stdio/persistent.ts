@@ -7,11 +7,11 @@ import { FndError } from '../../../base/errors.ts'
 import type { ExchangeLimits } from '../../../http/client/exchange.ts'
 import { headerOf } from '../../../http/headers.ts'
 import { chunkFrom } from '../../../http/wire.ts'
-import type { FnSpec } from '../../driver.ts'
+import type { Exit, FnSpec } from '../../driver.ts'
 import type { StdioExchange } from './exchange.ts'
 import { type FormatCall, ironPayload, readCall } from './format-call.ts'
 import { eventText, parseEventResponse } from './format-cloudevent.ts'
-import { invalidResponseError } from './format-error.ts'
+import { failureOf, invalidResponseError } from './format-error.ts'
 import { isBlank, ResponseBodyReader, ResponseHeadReader, requestHead } from './format-http.ts'
 import {
   jsonBodyBytesMax,
@@ -26,6 +26,8 @@ import { sniffContentType } from './sniff.ts'
 
 /** A body of unknown length is buffered up to this size, because old FDKs need its length. */
 const measuredBytesMax = 1024 * 1024
+/** The daemon reports an exit some time after the output has ended. */
+const exitWaitMs = 2000
 
 export class PersistentSession {
   readonly broken: Promise<string>
@@ -33,6 +35,7 @@ export class PersistentSession {
   readonly #limits: ExchangeLimits
   readonly #stdin: Stdio['stdin']
   readonly #stdout: ReadableStreamDefaultReader<Uint8Array>
+  readonly #exited: Promise<Exit> | undefined
   readonly #reportBroken: (reason: string) => void
   #state: 'idle' | 'busy' | 'broken' = 'idle'
   /** Whether bytes of the call in progress may have gone to the container. */
@@ -40,7 +43,8 @@ export class PersistentSession {
   /** The read that detects output between calls; the next call takes it over. */
   #pending: Promise<Uint8Array | undefined> | null = null
 
-  constructor(spec: FnSpec, limits: ExchangeLimits, stdio: Stdio) {
+  constructor(spec: FnSpec, limits: ExchangeLimits, stdio: Stdio, exited?: Promise<Exit>) {
+    this.#exited = exited
     this.#spec = spec
     this.#limits = limits
     this.#stdin = stdio.stdin
@@ -65,9 +69,10 @@ export class PersistentSession {
       if (!isBlank(rest)) this.#markBroken('unexpected output after the response')
       this.#settle()
       exchange.finish()
-    } catch (cause) {
+    } catch (thrown) {
+      const cause = (thrown instanceof ContainerGone && (await this.#exitFailure())) || thrown
       exchange.signal.removeEventListener('abort', onGone)
-      const isFit = cause instanceof FndError && !this.#hasWritten && this.#state === 'busy'
+      const isFit = thrown instanceof FndError && !this.#hasWritten && this.#state === 'busy'
       if (!isFit) this.#markBroken(cause instanceof Error ? cause.message : String(cause))
       this.#settle()
       exchange.fail(cause, isFit)
@@ -78,6 +83,13 @@ export class PersistentSession {
     this.#markBroken('the container is being closed')
     // The stream may have failed already; either way it is no longer read.
     await this.#stdout.cancel().catch(() => undefined)
+  }
+
+  /** Must precede `#markBroken`, which stops the container and so would change how it exits. */
+  async #exitFailure(): Promise<FndError | undefined> {
+    if (this.#exited === undefined || this.#state === 'broken') return undefined
+    const exit = await Promise.race([this.#exited, Bun.sleep(exitWaitMs)])
+    return exit ? failureOf(exit) : undefined
   }
 
   #settle(): void {
@@ -141,7 +153,7 @@ export class PersistentSession {
     const response = isEvent ? parseEventResponse(call, text) : parseJsonResponse(text)
     if ('error' in response) throw invalidResponseError('json', response.error)
     exchange.begin(
-      formatResponseHeaders(call, response, sniffContentType(response.body)),
+      formatResponseHeaders(call, response, sniffContentType(response.body, this.#spec.dialect)),
       response.body.length,
     )
     await exchange.write(response.body, true)
@@ -213,10 +225,8 @@ export class PersistentSession {
       if (isEnd) await upload
       if (isTyped || step.body.length > 0 || isEnd) {
         if (!exchange.hasResponded) {
-          exchange.begin(
-            formatResponseHeaders(call, isIron ? null : response, sniffContentType(step.body)),
-            length,
-          )
+          const type = sniffContentType(step.body, this.#spec.dialect)
+          exchange.begin(formatResponseHeaders(call, isIron ? null : response, type), length)
         }
         await exchange.write(step.body, isEnd)
       }

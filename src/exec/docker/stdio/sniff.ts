@@ -1,4 +1,5 @@
 /** Detects the content type of a body that has none, like Go's `http.DetectContentType`. */
+import type { Dialect } from '../../../model/settings.ts'
 
 const sniffedBytesMax = 512
 
@@ -42,9 +43,11 @@ const signatures: readonly (readonly [string, string])[] = [
 // biome-ignore lint/suspicious/noControlCharactersInRegex: those that no text holds.
 const binaryPattern = /[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]/
 
-/** `body` may be only the first chunk. JSON counts as text, as in Go. '' for an empty body. */
-export function sniffContentType(body: Uint8Array): string {
+/** `body` may be only the first chunk. '' for an empty body. */
+export function sniffContentType(body: Uint8Array, dialect: Dialect): string {
   if (body.length === 0) return ''
+  // This is Fn's whole test for JSON. To Go, and so to IronFunctions, JSON is text.
+  if (dialect === 'fn' && body[0] === 0x7b) return 'application/json; charset=utf-8'
   const length = Math.min(body.length, sniffedBytesMax)
   const text = Buffer.from(body.buffer, body.byteOffset, length).toString('latin1')
   const start = text.replace(/^[\t\n\f\r ]+/, '')
