@@ -6,14 +6,15 @@ import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Command, ObjectCommand } from './commands.ts'
 import { done } from './kind.ts'
-import { deployFn, isDeploy } from './kinds/versions.ts'
+import { deployFn, isDeploy, updateRollout, updatesRollouts } from './kinds/versions.ts'
 import { ruleOf } from './kinds.ts'
 import type { Tx } from './rows.ts'
 
 export function apply(tx: Tx, command: Command): Applied {
   if (command.type === 'batch') return applyBatch(tx, command.commands)
-  if (command.type === 'fn.update' && isDeploy(tx, command)) {
-    return deployFn(tx, { ...command, percent: 100 })
+  if (command.type === 'fn.update') {
+    if (isDeploy(tx, command)) return deployFn(tx, { ...command, percent: 100 })
+    if (updatesRollouts(tx)) return updateRollout(tx, command)
   }
   const rule = ruleOf(command.type)
   assert(rule !== undefined, 'the log holds only known commands')

@@ -73,6 +73,32 @@ test('an update makes no version while older nodes may be members', () => {
 })
 
 test.each([
+  [5, [false, false, true, false]],
+  [6, [true, true, true, false]],
+])('at command version %d, an update reaches these versions: %j', (version, reached) => {
+  using db = new StateDb(':memory:')
+  const { run, versions } = withFn(db)
+  run({ type: 'cluster.version', version })
+  const deploy = (image: string, percent: number, config: Record<string, string>) =>
+    run({ type: 'fn.deploy', ...at, percent, patch: { image, config } })
+  deploy('v2', 100, { OWN: 'current', GONE: 'x' })
+  deploy('v3', 0, { OWN: 'staged' })
+  deploy('v4', 10, { OWN: 'canary' })
+  const config = { OWN: 'current', GONE: '', HOST: 'new' }
+  const annotations = { 'fnd.io/concurrency': '7', 'fnd.io/format': '"json"' }
+  const patch = { config, emptyConfig: ['EMPTY'], memoryMb: 777, annotations }
+  run({ type: 'fn.update', ...at, patch })
+  const all = versions().map(one => one.content)
+  expect(all.map(one => one.config.HOST === 'new')).toEqual(reached)
+  expect(all.map(one => one.config.EMPTY === '')).toEqual(reached)
+  expect(all.map(one => one.memoryMb === 777)).toEqual(reached)
+  expect(all.map(one => one.annotations['fnd.io/concurrency'] === '7')).toEqual(reached)
+  expect(all.map(one => one.config.OWN)).toEqual(['canary', 'staged', 'current', undefined])
+  expect(all[0]?.config.GONE).toBe(version === 6 ? undefined : 'x')
+  expect(all[0]?.annotations['fnd.io/format']).toBeUndefined()
+})
+
+test.each([
   ['fn.delete', 'f', 1],
   ['app.delete', 'a', 0],
 ] as const)('%s removes versions and secrets too', (type, id, left) => {

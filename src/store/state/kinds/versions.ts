@@ -99,7 +99,55 @@ export const versions = { tables, rules, queries }
 export function isDeploy(tx: Tx, { id, patch }: Update<FnPatch>): boolean {
   if (patch.image === undefined || patch.image === findFn(tx, id)?.image) return false
   // Older nodes store no versions, and all replicas must number them identically.
-  return Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version) >= since
+  return clusterVersionOf(tx) >= since
+}
+
+function clusterVersionOf(tx: Tx): number {
+  return Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
+}
+
+/** Older nodes update the current version only, and all replicas must do the same. */
+export function updatesRollouts(tx: Tx): boolean {
+  return clusterVersionOf(tx) >= 6
+}
+
+/** Updates the current version, and makes the same changes to those that are being rolled out. */
+export function updateRollout(tx: Tx, command: Update<FnPatch>): Applied {
+  const old = findFn(tx, command.id)
+  const applied = updateFn(tx, command)
+  if (old === undefined || applied.changes.length === 0) return applied
+  const all = versionsOf(tx, old)
+  const patch = changesBetween(old, patchedFn(old, command.patch))
+  const sql = 'UPDATE versions SET content = ? WHERE fn_id = ? AND number = ?'
+  for (const { number, percent, previous, isCurrent, content } of all) {
+    const isStaged = number > currentOf(all).number && previous === 0
+    if (isCurrent || !(percent > 0 || isStaged)) continue
+    const changed = contentOf(patchedFn(withContent(old, content), patch))
+    tx.run(sql, JSON.stringify(changed), old.id, number)
+  }
+  return applied
+}
+
+/**
+ * Only what differs, because Fn's tools send back all that they read. The format, the dialect and
+ * the digest describe one version's code, so they are left out.
+ */
+function changesBetween(old: Fn, fn: Fn): FnPatch {
+  const key = 'fnd.io/concurrency'
+  const [before, after] = [new Map(Object.entries(old.config)), new Map(Object.entries(fn.config))]
+  const names = [...before.keys(), ...after.keys()].filter(
+    name => before.get(name) !== after.get(name),
+  )
+  const limits = (['memoryMb', 'timeoutS', 'idleTimeoutS'] as const).filter(
+    name => old[name] !== fn[name],
+  )
+  return {
+    ...Object.fromEntries(limits.map(name => [name, fn[name]])),
+    config: Object.fromEntries(names.map(name => [name, after.get(name) ?? ''])),
+    emptyConfig: names.filter(name => after.get(name) === ''),
+    annotations:
+      old.annotations[key] === fn.annotations[key] ? {} : { [key]: fn.annotations[key] ?? '""' },
+  }
 }
 
 export function deployFn(tx: Tx, command: Deploy): Applied {
