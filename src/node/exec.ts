@@ -87,6 +87,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     await ProcessDriver.open({
       dataDir,
       config: config.exec,
+      requestHeadBytesMax: limits.requestHeaderBytesMax,
       version,
       bundles: probe.addTo(replicator),
       output,

@@ -23,9 +23,11 @@ import { type Cgroup, openCgroups } from './cgroup.ts'
 import { Reaper } from './child.ts'
 import {
   type Env,
+  headSizeFlag,
   moduleEnv,
   programEnv,
   runtimeEnv,
+  runtimeHeadBytes,
   startEnvOf,
   workerEnv,
 } from './environment.ts'
@@ -68,6 +70,8 @@ export interface RunnableBundles {
 export interface ProcessDriverOptions {
   readonly dataDir: string
   readonly config: ExecConfig
+  /** The server's limit on the head of a request, which instances must accept too. */
+  readonly requestHeadBytesMax?: number
   readonly version: string
   readonly bundles: RunnableBundles
   readonly output: OutputSink
@@ -245,6 +249,7 @@ export class ProcessDriver implements Driver {
         sandbox: this.#host.sandbox,
         hostNode: this.hostNode,
         pidsMax: this.#host.limits.pidsMax,
+        requestHeadBytesMax: this.#options.requestHeadBytesMax,
         output,
         onOverlayRefused: detail => onOverlayRefused?.(detail),
         copy: (image, target) => bundles.copy(image.slice(scheme.length), target),
@@ -375,11 +380,12 @@ export class ProcessDriver implements Driver {
     { flags = [], env, concurrency }: WorkerOptions = {},
   ): SandboxedProcess {
     const { fndPath, workerPath } = this.#host.sandbox
+    const { requestHeadBytesMax = runtimeHeadBytes } = this.#options
     return this.#spawn({
       name: this.#newName(),
       path: fndPath,
       // Code runs as it was deployed: Bun would fetch what an import does not find.
-      argv: ['fnd', '--no-install', ...flags, workerPath],
+      argv: ['fnd', '--no-install', headSizeFlag(requestHeadBytesMax), ...flags, workerPath],
       env: { ...workerEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1' },
       cwd: '/',
       fnDir,

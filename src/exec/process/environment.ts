@@ -28,6 +28,14 @@ export const runtimeEnv = {
   UV_THREADPOOL_SIZE: '8',
 }
 
+/** The limit of Bun and Node on the head of a request. */
+export const runtimeHeadBytes = 16 * 1024
+
+/** Lifts that limit above fnd's. fnd prefixes each header, adds its own, and may repeat the URL. */
+export function headSizeFlag(requestHeadBytesMax: number): string {
+  return `--max-http-header-size=${2 * requestHeadBytesMax + runtimeHeadBytes}`
+}
+
 const readAtStart = /^(?:NODE_(?:PATH|EXTRA_CA_CERTS)|SSL_CERT_(?:FILE|DIR)|LD_LIBRARY_PATH)$/
 /** Well below the limits of `execve` for one variable, and for all. */
 const variableBytesMax = 100_000

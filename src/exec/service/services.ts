@@ -7,7 +7,7 @@ import type { FnSpec, Instance, OutputSink } from '../driver.ts'
 import { fitsNode, type HostNode, noNodeError } from '../host-node.ts'
 import { freePort } from '../process/binds.ts'
 import type { OutputReceiver } from '../process/child.ts'
-import type { Env } from '../process/environment.ts'
+import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
 import { isSystemError } from '../process/libc.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { ProcessSpec, SandboxedProcess } from '../process/sandboxed-process.ts'
@@ -25,6 +25,7 @@ export interface ServicesDeps {
   readonly hostNode: HostNode
   readonly output: OutputSink
   readonly pidsMax: number
+  readonly requestHeadBytesMax?: number | undefined
   readonly onOverlayRefused: (detail: string) => void
   readonly copy: (image: string, target: string) => Promise<void>
   readonly spawn: (spec: Omit<ProcessSpec, 'name'>) => Promise<SandboxedProcess>
@@ -170,11 +171,12 @@ export class Services {
       const cacheDir =
         sharedCacheDir ?? (fillsCache ? join(workspace.tmp, ownCacheName) : undefined)
       const own = serviceEnv({ workspace, cwd, commandsDir: this.#commandsDir, nodeDir, cacheDir })
+      const all = { ...own, ...unbufferedEnv(sandbox.rubyPath), ...manifest.env, ...spec.env }
       return {
         path: '/bin/sh',
         argv: ['sh', '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],
         hasLifeline: !this.#isNamespaced,
-        env: { ...own, ...unbufferedEnv(sandbox.rubyPath), ...manifest.env, ...spec.env, ...env },
+        env: this.#withHeadSize({ ...all, ...env }, node !== undefined),
         cwd,
         fnDir: undefined,
         network: spec.network,
@@ -226,6 +228,14 @@ export class Services {
 
   close(): Promise<void> {
     return this.#workspaces.close()
+  }
+
+  /** The service's own options come last, so they take precedence. */
+  #withHeadSize(env: Env, isOnNode: boolean): Env {
+    const { requestHeadBytesMax = 0 } = this.#deps
+    if (requestHeadBytesMax <= runtimeHeadBytes) return env
+    const name = isOnNode ? 'NODE_OPTIONS' : 'BUN_OPTIONS'
+    return { ...env, [name]: `${headSizeFlag(requestHeadBytesMax)} ${env[name] ?? ''}`.trim() }
   }
 
   #memoryOf({ fnId, image }: FnSpec): Memory {
