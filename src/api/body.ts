@@ -5,6 +5,7 @@ import { parseFirstObject } from '../base/json-text.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { parseTime } from './objects/json.ts'
+import { wrongTimeError } from './wrong-type.ts'
 
 /** Streams the body. A disconnect throws `client-gone`. The server discards any unread rest. */
 export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGenerator<Uint8Array> {
@@ -112,7 +113,7 @@ function fieldsOf(object: JsonObject, depth: number): JsonObject {
     if (value === null) continue
     const isTime = name === 'created_at' || name === 'updated_at'
     if (isTime && typeof value === 'string' && parseTime(value) === undefined) {
-      throw new FndError('invalid-json', { field: name })
+      throw wrongTimeError(name)
     }
     fields.push([name, fieldOf(name, value, depth)])
   }

@@ -4,12 +4,13 @@
  */
 
 import { NotFoundError, ParseError, ValidationError } from 'elysia'
-import { AssertionError, FndError } from '../base/errors.ts'
+import { AssertionError, FndError, withTrueBounds } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { errorResponse } from '../http/error-response.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { pathOf } from '../http/url.ts'
+import { wrongTypeError } from './wrong-type.ts'
 
 /** Formats the error for the API that the request addresses. API v1 and fnlb have their own. */
 export function errorResponseTo(
@@ -17,12 +18,19 @@ export function errorResponseTo(
   error: FndError,
   requestId?: string,
 ): Response {
-  const usual = errorResponse(error, { requestId })
-  const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(pathOf(request.url))?.[1]
+  const path = pathOf(request.url)
+  const usual = errorResponse(path.startsWith('/fnd/') ? inOwnWords(error) : error, { requestId })
+  const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(path)?.[1]
   if (api === undefined) return usual
   const { message } = error
   const body = api === '1/lb' ? { msg: message } : { request_id: requestId, error: { message } }
   return new Response(`${JSON.stringify(body)}\n`, { status: usual.status, headers: usual.headers })
+}
+
+function inOwnWords(error: FndError): FndError {
+  const { code, field } = error
+  if (!code.endsWith('-range')) return error
+  return new FndError(code, { message: withTrueBounds(error.message), ...(field && { field }) })
 }
 
 export interface UnexpectedErrorDeps {
@@ -52,8 +60,9 @@ export interface ErrorMapperDeps extends UnexpectedErrorDeps {
   readonly noRoute: (request: Request) => Response
 }
 
-/** Maps a schema violation. Any violation in a body gets Fn's message for invalid JSON. */
+/** Maps a schema violation. As in Fn, one in a body counts as invalid JSON. */
 function invalidRequest(error: ValidationError): FndError {
+  if (error.type === 'body' && error.valueError) return wrongTypeError(error.valueError, error)
   const field = error.valueError?.path.slice(1).split('/', 1)[0] ?? ''
   const options = field === '' ? { cause: error } : { cause: error, field }
   // A path parameter with invalid percent-encoding cannot name an object.

@@ -439,6 +439,11 @@ export class FndError extends Error {
   }
 }
 
+/** Fn's messages give 0 as the lower bound of a limit, where it is 1. Only its APIs keep them. */
+export function withTrueBounds(message: string): string {
+  return message.replace(/(value is out of range.* be between) 0 and/, '$1 1 and')
+}
+
 /**
  * The server cannot start on this data directory. fnd prints the message, which says what the
  * operator should do, and exits.

@@ -191,13 +191,15 @@ function remainingFiles(dir: string, traced: Traced): { files: string[]; left: s
   return { files, left: [] }
 }
 
+export const notFoundNote = 'not found, so loading it will fail'
+
 function notesOf(project: string, traced: Traced, skipped: readonly string[]): readonly string[] {
   const relativePath = (path: string) => relative(project, path) || '.'
   const hidden = [...traced.excluded].map(relativePath).sort().join(', ')
   const missing = [...traced.missing].sort().join(', ')
   return [
     ...(hidden === '' ? [] : [`not deployed: ${hidden}; add it with --include, or use --config`]),
-    ...(missing === '' ? [] : [`not found, so loading it will fail: ${missing}`]),
+    ...(missing === '' ? [] : [`${notFoundNote}: ${missing}`]),
     ...skipped.map(
       () =>
         `the directory is large (over ${restBytesMax / 1e6} MB or ${restFilesMax} files): ` +

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { CliError, type ExitReason } from '../base/cli-error.ts'
+import { withTrueBounds } from '../base/errors.ts'
 import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { findServer, findServers, isThisHost } from '../config/local-servers.ts'
@@ -127,7 +128,8 @@ export class FndClient {
   /** Converts an error response to an error for the user. */
   async failure(response: Response): Promise<CliError> {
     const text = await response.text()
-    const message = messageOf(text) || `the server responded with status ${response.status}`
+    const message =
+      withTrueBounds(messageOf(text)) || `the server responded with status ${response.status}`
     const reasons: Record<number, ExitReason> = {
       401: 'unauthorized',
       403: 'unauthorized',
@@ -138,7 +140,8 @@ export class FndClient {
       return new CliError('unauthorized', message, { hint: this.#tokenHint() })
     }
     const retryAfter = response.headers.get('retry-after')
-    const hint = retryAfter === null ? nameRules.get(message) : `try again in ${retryAfter} s`
+    const rule = nameRules.find(([ending]) => message.endsWith(ending))?.[1]
+    const hint = retryAfter === null ? rule : `try again in ${retryAfter} s`
     return new CliError(reason, message, hint === undefined ? {} : { hint })
   }
 
@@ -172,12 +175,15 @@ export class FndClient {
   }
 }
 
-/** Fn's messages about invalid names do not state the rules. */
-const nameRules: ReadonlyMap<string, string> = new Map([
+/** Fn's messages about invalid names do not state the rules. A project puts the function first. */
+const nameRules = [
   ['Invalid app name', 'an app name may contain letters, digits, - and _'],
   ['Invalid name for Trigger', 'a trigger name may contain letters, digits, - and _'],
-  ['name must be a valid string', 'a function name may contain A-Z, a-z, 0-9 and -_.~$&+:=@'],
-])
+  [
+    'name must be a valid string',
+    'a function name may contain ASCII letters, digits and -_.~$&+:=@',
+  ],
+] as const
 
 /** Extracts the message from an error of API v1 or v2, or else returns the truncated text. */
 export function messageOf(text: string): string {

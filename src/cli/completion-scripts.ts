@@ -5,13 +5,23 @@
 const bash = `# bash completion for fnd; load it with: source <(fnd completion bash)
 _fnd_complete() {
   local line then=:space fnd=\${COMP_WORDS[0]/#\\~/$HOME}
+  local words=("\${COMP_WORDS[@]:1:COMP_CWORD}") quote=\${COMP_WORDS[COMP_CWORD]:0:1}
   COMPREPLY=()
   while IFS= read -r line; do
     case $line in
       :*) then=$line ;;
-      *) COMPREPLY+=("\${line%%$'\\t'*}") ;;
+      *)
+        line=\${line%%$'\\t'*}
+        # bash inserts a candidate as it is, so it must be quoted like the word that it completes.
+        case $quote in
+          \\') ;;
+          \\") line=\${line//\\$/\\\\\\$} ;;
+          *) printf -v line %q "$line" ;;
+        esac
+        COMPREPLY+=("$line")
+        ;;
     esac
-  done < <("$fnd" complete -- "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+  done < <("$fnd" complete -- "\${words[@]//[\\\\\\'\\"]/}" 2>/dev/null)
   if [[ $then == :files ]]; then
     compopt -o default 2>/dev/null
     COMPREPLY=()
@@ -27,7 +37,7 @@ const zsh = `#compdef fnd
 _fnd() {
   local -a lines items
   local line then=:space fnd=\${words[1]/#\\~/$HOME}
-  lines=("\${(@f)$("$fnd" complete -- "\${(@)words[2,CURRENT]}" 2>/dev/null)}")
+  lines=("\${(@f)$("$fnd" complete -- "\${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
   for line in "\${lines[@]}"; do
     case $line in
       :*) then=$line ;;

@@ -9,7 +9,7 @@ import {
   toApiSettings,
 } from '../model/function-settings.ts'
 import { envFile } from './env-file.ts'
-import { type FnOptions, keyJson, keyValue } from './options.ts'
+import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
 
 const settingsHeading = 'Function settings:'
 const queueHeading = 'Settings for queued calls:'
@@ -44,10 +44,13 @@ function optionsOf(setting: Setting): Option[] {
     ]
   }
   const shown = setting.default ?? setting.defaultText
-  const description = shown === undefined ? help : `${help} (default: ${shown})`
+  const text = type.isList ? `${help}; repeatable` : help
+  const description = shown === undefined ? text : `${text} (default: ${shown})`
   const option = new Option(`--${name} <${type.placeholder}>`, description)
   if (type.choices !== undefined) option.choices(type.choices)
-  return [option.argParser(text => parseFlag(setting, text))]
+  const parse = (value: string, before: unknown) =>
+    parseFlag(setting, type.isList ? joinValues(value, before as string | undefined) : value)
+  return [option.argParser(parse)]
 }
 
 /** Checks the minimum here because the API would take `--memory 0` to mean the default. */

@@ -108,15 +108,30 @@ export async function requireApp(client: FndClient, name: string): Promise<WireA
   throw notFoundError('app', name, names, 'create it with: fnd apps create '.concat(name))
 }
 
-/** Resolves a name without an app: the function in the app `default`, or else the only match. */
-export async function findBareFn(client: FndClient, name: string) {
-  if (name.includes('/')) return undefined
+/** For commands that take an app or `app/function`, where a bare name means an app. */
+export async function requireOwnerApp(client: FndClient, name: string): Promise<WireApp> {
+  const app = await findApp(client, name)
+  if (app !== undefined) return app
+  const paths = (await fnsNamed(client, name)).slice(0, 10).map(one => `${one.app.name}/${name}`)
+  if (paths.length === 0) return requireApp(client, name)
+  throw new CliError('not-found', `there is no app named ${name}`, {
+    hint: `for the function, write ${paths.join(' or ')}`,
+  })
+}
+
+async function fnsNamed(client: FndClient, name: string) {
   const [apps, fns] = await Promise.all([listApps(client), listFns(client)])
   const byApp = new Map(fns.filter(fn => fn.name === name).map(fn => [fn.app_id, fn]))
-  const all = apps.flatMap(app => {
+  return apps.flatMap(app => {
     const fn = byApp.get(app.id)
     return fn === undefined ? [] : [{ app, fn }]
   })
+}
+
+/** Resolves a name without an app: the function in the app `default`, or else the only match. */
+export async function findBareFn(client: FndClient, name: string) {
+  if (name.includes('/')) return undefined
+  const all = await fnsNamed(client, name)
   const usual = all.find(({ app }) => app.name === 'default')
   if (usual !== undefined || all.length < 2) return usual ?? all[0]
   const paths = all.slice(0, 10).map(({ app }) => `${app.name}/${name}`)

@@ -32,7 +32,7 @@ import { addRestore } from './operations/restore.ts'
 import { addServe } from './operations/serve.ts'
 import { addStatus } from './operations/status.ts'
 import { addToken } from './operations/token.ts'
-import { addExamples } from './options.ts'
+import { addExamples, warnOfRepeats } from './options.ts'
 import { addService } from './service/command.ts'
 import type { Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
@@ -61,6 +61,7 @@ export function makeProgram(host: Host): Command {
     .showSuggestionAfterError()
     .exitOverride()
   addCommands(program, host)
+  warnOfRepeats(program, text => host.terminal.note(text))
   addExamples(program, [
     ['fnd', 'start a server on port 8080'],
     ['fnd deploy hello.ts', 'deploy a function to it'],

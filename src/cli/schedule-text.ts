@@ -8,7 +8,7 @@ import {
   scheduleFrom,
   schedulePrefix,
 } from '../model/schedule.ts'
-import { printable } from './table.ts'
+import { printable } from './terminal-text.ts'
 
 export type WireAnnotations = Readonly<Record<string, unknown>>
 

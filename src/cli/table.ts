@@ -1,3 +1,5 @@
+import { printable } from './terminal-text.ts'
+
 /** Formats aligned columns under a heading, two spaces apart and without trailing spaces. */
 export function formatTable(
   heading: readonly string[],
@@ -21,12 +23,6 @@ export function formatTable(
 export function formatFields(fields: readonly (readonly [string, string])[]): string {
   const width = Math.max(...fields.map(([name]) => name.length))
   return fields
-    .map(([name, value]) => `${name.padEnd(width)}  ${printable(value)}`.trimEnd())
+    .map(([name, value]) => `${printable(name).padEnd(width)}  ${printable(value)}`.trimEnd())
     .join('\n')
-}
-
-/** Replaces control characters, so that a server or function cannot send terminal escapes. */
-export function printable(text: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters are the point.
-  return text.replace(/[\u0000-\u0008\u000a-\u001f\u007f-\u009f]/g, '\ufffd')
 }

@@ -1,5 +1,6 @@
 import { fstatSync, statSync } from 'node:fs'
 import type { Writable } from 'node:stream'
+import { plainText } from './terminal-text.ts'
 
 /** Standard input, output and error of this process. */
 export class Terminal {
@@ -20,20 +21,21 @@ export class Terminal {
     return writeChunk(process.stdout, chunk)
   }
 
+  /** A pipe gets the text unchanged, since it may be a value that a script reads. */
   line(text: string): Promise<void> {
-    return this.write(`${text}\n`)
+    return this.write(`${this.isOutTty ? plainText(text) : text}\n`)
   }
 
   /** Prints a warning, hint or status message to standard error. */
-  note(text: string): void {
+  note(text: string, { keepsColours = false } = {}): void {
     this.clearProgress()
-    process.stderr.write(`${text}\n`)
+    process.stderr.write(`${plainText(text, keepsColours && this.isErrTty)}\n`)
   }
 
   /** Shows a line that the next one replaces. Does nothing unless stderr is a terminal. */
   progress(text: string): void {
     if (!this.isErrTty) return
-    this.#progress = text.slice(0, (process.stderr.columns ?? 80) - 1)
+    this.#progress = plainText(text).slice(0, (process.stderr.columns ?? 80) - 1)
     process.stderr.write(`\r\u001b[K${this.#progress}`)
   }
 

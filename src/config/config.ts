@@ -148,7 +148,10 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   const cluster = readCluster(read, flags, beforePeers)
   const redis = readRedis(read)
   if (redis.listen !== undefined && !isLoopback(redis.listen.host) && tls === undefined) {
-    read.errors.push('FND_REDIS_LISTEN: an address other than loopback needs --tls-cert or --acme')
+    read.errors.push(
+      'FND_REDIS_LISTEN: an address other than loopback needs --tls-cert or --acme; ' +
+        `for this machine only, write 127.0.0.1:${redis.listen.port}`,
+    )
   }
   const config: Config = {
     host: listen?.host ?? '0.0.0.0',

@@ -67,6 +67,13 @@ export class InstanceWatch implements InstanceObserver {
       case 'gone':
         this.#output.close(instanceId)
         this.#log.debug({ ...about, reason: event.reason }, 'instance exited')
+        if (stopReasons.test(event.reason)) return
+        // The caller's error is Fn's, and names no cause.
+        void this.#output.output(
+          instanceId,
+          'stderr',
+          Buffer.from(`fnd: the instance ended: ${event.reason}\n`),
+        )
     }
   }
 
@@ -76,6 +83,9 @@ export class InstanceWatch implements InstanceObserver {
     void this.#output.output(about.instance, 'stderr', Buffer.from(`fnd: ${text}\n`))
   }
 }
+
+/** How an instance ends when fnd stops it. */
+const stopReasons = /^(SIGTERM|SIGKILL|exit code (0|137|143|null))$/
 
 const cutOffReasons = {
   limit: 'raise --stop-timeout if it needs longer',

@@ -16,6 +16,8 @@ export interface SettingType<Stored, Value = Stored> {
   readonly syntax: string
   readonly choices?: readonly string[]
   readonly min?: number
+  /** Set if the text is a list with commas, so that a repeated flag adds to it. */
+  readonly isList?: true
   /** Converts the text of a flag or YAML field. The server checks the range. */
   parse(text: string): Stored | undefined
   readonly check: Check
@@ -163,6 +165,7 @@ export const methodNames: SettingType<string, readonly string[]> = {
   ...string('methods', 'HTTP methods in upper case, as in POST,PUT', text =>
     /^[A-Z]{1,20}(, ?[A-Z]{1,20})*$/.test(text),
   ),
+  isList: true,
   read: stored => stored.split(/, ?/),
 }
 
@@ -212,5 +215,6 @@ export const processCounts: SettingType<string, ProcessCounts> = {
     `counts from 0 to ${processesMax} of types other than web and release, as in worker=3,clock=0`,
     text => parseProcessCounts(text) !== undefined,
   ),
+  isList: true,
   read: parseProcessCounts,
 }

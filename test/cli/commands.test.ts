@@ -162,7 +162,7 @@ describe('logs', () => {
     const { stdout } = await run(['logs', '01KAB3D5Y00000000000000012'])
     expect(stdout).toBe(
       '2026-11-20T10:14:50.102Z 01KAB3D5Y00000000000000012 stdout first\n' +
-        '2026-11-20T10:14:50.102Z 01KAB3D5Y00000000000000012 stdout second \ufffd[31mred\n',
+        '2026-11-20T10:14:50.102Z 01KAB3D5Y00000000000000012 stdout second red\n',
     )
   })
 

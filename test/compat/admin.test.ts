@@ -26,10 +26,25 @@ describe('rejected requests', () => {
   type Row = [line: string, body: unknown, status: number, message: unknown]
   const both: Row[] = [
     ['POST /v1/apps', '', 400, 'Invalid JSON'],
-    ['POST /v1/apps', { app: [] }, 400, 'Invalid JSON'],
-    ['POST /v1/apps', { app: { name: { toString: 1 } } }, 400, 'Invalid JSON'],
-    ['POST /v1/apps', { app: { name: 'x', config: { 'a\nb': 1 } } }, 400, 'Invalid JSON'],
-    ['POST /v1/apps', { app: { name: 'x', created_at: 'noon' } }, 400, 'Invalid JSON'],
+    ['POST /v1/apps', { app: [] }, 400, 'Invalid JSON: app must be an object'],
+    [
+      'POST /v1/apps',
+      { app: { name: { toString: 1 } } },
+      400,
+      'Invalid JSON: name must be a string',
+    ],
+    [
+      'POST /v1/apps',
+      { app: { name: 'x', config: { 'a\nb': 1 } } },
+      400,
+      'Invalid JSON: config.a\nb must be a string',
+    ],
+    [
+      'POST /v1/apps',
+      { app: { name: 'x', created_at: 'noon' } },
+      400,
+      'Invalid JSON: created_at must be a time in RFC 3339',
+    ],
     ['POST /v1/apps', { name: 'x' }, 400, 'Missing new application'],
     [
       'POST /v1/apps',
@@ -49,8 +64,8 @@ describe('rejected requests', () => {
     ['GET /v1/apps//routes', undefined, 400, 'Missing app name'],
     ['GET /v1/apps?cursor=*', undefined, 400, 'Invalid cursor'],
     [create, '', 400, 'Invalid JSON'],
-    [create, route({ memory: -1 }), 400, 'Invalid JSON'],
-    [create, route({ headers: { A: 'b' } }), 400, 'Invalid JSON'],
+    [create, route({ memory: -1 }), 400, 'Invalid JSON: memory must be a whole number from 0'],
+    [create, route({ headers: { A: 'b' } }), 400, 'Invalid JSON: headers.A must be a list'],
     [create, route({ headers: { A: ['b\r\n'] } }), 400, expect.stringContaining('one-line')],
     [create, { path: '/x' }, 400, 'Missing new route'],
     [create, { route: {} }, 400, 'Missing route Path'],
@@ -107,7 +122,7 @@ describe('rejected requests', () => {
     [create, route({ path: '/*a/b' }), 400, expect.stringMatching(/^Invalid Path format: /)],
     [create, route({ format: 'json' }), 400, 'Invalid route Format'],
     [create, route({ timeout: -1 }), 400, 'Negative timeout'],
-    [create, route({ timeout: 86_401 }), 400, expect.stringContaining('between 0 and 86400')],
+    [create, route({ timeout: 86_401 }), 400, expect.stringContaining('between 1 and 86400')],
     [create, route({ idle_timeout: -1 }), 400, 'Negative idle timeout'],
     [create, route({ max_concurrency: -1 }), 400, 'Negative MaxConcurrency'],
   ]
@@ -168,11 +183,12 @@ test("the lifecycle of an app and a route, with the requests of Fn's command lin
 })
 
 test("the same with the requests of IronFunctions' command line", async () => {
-  expect(await askGo('POST /v1/apps', { app: { name: 'i' } })).toEqual(
+  const askCli = clientOf(() => fnd, { ...goClient, ...signed(fnd.token, { lifeS: 3600 }) })
+  expect(await askCli('POST /v1/apps', { app: { name: 'i' } })).toEqual(
     ok({ message: 'App successfully created', app: { name: 'i', config: null } }),
   )
   const app = { name: 'i', config: { A: '1' } }
-  expect(await askGo('PATCH /v1/apps/i', { app })).toEqual(
+  expect(await askCli('PATCH /v1/apps/i', { app })).toEqual(
     ok({ message: 'App successfully updated', app }),
   )
   const made = {
@@ -189,21 +205,21 @@ test("the same with the requests of IronFunctions' command line", async () => {
     config: {},
     jwt_key: '',
   }
-  expect(await askGo('POST /v1/apps/i/routes', route({ image: 'iron' }))).toEqual(
+  expect(await askCli('POST /v1/apps/i/routes', route({ image: 'iron' }))).toEqual(
     ok({ message: 'Route successfully created', route: made }),
   )
   const listed = ok({ message: 'Sucessfully listed routes', routes: [made] })
-  expect(await askGo('GET /v1/apps/i/routes')).toEqual(listed)
-  expect(await askGo('GET /v1/routes?image=iron')).toEqual(listed)
+  expect(await askCli('GET /v1/apps/i/routes')).toEqual(listed)
+  expect(await askCli('GET /v1/routes?image=iron')).toEqual(listed)
   const patch = async (route: object) =>
-    (await askGo('PATCH /v1/apps/i/routes/new', { route })).body.route
+    (await askCli('PATCH /v1/apps/i/routes/new', { route })).body.route
   await patch({ headers: { A: ['1'] }, jwt_key: 'k', timeout: 7200 })
   const changed = await patch({ headers: { A: ['2'] } })
   expect(changed).toEqual({ ...made, headers: { A: ['1', '2'] }, jwt_key: 'k', timeout: 7200 })
   expect(await patch({ ...changed, path: '' })).toEqual(changed)
-  expect((await askGo('DELETE /v1/apps/i')).status).toBe(400)
-  expect(await askGo('DELETE /v1/apps/i/routes/new')).toEqual(ok({ message: 'Route deleted' }))
-  expect(await askGo('DELETE /v1/apps/i')).toEqual(ok({ message: 'App deleted' }))
+  expect((await askCli('DELETE /v1/apps/i')).status).toBe(400)
+  expect(await askCli('DELETE /v1/apps/i/routes/new')).toEqual(ok({ message: 'Route deleted' }))
+  expect(await askCli('DELETE /v1/apps/i')).toEqual(ok({ message: 'App deleted' }))
   expect((await askIron('GET /v1/apps/i/routes')).body.routes).toEqual([])
 })
 
@@ -229,15 +245,26 @@ test('routes created concurrently share their new app; only Fn gets paginated li
 })
 
 test.each([
-  ['curl/8', {}, 'fn'],
-  ['curl/8', { max_concurrency: 2 }, 'iron'],
-  ['go-resty v0.10', {}, 'iron'],
-  ['Swagger-Codegen/0.1.29/go', {}, 'iron'],
-  ['Go-http-client/1.1', { format: 'json' }, 'fn'],
-])('%s with %j speaks %s', async (agent, fields, dialect) => {
-  const { body } = await askGo('POST /v1/apps/a/routes', route(fields), { 'user-agent': agent })
-  await fnd.api('DELETE', '/v1/apps/a/routes/new')
+  ['curl/8', 'token', {}, 'fn'],
+  ['curl/8', 'token', { max_concurrency: 2 }, 'iron'],
+  ['go-resty v0.10', 'JWT', {}, 'iron'],
+  ['Swagger-Codegen/0.1.29/go', 'JWT', {}, 'iron'],
+  ['Go-http-client/1.1', 'JWT', {}, 'iron'],
+  ['Go-http-client/1.1', 'JWT', { format: 'json' }, 'fn'],
+  ['Go-http-client/1.1', 'token', {}, 'fn'],
+])('%s with a %s and %j speaks %s', async (agent, credential, fields, dialect) => {
+  const headers = { 'user-agent': agent, ...(credential === 'JWT' && signed(fnd.token)) }
+  const { body } = await askGo('POST /v1/apps/guess/routes', route(fields), headers)
+  await askFn('DELETE /v1/apps/guess')
   expect('app_id' in body.route ? 'fn' : 'iron').toBe(dialect)
+})
+
+test("an existing app's dialect wins over what the client suggests", async () => {
+  await askFn('POST /v1/apps/of-fn/routes', route({ path: '/first' }))
+  await askIron('POST /v1/apps', { app: { name: 'of-iron' } })
+  const inFn = await askGo('POST /v1/apps/of-fn/routes', route(), signed(fnd.token))
+  const inIron = await askGo('POST /v1/apps/of-iron/routes', route())
+  expect(['app_id' in inFn.body.route, 'app_id' in inIron.body.route]).toEqual([true, false])
 })
 
 test("Fn 0.3's syslog scheme tls is accepted", async () => {

@@ -120,7 +120,7 @@ test('from an Fn with both APIs: ids are kept, and a rejected object is skipped'
   const { code, lines } = await run('fn', old.url)
   expect(code).toBe(1)
   expect(lines.filter(line => line.startsWith('refused'))).toEqual([
-    'refused fn f/big memory value is out of range. It should be between 0 and 8192',
+    'refused fn f/big memory value is out of range. It should be between 1 and 8192',
     expect.stringContaining('f/pay the route has the path of trigger web'),
   ])
   expect(await fnd.api('GET', `/v2/fns/${fn.id}`)).toMatchObject({

@@ -8,10 +8,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { type FnInput, newApp, newFn } from '../../src/api/objects/validate.ts'
+import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { addFnOptions, fnFieldsFrom } from '../../src/cli/function-options.ts'
+import { warnOfRepeats } from '../../src/cli/options.ts'
 import { readDocument } from '../../src/cli/project/document.ts'
 import { funcFile } from '../../src/cli/project/format.ts'
 import { fnRequest } from '../../src/cli/project/request.ts'
+import { effectWarnings } from '../../src/cli/setting-warnings.ts'
 import { specOf } from '../../src/exec/spec.ts'
 import {
   annotationKeyOf,
@@ -19,6 +22,7 @@ import {
   flagSettings,
   functionSettings,
   isApiField,
+  readSettings,
   type Setting,
 } from '../../src/model/function-settings.ts'
 import type { Fn } from '../../src/model/objects.ts'
@@ -141,6 +145,62 @@ const samples: Readonly<Record<string, Samples>> = {
   'on-failure': words('mail', 'shop/mail', 'https://example.com/failed'),
 }
 
+/** Everything from which the server reads settings. */
+function effectOf(fn: Fn) {
+  const { key: _, ...spec } = specOfFn(fn)
+  const processes = readSettings(functionSettings.processes, fn.annotations)
+  return { spec, processes, policy: policyOf(fn.annotations) }
+}
+
+const manifests = {
+  image: undefined,
+  function: { version: 1, kind: 'module', entry: 'index.js' },
+  directory: { version: 1, kind: 'program', entry: 'run', writable: true },
+  service: { kind: 'service', processes: { web: 'a', worker: 'b' } },
+} as unknown as Readonly<Record<string, BundleContent['manifest'] | undefined>>
+
+const kinds = Object.keys(manifests)
+
+/** The kinds of code on which a setting alone has an effect, unless that is all. */
+const effectiveOn: Readonly<Record<string, readonly string[]>> = {
+  format: ['image'],
+  pull: ['image'],
+  'pause-after-ms': ['image'],
+  runtime: ['service'],
+  'health-path': ['service'],
+  'start-timeout': ['service'],
+  disk: ['directory', 'service'],
+  processes: ['service'],
+  'release-timeout': ['service'],
+  'async-methods': [],
+  'async-status': [],
+}
+
+function warningsOf(kind: string, args: string[], storedArgs: string[] = []): string[] {
+  const [sent, stored] = [args, storedArgs].map(one => Object(fieldsOfFlags(...one).annotations))
+  return effectWarnings({ app: 'shop', name: 'pay', stored, sent, manifest: manifests[kind] })
+}
+
+test.each([
+  ['image', '--concurrency=4 --format=json', '', 'concurrency', 'one call at a time'],
+  ['image', '--sticky', '--pause-after-ms=5', 'pause-after-ms', 'not paused'],
+  ['function', '--no-async', '--async --async-status=200', 'async-status', 'needs async'],
+  ['function', '--retry-delay=5s --attempts=1', '', 'retry-delay', 'no retries'],
+  ['function', '--retry-delay=5m', '--max-retry-delay=1m', 'retry-delay', 'is shorter'],
+  ['service', '--processes=wroker=2', '', 'processes', 'no type wroker'],
+])('%s: %s over "%s" is warned of', (kind, args, stored, name, reason) => {
+  const warnings = warningsOf(kind, args.split(' '), stored.split(' ').filter(Boolean))
+  expect(warnings).toEqual([
+    expect.stringMatching(new RegExp(`^${name} has no effect: .*${reason}`)),
+  ])
+})
+
+test('settings that work, are removed or were idle before get no warning', () => {
+  expect(warningsOf('function', ['--async-status=200'], ['--async'])).toEqual([])
+  expect(warningsOf('function', ['--disk='], ['--disk=5'])).toEqual([])
+  expect(warningsOf('function', ['--attempts=2'], ['--disk=5'])).toEqual([])
+})
+
 test('every setting with a flag has samples', () => {
   expect(Object.keys(samples)).toEqual(flagSettings.map(({ name }) => name))
 })
@@ -164,6 +224,30 @@ for (const setting of flagSettings) {
       if (setting.name === 'runtime') expect(viaYaml(setting, String(text))).toEqual(create({}))
       else expect(() => viaYaml(setting, String(text))).toThrow(name)
     })
+
+    const flagOf = ([text]: Sample) =>
+      setting.type.placeholder === undefined ? `--${setting.name}` : `--${setting.name}=${text}`
+
+    test('reaches the server, and is warned of where it does nothing', () => {
+      const [sample = ['', '']] = valid
+      expect(effectOf(viaApi(setting, sample[1]))).not.toEqual(effectOf(create({})))
+      const silent = kinds.filter(kind => warningsOf(kind, [flagOf(sample)]).length === 0)
+      expect(silent).toEqual([...(effectiveOn[setting.name] ?? kinds)])
+    })
+
+    if (setting.type.placeholder !== undefined) {
+      test('given twice, keeps both values or warns', () => {
+        const warnings: string[] = []
+        const command = addFnOptions(new Command())
+        warnOfRepeats(command, text => warnings.push(text))
+        const [first, last] = valid as [Sample, Sample]
+        const options = command.parse([flagOf(first), flagOf(last)], { from: 'user' }).opts()
+        const { isList } = setting.type
+        const wanted = isList ? `${first[1]},${last[1]}` : last[1]
+        expect(create(fnFieldsFrom(options))).toEqual(viaApi(setting, wanted))
+        expect(warnings).toEqual(isList ? [] : [expect.stringContaining(`--${setting.name} is`)])
+      })
+    }
 
     test(`a change ${setting.restarts ? 'replaces' : 'keeps'} the instances`, () => {
       const changed = specOfFn(viaApi(setting, valid[0]?.[1]))

@@ -251,12 +251,12 @@ interface FnNumbers {
 const routeTimeoutMaxS = 86_400
 
 function checkFnNumbers({ memory, timeout, idleTimeout, isRoute }: FnNumbers): void {
-  if (isRoute && timeout > routeTimeoutMaxS) {
-    const message = `timeout value is out of range, must be between 0 and ${routeTimeoutMaxS}`
+  if (isRoute && (timeout < 1 || timeout > routeTimeoutMaxS)) {
+    const message = `timeout value is out of range, must be between 1 and ${routeTimeoutMaxS}`
     throw new FndError('fn-timeout-range', { field: 'timeout', message })
   }
   const { memoryMb, timeoutS, idleTimeoutS } = limits
-  const isTimeoutInvalid = isRoute ? timeout < 1 : timeoutS.type.check(timeout) !== undefined
+  const isTimeoutInvalid = !isRoute && timeoutS.type.check(timeout) !== undefined
   refuseIf(isTimeoutInvalid, 'fn-timeout-range', 'timeout')
   const isIdleTimeoutInvalid = idleTimeoutS.type.check(idleTimeout) !== undefined
   refuseIf(isIdleTimeoutInvalid, 'fn-idle-timeout-range', 'idle_timeout')

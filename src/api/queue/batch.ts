@@ -27,7 +27,8 @@ export function parseBatch(text: string, context: BatchContext): Submission[] {
   for (const [at, line] of text.split('\n').entries()) {
     if (line.trim() === '') continue
     if (submissions.length === callsMax) {
-      throw new FndError('request-too-large', { detail: `a batch has at most ${callsMax} calls` })
+      const message = `A batch has at most ${callsMax} calls; send the rest in another batch`
+      throw new FndError('request-too-large', { message })
     }
     submissions.push(submissionFrom(line, `line ${at + 1}`, context))
   }

@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { fnIdsNamed, idPattern } from '../backlogs.ts'
+import { joinValues } from '../options.ts'
 import type { Session } from '../session.ts'
 
 export const exampleId = '01KD9T4M2E7QW3ZB8R5N00A1X4'
@@ -27,7 +28,7 @@ export function addFilterOptions(command: Command, states = allStates): Command 
     command.addOption(new Option('--failed', 'select failed calls').conflicts('state'))
   }
   return command
-    .option('--state <states>', `select calls by state, with commas: ${states}`)
+    .option('--state <states>', `select calls by state: ${states}; repeatable`, joinValues)
     .option('--key <key>', 'select the calls with this Fnd-Key')
 }
 

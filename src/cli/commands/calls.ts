@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import type { WireCall } from '../../api/queue/wire.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { idPattern } from '../backlogs.ts'
+import { collect } from '../objects.ts'
 import { addExamples, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
@@ -14,9 +15,11 @@ import {
   hasFilter,
   pathOf,
 } from './call-selection.ts'
+import { jsonLines, type LogLine } from './logs.ts'
 import { addQueueControls } from './queue-controls.ts'
 
 const previewBytesMax = 400
+const errorLinesMax = 30
 
 export function addCalls(program: Command, host: Host): void {
   const calls = program
@@ -139,7 +142,24 @@ async function result(session: Session, id: string): Promise<void> {
   do call = (await client.json('GET', `${pathOf(id)}?wait=30`)) as WireCall
   while (call.ended_at === undefined)
   const response = await client.send(`${pathOf(id)}/response`)
-  if (!response.headers.has('fnd-call-state')) throw await client.failure(response)
-  await printResponse(session, response)
-  if (call.state !== 'done') throw new CliError('failed', call.attempts.at(-1)?.error ?? call.state)
+  const refusal = response.headers.has('fnd-call-state') ? null : await client.failure(response)
+  if (refusal === null) await printResponse(session, response)
+  const attempt = call.attempts.at(-1)
+  if (call.state !== 'failed' || attempt === undefined) {
+    if (refusal !== null) throw refusal
+    if (call.state === 'done') return
+    throw new CliError('failed', attempt?.error ?? call.state)
+  }
+  if (!session.isJson) await showErrorOutput(session, call.call_id)
+  throw new CliError(refusal?.reason ?? 'failed', refusal?.message ?? attempt.error ?? call.state, {
+    hint: `see its output with: fnd logs ${call.call_id}`,
+  })
+}
+
+/** What a function throws is only in its log, which is lost in a restart. */
+async function showErrorOutput({ client, terminal }: Session, id: string): Promise<void> {
+  const response = await client.send(`/fnd/v1/calls/${id}/log`)
+  if (!response.ok) return
+  const lines = (await collect<LogLine>(jsonLines(response))).filter(one => one.stream === 'stderr')
+  for (const { text } of lines.slice(-errorLinesMax)) terminal.note(text.replace(/\n$/, ''))
 }

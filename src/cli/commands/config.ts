@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import type { FndClient } from '../client.ts'
 import { nearNames } from '../near.ts'
-import { requireApp, requireFn } from '../objects.ts'
+import { requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples, keyValue } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { noteRollout } from '../rollout.ts'
+import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 type Values = Readonly<Record<string, string>>
@@ -30,7 +30,7 @@ function addRead(config: Command, host: Host): void {
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .action(
       withSession(host, async (session, path: string) => {
-        const { values } = await targetOf(session.client, path)
+        const { values } = await targetOf(session, path)
         const rows = Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1))
         await session.print(values, () =>
           rows.length === 0 ? 'no variables' : formatTable(['KEY', 'VALUE'], rows),
@@ -45,7 +45,7 @@ function addRead(config: Command, host: Host): void {
     .argument('<key>', 'variable name')
     .action(
       withSession(host, async (session, path: string, key: string) => {
-        const { values } = await targetOf(session.client, path)
+        const { values } = await targetOf(session, path)
         const value = values[key]
         if (value === undefined) throw missingKey(path, key, values)
         await session.print({ [key]: value }, () => value)
@@ -62,7 +62,7 @@ function addWrite(config: Command, host: Host): void {
     .argument('<KEY=VALUE...>', 'variables to set', keyValue)
     .action(
       withSession(host, async (session, path: string, given: Values) => {
-        const { put } = await targetOf(session.client, path)
+        const { put } = await targetOf(session, path)
         const names = Object.keys(given)
         const empty = names.filter(name => given[name] === '')
         const filled = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== ''))
@@ -78,7 +78,7 @@ function addWrite(config: Command, host: Host): void {
     .argument('<key...>', 'variable names')
     .action(
       withSession(host, async (session, path: string, keys: string[]) => {
-        const { values, put } = await targetOf(session.client, path)
+        const { values, put } = await targetOf(session, path)
         for (const key of keys) if (values[key] === undefined) throw missingKey(path, key, values)
         const gone = Object.fromEntries(keys.map(key => [key, '']))
         await session.print(await put(gone), () => `removed ${keys.join(', ')}`)
@@ -89,17 +89,20 @@ function addWrite(config: Command, host: Host): void {
 
 /** Fetches the config of an app or a function. In `put`, an empty value removes a key. */
 async function targetOf(
-  client: FndClient,
+  session: Session,
   path: string,
 ): Promise<{ values: Values; put(config: Values, empty?: string[]): Promise<Values> }> {
+  const { client } = session
   const object = path.includes('/')
     ? { at: '/v2/fns', ...(await requireFn(client, path)).fn }
-    : { at: '/v2/apps', ...(await requireApp(client, path)) }
+    : { at: '/v2/apps', ...(await requireOwnerApp(client, path)) }
   return {
     values: object.config ?? {},
     put: async (config, empty = []) => {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
       const changed = await client.json('PUT', `${object.at}/${object.id}`, body)
+      const all = { ...config, ...Object.fromEntries(empty.map(name => [name, ''])) }
+      if (path.includes('/')) await noteRollout(session, object.id, { config: all })
       return (changed as { config?: Values | null }).config ?? {}
     },
   }

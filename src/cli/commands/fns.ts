@@ -14,8 +14,10 @@ import {
   type WireFn,
 } from '../objects.ts'
 import { addExamples, type FnOptions } from '../options.ts'
+import { noteRollout } from '../rollout.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
 import { type Host, withSession } from '../session.ts'
+import { warnOfUpdate } from '../setting-warnings.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { entries } from './apps.ts'
 import { addScale, processFields, type WireProcessType } from './processes.ts'
@@ -120,6 +122,13 @@ function addUpdate(fns: Command, host: Host): void {
           fields.image = await expandImage(session.client, fn, options.image)
         }
         const changed = await session.client.json('PUT', `/v2/fns/${fn.id}`, fields)
+        await warnOfUpdate(session, (changed as WireFn).image, {
+          app: app.name,
+          name: fn.name,
+          stored: fn.annotations,
+          sent: fields.annotations as WireFn['annotations'],
+        })
+        if (options.image === undefined) await noteRollout(session, fn.id, fields)
         const write = { stored: fn.annotations, sent: options.annotation }
         const schedules = await describeScheduleWrite(`${app.name}/${fn.name}`, write)
         await session.print(changed, () => [`updated function ${path}`, ...schedules].join('\n'))

@@ -3,7 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { findBareFn, requireFn } from '../objects.ts'
 import { addExamples, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
-import { printable } from '../table.ts'
+import { plainText } from '../terminal-text.ts'
 
 /** One line that a function printed, as the server sends it. */
 export interface LogLine {
@@ -95,6 +95,7 @@ async function showAll(session: Session, response: Response): Promise<number> {
 async function show(session: Session, line: LogLine, node: string): Promise<void> {
   if (session.isJson) return session.terminal.line(JSON.stringify(line))
   const call = line.call_id ? ` ${line.call_id}` : ''
-  const text = printable(line.text.replace(/\n$/, ''))
-  await session.terminal.line(`${line.time}${node}${call} ${line.stream} ${text}`)
+  const { terminal, host } = session
+  const text = plainText(line.text.replace(/\n$/, ''), terminal.isOutTty && !host.env.NO_COLOR)
+  await terminal.write(`${line.time}${node}${call} ${line.stream} ${text}\n`)
 }

@@ -61,6 +61,7 @@ function portNumber(text: string): number {
 
 async function run(session: Session, path: string, options: RunOptions): Promise<void> {
   const body = bodyFrom(session, options.data)
+  await checkNoProject(session, path, options)
   if (options.build) await (await import('../deploy/build.ts')).buildProject(session.terminal, path)
   // Bundle before starting the node, because most errors are in the source.
   const content = await buildBundleContent(path, options)
@@ -88,6 +89,20 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   } finally {
     await rm(dataDir, { recursive: true, force: true })
   }
+}
+
+/** Code beside a project file still runs, but without the file's settings. */
+async function checkNoProject(session: Session, path: string, options: RunOptions): Promise<void> {
+  const { hasEntry, isProjectFile, projectDirs } = await import('../project/find.ts')
+  const isChosen = (options.exec ?? options.entry ?? options.start ?? options.mode) !== undefined
+  if (isChosen || projectDirs(path).length === 0) return
+  const fix = `start a server with fnd, then run: fnd deploy ${path}`
+  if (isProjectFile(path) || !hasEntry(path)) {
+    throw new CliError('usage', `${path} is a project, and fnd run takes one function's code`, {
+      hint: `name the source file of a function, or ${fix}`,
+    })
+  }
+  session.terminal.note(`warning: fnd run ignores func.yaml and app.yaml; to apply them, ${fix}`)
 }
 
 /** Takes the limits from the environment, but not the data directory or the addresses. */
@@ -161,6 +176,7 @@ async function showOutput(own: Session, path: string): Promise<void> {
   const response = await own.client.send(path)
   if (!response.ok) throw await own.client.failure(response)
   for await (const line of jsonLines(response)) {
-    own.terminal.note((line as LogLine).text.replace(/\n$/, ''))
+    const keepsColours = !own.host.env.NO_COLOR
+    own.terminal.note((line as LogLine).text.replace(/\n$/, ''), { keepsColours })
   }
 }

@@ -55,6 +55,8 @@ export function addSchedules(program: Command, host: Host): void {
         'while an earlier call is unfinished: start anyway, skip, or queue one (default: allow)',
       ).choices(overlapPolicies),
     )
+    .allowExcessArguments()
+    .hook('preAction', ({ args }) => checkQuoted(args))
     .action(withSession(host, add))
   addExamples(adding, [
     weekdays,
@@ -95,6 +97,14 @@ export function addSchedules(program: Command, host: Host): void {
       [`fnd schedules ${command.name()} shop/report`, 'if it has only one schedule'],
     ])
   }
+}
+
+/** Without quotes, the shell splits the expression, and replaces each `*` by file names. */
+function checkQuoted(args: readonly string[]): void {
+  if (args.length <= 2) return
+  throw new CliError('usage', 'too many arguments: the cron expression must be in quotes', {
+    hint: `for example: fnd schedules add ${args[0]} '*/5 * * * *'`,
+  })
 }
 
 async function fetchAll(session: Session, path: string | undefined): Promise<WireSchedule[]> {

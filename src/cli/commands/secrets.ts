@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
-import { requireApp, requireFn } from '../objects.ts'
+import { requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
@@ -71,7 +71,7 @@ export function addSecrets(program: Command, host: Host): void {
 async function pathOf({ client }: Session, owner: string): Promise<string> {
   return owner.includes('/')
     ? `/fnd/v1/fns/${(await requireFn(client, owner)).fn.id}/secrets`
-    : `/fnd/v1/apps/${(await requireApp(client, owner)).id}/secrets`
+    : `/fnd/v1/apps/${(await requireOwnerApp(client, owner)).id}/secrets`
 }
 
 async function setSecrets(

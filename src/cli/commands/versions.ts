@@ -11,6 +11,10 @@ export interface WireVersion {
   readonly percent: number
   readonly previous: number | null
   readonly image: string
+  readonly memory: number
+  readonly timeout: number
+  readonly idle_timeout: number
+  readonly config: Readonly<Record<string, string>>
   readonly url: string | null
   readonly invoke_url: string
   readonly created_at: string

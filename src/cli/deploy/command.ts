@@ -6,14 +6,15 @@ import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent } from '../../bundler/content.ts'
 import { processNotes } from '../commands/processes.ts'
 import { percentage } from '../commands/versions.ts'
-import { addFnOptions } from '../function-options.ts'
+import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { storedAnnotations } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
 import { type Host, type Session, withSession } from '../session.ts'
+import { warnOfSettings } from '../setting-warnings.ts'
 import { checkPathFlag } from './address-check.ts'
 import { addCodeOptions } from './code-options.ts'
-import { sourceOf } from './conflicts.ts'
+import { annotationsOf, sourceOf } from './conflicts.ts'
 import { addHostOptions, hostNotes } from './hosts.ts'
 import { deployImage } from './image.ts'
 import { hintAtRedis } from './redis-hint.ts'
@@ -185,9 +186,11 @@ async function deployOfImage(
   const path = image.replace(/@.*$/, '').replace(/:[^:/]*$/, '')
   const name = options.name ?? nameFrom(basename(path))
   const names = { app: options.app ?? 'default', name }
-  const stored = options.annotation && (await storedAnnotations(session.client, names.app, name))
+  const sent = annotationsOf(fnFieldsFrom(options))
+  const stored = await storedAnnotations(session.client, names.app, name)
   const deployed = await deployImage(session, image, { ...options, ...names })
   const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
+  await warnOfSettings(session, { ...names, stored, sent, manifest: undefined })
   const write = { stored, sent: options.annotation }
   const schedules = await describeScheduleWrite(`${names.app}/${name}`, write)
   await session.print(deployed, () => {
@@ -218,6 +221,8 @@ async function deploy(
   const annotation = { ...adopted, ...options.annotation }
   const deployed = await release(session, content, { ...options, ...names, ...origin, annotation })
   const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
+  const sent = annotationsOf(fnFieldsFrom(options))
+  await warnOfSettings(session, { ...names, stored, sent, manifest: content.manifest })
   if (session.isJson) {
     // While watching, print one document per line.
     const text = JSON.stringify(deployed, null, options.watch === true ? 0 : 2)

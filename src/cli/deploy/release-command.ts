@@ -4,7 +4,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { readJsonLines } from '../../base/json-lines.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { Session } from '../session.ts'
-import { printable } from '../table.ts'
+import { printable } from '../terminal-text.ts'
 
 export function hasRelease(content: BundleContent | undefined): boolean {
   return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
@@ -38,7 +38,7 @@ export async function afterRelease<T>(
     const lines = (unfinished + text).split(/\r\n?|\n/)
     unfinished = lines.pop() ?? ''
     for (const one of lines) {
-      terminal.note(`  ${printable(Bun.stripANSI(one).replaceAll('\t', '  '))}`)
+      terminal.note(`  ${one.replaceAll('\t', '  ')}`)
     }
     if (line === undefined || line.event === 'failed') throw failureOf(line)
     if (line.event === 'done') break

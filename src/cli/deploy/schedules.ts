@@ -9,7 +9,7 @@ import {
 } from '../../model/schedule.ts'
 import type { WireAnnotations } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
-import { printable } from '../table.ts'
+import { printable } from '../terminal-text.ts'
 import { percentOf } from './release.ts'
 import type { DeployOptions } from './types.ts'
 

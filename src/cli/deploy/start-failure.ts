@@ -1,7 +1,7 @@
 /** Explains why a trial start failed. Pure. */
 import { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
-import { printable } from '../table.ts'
+import { plainText } from '../terminal-text.ts'
 
 export function functionFailure(subject: string, { message }: CliError): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
@@ -77,7 +77,7 @@ export function serviceFailure(subject: string, failed: FailedStart): CliError {
 
 function reportOf({ reason, output }: StartFailure): string {
   const lines = output === '' ? [] : output.split(/\r?\n/)
-  return [reason, ...lines.map(line => `  ${printable(line.replaceAll('\t', '  '))}`)].join('\n')
+  return [reason, ...lines.map(line => `  ${plainText(line.replaceAll('\t', '  '))}`)].join('\n')
 }
 
 function hintFor({ cause, output, exit_code }: StartFailure, { omitted }: FailedStart): string {

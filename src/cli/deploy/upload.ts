@@ -4,6 +4,7 @@ import { Readable } from 'node:stream'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { type PackedBundle, packBundle } from '../../bundler/pack.ts'
+import { bundleFilesMax } from '../../model/objects.ts'
 import type { Session } from '../session.ts'
 import { checkBundleSize } from './bundle-size.ts'
 import { ProgressBar } from './progress.ts'
@@ -20,10 +21,20 @@ export async function uploadBundle(
     const { uploadTree } = await import('./upload-tree.ts')
     return `bundle:${await uploadTree(target, content, isDry)}`
   }
+  checkFileCount(content)
   await checkBundleSize(target.client, content.files)
   await using packed = await packBundle(content)
   if (!isDry) await uploadTar(target, packed)
   return `bundle:${packed.id}`
+}
+
+function checkFileCount({ files, links = [] }: BundleContent): void {
+  // The manifest is an entry too.
+  const count = files.length + links.length + 1
+  if (count <= bundleFilesMax) return
+  throw new CliError('usage', `the bundle has ${count} files, and the limit is ${bundleFilesMax}`, {
+    hint: 'leave files out with --exclude, or deploy a web service with --start',
+  })
 }
 
 async function uploadTar({ client, terminal }: Target, packed: PackedBundle): Promise<void> {

@@ -3,7 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import type { Check } from '../../health/checks.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
-import { printable } from '../table.ts'
+import { printable } from '../terminal-text.ts'
 
 export function addDoctor(program: Command, host: Host): void {
   const command = program

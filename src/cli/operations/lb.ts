@@ -32,7 +32,7 @@ export function addLb(program: Command, host: Host): void {
     .description('run a standalone load balancer that replaces fnlb')
     .option(
       '--nodes <host:port,...>',
-      'Fn, IronFunctions or fnd servers; more can be added at /1/lb/nodes',
+      'Fn, IronFunctions or fnd servers; repeatable, and more can be added at /1/lb/nodes',
       nodeList,
     )
     .option('--listen <host:port>', 'address to listen on', ':8081')

@@ -4,7 +4,8 @@ import type { FndClient } from '../client.ts'
 import { nearNames } from '../near.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
-import { formatTable, printable } from '../table.ts'
+import { formatTable } from '../table.ts'
+import { printable } from '../terminal-text.ts'
 import type { WireStatus } from './status.ts'
 
 export interface WireNode {

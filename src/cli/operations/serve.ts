@@ -8,7 +8,7 @@ import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../node/systemd/systemd.ts'
 import { nearNames } from '../near.ts'
-import { addExamples } from '../options.ts'
+import { addExamples, joinValues } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { makeReload } from './reload.ts'
 
@@ -18,10 +18,16 @@ const serveOptions = [
   ['--data <dir>', 'data directory (env: FND_DATA, default: ./fnd-data)'],
   [
     '--acme <hosts>',
-    "serve HTTPS on port 443 with Let's Encrypt certificates for these hosts (env: FND_ACME)",
+    "serve HTTPS on port 443 with Let's Encrypt certificates for these hosts; repeatable (env: FND_ACME)",
   ],
-  ['--tls-cert <file>', 'serve HTTPS with this certificate chain (env: FND_TLS_CERT_FILE)'],
-  ['--tls-key <file>', 'private key (env: FND_TLS_KEY_FILE, default: the certificate file)'],
+  [
+    '--tls-cert <file>',
+    'serve HTTPS with this certificate chain; repeatable (env: FND_TLS_CERT_FILE)',
+  ],
+  [
+    '--tls-key <file>',
+    'private key; repeatable (env: FND_TLS_KEY_FILE, default: the certificate file)',
+  ],
   [
     '--redirect-listen <host:port>',
     'address on which HTTP is redirected to HTTPS (env: FND_REDIRECT_LISTEN, default: port 80 with --acme)',
@@ -39,7 +45,7 @@ const serveOptions = [
   ['--name <name>', 'display name of this node (env: FND_NAME, default: the host name)'],
   [
     '--virtual-ip <address/prefix>',
-    'IP address that the cluster assigns to one ready node (env: FND_VIRTUAL_IP)',
+    'IP address that the cluster assigns to one ready node; repeatable (env: FND_VIRTUAL_IP)',
   ],
   [
     '--virtual-ip-interface <name>',
@@ -63,7 +69,10 @@ export function addServe(program: Command, host: Host): Command {
     .description('start a server (the default command)')
     .argument('[words...]')
     .usage('[options]')
-  for (const [flags, description] of serveOptions) command.option(flags, description)
+  for (const [flags, description] of serveOptions) {
+    if (description.includes('repeatable')) command.option(flags, description, joinValues)
+    else command.option(flags, description)
+  }
   command.action(
     withSession(host, async (session, words: string[], flags: ConfigFlags) => {
       const word = words[0]

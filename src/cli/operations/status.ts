@@ -6,7 +6,8 @@ import type { FndClient } from '../client.ts'
 import { mebibytes } from '../commands/redis.ts'
 import { addExamples, collectValues } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
-import { formatFields, printable } from '../table.ts'
+import { formatFields } from '../table.ts'
+import { printable } from '../terminal-text.ts'
 
 interface WireWarning {
   readonly code: string

@@ -1,7 +1,8 @@
 /** Prepares the code of a project's function: a bundle, an existing image, or a built image. */
 import { existsSync, realpathSync } from 'node:fs'
 import { dirname, join, resolve, sep } from 'node:path'
-import type { BundleContent } from '../../bundler/bundle.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { type BundleContent, notFoundNote } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
 import { statOf } from '../../bundler/references.ts'
 import { isCode } from '../../bundler/source.ts'
@@ -29,6 +30,8 @@ export interface ProjectOptions extends DeployOptions {
 /** Holds the hash of an image's sources, with which `fnd diff` detects a change. */
 const buildKey = 'fnd-deploy/build'
 const formatKey = 'fnd.io/format'
+/** Stands for a bundle that a dry run cannot build. */
+const pendingImage = `bundle:sha256-${'0'.repeat(64)}`
 
 export interface CodeJob {
   readonly session: Session
@@ -95,7 +98,8 @@ async function bundleAndUpload(job: CodeJob): Promise<FnCode> {
   const path = resolve(fn.dir, fn.fields.code ?? '.')
   if (options.build && packageOf(path) !== undefined) await buildProject(session.terminal, path)
   else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
-  const content = isBundleDir(path) ? readBundleDir(path) : await bundleOf(job, path)
+  const content = isBundleDir(path) ? readBundleDir(path) : await bundleUnlessPending(job, path)
+  if (content === undefined) return { image: pendingImage, annotations: {}, inputs: [] }
   for (const note of content.notes ?? []) session.terminal.note(`${fn.name}: ${note}`)
   await checkStaysService(session.client, job.appId, fn.name, content)
   const image = await uploadBundle(session, content, options.isDry)
@@ -106,6 +110,23 @@ async function bundleAndUpload(job: CodeJob): Promise<FnCode> {
   const runtime = isService && { [runtimeKey]: job.annotations[runtimeKey] }
   const annotations = { [digestKey]: '', [buildKey]: '', [formatKey]: format, ...limit, ...runtime }
   return { image, content, annotations, inputs: watchedFiles(content) }
+}
+
+/** A dry run installs nothing, so it must not report what the deploy will install as missing. */
+async function bundleUnlessPending(job: CodeJob, path: string): Promise<BundleContent | undefined> {
+  const { session, fn, options } = job
+  const installs = fn.fields.runtime !== undefined || (fn.fields.build ?? []).length > 0
+  const pending = options.isDry && installs ? missingPackages(fn.dir) : []
+  if (pending.length === 0) return bundleOf(job, path)
+  const note = `its code counts as changed, because the deploy first installs ${pending.join(', ')}`
+  session.terminal.note(`${fn.name}: ${note}`)
+  try {
+    const content = await bundleOf(job, path)
+    return { ...content, notes: (content.notes ?? []).filter(one => !one.startsWith(notFoundNote)) }
+  } catch (error) {
+    if (error instanceof CliError && error.message.includes('Could not resolve')) return undefined
+    throw error
+  }
 }
 
 async function bundleOf(job: CodeJob, path: string): Promise<BundleContent> {
@@ -155,10 +176,14 @@ function codeOptionsOf({ fn, options, annotations, config }: CodeJob, path: stri
 
 /** Fn installs packages while it builds the image, so its projects come without them. */
 async function installPackages(dir: string): Promise<void> {
+  if (missingPackages(dir).length === 0) return
+  await runTool(['npm', 'install', '--no-save', '--no-audit', '--no-fund'], dir)
+}
+
+function missingPackages(dir: string): string[] {
   const isInstalled = (name: string, at: string): boolean =>
     existsSync(join(at, 'node_modules', name)) ||
     (at !== dirname(at) && isInstalled(name, dirname(at)))
   const names = Object.keys(manifestOf(dir).dependencies ?? {})
-  if (names.every(name => isInstalled(name, resolve(dir)))) return
-  await runTool(['npm', 'install', '--no-save', '--no-audit', '--no-fund'], dir)
+  return names.filter(name => !isInstalled(name, resolve(dir)))
 }

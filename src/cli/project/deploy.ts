@@ -17,7 +17,8 @@ import { fnFieldsFrom } from '../function-options.ts'
 import { findApp, listFns } from '../objects.ts'
 import { describeScheduleWrite, type ScheduleWrite } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
-import { printable } from '../table.ts'
+import { type SettingsWrite, warnOfSettings } from '../setting-warnings.ts'
+import { printable } from '../terminal-text.ts'
 import { type ProjectOptions, prepareCode } from './code.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
@@ -32,6 +33,7 @@ interface Prepared {
   readonly candidates: ReadonlyMap<string, Candidate>
   /** By `app/function`. */
   readonly writes: ReadonlyMap<string, ScheduleWrite>
+  readonly settings: readonly SettingsWrite[]
 }
 
 /** Prepares the code of all apps, then changes each app atomically. */
@@ -48,6 +50,7 @@ export async function deployProjects(
   const requests: Prepared[] = []
   for (const project of projects)
     requests.push(await prepareRequest(session, project, options, inputs))
+  const deployed = requests.flatMap(one => [...one.writes.keys()])
   const all: Result = { changes: [], functions: [] }
   const queues: WireBacklog[] = []
   for (const [at, request] of requests.entries()) {
@@ -57,6 +60,7 @@ export async function deployProjects(
     const needsRelease = !options.isDry && candidates.values().some(one => hasRelease(one.content))
     const path = '/fnd/v1/projects'
     const result = await (needsRelease ? afterRelease(session, { path, body }, deploy) : deploy())
+    for (const write of request.settings) await warnOfSettings(session, { ...write, deployed })
     const removed = backlogs.filter(one => isRemoved(one, result))
     queues.push(...removed)
     if (!session.isJson) {
@@ -148,6 +152,7 @@ async function prepareRequest(
   const appId = (await findApp(session.client, project.name))?.id ?? ''
   const storedFns = appId === '' ? [] : await listFns(session.client, appId)
   const writes = new Map<string, ScheduleWrite>()
+  const settings: SettingsWrite[] = []
   const functions: object[] = []
   const candidates = new Map<string, Candidate>()
   if (project.file !== undefined) inputs.push(resolve(project.file))
@@ -186,11 +191,13 @@ async function prepareRequest(
     })
     candidates.set(`function ${fn.name}`, { content: code.content, annotations: all })
     writes.set(`${project.name}/${fn.name}`, { stored, sent: all, isPruned: options.prune })
+    const names = { app: project.name, name: fn.name, manifest: code.content?.manifest }
+    settings.push({ ...names, stored: options.prune ? {} : stored, sent: all })
     inputs.push(resolve(fn.file), ...code.inputs)
   }
   const { prune, check, isDry } = options
   const body = { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
-  return { body, candidates, writes }
+  return { body, candidates, writes, settings }
 }
 
 async function send(session: Session, { body, candidates }: Prepared): Promise<Result> {

@@ -39,19 +39,54 @@ const steps: readonly Step[] = [
   },
 ]
 
-export function dockerfileOf({ fields, route }: ProjectFn, has: (file: string) => boolean): string {
-  const { runtime = '', entrypoint, cmd } = fields
+interface Images {
+  readonly builder: string
+  readonly runner: string
+}
+
+/** Fn's Java images, whose entry point is the FDK. Those of Java 8 have no version in their tag. */
+function javaImages(tag: string): Images {
+  const version = tag.replace(/^1\./, '') || '17'
+  const jdk = version === '8' ? '' : `jdk${version}-`
+  const jre = Number(version) > 9 ? `jre${version}-` : jdk
+  return {
+    builder: `fnproject/fn-java-fdk-build:${jdk}latest`,
+    runner: `fnproject/fn-java-fdk:${jre}latest`,
+  }
+}
+
+function stockImages(language: string, tag: string, isIron: boolean): Images {
+  if (language === 'java' && !isIron) return javaImages(tag)
+  const stock = `${isIron ? 'iron' : 'fnproject'}/${language}`
+  return {
+    builder: `${stock}:${tag === '' ? 'dev' : `${tag}-dev`}`,
+    runner: `${stock}:${tag || 'latest'}`,
+  }
+}
+
+/** A line break would start another instruction, and a backslash would swallow the next one. */
+function oneLine(file: string, field: string, value = ''): string {
+  const text = value.trim()
+  if (!/[\p{Cc}\\]/u.test(text)) return text
+  const message = `${file}: ${field} must be one line without backslashes: ${JSON.stringify(text)}`
+  throw new CliError('usage', message, { hint: 'for more build steps, add a Dockerfile' })
+}
+
+export function dockerfileOf(fn: ProjectFn, has: (file: string) => boolean): string {
+  const { file, fields, route } = fn
+  const { entrypoint, cmd } = fields
+  const runtime = oneLine(file, 'runtime', fields.runtime)
   const [, language = '', tag = ''] = /^([a-z]*):?(.*)$/.exec(runtime) ?? []
   const isIron = route?.dialect === 'iron'
-  const hasStockImage = isIron ? language !== '' : /^(go|node|python|ruby)$/.test(language)
+  const hasStockImage = isIron ? language !== '' : /^(go|java|node|python|ruby)$/.test(language)
   if (!(entrypoint || cmd) || !(hasStockImage || fields.run_image)) {
     throw new CliError('usage', 'no image can be built from this file alone', {
       hint: 'add a Dockerfile, or set build_image, run_image and entrypoint, or set image',
     })
   }
-  const stock = `${isIron ? 'iron' : 'fnproject'}/${language}`
-  const builder = fields.build_image || `${stock}:${tag === '' ? 'dev' : `${tag}-dev`}`
-  const runner = fields.run_image || `${stock}:${tag || 'latest'}`
+  const stock = stockImages(language, tag, isIron)
+  const builder = oneLine(file, 'build_image', fields.build_image) || stock.builder
+  const runner = oneLine(file, 'run_image', fields.run_image) || stock.runner
   const step = steps.find(one => one.language === language && has(one.file))
   const copy = ['WORKDIR /function', 'COPY . .']
   const built = language === 'python' ? ['/function', '/python'] : ['/function']

@@ -67,7 +67,7 @@ export function projectDirs(path: string): string[] {
   return hasFunctions || !hasEntry(path) ? [path] : []
 }
 
-function hasEntry(dir: string): boolean {
+export function hasEntry(dir: string): boolean {
   try {
     return holdsCode(dir)
   } catch (error) {

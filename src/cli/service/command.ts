@@ -19,8 +19,9 @@ export function addService(program: Command, host: Host, serve: Command): void {
         `options and FND_* variables are saved in ${servicePaths.settings}`,
     )
     .configureHelp({ showGlobalOptions: false })
-  for (const { flags, description } of serve.options) {
-    install.addOption(new Option(flags, description.replace('./fnd-data', servicePaths.stateDir)))
+  for (const { flags, description, parseArg } of serve.options) {
+    const option = new Option(flags, description.replace('./fnd-data', servicePaths.stateDir))
+    install.addOption(parseArg === undefined ? option : option.argParser(parseArg))
   }
   install
     .option(

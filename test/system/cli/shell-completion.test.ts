@@ -13,6 +13,7 @@ beforeAll(() => {
   server = startFixtureServer()
   server.rows.apps.push({ id: 'app1', name: 'shop' }, { id: 'app2', name: 'blog' })
   server.rows.fns.push({ id: 'fn1', name: 'pay', app_id: 'app1' })
+  server.rows.fns.push({ id: 'fn2', name: 'q&a$x', app_id: 'app2' })
   server.rows.triggers.push({ id: 't1', name: 'hook', app_id: 'app1', fn_id: 'fn1' })
   dir = mkdtempSync(join(tmpdir(), 'fnd-completion-'))
   // The scripts look for `fnd` in PATH.
@@ -53,6 +54,13 @@ describe('completion scripts', () => {
     expect(await bash('dep')).toEqual({ out: 'deploy\n', code: 0 })
     expect(await bash('call shop/')).toEqual({ out: 'shop/pay\n', code: 0 })
     expect(await bash('deploy sou')).toEqual({ out: '\n', code: 0 })
+  })
+
+  test('quote names in bash as the typed word is quoted', async () => {
+    expect((await bash('call blog/')).out).toBe('blog/q\\&a\\$x\n')
+    expect((await bash("call 'blog/q\\&'")).out).toBe('blog/q\\&a\\$x\n')
+    expect((await bash(`call "'blog/q"`)).out).toBe('blog/q&a$x\n')
+    expect((await bash(`call '"blog/q'`)).out).toBe('blog/q&a\\$x\n')
   })
 
   test('never execute typed words in bash', async () => {

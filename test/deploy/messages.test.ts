@@ -1,0 +1,119 @@
+/** What is accepted takes effect or is warned of, and a refusal names its cause. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { readConfig } from '../../src/config/config.ts'
+import { callsMax } from '../../src/store/queue/entry.ts'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { respondsWith, Workspace } from './workspace.ts'
+
+setDefaultTimeout(60_000)
+
+const fnd = new Fnd({ FND_MAX_REQUEST_HEADER_SIZE: '48KiB', FND_SPARE_WORKERS: '0' })
+let work: Workspace
+let job: { url: string; invoke_url: string }
+
+beforeAll(async () => {
+  await fnd.start()
+  work = new Workspace(fnd, { 'job.ts': respondsWith('one', 'K') })
+  job = await work.json('deploy job.ts --no-check --config K=old')
+})
+afterAll(async () => {
+  work[Symbol.dispose]()
+  await fnd[Symbol.asyncDispose]()
+})
+
+test('config that is set during a canary reaches its instances', async () => {
+  work.write({ 'job.ts': respondsWith('two', 'K') })
+  const { staged } = await work.json('deploy job.ts --no-check --traffic 20%')
+  expect(await work.get(staged.url)).toBe('two old')
+  const { stderr } = await work.run('config set default/job K=new')
+  expect(stderr).toBe('this applies to v2 (20% of the calls) too\n')
+  expect(await work.get(staged.url)).toBe('two new')
+})
+
+test('headers up to a raised limit reach functions and web services', async () => {
+  const start = { scripts: { start: 'node server.js' } }
+  const server = `require('http').createServer((_, out) => out.end('site')).listen(process.env.PORT)`
+  work.write({ 'site/server.js': server, 'site/package.json': JSON.stringify(start) })
+  const site = await work.json('deploy site --no-check')
+  const init = { headers: { cookie: 'c'.repeat(48_000) } }
+  expect(await work.get(job.url, init)).toMatch(/^(one|two) /)
+  expect(await work.get(site.url, init)).toBe('site')
+})
+
+test('an update warns of a missing destination, an idle setting and a repeated flag', async () => {
+  const flags = '--on-success jbo --on-failure default/job --pull never --memory 64 --memory 256'
+  const { stderr, code } = await work.run(`fns update job ${flags}`)
+  expect(stderr.split('\n').filter(line => line.startsWith('warning'))).toEqual([
+    'warning: --memory is given more than once; only the last value applies',
+    'warning: default/job: pull has no effect: it applies only to images',
+    'warning: default/job: on-success: there is no function default/jbo; did you mean job?',
+  ])
+  expect(code).toBe(0)
+})
+
+test("a project's destinations may be its own functions", async () => {
+  const functions = '  a: { image: i, on_failure: b, on_success: lost }\n  b: { image: i }\n'
+  work.write({ 'flow/app.yaml': `name: flow\nfunctions:\n${functions}` })
+  expect((await work.run('diff flow')).stderr).toMatch(/^[^\n]*no function flow\/lost[^\n]*\n$/)
+  expect(await work.fails('run flow')).toMatch(/^2 .*flow is a project.*fnd deploy flow/s)
+})
+
+test.each(['import "left-pad"', 'try { require("left-pad") } catch {}'])(
+  'a diff does not miss packages that the deploy installs: %s',
+  async code => {
+    work.write({
+      'pad/func.yaml': 'schema_version: 20180708\nname: pad\nruntime: node\n',
+      'pad/package.json': '{"dependencies": {"left-pad": "1"}}',
+      'pad/func.js': `${code}\nexport default () => 1`,
+    })
+    const { stdout, stderr } = await work.run('diff pad')
+    expect(stdout).toContain('+ function pad/pad')
+    expect(stderr).toContain('the deploy first installs left-pad')
+    expect(stderr).not.toContain('will fail')
+  },
+)
+
+test('the result of a failed call shows what it threw, without colours', async () => {
+  work.write({ 'bad.ts': 'export default () => { throw new Error("\\x1b[31mno stock") }' })
+  await work.ok('deploy bad.ts --no-check --attempts 1')
+  const id = (await work.ok('call --async bad')).trim()
+  const failure = await work.fails(`calls result ${id}`)
+  expect(failure).toMatch(new RegExp(`Error: no stock\n.*fnd logs ${id}`, 's'))
+})
+
+test('the log of a call that ends its instance has the exit code', async () => {
+  work.write({ 'quit.ts': 'export default () => process.exit(5)' })
+  const { url } = await work.json('deploy quit.ts --no-check')
+  const id = (await fetch(url)).headers.get('fn-call-id')
+  const log = async () => (await work.run(`logs ${id}`)).stdout
+  await until(async () => (await log()).includes('ended: exit code 5'), 'the exit is logged')
+})
+
+test.each([
+  ['config set job K=1', 'for the function, write default/job'],
+  ['secrets list job', 'for the function, write default/job'],
+  ['schedules add job 0 7 job.ts site 1-5', 'must be in quotes'],
+  ['fns update job --timeout 301', 'between 1 and 300'],
+  ['diff named', 'a function name may contain'],
+])('%s names the cause', async (line, text) => {
+  work.write({ 'named/func.yaml': 'name: a%b\nimage: i\n' })
+  expect(await work.fails(line)).toContain(text)
+})
+
+test("fnd's own API names the true limits", async () => {
+  const post = async (url: string, body: string) => {
+    const headers = { authorization: `Bearer ${fnd.token}` }
+    return (await fetch(url, { method: 'POST', headers, body })).text()
+  }
+  const deploy = JSON.stringify({ app: 'a', name: 'f', image: 'i', memory: 9000 })
+  expect(await post(`${fnd.url}/fnd/v1/deploys`, deploy)).toContain('between 1 and 8192')
+  const batch = await post(`${job.invoke_url}/batch`, '{}\n'.repeat(callsMax + 1))
+  expect(batch).toContain(`"A batch has at most ${callsMax} calls`)
+})
+
+test('a bare Redis port is told its loopback address', () => {
+  expect(readConfig({}, { FND_REDIS_LISTEN: '7000' })).toMatchObject({
+    errors: [expect.stringContaining('write 127.0.0.1:7000')],
+  })
+})
