@@ -6,7 +6,7 @@ import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Command, ObjectCommand } from './commands.ts'
 import { done } from './kind.ts'
-import { deployFn, isDeploy, updateRollout, updatesRollouts } from './kinds/versions.ts'
+import { deployFn, isDeploy, mayReachRollout, updateRollout } from './kinds/versions.ts'
 import { ruleOf } from './kinds.ts'
 import type { Tx } from './rows.ts'
 
@@ -14,7 +14,7 @@ export function apply(tx: Tx, command: Command): Applied {
   if (command.type === 'batch') return applyBatch(tx, command.commands)
   if (command.type === 'fn.update') {
     if (isDeploy(tx, command)) return deployFn(tx, { ...command, percent: 100 })
-    if (updatesRollouts(tx)) return updateRollout(tx, command)
+    if (mayReachRollout(tx, command.id)) return updateRollout(tx, command)
   }
   const rule = ruleOf(command.type)
   assert(rule !== undefined, 'the log holds only known commands')

@@ -106,8 +106,9 @@ function clusterVersionOf(tx: Tx): number {
   return Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
 }
 
-/** Older nodes update the current version only, and all replicas must do the same. */
-export function updatesRollouts(tx: Tx): boolean {
+export function mayReachRollout(tx: Tx, id: string): boolean {
+  if (tx.get('SELECT 1 FROM versions WHERE fn_id = ?', id) === undefined) return false
+  // Older nodes update the current version only, and all replicas must do the same.
   return clusterVersionOf(tx) >= 6
 }
 
