@@ -167,7 +167,8 @@ describe('on an interface', () => {
     const holder = await net.waitForHolder()
     const [other] = others(holder)
     await other.stop()
-    await net.start(other, ['--virtual-ip', net.v4])
+    // The empty value drops the addresses that every member is given.
+    await net.start(other, ['--virtual-ip', '', '--virtual-ip', net.v4])
     await waitForStatus(holder, new RegExp(`${other.name} .*: its --virtual-ip is "${net.v4}"`))
     await other.stop()
   })
