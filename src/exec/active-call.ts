@@ -85,6 +85,8 @@ export interface RunningInstance {
   isUnfit: boolean
   /** Calls whose connections it closed without a complete response. */
   brokenCalls: number
+  /** A call timed out while the event loop was blocked and the instance had other calls too. */
+  hasBlockedSeveral: boolean
 }
 
 /** What a call needs of the runner. */

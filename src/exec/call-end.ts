@@ -6,9 +6,12 @@ import type { ActiveCall } from './active-call.ts'
 import { codeOf } from './call.ts'
 import type { InstanceId } from './pool/pool.ts'
 
+/** `block`: the call timed out while the instance's event loop was blocked. */
+export type SharedFault = 'crash' | 'block'
+
 export interface CallEnd {
-  /** Its instance died with other calls too, so any of them may be the cause. */
-  readonly isSharedCrash: boolean
+  /** Set if its instance failed with other calls too, so that any of them may be the cause. */
+  readonly sharedFault?: SharedFault
 }
 
 /** How long to wait for an instance's exit status before its calls are failed. */
@@ -22,17 +25,18 @@ export async function endOf(
 ): Promise<CallEnd> {
   while (call.state === 'running') await Bun.sleep(pollMs)
   const { running, outcome } = call
-  if (!running?.instance || outcome === 200 || outcome === 502) return { isSharedCrash: false }
+  if (!running?.instance || outcome === 200 || outcome === 502) return {}
   const { exited, recheck } = running.instance
   const exitsWithin = (ms: number) => Promise.race([exited.then(() => true), Bun.sleep(ms)])
   const hasDied = codeOf(outcome) === 'function-died'
   // A web service holds files and sessions, which are worth more than this proof.
   if (recheck !== undefined && running.spec.isIsolated !== true) {
     const hasCrashed = hasDied && (await exitsWithin(exitStatusWaitMs)) === true
-    return { isSharedCrash: hasCrashed && running.brokenCalls > 1 }
+    return hasCrashed && running.brokenCalls > 1 ? { sharedFault: 'crash' } : {}
   }
   while (!replace(running.id)) await Bun.sleep(pollMs)
   running.isUnfit = true
   await exited
-  return { isSharedCrash: hasDied && running.brokenCalls > 1 }
+  if (hasDied && running.brokenCalls > 1) return { sharedFault: 'crash' }
+  return outcome === 'timed-out' && running.hasBlockedSeveral ? { sharedFault: 'block' } : {}
 }

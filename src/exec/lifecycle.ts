@@ -48,6 +48,7 @@ export class Lifecycle {
       readyMs: 0,
       isUnfit: false,
       brokenCalls: 0,
+      hasBlockedSeveral: false,
     }
     this.running.set(id, running)
     this.#emit(running, { kind: 'starting' })

@@ -314,6 +314,7 @@ export class Runner {
       verdict = 'keep'
     }
     if (verdict === 'unfit') running.isUnfit = true
+    if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#pool.blocksSeveral(running.id)
     // The lifetime of a WebSocket must not distort the estimate of run time.
     const runMs = call.webSocket === 'open' ? 0 : call.phases(nowMs).runMs
     if (call.webSocket === 'open') this.#pool.countWebSocket(running.id, -1)

@@ -6,7 +6,7 @@ import type { AttemptEnd, Content, NewCall } from '../store/queue/commands.ts'
 import type { Attempt, AttemptResult } from './attempt.ts'
 import { noBytes } from './contents.ts'
 import { deliveryLane, encodeHead, headerPairs } from './envelope.ts'
-import { sharedCrashError } from './suspicion.ts'
+import { isExcused, sharedFaultError } from './suspicion.ts'
 
 export interface AttemptResultDeps {
   readonly nodeId: number
@@ -24,7 +24,7 @@ export function recordOfAttempt(
   result: AttemptResult,
 ): AttemptEnd {
   const { grant, row, policy } = attempt
-  const { status, error, response } = result
+  const { status, error, response, sharedFault } = result
   const nowMs = Date.now()
   const retryAfterMs = retryAfterMsOf(result.retryAfter, nowMs)
   const attemptsMade = grant.attempt - row.attemptsBefore
@@ -48,9 +48,8 @@ export function recordOfAttempt(
     answer: outcome === 'retry' ? undefined : response,
     followUps: [],
   }
-  // The record makes the call a suspect, and a suspect's crashes always count. So this cannot loop.
-  if (result.isSharedCrash === true && attempt.suspicion !== 'crash')
-    return { ...end, outcome: 'lost', dueMs: 0, error: sharedCrashError(error) }
+  if (sharedFault !== undefined && isExcused(sharedFault, attempt.suspicion))
+    return { ...end, outcome: 'lost', dueMs: 0, error: sharedFaultError(sharedFault, error) }
   if (outcome === 'retry') return end
   const forwarded = withDestination(deps, attempt, end)
   return withFollowUp(deps, attempt, forwarded, attempt.envelope.callback, response)

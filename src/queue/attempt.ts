@@ -13,13 +13,12 @@ import { decodeHead, type Envelope, headerPairs, storedResponseHead } from './en
 import { methodHintOf } from './scheduled-call.ts'
 import { type Isolation, type Suspicion, suspicionOf } from './suspicion.ts'
 
-export interface AttemptResult {
+export interface AttemptResult extends CallEnd {
   /** The function's own status; 0 when there was no response. */
   readonly status: number
   readonly error: string
   readonly retryAfter?: string | undefined
   readonly response?: Content | undefined
-  readonly isSharedCrash?: boolean
 }
 
 export interface AttemptDeps {

@@ -13,6 +13,7 @@ async function work(name, attempt) {
     const order = await (await fetch(process.env.DIRECTOR + '?' + query)).text()
     if (order === 'crash') process.exit(1)
     if (order === 'block') Bun.sleepSync(60_000)
+    if (order === 'spin' && attempt === '1') for (;;) {}
     if (order === 'finish') return instance
     await Bun.sleep(10)
   }
@@ -46,7 +47,7 @@ let count = 0
 /** Deploys a function whose calls continue until `orders` says otherwise. */
 async function direct(settings: object, timeout = 120) {
   const steps: Step[] = []
-  const orders = new Map<string, 'crash' | 'block' | 'finish'>()
+  const orders = new Map<string, 'crash' | 'block' | 'spin' | 'finish'>()
   const server = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
@@ -128,6 +129,20 @@ test('a call that times out beside a blocked event loop is retried apart from it
   job.orders.set('good', 'finish')
   expect((await waitForResult(fnd, good)).state).toBe('done')
   await fetch(bad.location, { method: 'DELETE' })
+})
+
+test('calls that time out beside an endless loop run again uncounted, once', async () => {
+  using job = await direct({ attempts: 1, 'async-timeout': '3s' })
+  const calls = await Promise.all([job.start('good'), job.start('bad')])
+  job.orders.set('bad', 'spin')
+  await until(() => job.steps.some(({ attempt }) => attempt === '2'), 'a retry runs')
+  job.orders.set('good', 'finish')
+  const ends = await Promise.all(calls.map(call => waitForResult(fnd, call)))
+  const shared = 'Timed out (the event loop was blocked with several calls; not counted)'
+  expect(ends.map(({ state, attempts }) => [state, ...attempts.map(one => one.error)])).toEqual([
+    ['done', shared, undefined],
+    ['failed', shared, 'Timed out'],
+  ])
 })
 
 test.each(['first', 'first stream'])('the retry of %p waits until it has stopped', async name => {

@@ -26,9 +26,11 @@ export class BlockWatch {
   #fromCpuMs: number | undefined
   #progressMs = 0
   #sleeps = 0
+  #wasBlocked = false
 
   /** Whether the instance is blocked. `progressMs` changes whenever one of its calls finishes. */
   check(thread: ThreadReading | undefined, progressMs: number, nowMs: number): boolean {
+    this.#wasBlocked = false
     if (progressMs !== this.#progressMs) this.#fromCpuMs = undefined
     this.#progressMs = progressMs
     this.#sleeps = thread?.isRunnable === true ? 0 : this.#sleeps + 1
@@ -40,6 +42,12 @@ export class BlockWatch {
       return false
     }
     this.#fromCpuMs ??= thread.cpuMs
-    return thread.cpuMs - this.#fromCpuMs >= computedMsMin
+    this.#wasBlocked = thread.cpuMs - this.#fromCpuMs >= computedMsMin
+    return this.#wasBlocked
+  }
+
+  /** Whether the last check found the instance blocked, and no call has finished since. */
+  isStillBlocked(progressMs: number): boolean {
+    return this.#wasBlocked && progressMs === this.#progressMs
   }
 }

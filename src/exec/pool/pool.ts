@@ -399,6 +399,13 @@ export class Pool<C extends object> {
     return isAny
   }
 
+  /** Whether the instance's event loop is blocked while it has several calls. */
+  blocksSeveral(id: InstanceId): boolean {
+    const instance = this.#inventory.find(id)
+    if (instance?.phase !== 'ready' || instance.running < 2) return false
+    return instance.blockWatch.isStillBlocked(instance.progressMs)
+  }
+
   /** Whether a call of this age should leave its instance, and would not be refused for it. */
   mayRecall(id: InstanceId, ageMs: number): boolean {
     const instance = this.#inventory.find(id)
