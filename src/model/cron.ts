@@ -1,4 +1,5 @@
 /** Cron expressions: their dialects, and the times that they stand for. */
+import { adviceFor } from './cron-advice.ts'
 
 export interface Times {
   readonly cron: string
@@ -85,8 +86,8 @@ export function timesError(times: Times): string | undefined {
   if (platform === 'cloudflare' && fieldsOf(cron).length !== 5) {
     return `has the cron expression "${cron}", but Cloudflare's have five fields`
   }
-  // The parser would take it for a date.
-  if (cron.includes(':')) return 'has an invalid cron expression: write 7:30 as "30 7 * * *"'
+  const advice = adviceFor(cron)
+  if (advice !== undefined) return `has an invalid cron expression: ${advice}`
   try {
     const isNever = nextStart(times, 0) === Number.POSITIVE_INFINITY
     return isNever ? `has the cron expression "${cron}", which matches no day` : undefined

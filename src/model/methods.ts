@@ -1,6 +1,13 @@
 /** A trigger's HTTP methods. `apply` reads them, to decide whether triggers may share a source. */
 import type { Annotations } from './objects.ts'
 
+/** The methods that the servers of Bun and Node accept; they close the connection on others. */
+export const knownMethods: ReadonlySet<string> = new Set(
+  `ACL BIND CHECKOUT COPY DELETE GET HEAD LINK LOCK M-SEARCH MERGE MKACTIVITY MKCALENDAR
+  MKCOL MOVE NOTIFY OPTIONS PATCH POST PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT SEARCH
+  SOURCE SUBSCRIBE TRACE UNBIND UNLINK UNLOCK UNSUBSCRIBE`.split(/\s+/),
+)
+
 /** The methods that a trigger accepts. */
 export const methodsSetting = 'fnd.io/methods'
 

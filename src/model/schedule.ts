@@ -130,7 +130,7 @@ const fieldChecks: Readonly<Record<keyof ScheduleFields, FieldCheck>> = {
 /** Returns why a schedule annotation is invalid, or undefined. */
 export function scheduleError(key: string, value: unknown): string | undefined {
   if (!/^[\w-]{1,64}$/.test(key.slice(schedulePrefix.length))) {
-    return 'must end in a name of letters, digits, - and _'
+    return 'has an invalid name: use up to 64 letters, digits, - and _'
   }
   if (Object(value).cron === undefined) {
     return 'must be like {"cron": "0 7 * * 1-5", "zone": "Europe/Berlin", "body": "text"}'

@@ -2,6 +2,7 @@
 
 import { parseDuration, parseMilliseconds, parseSeconds } from '../base/duration.ts'
 import { mebibyte, parseSize } from '../base/size.ts'
+import { knownMethods } from './methods.ts'
 
 /** Returns why a value is invalid, as the rest of a sentence ("must be ..."), or undefined. */
 export type Check = (value: unknown) => string | undefined
@@ -163,7 +164,7 @@ export const rate: SettingType<string, number> = {
 /** Stored as it is written: `POST,PUT`. */
 export const methodNames: SettingType<string, readonly string[]> = {
   ...string('methods', 'HTTP methods in upper case, as in POST,PUT', text =>
-    /^[A-Z]{1,20}(, ?[A-Z]{1,20})*$/.test(text),
+    text.split(/, ?/).every(name => knownMethods.has(name)),
   ),
   isList: true,
   read: stored => stored.split(/, ?/),

@@ -130,7 +130,7 @@ const samples: Readonly<Record<string, Samples>> = {
     ],
     invalid: texts('maybe'),
   },
-  'async-methods': { valid: texts('POST,PUT', 'POST'), invalid: texts('post', 'POST,', 'A B') },
+  'async-methods': { valid: texts('POST,PUT', 'POST'), invalid: texts('post', 'POST,', 'PSOT') },
   'async-status': counts(200, 204),
   attempts: counts(1, 100),
   'retry-delay': durations('1d'),

@@ -18,6 +18,14 @@ test.each([
   [{ cron: '' }, 'invalid cron'],
   [{ cron: '@reboot' }, 'invalid cron'],
   [{ cron: '2030-01-01T07:30:00' }, 'invalid cron'],
+  [{ cron: '9:05' }, 'write 9:05 as "5 9 * * *"'],
+  [{ cron: '0 9 * June Monday-FRIDAY' }, 'write "0 9 * JUN MON-FRI"'],
+  [{ cron: 'rate(5 minutes)' }, 'as "*/5 * * * *"'],
+  [{ cron: 'rate(1 day)' }, 'as "0 0 * * *"'],
+  [{ cron: '@every 120m' }, 'as "0 */2 * * *"'],
+  [{ cron: '@every 30s' }, 'as "*/30 * * * * *"'],
+  [{ cron: '@every 7m' }, 'must divide'],
+  [{ cron: '@every 1h30m' }, 'must divide'],
   [{ cron: 7 }, 'cron must be'],
   ['@daily', 'must be like'],
   [{ ...daily, tz: 'UTC' }, 'unknown field "tz"'],
@@ -87,6 +95,12 @@ test("a stored expression of AWS's keeps its times, and can be written back", ()
   ])
   expect(written(stored, stored)).toBe(JSON.stringify(stored))
   expect(() => written(stored, { cron: '0 8 * * ? *' })).toThrow('write "0 8 * * *"')
+})
+
+test('a name with a space is refused with the rule for names', () => {
+  const old = { annotations: {}, memoryMb: 128, timeoutS: 30, idleTimeoutS: 30 } as Fn
+  const annotations = { 'fnd.io/schedule.my job': daily }
+  expect(() => fnPatch({ annotations }, old)).toThrow('has an invalid name: use up to 64 letters')
 })
 
 test('a pause outlasts a write that does not mention it', () => {

@@ -112,7 +112,10 @@ function annotationsFrom(input: CommonInput, old: Annotations): Annotations {
 
 function checkAnnotation(kind: Kind, key: string, text: string): void {
   const field = `annotations.${key.slice(0, annotationKeyBytesMax)}`
-  if (!/^[!-~]+$/.test(key)) throw new FndError('annotation-key-invalid', { field: 'annotations' })
+  // A schedule has a stricter rule for its name, and a message that states it.
+  const isSchedule = kind === 'fn' && isScheduleKey(key)
+  if (!isSchedule && !/^[!-~]+$/.test(key))
+    throw new FndError('annotation-key-invalid', { field: 'annotations' })
   refuseIf(key.length > annotationKeyBytesMax, 'annotation-key-long', field)
   refuseIf(isEmptyJson(text), 'annotation-value-invalid', field)
   const isLong = Buffer.byteLength(text) > annotationValueBytesMax

@@ -109,6 +109,7 @@ const func = {
   schedules: map(schedule),
   ...settings,
   processes: pairs(settings.processes),
+  async_methods: (yaml => list(settings.async_methods)(yaml).join()) as Reader<string>,
   // Fn's language, or the setting of a web service.
   runtime: text,
 }

@@ -2,6 +2,7 @@
  * Parses the head of a request (RFC 9112). Pure. Whatever a proxy in front could frame differently
  * is refused: bare line feeds, folded lines, two lengths, a length beside a transfer coding.
  */
+import { knownMethods } from '../../model/methods.ts'
 import { connectionOptions } from '../headers.ts'
 import { withoutBlanks } from '../wire.ts'
 
@@ -72,12 +73,6 @@ export class RequestHeaders {
   }
 }
 
-/** The methods that the servers of Bun and Node accept; they close the connection on others. */
-const methods = new Set(
-  `ACL BIND CHECKOUT COPY DELETE GET HEAD LINK LOCK M-SEARCH MERGE MKACTIVITY MKCALENDAR
-  MKCOL MOVE NOTIFY OPTIONS PATCH POST PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT SEARCH
-  SOURCE SUBSCRIBE TRACE UNBIND UNLINK UNLOCK UNSUBSCRIBE`.split(/\s+/),
-)
 const headersMax = 198
 const requestLine = /[\w!#$%&'*+.^`|~-]+ [!-~\x80-\xff]+ HTTP\/\d\.\d\r\n/y
 const headerLine = /[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*\r\n/y
@@ -91,7 +86,7 @@ export function parseRequestHead(text: string, scheme: Scheme): RequestHead | Re
   if (text[lineEnd - 5] !== '1') return 'version'
   const isHttp10 = text[lineEnd - 3] === '0'
   const method = methodOf(text)
-  if (!methods.has(method)) return method === 'CONNECT' ? 'tunnel' : 'method'
+  if (!knownMethods.has(method)) return method === 'CONNECT' ? 'tunnel' : 'method'
   const headers = parseHeaders(text, lineEnd)
   if (typeof headers === 'string') return headers
   if (!isHttp10 && !headers.has('host')) return 'host'
