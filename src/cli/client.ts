@@ -139,6 +139,11 @@ export class FndClient {
     if (reason === 'unauthorized') {
       return new CliError('unauthorized', message, { hint: this.#tokenHint() })
     }
+    if (/\btimeout value is out of range.* 300$/.test(message)) {
+      return new CliError(reason, message, {
+        hint: 'a queued call may run longer: --async-timeout',
+      })
+    }
     const retryAfter = response.headers.get('retry-after')
     const rule = nameRules.find(([ending]) => message.endsWith(ending))?.[1]
     const hint = retryAfter === null ? rule : `try again in ${retryAfter} s`

@@ -9,7 +9,7 @@ import { queueRefusal } from './intake.ts'
 
 export interface BulkChangesDeps {
   readonly queue: QueueReads
-  readonly calls: Pick<QueuedCalls, 'lanesOf' | 'viewsOf' | 'commit' | 'nowMs'>
+  readonly calls: Pick<QueuedCalls, 'lanesOf' | 'viewsOf' | 'commit' | 'losesDelay' | 'nowMs'>
   readonly functions: Pick<QueueFunctions, 'successorOf' | 'limitsOf'>
   readonly linearize: () => Promise<void>
 }
@@ -20,6 +20,8 @@ export interface BulkResult {
   readonly count: number
   /** Calls that a redrive left, because no function can take them. */
   readonly skipped: number
+  /** Calls whose delay a redrive ended. */
+  readonly early: number
 }
 
 const pollMs = 50
@@ -34,13 +36,13 @@ export class BulkChanges {
 
   /** Changes the calls that match by now. A redrive with `toFnId` moves them to that function. */
   async change(type: ChangeType, filter: StateFilter, toFnId?: string): Promise<BulkResult> {
-    const { calls, linearize } = this.#deps
+    const { queue, calls, linearize } = this.#deps
     await linearize()
     if (type === 'redrive') await this.#waitForOrphans(filter)
     // All are found first, or calls that move would be found again in their new lane.
     const found = new Map<string, string[]>()
     for (const lane of calls.lanesOf(filter)) found.set(lane, await this.#find(lane, filter))
-    let [count, skipped] = [0, 0]
+    let [count, skipped, early] = [0, 0, 0]
     for (const [lane, ids] of found) {
       const target = type === 'redrive' ? this.#targetOf(lane, toFnId) : lane
       if (target === undefined) {
@@ -51,13 +53,17 @@ export class BulkChanges {
       if (type === 'cancel') ids.reverse()
       for (let at = 0; at < ids.length; at += callsMax) {
         const page = await this.#stillMatching(ids.slice(at, at + callsMax), filter)
+        const isEarly = page.map(
+          id => type === 'redrive' && calls.losesDelay(queue.call(id), target),
+        )
         const results = await calls.commit(type, lane, page, target)
         count += results.filter(outcome => outcome === 'ok').length
+        early += results.filter((outcome, at) => outcome === 'ok' && isEarly[at]).length
         if (results.includes('queue-full'))
           throw queueRefusal('queue-full', `after ${count} calls, `)
       }
     }
-    return { count, skipped }
+    return { count, skipped, early }
   }
 
   /** A redrive right after a removal would miss the calls that are still to be failed. */

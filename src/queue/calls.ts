@@ -145,6 +145,11 @@ export class QueuedCalls {
     return result as ChangeResults
   }
 
+  /** Whether a redrive ends the call's delay. Only a move to another function keeps it. */
+  losesDelay(row: CallRow | undefined, toFnId: string): boolean {
+    return row?.fnId === toFnId && row.dueMs > this.nowMs
+  }
+
   /** Cancels those of a function's calls, given oldest first, that are not running. */
   async cancelUnstarted(fnId: string, ids: readonly string[]): Promise<number> {
     let count = 0

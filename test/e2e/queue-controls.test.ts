@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { WireCall } from '../../src/api/queue/wire.ts'
 import { respondsWith, Workspace } from '../deploy/workspace.ts'
 import { until } from '../until.ts'
-import { Fnd } from './fnd.ts'
+import { binary, Fnd } from './fnd.ts'
 import { detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
 const observer = new Observer()
@@ -64,16 +64,70 @@ test.each([200, 204])('a webhook gets %i, and its verification is not queued', a
 })
 
 test('calls are found, cancelled and redriven by key and state', async () => {
-  const { url } = await observer.deploy(fnd, 'orders')
+  const { id, url } = await observer.deploy(fnd, 'orders')
   const keyed = (key: string) => enqueue(url, '', { ...later, 'fnd-key': key })
   const [ada, bob] = [await keyed('ada,1'), await keyed('bob')]
   const found: WireCall[] = await work.json('calls e2e/orders --key ada,1 --state delayed,running')
   expect(found.map(call => call.call_id)).toEqual([ada.id])
   expect(await work.ok('calls cancel e2e/orders --key ada,1')).toBe('1 call cancelled\n')
   expect(await work.fails('calls drop e2e/orders --state waiting')).toContain('among done, failed')
-  expect(await work.ok('calls redrive e2e/orders --state cancelled')).toContain('1 call enqueued')
+  expect(await work.run('calls redrive e2e/orders --state cancelled')).toEqual({
+    code: 0,
+    stdout: '1 call enqueued again\n',
+    stderr: '1 delayed call will run now: a redrive ends the delay\n',
+  })
   expect((await waitForResult(fnd, ada)).state).toBe('done')
+  for (const line of ['cancel --state delayed', 'drop --failed']) {
+    expect(await work.fails(`calls ${line} ${bob.id}`)).toStartWith(
+      `2 error: ${bob.id} is one call`,
+    )
+  }
+  expect(await work.fails(`calls redrive ${bob.id}`)).toMatch(/delayed until .*\n.*calls cancel/)
   expect((await stateOf(fnd, bob)).state).toBe('delayed')
+  await fetch(bob.location, { method: 'DELETE' })
+  expect((await work.run(`calls redrive ${bob.id}`)).stderr).toContain('will run now')
+  expect(await work.json(`calls ${id} --state done --key ada,1`)).toHaveLength(1)
+})
+
+test('commands about the calls of a paused queue say that it is paused', async () => {
+  await observer.deploy(fnd, 'idle', { paused: true })
+  const notice = 'the queue of e2e/idle is paused; its calls wait for: fnd calls resume e2e/idle'
+  const noted = async (line: string) => {
+    const { stdout, stderr } = await work.run(line)
+    expect(stderr, line).toContain(notice)
+    return { id: stdout.trim(), stderr }
+  }
+  const { id } = await noted('call --async e2e/idle')
+  expect((await noted('schedules add e2e/idle @yearly -d @b.json')).stderr).toContain(
+    'the body is the text "@b.json"; to send the file, use --data-file b.json',
+  )
+  for (const line of [`calls show ${id}`, 'schedules run e2e/idle', 'schedules']) await noted(line)
+  const env = { FND_URL: fnd.url, FND_TOKEN: fnd.token }
+  await using waiting = Bun.spawn([binary, 'calls', 'result', id], { env, stderr: 'pipe' })
+  const { value } = await waiting.stderr.getReader().read()
+  expect(new TextDecoder().decode(value)).toContain(notice)
+  await work.ok('calls resume e2e/idle')
+  expect(await waiting.exited).toBe(0)
+})
+
+test.each([
+  ['calls retry 01KD9T4M2E7QW3ZB8R5N00A1X4', 'did you mean fnd calls redrive?'],
+  ['schedules puase e2e/job', 'did you mean fnd schedules pause?'],
+  ['calls ls a b', "too many arguments for 'list'"],
+  ['deploy mail.js --no-check --timeout 10m', '--async-timeout'],
+])('fnd %s is refused with %p', async (line, text) => {
+  expect(await work.fails(line)).toContain(text)
+})
+
+test('a project file may list the methods to queue', async () => {
+  using project = new Workspace(fnd, {
+    'hook.js': respondsWith('ok'),
+    'app.yaml':
+      'name: hooks\nfunctions:\n  a: { code: hook.js, async: true, async_methods: [POST, PUT] }',
+  })
+  await project.ok('deploy --no-check')
+  expect(await statusOf(`${fnd.url}/t/hooks/a`, 'PUT')).toBe(202)
+  expect(await statusOf(`${fnd.url}/t/hooks/a`)).toBe(200)
 })
 
 test('an idempotency key is the same with and without quotes', async () => {

@@ -56,8 +56,12 @@ test('waiting calls are cancelled without the running ones, and move in their or
   const fnIds = ['f']
   expect(await bulk.change('cancel', { fnIds, states: ['waiting'] })).toMatchObject({ count: 2497 })
   const cancelled = { fnIds, states: ['cancelled'] } as const
-  expect(await bulk.change('redrive', cancelled)).toEqual({ count: 0, skipped: 2497 })
-  expect(await bulk.change('redrive', cancelled, 'g')).toEqual({ count: 2497, skipped: 0 })
+  expect(await bulk.change('redrive', cancelled)).toEqual({ count: 0, skipped: 2497, early: 0 })
+  expect(await bulk.change('redrive', cancelled, 'g')).toEqual({
+    count: 2497,
+    skipped: 0,
+    early: 0,
+  })
   expect(queue.functions()).toMatchObject([{ waiting: 3 }, { fnId: 'g', waiting: 2497 }])
   expect(queue.function('f').bytes / 3).toBe(queue.function('g').bytes / 2497)
   const keyed = queue.withKey('g', digest('müller'), 1000).map(({ id }) => Number(id))

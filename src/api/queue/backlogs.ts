@@ -34,8 +34,8 @@ export function backlogsApi(deps: BacklogsApiDeps) {
       holdConnection(request)
       await linearize()
       const toFnId = query.to === undefined ? undefined : mustRoute(deps, query.to).fn.id
-      const { count, skipped } = await bulk.change(type, filter, toFnId)
-      return jsonResponse({ count, skipped: skipped || undefined })
+      const { count, skipped, early } = await bulk.change(type, filter, toFnId)
+      return jsonResponse({ count, skipped: skipped || undefined, early: early || undefined })
     }
   const changeFailed =
     (type: ChangeType) =>

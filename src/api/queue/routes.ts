@@ -55,8 +55,8 @@ export function callApi(deps: CallsApiDeps) {
     authorizer.authorize(request)
     return calls.get(name, waitMsFrom(wait))
   }
-  const show = (view: CallView, status = 200) => {
-    const response = jsonResponse(callToWire(deps, view), status)
+  const show = (view: CallView, status = 200, more = {}) => {
+    const response = jsonResponse({ ...callToWire(deps, view), ...more }, status)
     response.headers.set('Cache-Control', 'no-store')
     return response
   }
@@ -102,7 +102,8 @@ export function callApi(deps: CallsApiDeps) {
         if (query.to !== undefined) authorizer.authorize(request)
         const toFnId = redriveTarget(deps, view, query.to)
         if (toFnId !== view.row.fnId) authorizer.authorize(request)
-        return show(await calls.change('redrive', view, toFnId), 202)
+        const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
+        return show(await calls.change('redrive', view, toFnId), 202, more)
       },
       {
         params,

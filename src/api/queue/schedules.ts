@@ -2,6 +2,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { nextStart } from '../../model/cron.ts'
+import { policyOf } from '../../model/retry-policy.ts'
 import { type Schedule, schedulePrefix, schedulesOf, withPause } from '../../model/schedule.ts'
 import type { ScheduledStarts } from '../../queue/scheduled-starts.ts'
 import type { FnRoute, State } from '../../store/state/state.ts'
@@ -20,7 +21,13 @@ export type WireSchedule = ReturnType<typeof scheduleToWire>
 function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule) {
   const nextMs = nextStart(schedule, Date.now())
   const next = Number.isFinite(nextMs) && !schedule.paused ? timeText(nextMs) : null
-  return { fn_id: fn.id, function: `${app.name}/${fn.name}`, ...schedule, next_at: next }
+  return {
+    fn_id: fn.id,
+    function: `${app.name}/${fn.name}`,
+    ...schedule,
+    next_at: next,
+    queue_paused: policyOf(fn.annotations).isPaused || undefined,
+  }
 }
 
 const params = t.Object({ fn_id: t.String(), name: t.String() })

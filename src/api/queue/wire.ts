@@ -21,6 +21,7 @@ export function callToWire({ functions, nodeName }: NameLookups, view: CallView)
     function: functions.nameOf(fnId),
     delivery_to: url,
     state,
+    queue_paused: (!hasEnded && functions.policyOf(row.fnId).isPaused) || undefined,
     created_at: timeText(row.keptMs),
     not_before: state === 'delayed' ? timeText(row.dueMs) : undefined,
     running: running && { node: nodeName(running.node), since: timeText(running.sinceMs) },

@@ -41,9 +41,20 @@ export async function filterQuery(
   path: string | undefined,
   { failed, state, key }: FilterOptions,
 ): Promise<URLSearchParams> {
+  if (path !== undefined && idPattern.test(path)) await refuseCallId(client, path)
   const query = new URLSearchParams()
   if (path !== undefined) query.set('fn_id', (await fnIdsNamed(client, path)).join())
   if (failed || state !== undefined) query.set('state', state ?? 'failed')
   if (key !== undefined) query.set('key', key)
   return query
+}
+
+/** The id of a function, which may have been deleted, looks the same. */
+async function refuseCallId(client: Session['client'], id: string): Promise<void> {
+  const response = await client.send(pathOf(id))
+  await response.body?.cancel()
+  if (!response.ok) return
+  throw new CliError('usage', `${id} is one call, but --failed, --state and --key select many`, {
+    hint: 'pass the id alone, or a function with those options',
+  })
 }

@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
+import { pausedSetting } from '../../model/retry-policy.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { endpointOf, invokeEndpoint, requireFn } from '../objects.ts'
@@ -72,7 +73,7 @@ async function call(
 ): Promise<void> {
   // The body comes first, so that a missing file is reported before any request is sent.
   const body = bodyFrom(session, options.data)
-  const { fn } = await requireFn(session.client, path)
+  const { app, fn } = await requireFn(session.client, path)
   const header = new Headers(options.header)
   const queueHeaders = {
     'Fn-Invoke-Type': options.async && 'detached',
@@ -87,6 +88,12 @@ async function call(
     ...options,
     header,
   })
+  const isHeld = header.get('fn-invoke-type') === 'detached' && fn.annotations?.[pausedSetting]
+  if (isHeld) notePause(session, `${app.name}/${fn.name}`)
+}
+
+export function notePause({ terminal }: Session, path: string): void {
+  terminal.note(`the queue of ${path} is paused; its calls wait for: fnd calls resume ${path}`)
 }
 
 /** Calls the function and prints the response. Throws `CliError` for an error status. */

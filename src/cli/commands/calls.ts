@@ -6,7 +6,8 @@ import { collect } from '../objects.ts'
 import { addExamples, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
-import { printResponse } from './call.ts'
+import { explainUnknownCommands } from '../unknown-command.ts'
+import { notePause, printResponse } from './call.ts'
 import {
   addFilterOptions,
   exampleId,
@@ -59,6 +60,7 @@ export function addCalls(program: Command, host: Host): void {
     'exits with 1 if it failed',
   ).action(withSession(host, result))
   addQueueControls(calls, host)
+  explainUnknownCommands(calls, { retry: 'redrive', rm: 'drop', delete: 'drop' })
 }
 
 async function list(
@@ -124,6 +126,7 @@ async function show(session: Session, id: string): Promise<void> {
   const table = formatTable(['ATTEMPT', 'TOOK', 'NODE', 'STATUS', 'ERROR'], rows)
   const attempts = rows.length === 0 ? '' : `\n\n${table}\n\nsee its output with: fnd logs ${id}`
   await session.print(call, () => formatFields(fields) + attempts)
+  if (call.queue_paused) notePause(session, targetOf(call))
 }
 
 async function requestOf({ client }: Session, id: string): Promise<Response> {
@@ -136,11 +139,19 @@ async function input(session: Session, id: string): Promise<void> {
   await printResponse(session, await requestOf(session, id))
 }
 
+async function finishedCall(session: Session, id: string): Promise<WireCall> {
+  let wasPaused = false
+  for (let waitS = 0; ; waitS = 30) {
+    const call = (await session.client.json('GET', `${pathOf(id)}?wait=${waitS}`)) as WireCall
+    if (call.ended_at !== undefined) return call
+    if (call.queue_paused && !wasPaused) notePause(session, targetOf(call))
+    wasPaused = call.queue_paused === true
+  }
+}
+
 async function result(session: Session, id: string): Promise<void> {
   const { client } = session
-  let call: WireCall
-  do call = (await client.json('GET', `${pathOf(id)}?wait=30`)) as WireCall
-  while (call.ended_at === undefined)
+  const call = await finishedCall(session, id)
   const response = await client.send(`${pathOf(id)}/response`)
   const refusal = response.headers.has('fnd-call-state') ? null : await client.failure(response)
   if (refusal === null) await printResponse(session, response)

@@ -1,6 +1,8 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
 import type { Command } from 'commander'
+import type { WireCall } from '../../api/queue/wire.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { FndError } from '../../base/errors.ts'
 import { countOf } from '../../base/text.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { listBacklogs } from '../backlogs.ts'
@@ -36,6 +38,8 @@ const changes = {
     done: 'dropped',
   },
 } as const
+
+const notEnded = new FndError('call-not-ended').message
 
 type Verb = keyof typeof changes
 type ChangeOptions = FilterOptions & { readonly to?: string }
@@ -105,8 +109,26 @@ async function changeOne(
     return session.print(await client.json('DELETE', pathOf(id)), () => `cancelled ${id}`)
   }
   const query = to === undefined ? '' : `?to=${await targetIdOf(session, to)}`
-  await client.json('POST', `${pathOf(id)}/${verb}${query}`)
-  await session.print({ count: 1 }, () => `${id} ${changes[verb].done}`)
+  const result = await client.json('POST', `${pathOf(id)}/${verb}${query}`).catch(async error => {
+    const isUnfinished = error instanceof CliError && error.message === notEnded
+    throw isUnfinished ? await unfinishedError(session, id) : error
+  })
+  const { early } = Object(result) as { early?: number }
+  await session.print({ count: 1, early }, () => `${id} ${changes[verb].done}`)
+  noteEarly(session, early)
+}
+
+async function unfinishedError({ client }: Session, id: string): Promise<CliError> {
+  const call = (await client.json('GET', pathOf(id))) as WireCall
+  const until = call.not_before === undefined ? '' : ` until ${call.not_before}`
+  return new CliError('failed', `${notEnded}: it is ${call.state}${until}`, {
+    hint: `wait for it, or cancel it first: fnd calls cancel ${call.call_id}`,
+  })
+}
+
+function noteEarly({ terminal }: Session, count: number | undefined): void {
+  if (count === undefined) return
+  terminal.note(`${countOf(count, 'delayed call')} will run now: a redrive ends the delay`)
 }
 
 async function changeMatching(
@@ -126,8 +148,9 @@ async function changeMatching(
   const query = await filterQuery(session, path, route === 'failed-calls' ? {} : options)
   if (to !== undefined) query.set('to', await targetIdOf(session, to))
   const result = await session.client.json('POST', `/fnd/v1/${route}/${verb}?${query}`)
-  const { count, skipped } = result as { count: number; skipped?: number }
+  const { count, skipped, early } = result as { count: number; skipped?: number; early?: number }
   await session.print(result, () => `${countOf(count, 'call')} ${changes[verb].done}`)
+  noteEarly(session, early)
   if (skipped === undefined) return
   if (to !== undefined) return session.terminal.note(`deliveries to URLs were left: ${skipped}`)
   const left = `left ${countOf(skipped, 'call')} whose function was deleted`

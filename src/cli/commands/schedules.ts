@@ -16,7 +16,8 @@ import {
 } from '../schedule-text.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-import { headerLine, printAccepted } from './call.ts'
+import { explainUnknownCommands } from '../unknown-command.ts'
+import { headerLine, notePause, printAccepted } from './call.ts'
 
 interface AddOptions extends Pick<ScheduleFields, 'method' | 'path' | 'overlap'> {
   readonly zone: string
@@ -89,6 +90,7 @@ export function addSchedules(program: Command, host: Host): void {
       .description('resume a paused schedule, from its next time on')
       .action(withSession(host, pauseOrResume('resume'))),
   ]
+  explainUnknownCommands(schedules)
   for (const command of commands) {
     command
       .argument('<app/fn>', 'function, as app/name or just its name')
@@ -149,6 +151,11 @@ async function add(
 ): Promise<void> {
   const { fn } = await requireFn(session.client, path)
   const { zone, data, dataFile, method, header, overlap } = options
+  // Unlike in `fnd call`, this is text: released versions stored it so.
+  if (/^@\S+$/.test(data ?? '')) {
+    const fix = `to send the file, use --data-file ${data?.slice(1)}`
+    session.terminal.note(`warning: the body is the text "${data}"; ${fix}`)
+  }
   const value = {
     cron,
     zone,
@@ -181,6 +188,7 @@ async function printSchedule(
   const starts = upcomingStarts(schedule, nowMs).map(atMs => new Date(atMs).toISOString())
   const document = { ...schedule, meaning: await meaningOf(schedule), next_starts: starts }
   await session.print(document, () => [...lines, ...more].join('\n'))
+  if (schedule.queue_paused) notePause(session, schedule.function)
 }
 
 /** Stores a JSON object or array as JSON, so that the call gets the JSON content type. */
@@ -207,6 +215,8 @@ async function list(session: Session, path: string | undefined): Promise<void> {
   )
   for (const warning of all.flatMap(one => misreadWarnings(one.function, one)))
     session.terminal.note(warning)
+  for (const name of new Set(all.filter(one => one.queue_paused).map(one => one.function)))
+    notePause(session, name)
 }
 
 function urlOf({ fn_id: fnId, name }: WireSchedule): string {
@@ -261,6 +271,7 @@ async function run(session: Session, path: string, given: string | undefined): P
   const response = await session.client.send(`${urlOf(schedule)}/run`, { method: 'POST' })
   if (!response.ok) throw await session.client.failure(response)
   await printAccepted(session, response)
+  if (schedule.queue_paused) notePause(session, schedule.function)
 }
 
 async function fnQuery({ client }: Session, path: string | undefined): Promise<string> {
