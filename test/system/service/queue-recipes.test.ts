@@ -22,5 +22,5 @@ test('the recipes work', async () => {
   }
   await Bun.$`bash -ec ${script} < /dev/null`.env(env).cwd(fnd.dir)
   const created = ['small.jpg', 'input.json'].map(name => readFileSync(join(fnd.dir, name), 'utf8'))
-  expect([blocks.length, ...created]).toEqual([6, 'pixels', '{"order": 7}'])
+  expect([blocks.length, ...created]).toEqual([9, 'pixels', '{"order": 7}'])
 })
