@@ -19,12 +19,20 @@ export function errorResponseTo(
   requestId?: string,
 ): Response {
   const path = pathOf(request.url)
-  const usual = errorResponse(path.startsWith('/fnd/') ? inOwnWords(error) : error, { requestId })
+  const ofFn = /^\/v[12]\//.test(path) ? inFnWords(error) : error
+  const worded = path.startsWith('/fnd/') ? inOwnWords(error) : ofFn
+  const usual = errorResponse(worded, { requestId })
   const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(path)?.[1]
   if (api === undefined) return usual
-  const { message } = error
+  const { message } = worded
   const body = api === '1/lb' ? { msg: message } : { request_id: requestId, error: { message } }
   return new Response(`${JSON.stringify(body)}\n`, { status: usual.status, headers: usual.headers })
+}
+
+/** Fn's clients may compare this message. The `field` of the response still names the cause. */
+function inFnWords(error: FndError): FndError {
+  const { code, field } = error
+  return code === 'invalid-json' && field !== undefined ? new FndError(code, { field }) : error
 }
 
 function inOwnWords(error: FndError): FndError {
@@ -77,7 +85,7 @@ export function makeErrorMapper(
   const mapError = (error: unknown, request: Request): Response => {
     if (error instanceof FndError) return errorResponseTo(request, error)
     if (error instanceof NotFoundError) return deps.noRoute(request)
-    if (error instanceof ValidationError) return errorResponse(invalidRequest(error))
+    if (error instanceof ValidationError) return errorResponseTo(request, invalidRequest(error))
     // Elysia wraps what a body parser throws, our own errors included.
     if (error instanceof ParseError && error.cause !== undefined) {
       return mapError(error.cause, request)

@@ -26,25 +26,10 @@ describe('rejected requests', () => {
   type Row = [line: string, body: unknown, status: number, message: unknown]
   const both: Row[] = [
     ['POST /v1/apps', '', 400, 'Invalid JSON'],
-    ['POST /v1/apps', { app: [] }, 400, 'Invalid JSON: app must be an object'],
-    [
-      'POST /v1/apps',
-      { app: { name: { toString: 1 } } },
-      400,
-      'Invalid JSON: name must be a string',
-    ],
-    [
-      'POST /v1/apps',
-      { app: { name: 'x', config: { 'a\nb': 1 } } },
-      400,
-      'Invalid JSON: config.a\nb must be a string',
-    ],
-    [
-      'POST /v1/apps',
-      { app: { name: 'x', created_at: 'noon' } },
-      400,
-      'Invalid JSON: created_at must be a time in RFC 3339',
-    ],
+    ['POST /v1/apps', { app: [] }, 400, 'Invalid JSON'],
+    ['POST /v1/apps', { app: { name: { toString: 1 } } }, 400, 'Invalid JSON'],
+    ['POST /v1/apps', { app: { name: 'x', config: { 'a\nb': 1 } } }, 400, 'Invalid JSON'],
+    ['POST /v1/apps', { app: { name: 'x', created_at: 'noon' } }, 400, 'Invalid JSON'],
     ['POST /v1/apps', { name: 'x' }, 400, 'Missing new application'],
     [
       'POST /v1/apps',
@@ -64,8 +49,8 @@ describe('rejected requests', () => {
     ['GET /v1/apps//routes', undefined, 400, 'Missing app name'],
     ['GET /v1/apps?cursor=*', undefined, 400, 'Invalid cursor'],
     [create, '', 400, 'Invalid JSON'],
-    [create, route({ memory: -1 }), 400, 'Invalid JSON: memory must be a whole number from 0'],
-    [create, route({ headers: { A: 'b' } }), 400, 'Invalid JSON: headers.A must be a list'],
+    [create, route({ memory: -1 }), 400, 'Invalid JSON'],
+    [create, route({ headers: { A: 'b' } }), 400, 'Invalid JSON'],
     [create, route({ headers: { A: ['b\r\n'] } }), 400, expect.stringContaining('one-line')],
     [create, { path: '/x' }, 400, 'Missing new route'],
     [create, { route: {} }, 400, 'Missing route Path'],

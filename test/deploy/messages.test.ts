@@ -1,12 +1,10 @@
 /** What is accepted takes effect or is warned of, and a refusal names its cause. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readConfig } from '../../src/config/config.ts'
 import { callsMax } from '../../src/store/queue/entry.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { respondsWith, Workspace } from './workspace.ts'
-
-setDefaultTimeout(60_000)
 
 const fnd = new Fnd({ FND_MAX_REQUEST_HEADER_SIZE: '48KiB', FND_SPARE_WORKERS: '0' })
 let work: Workspace
@@ -110,6 +108,11 @@ test("fnd's own API names the true limits", async () => {
   expect(await post(`${fnd.url}/fnd/v1/deploys`, deploy)).toContain('between 1 and 8192')
   const batch = await post(`${job.invoke_url}/batch`, '{}\n'.repeat(callsMax + 1))
   expect(batch).toContain(`"A batch has at most ${callsMax} calls`)
+})
+
+test("fnd's own API names a field of the wrong type", async () => {
+  const response = await fnd.request('POST', '/fnd/v1/deploys', { app: 3, name: 'f', image: 'i' })
+  expect(await response.json()).toMatchObject({ message: 'Invalid JSON: app must be a string' })
 })
 
 test('a bare Redis port is told its loopback address', () => {

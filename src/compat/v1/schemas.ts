@@ -4,7 +4,6 @@ import { TypeCompiler } from 'elysia/type-system'
 import { isPlainObject } from '../../api/body.ts'
 import { parseTime } from '../../api/objects/json.ts'
 import * as wire from '../../api/objects/schemas.ts'
-import { wrongTimeError, wrongTypeError } from '../../api/wrong-type.ts'
 import { FndError } from '../../base/errors.ts'
 
 const common = {
@@ -55,18 +54,15 @@ export class Envelope<S extends TSchema> {
   open(body: Readonly<Record<string, unknown>>): Static<S> {
     const inner = structOf(body)[this.#key]
     if (inner === undefined) throw new FndError('invalid-field', { message: this.#missing })
-    if (!isPlainObject(inner)) {
-      throw wrongTypeError({ path: `/${this.#key}`, value: true, schema: this.#schema })
-    }
+    if (!isPlainObject(inner)) throw new FndError('invalid-json', { field: this.#key })
     const fields = structOf(inner)
     if (isPlainObject(fields.config)) fields.config = withoutNulls(fields.config, '')
     if (isPlainObject(fields.headers)) fields.headers = withoutNulls(fields.headers, [])
     this.#check ??= TypeCompiler.Compile(this.#schema)
-    const violation = this.#check.Errors(fields).First()
-    if (violation !== undefined) throw wrongTypeError(violation)
-    for (const name of ['created_at', 'updated_at']) {
-      if (parseTime(`${fields[name] ?? ''}`) === undefined) throw wrongTimeError(name)
-    }
+    const field =
+      this.#check.Errors(fields).First()?.path.split('/')[1] ??
+      ['created_at', 'updated_at'].find(name => parseTime(`${fields[name] ?? ''}`) === undefined)
+    if (field !== undefined) throw new FndError('invalid-json', { field })
     const known = Object.entries(fields).filter(([name]) => name in this.#schema.properties)
     return Object.fromEntries(known)
   }

@@ -43,14 +43,9 @@ describe('POST /v2/fns refuses (in this order)', () => {
     ['a negative timeout', { timeout: -1 }, 400, timeoutFault],
     ['an idle timeout of 3601', { idle_timeout: 3601, memory: 9000 }, 400, idleFault],
     ['8193 MB', { memory: 8193 }, 400, memoryFault],
-    [
-      'a text for memory',
-      { memory: '128' },
-      400,
-      'Invalid JSON: memory must be a whole number from 0',
-    ],
-    ['half a second', { timeout: 0.5 }, 400, 'Invalid JSON: timeout must be a whole number'],
-    ['negative memory', { memory: -1 }, 400, 'Invalid JSON: memory must be a whole number from 0'],
+    ['a text for memory', { memory: '128' }, 400, 'Invalid JSON'],
+    ['half a second', { timeout: 0.5 }, 400, 'Invalid JSON'],
+    ['negative memory', { memory: -1 }, 400, 'Invalid JSON'],
     ['an unknown app', { app_id: 'unknown' }, 404, 'App not found'],
   ]
   for (const [what, fields, status, message] of cases) {
@@ -62,9 +57,7 @@ describe('POST /v2/fns refuses (in this order)', () => {
 
   test('1.0 as a number of seconds, as Go does', async () => {
     const text = `{"app_id":"${appId}","name":"float","image":"i","timeout":1.0}`
-    expect((await api.call('POST', '/v2/fns', text)).body.message).toBe(
-      'Invalid JSON: timeout must be a whole number',
-    )
+    expect((await api.call('POST', '/v2/fns', text)).body.message).toBe('Invalid JSON')
   })
 
   test('a name that exists in the app', async () => {
