@@ -53,7 +53,9 @@ const coreFiles = [
 /** Pure helper files that a core may import. They obey the same rules. */
 const coreHelpers = [
   'src/base/duration.ts',
+  'src/base/json-text.ts',
   'src/base/size.ts',
+  'src/base/text.ts',
   'src/model/function-settings.ts',
   'src/model/setting-types.ts',
   'src/cluster/members/build.ts',

@@ -2,6 +2,7 @@
 
 import { FndError } from '../base/errors.ts'
 import { parseFirstObject } from '../base/json-text.ts'
+import { firstInvalidLine, likelyTextOf } from '../base/text.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { parseTime } from './objects/json.ts'
@@ -16,14 +17,9 @@ export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGene
   }
 }
 
-/** Keeps a byte order mark, so that it is rejected as invalid JSON, as in Go. */
-const keepBom = { ignoreBOM: true }
-/** The decoder for complete bodies, which can be shared because it keeps no state. */
-const wholeDecoder = new TextDecoder('utf-8', keepBom)
-
 /**
  * Reads the whole body as text. Stops at the limit, regardless of Content-Length. Rejects with
- * `FndError` `request-too-large` or `client-gone`.
+ * `FndError` `request-too-large`, `client-gone`, or `invalid-json` for bytes that are not text.
  */
 export function readText(request: HttpRequest, bytesMax: number): Promise<string> {
   const declared = request.headers.get('content-length')
@@ -36,7 +32,7 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
   return request.bytes().then(
     whole => {
       if (whole.byteLength > bytesMax) throw tooLarge(whole.byteLength, bytesMax)
-      return wholeDecoder.decode(whole)
+      return textOf(request, whole)
     },
     cause => {
       throw new FndError('client-gone', { cause })
@@ -45,15 +41,23 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
 }
 
 async function readChunks(request: HttpRequest, bytesMax: number): Promise<string> {
-  const decoder = new TextDecoder('utf-8', keepBom)
-  let text = ''
+  const chunks: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of bodyChunks(request)) {
     bytes += chunk.byteLength
     if (bytes > bytesMax) throw tooLarge(bytes, bytesMax)
-    text += decoder.decode(chunk, { stream: true })
+    chunks.push(chunk)
   }
-  return text + decoder.decode()
+  return textOf(request, Buffer.concat(chunks))
+}
+
+/** Keeps the byte order mark of UTF-8, so that it is rejected as invalid JSON, as in Go. */
+function textOf({ headers }: HttpRequest, bytes: Uint8Array): string {
+  const text = likelyTextOf(bytes, headers.get('content-type') ?? '')
+  if (text !== undefined) return text
+  const field = `line ${firstInvalidLine(bytes)}`
+  const detail = `${field} is not valid UTF-8; send that encoding, or name the charset in Content-Type`
+  throw new FndError('invalid-json', { field, detail })
 }
 
 type JsonObject = Record<string, unknown>

@@ -1,12 +1,18 @@
-/** Decodes text files in the encodings that editors and shells write. */
+/** Decodes text in the encodings that editors, shells and HTTP clients write. Pure. */
+
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+function charsetByMark(bytes: Uint8Array): 'utf-16le' | 'utf-16be' | undefined {
+  if (bytes[0] === 0xff && bytes[1] === 0xfe) return 'utf-16le'
+  return bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : undefined
+}
 
 /**
  * Decodes UTF-8, or UTF-16 with a byte order mark, and drops the mark. For any other encoding,
  * throws an `Error` that says how to save the file.
  */
 export function decodeText(bytes: Uint8Array): string {
-  const mark = `${bytes[0]},${bytes[1]}`
-  const encoding = mark === '255,254' ? 'utf-16le' : mark === '254,255' ? 'utf-16be' : 'utf-8'
+  const encoding = charsetByMark(bytes) ?? 'utf-8'
   let text: string
   try {
     text = new TextDecoder(encoding, { fatal: true }).decode(bytes)
@@ -15,6 +21,42 @@ export function decodeText(bytes: Uint8Array): string {
   }
   if (!text.includes('\0')) return text
   throw new Error('it contains NUL characters, like UTF-16 without a BOM; save it as UTF-8')
+}
+
+/**
+ * Decodes a body in the charset of its content type, or as UTF-8 if that is absent or unknown.
+ * Undefined where decoding would lose bytes. The byte order mark of UTF-8 is kept.
+ */
+export function strictTextOf(bytes: Uint8Array, type: string): string | undefined {
+  const charset = /;\s*charset="?([^\s;"]+)/i.exec(type)?.[1] as Bun.Encoding | undefined
+  try {
+    const isUtf8 = charset === undefined || /^utf-?8$/i.test(charset)
+    return (isUtf8 ? utf8 : new TextDecoder(charset, { fatal: true })).decode(bytes)
+  } catch (cause) {
+    if (cause instanceof RangeError) return strictTextOf(bytes, '')
+    if (cause instanceof TypeError) return undefined
+    throw cause
+  }
+}
+
+/**
+ * Like `strictTextOf`, but UTF-8 is tried first, because some clients label every text as Latin-1.
+ * UTF-16 is recognised by its byte order mark.
+ */
+export function likelyTextOf(bytes: Uint8Array, type: string): string | undefined {
+  const marked = charsetByMark(bytes)
+  return strictTextOf(bytes, '') ?? strictTextOf(bytes, marked ? `;charset=${marked}` : type)
+}
+
+/** The number of the first line that is not valid UTF-8. */
+export function firstInvalidLine(bytes: Uint8Array): number {
+  let line = 1
+  for (let from = 0, end = bytes.indexOf(10); end !== -1; end = bytes.indexOf(10, from)) {
+    if (strictTextOf(bytes.subarray(from, end), '') === undefined) break
+    from = end + 1
+    line += 1
+  }
+  return line
 }
 
 /** Returns `1 call` or `2 calls`. */

@@ -2,7 +2,6 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { parseSeconds } from '../base/duration.ts'
 import { parseExact } from '../base/json-text.ts'
-import { isScheduleKey } from '../model/schedule.ts'
 import type { EnvFiles } from './env-file.ts'
 
 /** Adds examples to a command's help. Each is a command line and a comment. */
@@ -59,7 +58,7 @@ export function keyJson(
 ): Record<string, unknown> {
   const [[key, value]] = Object.entries(keyValue(text)) as [[string, string]]
   try {
-    return { ...before, [key]: isScheduleKey(key) ? parseExact(value) : JSON.parse(value) }
+    return { ...before, [key]: parseExact(value) }
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause
     return { ...before, [key]: value }

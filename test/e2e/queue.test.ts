@@ -218,6 +218,10 @@ describe('a caller', () => {
       (await send('{}\n'.repeat(1001))).status,
       (await send('{}\n'.repeat(4))).status,
     ]).toEqual([413, 429])
+    const body = Buffer.from('{}\n{"body":"Zoë"}', 'latin1')
+    expect(
+      await refusalOf(await fetch(`${many.invokeUrl}/batch`, { method: 'POST', body })),
+    ).toMatchObject({ status: 400, field: 'line 2' })
     expect(await listOf(many)).toEqual([])
     const text =
       '\ufeff{"body":"a"}\r\n\r\n{"body":[1],"headers":{"x":"y"}}\n{"body_base64":"Yw=="}'

@@ -1,6 +1,7 @@
 /** A batch of calls as NDJSON. Pure. */
 
 import { FndError } from '../../base/errors.ts'
+import { isExactNumber, parseExact, stringifyExact } from '../../base/json-text.ts'
 import { IncomingHead, invokeLines } from '../../gateway/request-headers.ts'
 import type { HeaderReader } from '../../http/server/request.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -44,6 +45,12 @@ function submissionFrom(line: string, where: string, context: BatchContext): Sub
     const rule = `is not a known field; use ${fields.join(', ')}`
     throw invalidField(`${where}: ${unknown.slice(0, 64)}`, rule)
   }
+  // Such an escape has no bytes. Python writes it for input that was not UTF-8.
+  const broken = fields.find(name => typeof given[name] === 'string' && !given[name].isWellFormed())
+  if (broken !== undefined) {
+    const rule = 'has half of a surrogate pair, such as \\udcfc; send bytes as body_base64'
+    throw invalidField(`${where}: ${broken}`, rule)
+  }
   const { type, body } = bodyFrom(given, line, where)
   const options = readOptions(
     {
@@ -56,7 +63,7 @@ function submissionFrom(line: string, where: string, context: BatchContext): Sub
     callbackHosts,
     nowMs,
   )
-  return { fn, lines: linesFrom(given.headers, type, `${where}: headers`), body, options }
+  return { fn, lines: linesFrom(headersOf(given, line), type, `${where}: headers`), body, options }
 }
 
 function objectFrom(line: string, where: string): Record<string, unknown> {
@@ -75,16 +82,35 @@ function bodyFrom(
 ) {
   if (encoded === undefined) {
     if (body === undefined || typeof body === 'string') return payloadOf(body)
-    return { type: 'application/json', body: Buffer.from(bodySource(line)) }
+    return { type: 'application/json', body: Buffer.from(sourceOf('body', line)) }
   }
-  if (body !== undefined || typeof encoded !== 'string' || !/^[\w+/-]*={0,2}$/.test(encoded)) {
+  if (body !== undefined || typeof encoded !== 'string' || !isBase64(encoded)) {
     throw invalidField(`${where}: body_base64`, 'must be Base64, and cannot be combined with body')
   }
   return { type: 'application/octet-stream', body: Buffer.from(encoded, 'base64') }
 }
 
-/** Extracts the source text of `body`. Reserializing would lose digits of long numbers. */
-function bodySource(line: string): string {
+/** A last group of one character holds no whole byte, so the text was cut short. */
+function isBase64(text: string): boolean {
+  const digits = /^([\w+/-]*)={0,2}$/.exec(text)?.[1]
+  return digits !== undefined && digits.length % 4 !== 1
+}
+
+/** A number that is a header's value keeps its digits. */
+function headersOf({ headers }: Record<string, unknown>, line: string): unknown {
+  const values = Object.values(Object(headers))
+  const isFlat = values.every(value => typeof value !== 'object')
+  if (!isFlat || Array.isArray(headers) || !values.some(one => typeof one === 'number')) {
+    return headers
+  }
+  const exact = Object.entries(parseExact(sourceOf('headers', line)) as object)
+  return Object.fromEntries(
+    exact.map(([name, value]) => [name, isExactNumber(value) ? stringifyExact(value) : value]),
+  )
+}
+
+/** Extracts the source text of a field. Reserializing would lose digits of long numbers. */
+function sourceOf(field: string, line: string): string {
   let source = ''
   for (let at = 0, depth = 0, key = 0, value = 0; at < line.length; at++) {
     const char = line[at]
@@ -92,7 +118,7 @@ function bodySource(line: string): string {
       for (at++; line[at] !== '"'; at++) if (line[at] === '\\') at++
     } else if (depth === 1 && char === ':') value = at + 1
     else if (depth === 1 && (char === ',' || char === '}')) {
-      if (JSON.parse(line.slice(key, value - 1)) === 'body') source = line.slice(value, at)
+      if (JSON.parse(line.slice(key, value - 1)) === field) source = line.slice(value, at)
       key = at + 1
     } else if (char === '{' || char === '[') {
       if (depth++ === 0) key = at + 1

@@ -1,5 +1,6 @@
 /** The function's side of Fn's http-stream contract: decodes requests and encodes responses. */
 
+import { strictTextOf } from '../../base/text.ts'
 import { connectionOptions } from '../../http/headers.ts'
 import { splitAtMountPath } from '../../http/mount-path.ts'
 
@@ -197,54 +198,24 @@ export function encodeError(status: 400 | 502, message: string, detail: string, 
 export async function inputFrom(request: Request): Promise<unknown> {
   const type = (request.headers.get('content-type') ?? '').toLowerCase()
   const isJson = type === '' || type.startsWith('application/json') || type.includes('+json')
-  if (isJson) {
-    const text = await (type === '' ? textOrBytesOf(request, type) : textOf(request, type))
-    if (text === '') return undefined
-    if (typeof text !== 'string') return text
-    try {
-      return JSON.parse(text)
-    } catch (cause) {
-      // Fn's FDK hands over the text as it is.
-      if (cause instanceof SyntaxError) return text
-      throw cause
-    }
-  }
-  if (type.startsWith('application/x-www-form-urlencoded')) return textOrBytesOf(request, type)
-  if (type.startsWith('text/')) return textOf(request, type)
-  return new Uint8Array(await request.arrayBuffer())
-}
-
-/** For bodies whose sender chose no type: `curl --data-binary` labels every file as a form. */
-async function textOrBytesOf(request: Request, type: string): Promise<string | Uint8Array> {
   const bytes = new Uint8Array(await request.arrayBuffer())
-  return strictTextOf(bytes, type)?.replace(/^\ufeff/, '') ?? bytes
-}
-
-function charsetOf(type: string): string {
-  return /;\s*charset="?([^\s;"]+)/i.exec(type)?.[1] ?? 'utf-8'
-}
-
-/** As `textOf`, but undefined where decoding would lose bytes. */
-export function strictTextOf(bytes: Uint8Array, type: string): string | undefined {
+  const content = isJson || isText(type) ? textOrBytesOf(bytes, type) : bytes
+  if (!isJson || typeof content !== 'string') return content
+  if (content === '') return undefined
   try {
-    const charset = charsetOf(type) as Bun.Encoding
-    return new TextDecoder(charset, { fatal: true, ignoreBOM: /8$/.test(charset) }).decode(bytes)
+    return JSON.parse(content)
   } catch (cause) {
-    if (cause instanceof RangeError) return strictTextOf(bytes, '')
-    if (cause instanceof TypeError) return undefined
+    // Fn's FDK hands over the text as it is.
+    if (cause instanceof SyntaxError) return content
     throw cause
   }
 }
 
-/** The body in the declared charset; UTF-8 where that is absent or unknown. */
-export async function textOf(request: Request | Blob, type: string): Promise<string> {
-  const charset = charsetOf(type)
-  if (/^utf-?8$/.test(charset)) return request.text()
-  try {
-    const decoder = new TextDecoder(charset as Bun.Encoding)
-    return decoder.decode(await request.arrayBuffer())
-  } catch (cause) {
-    if (!(cause instanceof RangeError)) throw cause
-    return request.text()
-  }
+function isText(type: string): boolean {
+  return type.startsWith('text/') || type.startsWith('application/x-www-form-urlencoded')
+}
+
+/** Types are often wrong: `curl --data-binary` labels every file as a form. */
+export function textOrBytesOf<T extends Uint8Array>(bytes: T, type: string): string | T {
+  return strictTextOf(bytes, type)?.replace(/^\ufeff/, '') ?? bytes
 }

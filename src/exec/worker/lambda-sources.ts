@@ -1,5 +1,6 @@
 /** Lambda's events from sources other than HTTP: a direct invocation, EventBridge and SQS. */
-import { inputFrom, strictTextOf } from './contract.ts'
+import { strictTextOf } from '../../base/text.ts'
+import { inputFrom } from './contract.ts'
 import { documentIn, payloadFrom, type QueuedCall } from './queued.ts'
 
 type Env = Readonly<Record<string, string>>

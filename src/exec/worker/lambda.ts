@@ -4,9 +4,10 @@
  */
 
 import type { PassThrough } from 'node:stream'
+import { strictTextOf } from '../../base/text.ts'
 import { peerOf } from './caller.ts'
 import type { FdkInfo } from './contract.ts'
-import { callerRequest, encodeResponse, encodeValue, isTrigger, strictTextOf } from './contract.ts'
+import { callerRequest, encodeResponse, encodeValue, isTrigger } from './contract.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
 import { isRequestListener } from './node.ts'
 import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from './queued.ts'

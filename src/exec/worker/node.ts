@@ -2,7 +2,7 @@
 
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { join } from 'node:path'
-import { textOf as decoded } from './contract.ts'
+import { textOrBytesOf } from './contract.ts'
 
 type Call = (...args: unknown[]) => unknown
 
@@ -212,7 +212,7 @@ async function addBody(request: IncomingMessage): Promise<boolean> {
   const rawBody = hasBody ? await peekBody(request) : Buffer.alloc(0)
   const type = (request.headers['content-type'] ?? '').toLowerCase()
   try {
-    Object.assign(request, { rawBody, body: await bodyOf(rawBody, type) })
+    Object.assign(request, { rawBody, body: bodyOf(rawBody, type) })
     return true
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause
@@ -220,12 +220,12 @@ async function addBody(request: IncomingMessage): Promise<boolean> {
   }
 }
 
-async function bodyOf(bytes: Buffer, type: string): Promise<unknown> {
+function bodyOf(bytes: Buffer, type: string): unknown {
   if (bytes.length === 0) return undefined
-  const text = () => decoded(new Blob([bytes]), type)
-  if (/^application\/([\w.-]+\+)?json\b/.test(type)) return JSON.parse(await text())
-  if (type.startsWith('application/x-www-form-urlencoded')) {
-    return fieldsOf(await text())
-  }
-  return type.startsWith('text/') ? text() : bytes
+  const isJson = /^application\/([\w.-]+\+)?json\b/.test(type)
+  const isForm = type.startsWith('application/x-www-form-urlencoded')
+  const content = isJson || isForm || type.startsWith('text/') ? textOrBytesOf(bytes, type) : bytes
+  if (typeof content === 'string' && isJson) return JSON.parse(content)
+  if (isJson) throw new SyntaxError('the body is not text')
+  return typeof content === 'string' && isForm ? fieldsOf(content) : content
 }

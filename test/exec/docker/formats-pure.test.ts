@@ -2,6 +2,7 @@ import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
 import { goName, ironPayload, readCall } from '../../../src/exec/docker/stdio/format-call.ts'
+import { eventText, parseEventResponse } from '../../../src/exec/docker/stdio/format-cloudevent.ts'
 import { callEnv, containerEnv } from '../../../src/exec/docker/stdio/format-env.ts'
 import {
   invalidResponseError,
@@ -283,15 +284,36 @@ describe('http', () => {
 })
 
 describe('json', () => {
+  test.each([requestText, eventText])('%p damages no bytes', format => {
+    const body = Buffer.from('Zoë', 'latin1')
+    expect(() => format(trigger, body)).toThrow('The body is not UTF-8')
+    expect(format({ ...trigger, contentType: 'text/plain; charset=latin1' }, body)).toContain('Zoë')
+  })
+
+  test('a response that is not UTF-8 is invalid', () => {
+    const response = Buffer.from('{"body":"Zoë"}', 'latin1')
+    expect(new ObjectScanner(100).feed(response)).toEqual({ error: 'it is not valid UTF-8' })
+  })
+
+  test('the numbers in an event keep their digits', () => {
+    const data = '{"id":9007199254740993,"price":1.10}'
+    expect(eventText(trigger, Buffer.from(data))).toContain(`"data":${data}`)
+    const event = `{"data":${data},"extensions":{"protocol":{"status_code":201.0}}}`
+    expect(parseEventResponse(trigger, event)).toMatchObject({
+      status: 201,
+      body: Buffer.from(data),
+    })
+  })
+
   test('formats a request', () => {
-    const text = requestText(trigger, Buffer.from('h\xff"\n', 'latin1'))
+    const text = requestText(trigger, Buffer.from('hÿ"\n'))
     expect(text).toEndWith('}\n')
     expect(text.split('\n')).toHaveLength(2)
     expect(JSON.parse(text)).toEqual({
       call_id: '01CALL',
       content_type: 'text/plain',
       deadline: '2026-01-30T16:52:39Z',
-      body: 'h\ufffd"\n',
+      body: 'hÿ"\n',
       protocol: {
         type: 'http',
         method: 'PUT',

@@ -1,7 +1,8 @@
 /** The format `cloudevent` of Fn 0.3: like `json`, with events of CloudEvents 0.1. Pure. */
 import { FndError } from '../../../base/errors.ts'
+import { isExactNumber, parseExact } from '../../../base/json-text.ts'
 import { type FormatCall, utf8From } from './format-call.ts'
-import { isRecord, protocolOf, toJsonResponse } from './format-json.ts'
+import { bodyText, isRecord, protocolOf, toJsonResponse } from './format-json.ts'
 
 /** A caller that sends an event gets an event back; any other sends and gets the data alone. */
 function isEvent(call: FormatCall): boolean {
@@ -9,9 +10,11 @@ function isEvent(call: FormatCall): boolean {
 }
 
 export function eventText(call: FormatCall, body: Uint8Array): string {
-  const text = new TextDecoder().decode(body)
+  const text = bodyText(call, body).replace(/^\ufeff/, '')
   const event = isEvent(call) ? parseJsonOrText(text) : wrapInEvent(call, text)
-  if (!isRecord(event)) throw new FndError('invalid-json', { detail: 'an event is an object' })
+  if (!isRecord(event) || isExactNumber(event)) {
+    throw new FndError('invalid-json', { detail: 'an event is an object' })
+  }
   const own = isRecord(event.extensions) ? event.extensions : {}
   const extensions = { ...own, protocol: protocolOf(call), deadline: call.deadline }
   return `${JSON.stringify({ ...event, extensions })}\n`
@@ -40,14 +43,15 @@ export function parseEventResponse(
   return toJsonResponse({
     body: isEvent(call) ? text : payload,
     content_type: contentType,
-    protocol: isRecord(extensions) ? extensions.protocol : undefined,
+    // A status may be written as `200.0`.
+    protocol: isRecord(extensions) ? JSON.parse(JSON.stringify(extensions)).protocol : undefined,
   })
 }
 
-/** Text that is not JSON stays a string. */
+/** Text that is not JSON stays a string. Numbers keep their digits. */
 function parseJsonOrText(text: string): unknown {
   try {
-    return JSON.parse(text)
+    return parseExact(text)
   } catch {
     return text
   }

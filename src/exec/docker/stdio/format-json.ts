@@ -2,6 +2,8 @@
  * The format `json`: one object on stdin per request, one object on stdout per response. Pure.
  * Neither can be streamed, so both have a size limit.
  */
+import { FndError } from '../../../base/errors.ts'
+import { likelyTextOf, strictTextOf } from '../../../base/text.ts'
 import { type FormatCall, latin1From, utf8From } from './format-call.ts'
 import type { FormatResponse } from './format-response.ts'
 
@@ -16,10 +18,19 @@ export function requestText(call: FormatCall, body: Uint8Array): string {
     call_id: call.id,
     content_type: utf8From(call.contentType),
     deadline: call.deadline,
-    body: new TextDecoder('utf-8', { ignoreBOM: true }).decode(body),
+    body: bodyText(call, body),
     protocol: protocolOf(call),
   }
   return `${JSON.stringify(object)}\n`
+}
+
+/** JSON cannot carry bytes. Throws `FndError` where Fn would have replaced them. */
+export function bodyText(call: FormatCall, body: Uint8Array): string {
+  const text = likelyTextOf(body, call.contentType)
+  if (text !== undefined) return text
+  const message =
+    "The body is not UTF-8, and this function's format carries only text. Name the charset in Content-Type, or send Base64."
+  throw new FndError('invalid-field', { field: 'body', message })
 }
 
 export function protocolOf(call: FormatCall): object {
@@ -75,7 +86,9 @@ export class ObjectScanner {
     if (this.#bytes + stop - from > this.#bytesMax) return 'too-large'
     this.#hold(piece.subarray(from, stop))
     if (end === -1) return 'more'
-    return { text: this.#held.toString('utf8', 0, this.#bytes), rest: piece.subarray(end) }
+    const text = strictTextOf(this.#held.subarray(0, this.#bytes), '')
+    if (text === undefined) return { error: 'it is not valid UTF-8' }
+    return { text, rest: piece.subarray(end) }
   }
 
   #hold(bytes: Uint8Array): void {
