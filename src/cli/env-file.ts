@@ -1,12 +1,19 @@
-/** Parses `.env` files. Unlike most parsers, this one refuses an invalid line. */
+/**
+ * Parses `.env` files as dotenv and `node --env-file` do. It refuses a line that they would skip
+ * or disagree on, and warns where it reads a value differently.
+ */
 import { readFileSync } from 'node:fs'
 import { CliError } from '../base/cli-error.ts'
 import { decodeText } from '../base/text.ts'
 
-const blank = /[ \t]*(?:#[^\n]*)?(?:\n|$)/y
-const assignment = /[ \t]*(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=/y
-const quoted = /[ \t]*(?:"((?:\\.|[^"\\])*)"|'([^']*)')/sy
-const unquoted = /(?![ \t]*["'])[^\n]*/y
+/** In these patterns a space stands for any white space within a line. */
+const sticky = (source: string) => new RegExp(source.replaceAll(' ', String.raw`[^\S\n]`), 'y')
+const lineEnd = String.raw` *(?:#[^\n]*)?(?:\n|$)`
+const blank = sticky(lineEnd)
+const assignment = sticky(String.raw` *(?:export +)?([\w.-]+)(?: *=|:(?= ))`)
+const escaped = sticky(String.raw` *"((?:\\[^]|[^"\\])*)"${lineEnd}`)
+const quoted = sticky(` *(?:"([^"]*)"|'([^']*)'|\`([^\`]*)\`)${lineEnd}`)
+const unquoted = sticky(String.raw`(?! *["'])([^\n]*)\n?`)
 const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', '"': '"', '\\': '\\' }
 
 /** Reads a file or a pipe as UTF-8 or UTF-16. `-` is standard input. */
@@ -27,35 +34,82 @@ export function readTextFile(path: string): string {
 export interface EnvFiles {
   readonly paths: readonly string[]
   readonly values: Readonly<Record<string, string>>
+  readonly warnings: readonly string[]
 }
 
 /** Parses a repeatable `--env-file`. Later files override earlier ones. */
-export function envFile(path: string, before: EnvFiles = { paths: [], values: {} }): EnvFiles {
-  const values = Object.fromEntries(parseEnv(path, readTextFile(path)))
-  return { paths: [...before.paths, path], values: { ...before.values, ...values } }
+export function envFile(path: string, before?: EnvFiles): EnvFiles {
+  const warnings = [...(before?.warnings ?? [])]
+  const values = Object.fromEntries(parseEnv(path, readTextFile(path), one => warnings.push(one)))
+  return {
+    paths: [...(before?.paths ?? []), path],
+    values: { ...before?.values, ...values },
+    warnings,
+  }
 }
 
-/** Errors name the line and never show it, because it may hold a secret. */
-export function parseEnv(path: string, content: string): [string, string][] {
+/** Messages name the line and never show it, because it may hold a secret. */
+export function parseEnv(
+  path: string,
+  content: string,
+  warn: (text: string) => void,
+): [string, string][] {
   const text = content.replace(/\r\n?/g, '\n')
   const entries: [string, string][] = []
   let at = 0
-  const take = (pattern: RegExp) => {
+  let line = 1
+  const take: Take = pattern => {
     pattern.lastIndex = at
     const match = pattern.exec(text)
     at += match?.[0].length ?? 0
+    line += (match?.[0] ?? '').split('\n').length - 1
     return match
-  }
-  const fail = (reason: string): never => {
-    throw new CliError('usage', `${path}:${text.slice(0, at).split('\n').length}: ${reason}`)
   }
   while (at < text.length) {
     if (take(blank) !== null) continue
-    const name = take(assignment)?.[1] ?? fail('write NAME=value')
-    const [raw, double, single] = take(quoted) ?? take(unquoted) ?? fail('a quote is not closed')
-    const unescaped = double?.replace(/\\(.)/g, (all, letter) => escapes[letter] ?? all)
-    entries.push([name, unescaped ?? single ?? raw.replace(/[ \t]#.*/s, '').trim()])
-    if (take(blank) === null) fail('text follows the closing quote')
+    const where = `${path}:${line}`
+    const name = take(assignment)?.[1]
+    if (name === undefined) {
+      const rule = 'write NAME=value, with a name of letters, digits, _, . and -'
+      throw new CliError('usage', `${where}: ${rule}; quote a value that spans lines`)
+    }
+    const read = takeValue(take)
+    if (read === undefined) {
+      throw new CliError('usage', `${where}: the value of ${name} lacks its closing quote`, {
+        hint: 'only a comment may follow that quote; enclose a value that has quotes in another kind: \', " or `',
+      })
+    }
+    if (read.caveat) warn(`warning: ${where}: the value of ${name} ${read.caveat}`)
+    entries.push([name, read.value])
   }
   return entries
+}
+
+type Take = (pattern: RegExp) => RegExpExecArray | null
+
+/** Releases have documented these readings, and stored passwords depend on them. */
+const caveats = {
+  escape: String.raw`has \" or \\, which fnd reads as one character and dotenv as two; use single quotes and no escapes`,
+  hash: 'includes its #, where dotenv and Node start a comment; quote the value, or put a space before the comment',
+  backtick: 'includes its first backtick, because the next one does not end it; use other quotes',
+}
+
+function takeValue(take: Take): { value: string; caveat?: string | false } | undefined {
+  const body = take(escaped)?.[1]
+  if (body !== undefined) {
+    const value = body.replace(/\\(.)/g, (all, letter) => escapes[letter] ?? all)
+    return { value, caveat: value !== withLineBreaks(body) && caveats.escape }
+  }
+  // Double quotes get here if a backslash precedes the closing one, as in "C:\data\".
+  const [, double, single, backtick] = take(quoted) ?? []
+  const inQuotes = double === undefined ? (single ?? backtick) : withLineBreaks(double)
+  if (inQuotes !== undefined) return { value: inQuotes }
+  const value = take(unquoted)?.[1]?.replace(/\s#.*/s, '').trim()
+  if (value === undefined) return undefined
+  if (value.includes('#')) return { value, caveat: caveats.hash }
+  return { value, caveat: value.startsWith('`') && caveats.backtick }
+}
+
+function withLineBreaks(text: string): string {
+  return text.replaceAll('\\n', '\n').replaceAll('\\r', '\r')
 }

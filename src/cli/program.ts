@@ -2,6 +2,7 @@ import { Command, CommanderError, Help, type Option } from 'commander'
 import { CliError, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
+import { checkEncoding } from './arguments.ts'
 import { addApps } from './commands/apps.ts'
 import { addCall } from './commands/call.ts'
 import { addCalls } from './commands/calls.ts'
@@ -20,6 +21,7 @@ import { addTriggers } from './commands/triggers.ts'
 import { addVersion } from './commands/version.ts'
 import { addVersions } from './commands/versions.ts'
 import { addDeploy } from './deploy/command.ts'
+import type { EnvFiles } from './env-file.ts'
 import { addImport } from './import/command.ts'
 import { addBackup } from './operations/backup.ts'
 import { addCerts } from './operations/certs.ts'
@@ -60,6 +62,10 @@ export function makeProgram(host: Host): Command {
     })
     .showSuggestionAfterError()
     .exitOverride()
+    .hook('preAction', (_, command) => {
+      const { envFile } = command.opts<{ envFile?: EnvFiles }>()
+      for (const warning of envFile?.warnings ?? []) host.terminal.note(warning)
+    })
   addCommands(program, host)
   warnOfRepeats(program, text => host.terminal.note(text))
   addExamples(program, [
@@ -141,6 +147,7 @@ function isJson(host: Host): boolean {
 export async function runCli(host: Host): Promise<number> {
   const program = makeProgram(host)
   try {
+    checkEncoding(host.argv)
     await program.parseAsync(withGoFlags(host.argv), { from: 'user' })
     return exitCodes.ok
   } catch (error) {

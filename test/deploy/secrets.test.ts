@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { parseEnv } from '../../src/cli/env-file.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { respondsWith, utf16, Workspace } from './workspace.ts'
 
@@ -84,21 +83,9 @@ test('--env-file sets config, and the file stays out of the bundle', async () =>
   expect(await work.json('config list site/site')).toEqual({ A: '1', B: 'flag', C: '' })
   await work.ok('export out --app site')
   expect(readdirSync(join(work.dir, 'out/site/site/code')).sort()).toEqual(['fnd.json', 'index.ts'])
+  work.write({ hash: 'A=x#y' })
+  expect((await work.run('secrets set site --env-file hash')).stderr).toContain('hash:1: the value')
   work.write({ latin: Buffer.from('A=ä', 'latin1') })
   expect(await work.fails('deploy site --env-file latin')).toMatch(/^2 .*latin: .*UTF-8/)
   expect(await work.fails('deploy site --env-file none')).toContain('there is no file none')
-})
-
-test.each([
-  ['export A = b c # note', 'b c'],
-  ['# note\n\nA=a#b=$C', 'a#b=$C'],
-  ['A= # note', ''],
-  ['A="x\\ny \\"z\\" # \\d" # note', 'x\ny "z" # \\d'],
-  ["A='x\r\n\\n'\r\n", 'x\n\\n'],
-])('an env file with %j is parsed', (text, value) => {
-  expect(parseEnv('f', text)).toEqual([['A', value]])
-})
-
-test.each(['word', 'B="open', 'B="a"b', '=1'])('an env file is refused at the line %j', line => {
-  expect(() => parseEnv('f', `A=1\n${line}\nC=1`)).toThrow(/^f:2: /)
 })

@@ -1,0 +1,32 @@
+import { expect, test } from 'bun:test'
+import { parseEnv } from '../../src/cli/env-file.ts'
+
+test.each([
+  ['export A = b c # note', 'b c'],
+  ['A= # note', ''],
+  ['A: b', 'b'],
+  ['A\u00a0=\u00a0"b"', 'b'],
+  ['A="x\\ny # \\d"# note', 'x\ny # \\d'],
+  ["A='x\r\n\\n'\r\n", 'x\n\\n'],
+  ['A=``', ''],
+  ['A=` it\'s "#1"\nB=2 ` # note', ' it\'s "#1"\nB=2 '],
+  ['A="C:\\data\\"\n# "note" here', 'C:\\data\\'],
+  ['A={"k": "$V"}', '{"k": "$V"}'],
+])('%j is read as dotenv reads it', (text, value) => {
+  expect(parseEnv('f', text, warning => expect.unreachable(warning))).toEqual([['A', value]])
+})
+
+test.each([
+  ['A=a#b=$C', 'a#b=$C', 'includes its #'],
+  ['A="\\"z\\" \\\\n"', '"z" \\n', 'has \\"'],
+  ['A=`date`.log', '`date`.log', 'includes its first backtick'],
+])('%j keeps its reading, with a warning', (line, value, warning) => {
+  const warnings: string[] = []
+  const entries = parseEnv('f', `2FA="\n"\n${line}`, one => warnings.push(one))
+  expect(Object.fromEntries(entries)).toEqual({ '2FA': '\n', A: value })
+  expect(warnings).toEqual([expect.stringContaining(`f:3: the value of A ${warning}`)])
+})
+
+test.each(['word', 'B="open', 'B="a"b', "B='it\\'s'", '=1'])('the line %j is refused', line => {
+  expect(() => parseEnv('f', `A=1\n${line}\nC="1"`, () => {})).toThrow(/^f:2: /)
+})
