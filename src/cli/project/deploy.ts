@@ -108,7 +108,7 @@ function checkUse(projects: readonly Project[], options: ProjectOptions): void {
       },
     )
   }
-  const empty = projects.find(one => one.fns.length === 0 && one.fields.functions === undefined)
+  const empty = projects.find(one => one.fns.length === 0 && !one.listsFunctions)
   if (prune && empty !== undefined) {
     throw new CliError('usage', `${empty.file} has no functions, so --prune would remove all`, {
       hint: 'if that is intended, write functions: {}',

@@ -1,15 +1,5 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
-import {
-  type Document,
-  isAlias,
-  isMap,
-  isNode,
-  isScalar,
-  isSeq,
-  LineCounter,
-  parseDocument,
-} from 'yaml'
-import { CliError } from '../../base/cli-error.ts'
+import { isMap, isScalar, isSeq } from 'yaml'
 import { parseExact } from '../../base/json-text.ts'
 import {
   isApiField,
@@ -19,79 +9,100 @@ import {
 } from '../../model/function-settings.ts'
 import { readTextFile } from '../env-file.ts'
 import { nearNames } from '../near.ts'
-
-interface Source {
-  readonly path: string
-  readonly document: Document
-  readonly lines: LineCounter
-  readonly warn: (text: string) => void
-}
+import { Removal } from './stages.ts'
+import { hasForeignVariable, hasVariable } from './variables.ts'
+import { YamlFile } from './yaml-file.ts'
 
 /** A YAML node with its file and its field name, for error messages. */
 interface YamlValue {
-  readonly source: Source
+  readonly file: YamlFile
   readonly node: unknown
   readonly field: string
+  /** Set where the value is merged over inherited ones, so that `null` removes. */
+  readonly isStage?: boolean
 }
 
 export type Reader<T> = (yaml: YamlValue) => T
 
-export function readDocument<T>(path: string, reader: Reader<T>, warn: Source['warn']): T {
-  const lines = new LineCounter()
-  const document = parseDocument(readTextFile(path), { lineCounter: lines, prettyErrors: false })
-  const [error] = document.errors
-  if (error !== undefined) {
-    throw new CliError('usage', `${path}:${lines.linePos(error.pos[0]).line}: ${error.message}`, {
-      files: [path],
-    })
-  }
-  return reader({ source: { path, document, lines, warn }, node: document.contents, field: '' })
+export function readDocument<T>(path: string, reader: Reader<T>, warn: (text: string) => void): T {
+  const file = new YamlFile(path, readTextFile(path), warn)
+  return reader({ file, node: file.root, field: '' })
 }
 
-function where({ source, node, field }: YamlValue): string {
-  const { line } = source.lines.linePos((isNode(node) && node.range?.[0]) || 0)
-  return `${source.path}:${line}: ${field || 'the file'}`
+export function fail({ file, node, field }: YamlValue, reason: string): never {
+  return file.fail(node, `${field || 'the file'} ${reason}`)
 }
 
-function fail(yaml: YamlValue, reason: string): never {
-  throw new CliError('usage', `${where(yaml)} ${reason}`, { files: [yaml.source.path] })
+function warn({ file, node, field }: YamlValue, text: string): void {
+  file.warn(node, `${field} ${text}`)
 }
 
-function child({ source, field }: YamlValue, key: string, node: unknown): YamlValue {
-  const yaml = { source, node, field: field === '' ? key : `${field}.${key}` }
-  if (!isAlias(node)) return yaml
-  return { ...yaml, node: node.resolve(source.document) ?? fail(yaml, 'names an unknown anchor') }
+function child(yaml: YamlValue, key: string, node: unknown): YamlValue {
+  const field = yaml.field === '' ? key : `${yaml.field}.${key}`
+  return { ...yaml, node: yaml.file.resolve(node), field }
 }
 
 function isEmpty({ node }: YamlValue): boolean {
   return node === null || (isScalar(node) && node.value === null)
 }
 
-const mergesMax = 8
+/** `null` or `~`, as opposed to nothing at all. */
+function isNull(yaml: YamlValue): boolean {
+  return isEmpty(yaml) && verbatim(yaml) !== ''
+}
 
-function entries(yaml: YamlValue, depth = 0): [string, YamlValue][] {
+function entries(yaml: YamlValue): [string, YamlValue][] {
   if (isEmpty(yaml)) return []
   if (!isMap(yaml.node)) fail(yaml, 'must be a map of names to values')
-  if (depth > mergesMax) fail(yaml, `nests more than ${mergesMax} merges`)
   const own = new Map<string, YamlValue>()
   for (const { key, value } of yaml.node.items) {
-    const name = text({ ...yaml, node: key })
+    const name = verbatim(child(yaml, '', key))
     own.set(name, child(yaml, name, value))
   }
   const merge = own.get('<<')
   own.delete('<<')
-  const merged = merge === undefined ? [] : list(one => entries(one, depth + 1))(merge)
+  const merged = merge === undefined ? [] : items(merge).map(entries)
   return [...new Map([...merged.reverse().flat(), ...own])]
 }
 
+function items(yaml: YamlValue): YamlValue[] {
+  return isSeq(yaml.node) ? yaml.node.items.map((node, at) => child(yaml, `${at}`, node)) : [yaml]
+}
+
+export function namesOf(yaml: YamlValue): string[] {
+  return entries(yaml).map(([name]) => name)
+}
+
 /** Returns the scalar as it was written, so that `1.10` and `007` are not changed. */
-export function text(yaml: YamlValue): string {
+export function verbatim(yaml: YamlValue): string {
   if (yaml.node === null) return ''
-  return isScalar(yaml.node) ? (yaml.node.source ?? '') : fail(yaml, 'must be a single value')
+  if (isScalar(yaml.node)) return yaml.node.source ?? ''
+  return fail(yaml, 'must be a single value; put text that begins with { or [ in quotes')
+}
+
+/** Text in which variables are not replaced. */
+export function text(yaml: YamlValue): string {
+  const written = verbatim(yaml)
+  if (written.includes('${') && hasVariable(written)) {
+    const places = "config, annotations, jwt_key and a schedule's headers"
+    warn(yaml, `is used as written; variables are replaced only in the values of ${places}`)
+  }
+  return written
+}
+
+/** Text in which `expandVariables` will replace variables. */
+export function template(yaml: YamlValue): string {
+  const written = verbatim(yaml)
+  if (isNull(yaml)) warn(yaml, `is the text "${written}"; quote that, or write "" for no text`)
+  if (hasForeignVariable(written)) {
+    warn(yaml, `has a $\{…} that is used as written; fnd replaces $\{NAME} and $\{NAME:-default}`)
+  }
+  return written
 }
 
 export function whole(yaml: YamlValue): number {
-  return /^-?\d{1,15}$/.test(text(yaml)) ? Number(text(yaml)) : fail(yaml, 'must be a whole number')
+  const written = text(yaml)
+  return /^-?\d{1,15}$/.test(written) ? Number(written) : fail(yaml, 'must be a whole number')
 }
 
 export function flag(yaml: YamlValue): boolean {
@@ -100,7 +111,7 @@ export function flag(yaml: YamlValue): boolean {
 
 export function oneOf<const T extends string>(...words: T[]): Reader<T> {
   return yaml =>
-    words.find(word => word === text(yaml).toLowerCase()) ??
+    words.find(word => word === verbatim(yaml).toLowerCase()) ??
     fail(yaml, `must be ${words.join(' or ')}`)
 }
 
@@ -125,28 +136,26 @@ export function pairs(otherwise: Reader<string>): Reader<string> {
       : otherwise(yaml)
 }
 
-export function json(yaml: YamlValue): unknown {
-  try {
-    return isNode(yaml.node)
-      ? JSON.parse(JSON.stringify(yaml.node.toJS(yaml.source.document)))
-      : null
-  } catch (cause) {
-    return fail(yaml, `is not JSON: ${(cause as Error).message}`)
+/** Reads any value, and its strings with `string`. Numbers keep their digits. */
+export function json(string: Reader<string>): Reader<unknown> {
+  const read: Reader<unknown> = given => {
+    const yaml = { ...given, isStage: false }
+    if (isMap(yaml.node)) return map(read)(yaml)
+    if (isSeq(yaml.node)) return list(read)(yaml)
+    const value = isScalar(yaml.node) ? yaml.node.value : null
+    if (typeof value === 'number') return exactNumber(yaml)
+    return value === null || typeof value === 'boolean' ? value : string(yaml)
   }
+  return read
 }
 
-/** Like `json`, but numbers keep their digits. */
-export function exactJson(yaml: YamlValue): unknown {
-  // This refuses cycles of aliases.
-  json(yaml)
-  return exactValue(yaml)
+/** Variables are replaced in an annotation that is text, and not within one that is a structure. */
+export function annotation(yaml: YamlValue): unknown {
+  return json(isScalar(yaml.node) ? template : text)(yaml)
 }
 
-function exactValue(yaml: YamlValue): unknown {
-  if (isMap(yaml.node)) return map(exactValue)(yaml)
-  if (isSeq(yaml.node)) return list(exactValue)(yaml)
-  if (!isScalar(yaml.node) || typeof yaml.node.value !== 'number') return json(yaml)
-  const written = text(yaml)
+function exactNumber(yaml: YamlValue): unknown {
+  const written = verbatim(yaml)
   // YAML also has hexadecimal and octal numbers, `+1`, `007`, `.5` and `5.`.
   if (/^0[xo]/.test(written)) return parseExact(String(BigInt(written)))
   const digits = written
@@ -154,19 +163,35 @@ function exactValue(yaml: YamlValue): unknown {
     .replace(/^\+?(-?)\./, '$10.')
     .replace(/\.(?!\d)/, '')
   const isNumber = /^-?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i.test(digits)
-  return isNumber ? parseExact(digits) : json(yaml)
+  return isNumber ? parseExact(digits) : fail(yaml, 'is no number in JSON; put it in quotes')
 }
 
 /** A single item counts as a list of one. */
 export function list<T>(item: Reader<T>): Reader<T[]> {
-  return yaml =>
-    isSeq(yaml.node)
-      ? yaml.node.items.map((node, at) => item(child(yaml, String(at), node)))
-      : [item(yaml)]
+  return yaml => items({ ...yaml, isStage: false }).map(item)
 }
 
 export function map<T>(value: Reader<T>): Reader<Record<string, T>> {
-  return yaml => Object.fromEntries(entries(yaml).map(([key, one]) => [key, value(one)]))
+  return yaml =>
+    Object.fromEntries(
+      entries(yaml).map(([key, one]) => [key, (removalOf(one) as T | undefined) ?? value(one)]),
+    )
+}
+
+/** Reads a map of stages, in which `null` removes what would be inherited. */
+export function stages<T>(stage: Reader<T>): Reader<Record<string, T>> {
+  return yaml =>
+    Object.fromEntries(entries(yaml).map(([name, one]) => [name, stage({ ...one, isStage: true })]))
+}
+
+function removalOf(yaml: YamlValue, key?: string): Removal | undefined {
+  if (!yaml.isStage) return undefined
+  const removal = (rest?: object) =>
+    new Removal(rest, () => warn(yaml, 'removes nothing; check its name'))
+  // `schedules: {}` means none everywhere. Without these fields, a deploy would add its defaults.
+  if (key === 'schedules' && entries(yaml).length === 0) return removal({})
+  if (!isNull(yaml)) return undefined
+  return removal(key === 'triggers' ? [] : undefined)
 }
 
 type Readers = Readonly<Record<string, Reader<unknown>>>
@@ -184,13 +209,13 @@ export function fields<R extends Readers, Main extends keyof R & string = never>
     const values: Record<string, unknown> = {}
     const given =
       main !== undefined && isScalar(yaml.node) ? [[main, yaml] as const] : entries(yaml)
-    for (const [key, one] of given.filter(([, one]) => !isEmpty(one))) {
-      if (Object.hasOwn(readers, key)) values[key] = readers[key]?.(one)
+    for (const [key, one] of given) {
+      const removal = key === main ? undefined : removalOf(one, key)
+      if (removal === undefined && isEmpty(one)) continue
+      if (Object.hasOwn(readers, key)) values[key] = removal ?? readers[key]?.(one)
       else {
         const [near] = nearNames(key, Object.keys(readers))
-        yaml.source.warn(
-          `warning: ${where(one)} is ignored${near ? `; did you mean ${near}?` : ''}`,
-        )
+        warn(one, `is ignored${near ? `; did you mean ${near}?` : ''}`)
       }
     }
     if (main !== undefined && values[main] === undefined) fail(yaml, `needs ${main}`)

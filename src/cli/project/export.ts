@@ -28,9 +28,9 @@ import {
   type WireTrigger,
 } from '../objects.ts'
 import type { Session } from '../session.ts'
-import { variable } from './format.ts'
 import { mapTexts } from './request.ts'
 import { unpackBundle } from './unpacked.ts'
+import { escapeVariables } from './variables.ts'
 
 export async function exportApps(
   session: Session,
@@ -87,8 +87,8 @@ async function exportApp(
   // app.yaml is written last: without it, `--prune` of an interrupted export removes no function.
   const { name, syslog_url, shape } = app
   const maps = {
-    config: escapeVariables(app.config),
-    annotations: escapeVariables(app.annotations),
+    config: escapeTexts(app.config),
+    annotations: escapeTexts(app.annotations),
   }
   const redis = await client.send(`/fnd/v1/apps/${app.id}/redis`)
   // A server of an older release has no such route.
@@ -161,8 +161,8 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
     timeout: fn.timeout,
     idle_timeout: fn.idle_timeout,
     ...settings,
-    config: escapeVariables(fn.config),
-    annotations: escapeVariables(annotations),
+    config: escapeTexts(fn.config),
+    annotations: escapeTexts(annotations),
     schedules: unlessEmpty(schedules),
     triggers: triggers.map(({ name, type, source, annotations = {} }) => {
       const { [httpEndpoint]: _, ...own } = annotations
@@ -172,13 +172,13 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
 }
 
 function scheduleFieldsOf(fields: ScheduleFields): object {
-  return { ...fields, ...(fields.headers && { headers: escapeVariables(fields.headers) ?? {} }) }
+  return { ...fields, ...(fields.headers && { headers: escapeTexts(fields.headers) ?? {} }) }
 }
 
-function escapeVariables(
+function escapeTexts(
   map: Readonly<Record<string, unknown>> | null | undefined,
 ): object | undefined {
-  return unlessEmpty(mapTexts(map, text => text.replace(variable, found => `$${found}`)))
+  return unlessEmpty(mapTexts(map, escapeVariables))
 }
 
 function unlessEmpty(map: object): object | undefined {

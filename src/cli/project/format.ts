@@ -6,19 +6,24 @@ import {
   type SettingRow,
   type StoredValue,
 } from '../../model/function-settings.ts'
-import { overlapPolicies, schedulePlatforms, schedulePrefix } from '../../model/schedule.ts'
+import { overlapPolicies, schedulePlatforms } from '../../model/schedule.ts'
 import {
-  exactJson,
+  annotation,
+  fail,
   fields,
   flag,
   json,
   list,
   map,
+  namesOf,
   oneOf,
   pairs,
   type Reader,
   setting,
+  stages,
+  template,
   text,
+  verbatim,
   whole,
 } from './document.ts'
 
@@ -31,7 +36,7 @@ const trigger = fields(
     source: text,
     methods: list(text),
     ...hosts,
-    annotations: map(json),
+    annotations: map(json(text)),
   },
   'source',
 )
@@ -40,19 +45,16 @@ const schedule = fields(
   {
     cron: text,
     zone: text,
-    body: exactJson,
+    body: json(text),
     method: yaml => text(yaml).toUpperCase(),
     path: text,
-    headers: map(text),
+    headers: map(template),
     overlap: oneOf(...overlapPolicies),
     platform: oneOf(...schedulePlatforms),
     paused: flag,
   },
   'cron',
 )
-
-const fnAnnotation: Reader<unknown> = yaml =>
-  yaml.field.includes(schedulePrefix) ? exactJson(yaml) : json(yaml)
 
 type SnakeCase<Name> = Name extends `${infer Head}-${infer Tail}`
   ? `${Head}_${SnakeCase<Tail>}`
@@ -74,13 +76,13 @@ const func = {
   schema_version: text,
   name: text,
   version: text,
-  entrypoint: text,
-  cmd: text,
-  build: list(text),
+  entrypoint: verbatim,
+  cmd: verbatim,
+  build: list(verbatim),
   build_image: text,
   run_image: text,
-  config: map(text),
-  annotations: map(fnAnnotation),
+  config: map(template),
+  annotations: map(annotation),
   triggers: list(trigger),
   expects: fields({ config: list(fields({ name: text, required: flag }, 'name')) }),
   // Routes of IronFunctions and Fn 0.3.
@@ -90,18 +92,18 @@ const func = {
   cpus: text,
   tmpfs_size: setting(functionSettings.route.tmpMb),
   max_concurrency: whole,
-  jwt_key: text,
+  jwt_key: template,
   // Accepted and ignored: only the old CLIs used these.
-  tests: json,
+  tests: () => undefined,
   content_type: text,
   // fnd.
   code: text,
   exec: text,
-  start: text,
+  start: verbatim,
   mode: oneOf('function', 'service'),
   include: list(text),
   exclude: list(text),
-  override: map(json),
+  override: map(json(verbatim)),
   patch: flag,
   image: text,
   pin: flag,
@@ -114,22 +116,31 @@ const func = {
   runtime: text,
 }
 
-export const funcFile = fields({ ...func, stages: map(fields(func)) })
+const funcFields = fields({ ...func, stages: stages(fields(func)) })
+
+export const funcFile: typeof funcFields = yaml => {
+  const names = namesOf(yaml)
+  const has = (...some: string[]) => some.some(name => names.includes(name))
+  // Knative's files have had `specVersion` since 2022.
+  const isKnative = has('specVersion') || (has('created') && has('builder', 'buildpacks'))
+  if (isKnative && !has('schema_version', 'code', 'exec', 'start')) {
+    const fix = "name the function's source file, or deploy its image with --image"
+    fail(yaml, `is Knative's func.yaml, which has only its name in common with Fn's; ${fix}`)
+  }
+  return funcFields(yaml)
+}
 
 const app = {
   name: text,
-  config: map(text),
-  annotations: map(json),
+  config: map(template),
+  annotations: map(annotation),
   syslog_url: text,
   shape: text,
   redis: flag,
-  functions: map(funcFile),
+  functions: map(funcFields),
 }
 
-export const appFile = fields({ ...app, stages: map(fields(app)) })
+export const appFile = fields({ ...app, stages: stages(fields(app)) })
 
 export type FuncFile = ReturnType<typeof funcFile>
 export type AppFile = ReturnType<typeof appFile>
-
-/** Matches `${NAME}` anywhere in a value, or `$NAME` as the whole value. `$$` escapes either. */
-export const variable = /\$+\{\w+\}|^\$+[A-Z_][A-Z\d_]*$/g

@@ -6,6 +6,7 @@ import { nameOf } from '../../model/v1-route.ts'
 import { readDocument } from './document.ts'
 import { appFileAbove, funcFilesIn } from './find.ts'
 import { type AppFile, appFile, type FuncFile, funcFile } from './format.ts'
+import { overlay, Removal, settle } from './stages.ts'
 
 export interface ProjectFn {
   readonly name: string
@@ -20,7 +21,9 @@ export interface ProjectFn {
 export interface Project {
   readonly name: string
   readonly file: string | undefined
-  readonly fields: AppFile
+  readonly fields: Omit<AppFile, 'functions'>
+  /** Whether app.yaml has `functions`, even if that is empty. */
+  readonly listsFunctions: boolean
   readonly fns: readonly ProjectFn[]
   /** Whether the directory has the app.yaml, and so contains all functions of the app. */
   readonly isWhole: boolean
@@ -41,33 +44,38 @@ export function loadProject(
   const isWhole = file !== undefined && resolve(root) === resolve(dir)
   const stages = new Set<string>()
   const applyStage = <T extends AppFile | FuncFile>(fields: T): T => {
-    for (const name of Object.keys(fields.stages ?? {})) stages.add(name)
-    return overlay(fields, stage === undefined ? undefined : fields.stages?.[stage])
+    if (fields instanceof Removal) return fields
+    const { stages: all = {}, ...own } = fields
+    for (const name of Object.keys(all)) stages.add(name)
+    return overlay(own as T, stage === undefined ? undefined : all[stage])
   }
   const base = file === undefined ? {} : readDocument(file, appFile, warn)
   const appName = base.name ?? nameOf(basename(resolve(root)))
-  const name = stage === undefined ? appName : (base.stages?.[stage]?.name ?? `${appName}-${stage}`)
+  const stageName = stage === undefined ? appName : base.stages?.[stage]?.name
+  const name = typeof stageName === 'string' ? stageName : `${appName}-${stage}`
   // A host name belongs to one app, so a stage that is a separate app inherits no host names.
   const inherited = (own: FuncFile) =>
     stage === undefined || (app ?? name) === appName ? own : withoutHosts(own)
   const functions = Object.entries(base.functions ?? {}).map(([key, own]) => [key, inherited(own)])
-  const fields = applyStage(
+  const { functions: staged, ...own } = applyStage(
     base.functions ? { ...base, functions: Object.fromEntries(functions) } : base,
   )
-  const listed = new Map<string, FuncFile>(Object.entries(fields.functions ?? {}))
-  const fns = funcFilesIn(dir).map(path => {
-    const below = relative(root, dirname(path))
-    const fn = fnOf(
-      path,
-      applyStage(inherited(readDocument(path, funcFile, warn))),
-      below,
-      file && appName,
-    )
-    return { ...fn, fields: overlay(fn.fields, applyStage(listed.get(fn.name) ?? {})) }
+  const listed = new Map(staged instanceof Removal ? [] : Object.entries(staged ?? {}))
+  const inFiles = funcFilesIn(dir).map(path => {
+    const own = settle(applyStage(inherited(readDocument(path, funcFile, warn))))
+    return fnOf(path, own, relative(root, dirname(path)), file && appName)
   })
-  for (const fn of fns) listed.delete(fn.name)
-  for (const [name, own] of isWhole ? listed : [])
-    fns.push(listedFn(file as string, name, applyStage(own)))
+  // Undefined if the stage removes the function.
+  const withListed = (name: string, own?: FuncFile) =>
+    settle(overlay(own, applyStage(listed.get(name) ?? {})))
+  const fns = inFiles.flatMap(fn => {
+    const merged = withListed(fn.name, fn.fields)
+    return merged ? { ...fn, fields: merged } : []
+  })
+  for (const name of isWhole ? listed.keys() : []) {
+    const merged = inFiles.some(fn => fn.name === name) ? undefined : withListed(name)
+    if (merged) fns.push(listedFn(file as string, name, merged))
+  }
   checkUniqueNames(fns)
   if (stage !== undefined && !stages.has(stage)) {
     throw new CliError('usage', `the project has no stage ${stage}`, {
@@ -77,7 +85,14 @@ export function loadProject(
           : 'add it under stages: in app.yaml',
     })
   }
-  return { name: app ?? name, file, fields, fns, isWhole }
+  return {
+    name: app ?? name,
+    file,
+    fields: settle(own),
+    listsFunctions: staged !== undefined,
+    fns,
+    isWhole,
+  }
 }
 
 function withoutHosts({ host: _, redirect_www: _www, ...fields }: FuncFile): FuncFile {
@@ -134,15 +149,4 @@ function checkUniqueNames(fns: readonly ProjectFn[]): void {
       `${same.map(fn => fn.file).join(' and ')} describe the same function, ${name}`,
     )
   }
-}
-
-/** Maps are merged key by key; anything else is replaced. */
-function overlay<T>(base: T, over: unknown): T {
-  if (!isMap(base) || !isMap(over)) return (over ?? base) as T
-  const merged = Object.keys(over).map(key => [key, overlay(base[key], over[key])])
-  return { ...base, ...Object.fromEntries(merged) }
-}
-
-function isMap(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

@@ -1,17 +1,14 @@
 /** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
 import type { FnInput } from '../../api/objects/validate.ts'
-import { CliError } from '../../base/cli-error.ts'
 import { fieldNameOf, toApiSettings } from '../../model/function-settings.ts'
 import { hostAnnotations, hostField } from '../../model/hosts.ts'
 import { methodsSetting } from '../../model/methods.ts'
 import { schedulePrefix } from '../../model/schedule.ts'
 import { fnChangesOf, fnFieldsOf, nameOf, sourceOf } from '../../model/v1-route.ts'
-import type { Host } from '../session.ts'
-import { type AppFile, type FuncFile, variable } from './format.ts'
+import type { AppFile, FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
-
-type Variables = Host['env']
+import { expandVariables, type Variables } from './variables.ts'
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
   const { syslog_url, shape, redis } = fields
@@ -122,15 +119,4 @@ export function mapTexts<T>(
   return Object.fromEntries(
     entries.map(([key, value]) => [key, typeof value === 'string' ? change(value) : value]),
   )
-}
-
-function expandVariables(file: string, text: string, variables: Variables): string {
-  return text.replace(variable, found => {
-    if (found.startsWith('$$')) return found.slice(1)
-    const value = variables[found.replace(/\W/g, '')]
-    if (typeof value === 'string') return value
-    throw new CliError('usage', `${file}: ${found} is not set`, {
-      hint: `set it in the environment or with --env-file; for the literal text, write $${found}`,
-    })
-  })
 }

@@ -1,0 +1,167 @@
+/** Project files as people write them, from the text to the request of a deploy. */
+import { afterAll, expect, test } from 'bun:test'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { loadProject } from '../../src/cli/project/load.ts'
+import { fnRequest } from '../../src/cli/project/request.ts'
+import { expandVariables } from '../../src/cli/project/variables.ts'
+
+const root = mkdtempSync(join(tmpdir(), 'fnd-yaml-'))
+afterAll(() => rmSync(root, { recursive: true }))
+
+function load(files: Record<string, string>, stage?: string) {
+  const dir = mkdtempSync(join(root, 'p'))
+  for (const [path, text] of Object.entries({ '.git/HEAD': '', ...files })) {
+    mkdirSync(dirname(join(dir, path)), { recursive: true })
+    writeFileSync(join(dir, path), text)
+  }
+  const warnings: string[] = []
+  const project = loadProject(dir, stage ? { stage } : {}, text => warnings.push(text))
+  const fns = Object.fromEntries(project.fns.map(fn => [fn.name, fnRequest(fn, {}, { SET: 's' })]))
+  return { project, fns, warnings }
+}
+
+const func = (text: string) => load({ 'func.yaml': `name: f\n${text}` })
+/** `$` and braces, which the linter takes for a mistake in a plain string. */
+const $ = (text: string) => `$\{${text}}`
+
+test.each([
+  ['SET:-d', 's'],
+  ['NONE:-http://a:1/{b}', 'http://a:1/{b}'],
+  ['EMPTY:-d', 'd'],
+  ['EMPTY-d', ''],
+  ['NONE-d', 'd'],
+  ['NONE:-', ''],
+  [`NONE:-${$(`EMPTY:-${$('SET')}`)}`, 's'],
+  ['SET:+on', 'on'],
+  ['NONE:+on', ''],
+  ['SET:?needed', 's'],
+  ['app-name', $('app-name')],
+])('the variable %s gives %j', (inner, value) => {
+  expect(expandVariables('f', `<${$(inner)}>`, { SET: 's', EMPTY: '' })).toBe(`<${value}>`)
+})
+
+test('a required variable must not be empty', () => {
+  expect(() => expandVariables('f', $('A:?ask Kim'), { A: '' })).toThrow('ask Kim} is empty')
+})
+
+const doubling = (open: string, close: string) =>
+  Array.from({ length: 40 }, (_, n) => `k${n + 1}: &k${n + 1} ${open}*k${n}, *k${n}${close}`)
+
+test.each([
+  ['config:\n  A: !vault db/password', /:3: .*YAML tags/],
+  ['config:\n  A: !pa55word', /:3: (?!.*pa55).*in quotes/],
+  ['config:\n  A: &pa55word', /:3: .*anchor; put it in quotes/],
+  ['config:\n  A: !!binary /w==', /:3: .*YAML tags/],
+  ['schedules:\n  s: */10 * * * *', /:3: .*in quotes/],
+  ['schedules:\n  s: * * * * *', /:3: .*in quotes/],
+  ['schedules:\n  s: { cron: */10 * * * * }', /:3: .*in quotes/],
+  ['schedules:\n  s: @daily', /:3: .*begins with @ must be in quotes/],
+  ['schedules:\n  s: { cron: 0 9 * * 1,5 }', /:3: .*comma in quotes/],
+  ['host: *.shop.example', /:2: .*in quotes/],
+  ['config:\n\tA: 1', /:3: .*with a tab/],
+  ['config:\n\u00a0\u00a0A: 1', /:3: .*no-break space/],
+  ['config:\n  A:\u00a01', /:3: .*no-break space/],
+  ['memory:\u00a0256\ntimeout: 5', /:2: .*no-break space/],
+  ['include:\n  -\u00a0a', /:3: .*no-break space/],
+  ['memory:256\ntimeout: 5', /:2: .*space after the colon/],
+  ['config:\n  A: note: this', /:3: .*in quotes/],
+  ['config:\n  A: "C:\\data"', /:3: .*single quotes/],
+  ['config:\n  A: {{ a }}', /:3: .*in quotes/],
+  [`config: { A: ${$('SET')} }`, /:2: .*needs quotes/],
+  ['config:\n  1: a\n  "1": b', /:4: 1 is already set at .*:3/],
+  ['---\nname: g', /:2: a second YAML document/],
+  ['annotations: { a: .inf }', /:2: annotations.a is no number/],
+  ['annotations: &a { b: *a }', /:2: an alias is inside its anchor/],
+  ['specVersion: 0.35.0\nruntime: node', /Knative/],
+])('%j is refused', (text, message) => {
+  expect(() => func(text)).toThrow(message)
+})
+
+test.each([
+  ['merges', ['k0: &k0 { A: b }', ...doubling('{ <<: [', '] }')].join('\n'), 'repeat too much'],
+  ['lists', ['k0: &k0 a', ...doubling('[', ']')].join('\n'), 'repeat too much'],
+  ['brackets', `tests: ${'['.repeat(20_000)}${']'.repeat(20_000)}`, 'nested more than'],
+])('%s cannot make a small file take long', (_, text, message) => {
+  expect(() => func(text)).toThrow(message)
+})
+
+test.each([
+  ['config:\n  A: #c0ffee', /:3: the value is empty/],
+  ['config:\n  A: null', /:3: config.A is the text "null"/],
+  ['config:\n  A: b\u00a0', /:3: .*no-break space/],
+  [`config:\n  A: ${$('env:A')}`, /:3: config.A has a .* used as written/],
+  [`image: shop:${$('TAG')}`, /:2: image is used as written/],
+])('%j gets a warning', (text, message) => {
+  expect(func(text).warnings).toEqual([expect.stringMatching(message)])
+})
+
+test('what is unusual but clear is read without a warning', () => {
+  const { fns, warnings } = func(`build: ['echo ${$('HOME')}']
+config: { 7: !!str 1.10, 007: "a:\u00a0b", L: '${$('LEVEL:-warn')}', E: }
+annotations:
+  a: &a { id: 9007199254740993 }
+  b: { <<: *a, n: null }
+---
+`)
+  expect([fns.f?.config, warnings]).toEqual([
+    { 7: '1.10', '007': 'a:\u00a0b', L: 'warn', E: '' },
+    [],
+  ])
+  expect(JSON.stringify(fns.f?.annotations)).toContain('"b":{"id":9007199254740993,"n":null}')
+})
+
+const staged = (stage: string) =>
+  load(
+    {
+      'app.yaml': `name: shop
+config: { A: a, B: b }
+functions:
+  mail: { code: m.js, memory: 64, schedules: { day: { cron: "@daily", body: { n: 1.0 } } } }
+stages:
+  other: { config: { NONE: null } }
+  test: ${stage}`,
+      'sync/func.yaml': 'schedules: { hour: "@hourly", week: "@weekly" }',
+    },
+    'test',
+  )
+
+test.each(['null', '~', '{}', ''])('schedules: %s in a stage means none', none => {
+  const own = `{ schedules: ${none} }`
+  const { project, warnings } = staged(`{ functions: { mail: ${own}, sync: ${own} } }`)
+  expect([project.fns.map(fn => fn.fields.schedules), warnings]).toEqual([[{}, {}], []])
+})
+
+test('null in a stage removes a variable, a field, a schedule or the triggers', () => {
+  const { project, warnings } = staged(`
+    config: { A: null }
+    functions:
+      mail: { memory: null, triggers: null }
+      sync: { schedules: { hour: null, weak: null } }`)
+  const [sync, mail] = project.fns.map(fn => fn.fields)
+  expect(project.fields.config).toEqual({ B: 'b' })
+  expect(sync?.schedules).toEqual({ week: { cron: '@weekly' } })
+  expect([mail?.memory, mail?.triggers]).toEqual([undefined, []])
+  expect(warnings).toEqual([expect.stringMatching(/:11: .*schedules.weak removes nothing/)])
+})
+
+test.each([
+  ['{ functions: { mail: null } }', ['sync']],
+  ['{ functions: { sync: null } }', ['mail']],
+  ['{ config: {}, functions: { mail: } }', ['sync', 'mail']],
+  ['null', ['sync', 'mail']],
+])('the stage %s has the functions %j', (stage, names) => {
+  const { project, fns, warnings } = staged(stage)
+  expect([Object.keys(fns), project.fields.config, warnings]).toEqual([
+    names,
+    { A: 'a', B: 'b' },
+    [],
+  ])
+})
+
+test("a stage replaces a number in a schedule's body, where null is a value", () => {
+  const day = '{ cron: "@daily", body: { n: 2.50, m: null } }'
+  const { fns } = staged(`{ functions: { mail: { schedules: { day: ${day} } } } }`)
+  expect(JSON.stringify(fns.mail?.annotations)).toContain('"body":{"n":2.50,"m":null}')
+})
