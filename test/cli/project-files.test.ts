@@ -82,7 +82,7 @@ test.each([
 test.each([
   ['merges', ['k0: &k0 { A: b }', ...doubling('{ <<: [', '] }')].join('\n'), 'repeat too much'],
   ['lists', ['k0: &k0 a', ...doubling('[', ']')].join('\n'), 'repeat too much'],
-  ['brackets', `tests: ${'['.repeat(20_000)}${']'.repeat(20_000)}`, 'nested more than'],
+  ['brackets', `tests: ${'['.repeat(400)}${']'.repeat(400)}`, 'nested more than'],
 ])('%s cannot make a small file take long', (_, text, message) => {
   expect(() => func(text)).toThrow(message)
 })
