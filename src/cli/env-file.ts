@@ -76,7 +76,7 @@ export function parseEnv(
     const read = takeValue(take)
     if (read === undefined) {
       throw new CliError('usage', `${where}: the value of ${name} lacks its closing quote`, {
-        hint: 'only a comment may follow that quote; enclose a value that has quotes in another kind: \', " or `',
+        hint: 'only a comment may follow that quote; put a value with quotes in another kind',
       })
     }
     if (read.caveat) warn(`warning: ${where}: the value of ${name} ${read.caveat}`)
