@@ -97,6 +97,11 @@ test.each([
   expect(func(text).warnings).toEqual([expect.stringMatching(message)])
 })
 
+test('carriage returns end lines, and a pasted code fence is named', () => {
+  expect(func('config:\r  A: b\r').fns.f?.config).toEqual({ A: 'b' })
+  expect(() => load({ 'func.yaml': '```yaml\nname: f\n```' })).toThrow(/:1: remove Markdown/)
+})
+
 test('what is unusual but clear is read without a warning', () => {
   const { fns, warnings } = func(`build: ['echo ${$('HOME')}']
 config: { 7: !!str 1.10, 007: "a:\u00a0b", L: '${$('LEVEL:-warn')}', E: }

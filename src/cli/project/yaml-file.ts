@@ -52,11 +52,12 @@ export class YamlFile {
   /** Throws `CliError`. */
   constructor(path: string, text: string, warn: (text: string) => void) {
     this.path = path
-    this.#text = text
+    // The library does not take a lone carriage return for a line break.
+    this.#text = text.replace(/\r(?!\n)/g, '\n')
     this.#warn = warn
     // The library compares keys by value and in quadratic time, so `#checkKeys` does that.
     const options = { prettyErrors: false, uniqueKeys: false, schema: 'core' }
-    const documents = parseAllDocuments(text, { ...options, lineCounter: this.#lines })
+    const documents = parseAllDocuments(this.#text, { ...options, lineCounter: this.#lines })
     const [error] = documents.flatMap(one => one.errors)
     if (error !== undefined) this.#explain(error)
     const [first, second] = documents.filter(({ contents }) => !isBlank(contents))
@@ -99,6 +100,7 @@ export class YamlFile {
     // The parser notices such a space late, often on another line.
     const odd = this.#text.search(oddSpaceInSyntax)
     if (odd !== -1) this.fail(odd, reasons.oddSpace)
+    if (this.#text.startsWith('```')) this.fail(0, "remove Markdown's ``` lines around the YAML")
     const { before, after } = this.#lineAt(error.pos[0])
     this.fail(error.pos[0], reasonFor(error, before + after))
   }
