@@ -19,7 +19,7 @@ export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGene
 
 /**
  * Reads the whole body as text. Stops at the limit, regardless of Content-Length. Rejects with
- * `FndError` `request-too-large`, `client-gone`, or `invalid-json` for bytes that are not text.
+ * `FndError` `request-too-large`, `client-gone`, or `invalid-field` for bytes that are not text.
  */
 export function readText(request: HttpRequest, bytesMax: number): Promise<string> {
   const declared = request.headers.get('content-length')
@@ -56,8 +56,8 @@ function textOf({ headers }: HttpRequest, bytes: Uint8Array): string {
   const text = likelyTextOf(bytes, headers.get('content-type') ?? '')
   if (text !== undefined) return text
   const field = `line ${firstInvalidLine(bytes)}`
-  const detail = `${field} is not valid UTF-8; send that encoding, or name the charset in Content-Type`
-  throw new FndError('invalid-json', { field, detail })
+  const message = `${field} is not valid UTF-8; send that encoding, or name the charset in Content-Type`
+  throw new FndError('invalid-field', { field, message })
 }
 
 type JsonObject = Record<string, unknown>
