@@ -17,7 +17,10 @@ const isInstall = process.argv.includes('--install')
 const cache = process.argv.slice(2).find(one => one !== '--install') ?? join(root, '.tmp/samples')
 const zoo = ['--cache', join(cache, 'zoo')]
 const shim = ['--', 'node', 'scripts/bun.mjs', 'test/raft/conformance/shim.ts']
-const faults = ['production', 'background'].map(name => ['--cases', join(shared, 'faults', name)])
+const faults = ['production', 'background', 'input'].map(name => [
+  '--cases',
+  join(shared, 'faults', name),
+])
 // The pattern keeps the runner from taking the folder's README for a sample.
 const apps = ['--cases', join(shared, 'apps'), '--only', '*-*', '--cache', join(cache, 'apps')]
 const checks = [
