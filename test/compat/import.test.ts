@@ -1,5 +1,6 @@
 /** `fnd import` as the compiled binary, against mocks of Fn and IronFunctions. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { parseExact } from '../../src/base/json-text.ts'
 import { jwtError } from '../../src/gateway/jwt.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { runBinary } from './client.ts'
@@ -177,4 +178,13 @@ test('triggers that differ only in their methods stay separate on a second run',
     (await run('fn', source.url)).lines.filter(line => line.includes('rest/items'))
   expect(await changes()).toEqual(methods.map(() => expect.stringContaining('created')))
   expect(await changes()).toEqual([])
+})
+
+test('a long number in an annotation keeps its digits, also on a second run', async () => {
+  const digits = '9007199254740993123'
+  const annotations = { account: parseExact(digits) }
+  using source = oldServer({ '/v2/apps': [{ id: 'long', name: 'long', annotations }] })
+  await run('fn', source.url)
+  expect(await (await fnd.request('GET', '/v2/apps?name=long')).text()).toContain(digits)
+  expect((await run('fn', source.url)).lines.join()).not.toContain('account')
 })

@@ -80,6 +80,17 @@ test('the result of a failed call shows what it threw, without colours', async (
   expect(failure).toMatch(new RegExp(`Error: no stock\n.*fnd logs ${id}`, 's'))
 })
 
+test('a character that two writes share, and a byte order mark, stay whole', async () => {
+  const source = `export default () => {
+    for (const byte of Buffer.from('Müller\\n')) process.stdout.write(Buffer.of(byte))
+    return new Response(Buffer.from('\\ufeffa;b'))
+  }`
+  work.write({ 'bytes.ts': source })
+  await work.ok('deploy bytes.ts --no-check')
+  expect(await work.json('call bytes')).toMatchObject({ body: '\ufeffa;b' })
+  await until(async () => (await work.run('logs bytes')).stdout.includes('Müller'), 'it is logged')
+})
+
 test('the log of a call that ends its instance has the exit code', async () => {
   work.write({ 'quit.ts': 'export default () => process.exit(5)' })
   const { url } = await work.json('deploy quit.ts --no-check')

@@ -186,7 +186,10 @@ async function responseJson(response: Response): Promise<ResponseJson> {
     call_id: response.headers.get('fn-call-id'),
   }
   try {
-    return { ...common, body: new TextDecoder('utf-8', { fatal: true }).decode(bytes) }
+    return {
+      ...common,
+      body: new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes),
+    }
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause
     return { ...common, body_base64: Buffer.from(bytes).toString('base64') }

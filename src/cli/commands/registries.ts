@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { readTextFile } from '../env-file.ts'
 import { requireApp } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
@@ -51,7 +52,7 @@ function addSet(registries: Command, host: Host): void {
             hint: 'a secret on the command line would be visible to every user of this machine',
           })
         }
-        const secret = (await Bun.stdin.text()).replace(/\r?\n$/, '')
+        const secret = readTextFile('-').replace(/\r?\n$/, '')
         const app = await requireApp(session.client, name)
         const body = isToken
           ? { identity_token: secret }

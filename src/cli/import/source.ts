@@ -1,6 +1,7 @@
 /** Reads apps, functions, triggers and routes from a running Fn or IronFunctions server. */
 import type { AppInput, FnInput, TriggerInput } from '../../api/objects/validate.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { parseExact } from '../../base/json-text.ts'
 import type { RouteInput } from '../../model/v1-route.ts'
 import { messageOf } from '../client.ts'
 
@@ -75,8 +76,10 @@ async function get(source: Source, path: string): Promise<Record<string, unknown
   })
   const { status } = response
   if (status === 404 || status === 410) return undefined
-  if (response.ok)
-    return Object(await response.json().catch(() => Promise.reject(notAServer(source, path))))
+  if (response.ok) {
+    const parsed = response.text().then(parseExact)
+    return Object(await parsed.catch(() => Promise.reject(notAServer(source, path))))
+  }
   const message = `${url} responded with status ${status}: ${messageOf(await response.text())}`
   if (status !== 401 && status !== 403) throw new CliError('failed', message)
   throw new CliError('unauthorized', message, { hint: 'pass --from-token, or set JWT_AUTH_KEY' })

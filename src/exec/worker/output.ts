@@ -79,8 +79,10 @@ export class CallOutput {
     let stream: object | undefined
     const make = (): object => {
       const { Writable } = require('node:stream') as typeof import('node:stream')
+      // A piped stream may end a chunk inside a character.
+      const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
       const write = (chunk: Buffer, _encoding: string, done: () => void): void => {
-        this.write(fd, chunk.toString())
+        this.write(fd, decoder.decode(chunk, { stream: true }))
         done()
       }
       return Object.assign(new Writable({ write }), { fd, isTTY: false })
