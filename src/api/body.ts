@@ -55,6 +55,10 @@ async function readChunks(request: HttpRequest, bytesMax: number): Promise<strin
 function textOf({ headers }: HttpRequest, bytes: Uint8Array): string {
   const text = likelyTextOf(bytes, headers.get('content-type') ?? '')
   if (text !== undefined) return text
+  if (bytes[0] === 0x1f && bytes[1] === 0x8b) {
+    const message = 'body is compressed with gzip; send it uncompressed'
+    throw new FndError('invalid-field', { field: 'body', message })
+  }
   const field = `line ${firstInvalidLine(bytes)}`
   const message = `${field} is not valid UTF-8; send that encoding, or name the charset in Content-Type`
   throw new FndError('invalid-field', { field, message })

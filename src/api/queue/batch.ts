@@ -17,7 +17,7 @@ const fields = ['body', 'body_base64', 'headers', ...Object.keys(optionHeaders)]
 
 export interface BatchContext {
   readonly fn: Fn
-  /** The request's headers, which are the defaults for every line. */
+  /** The request's headers. Its queue options are defaults; no header reaches a function. */
   readonly headers: HeaderReader
   readonly callbackHosts: readonly string[]
   readonly nowMs: number
@@ -52,18 +52,24 @@ function submissionFrom(line: string, where: string, context: BatchContext): Sub
     throw invalidField(`${where}: ${broken}`, rule)
   }
   const { type, body } = bodyFrom(given, line, where)
+  const { own, lines } = headFrom(headersOf(given, line), type, `${where}: headers`)
   const options = readOptions(
     {
       value(name) {
         const shared = headers.get(optionHeaders[name])
-        return given[name] ?? (name === 'idempotency_key' ? shared && `${shared} ${where}` : shared)
+        const fallback = name === 'idempotency_key' ? shared && `${shared} ${where}` : shared
+        return given[name] ?? own?.get(optionHeaders[name]) ?? fallback
       },
-      field: name => (name in given ? `${where}: ${name}` : optionHeaders[name]),
+      field(name) {
+        const header = optionHeaders[name]
+        if (name in given) return `${where}: ${name}`
+        return own?.has(header) ? `${where}: headers: ${header}` : header
+      },
     },
     callbackHosts,
     nowMs,
   )
-  return { fn, lines: linesFrom(headersOf(given, line), type, `${where}: headers`), body, options }
+  return { fn, lines, body, options }
 }
 
 function objectFrom(line: string, where: string): Record<string, unknown> {
@@ -127,8 +133,8 @@ function sourceOf(field: string, line: string): string {
   return source.trim()
 }
 
-function linesFrom(given: unknown, type: string, field: string): string {
-  if (given === undefined) return `content-type: ${type}\r\n`
+function headFrom(given: unknown, type: string, field: string): { own?: Headers; lines: string } {
+  if (given === undefined) return { lines: `content-type: ${type}\r\n` }
   try {
     if (Object.values(Object(given)).some(value => typeof value === 'object')) throw new TypeError()
     const headers = new Headers(given as Record<string, string>)
@@ -136,7 +142,8 @@ function linesFrom(given: unknown, type: string, field: string): string {
     const head = new IncomingHead(headers)
     head.dropClaimedUrl()
     const lines = invokeLines(head)
-    if (lines.length <= headBytesMax && !/[^\t\r\n -~\x80-\xff]/.test(lines)) return lines
+    if (lines.length <= headBytesMax && !/[^\t\r\n -~\x80-\xff]/.test(lines))
+      return { own: headers, lines }
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause
   }

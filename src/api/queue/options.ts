@@ -71,6 +71,8 @@ function isTime(text: string): boolean {
 function keyFrom(source: OptionSource, name: OptionName): string | undefined {
   const key = source.value(name) ?? undefined
   if (key === undefined) return undefined
+  if (typeof key === 'number')
+    throw invalidField(source.field(name), 'must be text; put it in quotes')
   if (typeof key === 'string' && /^[^\n]+$/.test(key) && key.length <= keyLengthMax) return key
   throw invalidField(source.field(name), `must be one line of 1 to ${keyLengthMax} characters`)
 }
