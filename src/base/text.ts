@@ -17,7 +17,8 @@ export function decodeText(bytes: Uint8Array): string {
   try {
     text = new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch (cause) {
-    throw new Error('it is not valid UTF-8; save it in that encoding', { cause })
+    const where = encoding === 'utf-8' ? ` at line ${firstInvalidLine(bytes)}` : ''
+    throw new Error(`it is not valid UTF-8${where}; save it in that encoding`, { cause })
   }
   if (!text.includes('\0')) return text
   throw new Error('it contains NUL characters, like UTF-16 without a BOM; save it as UTF-8')

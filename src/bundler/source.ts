@@ -1,6 +1,7 @@
 /** Reads a source file: decodes it, strips its types, and lists its imports. */
 import { extname } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
+import { firstInvalidLine } from '../base/text.ts'
 
 export interface SourceImport {
   readonly specifier: string
@@ -99,8 +100,9 @@ export function decodeText(path: string, bytes: Uint8Array): string {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch (cause) {
+    const part = encoding === 'utf-8' ? `line ${firstInvalidLine(bytes)}` : 'it'
     throw new CliError('failed', `${path} is not UTF-8 text`, {
-      hint: 'it may be in Windows-1252 or Latin-1: save it with the encoding UTF-8',
+      hint: `${part} may be in Windows-1252 or Latin-1: save the file with the encoding UTF-8`,
       cause,
     })
   }

@@ -58,6 +58,7 @@ export function parseEnv(
   const entries: [string, string][] = []
   let at = 0
   let line = 1
+  let previous = ''
   const take: Take = pattern => {
     pattern.lastIndex = at
     const match = pattern.exec(text)
@@ -66,6 +67,9 @@ export function parseEnv(
     return match
   }
   while (at < text.length) {
+    const start = at
+    const above = previous
+    previous = ''
     if (take(blank) !== null) continue
     const where = `${path}:${line}`
     const name = take(assignment)?.[1]
@@ -79,10 +83,23 @@ export function parseEnv(
         hint: 'only a comment may follow that quote; put a value with quotes in another kind',
       })
     }
-    if (read.caveat) warn(`warning: ${where}: the value of ${name} ${read.caveat}`)
+    previous = text.slice(start, at)
+    if (isWrapped(above, previous)) {
+      const cause = `this line looks like the rest of the value of ${entries.at(-1)?.[0]}`
+      warn(`warning: ${where}: ${cause}, but sets a variable of its own; join the lines`)
+    } else if (read.caveat) warn(`warning: ${where}: the value of ${name} ${read.caveat}`)
     entries.push([name, read.value])
   }
   return entries
+}
+
+/** The padding at the end of wrapped Base64 makes its last line look like an assignment. */
+function isWrapped(above: string, line: string): boolean {
+  const isMixed = (text = '') => /[a-z]/.test(text) && /[A-Z]/.test(text)
+  const first = /^[^=]*= *([\w+/-]{12,})\s*$/.exec(above)?.[1]
+  const [, rest, padding] = /^\s*([\w-]+)(==?)\s*$/.exec(line) ?? []
+  if (!isMixed(first) || rest === undefined) return false
+  return padding === '==' || (isMixed(rest) && `${first}${rest}=`.length % 4 === 0)
 }
 
 type Take = (pattern: RegExp) => RegExpExecArray | null
@@ -92,22 +109,33 @@ const caveats = {
   escape: String.raw`has \" or \\, which fnd reads as one character and dotenv as two; use single quotes and no escapes`,
   hash: 'includes its #, where dotenv and Node start a comment; quote the value, or put a space before the comment',
   backtick: 'includes its first backtick, because the next one does not end it; use other quotes',
+  path: String.raw`looks like a Windows path, but its \n or \r is a line break; use single quotes`,
+  cut: 'ends at its #, which starts a comment even between inner quotes; put it in single quotes',
 }
 
 function takeValue(take: Take): { value: string; caveat?: string | false } | undefined {
   const body = take(escaped)?.[1]
   if (body !== undefined) {
     const value = body.replace(/\\(.)/g, (all, letter) => escapes[letter] ?? all)
-    return { value, caveat: value !== withLineBreaks(body) && caveats.escape }
+    return { value, caveat: value === withLineBreaks(body) ? pathCaveat(body) : caveats.escape }
   }
   // Double quotes get here if a backslash precedes the closing one, as in "C:\data\".
   const [, double, single, backtick] = take(quoted) ?? []
   const inQuotes = double === undefined ? (single ?? backtick) : withLineBreaks(double)
-  if (inQuotes !== undefined) return { value: inQuotes }
-  const value = take(unquoted)?.[1]?.replace(/\s#.*/s, '').trim()
-  if (value === undefined) return undefined
+  if (inQuotes !== undefined) return { value: inQuotes, caveat: pathCaveat(double ?? '') }
+  const written = take(unquoted)?.[1]
+  if (written === undefined) return undefined
+  const kept = written.replace(/\s#.*/s, '')
+  const value = kept.trim()
+  const isInQuotes = kept.replaceAll('\\"', '').split('"').length % 2 === 0
+  if (isInQuotes && written.includes('"', kept.length)) return { value, caveat: caveats.cut }
   if (value.includes('#')) return { value, caveat: caveats.hash }
   return { value, caveat: value.startsWith('`') && caveats.backtick }
+}
+
+function pathCaveat(body: string): string | false {
+  const isPath = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\/.test(body)
+  return isPath && /\\[nr]/.test(body) && caveats.path
 }
 
 function withLineBreaks(text: string): string {

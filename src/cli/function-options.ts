@@ -2,6 +2,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import {
+  expectedSyntax,
   flagSettings,
   functionSettings,
   parseSetting,
@@ -9,6 +10,7 @@ import {
   toApiSettings,
 } from '../model/function-settings.ts'
 import { envFile } from './env-file.ts'
+import { overriddenKeys, spacedNameWarnings } from './input-warnings.ts'
 import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
 
 const settingsHeading = 'Function settings:'
@@ -55,13 +57,29 @@ function optionsOf(setting: Setting): Option[] {
 
 /** Checks the minimum here because the API would take `--memory 0` to mean the default. */
 function parseFlag(setting: Setting, text: string): unknown {
-  const { syntax, min } = setting.type
+  const { min } = setting.type
   const value = parseSetting(setting, text)
-  if (value === undefined) throw new InvalidArgumentError(`Expected ${syntax}.`)
+  if (value === undefined)
+    throw new InvalidArgumentError(`Expected ${expectedSyntax(setting, text)}.`)
   if (typeof value === 'number' && min !== undefined && value < min) {
     throw new InvalidArgumentError(`The minimum is ${min}.`)
   }
   return value
+}
+
+function settingsOf(options: FnOptions) {
+  return toApiSettings(({ name }) => Reflect.get(options, new Option(`--${name}`).attributeName()))
+}
+
+/** Warns of what `--env-file`, `--config` and `--annotation` accept, but is likely a mistake. */
+export function flagWarnings(options: FnOptions): string[] {
+  const { envFile, config = {}, annotation } = options
+  const overridden = annotation ? overriddenKeys(annotation, settingsOf(options).annotations) : []
+  return [
+    ...(envFile?.warnings ?? []),
+    ...spacedNameWarnings(Object.keys(config)),
+    ...overridden.map(key => `warning: --annotation ${key} is ignored, because a flag sets it too`),
+  ]
 }
 
 /**
@@ -72,9 +90,7 @@ export function fnFieldsFrom(
   options: FnOptions,
   { emptyRemoves = false } = {},
 ): Record<string, unknown> {
-  const settings = toApiSettings(({ name }) =>
-    Reflect.get(options, new Option(`--${name}`).attributeName()),
-  )
+  const settings = settingsOf(options)
   const annotations = { ...options.annotation, ...settings.annotations }
   const config = options.envFile ? { ...options.envFile.values, ...options.config } : options.config
   const empty = Object.keys(config ?? {}).filter(

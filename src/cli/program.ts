@@ -21,7 +21,7 @@ import { addTriggers } from './commands/triggers.ts'
 import { addVersion } from './commands/version.ts'
 import { addVersions } from './commands/versions.ts'
 import { addDeploy } from './deploy/command.ts'
-import type { EnvFiles } from './env-file.ts'
+import { flagWarnings } from './function-options.ts'
 import { addImport } from './import/command.ts'
 import { addBackup } from './operations/backup.ts'
 import { addCerts } from './operations/certs.ts'
@@ -63,8 +63,7 @@ export function makeProgram(host: Host): Command {
     .showSuggestionAfterError()
     .exitOverride()
     .hook('preAction', (_, command) => {
-      const { envFile } = command.opts<{ envFile?: EnvFiles }>()
-      for (const warning of envFile?.warnings ?? []) host.terminal.note(warning)
+      for (const warning of flagWarnings(command.opts())) host.terminal.note(warning)
     })
   addCommands(program, host)
   warnOfRepeats(program, text => host.terminal.note(text))

@@ -15,28 +15,37 @@ const limits = ['memory', 'timeout', 'idle_timeout'] as const
 
 export async function noteRollout(session: Session, fnId: string, update: Update): Promise<void> {
   if (update.config === undefined && limits.every(name => update[name] === undefined)) return
-  const found = await session.client.json('GET', `/fnd/v1/fns/${fnId}/versions`).catch(error => {
-    // The update has succeeded, and an older server has no versions.
+  const versions = await versionsOf(session, fnId)
+  for (const note of rolloutNotes(versions, update)) session.terminal.note(note)
+}
+
+/** Empty if the request fails: an older server has no versions. */
+export async function versionsOf({ client }: Session, fnId: string): Promise<WireVersion[]> {
+  const found = await client.json('GET', `/fnd/v1/fns/${fnId}/versions`).catch(error => {
     if (!(error instanceof CliError)) throw error
   })
-  const { items = [] } = (found ?? {}) as { items?: WireVersion[] }
-  for (const note of rolloutNotes(items, update)) session.terminal.note(note)
+  return ((found ?? {}) as { items?: WireVersion[] }).items ?? []
+}
+
+/** The versions besides the current one that have a share or await their promotion. */
+export function canariesOf(versions: readonly WireVersion[]): WireVersion[] {
+  const current = versions.find(one => one.current)
+  if (current === undefined) return []
+  const isStaged = (one: WireVersion) => one.version > current.version && one.previous === null
+  return versions.filter(one => !one.current && (one.percent > 0 || isStaged(one)))
 }
 
 export function rolloutNotes(versions: readonly WireVersion[], update: Update): string[] {
   const current = versions.find(one => one.current)
   if (current === undefined) return []
-  const isStaged = (one: WireVersion) => one.version > current.version && one.previous === null
-  return versions
-    .filter(one => !one.current && (one.percent > 0 || isStaged(one)))
-    .map(one => {
-      const missed = [
-        ...Object.keys(update.config ?? {}).filter(key => one.config[key] !== current.config[key]),
-        ...limits.filter(name => update[name] !== undefined && one[name] !== current[name]),
-      ]
-      const version = `v${one.version} (${one.percent}% of the calls)`
-      if (missed.length === 0) return `this applies to ${version} too`
-      const fix = 'deploy it again to change that'
-      return `warning: ${version} keeps its own ${missed.join(', ')}; ${fix}`
-    })
+  return canariesOf(versions).map(one => {
+    const missed = [
+      ...Object.keys(update.config ?? {}).filter(key => one.config[key] !== current.config[key]),
+      ...limits.filter(name => update[name] !== undefined && one[name] !== current[name]),
+    ]
+    const version = `v${one.version} (${one.percent}% of the calls)`
+    if (missed.length === 0) return `this applies to ${version} too`
+    const fix = 'deploy it again to change that'
+    return `warning: ${version} keeps its own ${missed.join(', ')}; ${fix}`
+  })
 }

@@ -3,6 +3,7 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { readJson } from '../../src/api/body.ts'
 import { parseBatch } from '../../src/api/queue/batch.ts'
+import { decodeText } from '../../src/base/text.ts'
 import { keyJson } from '../../src/cli/options.ts'
 import { inputFrom } from '../../src/exec/worker/contract.ts'
 import type { Fn } from '../../src/model/objects.ts'
@@ -22,6 +23,11 @@ test.each([
 
 test('the API refuses other bytes, and names their line', async () => {
   await expect(readJson(post(latin1, ''), 100)).rejects.toThrow('line 2 is not valid UTF-8')
+  await expect(readJson(post(Bun.gzipSync(json), ''), 100)).rejects.toThrow('compressed with gzip')
+})
+
+test('a file in Latin-1 is refused with its line', () => {
+  expect(() => decodeText(latin1)).toThrow('not valid UTF-8 at line 2')
 })
 
 test.each(['application/json', 'text/csv', 'text/plain; charset=utf-8', 'text/plain; charset=x'])(

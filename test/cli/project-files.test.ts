@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path'
 import { loadProject } from '../../src/cli/project/load.ts'
 import { fnRequest } from '../../src/cli/project/request.ts'
 import { expandVariables } from '../../src/cli/project/variables.ts'
+import { projectWarnings } from '../../src/cli/project/warnings.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'fnd-yaml-'))
 afterAll(() => rmSync(root, { recursive: true }))
@@ -19,6 +20,7 @@ function load(files: Record<string, string>, stage?: string) {
   const warnings: string[] = []
   const project = loadProject(dir, stage ? { stage } : {}, text => warnings.push(text))
   const fns = Object.fromEntries(project.fns.map(fn => [fn.name, fnRequest(fn, {}, { SET: 's' })]))
+  warnings.push(...projectWarnings(project, { SET: 's' }))
   return { project, fns, warnings }
 }
 
@@ -75,6 +77,8 @@ test.each([
   ['annotations: { a: .inf }', /:2: annotations.a is no number/],
   ['annotations: &a { b: *a }', /:2: an alias is inside its anchor/],
   ['specVersion: 0.35.0\nruntime: node', /Knative/],
+  ['memory: 512M', /:2: memory .*write 512MiB$/],
+  ['memory: 1Gi', /:2: memory .*write 1GiB$/],
 ])('%j is refused', (text, message) => {
   expect(() => func(text)).toThrow(message)
 })
@@ -93,8 +97,33 @@ test.each([
   ['config:\n  A: b\u00a0', /:3: .*no-break space/],
   [`config:\n  A: ${$('env:A')}`, /:3: config.A has a .* used as written/],
   [`image: shop:${$('TAG')}`, /:2: image is used as written/],
+  ['config:\n  A: db://$SET@db', /config.A has \$SET, which is used as written/],
+  ['annotations: { zip: 01234 }', /:2: annotations.zip is read as the number 1234;/],
+  ['schedules: { s: { cron: "@daily", body: [+49] } }', /body.0 is read as the number 49;/],
+  ['schedules: { s: { cron: "@daily", timezone: UTC } }', /did you mean zone\?/],
+  ['triggers: [/b]\npath: /a', /path is ignored beside triggers/],
+  ['type: async\nasync: false', /type: async is ignored/],
+  ['attempts: 5\nannotations: { fnd.io/attempts: 7 }', /fnd.io\/attempts is ignored/],
 ])('%j gets a warning', (text, message) => {
   expect(func(text).warnings).toEqual([expect.stringMatching(message)])
+})
+
+test('a host of a stage, a second file and a name that loses letters get warnings', () => {
+  const staged = 'triggers: [/b]\nstages: { t: { host: t.example } }'
+  expect(load({ 'é-a/func.yaml': staged, 'é-a/func.yml': '' }, 't').warnings).toEqual([
+    expect.stringContaining('func.yml is ignored, because func.yaml'),
+    expect.stringContaining('é-a gets the name -a'),
+    expect.stringContaining('host is ignored beside triggers'),
+  ])
+})
+
+test('fields that agree, and a $ that names no variable, get no warning', () => {
+  const text = `type: async
+async: true
+attempts: 5
+annotations: { fnd.io/attempts: 5, n: 0.5 }
+config: { A: a$NONE, B: $SET, C: a$$SET }`
+  expect(func(text).warnings).toEqual([])
 })
 
 test('carriage returns end lines, and a pasted code fence is named', () => {

@@ -29,6 +29,11 @@ test('config that is set during a canary reaches its instances', async () => {
   expect(await work.get(staged.url)).toBe('two new')
 })
 
+test('unsetting a variable that only the canary has names that version', async () => {
+  await work.ok('deploy job.ts --no-check --traffic 20% --config ONLY=1')
+  expect(await work.fails('config unset default/job ONLY')).toMatch(/^5 .*ONLY is set in v\d/)
+})
+
 test('headers up to a raised limit reach functions and web services', async () => {
   const start = { scripts: { start: 'node server.js' } }
   const server = `require('http').createServer((_, out) => out.end('site')).listen(process.env.PORT)`

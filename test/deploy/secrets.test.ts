@@ -19,6 +19,8 @@ test('a secret reaches the function, but appears in no response, file or log', a
   await work.ok('secrets set vault --env-file .env')
   await work.ok('secrets set vault/f B', { stdin: 'hush-own\r\n' })
   expect(await work.get(url)).toBe('f hush-ä hush-own')
+  const { stderr } = await work.run('config set vault/f A=open C=open')
+  expect(stderr).toMatch(/^warning: a secret of the app overrides A;.*\n$/)
   const lines = [
     'secrets list vault',
     'fns inspect vault/f',
@@ -83,8 +85,11 @@ test('--env-file sets config, and the file stays out of the bundle', async () =>
   expect(await work.json('config list site/site')).toEqual({ A: '1', B: 'flag', C: '' })
   await work.ok('export out --app site')
   expect(readdirSync(join(work.dir, 'out/site/site/code')).sort()).toEqual(['fnd.json', 'index.ts'])
-  work.write({ hash: 'A=x#y' })
-  expect((await work.run('secrets set site --env-file hash')).stderr).toContain('hash:1: the value')
+  work.write({ hash: 'A=x#y\nK=MIIBabcdefgh\nxyzABC123==' })
+  expect(await work.run('secrets set site --env-file hash')).toMatchObject({
+    stdout: 'set 3 secrets\n',
+    stderr: expect.stringContaining('hash:1: the value'),
+  })
   work.write({ latin: Buffer.from('A=ä', 'latin1') })
   expect(await work.fails('deploy site --env-file latin')).toMatch(/^2 .*latin: .*UTF-8/)
   expect(await work.fails('deploy site --env-file none')).toContain('there is no file none')

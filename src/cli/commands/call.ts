@@ -3,6 +3,7 @@ import { CliError, type ExitReason } from '../../base/cli-error.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
+import { queueHeaderWarnings } from '../input-warnings.ts'
 import { endpointOf, invokeEndpoint, requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
@@ -84,6 +85,7 @@ async function call(
   for (const [name, value] of Object.entries(queueHeaders)) {
     if (value !== undefined) header.set(name, Buffer.from(value).toString('latin1'))
   }
+  for (const warning of queueHeaderWarnings(header)) session.terminal.note(warning)
   await invoke(session, endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`, body, {
     ...options,
     header,

@@ -1,11 +1,13 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { spacedNameWarnings } from '../input-warnings.ts'
 import { nearNames } from '../near.ts'
 import { requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples, keyValue } from '../options.ts'
-import { noteRollout } from '../rollout.ts'
+import { canariesOf, noteRollout, versionsOf } from '../rollout.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
+import type { WireSecrets } from './secrets.ts'
 
 type Values = Readonly<Record<string, string>>
 
@@ -62,11 +64,13 @@ function addWrite(config: Command, host: Host): void {
     .argument('<KEY=VALUE...>', 'variables to set', keyValue)
     .action(
       withSession(host, async (session, path: string, given: Values) => {
-        const { put } = await targetOf(session, path)
+        const { put, appId, fnId } = await targetOf(session, path)
         const names = Object.keys(given)
         const empty = names.filter(name => given[name] === '')
         const filled = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== ''))
         await session.print(await put(filled, empty), () => `set ${names.join(', ')}`)
+        const overrides = await secretWarnings(session, { app: appId, function: fnId }, names)
+        for (const text of [...spacedNameWarnings(names), ...overrides]) session.terminal.note(text)
       }),
     )
   addExamples(set, [['fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables']])
@@ -78,8 +82,17 @@ function addWrite(config: Command, host: Host): void {
     .argument('<key...>', 'variable names')
     .action(
       withSession(host, async (session, path: string, keys: string[]) => {
-        const { values, put } = await targetOf(session, path)
-        for (const key of keys) if (values[key] === undefined) throw missingKey(path, key, values)
+        const { values, put, fnId } = await targetOf(session, path)
+        const key = keys.find(one => values[one] === undefined)
+        if (key !== undefined) {
+          const canaries = fnId === undefined ? [] : canariesOf(await versionsOf(session, fnId))
+          const canary = canaries.find(one => one.config[key] !== undefined)
+          if (canary === undefined) throw missingKey(path, key, values)
+          const message = `${key} is set in v${canary.version} of ${path}, not in the current version`
+          throw new CliError('not-found', message, {
+            hint: 'deploy that version again without it, or unset it after the promotion',
+          })
+        }
         const gone = Object.fromEntries(keys.map(key => [key, '']))
         await session.print(await put(gone), () => `removed ${keys.join(', ')}`)
       }),
@@ -87,16 +100,24 @@ function addWrite(config: Command, host: Host): void {
   addExamples(unset, [['fnd config unset shop/pay DEBUG', 'remove a variable']])
 }
 
-/** Fetches the config of an app or a function. In `put`, an empty value removes a key. */
-async function targetOf(
-  session: Session,
-  path: string,
-): Promise<{ values: Values; put(config: Values, empty?: string[]): Promise<Values> }> {
+interface Target {
+  readonly appId: string
+  readonly fnId: string | undefined
+  readonly values: Values
+  /** An empty value in `config` removes its key. */
+  put(config: Values, empty?: string[]): Promise<Values>
+}
+
+/** Fetches the config of an app or a function. */
+async function targetOf(session: Session, path: string): Promise<Target> {
   const { client } = session
-  const object = path.includes('/')
-    ? { at: '/v2/fns', ...(await requireFn(client, path)).fn }
-    : { at: '/v2/apps', ...(await requireOwnerApp(client, path)) }
+  const { app, fn } = path.includes('/')
+    ? await requireFn(client, path)
+    : { app: await requireOwnerApp(client, path), fn: undefined }
+  const object = fn ? { at: '/v2/fns', ...fn } : { at: '/v2/apps', ...app }
   return {
+    appId: app.id,
+    fnId: fn?.id,
     values: object.config ?? {},
     put: async (config, empty = []) => {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
@@ -106,6 +127,27 @@ async function targetOf(
       return (changed as { config?: Values | null }).config ?? {}
     },
   }
+}
+
+async function secretWarnings(
+  { client }: Session,
+  ids: { readonly app: string; readonly function: string | undefined },
+  names: readonly string[],
+): Promise<string[]> {
+  const warnings: string[] = []
+  for (const [owner, id] of Object.entries(ids)) {
+    if (id === undefined) continue
+    const path = `/fnd/v1/${owner === 'app' ? 'apps' : 'fns'}/${id}/secrets`
+    const found = await client.json('GET', path).catch(error => {
+      // The update has succeeded, and an older server has no secrets.
+      if (!(error instanceof CliError)) throw error
+    })
+    for (const { name } of (found as Partial<WireSecrets> | undefined)?.items ?? []) {
+      if (!names.includes(name)) continue
+      warnings.push(`warning: a secret of the ${owner} overrides ${name}; see: fnd secrets --help`)
+    }
+  }
+  return warnings
 }
 
 function missingKey(path: string, key: string, values: Values): CliError {

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/text.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples } from '../options.ts'
@@ -95,7 +96,11 @@ async function setSecrets(
   const names = Object.keys(set)
   if (names.length === 0) throw new CliError('usage', 'name a secret, or pass --env-file')
   const { items } = (await session.client.json('PUT', path, { set })) as WireSecrets
-  await session.print(items, () => `set ${names.join(', ')}`)
+  // In a file that may have been misread, a name can be a piece of a value.
+  const shown = options.envFile?.warnings.length
+    ? countOf(names.length, 'secret')
+    : names.join(', ')
+  await session.print(items, () => `set ${shown}`)
 }
 
 async function readValue({ terminal }: Session, name: string): Promise<string> {

@@ -7,6 +7,7 @@ import { buildBundleContent } from '../../bundler/content.ts'
 import { processNotes } from '../commands/processes.ts'
 import { percentage } from '../commands/versions.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
+import { lostLetterWarnings } from '../input-warnings.ts'
 import { storedAnnotations } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
@@ -206,7 +207,7 @@ async function deploy(
   options: DeployOptions,
 ): Promise<BundleContent> {
   const startedMs = performance.now()
-  const names = namesOf(path, options)
+  const names = namesOf(path, options, text => session.terminal.note(text))
   const content = await buildBundleContent(path, options)
   for (const note of content.notes ?? []) session.terminal.note(note)
   const config = { ...options.envFile?.values, ...options.config }
@@ -239,16 +240,22 @@ async function deploy(
 export function namesOf(
   path: string,
   options: { readonly app?: string; readonly name?: string },
+  warn?: (text: string) => void,
 ): { app: string; name: string } {
   const isDir = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
   const full = resolve(path)
-  const dirName = nameFrom(basename(full))
-  const stem = nameFrom(basename(full, isDir ? '' : extname(full)))
+  const stem = basename(full, isDir ? '' : extname(full))
   // For a generic name such as `shop/index.ts`, the directory names the function.
-  const fileName = /^(index|main|func|mod)$/.test(stem) ? nameFrom(basename(dirname(full))) : stem
+  const isGeneric = !isDir && /^(index|main|func|mod)$/.test(nameFrom(stem))
+  const source = isGeneric ? basename(dirname(full)) : stem
+  const derive = (flag: string) => {
+    const name = nameFrom(source)
+    for (const text of lostLetterWarnings(source, name, `choose one with ${flag}`)) warn?.(text)
+    return name
+  }
   return {
-    app: options.app ?? (isDir ? dirName : 'default'),
-    name: options.name ?? (isDir ? dirName : fileName),
+    app: options.app ?? (isDir ? derive('--app') : 'default'),
+    name: options.name ?? derive('--name'),
   }
 }
 

@@ -22,6 +22,7 @@ import { printable } from '../terminal-text.ts'
 import { type ProjectOptions, prepareCode } from './code.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
+import { projectWarnings } from './warnings.ts'
 
 interface Result {
   readonly changes: ProjectChange[]
@@ -148,6 +149,9 @@ async function prepareRequest(
   inputs: string[],
 ): Promise<Prepared> {
   const variables = { ...session.host.env, ...options.envFile?.values }
+  // With --no-trigger, it is no mistake that a path or a host is ignored.
+  const fns = project.fns.map(one => withFlags(one, { ...options, trigger: true }))
+  for (const text of projectWarnings({ ...project, fns }, variables)) session.terminal.note(text)
   const app = appRequest(project, variables)
   const appId = (await findApp(session.client, project.name))?.id ?? ''
   const storedFns = appId === '' ? [] : await listFns(session.client, appId)

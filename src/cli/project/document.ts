@@ -1,7 +1,8 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
 import { isMap, isScalar, isSeq } from 'yaml'
-import { parseExact } from '../../base/json-text.ts'
+import { parseExact, stringifyExact } from '../../base/json-text.ts'
 import {
+  expectedSyntax,
   isApiField,
   parseSetting,
   type Setting,
@@ -121,7 +122,7 @@ export function setting<S extends Setting>(row: S): Reader<StoredValue<S>> {
   return yaml => {
     // IronFunctions wrote the timeouts in func.json as nanoseconds.
     const given = isTimeout ? text(yaml).replace(/^(\d+)0{9}$/, '$1') : text(yaml)
-    const value = parseSetting(row, given) ?? fail(yaml, `must be ${row.type.syntax}`)
+    const value = parseSetting(row, given) ?? fail(yaml, `must be ${expectedSyntax(row, given)}`)
     return value as StoredValue<S>
   }
 }
@@ -143,7 +144,16 @@ export function json(string: Reader<string>): Reader<unknown> {
     if (isMap(yaml.node)) return map(read)(yaml)
     if (isSeq(yaml.node)) return list(read)(yaml)
     const value = isScalar(yaml.node) ? yaml.node.value : null
-    if (typeof value === 'number') return exactNumber(yaml)
+    if (typeof value === 'number') {
+      const number = exactNumber(yaml)
+      if (/^(?:\+|-?0[\dxo])/.test(verbatim(yaml))) {
+        warn(
+          yaml,
+          `is read as the number ${stringifyExact(number)}; quote it to keep it as written`,
+        )
+      }
+      return number
+    }
     return value === null || typeof value === 'boolean' ? value : string(yaml)
   }
   return read
@@ -194,6 +204,15 @@ function removalOf(yaml: YamlValue, key?: string): Removal | undefined {
   return removal(key === 'triggers' ? [] : undefined)
 }
 
+/** What other tools call a field. */
+const synonyms = new Map([
+  ['timezone', 'zone'],
+  ['time_zone', 'zone'],
+  ['tz', 'zone'],
+  ['env', 'config'],
+  ['environment', 'config'],
+])
+
 type Readers = Readonly<Record<string, Reader<unknown>>>
 type Values<R extends Readers> = { readonly [K in keyof R]: ReturnType<R[K]> }
 
@@ -214,7 +233,7 @@ export function fields<R extends Readers, Main extends keyof R & string = never>
       if (removal === undefined && isEmpty(one)) continue
       if (Object.hasOwn(readers, key)) values[key] = removal ?? readers[key]?.(one)
       else {
-        const [near] = nearNames(key, Object.keys(readers))
+        const [near] = nearNames(synonyms.get(key.toLowerCase()) ?? key, Object.keys(readers))
         warn(one, `is ignored${near ? `; did you mean ${near}?` : ''}`)
       }
     }

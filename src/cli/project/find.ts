@@ -6,17 +6,30 @@ import { isDataDir, isPrivate } from '../../bundler/files.ts'
 import { holdsCode } from '../../bundler/service/facts.ts'
 import { readTextFile } from '../env-file.ts'
 
+const funcFileNames = ['func.yaml', 'func.yml', 'func.json']
+const appFileNames = ['app.yaml', 'app.yml']
+
+/** The files beside a project file that are not read because of it. */
+export function filesHiddenBy(path: string): string[] {
+  const own = basename(path)
+  const names = funcFileNames.includes(own) ? funcFileNames : appFileNames
+  return names
+    .filter(name => name !== own)
+    .map(name => join(dirname(path), name))
+    .filter(existsSync)
+}
+
 export function isProjectFile(path: string): boolean {
   return /^(func\.(ya?ml|json)|app\.ya?ml)$/.test(basename(path))
 }
 
 export function funcFileIn(dir: string): string | undefined {
-  return ['func.yaml', 'func.yml', 'func.json'].map(name => join(dir, name)).find(existsSync)
+  return funcFileNames.map(name => join(dir, name)).find(existsSync)
 }
 
 /** App Engine's app.yaml has a `runtime`, and is not Fn's. */
 export function appFileIn(dir: string): string | undefined {
-  const path = ['app.yaml', 'app.yml'].map(name => join(dir, name)).find(existsSync)
+  const path = appFileNames.map(name => join(dir, name)).find(existsSync)
   return path === undefined || /^runtime:/m.test(readTextFile(path)) ? undefined : path
 }
 

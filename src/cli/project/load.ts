@@ -3,8 +3,9 @@ import { basename, dirname, relative, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { defaultHostSetting, hostSetting, redirectWwwSetting } from '../../model/hosts.ts'
 import { nameOf } from '../../model/v1-route.ts'
-import { readDocument } from './document.ts'
-import { appFileAbove, funcFilesIn } from './find.ts'
+import { lostLetterWarnings } from '../input-warnings.ts'
+import { type Reader, readDocument } from './document.ts'
+import { appFileAbove, filesHiddenBy, funcFilesIn } from './find.ts'
 import { type AppFile, appFile, type FuncFile, funcFile } from './format.ts'
 import { overlay, Removal, settle } from './stages.ts'
 
@@ -49,8 +50,12 @@ export function loadProject(
     for (const name of Object.keys(all)) stages.add(name)
     return overlay(own as T, stage === undefined ? undefined : all[stage])
   }
-  const base = file === undefined ? {} : readDocument(file, appFile, warn)
+  const base = file === undefined ? {} : readFile(file, appFile, warn)
   const appName = base.name ?? nameOf(basename(resolve(root)))
+  if ((app ?? base.name) === undefined) {
+    const fix = 'choose one with --app'
+    for (const text of lostLetterWarnings(basename(resolve(root)), appName, fix)) warn(text)
+  }
   const stageName = stage === undefined ? appName : base.stages?.[stage]?.name
   const name = typeof stageName === 'string' ? stageName : `${appName}-${stage}`
   // A host name belongs to one app, so a stage that is a separate app inherits no host names.
@@ -62,8 +67,12 @@ export function loadProject(
   )
   const listed = new Map(staged instanceof Removal ? [] : Object.entries(staged ?? {}))
   const inFiles = funcFilesIn(dir).map(path => {
-    const own = settle(applyStage(inherited(readDocument(path, funcFile, warn))))
-    return fnOf(path, own, relative(root, dirname(path)), file && appName)
+    const own = settle(applyStage(inherited(readFile(path, funcFile, warn))))
+    const below = relative(root, dirname(path))
+    const fn = fnOf(path, own, below, file && appName)
+    const source = own.name || fn.route ? '' : below || (file ? '' : basename(resolve(root)))
+    for (const text of lostLetterWarnings(source, fn.name, `set name in ${path}`)) warn(text)
+    return fn
   })
   // Undefined if the stage removes the function.
   const withListed = (name: string, own?: FuncFile) =>
@@ -93,6 +102,13 @@ export function loadProject(
     fns,
     isWhole,
   }
+}
+
+function readFile<T>(path: string, reader: Reader<T>, warn: (text: string) => void): T {
+  for (const other of filesHiddenBy(path)) {
+    warn(`warning: ${other} is ignored, because ${basename(path)} is beside it; remove one`)
+  }
+  return readDocument(path, reader, warn)
 }
 
 function withoutHosts({ host: _, redirect_www: _www, ...fields }: FuncFile): FuncFile {

@@ -65,7 +65,7 @@ export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
   }
 }
 
-function settingsOf(fields: FuncFile): Record<string, unknown> {
+export function settingsOf(fields: FuncFile): Record<string, unknown> {
   const { annotations } = toApiSettings(setting => {
     const value: unknown = Reflect.get(fields, fieldNameOf(setting))
     if (setting.name === 'runtime' && value !== '' && setting.type.check(value)) return undefined

@@ -39,3 +39,9 @@ export function hasVariable(text: string): boolean {
 export function hasForeignVariable(text: string): boolean {
   return text.replace(variable, '').includes('${')
 }
+
+/** Finds a variable that is set, but is not replaced because it lacks its braces. */
+export function bareVariable(text: string, variables: Variables): string | undefined {
+  const names = text.replace(variable, ' ').match(/(?<=(?<!\$)\$)[A-Za-z]\w*/g)
+  return names?.find(name => typeof variables[name] === 'string')
+}

@@ -1,0 +1,35 @@
+/** Finds input that is accepted, as in earlier releases, but is likely a mistake. Pure. */
+
+type Values = Readonly<Record<string, unknown>>
+
+/** The keys to which `winner` gives another value. */
+export function overriddenKeys(loser: Values, winner: Values): string[] {
+  return Object.keys(loser).filter(
+    key => Object.hasOwn(winner, key) && JSON.stringify(winner[key]) !== JSON.stringify(loser[key]),
+  )
+}
+
+export function spacedNameWarnings(names: readonly string[]): string[] {
+  return names
+    .filter(name => /\s/.test(name))
+    .map(name => `warning: the name ${JSON.stringify(name)} includes a space; write KEY=VALUE`)
+}
+
+/** `name` was derived from `source`, the name of a file or directory. */
+export function lostLetterWarnings(source: string, name: string, fix: string): string[] {
+  if (!/\P{ASCII}/u.test(source)) return []
+  return [`warning: ${source} gets the name ${name}, because only ASCII is kept; ${fix}`]
+}
+
+const queueHeader = /^(?:fnd-(?:delay|not-before|key|callback)|idempotency-key)$/
+
+/** For the headers of a call by id. */
+export function queueHeaderWarnings(headers: Headers): string[] {
+  const type = headers.get('fn-invoke-type')?.toLowerCase() ?? 'sync'
+  if (type === 'detached') return []
+  const causes = [...headers.keys()]
+    .filter(name => queueHeader.test(name))
+    .map(name => `fnd acts on the header ${name} only in a queued call`)
+  if (type !== 'sync') causes.push('Fn-Invoke-Type queues a call only with the value detached')
+  return causes.map(cause => `warning: ${cause}; this call runs at once; add --async to queue it`)
+}
