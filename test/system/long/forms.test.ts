@@ -195,7 +195,7 @@ test('an app sees the original URL, keeps HEAD lengths and its own error statuse
     `/v2/fns?app_id=${await fnd.appId('default')}&name=f${count}`,
   )
   const framing = { method: 'POST', headers: { 'fn-http-h-transfer-encoding': 'chunked' } }
-  expect(await textAt(`${fnd.url}/invoke/${items[0].id}`, framing)).toBe('http://localhost/')
+  expect(await textAt(`${fnd.url}/invoke/${items[0].id}`, framing)).toBe(`${fnd.url}/`)
 })
 
 test('an app that fnd 0.1 has bundled sees the whole URL until it is deployed again', async () => {

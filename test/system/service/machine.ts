@@ -4,9 +4,9 @@
  * takes a few minutes; every machine is an overlay on that installation.
  */
 
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { $ } from 'bun'
 import { until } from '../../until.ts'
 
@@ -23,20 +23,24 @@ const packages =
   'systemd,systemd-sysv,dbus,sudo,curl,procps,iproute2,openssl,busybox-static,docker.io'
 const base = `/var/cache/fnd-tests/bookworm-${Bun.hash(packages).toString(16)}`
 
+/** Arguments: the directory and the packages. Tests that need Docker start it. */
+const installScript = `
+  [ -d "$1" ] && exit
+  draft=$(mktemp -d "$1.XXXXXX")
+  chmod 755 "$draft"
+  unshare --mount debootstrap --variant=minbase --include="$2" bookworm "$draft"
+  systemctl --root="$draft" disable docker.service docker.socket containerd.service
+  truncate -s 0 "$draft/etc/machine-id"
+  mv -T "$draft" "$1"`
+
 async function installDebian(): Promise<void> {
   const needed = { debootstrap: 'debootstrap', 'systemd-nspawn': 'systemd-container' }
   for (const [program, name] of Object.entries(needed)) {
     if (Bun.which(program) === null) throw new Error(`${program} is missing: install ${name}`)
   }
-  if (existsSync(base)) return
-  const draft = `${base}.${process.pid}`
-  mkdirSync(draft, { recursive: true })
-  const options = ['--variant=minbase', `--include=${packages}`]
-  await $`unshare --mount debootstrap ${options} bookworm ${draft}`.quiet()
-  // Tests that need Docker start it.
-  await $`systemctl --root=${draft} disable docker.service docker.socket containerd.service`.quiet()
-  await $`truncate -s 0 ${draft}/etc/machine-id`
-  renameSync(draft, base)
+  mkdirSync(dirname(base), { recursive: true })
+  // Test files run at the same time, and the first one installs for all.
+  await $`flock -o ${base}.lock sh -ec ${installScript} sh ${base} ${packages}`.quiet()
 }
 
 /** This process's cgroup in every mounted hierarchy. */
