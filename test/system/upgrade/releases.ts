@@ -1,7 +1,8 @@
 /** The binaries of earlier releases, built from the git history with their own lock files. */
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { $ } from 'bun'
 
 export interface Release {
   readonly commit: string
@@ -16,31 +17,25 @@ export const releases: readonly Release[] = [
 const root = join(import.meta.dir, '../../..')
 const cache = join(tmpdir(), `fnd-releases-${process.getuid?.()}`)
 
+/** Arguments: the commit, and the path of the binary. */
+const buildScript = `
+  [ -e "$2" ] && exit
+  dir=$(mktemp -d "$2.XXXXXX")
+  trap 'rm -rf "$dir"' EXIT
+  git archive --output "$dir/source.tar" "$1"
+  cd "$dir"
+  tar -xf source.tar
+  npm ci --ignore-scripts --no-audit --no-fund
+  FND_COMMIT=$1 node scripts/bun.mjs build.ts
+  mv dist/fnd "$2"`
+
 /** The path of the binary. The first call for a release takes about a minute. */
 export async function binaryOf({ commit }: Release): Promise<string> {
   const binary = join(cache, `fnd-${commit}`)
-  if (existsSync(binary)) return binary
   mkdirSync(cache, { recursive: true })
-  const dir = mkdtempSync(join(cache, 'build-'))
-  try {
-    await run(root, ['git', 'archive', '--output', join(dir, 'source.tar'), commit])
-    await run(dir, ['tar', '-xf', 'source.tar'])
-    await run(dir, ['npm', 'ci', '--ignore-scripts', '--no-audit', '--no-fund'])
-    await run(dir, ['node', 'scripts/bun.mjs', 'build.ts'], { FND_COMMIT: commit })
-    renameSync(join(dir, 'dist/fnd'), binary)
-    return binary
-  } finally {
-    rmSync(dir, { recursive: true, force: true })
-  }
-}
-
-async function run(cwd: string, command: string[], env: Record<string, string> = {}) {
-  const child = Bun.spawn(command, {
-    cwd,
-    env: { ...process.env, ...env },
-    stdout: 'ignore',
-    stderr: 'pipe',
-  })
-  const stderr = await new Response(child.stderr).text()
-  if ((await child.exited) !== 0) throw new Error(`${command.join(' ')} failed:\n${stderr}`)
+  // Test files run at the same time, and the first one builds for all.
+  const build = $`flock -o ${binary}.lock sh -ec ${buildScript} sh ${commit} ${binary}`
+  const { exitCode, stderr } = await build.cwd(root).quiet().nothrow()
+  if (exitCode !== 0) throw new Error(`building ${commit} failed:\n${stderr}`)
+  return binary
 }
