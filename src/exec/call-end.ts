@@ -17,6 +17,8 @@ export interface CallEnd {
 /** How long to wait for an instance's exit status before its calls are failed. */
 export const exitStatusWaitMs = 250
 const pollMs = 50
+/** The time that cancelled code has to react to its abort signal, before its instance stops. */
+const abortGraceMs = 1000
 
 /** `replace` asks the pool to stop an instance, and returns whether it will. */
 export async function endOf(
@@ -34,6 +36,7 @@ export async function endOf(
     const hasCrashed = hasDied && (await exitsWithin(exitStatusWaitMs)) === true
     return hasCrashed && running.brokenCalls > 1 ? { sharedFault: 'crash' } : {}
   }
+  if (outcome === 'client-gone') await exitsWithin(abortGraceMs)
   while (!replace(running.id)) await Bun.sleep(pollMs)
   running.isUnfit = true
   await exited

@@ -9,13 +9,13 @@ import { until } from '../until.ts'
 import { binary, type Deployed, type Fnd, type FnFields } from './fnd.ts'
 
 const source = `export default {
-  async fetch(request) {
+  async fetch(request, _env, ctx) {
     const body = await request.text()
     const headers = Object.fromEntries(request.headers)
     const tell = event => fetch(process.env.OBSERVER + '/' + event, {
       method: 'POST', body: JSON.stringify({ headers, body: body.slice(0, 200) })
     })
-    request.signal.onabort = () => tell('left')
+    request.signal.onabort = () => ctx.waitUntil(tell('left'))
     const order = body.startsWith('{') ? JSON.parse(body) : {}
     await tell(order.hold ? 'held' : 'began')
     await Bun.sleep(order.sleep ?? 0)
