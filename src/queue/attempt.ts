@@ -10,7 +10,7 @@ import type { CallRow } from '../store/queue/rows.ts'
 import { type Contents, noBytes } from './contents.ts'
 import type { Grant } from './dispatch.ts'
 import { decodeHead, type Envelope, headerPairs, storedResponseHead } from './envelope.ts'
-import { methodHintOf } from './scheduled-call.ts'
+import { methodHintOf } from './schedules/scheduled-call.ts'
 import { type Isolation, type Suspicion, suspicionOf } from './suspicion.ts'
 
 export interface AttemptResult extends CallEnd {

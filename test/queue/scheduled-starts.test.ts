@@ -5,7 +5,7 @@ import type { Fn } from '../../src/model/objects.ts'
 import type { Schedule } from '../../src/model/schedule.ts'
 import { encodeHead } from '../../src/queue/envelope.ts'
 import { type Accepted, digest, type Submission } from '../../src/queue/intake.ts'
-import { ScheduledStarts } from '../../src/queue/scheduled-starts.ts'
+import { ScheduledStarts } from '../../src/queue/schedules/scheduled-starts.ts'
 import { memoryQueue } from './memory-queue.ts'
 
 const fn = { id: 'f', name: 'job', annotations: {} } as Fn

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import pino from 'pino'
 import { FndError } from '../../src/base/errors.ts'
 import type { Fn } from '../../src/model/objects.ts'
-import { Scheduler } from '../../src/queue/scheduler.ts'
+import { Scheduler } from '../../src/queue/schedules/scheduler.ts'
 
 const at = (time: string) => Date.parse(`2026-${time}Z`)
 

@@ -2,11 +2,11 @@
  * Enqueues scheduled calls while this node is the leader. The last run is not recorded: each run
  * has an idempotency key derived from its time, so a new leader that repeats it changes nothing.
  */
-import { FndError } from '../base/errors.ts'
-import type { Logger } from '../base/log.ts'
-import { dueStart, nextStart } from '../model/cron.ts'
-import type { Fn } from '../model/objects.ts'
-import { type Schedule, schedulesOf } from '../model/schedule.ts'
+import { FndError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import { dueStart, nextStart } from '../../model/cron.ts'
+import type { Fn } from '../../model/objects.ts'
+import { type Schedule, schedulesOf } from '../../model/schedule.ts'
 
 interface Timetable {
   readonly schedule: Schedule
