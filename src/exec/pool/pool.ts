@@ -11,8 +11,8 @@
  */
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
-import { Fairness, queueToShorten } from './fairness.ts'
-import { type Demand, Fleet, type FnLoad, type PoolInstance, Waiter } from './fleet.ts'
+import { Fairness } from './fairness.ts'
+import { type Demand, Fleet, type FnLoad, type PoolInstance } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
 import {
   type Effect,
@@ -23,6 +23,7 @@ import {
 } from './inventory.ts'
 import { backoffMs, backoffMsMax } from './scale.ts'
 import { Scaler } from './scaler.ts'
+import { WaitingCalls } from './waiting-calls.ts'
 
 export type { Demand, FnStats } from './fleet.ts'
 export type { InstanceId } from './instance.ts'
@@ -49,9 +50,7 @@ const noEffects: readonly never[] = Object.freeze([])
 export class Pool<C extends object> {
   readonly #limits: PoolLimits
   readonly #inventory: Inventory<C>
-  readonly #waiters = new Map<C, Waiter<C>>()
-  /** Functions with waiting calls. */
-  readonly #fleetsWithWaiters = new Set<Fleet<C>>()
+  readonly #waiting: WaitingCalls<C>
   readonly #fairness: Fairness<C>
   readonly #scaler: Scaler<C>
 
@@ -62,6 +61,7 @@ export class Pool<C extends object> {
     this.#inventory = new Inventory(limits.memoryMbMax)
     this.#fairness = new Fairness(this.#inventory, limits.waitMs)
     this.#scaler = new Scaler(limits, this.#inventory, this.#fairness)
+    this.#waiting = new WaitingCalls(limits, this.#inventory, this.#scaler)
   }
 
   /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
@@ -151,18 +151,14 @@ export class Pool<C extends object> {
   #queue(fleet: Fleet<C>, call: C, nowMs: number): SlotResult {
     const { demand, failure } = fleet
     if (demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
-    assert(!this.#waiters.has(call), 'a call waits once')
+    assert(!this.#waiting.has(call), 'a call waits once')
     const hasNoInstance = fleet.usable + fleet.paused === 0
     if (failure !== undefined && hasNoInstance && nowMs < fleet.backoffUntilMs) {
-      this.#fail(call, failure.code, failure.detail)
+      this.#waiting.fail(call, failure.code, failure.detail)
       return 'waiting'
     }
-    if (!this.#canGetInstance(fleet, nowMs) || !this.#makeRoomToWait(fleet)) return 'busy'
-    const waiter = new Waiter(call, fleet, nowMs)
-    fleet.enqueue(waiter)
-    this.#waiters.set(call, waiter)
-    this.#fleetsWithWaiters.add(fleet)
-    this.#scaler.onQueued(fleet, nowMs)
+    if (!this.#canGetInstance(fleet, nowMs) || !this.#waiting.makeRoom(fleet)) return 'busy'
+    this.#waiting.add(fleet, call, nowMs)
     return 'waiting'
   }
 
@@ -173,30 +169,10 @@ export class Pool<C extends object> {
     return false
   }
 
-  /** In a full queue, a call takes the position of the newest call of an app that has far more. */
-  #makeRoomToWait(fleet: Fleet<C>): boolean {
-    if (this.#hasRoomToWait(fleet)) return true
-    if (fleet.waiting >= this.#limits.waitingPerFnMax) return false
-    const displaced = queueToShorten(this.#fleetsWithWaiters, fleet.demand.appId)?.lastWaiter
-    if (displaced === undefined) return false
-    this.#dequeue(displaced)
-    this.#fail(displaced.call, 'busy')
-    const other = displaced.fleet
-    if (other.waiting === 0 && this.#inventory.isClosing(other)) this.#inventory.stopUnused(other)
-    return true
-  }
-
-  #hasRoomToWait(fleet: Fleet<C>): boolean {
-    const { waitingPerFnMax, waitingMax } = this.#limits
-    return fleet.waiting < waitingPerFnMax && this.#waiters.size < waitingMax
-  }
-
   /** Removes a waiting call from its queue. False if the call is not waiting. */
   cancel(call: C, nowMs: number): boolean {
-    const waiter = this.#waiters.get(call)
-    if (waiter === undefined) return false
-    const { fleet } = waiter
-    this.#dequeue(waiter)
+    const fleet = this.#waiting.remove(call)
+    if (fleet === undefined) return false
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
       this.#inventory.stopUnused(fleet)
       this.#scaler.retryDeferred(nowMs)
@@ -248,7 +224,7 @@ export class Pool<C extends object> {
   /** Assigns waiting calls to an instance that became ready. */
   #serve(instance: PoolInstance<C>, nowMs: number): void {
     const { fleet } = instance
-    this.#fill(instance, nowMs)
+    this.#waiting.fill(instance, nowMs)
     this.#inventory.updateEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.stopUnused(fleet)
     this.#scaler.afterChange(fleet, nowMs)
@@ -278,13 +254,7 @@ export class Pool<C extends object> {
       fleet.backoffUntilMs = nowMs + backoffMs(fleet.startFailures)
     }
     fleet.failure = { code, detail }
-    if (fleet.usable === 0) {
-      while (fleet.firstWaiter !== undefined) {
-        const { call } = fleet.firstWaiter
-        this.#dequeue(fleet.firstWaiter)
-        this.#fail(call, code, detail)
-      }
-    }
+    if (fleet.usable === 0) this.#waiting.failAll(fleet, code, detail)
     this.#scaler.afterChange(fleet, nowMs)
   }
 
@@ -313,7 +283,7 @@ export class Pool<C extends object> {
       this.#scaler.afterChange(fleet, nowMs)
       return
     }
-    this.#fill(instance, nowMs)
+    this.#waiting.fill(instance, nowMs)
     this.#inventory.updateEvictable(fleet)
     if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
       this.#inventory.stopUnused(fleet)
@@ -358,9 +328,9 @@ export class Pool<C extends object> {
   }
 
   tick(nowMs: number): void {
-    for (const fleet of this.#fleetsWithWaiters) this.#expireWaiting(fleet, nowMs)
+    this.#waiting.expire(nowMs)
     if (nowMs >= this.#inventory.idleWakeMs) this.#inventory.expireIdle(nowMs)
-    this.#scaler.tick(this.#fleetsWithWaiters, nowMs)
+    this.#scaler.tick(this.#waiting.fleets, nowMs)
     for (const instance of this.#fairness.cancelStaleYields(nowMs)) {
       instance.fleet.reinstate(instance)
       this.#serve(instance, nowMs)
@@ -411,7 +381,7 @@ export class Pool<C extends object> {
     const instance = this.#inventory.find(id)
     if (instance?.phase !== 'ready' || !instance.isBlocked) return false
     if (ageMs >= this.#limits.waitMs || this.#inventory.isClosing(instance.fleet)) return false
-    return this.#hasRoomToWait(instance.fleet)
+    return this.#waiting.hasRoom(instance.fleet)
   }
 
   /** A call has left its instance, as `mayRecall` allowed. `acquire` follows. */
@@ -437,7 +407,7 @@ export class Pool<C extends object> {
   }
 
   stats(): InventoryStats & { readonly waiting: number } {
-    return { ...this.#inventory.stats(), waiting: this.#waiters.size }
+    return { ...this.#inventory.stats(), waiting: this.#waiting.size }
   }
 
   /**
@@ -460,46 +430,10 @@ export class Pool<C extends object> {
   }
 
   load(nowMs: number): PoolLoad {
-    return this.#inventory.load(this.#waiters.size, nowMs)
+    return this.#inventory.load(this.#waiting.size, nowMs)
   }
 
   strain(nowMs: number): Strain {
     return this.#inventory.strain(nowMs)
-  }
-
-  /** Gives waiting calls the free slots of an instance. */
-  #fill(instance: PoolInstance<C>, nowMs: number): void {
-    const { fleet } = instance
-    while (fleet.firstWaiter !== undefined && instance.running < fleet.demand.concurrency) {
-      const { call } = fleet.firstWaiter
-      this.#dequeue(fleet.firstWaiter)
-      fleet.take(instance, nowMs)
-      this.#inventory.effects.push({ do: 'assign', call, instance: instance.id })
-    }
-  }
-
-  #fail(call: C, code: ErrorCode, detail?: string): void {
-    this.#inventory.effects.push(
-      detail === undefined ? { do: 'fail', call, code } : { do: 'fail', call, code, detail },
-    )
-  }
-
-  #dequeue(waiter: Waiter<C>): void {
-    const { fleet } = waiter
-    fleet.dequeue(waiter)
-    this.#waiters.delete(waiter.call)
-    if (fleet.waiting > 0) return
-    this.#fleetsWithWaiters.delete(fleet)
-    this.#scaler.onQueueEmpty(fleet)
-  }
-
-  #expireWaiting(fleet: Fleet<C>, nowMs: number): void {
-    for (;;) {
-      const waiter = fleet.firstWaiter
-      if (waiter === undefined || nowMs - waiter.sinceMs < this.#limits.waitMs) break
-      this.#dequeue(waiter)
-      this.#fail(waiter.call, 'busy')
-    }
-    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#inventory.stopUnused(fleet)
   }
 }
