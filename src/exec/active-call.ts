@@ -4,6 +4,7 @@ import type { ExchangeFailure } from '../http/client/exchange-error.ts'
 import { hintLines } from '../http/headers.ts'
 import type { TriggerRequest } from '../http/trigger-request.ts'
 import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
+import { stopTimeoutMsOf } from '../model/settings.ts'
 import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
@@ -41,6 +42,8 @@ export interface CallRequest {
   readonly pin?: Pin | undefined
   /** The call gets an extra instance to itself. */
   readonly isIsolated?: boolean
+  /** An attempt of a queued call, whose successor must not start while its code still runs. */
+  readonly isAttempt?: boolean
   onResponse(call: FinishedCall, response: FnResponse): void
   onFailure(call: FinishedCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
@@ -113,6 +116,8 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   webSocket: 'none' | 'requested' | 'open' = 'none'
   /** The caller disconnected. */
   isAbandoned = false
+  /** Its deadline has passed. It may still get a response; see `#isLeftRunning`. */
+  isOverdue = false
   /** Whether the runner listens to the caller's signal. */
   isWatched = false
   /** Infinite until it has a slot. */
@@ -159,6 +164,27 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     }
     this.webSocket = 'requested'
     return client.exchange(start + headers, { body: null, frames: request.body }, this)
+  }
+
+  /**
+   * Closing the connection would not stop the code, and the only other proof that it has stopped
+   * is the instance's exit. For a web service, which holds files and sessions, fnd would rather
+   * wait for the response.
+   */
+  get #isLeftRunning(): boolean {
+    const isService = this.running?.instance?.recheck !== undefined
+    return this.request.isAttempt === true && isService && this.spec.isIsolated !== true
+  }
+
+  abandon(): void {
+    this.isAbandoned = true
+    if (!this.#isLeftRunning) this.exchange?.abort('aborted')
+  }
+
+  timeOut(nowMs: number): void {
+    this.isOverdue = true
+    if (this.#isLeftRunning && nowMs < this.deadlineMs + stopTimeoutMsOf(this.spec)) return
+    this.exchange?.abort('timed-out')
   }
 
   /** Takes the call back from its instance. False when the function may have begun it. */

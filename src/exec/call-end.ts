@@ -4,6 +4,7 @@
  */
 import type { ActiveCall } from './active-call.ts'
 import { codeOf } from './call.ts'
+import type { InstanceObserver } from './observers.ts'
 import type { InstanceId } from './pool/pool.ts'
 
 /** `block`: the call timed out while the instance's event loop was blocked. */
@@ -23,6 +24,7 @@ const abortGraceMs = 1000
 /** `replace` asks the pool to stop an instance, and returns whether it will. */
 export async function endOf(
   call: ActiveCall,
+  observer: InstanceObserver,
   replace: (id: InstanceId) => boolean,
 ): Promise<CallEnd> {
   while (call.state === 'running') await Bun.sleep(pollMs)
@@ -31,10 +33,13 @@ export async function endOf(
   const { exited, recheck } = running.instance
   const exitsWithin = (ms: number) => Promise.race([exited.then(() => true), Bun.sleep(ms)])
   const hasDied = codeOf(outcome) === 'function-died'
-  // A web service holds files and sessions, which are worth more than this proof.
   if (recheck !== undefined && running.spec.isIsolated !== true) {
-    const hasCrashed = hasDied && (await exitsWithin(exitStatusWaitMs)) === true
-    return hasCrashed && running.brokenCalls > 1 ? { sharedFault: 'crash' } : {}
+    // A web service that closed the connection itself is done with the call.
+    if (outcome !== 'timed-out') {
+      const hasCrashed = hasDied && (await exitsWithin(exitStatusWaitMs)) === true
+      return hasCrashed && running.brokenCalls > 1 ? { sharedFault: 'crash' } : {}
+    }
+    observer.event({ kind: 'overdue', instanceId: running.name, spec: call.spec, callId: call.id })
   }
   if (outcome === 'client-gone') await exitsWithin(abortGraceMs)
   while (!replace(running.id)) await Bun.sleep(pollMs)

@@ -58,6 +58,12 @@ export class InstanceWatch implements InstanceObserver {
         return
       case 'cut-off':
         return this.#warn(about, describeCutOff(event.cutOff))
+      case 'overdue':
+        return this.#warn(
+          about,
+          `replacing the instance to stop the queued call ${event.callId}, which has exceeded ` +
+            'its time limit; raise --async-timeout if it needs longer',
+        )
       case 'out-of-files':
         return this.#warn(
           about,

@@ -211,7 +211,7 @@ export class Runner {
 
   /** Resolves when the code of a failed call has stopped, which may take its instance's exit. */
   endOf(call: ActiveCall): Promise<CallEnd> {
-    return endOf(call, id => {
+    return endOf(call, this.#options.instances, id => {
       const isReplaced = this.#pool.replace(id, this.#now() >= call.deadlineMs, this.#now())
       this.#applyEffectsSoon()
       return isReplaced
@@ -234,8 +234,7 @@ export class Runner {
 
   /** The caller disconnected. */
   #abandon(call: ActiveCall): void {
-    call.isAbandoned = true
-    call.exchange?.abort('aborted')
+    call.abandon()
     if (!this.#pool.cancel(call, this.#now())) return
     this.#refuse(call, new FndError('client-gone'))
     this.#applyEffects()
@@ -373,7 +372,7 @@ export class Runner {
   #onSweep(): void {
     const nowMs = this.#now()
     for (const call of this.#calls.copy()) {
-      if (call.deadlineMs <= nowMs || this.#blocksStop(call)) call.exchange?.abort('timed-out')
+      if (call.deadlineMs <= nowMs || this.#blocksStop(call)) call.timeOut(nowMs)
       if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
     }
     this.#pins.sweep(nowMs, this.#isDraining)

@@ -45,9 +45,11 @@ const transientRefusals: ReadonlySet<ErrorCode> = new Set([
   'disk-full',
 ])
 const deliveryTimeoutMs = 30_000
+const timedOut: AttemptResult = { status: 0, error: new FndError('call-timeout').message }
 
 export class Attempt implements CallRequest {
   readonly #deps: AttemptDeps
+  readonly isAttempt = true
   readonly grant: Grant
   readonly row: CallRow
   readonly request: Content
@@ -143,7 +145,10 @@ export class Attempt implements CallRequest {
     const hint = status === 405 ? methodHintOf(this.envelope) : ''
     const error = status < 400 ? '' : `The function responded with status ${status}${hint}`
     this.#deps.contents.store(head, result.body).then(
-      response => this.#deps.onFinished(this, { status, error, retryAfter, response }),
+      response => {
+        const isLate = this.#call?.isOverdue === true
+        this.#deps.onFinished(this, isLate ? timedOut : { status, error, retryAfter, response })
+      },
       cause => {
         const failure = cause instanceof ExchangeError ? cause.failure : undefined
         if (failure === 'timed-out') return this.fail(new FndError('call-timeout'))
