@@ -180,7 +180,7 @@ async function bundled(path: string): Promise<string> {
 }
 
 /** The executable holds the programs that it starts as texts, where the source refers to files. */
-function programsPlugin(worker: string, diskThread: string): BunPlugin {
+function programsPlugin(worker: string, diskThread: string, historyThread: string): BunPlugin {
   return {
     name: 'programs',
     setup(build) {
@@ -193,13 +193,16 @@ function programsPlugin(worker: string, diskThread: string): BunPlugin {
         contents: `export const executorThreadUrl = './${executorThread}'`,
         loader: 'js',
       }))
-      build.onLoad({ filter: /\/src\/store\/disk\/thread-source\.ts$/ }, () => ({
-        contents: `const text = ${JSON.stringify(diskThread)}
+      const embedThread = (filter: RegExp, name: string, text: string) =>
+        build.onLoad({ filter }, () => ({
+          contents: `const text = ${JSON.stringify(text)}
           let url
-          export const diskThreadUrl = () =>
+          export const ${name} = () =>
             (url ??= URL.createObjectURL(new Blob([text], { type: 'text/javascript' })))`,
-        loader: 'js',
-      }))
+          loader: 'js',
+        }))
+      embedThread(/\/src\/store\/disk\/thread-source\.ts$/, 'diskThreadUrl', diskThread)
+      embedThread(/\/src\/history\/thread-source\.ts$/, 'threadUrl', historyThread)
     },
   }
 }
@@ -235,6 +238,7 @@ export async function build(options: BuildOptions): Promise<void> {
   // Not inside a plugin: a build waits for ever for a build that one of its own plugins starts.
   const worker = await bundled('src/exec/worker/main.ts')
   const diskThread = await bundled('src/store/disk/thread.ts')
+  const historyThread = await bundled('src/history/thread.ts')
   mkdirSync(dirname(outfile), { recursive: true })
   // Written beside its place and renamed: a running fnd keeps the file it was started from.
   const scratch = mkdtempSync(`${outfile}.partial-`)
@@ -257,7 +261,7 @@ export async function build(options: BuildOptions): Promise<void> {
         ...(commandVersion === undefined ? {} : { FND_COMMAND_VERSION: String(commandVersion) }),
         'process.env.NODE_ENV': JSON.stringify('production'),
       },
-      plugins: [nativePlugin(target), programsPlugin(worker, diskThread)],
+      plugins: [nativePlugin(target), programsPlugin(worker, diskThread, historyThread)],
       compile: {
         outfile: partial,
         // What lies in the directory where fnd is started must not change what it does.
@@ -290,7 +294,7 @@ async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
 
 /** An executable for each target, a package for each with glibc, a Dockerfile, and checksums. */
 async function release(dir: string, chosen: readonly Target[]): Promise<void> {
-  const { makeDeb } = await import('./packaging/deb.ts')
+  const { makeDeb, monitoringFiles } = await import('./packaging/deb.ts')
   const { version } = manifest
   const names: string[] = []
   const write = (name: string, content: string | Buffer): void => {
@@ -314,6 +318,7 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
     'Dockerfile',
     dockerfile.replace('@VERSION@', version).replace('@TARGET@', chosen[0]?.name ?? ''),
   )
+  for (const name of monitoringFiles) write(name, readFileSync(join(root, 'packaging', name)))
   const sums = names.map(
     name => `${Bun.CryptoHasher.hash('sha256', readFileSync(join(dir, name)), 'hex')}  ${name}\n`,
   )

@@ -18,6 +18,9 @@ export interface DebOptions {
   readonly architecture: 'amd64' | 'arm64'
 }
 
+/** The files of this folder that are shipped for Prometheus and Grafana. */
+export const monitoringFiles = ['alerts.yml', 'grafana-dashboard.json']
+
 function fileOf(path: string, content: Buffer | string, mode = 0o644): File {
   return { path, content: Buffer.from(content), mode }
 }
@@ -29,6 +32,7 @@ export async function makeDeb({ executable, version, architecture }: DebOptions)
   const data = [
     fileOf(packagedExecutable, readFileSync(executable), 0o755),
     ...units.map(([name, text]) => fileOf(join(packagedUnitDir, name), text)),
+    ...monitoringFiles.map(name => fileOf(`/usr/share/fnd/${name}`, own(name))),
     fileOf('/usr/share/doc/fnd/copyright', own('../LICENSE')),
   ]
   const kilobytes = Math.ceil(data.reduce((sum, { content }) => sum + content.length, 0) / 1024)

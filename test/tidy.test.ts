@@ -26,6 +26,8 @@ const folderOrder = [
   'lb',
   'cluster',
   'queue',
+  'history',
+  'tracing',
   'redis',
   'gateway',
   'api',
@@ -77,13 +79,14 @@ const coreHelpers = [
 
 /**
  * Entry points. The worker runs in function processes; the addon loader is imported by a module
- * that build.ts generates; the disk thread is loaded by its URL.
+ * that build.ts generates; threads are loaded by their URLs.
  */
 const entryFiles = [
   'src/main.ts',
   'src/exec/worker/main.ts',
   'src/store/disk/lmdb-addon.ts',
   'src/store/disk/thread.ts',
+  'src/history/thread.ts',
   'src/redis/replication/thread.ts',
   'build.ts',
 ]

@@ -40,6 +40,8 @@ export type SchemaName =
   | 'RedisUrl'
   | 'Route'
   | 'Scale'
+  | 'History'
+  | 'Top'
 
 export function json(name: SchemaName, description: string): ResponseDetail {
   const schema = { $ref: `#/components/schemas/${name}` }

@@ -24,6 +24,7 @@ import { leavingSchema, tokenBody, tokenSchema } from './fnd/token.ts'
 import { missingObjectsSchema, treeLimitsSchema } from './fnd/trees.ts'
 import { trialSchema } from './fnd/trials.ts'
 import { trafficBody, versionSchema } from './fnd/versions.ts'
+import { historySchema, topSchema } from './history/wire.ts'
 import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
 import { json, type SchemaName } from './openapi-parts.ts'
 import { projectBody, projectSchema } from './projects/schema.ts'
@@ -86,6 +87,8 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   RedisUrl: redisUrlSchema,
   Route: routeSchema,
   Scale: scaleSchema,
+  History: historySchema,
+  Top: topSchema,
 }
 
 type Operation = Record<string, unknown>

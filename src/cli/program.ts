@@ -22,6 +22,7 @@ import { addVersion } from './commands/version.ts'
 import { addVersions } from './commands/versions.ts'
 import { addDeploy } from './deploy/command.ts'
 import { flagWarnings } from './function-options.ts'
+import { addTop } from './history/top.ts'
 import { addImport } from './import/command.ts'
 import { addBackup } from './operations/backup.ts'
 import { addCerts } from './operations/certs.ts'
@@ -92,6 +93,7 @@ function addCommands(program: Command, host: Host): void {
   program.commandsGroup('Call functions:')
   addCall(program, host)
   addLogs(program, host)
+  addTop(program, host)
   addCalls(program, host)
   addSchedules(program, host)
 

@@ -25,6 +25,8 @@ export class Session {
   readonly #options: GlobalOptions
   #client: FndClient | undefined
   #hasWarnedOfStale = false
+  /** The missing nodes of the last warning. */
+  #missing = ''
 
   constructor(host: Host, options: GlobalOptions) {
     this.host = host
@@ -60,6 +62,8 @@ export class Session {
         )
       },
       missing: nodes => {
+        if (nodes === this.#missing) return
+        this.#missing = nodes
         const them = nodes.includes(',') ? `nodes ${nodes}` : `node ${nodes}`
         this.terminal.note(`warning: ${them} did not respond; the result is incomplete`)
       },

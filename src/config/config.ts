@@ -15,6 +15,7 @@ import { type QueueConfig, readQueue } from './queue.ts'
 import { type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
 import { readAcme, readCaCertificates, readTls, type TlsConfig, type TlsFlags } from './tls.ts'
+import { readTracing, type TracingConfig } from './tracing.ts'
 import { readVirtualIp, type VirtualIpConfig, type VirtualIpFlags } from './virtual-ip.ts'
 
 export interface Config {
@@ -40,6 +41,8 @@ export interface Config {
   readonly docker: DockerConfig
   readonly cluster: ClusterConfig
   readonly virtualIp: VirtualIpConfig | undefined
+  /** Undefined if no spans are exported. */
+  readonly tracing: TracingConfig | undefined
   readonly legacy: LegacyConfig
 }
 
@@ -58,6 +61,8 @@ export interface Limits {
   readonly callLogBytesMax: number
   /** Output kept for all calls on this node. */
   readonly logBytesMax: number
+  /** Size of this node's history file. */
+  readonly historyBytesMax: number
   /** Calls that may wait for a slot: per function, and per node. */
   readonly waitingPerFnMax: number
   readonly waitingMax: number
@@ -169,6 +174,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     queue: readQueue(read),
     redis,
     exec: readExec(read),
+    tracing: readTracing(read),
     legacy: readLegacy(read, env),
     docker: readDocker(read, homeFrom(env)),
     cluster,
@@ -284,6 +290,7 @@ function readLimits(read: Reader): Limits {
       read.size(['FND_MAX_HDR_RESPONSE_SIZE', 'FN_MAX_HDR_RESPONSE_SIZE'], 0) || mib,
     callLogBytesMax: read.size(['FND_MAX_LOG_SIZE_BYTES', 'FN_MAX_LOG_SIZE_BYTES'], mib),
     logBytesMax: read.size(['FND_LOG_MEMORY_BYTES'], 16 * mib),
+    historyBytesMax: read.size(['FND_HISTORY_MAX_BYTES'], 256 * mib, { min: mib }),
     waitingPerFnMax: read.count(['FND_MAX_WAITING_PER_FN'], 5000, { min: 1 }),
     waitingMax: read.count(['FND_MAX_WAITING'], 20_000, { min: 1 }),
     waitMs: read.durationMs(['FND_WAIT_TIMEOUT'], 60_000),

@@ -22,7 +22,7 @@ const ignored: Readonly<Record<string, string>> = {
     'API_URL FN_NODE_TYPE FN_GRPC_PORT FN_RUNNER_API_URL FN_RUNNER_ADDRESSES FN_PLACER',
   'the log goes to stderr, and the output of functions to `fnd logs`':
     'FN_LOG_DEST FN_LOG_PREFIX FN_RID_HEADER FN_DISABLE_DEBUG_USER_LOGS',
-  'fnd exports no traces; see Server-Timing and /metrics': 'FN_ZIPKIN_URL FN_JAEGER_URL',
+  'traces are exported over OTLP; set OTEL_EXPORTER_OTLP_ENDPOINT': 'FN_ZIPKIN_URL FN_JAEGER_URL',
   '/metrics covers only the fnd process': 'FN_PROCESS_COLLECTOR_LIST',
   'see FND_HTTP_IDLE_TIMEOUT':
     'FN_REQUEST_BODY_READ_TIMEOUT FN_REQUEST_HEADER_READ_TIMEOUT FN_RESPONSE_WRITE_TIMEOUT',

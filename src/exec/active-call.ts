@@ -2,10 +2,12 @@ import type { FndError } from '../base/errors.ts'
 import type { Exchange, Exchanger, ExchangeSink, FnResponse } from '../http/client/exchange.ts'
 import type { ExchangeFailure } from '../http/client/exchange-error.ts'
 import { hintLines } from '../http/headers.ts'
+import { linesWithTrace, type TraceHeaders, triggerWithTrace } from '../http/trace-context.ts'
 import type { TriggerRequest } from '../http/trigger-request.ts'
 import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
+import { ownStatusOf } from './call-error.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
 import { ticketLine } from './tickets.ts'
@@ -29,6 +31,8 @@ export const instanceHeader = 'fnd-instance'
 export interface CallRequest {
   /** Set if the call already has an id, from another node or from the queue. */
   readonly callId?: string
+  /** Set for an attempt of a queued call. `dueMs` is on the wall clock. */
+  readonly attempt?: { readonly number: number; readonly dueMs: number }
   /** Replaces the function's own time limit. */
   readonly timeoutMs?: number | undefined
   /** Header lines for the function, each with its `\r\n`; no framing or hop-by-hop headers. */
@@ -126,6 +130,10 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   position = -1
   /** When the response head arrived or the call failed; 0 until then. */
   respondedMs = 0
+  /** The function's own status; 0 until it has responded. */
+  status = 0
+  /** Replaces the request's trace context. An observer sets it when the call is placed. */
+  trace: TraceHeaders | undefined
   running: RunningInstance | null = null
   /** 0 until it is done. */
   outcome: CallOutcome = 0
@@ -146,8 +154,9 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
 
   /** Sends the call. `fndHeaders` holds the header lines that fnd adds. */
   send(client: Exchanger, fndHeaders: string): Exchange {
-    const { request } = this
-    const { trigger } = request
+    const { request, trace } = this
+    const trigger =
+      trace && request.trigger ? triggerWithTrace(request.trigger, trace) : request.trigger
     const isUpgrade = isHandshake(request)
     // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
     const isRepeatable = isUpgrade || request.body === null || request.body instanceof Uint8Array
@@ -157,7 +166,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
       return client.exchangeTrigger(lines, trigger, request, this)
     }
     const start = `POST /call HTTP/1.1\r\nhost: localhost\r\n${lines}`
-    const { headers } = request
+    const headers = trace ? linesWithTrace(request.headers, trace) : request.headers
     if (!isUpgrade) return client.exchange(start + headers, request, this)
     if (client.takesWebSockets !== true) {
       return client.exchange(start + headers.slice(upgradeLines.length), { body: null }, this)
@@ -211,6 +220,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
       this.webSocket = 'open'
       this.deadlineMs = Number.POSITIVE_INFINITY
     }
+    if (response.status === 200) this.status = ownStatusOf(response.headers)
     this.#owner.onResponse(this, response)
   }
 

@@ -16,6 +16,32 @@ export interface CallObserver {
   released(call: ActiveCall, outcome: CallOutcome): void
 }
 
+/** Passes each event to both observers. */
+export function bothObservers(first: CallObserver, second: CallObserver): CallObserver {
+  return {
+    queued(spec) {
+      first.queued(spec)
+      second.queued(spec)
+    },
+    placed(call) {
+      first.placed(call)
+      second.placed(call)
+    },
+    recalled(call) {
+      first.recalled?.(call)
+      second.recalled?.(call)
+    },
+    refused(call, code) {
+      first.refused(call, code)
+      second.refused(call, code)
+    },
+    released(call, outcome) {
+      first.released(call, outcome)
+      second.released(call, outcome)
+    },
+  }
+}
+
 /** Observes instances. Their output belongs to the call that is between `begin` and `end`. */
 export interface InstanceObserver {
   begin(instanceId: string, fnId: string, callId: string): void

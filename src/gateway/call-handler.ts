@@ -109,6 +109,8 @@ export interface CallRouteDeps<Route> {
   readonly invoker: Invoker<Route>
   /** Puts a detached call into the durable queue and responds 202. Rejects with `FndError`. */
   readonly enqueue: (request: HttpRequest, plan: CallPlan<Route>) => Promise<AnyResponse>
+  /** Observes the calls that fail without a response from their function. */
+  readonly onFailure?: (route: Route, call: FinishedCall, error: FndError) => void
   readonly limits: BodyLimits
   readonly callers: Pick<Callers, 'isPlain' | 'mayChooseUrl' | 'addressOf' | 'of'>
   /** Makes an id for a request that is refused before it becomes a call. */
@@ -269,6 +271,7 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
   onFailure(call: FinishedCall, error: FndError): void {
     const isTooLarge = this.#incoming.isTooLarge()
     const own = isTooLarge ? new FndError('request-body-too-large') : error
+    if (this.#plan !== undefined) this.#deps.onFailure?.(this.#plan.route, call, own)
     this.#finish(this.#addRouteHeader(call, callErrorResponse(own, callHeaders(call))))
   }
 

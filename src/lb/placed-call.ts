@@ -48,7 +48,7 @@ interface ResponseHead {
 }
 
 /** Errors after which another node is tried, provided that the call has not begun. */
-const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
+export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'busy',
   'shutting-down',
   'call-moved',
@@ -142,6 +142,11 @@ export class PlacedCall implements CallRequest, FinishedCall {
     const queueMs = this.#phases.queueMs + this.#placedMs - this.arrivedMs
     if (this.at === this.#placer.selfId) return { queueMs, startMs, runMs }
     return { queueMs, startMs, runMs, wayMs: Math.max(0, totalMs - queueMs - startMs - runMs) }
+  }
+
+  /** Undefined if no node was found for it. */
+  get placedMs(): number | undefined {
+    return this.#placedMs || undefined
   }
 
   get isOverdue(): boolean {

@@ -23,12 +23,13 @@ const boundsMs = [
   300_000,
 ]
 
-/** How long the phases of calls took. */
+/** The series that are labelled by name: how long the phases of calls took, and failures. */
 interface Times {
   readonly names: { readonly app: string; readonly fn: string }
   readonly waitMs: Buckets
   readonly startMs: Buckets
   readonly runMs: Buckets
+  failures: number
 }
 
 function timesOf(app: string, fn: string): Times {
@@ -37,6 +38,7 @@ function timesOf(app: string, fn: string): Times {
     waitMs: new Buckets(boundsMs),
     startMs: new Buckets(boundsMs),
     runMs: new Buckets(boundsMs),
+    failures: 0,
   }
 }
 
@@ -45,6 +47,7 @@ export class FnMetrics {
   readonly waitMs: Buckets
   readonly startMs: Buckets
   readonly runMs: Buckets
+  readonly #times: Times
   calls = 0
   waiting = 0
   running = 0
@@ -60,6 +63,12 @@ export class FnMetrics {
     this.waitMs = times.waitMs
     this.startMs = times.startMs
     this.runMs = times.runMs
+    this.#times = times
+  }
+
+  /** A call was an error by the history's definition, which includes the function's own 5xx. */
+  failed(): void {
+    this.#times.failures += 1
   }
 
   /** A call arrived and waits for a slot. `start` or `leave` follows. */
@@ -105,7 +114,7 @@ export class FnMetrics {
 
 const other = { appId: 'other', appName: 'other', fnId: 'other', fnName: 'other' }
 /** Samples of the histograms of a function, and the length of one without the function's names. */
-const timeSamples = 3 * (boundsMs.length + 3)
+const timeSamples = 3 * (boundsMs.length + 3) + 1
 const timeSampleBytes = 60
 
 export interface FnMetricsLimits {
@@ -199,6 +208,16 @@ export function registerFnMetrics(registry: SeriesRegistry, table: FnMetricsTabl
       },
     })
   }
+  registry.add({
+    name: 'fnd_call_errors_total',
+    type: 'counter',
+    help: "Calls that failed, including those with the function's own 5xx status",
+    *samples(): Generator<Sample> {
+      for (const { failures, waitMs, names } of table.times()) {
+        if (failures + waitMs.count > 0) yield { value: failures, sharedLabels: names }
+      }
+    },
+  })
   for (const [name, help, buckets] of histograms) {
     registry.add({
       name,

@@ -22,14 +22,21 @@ const waitBoundsMs = [10, 100, 1000, 10_000, 60_000, 600_000, 3_600_000]
 export class QueueMetrics {
   readonly #counts = new Map<string, Counts>()
   readonly #refusals = new Map<string, number>()
+  readonly #onFailed: ((fnId: string) => void) | undefined
   accepted = 0
   cancelled = 0
+
+  /** `onFailed` observes the calls that fail for good. */
+  constructor(onFailed?: (fnId: string) => void) {
+    this.#onFailed = onFailed
+  }
 
   recordAttempt(fnId: string, outcome: AttemptEnd['outcome'], waitedMs: number): void {
     const counts = this.#countsOf(
       this.#counts.has(fnId) || this.#counts.size < fnsMax ? fnId : 'other',
     )
     counts.attempts[outcome] += 1
+    if (outcome === 'failed') this.#onFailed?.(fnId)
     counts.waits.observe(Math.max(0, waitedMs))
   }
 

@@ -1,4 +1,5 @@
 /** Wires everything that a node serves over HTTP. A new resource is registered here. */
+
 import type { Authorizer } from '../api/auth.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
@@ -7,6 +8,7 @@ import type { NodeReports } from '../api/fnd/node.ts'
 import { routeApi } from '../api/fnd/route.ts'
 import { scaleApi } from '../api/fnd/scale.ts'
 import { healthApi, type ReadyCheck } from '../api/health.ts'
+import { historyApi } from '../api/history/routes.ts'
 import { metricsApi } from '../api/metrics.ts'
 import { makeApi } from '../api/server.ts'
 import { systemClock } from '../base/clock.ts'
@@ -30,6 +32,7 @@ import type { ClusterQueries } from './cluster/queries.ts'
 import { legacyApis, v1Admin } from './compat.ts'
 import { type DispatchDeps, makeDispatcher } from './dispatch.ts'
 import type { ExecNode } from './exec.ts'
+import type { Monitoring } from './monitoring/monitoring.ts'
 import type { Processes } from './processes/open.ts'
 import type { QueueNode } from './queue.ts'
 import { queueApi } from './queue-api.ts'
@@ -48,6 +51,7 @@ export interface HandlerDeps {
   readonly catchUp: CatchUp
   readonly queue: QueueNode
   readonly queries: ClusterQueries
+  readonly monitoring: Monitoring
   readonly redis: RedisNode
   readonly scale: Scale
   readonly processes: Processes
@@ -63,6 +67,7 @@ export function makeHandler(deps: HandlerDeps): Handler {
   const { queue, queries, scale, reports, readyChecks, certificates, onBug } = deps
   const { store, secrets } = cluster
   const { routes, versions } = store
+  const { history, tracing } = deps.monitoring
   const counterOf = (method: string, path: string) => metrics.route(method, path)
   const callers = new Callers(
     {
@@ -80,7 +85,8 @@ export function makeHandler(deps: HandlerDeps): Handler {
       versions.byId(versionRouteId(fnId, number)),
     ),
     // Only the node that receives a call chooses its version, so traffic is not split twice.
-    invoker: balancing.invoker,
+    invoker: tracing?.around(balancing.invoker, balancing.placementOf) ?? balancing.invoker,
+    onFailure: (route, call, error) => history.recorder.failed(route, call, error.code),
     enqueue: queued.enqueue,
     catchUp,
     explain: {
@@ -133,6 +139,12 @@ export function makeHandler(deps: HandlerDeps): Handler {
     extraAdmin: [
       logsApi({ logs: queries.logs, hasFn: id => routes.fnById(id) !== undefined }),
       certificatesApi(certificates),
+      historyApi({
+        history: history.queries,
+        routes,
+        clock: systemClock,
+        onlyAppOf: () => undefined,
+      }),
       scaleApi(scale.report),
       routeApi(balancing.route),
     ],

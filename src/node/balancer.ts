@@ -23,6 +23,7 @@ import { PlacedCall } from '../lb/placed-call.ts'
 import { reasons, standings } from '../lb/placement.ts'
 import type { Store } from '../store/replica.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { Placement } from '../tracing/traced-call.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 
 /** The peer handlers, and which peers accept calls. Both are needed before the balancer exists. */
@@ -57,6 +58,7 @@ export interface BalancerNode extends Disposable {
   route(fnId: string): RouteReport | undefined
   /** The value of `Fnd-Route`: where a call ran, and why. */
   routeHeaderOf(call: FinishedCall): string
+  placementOf(call: FinishedCall): Placement
   /** Hands warm functions off to other nodes, then permanently stops accepting calls. */
   drain(): Promise<void>
 }
@@ -195,6 +197,10 @@ export function openBalancer(
     routeHeaderOf: call => {
       const { to, why } = decisionOf(call, selfId)
       return `${nameOf(to).name}; why=${why}`
+    },
+    placementOf: call => {
+      const { to, why } = decisionOf(call, selfId)
+      return { node: to, why, placedMs: call instanceof PlacedCall ? call.placedMs : undefined }
     },
     waitForLoadReports: () =>
       waitForReports({ store, peers }, loads, peerCalls).then(() => exchange.tick()),

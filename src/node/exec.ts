@@ -14,7 +14,7 @@ import { availableCores, availableMemoryMb, Cores } from '../exec/host.ts'
 import { InstanceWatch } from '../exec/instance-watch.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
 import { CallOutput } from '../exec/logs/output.ts'
-import type { CallObserver } from '../exec/observers.ts'
+import { bothObservers, type CallObserver } from '../exec/observers.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
 import { Runner } from '../exec/runner.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
@@ -39,6 +39,7 @@ export interface ExecNodeDeps {
   readonly cluster: ClusterNode
   readonly ids: IdSource
   readonly metrics: Metrics
+  readonly callObservers: readonly CallObserver[]
   readonly redis: Pick<RedisNode, 'connect'>
   /** Settles once the node listens; undefined if it failed to. */
   readonly ownUrls: Promise<OwnUrls | undefined>
@@ -148,7 +149,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     headBytesMax: limits.responseHeaderBytesMax,
     bodyBytesMax: limits.responseBytesMax,
     isSaturated: () => cores.areFull(),
-    calls: legacyCounts,
+    calls: deps.callObservers.reduce(bothObservers, legacyCounts),
     instances: instanceWatch,
   })
   const { pauseAfterMs } = config.docker

@@ -22,6 +22,7 @@ import { VirtualIp } from './cluster/virtual-ip.ts'
 import { openExec } from './exec.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { type Listen, openListener } from './listener.ts'
+import { openMonitoring } from './monitoring/monitoring.ts'
 import { type OwnUrls, ownUrlsOf } from './own-url.ts'
 import { openProcesses } from './processes/open.ts'
 import { openQueue } from './queue.ts'
@@ -85,9 +86,21 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const redis = opening.use(
     new RedisNode({ config, log, cluster, peerCalls, metrics, tls: tls?.terminator }),
   )
+  // Closed after the last call has ended, so that it is saved and exported.
+  const monitoring = opening.use(await openMonitoring({ config, log, cluster, handlers, metrics }))
+  const { callObservers } = monitoring
   const listening = Promise.withResolvers<OwnUrls | undefined>()
   const exec = opening.use(
-    await openExec({ config, log, cluster, ids, metrics, redis, ownUrls: listening.promise }),
+    await openExec({
+      config,
+      log,
+      cluster,
+      ids,
+      metrics,
+      callObservers,
+      redis,
+      ownUrls: listening.promise,
+    }),
   )
   const { invocations, runner, cores } = exec
   const balancing = opening.use(
@@ -113,6 +126,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       exec,
       ids,
       metrics,
+      monitoring,
       isStopping: () => lifecycle.isDraining,
     }),
   )
@@ -145,6 +159,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     catchUp,
     queue,
     queries,
+    monitoring,
     redis,
     scale,
     processes,

@@ -1,4 +1,5 @@
 /** Wires the durable queue to the log, the peers, the balancer and the pool. */
+
 import { systemClock } from '../base/clock.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
@@ -14,8 +15,9 @@ import { QueuedCalls } from '../queue/calls.ts'
 import { Contents } from '../queue/contents.ts'
 import type { Placement } from '../queue/dispatch.ts'
 import { QueueFunctions } from '../queue/functions.ts'
-import { Intake } from '../queue/intake.ts'
+import type { Intake } from '../queue/intake.ts'
 import { Leadership } from '../queue/leadership.ts'
+import { ObservedIntake } from '../queue/observed-intake.ts'
 import type { LeaderPort, WorkerPort } from '../queue/ports.ts'
 import { Pressure } from '../queue/pressure.ts'
 import { queueHandlers, remoteLeader, remoteWorker } from '../queue/remote.ts'
@@ -27,6 +29,7 @@ import type { Store } from '../store/replica.ts'
 import { localExecutorOf } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ExecNode } from './exec.ts'
+import type { Monitoring } from './monitoring/monitoring.ts'
 import { variableOf } from './secrets.ts'
 
 export interface QueueNodeDeps {
@@ -38,6 +41,7 @@ export interface QueueNodeDeps {
   readonly exec: ExecNode
   readonly ids: IdSource
   readonly metrics: Metrics
+  readonly monitoring: Monitoring
   readonly isStopping: () => boolean
 }
 
@@ -73,7 +77,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       hasQueuedCalls: () => queue.totals.waiting > 0,
     }),
   )
-  const queueMetrics = new QueueMetrics()
+  const queueMetrics = new QueueMetrics(deps.monitoring.history.onQueueFailure)
   const disk = new DiskSpace(config.dataDir, systemClock)
   const contents = new Contents(cluster.bodies, config.queue.bodyBytesMax, () => disk.freeBytes())
   const { nodes, nodeName } = trackNodeNames(store)
@@ -127,15 +131,18 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     }),
   )
   handlers.register({ calls: queueHandlers(worker, leadership) })
-  const intake = new Intake({
-    leader,
-    contents,
-    newId,
-    gate: cluster.gate,
-    hasIdempotencyKey: key => queue.hasIdempotencyKey(key),
-    preview: call => queue.preview(call, config.queue),
-    metrics: queueMetrics,
-  })
+  const intake = new ObservedIntake(
+    {
+      leader,
+      contents,
+      newId,
+      gate: cluster.gate,
+      hasIdempotencyKey: key => queue.hasIdempotencyKey(key),
+      preview: call => queue.preview(call, config.queue),
+      metrics: queueMetrics,
+    },
+    deps.monitoring.aroundIntake,
+  )
   const calls = new QueuedCalls({
     queue,
     contents,

@@ -77,12 +77,13 @@ function retryAfterMsOf(text: string | undefined, nowMs: number): number | undef
 
 function withFollowUp(
   { newId, resolve }: AttemptResultDeps,
-  { row, envelope, policy }: Attempt,
+  attempt: Attempt,
   end: AttemptEnd,
   destination: string | undefined,
   content: Content = { head: noBytes, body: noBytes },
 ): AttemptEnd {
   if (destination === undefined) return end
+  const { row, envelope, policy, trace } = attempt
   const isUrl = isHttpUrl(destination)
   const fnId = isUrl ? deliveryLane(row.fnId) : resolve(row.fnId, destination)
   const hops = (envelope.hops ?? 0) + 1
@@ -102,6 +103,7 @@ function withFollowUp(
     ['fnd-source-state', end.outcome],
     ['fnd-source-status', String(end.status)],
     ['fnd-source-error', end.error.replace(/[^ -~]+/g, ' ').slice(0, 500)],
+    ...Object.entries(trace ?? {}),
   ]
   const lines = headers.map(([name, value]) => (value ? `${name}: ${value}\r\n` : '')).join('')
   const request = { ...content, head: encodeHead(lines, isUrl ? { url: destination } : { hops }) }

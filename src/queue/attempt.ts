@@ -1,9 +1,11 @@
 /** One attempt on this node: it calls the function or posts a delivery, and stores the response. */
+
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
 import type { ActiveCall, CallRequest, FinishedCall } from '../exec/active-call.ts'
 import type { CallEnd } from '../exec/call-end.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ExchangeError } from '../http/client/exchange-error.ts'
+import { type TraceHeaders, traceIn } from '../http/trace-context.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import type { Content } from '../store/queue/commands.ts'
 import type { CallRow } from '../store/queue/rows.ts'
@@ -36,7 +38,7 @@ export interface AttemptDeps {
 
 const routineRefusals: readonly ErrorCode[] = ['busy', 'call-moved', 'shutting-down']
 /** Refusals that say nothing about the call: it may run later, or elsewhere. */
-const transientRefusals: ReadonlySet<ErrorCode> = new Set([
+export const transientRefusals: ReadonlySet<ErrorCode> = new Set([
   ...routineRefusals,
   'bundle-unreachable',
   'peer-unreachable',
@@ -56,6 +58,7 @@ export class Attempt implements CallRequest {
   readonly envelope: Envelope
   readonly policy: Policy
   readonly suspicion: Suspicion
+  readonly attempt: NonNullable<CallRequest['attempt']>
   isolation: Isolation
   body: Uint8Array | ReadableStream<Uint8Array> = noBytes
   bearerToken = ''
@@ -77,6 +80,7 @@ export class Attempt implements CallRequest {
     this.envelope = decodeHead(request.head)
     this.policy = policy
     this.suspicion = suspicionOf(row)
+    this.attempt = { number: grant.attempt, dueMs: Math.max(row.dueMs, row.keptMs) }
   }
 
   get isIsolated(): boolean {
@@ -92,6 +96,11 @@ export class Attempt implements CallRequest {
     const prefix = lines.startsWith('fn-intent: httprequest') ? 'fn-http-h-' : ''
     const token = this.bearerToken && `${prefix}authorization: Bearer ${this.bearerToken}\r\n`
     return `${lines}${token}${prefix}fnd-attempt: ${this.grant.attempt}\r\n`
+  }
+
+  /** The trace context that the function received, which the calls that follow continue. */
+  get trace(): TraceHeaders | undefined {
+    return this.#call?.trace ?? traceIn(this.envelope.lines)
   }
 
   get length(): number | undefined {

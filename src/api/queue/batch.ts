@@ -4,6 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import { isExactNumber, parseExact, stringifyExact } from '../../base/json-text.ts'
 import { IncomingHead, invokeLines } from '../../gateway/request-headers.ts'
 import type { HeaderReader } from '../../http/server/request.ts'
+import { linesWithTrace, traceFrom, traceIn } from '../../http/trace-context.ts'
 import type { Fn } from '../../model/objects.ts'
 import { payloadOf } from '../../queue/envelope.ts'
 import type { Submission } from '../../queue/intake.ts'
@@ -17,7 +18,7 @@ const fields = ['body', 'body_base64', 'headers', ...Object.keys(optionHeaders)]
 
 export interface BatchContext {
   readonly fn: Fn
-  /** The request's headers. Its queue options are defaults; no header reaches a function. */
+  /** The request's headers. Its queue options and trace context are defaults for each call. */
   readonly headers: HeaderReader
   readonly callbackHosts: readonly string[]
   readonly nowMs: number
@@ -69,7 +70,9 @@ function submissionFrom(line: string, where: string, context: BatchContext): Sub
     callbackHosts,
     nowMs,
   )
-  return { fn, lines, body, options }
+  const trace = traceFrom(name => headers.get(name))
+  const traced = trace && !traceIn(lines) ? linesWithTrace(lines, trace) : lines
+  return { fn, lines: traced, body, options }
 }
 
 function objectFrom(line: string, where: string): Record<string, unknown> {

@@ -3,6 +3,7 @@ import { dataWarning } from '../../model/service-manifest.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
+import { fetchSummary, historyFields, type Summary } from '../history/summary.ts'
 import {
   endpointOf,
   invokeEndpoint,
@@ -97,13 +98,16 @@ function addShow(fns: Command, host: Host): void {
   const command = fns
     .command('show')
     .alias('inspect')
-    .description('show the settings, URL, isolation and instances of a function')
+    .description('show the settings, URL, instances and recent calls of a function')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .action(
       withSession(host, async (session, path: string) => {
         const { app, fn } = await requireFn(session.client, path)
-        const running = (await session.client.json('GET', `/fnd/v1/fns/${fn.id}`)) as RunningFn
-        await session.print(running, () => describeFn(app, running))
+        const [running, history] = await Promise.all([
+          session.client.json('GET', `/fnd/v1/fns/${fn.id}`) as Promise<RunningFn>,
+          fetchSummary(session.client, fn.id),
+        ])
+        await session.print({ ...running, history }, () => describeFn(app, running, history))
       }),
     )
   addExamples(command, [['fnd fns show shop/pay', 'show the function pay of the app shop']])
@@ -194,7 +198,7 @@ function nodesOf({ instances }: RunningFn): [string, string][] {
   return texts.length === 0 ? [] : [['where', texts.join(', ')]]
 }
 
-function describeFn(app: WireApp, fn: RunningFn): string {
+function describeFn(app: WireApp, fn: RunningFn, history: Summary | undefined): string {
   const missing = fn.isolation.measures.filter(measure => !measure.enforced)
   return formatFields([
     ['function', `${app.name}/${fn.name}`],
@@ -207,6 +211,7 @@ function describeFn(app: WireApp, fn: RunningFn): string {
     ['concurrency', `${fn.concurrency} per instance`],
     ['instances', `${fn.idle} idle, ${fn.busy} busy, ${fn.paused} paused`],
     ...nodesOf(fn),
+    ...historyFields(history),
     ...processFields(fn.process_types),
     ...(fn.data_file ? [['warning', dataWarning(fn.data_file)] as const] : []),
     ['isolation', fn.isolation.level],

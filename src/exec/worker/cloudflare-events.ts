@@ -1,4 +1,5 @@
 /** Calls a Worker's `scheduled` and `queue` handlers. */
+import { traceContextOf } from './contract.ts'
 import { WorkerEntrypoint } from './platform.ts'
 import type { QueuedCall, ScheduledStart } from './queued.ts'
 import { finalFailureResponse, payloadFrom, queuedCallOf, retryResponse } from './queued.ts'
@@ -37,17 +38,18 @@ export function eventsCaller(
   context: object,
 ): (request: Request) => Promise<Response> | undefined {
   const settings = { ...env }
-  const runner = (handler: Handler): Run => {
-    return event => runToEnd(waitUntil => handler(event, settings, { ...context, waitUntil }))
+  const runner = (handler: Handler, { headers }: Request): Run => {
+    const own = { ...context, traceContext: traceContextOf(headers) }
+    return event => runToEnd(waitUntil => handler(event, settings, { ...own, waitUntil }))
   }
   return request => {
     const call = queuedCallOf(request.headers)
     if (call === undefined) return undefined
-    if (call.schedule && scheduled) return runScheduled(runner(scheduled), call.schedule)
+    if (call.schedule && scheduled) return runScheduled(runner(scheduled, request), call.schedule)
     // Anyone can queue a request to a trigger, and must not get past the checks in `fetch` by that.
     const isForFetch = fetch !== undefined && (call.isHttp || call.schedule !== undefined)
     if (isForFetch || queue === undefined) return undefined
-    return runQueue(runner(queue), env.FN_FN_NAME ?? '', call, request)
+    return runQueue(runner(queue, request), env.FN_FN_NAME ?? '', call, request)
   }
 }
 

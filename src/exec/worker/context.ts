@@ -1,4 +1,5 @@
-import { callerHeaders, isTrigger } from './contract.ts'
+import type { TraceHeaders } from '../../http/trace-context.ts'
+import { callerHeaders, isTrigger, traceContextOf } from './contract.ts'
 
 /** The second argument of a handler. Its fields are computed on access. */
 export class Context {
@@ -47,6 +48,10 @@ export class Context {
 
   get headers(): Headers {
     return this.#request.headers
+  }
+
+  get traceContext(): TraceHeaders | undefined {
+    return traceContextOf(this.#request.headers)
   }
 
   /** The HTTP request of a trigger; undefined for a plain invocation. */

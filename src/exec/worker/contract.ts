@@ -3,6 +3,7 @@
 import { strictTextOf } from '../../base/text.ts'
 import { connectionOptions } from '../../http/headers.ts'
 import { splitAtMountPath } from '../../http/mount-path.ts'
+import { type TraceHeaders, traceFrom } from '../../http/trace-context.ts'
 
 /** The values of the `fn-fdk-*` headers in every response of this worker. */
 export interface FdkInfo {
@@ -27,6 +28,11 @@ const connectionHeaders = new Set([
 
 export function isTrigger(headers: Headers): boolean {
   return headers.get('fn-intent') === 'httprequest' && headers.has('fn-http-request-url')
+}
+
+/** The call's W3C trace context, however it was made. */
+export function traceContextOf(headers: Headers): TraceHeaders | undefined {
+  return traceFrom(name => headers.get(prefix + name) ?? headers.get(name))
 }
 
 /** The headers that the caller of a trigger sent, plus the call id, deadline and parameters. */

@@ -1,6 +1,6 @@
 /** Lambda's events from sources other than HTTP: a direct invocation, EventBridge and SQS. */
 import { strictTextOf } from '../../base/text.ts'
-import { inputFrom } from './contract.ts'
+import { inputFrom, traceContextOf } from './contract.ts'
 import { documentIn, payloadFrom, type QueuedCall } from './queued.ts'
 
 type Env = Readonly<Record<string, string>>
@@ -75,7 +75,12 @@ export async function sqsEventOf(
       SenderId: 'fnd',
       ApproximateFirstReceiveTimestamp: String(acceptedMs),
     },
-    messageAttributes: {},
+    messageAttributes: Object.fromEntries(
+      Object.entries(traceContextOf(request.headers) ?? {}).map(([name, stringValue]) => [
+        name,
+        { stringValue, stringListValues: [], binaryListValues: [], dataType: 'String' },
+      ]),
+    ),
     md5OfBody: Bun.MD5.hash(body, 'hex'),
     eventSource: 'aws:sqs',
     eventSourceARN: arnOf('sqs', env.FN_FN_NAME ?? ''),

@@ -7,7 +7,13 @@ import type { PassThrough } from 'node:stream'
 import { strictTextOf } from '../../base/text.ts'
 import { peerOf } from './caller.ts'
 import type { FdkInfo } from './contract.ts'
-import { callerRequest, encodeResponse, encodeValue, isTrigger } from './contract.ts'
+import {
+  callerRequest,
+  encodeResponse,
+  encodeValue,
+  isTrigger,
+  traceContextOf,
+} from './contract.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
 import { isRequestListener } from './node.ts'
 import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from './queued.ts'
@@ -231,7 +237,9 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
 function contextOf(headers: Headers, env: Env): object {
   const deadlineMs = Date.parse(headers.get('fn-deadline') ?? '')
   const name = env.FN_FN_NAME ?? ''
+  const traceContext = traceContextOf(headers)
   return {
+    ...(traceContext && { traceContext }),
     functionName: name,
     functionVersion: '$LATEST',
     invokedFunctionArn: arnOf('lambda', `function:${name}`),

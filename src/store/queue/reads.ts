@@ -91,8 +91,12 @@ export class QueueReads {
 
   /** Functions that have calls, by id. */
   functions(): readonly FnInQueue[] {
-    const fnIds = [...this.#keysOf(fns)]
-    return fnIds.map(fnId => ({ fnId, ...this.function(fnId) }))
+    return [...this.eachFunction()]
+  }
+
+  /** The same, read a page at a time. */
+  *eachFunction(): Iterable<FnInQueue> {
+    for (const fnId of this.#keysOf(fns)) yield { fnId, ...this.function(fnId) }
   }
 
   function(fnId: string): FnRow {

@@ -1,0 +1,60 @@
+/** Reads the query strings of the history's routes. Pure. */
+import { parseDuration } from '../../base/duration.ts'
+import { FndError } from '../../base/errors.ts'
+import { dayMs, hourMs, keptMs, minuteMs, rangeOf } from '../../history/query.ts'
+
+type Text = string | undefined
+
+export const limitMax = 1000
+const limitDefault = 50
+
+function invalid(field: string, rule: string): FndError {
+  return new FndError('invalid-field', { field, detail: `${field} ${rule}` })
+}
+
+const timePattern = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
+
+function timeMs(field: string, text: string, nowMs: number): number {
+  const agoMs = parseDuration(text)
+  if (agoMs !== undefined) return nowMs - agoMs
+  // In a query string, an offset's unescaped plus sign arrives as a space.
+  const time = text.replace(/ (?=\d\d:\d\d$)/, '+')
+  const ms = timePattern.test(time) ? Date.parse(time) : Number.NaN
+  if (!Number.isNaN(ms)) return ms
+  throw invalid(field, 'must be a time such as 2026-05-01T12:00:00Z, or an age such as 90m')
+}
+
+/** The range is cut to what can exist: from the oldest hour that is kept until now. */
+export function seriesRange(given: { since?: Text; until?: Text; step?: Text }, nowMs: number) {
+  const endMs = given.until ? timeMs('until', given.until, nowMs) : nowMs
+  const startMs = given.since ? timeMs('since', given.since, nowMs) : endMs - hourMs
+  if (startMs > endMs) throw invalid('since', 'must not be later than until, or than now')
+  const clamp = (ms: number) => Math.min(nowMs, Math.max(ms, nowMs - keptMs[hourMs]))
+  const [sinceMs, untilMs] = [clamp(startMs), clamp(endMs)]
+  const hasMinutes = nowMs - sinceMs < keptMs[minuteMs]
+  const stepMs = given.step ? parseDuration(given.step) : hasMinutes ? minuteMs : hourMs
+  if (!stepMs || stepMs % minuteMs !== 0 || stepMs > keptMs[hourMs]) {
+    throw invalid('step', 'must be whole minutes up to 32d, such as 1m, 15m or 6h')
+  }
+  if (stepMs % hourMs !== 0 && !hasMinutes) {
+    throw invalid('step', 'must be whole hours for this range, because minutes are kept for a day')
+  }
+  const range = rangeOf(sinceMs, untilMs, stepMs)
+  if (endMs < nowMs - keptMs[hourMs] || startMs > nowMs) return { ...range, toMs: range.fromMs }
+  return range
+}
+
+/** Windows of over an hour are read from the hours, of which there are fewer. */
+export function windowRange(text: Text, nowMs: number) {
+  const windowMs = parseDuration(text || '5m')
+  if (windowMs === undefined || windowMs < minuteMs || windowMs > dayMs) {
+    throw invalid('window', 'must be a duration from 1m to 24h')
+  }
+  return rangeOf(nowMs - windowMs, nowMs, windowMs > hourMs ? hourMs : minuteMs)
+}
+
+export function limitFrom(text: Text): number {
+  if (!text) return limitDefault
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= limitMax) return Number(text)
+  throw invalid('limit', `must be a whole number from 1 to ${limitMax}`)
+}

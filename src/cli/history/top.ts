@@ -1,0 +1,84 @@
+import type { Command } from 'commander'
+import type { WireTop } from '../../api/history/wire.ts'
+import { CliError } from '../../base/cli-error.ts'
+import type { FndClient } from '../client.ts'
+import { requireApp } from '../objects.ts'
+import { addExamples, wholeNumber } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { plainText } from '../terminal-text.ts'
+import { topText } from './text.ts'
+
+interface TopOptions {
+  readonly window: string
+  readonly limit: number
+  readonly once?: boolean
+}
+
+const redrawMs = 2000
+
+export function addTop(program: Command, host: Host): void {
+  const command = program
+    .command('top')
+    .description('show calls, errors, latency and queues live, the worst function first')
+    .argument('[app]', 'app name')
+    .option('--window <duration>', 'period to cover, from 1m to 24h', '5m')
+    .option('-n, --limit <count>', 'number of functions to show', wholeNumber(1), 50)
+    .option('--once', 'print once, as when the output is not a terminal')
+    .action(
+      withSession(host, async (session, name: string | undefined, options: TopOptions) => {
+        const { client, terminal, isJson } = session
+        const query = new URLSearchParams({ window: options.window, limit: `${options.limit}` })
+        if (name !== undefined) query.set('app_id', (await requireApp(client, name)).id)
+        const read = () => fetchTop(client, query)
+        const top = await read()
+        const isLive = terminal.isOutTty && !isJson && !options.once && host.env.TERM !== 'dumb'
+        if (isLive) await redraw(session, top, read, options.window)
+        else await session.print(top, () => topText(top, options.window))
+      }),
+    )
+  addExamples(command, [
+    ['fnd top', 'which function is failing right now?'],
+    ['fnd top shop --window 1h', 'one app, over the last hour'],
+    ['fnd top --json -n 1', 'the worst function, for a script'],
+  ])
+}
+
+async function fetchTop(client: FndClient, query: URLSearchParams): Promise<WireTop> {
+  try {
+    return (await client.json('GET', `/fnd/v1/top?${query}`)) as WireTop
+  } catch (cause) {
+    const isOld = cause instanceof CliError && cause.reason === 'not-found'
+    if (!isOld || cause.message === 'App not found') throw cause
+    throw new CliError('failed', `${client.url} keeps no history`, { hint: 'upgrade the server' })
+  }
+}
+
+/** Runs until it is interrupted. It outlasts a restart of the server. */
+async function redraw(
+  { terminal }: Session,
+  first: WireTop,
+  read: () => Promise<WireTop>,
+  window: string,
+): Promise<never> {
+  for (let top = first, warning = ''; ; ) {
+    const missing = top.missing_nodes.join(', ')
+    const time = new Date(top.until).toLocaleTimeString()
+    const status = warning || (missing && `incomplete: no response from node ${missing}`)
+    // The heading, the status, the table's heading and its last line, and the cursor's line.
+    const items = top.items.slice(0, Math.max(1, (process.stdout.rows || 24) - 5))
+    const table = topText({ ...top, items }, window)
+    const lines = plainText(`last ${window} at ${time}; Ctrl-C quits\n${status}\n${table}`)
+    // Lines are cut instead of wrapped, and overwritten instead of cleared, which would flicker.
+    const frame = lines.split('\n').map(line => `\u001b[K${line}\n`)
+    await terminal.write(`\u001b[H\u001b[?7l${frame.join('')}\u001b[?7h\u001b[J`)
+    await Bun.sleep(redrawMs)
+    try {
+      top = await read()
+      warning = ''
+    } catch (error) {
+      const isFinal = !(error instanceof CliError) || /unauthorized|not-found/.test(error.reason)
+      if (isFinal) throw error
+      warning = `not updated: ${error.message}`
+    }
+  }
+}

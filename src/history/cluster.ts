@@ -1,0 +1,149 @@
+/** Answers queries from the histories of all nodes, and serves this node's share to the others. */
+import { FndError } from '../base/errors.ts'
+import { waitAtMost } from '../base/wait.ts'
+import { broadcast } from '../cluster/broadcast.ts'
+import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
+import { policyOf } from '../model/retry-policy.ts'
+import type { NodeId } from '../raft/core/types.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { type Backlog, noBacklog } from './backlogs.ts'
+import { type Figures, merge, mergeInto, noFigures } from './figures.ts'
+import type { LocalHistory } from './local.ts'
+import { covers, type FunctionsQuery, isQuery, type Query, type SeriesQuery } from './query.ts'
+import { type Activity, type Rank, rankOf, worstFirst } from './ranking.ts'
+import { decodeRows, inSlices } from './rows.ts'
+
+export interface ClusterHistoryDeps {
+  readonly nodeId: NodeId
+  readonly peers: Pick<Peers, 'call' | 'states'>
+  readonly local: Pick<LocalHistory, 'query'>
+  /** Attempts that run on this node, by function. */
+  readonly runningAttempts: ReadonlyMap<string, number>
+  /** Reads the queue, and records its depth in the current minute. */
+  readonly sampleQueue: () => Promise<ReadonlyMap<string, Backlog>>
+  readonly routeOf: (fnId: string) => FnRoute | undefined
+}
+
+interface Sources {
+  readonly nodes: readonly NodeId[]
+  readonly missing: readonly NodeId[]
+}
+
+export interface Series extends Sources {
+  /** Every step, oldest first. */
+  readonly points: readonly { readonly startMs: number; readonly figures: Figures }[]
+  readonly total: Figures
+}
+
+export type RankedFn = Activity & Rank & { readonly route: FnRoute }
+
+export interface Ranking extends Sources {
+  /** Functions with calls in the range or in the queue, worst first. */
+  readonly fns: readonly RankedFn[]
+}
+
+interface Share {
+  readonly rows: string
+  readonly running: readonly (readonly [string, number])[]
+}
+
+const method = 'history'
+
+/** A ranking reads every function in every step: 70 ms for a step with 10,000 of them. */
+function timeoutMsOf({ kind, fromMs, toMs, stepMs }: Query): number {
+  return 3000 + (kind === 'functions' ? (200 * (toMs - fromMs)) / stepMs : 0)
+}
+
+export class ClusterHistory {
+  readonly #deps: ClusterHistoryDeps
+
+  constructor(deps: ClusterHistoryDeps) {
+    this.#deps = deps
+  }
+
+  get handlers(): PeerHandlers['calls'] {
+    return {
+      [method]: async ({ head }) => {
+        if (!isQuery(head)) throw new FndError('invalid-field', { field: method })
+        const { rows, running } = await this.#ownShare(head)
+        return { head: { running }, body: Buffer.from(rows) }
+      },
+    }
+  }
+
+  async series(query: SeriesQuery): Promise<Series> {
+    await this.#deps.sampleQueue()
+    const { found, nodes, missing } = await this.#gather(query)
+    const points = []
+    for (let startMs = query.fromMs; startMs < query.toMs; startMs += query.stepMs) {
+      points.push({ startMs, figures: found.get(String(startMs)) ?? noFigures })
+    }
+    let total = noFigures
+    await inSlices(points, ({ figures }) => {
+      total = merge(total, figures)
+    })
+    return { points, total, nodes, missing }
+  }
+
+  async ranking(query: FunctionsQuery): Promise<Ranking> {
+    const backlogs = await this.#deps.sampleQueue()
+    const { found, running, nodes, missing } = await this.#gather(query)
+    const fns: RankedFn[] = []
+    await inSlices(new Set([...found.keys(), ...backlogs.keys()]), fnId => {
+      const route = this.#deps.routeOf(fnId)
+      if (route === undefined || !covers(query, fnId, route.app.id)) return
+      const activity = {
+        figures: found.get(fnId) ?? noFigures,
+        backlog: backlogs.get(fnId) ?? noBacklog,
+        running: running.get(fnId) ?? 0,
+        isPaused: policyOf(route.fn.annotations).isPaused === true,
+      }
+      fns.push({ ...activity, ...rankOf(activity), route })
+    })
+    fns.sort((a, b) => worstFirst(a, b) || (a.route.fn.id < b.route.fn.id ? -1 : 1))
+    return { fns, nodes, missing }
+  }
+
+  async #ownShare(query: Query): Promise<Share> {
+    const { local, runningAttempts } = this.#deps
+    const rows = await local.query(query)
+    return { rows, running: query.kind === 'functions' ? [...runningAttempts] : [] }
+  }
+
+  async #gather(query: Query) {
+    const { nodeId, peers } = this.#deps
+    const timeoutMs = timeoutMsOf(query)
+    const shares = new Map<NodeId, Share>()
+    // A stalled disk makes this node as missing as any other.
+    const own = this.#ownShare(query).then(share => shares.set(nodeId, share))
+    const [others] = await Promise.all([
+      broadcast(peers, { method, head: query, timeoutMs }, parseShare),
+      waitAtMost(own, timeoutMs),
+    ])
+    for (const { node, value } of others.responses) shares.set(node, value)
+    const found = new Map<string, Figures>()
+    const running = new Map<string, number>()
+    const nodes: NodeId[] = []
+    for (const [node, share] of [...shares].sort(([a], [b]) => a - b)) {
+      try {
+        await inSlices(decodeRows(share.rows), ([key, figures]) => mergeInto(found, key, figures))
+      } catch (cause) {
+        if (cause instanceof SyntaxError) continue
+        throw cause
+      }
+      for (const [id, count] of share.running) running.set(id, (running.get(id) ?? 0) + count)
+      nodes.push(node)
+    }
+    const asked = new Set([nodeId, ...shares.keys(), ...others.missing])
+    const missing = [...asked].filter(node => !nodes.includes(node)).sort((a, b) => a - b)
+    return { found, running, nodes, missing }
+  }
+}
+
+function parseShare({ head, body }: { head: unknown; body: Uint8Array }): Share {
+  const { running } = Object(head)
+  const isCount = (pair: unknown) => Array.isArray(pair) && Number.isSafeInteger(pair[1])
+  if (!Array.isArray(running) || !running.every(isCount))
+    throw new FndError('invalid-field', { field: method })
+  return { rows: new TextDecoder().decode(body), running }
+}

@@ -1,0 +1,96 @@
+/**
+ * Counts each call once. The node that runs a call counts it when it ends. A refusal that another
+ * node might not repeat is counted only if it reaches the caller, by the node that received it.
+ */
+import type { Clock } from '../base/clock.ts'
+import type { ErrorCode } from '../base/errors.ts'
+import type { ActiveCall, FinishedCall } from '../exec/active-call.ts'
+import type { CallOutcome } from '../exec/call.ts'
+import { errorOf } from '../exec/call-error.ts'
+import type { CallObserver } from '../exec/observers.ts'
+import { retryableElsewhere } from '../lb/placed-call.ts'
+import { transientRefusals } from '../queue/attempt.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { LocalHistory } from './local.ts'
+import type { Tally } from './tally.ts'
+
+export interface RecorderDeps {
+  readonly history: Pick<LocalHistory, 'tallyOf'>
+  readonly clock: Pick<Clock, 'nowMs'>
+  readonly onError: (fnId: string) => void
+}
+
+/** Refusals of the queue that are not the caller's mistake. */
+const queueOverloads: readonly ErrorCode[] = ['queue-full', 'write-overload', 'disk-full']
+
+export class Recorder implements CallObserver {
+  readonly #deps: RecorderDeps
+  /** Attempts of queued calls that run on this node, by function. */
+  readonly runningAttempts = new Map<string, number>()
+
+  constructor(deps: RecorderDeps) {
+    this.#deps = deps
+  }
+
+  queued(): void {
+    // A call counts when it ends.
+  }
+
+  placed(call: ActiveCall): void {
+    this.#countAttempt(call, 1)
+  }
+
+  recalled(call: ActiveCall): void {
+    this.#countAttempt(call, -1)
+  }
+
+  refused(call: ActiveCall, code: ErrorCode): void {
+    const { spec, request, respondedMs, arrivedMs } = call
+    if ((request.attempt ? transientRefusals : retryableElsewhere).has(code)) return
+    const tally = this.#deps.history.tallyOf(spec.fnId, spec.appId)
+    tally.countCall(respondedMs - arrivedMs, respondedMs - arrivedMs)
+    if (code !== 'client-gone') this.#countError(tally, spec.fnId, code)
+  }
+
+  released(call: ActiveCall, outcome: CallOutcome): void {
+    const { spec, respondedMs, arrivedMs } = call
+    const { queueMs, startMs, runMs } = call.phases(0)
+    const tally = this.#deps.history.tallyOf(spec.fnId, spec.appId)
+    // The length of a stream or a WebSocket is no latency.
+    const latencyMs = respondedMs > 0 ? respondedMs - arrivedMs : queueMs + startMs + runMs
+    tally.countCall(latencyMs, Math.max(0, queueMs))
+    if (startMs > 0) tally.coldStarts += 1
+    const error = errorOf(call.status, outcome)
+    if (error !== undefined) this.#countError(tally, spec.fnId, error)
+    this.#countAttempt(call, -1)
+  }
+
+  /** The caller of a synchronous call got this error. */
+  failed({ app, fn }: FnRoute, call: FinishedCall, code: ErrorCode): void {
+    if (code !== 'node-lost' && !retryableElsewhere.has(code)) return
+    const { queueMs, startMs, runMs } = call.phases(call.respondedMs)
+    const tally = this.#deps.history.tallyOf(fn.id, app.id)
+    tally.countCall(queueMs + startMs + runMs, code === 'node-lost' ? 0 : queueMs)
+    this.#countError(tally, fn.id, code)
+  }
+
+  /** The queue did not accept a call. */
+  notQueued(fn: FnRoute['fn'], code: ErrorCode): void {
+    if (!queueOverloads.includes(code)) return
+    const tally = this.#deps.history.tallyOf(fn.id, fn.appId)
+    tally.calls += 1
+    this.#countError(tally, fn.id, code)
+  }
+
+  #countError(tally: Tally, fnId: string, error: string): void {
+    tally.countError(error, this.#deps.clock.nowMs())
+    this.#deps.onError(fnId)
+  }
+
+  #countAttempt({ request, spec }: ActiveCall, change: 1 | -1): void {
+    if (request.attempt === undefined) return
+    const count = (this.runningAttempts.get(spec.fnId) ?? 0) + change
+    if (count > 0) this.runningAttempts.set(spec.fnId, count)
+    else this.runningAttempts.delete(spec.fnId)
+  }
+}

@@ -1,0 +1,45 @@
+import { bucketCount, bucketOf, type Figures } from './figures.ts'
+
+/** One function's figures in the current minute. Counting a call allocates nothing. */
+export class Tally {
+  readonly appId: string
+  calls = 0
+  errors = 0
+  coldStarts = 0
+  waitMs = 0
+  waitMsMax = 0
+  queueFailures = 0
+  queueDepth = 0
+  lastError = ''
+  lastErrorMs = 0
+  #latency: Uint32Array | undefined
+
+  constructor(appId: string) {
+    this.appId = appId
+  }
+
+  countCall(latencyMs: number, waitMs: number): void {
+    this.calls += 1
+    this.waitMs += waitMs
+    if (waitMs > this.waitMsMax) this.waitMsMax = waitMs
+    this.#latency ??= new Uint32Array(bucketCount)
+    const bucket = bucketOf(latencyMs)
+    this.#latency[bucket] = (this.#latency[bucket] ?? 0) + 1
+  }
+
+  countError(error: string, nowMs: number): void {
+    this.errors += 1
+    this.lastError = error
+    this.lastErrorMs = nowMs
+  }
+
+  get figures(): Figures {
+    const latency: number[] = []
+    for (let bucket = 0; bucket < bucketCount; bucket += 1) {
+      const count = this.#latency?.[bucket] ?? 0
+      if (count > 0) latency.push(bucket, count)
+    }
+    const { appId, ...counts } = this as Tally
+    return { ...counts, latency }
+  }
+}
