@@ -52,8 +52,8 @@ export interface ReadTask {
 export type Task = (WriteTask | ReadTask) & { readonly path: string; readonly nowMs: number }
 
 export interface TaskResult {
-  /** A read that failed still has the rows of the given minutes. */
-  readonly rows: string
+  /** Without the file, a read has those of the given minutes. Absent if the task did not run. */
+  readonly rows?: string
   /** Set if the file could not be used. */
   readonly failure?: string | undefined
   /** Set if the file was damaged, and has been deleted. */

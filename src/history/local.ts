@@ -84,7 +84,7 @@ export class LocalHistory {
     if (this.#unsaved.length > 0) await this.#inTurn(() => this.#save())
   }
 
-  /** Resolves with the result's rows. Rejects with `FndError` if too many queries wait. */
+  /** Resolves with the result's rows. Rejects with `FndError` if it cannot be run now. */
   async query(query: Query): Promise<string> {
     if (this.#queries >= queriesMax)
       throw new FndError('busy', { detail: `${queriesMax} queries of the history are waiting` })
@@ -94,7 +94,9 @@ export class LocalHistory {
         const isWanted = ({ startMs }: Minute) => startMs >= query.fromMs && startMs < query.toMs
         const wanted = [...this.#unsaved, this.#current].filter(isWanted)
         const minutes = await rowsOf(wanted, (fnId, appId) => covers(query, fnId, appId))
-        return (await this.#run({ kind: 'read', query, minutes })).rows
+        const { rows, failure } = await this.#run({ kind: 'read', query, minutes })
+        if (rows !== undefined) return rows
+        throw new FndError('busy', { detail: `cannot read the history: ${failure}` })
       })
     } finally {
       this.#queries -= 1

@@ -77,7 +77,7 @@ test('overload, a failed start and the 5xx of an app are errors in the history',
   expect(await totalOf(app)).toMatchObject({ calls: 2, errors: 2, last_error: '507' })
 })
 
-test('a failing collector is logged once and counted, and a hanging one stops nothing', async () => {
+test('a failing collector is logged once and counted; a hanging one stops nothing', async () => {
   const requests: { type: string | null; text: string }[] = []
   let isHanging = false
   const collector = Bun.serve({
