@@ -46,8 +46,6 @@ export interface CallRequest {
   readonly pin?: Pin | undefined
   /** The call gets an extra instance to itself. */
   readonly isIsolated?: boolean
-  /** An attempt of a queued call, whose successor must not start while its code still runs. */
-  readonly isAttempt?: boolean
   onResponse(call: FinishedCall, response: FnResponse): void
   onFailure(call: FinishedCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
@@ -176,13 +174,13 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   }
 
   /**
-   * Closing the connection would not stop the code, and the only other proof that it has stopped
-   * is the instance's exit. For a web service, which holds files and sessions, fnd would rather
-   * wait for the response.
+   * An attempt's successor waits until its code has stopped, and closing the connection would leave
+   * the instance's exit as the only proof of that. A web service holds files and sessions, so fnd
+   * waits for its response instead.
    */
   get #isLeftRunning(): boolean {
     const isService = this.running?.instance?.recheck !== undefined
-    return this.request.isAttempt === true && isService && this.spec.isIsolated !== true
+    return this.request.attempt !== undefined && isService && this.spec.isIsolated !== true
   }
 
   abandon(): void {

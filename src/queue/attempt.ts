@@ -51,7 +51,6 @@ const timedOut: AttemptResult = { status: 0, error: new FndError('call-timeout')
 
 export class Attempt implements CallRequest {
   readonly #deps: AttemptDeps
-  readonly isAttempt = true
   readonly grant: Grant
   readonly row: CallRow
   readonly request: Content
