@@ -1,7 +1,7 @@
 /**
  * Makes dist/fnd: one executable that holds Bun, the program, the LMDB addon and all assets.
- * `bun build.ts [--target linux-x64|linux-arm64|linux-x64-musl|linux-arm64-musl] [--outfile PATH]
- * [--release DIR] [--command-version N]`; the last for tests of upgrades.
+ * `bun build.ts [--target NAME] [--outfile PATH] [--release DIR] [--command-version N]`; the last
+ * for tests of upgrades.
  * See docs/building.md for what each target needs.
  */
 
@@ -27,27 +27,45 @@ import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 const root = import.meta.dir
 /** An entry point of its own, because it shares the addon and other assets with the program. */
 const executorThread = 'src/redis/replication/thread.ts'
+const workerMain = 'src/exec/worker/main.ts'
+const diskThread = 'src/store/disk/thread.ts'
 
 type Libc = 'glibc' | 'musl'
 type Cpu = 'x64' | 'arm64'
 
 export interface Target {
   readonly name: string
+  readonly os: 'linux' | 'darwin' | 'windows'
   readonly cpu: Cpu
-  readonly libc: Libc
+  readonly libc?: Libc
+  /** Built from src/client.ts, without the server. */
+  readonly isClient?: boolean
 }
 
-export const targets: readonly Target[] = [
-  { name: 'linux-x64', cpu: 'x64', libc: 'glibc' },
-  { name: 'linux-arm64', cpu: 'arm64', libc: 'glibc' },
-  { name: 'linux-x64-musl', cpu: 'x64', libc: 'musl' },
-  { name: 'linux-arm64-musl', cpu: 'arm64', libc: 'musl' },
+/** What a release holds. */
+const released: readonly Target[] = [
+  { name: 'linux-x64', os: 'linux', cpu: 'x64', libc: 'glibc' },
+  { name: 'linux-arm64', os: 'linux', cpu: 'arm64', libc: 'glibc' },
+  { name: 'linux-x64-musl', os: 'linux', cpu: 'x64', libc: 'musl' },
+  { name: 'linux-arm64-musl', os: 'linux', cpu: 'arm64', libc: 'musl' },
+  { name: 'darwin-arm64', os: 'darwin', cpu: 'arm64', isClient: true },
+  { name: 'darwin-x64', os: 'darwin', cpu: 'x64', isClient: true },
+  { name: 'windows-x64', os: 'windows', cpu: 'x64', isClient: true },
 ]
+
+/** `client` is the client for this machine, with which the tests run that entry point. */
+function allTargets(): readonly Target[] {
+  return [...released, { ...hostTarget(), name: 'client', isClient: true }]
+}
+
+function extensionOf({ os }: Target): string {
+  return os === 'windows' ? '.exe' : ''
+}
 
 function hostTarget(): Target {
   const report = process.report.getReport() as { header: { glibcVersionRuntime?: string } }
   const libc: Libc = report.header.glibcVersionRuntime === undefined ? 'musl' : 'glibc'
-  const found = targets.find(target => target.cpu === process.arch && target.libc === libc)
+  const found = released.find(target => target.cpu === process.arch && target.libc === libc)
   if (process.platform !== 'linux' || found === undefined) {
     throw new Error(`fnd runs on Linux on x64 or arm64, not on ${process.platform} ${process.arch}`)
   }
@@ -91,10 +109,11 @@ function foreignPackage(name: string, sibling: string): string {
 
 /** The Bun that runs the program; `undefined` stands for the one that runs this build. */
 function runtimeOf(target: Target): string | undefined {
-  if (target.name === hostTarget().name) return undefined
+  const host = hostTarget()
+  if (target.cpu === host.cpu && target.libc === host.libc) return undefined
   const cpu = target.cpu === 'arm64' ? 'aarch64' : 'x64'
-  const name = `@oven/bun-linux-${cpu}${target.libc === 'musl' ? '-musl' : ''}`
-  return join(foreignPackage(name, 'bun'), 'bin', 'bun')
+  const name = `@oven/bun-${target.os}-${cpu}${target.libc === 'musl' ? '-musl' : ''}`
+  return join(foreignPackage(name, 'bun'), 'bin', `bun${extensionOf(target)}`)
 }
 
 /**
@@ -179,30 +198,38 @@ async function bundled(path: string): Promise<string> {
   return output.text()
 }
 
+/** The text of a module that gives the URL of an embedded thread. */
+async function threadModule(name: string, path: string): Promise<string> {
+  return `const text = ${JSON.stringify(await bundled(path))}
+    let url
+    export const ${name} = () =>
+      (url ??= URL.createObjectURL(new Blob([text], { type: 'text/javascript' })))`
+}
+
 /** The executable holds the programs that it starts as texts, where the source refers to files. */
-function programsPlugin(worker: string, diskThread: string, historyThread: string): BunPlugin {
+async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
+  // Not inside the plugin: a build waits for ever for a build that one of its own plugins starts.
+  const modules = {
+    'src/bundler/directory/hash-thread-source.ts': await threadModule(
+      'hashThreadUrl',
+      'src/bundler/directory/hash-thread.ts',
+    ),
+    ...(!isClient && {
+      'src/exec/worker/source.ts': `const text = ${JSON.stringify(await bundled(workerMain))}
+        export const workerSource = async () => text`,
+      'src/redis/replication/thread-source.ts': `export const executorThreadUrl =
+        './${executorThread}'`,
+      'src/store/disk/thread-source.ts': await threadModule('diskThreadUrl', diskThread),
+      'src/history/thread-source.ts': await threadModule('threadUrl', 'src/history/thread.ts'),
+    }),
+  }
   return {
     name: 'programs',
     setup(build) {
-      build.onLoad({ filter: /\/src\/exec\/worker\/source\.ts$/ }, () => ({
-        contents: `const text = ${JSON.stringify(worker)}
-          export const workerSource = async () => text`,
-        loader: 'js',
-      }))
-      build.onLoad({ filter: /\/src\/redis\/replication\/thread-source\.ts$/ }, () => ({
-        contents: `export const executorThreadUrl = './${executorThread}'`,
-        loader: 'js',
-      }))
-      const embedThread = (filter: RegExp, name: string, text: string) =>
-        build.onLoad({ filter }, () => ({
-          contents: `const text = ${JSON.stringify(text)}
-          let url
-          export const ${name} = () =>
-            (url ??= URL.createObjectURL(new Blob([text], { type: 'text/javascript' })))`,
-          loader: 'js',
-        }))
-      embedThread(/\/src\/store\/disk\/thread-source\.ts$/, 'diskThreadUrl', diskThread)
-      embedThread(/\/src\/history\/thread-source\.ts$/, 'threadUrl', historyThread)
+      for (const [path, contents] of Object.entries(modules)) {
+        const filter = new RegExp(`/${path.replaceAll('.', '\\.')}$`)
+        build.onLoad({ filter }, () => ({ contents, loader: 'js' }))
+      }
     },
   }
 }
@@ -235,17 +262,15 @@ export async function build(options: BuildOptions): Promise<void> {
   const { entry, outfile, target, commandVersion } = options
   const runtime = runtimeOf(target)
   const suffix = commandVersion === undefined ? '' : `+commands.${commandVersion}`
-  // Not inside a plugin: a build waits for ever for a build that one of its own plugins starts.
-  const worker = await bundled('src/exec/worker/main.ts')
-  const diskThread = await bundled('src/store/disk/thread.ts')
-  const historyThread = await bundled('src/history/thread.ts')
+  const programs = await programsPlugin(target)
+  const { os, cpu, isClient } = target
   mkdirSync(dirname(outfile), { recursive: true })
   // Written beside its place and renamed: a running fnd keeps the file it was started from.
   const scratch = mkdtempSync(`${outfile}.partial-`)
-  const partial = join(scratch, 'fnd')
+  const partial = join(scratch, `fnd${extensionOf(target)}`)
   try {
     const built = await Bun.build({
-      entrypoints: [entry, join(root, executorThread)],
+      entrypoints: isClient ? [entry] : [entry, join(root, executorThread)],
       root,
       target: 'bun',
       format: 'esm',
@@ -261,7 +286,7 @@ export async function build(options: BuildOptions): Promise<void> {
         ...(commandVersion === undefined ? {} : { FND_COMMAND_VERSION: String(commandVersion) }),
         'process.env.NODE_ENV': JSON.stringify('production'),
       },
-      plugins: [nativePlugin(target), programsPlugin(worker, diskThread, historyThread)],
+      plugins: isClient ? [programs] : [nativePlugin(target), programs],
       compile: {
         outfile: partial,
         // What lies in the directory where fnd is started must not change what it does.
@@ -272,6 +297,7 @@ export async function build(options: BuildOptions): Promise<void> {
         autoloadPackageJson: true,
         autoloadTsconfig: true,
         ...(runtime === undefined ? {} : { executablePath: runtime }),
+        ...(os === 'linux' ? {} : { target: `bun-${os}-${cpu}` as const }),
       },
     })
     for (const log of built.logs) console.error(String(log))
@@ -286,7 +312,7 @@ export async function build(options: BuildOptions): Promise<void> {
 async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
   const { outfile, target } = options
   const startedMs = performance.now()
-  await build({ entry: join(root, 'src/main.ts'), ...options })
+  await build({ entry: join(root, target.isClient ? 'src/client.ts' : 'src/main.ts'), ...options })
   const megabytes = (Bun.file(outfile).size / 1e6).toFixed(0)
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
   console.error(`${outfile}: ${target.name}, ${megabytes} MB, built in ${seconds} s`)
@@ -302,11 +328,11 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
     names.push(name)
   }
   for (const target of chosen) {
-    const name = `fnd-${version}-${target.name}`
+    const name = `fnd-${version}-${target.name}${extensionOf(target)}`
     const executable = join(dir, name)
     await buildFnd({ outfile: executable, target })
     names.push(name)
-    if (target.libc !== 'glibc') continue
+    if (target.libc !== 'glibc' || target.isClient) continue
     const architecture = target.cpu === 'x64' ? 'amd64' : 'arm64'
     write(
       `fnd_${version}_${architecture}.deb`,
@@ -314,10 +340,10 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
     )
   }
   const dockerfile = readFileSync(join(root, 'packaging/Dockerfile'), 'utf8')
-  write(
-    'Dockerfile',
-    dockerfile.replace('@VERSION@', version).replace('@TARGET@', chosen[0]?.name ?? ''),
-  )
+  const server = chosen.find(target => !target.isClient)
+  if (server !== undefined) {
+    write('Dockerfile', dockerfile.replace('@VERSION@', version).replace('@TARGET@', server.name))
+  }
   for (const name of monitoringFiles) write(name, readFileSync(join(root, 'packaging', name)))
   const sums = names.map(
     name => `${Bun.CryptoHasher.hash('sha256', readFileSync(join(dir, name)), 'hex')}  ${name}\n`,
@@ -341,6 +367,7 @@ if (import.meta.main) {
     },
   })
   const host = hostTarget()
+  const targets = allTargets()
   const target =
     targets.find(({ name }) => name === (values.target ?? host.name)) ??
     usage(`--target is one of ${targets.map(({ name }) => name).join(', ')}`)
@@ -349,10 +376,10 @@ if (import.meta.main) {
     usage('--command-version is a whole number up to 255')
   }
   if (values.release === undefined) {
-    const suffix = target.name === host.name ? '' : `-${target.name}`
+    const suffix = target.name === host.name ? '' : `-${target.name}${extensionOf(target)}`
     const outfile = resolve(values.outfile ?? join(root, 'dist', `fnd${suffix}`))
     await buildFnd({ outfile, target, ...(commandVersion === 0 ? {} : { commandVersion }) })
   } else if (values.outfile !== undefined || commandVersion > 0) {
     usage('--release takes neither --outfile nor --command-version')
-  } else await release(resolve(values.release), values.target === undefined ? targets : [target])
+  } else await release(resolve(values.release), values.target === undefined ? released : [target])
 }

@@ -1,3 +1,4 @@
+import { linux } from './cli/local/linux.ts'
 import { runCli } from './cli/program.ts'
 import { Terminal } from './cli/terminal.ts'
 
@@ -5,6 +6,7 @@ const exitCode = await runCli({
   argv: process.argv.slice(2),
   env: process.env,
   terminal: new Terminal(),
+  machine: linux,
 })
 // Connections kept alive by fetch would hold the process for seconds.
 process.exit(exitCode)

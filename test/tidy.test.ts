@@ -36,6 +36,7 @@ const folderOrder = [
   'bundler',
   'cli',
   'main.ts',
+  'client.ts',
 ]
 
 /** Pure cores: no side effects, clock or randomness. They import only each other and errors.ts. */
@@ -83,6 +84,8 @@ const coreHelpers = [
  */
 const entryFiles = [
   'src/main.ts',
+  'src/client.ts',
+  'src/bundler/directory/hash-thread.ts',
   'src/exec/worker/main.ts',
   'src/store/disk/lmdb-addon.ts',
   'src/store/disk/thread.ts',
@@ -94,7 +97,7 @@ const entryFiles = [
 /** The only readers of the environment. The worker's is part of the function contract. */
 const environmentReaders = [/^src\/config\/config\.ts$/, /^src\/exec\/worker\//]
 /** These may pass the whole environment to config.ts, but may not read any variable. */
-const environmentForwarders = [/^src\/main\.ts$/, /^src\/cli\//]
+const environmentForwarders = [/^src\/(main|client)\.ts$/, /^src\/cli\//]
 
 interface Import {
   readonly from: string

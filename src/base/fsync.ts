@@ -22,8 +22,12 @@ export function fsyncFile(path: string): void {
   }
 }
 
+/** Windows cannot sync a directory. */
+const syncsDirs = process.platform !== 'win32'
+
 /** A new file name survives a power loss only after its directory has been synced. */
 export async function fsyncDir(path: string): Promise<void> {
+  if (!syncsDirs) return
   const handle = await open(path, constants.O_RDONLY | constants.O_DIRECTORY)
   try {
     await handle.sync()
@@ -33,6 +37,7 @@ export async function fsyncDir(path: string): Promise<void> {
 }
 
 export function fsyncDirSync(path: string): void {
+  if (!syncsDirs) return
   const fd = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY)
   try {
     fsyncSync(fd)

@@ -7,13 +7,21 @@ import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { BundleManifest, Manifest } from '../model/manifest.ts'
 import { bundleFilesMax } from '../model/objects.ts'
-import { checkAddons } from './addons.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
+import { checkAddons } from './native/v8.ts'
+import {
+  commonRoot,
+  isBelow,
+  isFileManagerData,
+  isWithin,
+  relativePath,
+  slashed,
+} from './platform.ts'
 import { servesProject } from './references.ts'
 import { requestUseOf } from './request-use.ts'
 import { type DeclaredSchedule, declaredSchedules } from './schedules.ts'
-import { checkExecutable, filesUsedByScript } from './script.ts'
+import { checkExecutable, filesUsedByScript, isExecutableAt } from './script.ts'
 import { startScriptOf } from './start-script.ts'
 import { manifestOf, type Traced, type TraceOptions, trace } from './trace.ts'
 import { wranglerOf } from './wrangler.ts'
@@ -50,8 +58,19 @@ export interface BundleContent {
   readonly omitted?: readonly string[]
   /** The schedules that the project declares for another platform. */
   readonly schedules?: readonly DeclaredSchedule[]
+  /** Native code for other platforms than the server's, which may explain a failed start. */
+  readonly misfits?: readonly Misfit[]
   /** Notes for the user. */
   readonly notes?: readonly string[]
+}
+
+export interface Misfit {
+  /** The package, or the path of the project's own file. */
+  readonly name: string
+  readonly problem: string
+  readonly hint: string
+  /** Nothing in production depends on it, or whatever does can do without. */
+  readonly isOptional: boolean
 }
 
 export type FunctionContent = BundleContent & { readonly manifest: Manifest }
@@ -87,21 +106,24 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
     options.dir !== undefined || (isServed && existsSync(join(project, 'package.json')))
   const rest = isWhole ? remainingFiles(project, traced) : undefined
   const paths = [...traced.files.keys(), ...(rest?.files ?? [])]
-  const root = commonRoot([...paths, ...traced.links.keys(), ...traced.links.values()], project)
-  const bundlePath = (absolute: string) => relative(root, absolute).replaceAll(sep, '/')
+  const root = commonRoot(
+    [...paths, ...traced.links.keys(), ...traced.links.values()].map(dirname),
+    project,
+  )
+  const bundlePath = (absolute: string) => relativePath(root, absolute)
   const entryPath = bundlePath(entry).replace(/\.\w+$/, extension => extension.toLowerCase())
   const files = paths.map(file => {
     const stat = statSync(file)
     return {
       path: file === entry ? entryPath : bundlePath(file),
       content: traced.files.get(file) ?? { file, bytes: stat.size },
-      isExecutable: (stat.mode & 0o100) !== 0,
+      isExecutable: isExecutableAt(file, stat.mode & 0o100),
       origin: file,
     }
   })
   const links = [...traced.links]
     .filter(([from, to]) => from !== to)
-    .map(([from, to]) => ({ path: bundlePath(from), target: relative(dirname(from), to) }))
+    .map(([from, to]) => ({ path: bundlePath(from), target: relativePath(dirname(from), to) }))
   const worker = [wranglerOf(project)].find(one => one?.file === entry)
   const env = { ...npmEnvOf(project, traced), ...script?.env, ...worker?.env }
   const manifest: Manifest = {
@@ -194,8 +216,8 @@ function remainingFiles(dir: string, traced: Traced): { files: string[]; left: s
 export const notFoundNote = 'not found, so loading it will fail'
 
 function notesOf(project: string, traced: Traced, skipped: readonly string[]): readonly string[] {
-  const relativePath = (path: string) => relative(project, path) || '.'
-  const hidden = [...traced.excluded].map(relativePath).sort().join(', ')
+  const shown = (path: string) => relative(project, path) || '.'
+  const hidden = [...traced.excluded].map(shown).sort().join(', ')
   const missing = [...traced.missing].sort().join(', ')
   return [
     ...(hidden === '' ? [] : [`not deployed: ${hidden}; add it with --include, or use --config`]),
@@ -217,17 +239,6 @@ function projectOf(entry: string): string {
   }
 }
 
-/** The nearest directory that holds all of the paths and `dir`. */
-function commonRoot(paths: readonly string[], dir: string): string {
-  let root = dir
-  for (const path of paths) while (!isBelow(path, root)) root = dirname(root)
-  return root
-}
-
-function isBelow(path: string, dir: string): boolean {
-  return path.startsWith(dir.endsWith(sep) ? dir : dir + sep)
-}
-
 /** Bundles an executable, or a directory that contains one, unchanged. */
 export function bundleProgram(
   path: string,
@@ -240,7 +251,7 @@ export function bundleProgram(
   }
   const root = resolve(stat.isFile() ? dirname(path) : path)
   const included = include.map(resolveIncluded)
-  const outside = included.find(one => one !== root && !isBelow(one, root))
+  const outside = included.find(one => !isWithin(one, root))
   if (outside !== undefined) {
     throw new CliError('usage', `--include ${outside} is outside of the program's directory`, {
       hint: `move or copy it into ${root}`,
@@ -271,8 +282,9 @@ function bundleScript(path: string, included: readonly string[]): BundleContent 
     topLevelNames.size === 0 ? [] : [`deployed with the script: ${[...topLevelNames].join(', ')}`]
   const files = inputs.map(file => {
     const { size, mode } = statSync(file)
-    const isExecutable = file === entry || (mode & 0o111) !== 0
-    return { path: relative(dirname(entry), file), content: { file, bytes: size }, isExecutable }
+    const isExecutable = file === entry || isExecutableAt(file, mode & 0o111)
+    const path = relativePath(dirname(entry), file)
+    return { path, content: { file, bytes: size }, isExecutable }
   })
   return { manifest: { version: 1, kind: 'program', entry: basename(path) }, files, inputs, notes }
 }
@@ -283,7 +295,7 @@ function programEntry(
   name: string | undefined,
 ): BundleFile {
   if (name !== undefined) {
-    const wanted = name.replace(/^\.\//, '')
+    const wanted = slashed(name).replace(/^\.\//, '')
     const found = files.find(file => file.path === wanted)
     if (found !== undefined) return found
     throw new CliError('usage', `--entry ${wanted}: no such file in ${path}`, {
@@ -313,7 +325,7 @@ const venvHint = 'a venv cannot be deployed: use pip install --target lib, and s
 function addFilesBelow(root: string, below: string, files: BundleFile[]): void {
   for (const name of readdirSync(join(root, below)).sort()) {
     const path = below === '' ? name : `${below}/${name}`
-    if (name === '.git' || name === '.DS_Store') continue
+    if (name === '.git' || isFileManagerData(name)) continue
     if (path === manifestName) {
       throw new CliError(
         'usage',
@@ -350,7 +362,7 @@ function addFilesBelow(root: string, below: string, files: BundleFile[]): void {
       addFilesBelow(root, path, files)
     } else if (stat.isFile()) {
       const content = { file: full, bytes: stat.size }
-      files.push({ path, content, isExecutable: (stat.mode & 0o111) !== 0 })
+      files.push({ path, content, isExecutable: isExecutableAt(full, stat.mode & 0o111) })
       if (files.length > bundleFilesMax) throw tooManyFiles(root)
     }
   }
@@ -368,7 +380,7 @@ function tooManyFiles(dir: string): CliError {
 
 function isInside(root: string, link: string): boolean {
   try {
-    return realpathSync(link).startsWith(root + sep)
+    return isBelow(realpathSync(link), root)
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return false
     throw cause

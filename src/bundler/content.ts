@@ -3,6 +3,7 @@ import { realpathSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { BundleContent } from './bundle.ts'
+import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
 import { isNodeScript } from './script.ts'
 import {
@@ -13,7 +14,7 @@ import {
   type ModeOptions,
 } from './service/mode.ts'
 
-export interface CodeOptions extends ModeOptions, Overrides {
+export interface CodeOptions extends ModeOptions, Overrides, NativeOptions {
   /** The files given with `--env-file`, which are left out of the bundle, and their variables. */
   readonly envFile?: {
     readonly paths: readonly string[]
@@ -59,7 +60,8 @@ export async function buildBundleContent(
     ...(content.notes ?? []),
   ]
   const detected = isDetected && { functionReason: mode.reason }
-  return withOverrides({ ...content, ...detected, notes }, options)
+  const { withNativeCheck } = await import('./native/misfits.ts')
+  return withNativeCheck(withOverrides({ ...content, ...detected, notes }, options), options)
 }
 
 /** Leaves files out, unless the code references them. */

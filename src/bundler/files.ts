@@ -1,6 +1,7 @@
 /** Lists the deployable files of a directory, without dot files, lock files and server data. */
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { isWithin } from './platform.ts'
 
 /** A server's data, which holds the admin token, is never part of what is deployed. */
 export function isDataDir(dir: string): boolean {
@@ -9,7 +10,7 @@ export function isDataDir(dir: string): boolean {
 
 /** Whether the path is or lies in a data directory. One that holds `project` does not count. */
 export function isInDataDir(path: string, project: string): boolean {
-  if (path === dirname(path) || `${project}/`.startsWith(`${path}/`)) return false
+  if (path === dirname(path) || isWithin(project, path)) return false
   return isDataDir(path) || isInDataDir(dirname(path), project)
 }
 

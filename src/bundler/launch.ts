@@ -1,7 +1,8 @@
 /** Reads from a module's code how it has to be started, for the manifest of its bundle. */
+
 import { readFileSync } from 'node:fs'
-import { relative } from 'node:path'
 import type { Manifest } from '../model/manifest.ts'
+import { relativePath, slashed } from './platform.ts'
 import { installedProgram, type StartScript, startScriptOf } from './start-script.ts'
 import type { Traced } from './trace.ts'
 
@@ -28,12 +29,13 @@ export function findLauncher(
     [...own.values()].some(one => listens.test(one))
   const script = startScriptOf(project)
   const isPlugin =
-    script?.file.includes('/fastify-cli/') && script.args.includes(relative(project, entry))
+    slashed(script?.file ?? '').includes('/fastify-cli/') &&
+    script?.args.includes(relativePath(project, entry))
   if (target === undefined && isServing && !isPlugin) return undefined
   if (script !== undefined && script.file !== entry) return script
   const file = target === undefined ? undefined : installedProgram(project, 'functions-framework')
   if (file === undefined) return undefined
-  return { file, args: [`--target=${target}`, `--source=${relative(project, entry)}`] }
+  return { file, args: [`--target=${target}`, `--source=${relativePath(project, entry)}`] }
 }
 
 type Launch = Pick<

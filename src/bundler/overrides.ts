@@ -4,6 +4,7 @@ import { CliError } from '../base/cli-error.ts'
 import { FndError } from '../base/errors.ts'
 import { type Manifest, parseManifest } from '../model/manifest.ts'
 import type { BundleContent } from './bundle.ts'
+import { isWithin } from './platform.ts'
 
 export interface Overrides {
   /** Files and directories, as typed. */
@@ -27,12 +28,12 @@ export function withOverrides(content: BundleContent, options: Overrides): Bundl
     })
   }
   const dirs = exclude.map(path => {
-    if (existsSync(path)) return `${realpathSync(path)}/`
+    if (existsSync(path)) return realpathSync(path)
     throw new CliError('usage', `--exclude ${path}: no such file or directory`)
   })
   const files = content.files.filter(({ origin, content }) => {
     const file = origin ?? ('file' in content ? realpathSync(content.file) : '')
-    return !dirs.some(dir => `${file}/`.startsWith(dir))
+    return !dirs.some(dir => isWithin(file, dir))
   })
   const manifest = overridden(content.manifest, override)
   if (files.some(file => file.path === manifest.entry)) return { ...content, files, manifest }

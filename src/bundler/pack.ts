@@ -1,19 +1,20 @@
 /** Packs bundle content into a reproducible tar file. */
-import { createReadStream, createWriteStream } from 'node:fs'
+import { createReadStream } from 'node:fs'
 import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Transform, type Writable } from 'node:stream'
+import { Transform, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type tar from 'tar-stream'
+import { writeAll } from '../base/fsync.ts'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
 
 /** A bundle as a tar file. Disposing of it removes the file. */
 export interface PackedBundle extends AsyncDisposable {
   /** `sha256-<hex>` over the bytes of the file. */
   readonly id: string
-  readonly path: string
   readonly bytes: number
+  chunks(): AsyncIterable<Uint8Array>
 }
 
 /**
@@ -21,35 +22,50 @@ export interface PackedBundle extends AsyncDisposable {
  * sorted, with no times and no owners. On disk, because a program may be larger than memory allows.
  */
 export async function packBundle(bundle: BundleContent): Promise<PackedBundle> {
-  const file = await openUnlinkedFile()
-  const path = `/proc/self/fd/${file.fd}`
-  const remove = () => file.close()
+  const { file, remove } = await openScratchFile()
   try {
     const hasher = new Bun.CryptoHasher('sha256')
+    const pack = (await import('tar-stream')).default.pack()
     const hashing = new Transform({
       transform(chunk: Buffer, _encoding, done) {
         hasher.update(chunk)
         done(null, chunk)
       },
     })
-    const pack = (await import('tar-stream')).default.pack()
-    await Promise.all([pipeline(pack, hashing, createWriteStream(path)), addAll(pack, bundle)])
+    const saving = new Writable({
+      highWaterMark: chunkBytes,
+      writev(parts, done) {
+        writeAll(file, Buffer.concat(parts.map(part => part.chunk))).then(() => done(), done)
+      },
+    })
+    await Promise.all([pipeline(pack, hashing, saving), addAll(pack, bundle)])
     const id = `sha256-${hasher.digest('hex')}`
-    return { id, path, bytes: (await file.stat()).size, [Symbol.asyncDispose]: remove }
+    const { size: bytes } = await file.stat()
+    return { id, bytes, chunks: () => chunksOf(file), [Symbol.asyncDispose]: remove }
   } catch (error) {
     await remove()
     throw error
   }
 }
 
-/** Opens an unlinked temporary file, which disappears however the process exits. */
-async function openUnlinkedFile(): Promise<FileHandle> {
-  const dir = await mkdtemp(join(tmpdir(), 'fnd-deploy-'))
-  try {
-    return await open(join(dir, 'bundle.tar'), 'w', 0o600)
-  } finally {
-    await rm(dir, { recursive: true })
+const chunkBytes = 256 * 1024
+
+async function* chunksOf(file: FileHandle): AsyncGenerator<Uint8Array> {
+  for (let at = 0; ; ) {
+    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(chunkBytes), 0, chunkBytes, at)
+    if (bytesRead === 0) return
+    at += bytesRead
+    yield buffer.subarray(0, bytesRead)
   }
+}
+
+/** The file is unlinked at once, and so disappears however the process exits; not on Windows. */
+async function openScratchFile(): Promise<{ file: FileHandle; remove: () => Promise<void> }> {
+  const dir = await mkdtemp(join(tmpdir(), 'fnd-deploy-'))
+  const unlink = () => rm(dir, { recursive: true, force: true })
+  const opening = open(join(dir, 'bundle.tar'), 'w+', 0o600)
+  const file = await (process.platform === 'win32' ? opening : opening.finally(unlink))
+  return { file, remove: () => file.close().then(unlink) }
 }
 
 export function manifestFile({ manifest }: BundleContent): BundleFile {

@@ -5,7 +5,7 @@
  * literal that matches a file near the code counts.
  */
 import { lstatSync, readdirSync, type Stats, statSync } from 'node:fs'
-import { dirname, extname, join, relative, sep } from 'node:path'
+import { dirname, extname, join, relative, resolve, sep } from 'node:path'
 import { literalsIn } from './literals.ts'
 import { loadsByName } from './packages.ts'
 import { isCode } from './source.ts'
@@ -159,7 +159,7 @@ function deepestExistingPath(
   let found: string | undefined
   for (const text of texts) {
     if (!isPathLike(text)) break
-    const path = join(found ?? base, text).replace(/\/+$/, '')
+    const path = resolve(join(found ?? base, text))
     const stat = statOf(path)
     if (stat === undefined)
       return found ?? extensions.map(extension => path + extension).find(statOf)

@@ -1,9 +1,11 @@
 /** Finds the schedules that a project declares for Cloudflare, Vercel or Netlify. */
+
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { basename, dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { ScheduleFields } from '../model/schedule.ts'
 import { entryIn } from './entry.ts'
+import { isBelow, relativePath } from './platform.ts'
 import { statOf } from './references.ts'
 import { isCode } from './source.ts'
 import { parseConfig, wranglerOf } from './wrangler.ts'
@@ -70,7 +72,7 @@ function ofVercel({ dir, entry }: Deployment): DeclaredSchedule[] {
   const found = findConfig(dir, 'vercel.json')
   if (found === undefined || !Array.isArray(found.config.crons)) return []
   const { root } = found
-  const route = entry && routeOf(relative(root, entry.file))
+  const route = entry && routeOf(relativePath(root, entry.file))
   const isApp = entry === undefined ? root === dir : isMainEntry(root, entry.file)
   return found.config.crons.map(given => {
     const [cron, path] = [String(Object(given).schedule), String(Object(given).path)]
@@ -96,7 +98,7 @@ function routeOf(file: string): string {
 
 /** On Vercel, an app with its own routes is usually `api/index`, with a rewrite of all paths. */
 function isMainEntry(root: string, file: string): boolean {
-  return /^api\/index\.\w+$/.test(relative(root, file)) || entryIn(root) === file
+  return /^api\/index\.\w+$/.test(relativePath(root, file)) || entryIn(root) === file
 }
 
 /** Each file below `api` is a function of its own. */
@@ -126,11 +128,11 @@ function ofNetlify({ dir, entry }: Deployment): DeclaredSchedule[] {
   })
   const below = functions.directory ?? Object(config.build).functions ?? 'netlify/functions'
   const functionsDir = resolve(root, String(below))
-  if (entry?.file.startsWith(`${functionsDir}/`)) return listed
+  if (entry !== undefined && isBelow(entry.file, functionsDir)) return listed
   const others = netlifyFilesIn(functionsDir).flatMap(file => {
     const cron = cronInCode(readFileSync(file, 'utf8'))
     if (cron === undefined) return []
-    return netlifySchedule(relative(root, file), cron.text, elsewhere(netlifyNameOf(file)))
+    return netlifySchedule(relativePath(root, file), cron.text, elsewhere(netlifyNameOf(file)))
   })
   return [...listed, ...others]
 }

@@ -3,17 +3,23 @@ import { closeSync, existsSync, openSync, readFileSync, readSync, statSync } fro
 import { dirname, extname, join } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { filesIn, isInDataDir } from './files.ts'
+import { isExecutableFile } from './platform.ts'
 import { statOf } from './references.ts'
 
 /** Linux reads no more of a `#!` line. */
 const lineBytesMax = 256
 
-function startOf(path: string): string {
-  const bytes = Buffer.alloc(lineBytesMax)
+export function startOf(path: string, bytesMax = lineBytesMax): string {
+  const bytes = Buffer.alloc(bytesMax)
   const fd = openSync(path, 'r')
   const start = bytes.toString('latin1', 0, readSync(fd, bytes))
   closeSync(fd)
   return start
+}
+
+/** `bits` are the file's execute bits. */
+export function isExecutableAt(path: string, bits: number): boolean {
+  return isExecutableFile({ path, bits, start: () => startOf(path) })
 }
 
 /** JavaScript without a file extension, such as `bin/www` of Express. */

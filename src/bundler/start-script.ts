@@ -1,7 +1,8 @@
 /** Reads what `npm start` runs, where that is JavaScript. No shell is started. */
-import { existsSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, extname, join, resolve } from 'node:path'
 import { parse } from 'shell-quote'
+import { shimTarget } from './platform.ts'
 import { procfileOf } from './procfile.ts'
 import { isCode } from './source.ts'
 import { manifestOf } from './trace.ts'
@@ -119,7 +120,8 @@ export function installedProgram(dir: string, name: string): string | undefined 
   for (let at = resolve(dir); ; at = dirname(at)) {
     const link = join(at, 'node_modules/.bin', name)
     if (existsSync(link)) {
-      const file = realpathSync(link)
+      const shim = process.platform === 'win32' && shimTarget(readFileSync(link, 'utf8'))
+      const file = realpathSync(shim ? join(dirname(link), shim) : link)
       return isCode(file) || extname(file) === '' ? file : undefined
     }
     if (at === dirname(at)) return undefined

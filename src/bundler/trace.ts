@@ -10,8 +10,16 @@ import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'nod
 import { CliError } from '../base/cli-error.ts'
 import { filesReferencedBy } from './assets.ts'
 import { filesIn, isInDataDir, isPrivate } from './files.ts'
-import { isLocationDependent, loadsByName, packageDirOf, packageFiles } from './packages.ts'
+import {
+  installedAt,
+  isLocationDependent,
+  loadsByName,
+  packageDirOf,
+  packageFiles,
+  packageName,
+} from './packages.ts'
 import { withoutWebWorker, withRealUndici } from './patches.ts'
+import { ignoresCase, isMiscased, slashed } from './platform.ts'
 import {
   conventionalPaths,
   isLink,
@@ -78,7 +86,6 @@ interface PendingFile {
 const missingMax = 20
 /** The parts of `cloudflare:workers` that only Cloudflare can run. */
 const needsBindings = /\b(?:DurableObject|Workflow\w+|Rpc\w+)\b[^;]*"cloudflare:workers"/
-const packageName = /^(@[^/]+\/)?[^/]+/
 
 export function trace(entry: string, options: TraceOptions): Traced {
   const tracer = new Tracer(options)
@@ -312,6 +319,9 @@ class Tracer implements Traced {
     if (found === undefined) return false
     // Bun has its own version of some packages, such as `node-fetch`, and gives only a name.
     if (!isAbsolute(found)) return true
+    if (ignoresCase() && specifier.startsWith('.')) {
+      if (isMiscased(resolve(dirname(from), specifier), realpathSync.native(found))) return false
+    }
     this.resolved.set(`${from}\0${specifier}`, found)
     this.#recordLinks(specifier, from)
     this.#add(found, isNeeded)
@@ -398,7 +408,8 @@ class Tracer implements Traced {
     if (installPath === undefined) return
     this.#recordLinksOn(installPath)
     // A package that loads this one without depending on it finds the link that pnpm hoists.
-    const [store] = /^.*\/node_modules\/\.(?:pnpm|bun)\//.exec(realpathSync(installPath)) ?? []
+    const [store] =
+      /^.*\/node_modules\/\.(?:pnpm|bun)\//.exec(slashed(realpathSync(installPath))) ?? []
     const hoisted = store && join(store, 'node_modules', name)
     if (hoisted && existsSync(hoisted)) this.#recordLinksOn(hoisted)
     const mains = [false, true].map(isRequire => this.#resolve(name, from, isRequire))
@@ -435,17 +446,6 @@ class Tracer implements Traced {
       this.files.set(found.path, new TextEncoder().encode(found.text))
     }
     return found
-  }
-}
-
-/** The directory of a package as the runtime resolves it from `dir`. */
-function installedAt(specifier: string, dir: string): string | undefined {
-  const [name] = packageName.exec(specifier) ?? []
-  if (name === undefined) return undefined
-  for (let at = dir; ; at = dirname(at)) {
-    const installPath = join(at, 'node_modules', name)
-    if (existsSync(installPath)) return installPath
-    if (at === dirname(at)) return undefined
   }
 }
 

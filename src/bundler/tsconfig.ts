@@ -3,9 +3,10 @@
  * packages, so the options that matter at run time are merged into one file, which is deployed.
  */
 
-import { dirname, relative } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { createPathsMatcher, getTsconfig, type TsConfigResult } from 'get-tsconfig'
 import { CliError } from '../base/cli-error.ts'
+import { relativePath } from './platform.ts'
 import { readSource } from './source.ts'
 
 /** The options that change what code does. */
@@ -60,7 +61,7 @@ export function tsconfigFor(dir: string, cache: Map<string, unknown>): Tsconfig 
   const matcher = createPathsMatcher(found)
   const options = optionsOf(found, matcher)
   return {
-    path: found.path,
+    path: resolve(found.path),
     options,
     text: `${JSON.stringify({ compilerOptions: options })}\n`,
     candidates: specifier => matcher?.(specifier) ?? [],
@@ -77,12 +78,12 @@ function optionsOf(
   // TypeScript's default for targets without class fields.
   if (/^es(?:\d|201\d|202[01])$/i.test(all.target ?? '')) options.useDefineForClassFields ??= false
   const dir = dirname(path)
-  const relativePath = (absolute: string) => `./${relative(dir, absolute)}`
+  const fromDir = (absolute: string) => `./${relativePath(dir, absolute)}`
   // An inherited path is relative to the file that declares it. Matching the pattern itself, star
   // included, like an import yields the full path.
   const paths = Object.keys(all.paths ?? {}).map(pattern => [
     pattern,
-    (matcher?.(pattern) ?? []).map(relativePath),
+    (matcher?.(pattern) ?? []).map(fromDir),
   ])
   if (paths.length > 0) options.paths = Object.fromEntries(paths)
   if (all.baseUrl !== undefined) options.baseUrl = all.baseUrl

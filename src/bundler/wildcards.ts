@@ -1,7 +1,9 @@
 /** Finds files with partly computed names, such as `mail-${language}.html` or a glob. */
+
 import { readdirSync } from 'node:fs'
-import { join, relative } from 'node:path'
+import { join } from 'node:path'
 import { filesIn, isPrivate } from './files.ts'
+import { relativePath } from './platform.ts'
 
 const value = String.raw`[\w$]+(?:\.[\w$]+|\[[^\]\n]*\])*`
 const dirValue = String.raw`(?:${value}|process\.cwd\(\))`
@@ -47,5 +49,5 @@ export function filesMatching(pattern: string, dir: string): readonly string[] {
     : readdirSync(dir, { withFileTypes: true })
         .filter(one => one.isFile() && !isPrivate(one.name))
         .map(one => join(dir, one.name))
-  return candidates.filter(path => glob.match(relative(dir, path))).sort()
+  return candidates.filter(path => glob.match(relativePath(dir, path))).sort()
 }

@@ -1,5 +1,5 @@
 /** Reads the body of a call from text, a file or a pipe, and detects its content type. */
-import { createReadStream, statSync } from 'node:fs'
+import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { CliError } from '../base/cli-error.ts'
 import type { Session } from './session.ts'
@@ -23,8 +23,8 @@ export function bodyFrom(session: Session, data: string | undefined): Bun.BodyIn
 
 /** Under cron or a service manager standard input is /dev/null, a device: nothing to send. */
 function hasPipedInput(): boolean {
-  const stat = statSync('/dev/stdin', { throwIfNoEntry: false })
-  return stat !== undefined && (stat.isFIFO() || stat.isFile() || stat.isSocket())
+  const stat = fstatSync(0)
+  return stat.isFIFO() || stat.isFile() || stat.isSocket()
 }
 
 export interface TypedBody {

@@ -1,12 +1,9 @@
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { withTrueBounds } from '../base/errors.ts'
 import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
-import { findServer, findServers, isThisHost } from '../config/local-servers.ts'
-import { hasService, withService } from './service/find.ts'
-import { certificateFailure, serverUrl, tlsOptions } from './trust.ts'
+import type { LocalServers } from './machine.ts'
+import { certificateFailure, tlsOptions } from './trust.ts'
 
 export interface Request {
   readonly method?: string
@@ -17,8 +14,10 @@ export interface Request {
   readonly isPublic?: boolean
 }
 
-/** Warnings about responses that are stale or incomplete. */
+/** What the user should hear of. */
 export interface ClientEvents {
+  /** The first request that may change something is about to go to this context. */
+  changing(context: string): void
   /** A read was served from the node's local state, for this reason. */
   stale(reason: string): void
   /** The response lacks the data of the nodes with these ids, which were unreachable. */
@@ -30,14 +29,21 @@ export class FndClient {
   readonly url: string
   readonly #config: ClientConfig
   readonly #events: ClientEvents | undefined
-  #token: string | undefined
+  readonly #servers: LocalServers | undefined
+  readonly #token: string | undefined
+  /** The name of the context, until it has been announced. */
+  #unannounced: string | undefined
 
-  constructor(given: ClientConfig, events?: ClientEvents) {
-    const config = withService(given)
-    this.url = serverUrl(config)
-    this.#config = config
+  constructor(given: ClientConfig, servers?: LocalServers, events?: ClientEvents) {
+    const { context, ...located } = servers?.locate(given) ?? given
+    // A given URL keeps the token of a server on this machine, which may allow more.
+    const isUnused = context === undefined || (context.isImplied && located.token !== undefined)
+    this.#config = isUnused ? located : { ...located, context }
+    this.url = located.url
+    this.#servers = servers
     this.#events = events
-    this.#token = config.token ?? localToken({ ...config, url: this.url })
+    this.#token = located.token ?? context?.token
+    this.#unannounced = this.#config.context?.name
   }
 
   get stateDir(): string {
@@ -47,17 +53,25 @@ export class FndClient {
   /** Returns the raw response, whatever its status. `target` is a path or a full URL. */
   async send(target: string, request: Request = {}): Promise<Response> {
     const headers = new Headers(request.headers)
-    if (request.isPublic !== true && this.#token !== undefined) {
-      headers.set('authorization', `Bearer ${this.#token}`)
-    }
     const url = target.startsWith('/') ? `${this.url}${target}` : target
+    // A stored token goes only to the URL that it was stored for.
+    const token = url.startsWith(`${this.url}/`) ? this.#token : this.#config.token
+    if (request.isPublic !== true && token !== undefined) {
+      headers.set('authorization', `Bearer ${token}`)
+    }
+    if (this.#unannounced !== undefined && !/^(GET|HEAD)$/.test(request.method ?? 'GET')) {
+      this.#events?.changing(this.#unannounced)
+      this.#unannounced = undefined
+    }
     try {
       const response = await fetch(url, {
         method: request.method ?? 'GET',
         headers,
         // A call may take as long as its function's timeout, and a followed log is unbounded.
         timeout: false,
-        ...(url.startsWith('https:') ? { tls: await tlsOptions(this.#config, url) } : {}),
+        ...(url.startsWith('https:')
+          ? { tls: await tlsOptions(this.#config, url, this.#servers) }
+          : {}),
         ...(request.body === undefined ? {} : { body: request.body }),
         ...(request.signal === undefined ? {} : { signal: request.signal }),
       } as RequestInit)
@@ -151,9 +165,16 @@ export class FndClient {
   }
 
   #tokenHint(): string {
-    if (this.#token === undefined && isThisHost(new URL(this.url).hostname) && hasService()) {
-      return "only root can read the service's token: use sudo, or pass --token or FND_TOKEN"
+    const { context, token } = this.#config
+    if (context !== undefined) {
+      const login = `fnd login ${this.url} --name ${context.name}`
+      if (token !== undefined) return `--token or FND_TOKEN overrides the token of ${context.name}`
+      return context.token === undefined
+        ? `you are logged out of ${context.name}; run: ${login}`
+        : `the context ${context.name} needs another token; run: ${login}`
     }
+    const local = this.#token === undefined ? this.#servers?.tokenHint(this.#config) : undefined
+    if (local !== undefined) return local
     const where = 'the server keeps it in <data directory>/admin.token'
     return this.#token === undefined
       ? `pass the token with --token or FND_TOKEN; ${where}`
@@ -165,17 +186,14 @@ export class FndClient {
       const hint = `the address comes from ${this.url}; check that server's FND_PUBLIC_URL`
       return new CliError('unreachable', `cannot reach ${url}`, { hint, cause })
     }
-    const others = findServers(this.#config.stateDir).map(server => server.url)
-    const local = hasService()
-      ? 'the service is found only with sudo, and only while it runs: systemctl status fnd'
-      : 'start one with: fnd'
-    const start = isThisHost(new URL(this.url).hostname)
-      ? local
-      : 'check --url (or FND_URL), and that the server is running'
+    const { context, isUrlGiven } = this.#config
+    const remote = isUrlGiven
+      ? 'check --url (or FND_URL), and that the server is running'
+      : 'choose a server with: fnd login <url>'
     const hint =
-      others.length === 0
-        ? start
-        : `${start}; you have a server running at ${others.join(', ')} (use --url)`
+      context === undefined || context.isImplied
+        ? (this.#servers?.unreachableHint(this.#config, remote) ?? remote)
+        : `that is the server of the context ${context.name}; see: fnd context`
     return new CliError('unreachable', `cannot reach a server at ${this.url}`, { hint, cause })
   }
 }
@@ -203,24 +221,4 @@ export function messageOf(text: string): string {
   }
   // An HTML page from a proxy or another server is useless in a terminal.
   return text.trimStart().startsWith('<') ? '' : text.trim().slice(0, 500)
-}
-
-/**
- * Finds the token of a server on this machine. It is only used for addresses of this machine, so
- * that a local token is never sent to another host.
- */
-function localToken(config: ClientConfig): string | undefined {
-  if (!isThisHost(new URL(config.url).hostname)) return undefined
-  const server = findServer(config.stateDir, config.url)
-  const dirs = [...(server === undefined ? [] : [server.dataDir]), ...config.dataDirs]
-  for (const dir of dirs) {
-    try {
-      const token = readFileSync(join(dir, 'admin.token'), 'utf8').trim()
-      if (token !== '') return token
-    } catch (cause) {
-      const code = (cause as NodeJS.ErrnoException).code ?? ''
-      if (!['ENOENT', 'EACCES', 'ENOTDIR'].includes(code)) throw cause
-    }
-  }
-  return undefined
 }

@@ -2,7 +2,7 @@ import { Command, CommanderError, Help, type Option } from 'commander'
 import { CliError, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
-import { checkEncoding } from './arguments.ts'
+import { localContext } from '../config/contexts.ts'
 import { addApps } from './commands/apps.ts'
 import { addCall } from './commands/call.ts'
 import { addCalls } from './commands/calls.ts'
@@ -14,38 +14,43 @@ import { addLogs } from './commands/logs.ts'
 import { addRedis } from './commands/redis.ts'
 import { addRegistries } from './commands/registries.ts'
 import { addRoute } from './commands/route.ts'
-import { addRun } from './commands/run.ts'
 import { addSchedules } from './commands/schedules.ts'
 import { addSecrets } from './commands/secrets.ts'
 import { addTriggers } from './commands/triggers.ts'
 import { addVersion } from './commands/version.ts'
 import { addVersions } from './commands/versions.ts'
+import { addContexts } from './contexts/command.ts'
 import { addDeploy } from './deploy/command.ts'
 import { flagWarnings } from './function-options.ts'
 import { addTop } from './history/top.ts'
 import { addImport } from './import/command.ts'
+import { addInit } from './init/command.ts'
+import { addUnavailable, isServerCommand, type ServerCommand } from './machine.ts'
 import { addBackup } from './operations/backup.ts'
 import { addCerts } from './operations/certs.ts'
 import { addDoctor } from './operations/doctor.ts'
-import { addLb, withGoFlags } from './operations/lb.ts'
 import { addLeave } from './operations/leave.ts'
 import { addNodes } from './operations/nodes.ts'
-import { addRecover } from './operations/recover.ts'
-import { addRestore } from './operations/restore.ts'
-import { addServe } from './operations/serve.ts'
 import { addStatus } from './operations/status.ts'
 import { addToken } from './operations/token.ts'
 import { addExamples, warnOfRepeats } from './options.ts'
-import { addService } from './service/command.ts'
-import type { Host } from './session.ts'
+import type { GlobalOptions, Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
 
 export function makeProgram(host: Host): Command {
   const program = new Command('fnd')
-    .description('A functions platform in one executable. Without a command, it starts a server.')
+    .description(
+      host.machine === undefined
+        ? 'The client of fnd, a functions platform. The server runs on Linux.'
+        : 'A functions platform in one executable. Without a command, it starts a server.',
+    )
     .usage('[command] [options]')
     .option('--url <url>', 'server URL (env: FND_URL, default: http://127.0.0.1:8080)')
     .option('--token <token>', 'admin token (env: FND_TOKEN, default: that of your local server)')
+    .option(
+      '--context <name>',
+      'server from fnd login (env: FND_CONTEXT, default: the current one)',
+    )
     .option('--json', 'print JSON; streams print one document per line')
     .version(`fnd ${version} (${commit})`, '-V, --version', 'print the version and commit')
     .helpOption('-h, --help', 'show help and examples')
@@ -64,12 +69,15 @@ export function makeProgram(host: Host): Command {
     .showSuggestionAfterError()
     .exitOverride()
     .hook('preAction', (_, command) => {
+      checkContextUse(command)
       for (const warning of flagWarnings(command.opts())) host.terminal.note(warning)
     })
   addCommands(program, host)
   warnOfRepeats(program, text => host.terminal.note(text))
   addExamples(program, [
-    ['fnd', 'start a server on port 8080'],
+    host.machine === undefined
+      ? ['fnd login https://fn.example.com', 'choose a server']
+      : ['fnd', 'start a server on port 8080'],
     ['fnd deploy hello.ts', 'deploy a function to it'],
     ['fnd call default/hello -d \'{"name":"Ada"}\'', 'call the function'],
     ['fnd logs -f default/hello', 'follow its output'],
@@ -79,14 +87,25 @@ export function makeProgram(host: Host): Command {
 }
 
 function addCommands(program: Command, host: Host): void {
+  const addLocal = (name: ServerCommand) =>
+    host.machine === undefined
+      ? addUnavailable(program, name)
+      : host.machine.commands[name](program, host)
+
   program.commandsGroup('Run a server:')
-  addService(program, host, addServe(program, host))
+  addLocal('serve')
+  addLocal('service')
   addDoctor(program, host)
   addCerts(program, host)
 
+  program.commandsGroup('Develop on your machine:')
+  addInit(program, host)
+  addLocal('dev')
+  addLocal('run')
+  addContexts(program, host)
+
   program.commandsGroup('Deploy functions:')
   addDeploy(program, host)
-  addRun(program, host)
   addVersions(program, host)
   addExport(program, host)
 
@@ -115,17 +134,25 @@ function addCommands(program: Command, host: Host): void {
 
   program.commandsGroup('Back up and recover:')
   addBackup(program, host)
-  addRestore(program, host)
-  addRecover(program, host)
+  addLocal('restore')
+  addLocal('recover')
 
   program.commandsGroup('Migrate from Fn or IronFunctions:')
   addImport(program, host)
-  addLb(program, host)
+  addLocal('lb')
 
   program.commandsGroup('Other commands:')
   addVersion(program, host)
   addCompletion(program, host)
   program.helpCommand('help [command]', 'show help for a command')
+}
+
+/** `fnd restore --context prod` must not seem to have acted on that server. */
+function checkContextUse(command: Command): void {
+  const top = command.parent?.parent ? command.parent : command
+  const { context = localContext } = command.optsWithGlobals<GlobalOptions>()
+  if (context === localContext || !isServerCommand(top.name())) return
+  throw new CliError('usage', `fnd ${top.name()} acts on this machine, and takes no --context`)
 }
 
 /** The top-level list shows names only, which leaves room for the descriptions. */
@@ -148,8 +175,8 @@ function isJson(host: Host): boolean {
 export async function runCli(host: Host): Promise<number> {
   const program = makeProgram(host)
   try {
-    checkEncoding(host.argv)
-    await program.parseAsync(withGoFlags(host.argv), { from: 'user' })
+    const argv = host.machine?.readArguments(host.argv) ?? host.argv
+    await program.parseAsync(argv, { from: 'user' })
     return exitCodes.ok
   } catch (error) {
     if (error instanceof CommanderError) {

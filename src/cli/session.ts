@@ -1,7 +1,8 @@
 import type { Command } from 'commander'
-import { CliError } from '../base/cli-error.ts'
-import { readClientConfig } from '../config/config.ts'
+import type { ClientConfig } from '../config/config.ts'
+import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient } from './client.ts'
+import type { Machine } from './machine.ts'
 import type { Terminal } from './terminal.ts'
 
 /** The arguments, environment and terminal of the process, supplied by `main.ts`. */
@@ -9,11 +10,11 @@ export interface Host {
   readonly argv: readonly string[]
   readonly env: Readonly<Record<string, string | undefined>>
   readonly terminal: Terminal
+  /** Absent in a client build. */
+  readonly machine?: Machine<Host, Session>
 }
 
-export interface GlobalOptions {
-  readonly url?: string
-  readonly token?: string
+export interface GlobalOptions extends ContextFlags {
   readonly json?: boolean
 }
 
@@ -22,22 +23,33 @@ export class Session {
   readonly host: Host
   readonly terminal: Terminal
   readonly isJson: boolean
-  readonly #options: GlobalOptions
+  readonly flags: GlobalOptions
   #client: FndClient | undefined
   #hasWarnedOfStale = false
   /** The missing nodes of the last warning. */
   #missing = ''
 
-  constructor(host: Host, options: GlobalOptions) {
+  constructor(host: Host, flags: GlobalOptions) {
     this.host = host
     this.terminal = host.terminal
-    this.#options = options
-    this.isJson = options.json === true
+    this.flags = flags
+    this.isJson = flags.json === true
   }
 
   /** Returns a copy of this session that talks to another server. */
   at(url: string, token: string): Session {
-    return new Session(this.host, { ...this.#options, url, token })
+    return new Session(this.host, { ...this.flags, url, token, context: localContext })
+  }
+
+  /** The server that the flags, the variables and the contexts select. */
+  get config(): ClientConfig {
+    return selectServer(this.flags, this.host.env)
+  }
+
+  /** The name of the context in use, if the command line itself names no server. */
+  get ambientContext(): string | undefined {
+    const { context } = this.config
+    return this.flags.context !== undefined || context?.isImplied ? undefined : context?.name
   }
 
   get client(): FndClient {
@@ -51,15 +63,13 @@ export class Session {
   }
 
   #connect(): FndClient {
-    const read = readClientConfig(this.#options, this.host.env)
-    if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
-    return new FndClient(read.config, {
+    const { config } = this
+    return new FndClient(config, this.host.machine, {
+      changing: context => this.terminal.note(`using context ${context} (${config.url})`),
       stale: reason => {
         if (this.#hasWarnedOfStale) return
         this.#hasWarnedOfStale = true
-        this.terminal.note(
-          `warning: ${reason}; showing possibly stale data from ${read.config.url}`,
-        )
+        this.terminal.note(`warning: ${reason}; showing possibly stale data from ${config.url}`)
       },
       missing: nodes => {
         if (nodes === this.#missing) return

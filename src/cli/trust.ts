@@ -1,22 +1,18 @@
-/** Finds a local node that serves TLS, and chooses the CAs that the client trusts. */
+/** Chooses the CAs that the client trusts. */
 
 import { CliError } from '../base/cli-error.ts'
 import { rootCertificates } from '../base/root-certificates.ts'
 import type { ClientConfig } from '../config/config.ts'
-import { findServer, findServers, isThisHost } from '../config/local-servers.ts'
-import { type LocalTrust, readLocalTrust } from '../tls/local-trust.ts'
+import type { LocalServers } from './machine.ts'
 
-/** Without `--url`, a TLS node on this machine replaces the default address. */
-export function serverUrl(config: ClientConfig): string {
-  if (config.isUrlGiven || findServer(config.stateDir, config.url) !== undefined) return config.url
-  return localNodes(config)[0]?.url ?? config.url
-}
-
-export async function tlsOptions(config: ClientConfig, target: string): Promise<Bun.TLSOptions> {
+export async function tlsOptions(
+  config: ClientConfig,
+  target: string,
+  servers: LocalServers | undefined,
+): Promise<Bun.TLSOptions> {
   if (config.ca !== '') return { ca: config.ca }
-  const { hostname, port } = new URL(target)
-  const local = localNodes(config).find(node => new URL(node.url).port === port)
-  if (local === undefined || !isThisHost(hostname)) return { ca: [...(await rootCertificates())] }
+  const local = servers?.trust(config, target)
+  if (local === undefined) return { ca: [...(await rootCertificates())] }
   return { ca: local.ca, serverName: local.serverName }
 }
 
@@ -30,13 +26,7 @@ export function certificateFailure(target: string, cause: unknown): CliError | u
   }[code]
   const message = `the certificate of ${new URL(target).origin} is not trusted (${code})`
   return new CliError('unreachable', message, {
-    hint: hint ?? 'for a private CA, set FND_CA_FILE to its certificate',
+    hint: hint ?? 'for a private CA, set FND_CA_FILE to its certificate, or log in with --ca-file',
     cause,
   })
-}
-
-function localNodes({ dataDirs, stateDir }: ClientConfig): LocalTrust[] {
-  return [...dataDirs, ...findServers(stateDir).map(server => server.dataDir)]
-    .flatMap(dir => readLocalTrust(dir) ?? [])
-    .filter(node => isThisHost(new URL(node.url).hostname))
 }

@@ -3,8 +3,7 @@
  * `NAME_FILE` names a file that holds the value. Returns a frozen `Config`, or all errors at once.
  */
 
-import { homedir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { parseListen } from '../base/address.ts'
 import { isHostName } from '../model/hosts.ts'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts'
@@ -16,6 +15,7 @@ import { type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
 import { readAcme, readCaCertificates, readTls, type TlsConfig, type TlsFlags } from './tls.ts'
 import { readTracing, type TracingConfig } from './tracing.ts'
+import { homeFrom, userDir } from './user-dirs.ts'
 import { readVirtualIp, type VirtualIpConfig, type VirtualIpFlags } from './virtual-ip.ts'
 
 export interface Config {
@@ -163,7 +163,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     port: listen?.port ?? 8080,
     tls,
     dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
-    stateDir: stateDirFrom(env),
+    stateDir: userDir('state', env),
     isAuthOff,
     publicUrl: readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined),
     domain: readDomain(read),
@@ -206,23 +206,6 @@ function readPublicUrl(read: Reader, tlsHost: string | undefined): string {
   return text.replace(/\/+$/, '')
 }
 
-/** A container may have neither HOME nor a passwd file; then `/` is used. */
-function homeFrom(env: Env): string {
-  if (env.HOME !== undefined && env.HOME !== '') return env.HOME
-  try {
-    return homedir()
-  } catch {
-    return '/'
-  }
-}
-
-/** The state directory of the XDG base directory specification. */
-function stateDirFrom(env: Env): string {
-  const base = env.XDG_STATE_HOME
-  const isGiven = base?.startsWith('/') === true
-  return join(isGiven ? base : join(homeFrom(env), '.local', 'state'), 'fnd')
-}
-
 export interface ClientConfig {
   /** Has no trailing slash. */
   readonly url: string
@@ -233,6 +216,13 @@ export interface ClientConfig {
   /** Directories that may hold the server's `admin.token`, most likely first. */
   readonly dataDirs: readonly string[]
   readonly stateDir: string
+  /** The context whose URL this is. A `token` above takes precedence over its own. */
+  readonly context?: {
+    readonly name: string
+    readonly token: string | undefined
+    /** The URL was given, and is also that of this context. */
+    readonly isImplied?: boolean
+  }
 }
 
 export interface ClientFlags {
@@ -244,7 +234,7 @@ export type ClientConfigResult =
   | { readonly ok: true; readonly config: ClientConfig }
   | InvalidConfig
 
-/** The settings of commands that talk to a server. */
+/** The flags and variables of commands that talk to a server. contexts.ts adds the context. */
 export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResult {
   const read = new Reader(env)
   const given = flags.url ?? (read.text(['FND_URL', 'FN_API_URL'], '') || undefined)
@@ -268,7 +258,7 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
       ca,
       token: token === '' ? undefined : token,
       dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve('./fnd-data')],
-      stateDir: stateDirFrom(env),
+      stateDir: userDir('state', env),
     },
   }
 }

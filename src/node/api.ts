@@ -5,6 +5,7 @@ import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
 import { logsApi } from '../api/fnd/logs.ts'
 import type { NodeReports } from '../api/fnd/node.ts'
+import { ownPlatform, platformsApi } from '../api/fnd/platforms.ts'
 import { routeApi } from '../api/fnd/route.ts'
 import { scaleApi } from '../api/fnd/scale.ts'
 import { healthApi, type ReadyCheck } from '../api/health.ts'
@@ -147,6 +148,7 @@ export function makeHandler(deps: HandlerDeps): Handler {
       }),
       scaleApi(scale.report),
       routeApi(balancing.route),
+      platformsApi(queries.gather('node.platform', () => [ownPlatform()])),
     ],
   })
   return makeDispatcher({ config, api, gateway, store, log })

@@ -6,12 +6,13 @@ import { describe, expect, test } from 'bun:test'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
+import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
 import { runCli } from './run-cli.ts'
 
 const page = join(import.meta.dir, '..', '..', 'docs', 'cli.md')
-const program = makeProgram({ argv: [], env: {}, terminal: new Terminal() })
+const program = makeProgram({ argv: [], env: {}, terminal: new Terminal(), machine: linux })
 
 interface Entry {
   readonly words: string[]

@@ -1,6 +1,7 @@
 /** The pure parts of `fnd service`. test/system runs the command under systemd. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
+import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import {
   settingsOfArgs,
@@ -11,7 +12,7 @@ import {
 import { Terminal } from '../../src/cli/terminal.ts'
 import { parseSettings, withSettings } from '../../src/config/service.ts'
 
-const program = makeProgram({ argv: [], env: {}, terminal: new Terminal() })
+const program = makeProgram({ argv: [], env: {}, terminal: new Terminal(), machine: linux })
 const options = program.commands.find(command => command.name() === 'serve')?.options ?? []
 
 test('the help of every option of serve names the variable that saves it', () => {

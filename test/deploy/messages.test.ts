@@ -59,7 +59,7 @@ test("a project's destinations may be its own functions", async () => {
   const functions = '  a: { image: i, on_failure: b, on_success: lost }\n  b: { image: i }\n'
   work.write({ 'flow/app.yaml': `name: flow\nfunctions:\n${functions}` })
   expect((await work.run('diff flow')).stderr).toMatch(/^[^\n]*no function flow\/lost[^\n]*\n$/)
-  expect(await work.fails('run flow')).toMatch(/^2 .*flow is a project.*fnd deploy flow/s)
+  expect(await work.fails('run flow')).toMatch(/^2 .*flow is a project.*fnd dev flow/s)
 })
 
 test.each(['import "left-pad"', 'try { require("left-pad") } catch {}'])(

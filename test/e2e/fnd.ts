@@ -192,7 +192,7 @@ export class Fnd implements AsyncDisposable {
     const response = await fetch(`${this.url}/fnd/v1/bundles/${packed.id}`, {
       method: 'PUT',
       headers: { authorization: `Bearer ${this.token}`, 'content-type': 'application/x-tar' },
-      body: readFileSync(packed.path),
+      body: Buffer.concat(await Array.fromAsync(packed.chunks())),
     })
     if (!response.ok) throw new Error(`upload: ${response.status} ${await response.text()}`)
     return `bundle:${packed.id}`

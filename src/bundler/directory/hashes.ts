@@ -1,9 +1,9 @@
 /** Hashes the files of a project: those that changed, and on several threads if they are many. */
 import { availableParallelism } from 'node:os'
 import { hashUnchanged } from '../../base/hash-file.ts'
-import { DiskThread } from '../../store/disk/thread-client.ts'
 import type { FileOnDisk } from '../bundle.ts'
 import type { HashCache } from './hash-cache.ts'
+import { hashThreadUrl } from './hash-thread-source.ts'
 
 const threadsMax = 4
 const batchBytes = 8 * 2 ** 20
@@ -32,9 +32,10 @@ export async function hashAll(
   const batches = batchesOf(unknown)
   const threads = Math.min(batches.length, availableParallelism(), threadsMax)
   const work = async (): Promise<void> => {
-    using thread = new DiskThread()
+    const thread = threads > 1 ? new Worker(hashThreadUrl()) : undefined
+    using _ = { [Symbol.dispose]: () => thread?.terminate() }
     for (let batch = batches.pop(); batch !== undefined; batch = batches.pop()) {
-      const found = threads > 1 ? await hashIn(thread, batch) : batch.map(hashUnchanged)
+      const found = thread ? await hashIn(thread, batch) : batch.map(hashUnchanged)
       batch.forEach((file, at) => {
         const sha256 = found[at] ?? ''
         hashes.set(file, sha256)
@@ -61,9 +62,11 @@ function batchesOf(files: readonly FileOnDisk[]): FileOnDisk[][] {
   return batches
 }
 
-async function hashIn(thread: DiskThread, batch: readonly FileOnDisk[]): Promise<string[]> {
-  const files = batch.map(({ file, bytes }) => ({ file, bytes }))
-  const response = await thread.run({ kind: 'tree', dir: '', task: 'hash', args: [files] })
-  if (!response.ok) throw new Error(response.message)
-  return response.tree?.value as string[]
+function hashIn(thread: Worker, batch: readonly FileOnDisk[]): Promise<string[]> {
+  return new Promise((resolve, reject) => {
+    thread.onmessage = ({ data }: MessageEvent<string[] | string>) =>
+      typeof data === 'string' ? reject(new Error(data)) : resolve(data)
+    thread.onerror = ({ message }) => reject(new Error(message))
+    thread.postMessage(batch.map(({ file, bytes }) => ({ file, bytes })))
+  })
 }

@@ -8,13 +8,16 @@ import {
   realpathSync,
   type Stats,
 } from 'node:fs'
-import { dirname, join, relative, resolve } from 'node:path'
-import ignore, { type Ignore } from 'ignore'
+import { dirname, join, relative, resolve, sep } from 'node:path'
+import type { Ignore } from 'ignore'
 import { CliError } from '../../base/cli-error.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import type { BundleFile, BundleLink } from '../bundle.ts'
 import { isDataDir, isInDataDir } from '../files.ts'
-import { defaultReason, type LeftOutReason } from './rules.ts'
+import { commonRoot, isBelow, isWithin, relativePath, slashed } from '../platform.ts'
+import { isExecutableAt } from '../script.ts'
+import { decodeText } from '../source.ts'
+import { defaultReason, ignoreRules, type LeftOutReason } from './rules.ts'
 import { interpreterOf, relocated } from './venv.ts'
 
 export interface DirectoryOptions {
@@ -100,7 +103,7 @@ class Listing {
     this.#envFiles = new Set(envFiles.flatMap(path => realPathOf(path) ?? []))
     const ignoreFile = join(project, '.fndignore')
     if (existsSync(ignoreFile)) {
-      this.#ignore = ignore({ ignorecase: false }).add(readFileSync(ignoreFile, 'utf8'))
+      this.#ignore = ignoreRules(decodeText(ignoreFile, readFileSync(ignoreFile)))
     }
     this.#tops.add(project)
     this.#addDir(project, { start: project.length, usesIgnoreFile: true })
@@ -110,14 +113,13 @@ class Listing {
   }
 
   content(): DirectoryContent {
-    let root = this.#project
-    for (const top of this.#tops) while (!isWithin(top, root)) root = dirname(root)
-    const inBundle = (path: string) =>
-      path === root ? 'app' : `app${root === '/' ? path : path.slice(root.length)}`
+    const root = commonRoot(this.#tops, this.#project)
+    const start = root.endsWith(sep) ? root.length - 1 : root.length
+    const inBundle = (path: string) => (path === root ? 'app' : `app${slashed(path.slice(start))}`)
     const links = [...this.#systemLinks].map(([path, target]) => ({ path: inBundle(path), target }))
     for (const [path, real] of this.#links) {
       if (this.#has(real)) {
-        links.push({ path: inBundle(path), target: relative(dirname(path), real) || '.' })
+        links.push({ path: inBundle(path), target: relativePath(dirname(path), real) || '.' })
       } else this.#leftOut.set(path, this.#whyUnfollowed(path, real) ?? 'dangling link')
     }
     return {
@@ -129,7 +131,7 @@ class Listing {
       cwd: inBundle(this.#project),
       venvs: this.#venvs.map(inBundle),
       leftOut: [...this.#leftOut]
-        .map(([path, reason]) => ({ path: relative(this.#project, path), reason }))
+        .map(([path, reason]) => ({ path: relativePath(this.#project, path), reason }))
         .sort((a, b) => (a.path < b.path ? -1 : 1)),
     }
   }
@@ -173,7 +175,7 @@ class Listing {
 
   #whyLeftOut(path: string, kind: Kind, scope: Scope): LeftOutReason | undefined {
     if (this.#ignore !== undefined && scope.usesIgnoreFile && isBelow(path, this.#project)) {
-      const name = path.slice(this.#project.length + 1) + (kind.isDirectory() ? '/' : '')
+      const name = slashed(path.slice(this.#project.length + 1)) + (kind.isDirectory() ? '/' : '')
       const { ignored, unignored } = this.#ignore.test(name)
       if (ignored) return '.fndignore'
       if (unignored) return undefined
@@ -202,13 +204,13 @@ class Listing {
     this.#dirs.add(dir)
     const scope = holds('pyvenv.cfg') ? { ...outer, venv: dir } : outer
     if (scope !== outer) this.#venvs.push(dir)
-    for (const entry of entries) this.#visit(`${dir}/${entry.name}`, entry, scope)
+    for (const entry of entries) this.#visit(dir + sep + entry.name, entry, scope)
   }
 
   #addFile(file: string, stat: Stats, { venv }: Scope): void {
     const changed = venv === undefined ? undefined : relocated(venv, file, stat.size)
     const content = changed ?? { file, bytes: stat.size, stat }
-    this.#files.set(file, { content, isExecutable: (stat.mode & 0o111) !== 0 })
+    this.#files.set(file, { content, isExecutable: isExecutableAt(file, stat.mode & 0o111) })
     if (this.#files.size <= treeFilesMax) return
     const limit = treeFilesMax.toLocaleString('en-US')
     throw new CliError('failed', `${this.#project} has more than ${limit} files, the limit`, {
@@ -250,9 +252,10 @@ class Listing {
       for (const [path, real] of this.#links) {
         const isSettled = this.#has(real) || isWithin(real, this.#project)
         if (isSettled || this.#whyUnfollowed(path, real) !== undefined) continue
-        const owner = /^(.*?)\/node_modules(?:\/|$)/.exec(real)?.[1]
+        const at = slashed(real).search(/\/node_modules(?:\/|$)/)
+        const owner = at < 0 ? undefined : resolve(real.slice(0, at + 1))
         if (owner !== undefined && !isBelow(this.#project, join(owner, 'node_modules'))) {
-          this.#addInstalled(owner || '/')
+          this.#addInstalled(owner)
         } else {
           this.#addOutside(real)
           this.#addDependencies(real)
@@ -263,8 +266,8 @@ class Listing {
 
   #whyUnfollowed(path: string, real: string): LeftOutReason | undefined {
     if (isWithin(real, this.#project)) return undefined
-    if (/\/node_modules(?:\/|$)/.test(real) || this.#declared.has(path)) return undefined
-    if (path.includes('/node_modules/')) {
+    if (/\/node_modules(?:\/|$)/.test(slashed(real)) || this.#declared.has(path)) return undefined
+    if (slashed(path).includes('/node_modules/')) {
       // A workspace links all of its packages at its root, unrelated applications too.
       return isBelow(path, this.#project) ? undefined : 'unused workspace package'
     }
@@ -292,12 +295,4 @@ function realPathOf(path: string): string | undefined {
 /** The directory itself comes first. */
 function ancestorsOf(dir: string): string[] {
   return dir === dirname(dir) ? [dir] : [dir, ...ancestorsOf(dirname(dir))]
-}
-
-function isBelow(path: string, dir: string): boolean {
-  return path.startsWith(dir) && (dir === '/' || path[dir.length] === '/')
-}
-
-function isWithin(path: string, dir: string): boolean {
-  return path === dir || isBelow(path, dir)
 }

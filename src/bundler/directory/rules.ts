@@ -1,12 +1,16 @@
 /** What is left out of a directory unless the project asks for it. */
 import { existsSync, readFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { join } from 'node:path'
+import ignore, { type Ignore } from 'ignore'
+import { ignoresCase, isFileManagerData, slashed } from '../platform.ts'
 
 export type LeftOutReason =
   | 'version control'
   | 'environment file'
   | 'private key'
   | 'build cache'
+  | 'file manager data'
+  | 'tokens of fnd login'
   | 'data directory of fnd'
   | 'socket, pipe or device'
   | 'dangling link'
@@ -36,17 +40,27 @@ const maybeKeys = /\.(?:pem|key)$/
 
 /** `below` is the end of `path`, from the name of the deployed directory on. */
 export function defaultReason(
-  path: string,
+  file: string,
   below: string,
   isFile: boolean,
+  platform = process.platform,
 ): LeftOutReason | undefined {
-  const name = basename(path)
+  const path = slashed(file, platform)
+  const given = path.slice(path.lastIndexOf('/') + 1)
+  if (isFileManagerData(given)) return 'file manager data'
+  if (path.endsWith('/fnd/contexts.json')) return 'tokens of fnd login'
+  const name = ignoresCase(platform) ? given.toLowerCase() : given
   if (versionControl.has(name)) return 'version control'
   const isCacheDir = !isFile && (nestedCaches.test(path) || path.endsWith(ownCache))
   if (caches.has(name) || isCacheDir) return 'build cache'
-  if (installed.test(below)) return undefined
+  if (installed.test(slashed(below, platform))) return undefined
   if (name.startsWith('.env') && !existsSync(join(path, 'pyvenv.cfg'))) return 'environment file'
   if (keyStores.test(name)) return 'private key'
   const isKey = isFile && maybeKeys.test(name) && readFileSync(path).includes('PRIVATE KEY-----')
   return isKey ? 'private key' : undefined
+}
+
+/** The rules of a `.fndignore`. As in git, letter case counts only where file names have it. */
+export function ignoreRules(text: string, platform = process.platform): Ignore {
+  return ignore({ ignorecase: ignoresCase(platform) }).add(text)
 }

@@ -5,8 +5,10 @@ import { CliError } from '../../base/cli-error.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { BundleContent } from '../bundle.ts'
 import { type DirectoryOptions, describeLeftOut, listDirectory } from '../directory/list.ts'
+import { slashed } from '../platform.ts'
 import { statOf } from '../references.ts'
 import { declaredSchedules } from '../schedules.ts'
+import { startOf } from '../script.ts'
 import { manifestOf, trace } from '../trace.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
 
@@ -46,12 +48,22 @@ export function bundleService(
   }
   const notes = [
     ...describeLeftOut(leftOut),
+    ...crlfWarnings(dir, Object.values(manifest.processes)),
     ...keys.map(key => `deployed because the config names it: ${relative(dir, key)}`),
   ]
   const omitted = leftOut.map(one => one.path)
   const inputDir = resolve(dir)
   const schedules = declaredSchedules({ dir: inputDir })
   return { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
+}
+
+/** Git on Windows checks scripts out with CRLF, which a shell on the server takes for text. */
+function crlfWarnings(dir: string, commands: readonly string[]): string[] {
+  const scripts = commands.join(' ').match(/(?<=^|[;&|] *| )(?:\.\/[\w./-]+|[\w./-]+\.sh\b)/g)
+  return [...new Set(scripts)]
+    .filter(name => statOf(join(dir, name))?.isFile())
+    .filter(name => /^#![^\n]*\r/.test(startOf(join(dir, name))))
+    .map(name => `warning: ${name} has Windows line endings (CRLF); save it with LF to run it`)
 }
 
 /** A project without `node_modules` may use those of a parent, which only the parent declares. */
@@ -61,7 +73,7 @@ function packagesUsedBy(dir: string, entry: string): string[] {
     const project = realpathSync(dir)
     const { files, links } = trace(realpathSync(join(dir, entry)), { project, included: [] })
     const names = [...files.keys(), ...links.keys()].flatMap(
-      path => /\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(path)?.[1] ?? [],
+      path => /\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(slashed(path))?.[1] ?? [],
     )
     return [...new Set(names)]
   } catch (error) {

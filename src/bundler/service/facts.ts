@@ -1,8 +1,10 @@
 /** Reads from a directory what the choice between function and web service depends on. */
+
 import { existsSync, readFileSync, realpathSync } from 'node:fs'
-import { join, relative, resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { entryIn } from '../entry.ts'
+import { relativePath } from '../platform.ts'
 import { procfileErrorOf, procfileOf } from '../procfile.ts'
 import { decodeText } from '../source.ts'
 import { fileAt, installedProgram, runners, startScriptOf, startWordsOf } from '../start-script.ts'
@@ -27,7 +29,7 @@ export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
     hasIgnoreFile: existsSync(join(dir, '.fndignore')),
     script,
     preset: rows.find(row => row.isBuilt) ?? rows[0],
-    entry: entry && relative(dir, entry),
+    entry: entry && relativePath(dir, entry),
     unserved: entry && whyUnserved(dir, entry),
   }
 }
@@ -53,7 +55,7 @@ const tools = new Set([
 function whyUnserved(dir: string, entry: string): string | undefined {
   const { program, file } = startWordsOf(dir)
   if (program === '') return undefined
-  const name = relative(dir, entry)
+  const name = relativePath(dir, entry)
   const worker = wranglerOf(dir)
   if (worker !== undefined && fileAt(worker.file) === entry) return `${name} is a Worker`
   if (tools.has(program)) return `the start command runs the tool ${program}`

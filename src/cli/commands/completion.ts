@@ -1,5 +1,6 @@
 import { Argument, type Command } from 'commander'
-import { readClientConfig } from '../../config/config.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { selectServer } from '../../config/contexts.ts'
 import { FndClient } from '../client.ts'
 import { completionsOf, type NameSource } from '../complete.ts'
 import { completionScripts } from '../completion-scripts.ts'
@@ -44,10 +45,15 @@ export function addCompletion(program: Command, host: Host): void {
 
 /** Fetches names from the server that the typed words select. Errors yield no names. */
 function namesFrom(host: Host, words: readonly string[]): NameSource {
-  const read = readClientConfig({ ...flag(words, 'url'), ...flag(words, 'token') }, host.env)
+  const flags = { ...flag(words, 'url'), ...flag(words, 'token'), ...flag(words, 'context') }
   const none = async () => []
-  if (!read.ok) return { apps: none, fns: none, triggers: none, nodes: none }
-  const client = new FndClient(read.config)
+  let client: FndClient
+  try {
+    client = new FndClient(selectServer(flags, host.env), host.machine)
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    return { apps: none, fns: none, triggers: none, nodes: none }
+  }
   const orNone = async (find: () => Promise<string[]>): Promise<string[]> => {
     const late = new Promise<string[]>(resolve => setTimeout(resolve, namesTimeoutMs, []))
     return Promise.race([find().catch(() => []), late])
@@ -71,7 +77,7 @@ function namesFrom(host: Host, words: readonly string[]): NameSource {
   }
 }
 
-function flag(words: readonly string[], name: 'url' | 'token'): Record<string, string> {
+function flag(words: readonly string[], name: string): Record<string, string> {
   const at = words.indexOf(`--${name}`)
   const next = at < 0 ? undefined : words[at + 1]
   const joined = words.find(word => word.startsWith(`--${name}=`))

@@ -1,26 +1,18 @@
-/**
- * `fnd run` starts a temporary node on loopback and deploys one function to it, so that the
- * function runs with the same contract, limits and isolation as on a real server.
- */
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { type Command, InvalidArgumentError } from 'commander'
+/** `fnd run` deploys one function to a private node, and calls or serves it. */
+import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions } from '../../bundler/content.ts'
-import { type Config, readConfig } from '../../config/config.ts'
 import { bodyFrom } from '../body.ts'
 import { addCodeOptions } from '../deploy/code-options.ts'
 import { namesOf } from '../deploy/command.ts'
 import { release } from '../deploy/release.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../function-options.ts'
-import { openNode, stopOnSignals } from '../operations/serve.ts'
+import { outputOf, portNumber, withPrivateNode } from '../local/private-node.ts'
 import { addExamples, type FnOptions } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { type CallOptions, headerLine, invoke } from './call.ts'
-import { jsonLines, type LogLine } from './logs.ts'
 
 interface RunOptions extends CallOptions, FnOptions, Omit<CodeOptions, keyof FnOptions> {
   readonly port: number
@@ -53,12 +45,6 @@ export function addRun(program: Command, host: Host): void {
   ])
 }
 
-function portNumber(text: string): number {
-  const port = Number(text)
-  if (/^\d+$/.test(text) && port <= 65_535) return port
-  throw new InvalidArgumentError('Expected a port from 0 to 65535.')
-}
-
 async function run(session: Session, path: string, options: RunOptions): Promise<void> {
   const body = bodyFrom(session, options.data)
   await checkNoProject(session, path, options)
@@ -67,28 +53,15 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   const content = await buildBundleContent(path, options)
   const isService = content.manifest.kind === 'service'
   if (isService) for (const note of content.notes ?? []) session.terminal.note(note)
-  const dataDir = await mkdtemp(join(tmpdir(), 'fnd-run-'))
-  try {
-    const config = privateConfig(session.host, dataDir, options.port)
-    const { node } = await openNode(config, { portHint: 'choose another with --port' })
-    try {
-      stopOnSignals(node, () => undefined)
-      // Other users of this machine can reach loopback, so this node requires a token too.
-      const token = await readFile(join(dataDir, 'admin.token'), 'utf8')
-      const own = session.at(node.url, token.trim())
-      const { name } = namesOf(path, {})
-      // Only a test start shows whether the code has its own routes. A single call uses the id.
-      const target = { app: 'run', name, trigger: true, check: body === undefined || isService }
-      const deploy = (bundle: BundleContent) => release(own, bundle, { ...options, ...target })
-      const deployed = await deploy(content)
-      if (body !== undefined) await callOnce(own, deployed, body, options)
-      else await serve(own, { path, content, deployed, deploy, closed: node.closed }, options)
-    } finally {
-      await node.stop()
-    }
-  } finally {
-    await rm(dataDir, { recursive: true, force: true })
-  }
+  await withPrivateNode(session, { port: options.port }, async ({ session: own, closed }) => {
+    const { name } = namesOf(path, {})
+    // Only a test start shows whether the code has its own routes. A single call uses the id.
+    const target = { app: 'run', name, trigger: true, check: body === undefined || isService }
+    const deploy = (bundle: BundleContent) => release(own, bundle, { ...options, ...target })
+    const deployed = await deploy(content)
+    if (body !== undefined) await callOnce(own, deployed, body, options)
+    else await serve(own, { path, content, deployed, deploy, closed }, options)
+  })
 }
 
 /** Code beside a project file still runs, but without the file's settings. */
@@ -96,29 +69,13 @@ async function checkNoProject(session: Session, path: string, options: RunOption
   const { hasEntry, isProjectFile, projectDirs } = await import('../project/find.ts')
   const isChosen = (options.exec ?? options.entry ?? options.start ?? options.mode) !== undefined
   if (isChosen || projectDirs(path).length === 0) return
-  const fix = `start a server with fnd, then run: fnd deploy ${path}`
+  const fix = `run: fnd dev ${path}`
   if (isProjectFile(path) || !hasEntry(path)) {
     throw new CliError('usage', `${path} is a project, and fnd run takes one function's code`, {
       hint: `name the source file of a function, or ${fix}`,
     })
   }
   session.terminal.note(`warning: fnd run ignores func.yaml and app.yaml; to apply them, ${fix}`)
-}
-
-/** Takes the limits from the environment, but not the data directory or the addresses. */
-function privateConfig(host: Host, dataDir: string, port: number): Config {
-  const addresses = { listen: `127.0.0.1:${port}`, peerListen: '127.0.0.1:0' }
-  const flags = { ...addresses, data: dataDir, logLevel: 'warn' }
-  const read = readConfig(flags, host.env)
-  if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
-  // A private `stateDir` keeps other commands from discovering this temporary server.
-  return {
-    ...read.config,
-    isAuthOff: false,
-    tls: undefined,
-    stateDir: dataDir,
-    exec: { ...read.config.exec, spareWorkers: 0 },
-  }
 }
 
 async function callOnce(
@@ -133,7 +90,7 @@ async function callOnce(
     // Drop the hint to run `fnd logs`: the output is printed below, and the server then exits.
     throw error instanceof CliError ? new CliError(error.reason, error.message) : error
   } finally {
-    await showOutput(own, `/fnd/v1/fns/${deployed.fn_id}/logs?lines=10000`)
+    await showOutput(own, deployed.fn_id, 'lines=10000')
   }
 }
 
@@ -150,7 +107,7 @@ async function serve(own: Session, served: ServedFunction, options: RunOptions):
   const url = served.deployed.host_url ?? served.deployed.url
   await own.print(served.deployed, () => `${url}\ncall it with:\n  curl ${url}`)
   // The stream closes when the server stops, which the caller awaits.
-  const output = showOutput(own, `/fnd/v1/fns/${fn_id}/logs?lines=1000&follow=1`)
+  const output = showOutput(own, fn_id, 'lines=1000&follow=1')
   const closed = Promise.all([served.closed, output.catch(() => undefined)])
   if (options.watch !== true) {
     await closed
@@ -172,11 +129,8 @@ async function serve(own: Session, served: ServedFunction, options: RunOptions):
 }
 
 /** Copies the function's output to standard error. */
-async function showOutput(own: Session, path: string): Promise<void> {
-  const response = await own.client.send(path)
-  if (!response.ok) throw await own.client.failure(response)
-  for await (const line of jsonLines(response)) {
-    const keepsColours = !own.host.env.NO_COLOR
-    own.terminal.note((line as LogLine).text.replace(/\n$/, ''), { keepsColours })
+async function showOutput(own: Session, fnId: string, query: string): Promise<void> {
+  for await (const { text } of outputOf(own, fnId, query)) {
+    own.terminal.note(text.replace(/\n$/, ''), { keepsColours: !own.host.env.NO_COLOR })
   }
 }

@@ -103,9 +103,15 @@ async function setSecrets(
   await session.print(items, () => `set ${shown}`)
 }
 
-async function readValue({ terminal }: Session, name: string): Promise<string> {
-  if (terminal.isInTty) terminal.note(`value of ${name} (not shown):`)
-  const value = terminal.isInTty ? await hiddenLine() : readTextFile('-').replace(/\r?\n$/, '')
+/** Reads standard input, or on a terminal one line that is not shown. */
+export async function readSecret({ terminal }: Session, prompt: string): Promise<string> {
+  if (!terminal.isInTty) return readTextFile('-').replace(/\r?\n$/, '')
+  terminal.note(`${prompt} (not shown):`)
+  return hiddenLine()
+}
+
+async function readValue(session: Session, name: string): Promise<string> {
+  const value = await readSecret(session, `value of ${name}`)
   if (value !== '') return value
   throw new CliError('usage', `standard input had no value for ${name}`, {
     hint: `to set an empty secret, write ${name}=`,

@@ -22,6 +22,7 @@ import { hintAtRedis } from './redis-hint.ts'
 import { release } from './release.ts'
 import { adoptSchedules } from './schedules.ts'
 import type { Deployed, DeployOptions } from './types.ts'
+import type { Sources } from './watch.ts'
 
 export function addDeploy(program: Command, host: Host): void {
   const command = program
@@ -108,8 +109,27 @@ async function projectsAt(path: string | undefined): Promise<readonly string[]> 
 async function deployAny(
   session: Session,
   path: string | undefined,
-  flags: DeployOptions,
+  options: DeployOptions,
 ): Promise<void> {
+  const plan = await planDeploy(session, path, options)
+  if (options.watch !== true) return void (await plan.deploy())
+  const { deployOnChange } = await import('./watch.ts')
+  await deployOnChange(session, plan.deploy, path ?? '.')
+}
+
+export interface DeployPlan {
+  /** The directories of the projects; none for plain code or an image. */
+  readonly dirs: readonly string[]
+  /** May be called repeatedly. `ofProjects` holds options that apply only to projects. */
+  readonly deploy: (onBuild?: () => void, ofProjects?: Partial<DeployOptions>) => Promise<Sources>
+}
+
+/** Checks the flags, and finds out what the path is. */
+export async function planDeploy(
+  session: Session,
+  path: string | undefined,
+  flags: DeployOptions,
+): Promise<DeployPlan> {
   const options = withServerCheck(session, flags)
   checkPathFlag(session, options.path)
   if (!options.trigger && (options.host || options.redirectWww)) {
@@ -117,27 +137,30 @@ async function deployAny(
   }
   const dirs = await projectsToDeploy(path, options)
   if (dirs.length === 0) checkSingleUse(path, options)
-  if (options.image !== undefined) return deployOfImage(session, options.image, options)
   if (options.build && dirs.length === 0) {
     await (await import('./build.ts')).buildProject(session.terminal, path ?? '.')
   }
   // A build changes the watched files, so it runs only once.
   let build = options.build === true
-  const once = async () => {
+  const once: DeployPlan['deploy'] = async (onBuild, ofProjects) => {
+    if (options.image !== undefined) {
+      await deployOfImage(session, options.image, options)
+      return { inputs: [], files: [] }
+    }
     if (dirs.length === 0) return deploy(session, path ?? '.', options)
     const { deployProjects } = await import('../project/deploy.ts')
-    const current = { ...options, build }
+    const current = { ...options, ...ofProjects, build, onBuild }
     build = false
-    return { ...(await deployProjects(session, dirs, current)), files: [] }
+    const { sources } = await deployProjects(session, dirs, current)
+    return (await import('./watch.ts')).mergeSources(path ?? '.', sources)
   }
-  if (options.watch !== true) return void (await once())
-  const { deployOnChange } = await import('./watch.ts')
-  await deployOnChange(session, once, path ?? '.')
+  return { dirs, deploy: once }
 }
 
 function withServerCheck({ client }: Session, options: DeployOptions): DeployOptions {
   const hasServices = async () => (await import('./release-support.ts')).hasServices(client)
-  return { ...options, hasServices }
+  const platforms = async () => (await import('./release-support.ts')).platformsOf(client)
+  return { ...options, hasServices, platforms }
 }
 
 async function projectsToDeploy(
@@ -260,7 +283,7 @@ export function namesOf(
 }
 
 /** Replaces everything except letters, digits, `_` and `-` by `-`. */
-function nameFrom(text: string): string {
+export function nameFrom(text: string): string {
   const name = text.replace(/[^A-Za-z0-9_-]+/g, '-').replace(/^-+|-+$/g, '')
   return name === '' ? 'default' : name
 }

@@ -1,8 +1,10 @@
 /** Checks, before a deploy changes anything, that its name and path are available. */
+
 import { existsSync, realpathSync } from 'node:fs'
-import { basename, dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, isAbsolute, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
+import { relativePath } from '../../bundler/platform.ts'
 import { methodsSetting } from '../../model/methods.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, findFn, listTriggers } from '../objects.ts'
@@ -23,7 +25,9 @@ export function annotationsOf(fields: Readonly<Record<string, unknown>>): Record
 export function sourceOf(path: string): string {
   const full = resolve(path)
   const top = dirWith('.git', full) ?? dirWith('package.json', full) ?? '.'
-  const paths = [top, '.'].map(dir => relative(dir, full)).filter(one => !one.startsWith('..'))
+  const paths = [top, '.']
+    .map(dir => relativePath(dir, full))
+    .filter(one => !one.startsWith('..') && !isAbsolute(one))
   return paths.sort((a, b) => b.length - a.length)[0] || basename(full)
 }
 

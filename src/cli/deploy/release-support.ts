@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent, BundleFile } from '../../bundler/bundle.ts'
+import type { Platform } from '../../bundler/native/binary.ts'
 import { bundleFeatures, isOwnScript, webServices } from '../../store/bundles/features.ts'
 import type { FndClient } from '../client.ts'
 import type { ReleaseOptions } from './types.ts'
@@ -42,6 +43,12 @@ function newerFeaturesOf({ manifest, files, links = [] }: BundleContent): string
 function textOf({ content }: BundleFile): string {
   if ('file' in content) return readFileSync(content.file, 'utf8')
   return new TextDecoder().decode(content)
+}
+
+/** An older server does not say more than that it runs on Linux. */
+export async function platformsOf(client: FndClient): Promise<readonly Platform[]> {
+  const response = await client.send('/fnd/v1/platforms')
+  return response.ok ? ((await response.json()) as { items: Platform[] }).items : [{ os: 'linux' }]
 }
 
 /** Whether every node of the cluster runs web services. */

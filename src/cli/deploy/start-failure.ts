@@ -1,6 +1,7 @@
 /** Explains why a trial start failed. Pure. */
 import { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
+import type { Misfit } from '../../bundler/bundle.ts'
 import { plainText } from '../terminal-text.ts'
 
 export function functionFailure(subject: string, { message }: CliError): CliError {
@@ -12,6 +13,20 @@ export function functionFailure(subject: string, { message }: CliError): CliErro
     `${subject} does not start, and nothing was changed\n${trace.trim()}`,
     { hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? functionHint },
   )
+}
+
+/** Puts native code for another platform first, if the output points to it. */
+export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliError {
+  const { message } = error
+  const isNative = /\.node\b|\bELF\b|dlopen|\bnative\b|\bbindings?\b|\blinux(?:musl)?-/i.test(
+    message,
+  )
+  const named = misfits.filter(one => message.includes(one.name))
+  const blamed = named.length > 0 ? named : misfits.filter(one => !one.isOptional)
+  const [first] = blamed
+  if (!isNative || first === undefined) return error
+  const lines = [...blamed.map(one => one.problem), message]
+  return new CliError('failed', lines.join('\n'), { hint: first.hint })
 }
 
 const functionHint =

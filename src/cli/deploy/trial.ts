@@ -1,12 +1,13 @@
 /** Sends requests that test-start code, and repeats them on Node for a service that needs it. */
 
+import type { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { FndClient } from '../client.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf } from './conflicts.ts'
-import { functionFailure, serviceFailure } from './start-failure.ts'
+import { functionFailure, serviceFailure, withMisfits } from './start-failure.ts'
 import type { Code, ReleaseOptions } from './types.ts'
 
 export const runtimeKey = 'fnd.io/runtime'
@@ -45,11 +46,12 @@ export async function sendTrial(
     if (blamed === undefined) throw error
     const { subject, annotations, content } = blamed
     const failure = failureIn(text)
-    if (failure === undefined) throw functionFailure(subject, error)
+    const explained = (cause: CliError) => withMisfits(cause, content?.misfits ?? [])
+    if (failure === undefined) throw explained(functionFailure(subject, error))
     const first = onEmbedded.get(subject)
     if (failure.node === undefined || !mayUseNode(blamed)) {
       const attempts = first === undefined ? { failure } : { failure: first, onNode: failure }
-      throw serviceFailure(subject, { ...attempts, omitted: content?.omitted ?? [] })
+      throw explained(serviceFailure(subject, { ...attempts, omitted: content?.omitted ?? [] }))
     }
     terminal.note(`${subject} does not start on the embedded runtime; trying Node ${failure.node}`)
     onEmbedded.set(subject, failure)

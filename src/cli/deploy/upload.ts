@@ -1,5 +1,4 @@
 /** Uploads a bundle unless the server has it: a service file by file, and other code as a tar. */
-import { createReadStream } from 'node:fs'
 import { Readable } from 'node:stream'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
@@ -49,9 +48,9 @@ async function uploadTar({ client, terminal }: Target, packed: PackedBundle): Pr
   const bar = new ProgressBar(terminal, 'uploading')
   bar.expect(packed.bytes)
   async function* chunks(): AsyncGenerator<Uint8Array> {
-    for await (const chunk of createReadStream(packed.path, { highWaterMark: 256 * 1024 })) {
-      bar.advance((chunk as Uint8Array).byteLength)
-      yield chunk as Uint8Array
+    for await (const chunk of packed.chunks()) {
+      bar.advance(chunk.byteLength)
+      yield chunk
     }
   }
   const response = await client.send(path, {

@@ -2,11 +2,12 @@ import { existsSync, type FSWatcher, statSync, watch } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
-import { isDataDir } from '../../bundler/files.ts'
+import { isInDataDir } from '../../bundler/files.ts'
+import { isWithin, relativePath, slashed } from '../../bundler/platform.ts'
 import type { Session } from '../session.ts'
 import type { Terminal } from '../terminal.ts'
 
-type Sources = Pick<BundleContent, 'inputs' | 'inputDir' | 'files' | 'omitted'> &
+export type Sources = Pick<BundleContent, 'inputs' | 'inputDir' | 'files' | 'omitted'> &
   Partial<Pick<BundleContent, 'manifest'>>
 
 /** Editors save in several steps; changes within this time count as one save. */
@@ -22,38 +23,57 @@ const clockTickMs = 10
  */
 export async function deployOnChange(
   session: Session,
-  deploy: () => Promise<Sources>,
+  deploy: (onBuild: () => void) => Promise<Sources>,
   path: string,
+  stopped?: AbortSignal,
 ): Promise<void> {
   const full = resolve(path)
   if (!existsSync(full)) throw new CliError('usage', `there is no file or directory ${path}`)
   const isDir = statSync(full).isDirectory()
   const sources = new SourceWatcher(session.terminal)
-  let dirs = [isDir ? full : dirname(full)]
   let inputs: readonly string[] = []
-  let isTree = false
   for (;;) {
     const changed = sources.changed()
     const startedMs = Date.now()
     try {
-      const content = await deploy()
-      isTree = content.inputDir !== undefined
+      const content = await deploy(() => sources.beginBuild())
+      const { inputDir: tree } = content
       inputs = content.inputs
-      dirs = isTree ? [full] : [...new Set(inputs.map(file => dirname(file)))]
-      sources.watchDirs(dirs, isTree, isTree ? undefined : new Set(inputs))
+      sources.watch(inputs, { tree, isSelective: true })
       sources.omitted = content.omitted
       sources.checkSince(startedMs, watchedFiles(content))
-    } catch (error) {
-      if (!(error instanceof CliError) || error.reason === 'unauthorized') throw error
+    } catch (cause) {
+      if (stopped?.aborted) return
+      const error = recoverable(cause)
       for (const line of error.lines(session.isJson)) session.terminal.note(line)
       // Any file may fix the error, including one that does not exist yet.
-      const errorDirs = error.files.map(file => dirname(file))
-      sources.watchDirs([...new Set([...dirs, ...errorDirs])], isTree, undefined)
+      const tree = isDir ? full : undefined
+      sources.watch([...inputs, ...error.files, ...(isDir ? [] : [full])], { tree })
       sources.checkSince(startedMs, [...inputs, ...error.files])
     }
+    await sources.endBuild()
     if (!session.isJson) session.terminal.note('waiting for changes; stop with Ctrl-C')
     await changed
   }
+}
+
+/** Throws what no save can fix. A file may vanish while it is read, as in a git checkout. */
+function recoverable(cause: unknown): CliError {
+  if (cause instanceof CliError && cause.reason !== 'unauthorized') return cause
+  if ((cause as NodeJS.ErrnoException).code !== 'ENOENT') throw cause
+  return new CliError('failed', (cause as Error).message, { cause })
+}
+
+/** The sources of a project. If one part is a whole directory, all of the project is watched. */
+export function mergeSources(path: string, parts: readonly Sources[]): Sources {
+  const inputs = parts.flatMap(part => part.inputs)
+  if (parts.every(part => part.inputDir === undefined)) return { inputs, files: [] }
+  const inputDir = resolve(statSync(path).isDirectory() ? path : dirname(path))
+  const omitted = parts
+    .flatMap(({ inputDir: dir = '', omitted = [] }) => omitted.map(one => join(dir, one)))
+    .filter(one => !inputs.some(input => isWithin(input, one)))
+    .map(one => relativePath(inputDir, one))
+  return { inputs, files: [], inputDir, omitted }
 }
 
 /** The packages of a service are too many to watch. An install also changes its lock file. */
@@ -70,7 +90,11 @@ class SourceWatcher {
   omitted: readonly string[] | undefined
   readonly #terminal: Terminal
   readonly #watchers = new Map<string, FSWatcher>()
-  /** The relevant files; undefined means all. */
+  #tree: string | undefined
+  /** The files that changed during the running deploy and the one before, if they had a build. */
+  #written: Set<string> | undefined
+  #writtenBefore: ReadonlySet<string> = new Set()
+  /** The relevant files outside of the tree; undefined means all. */
   #inputs: ReadonlySet<string> | undefined
   #timer: Timer | undefined
   #resolve: (() => void) | undefined
@@ -86,45 +110,67 @@ class SourceWatcher {
     return promise
   }
 
-  watchDirs(
-    dirs: readonly string[],
-    isTree: boolean,
-    inputs: ReadonlySet<string> | undefined,
-  ): void {
-    this.#inputs = inputs
+  /** Watches all of `tree`, and the directories of other files: if selective, only those files. */
+  watch(files: readonly string[], options: { tree: string | undefined; isSelective?: boolean }) {
+    const { tree, isSelective } = options
+    const outside = files.filter(file => tree === undefined || !isWithin(file, tree))
+    const dirs = new Set([...(tree === undefined ? [] : [tree]), ...outside.map(dirname)])
     for (const [dir, watcher] of this.#watchers) {
-      if (dirs.includes(dir)) continue
+      if (dirs.has(dir) && (dir === tree) === (dir === this.#tree)) continue
       watcher.close()
       this.#watchers.delete(dir)
     }
+    this.#tree = tree
+    this.#inputs = isSelective ? new Set(outside) : undefined
     for (const dir of dirs) {
-      if (this.#watchers.has(dir)) continue
-      const watcher = watch(dir, { recursive: isTree }, (_event, name) => this.#onEvent(dir, name))
+      if (this.#watchers.has(dir) || !existsSync(dir)) continue
+      const recursive = dir === tree
+      const watcher = watch(dir, { recursive }, (_event, name) => this.#onEvent(dir, name))
       // The directory itself was removed, which the next deploy reports.
       watcher.on('error', () => this.#onEvent(dir, null))
       this.#watchers.set(dir, watcher)
     }
   }
 
-  /** Catches files that were saved after they were read and before they were watched. */
-  checkSince(startedMs: number, files: readonly string[]): void {
-    const isNewer = files.some(file => {
-      const stat = statSync(file, { throwIfNoEntry: false })
-      if (stat === undefined || stat.mtimeMs <= startedMs - clockTickMs) return false
-      return !this.#terminal.writesTo(file)
-    })
-    if (isNewer) this.#debounce()
+  beginBuild(): void {
+    this.#written ??= new Set()
   }
 
-  #onEvent(dir: string, name: string | null): void {
-    if (name !== null) {
-      if (this.#inputs?.has(resolve(dir, name)) === false) return
+  async endBuild(): Promise<void> {
+    if (this.#written === undefined) return
+    // Its last events are still on their way.
+    await Bun.sleep(debounceMs)
+    this.#writtenBefore = this.#written
+    this.#written = undefined
+  }
+
+  /** Catches files that were saved after they were read and before they were watched. */
+  checkSince(startedMs: number, files: readonly string[]): void {
+    const newer = files.filter(file => {
+      const stat = statSync(file, { throwIfNoEntry: false })
+      return stat !== undefined && stat.mtimeMs > startedMs - clockTickMs && !this.#isOutput(file)
+    })
+    if (newer.length > 0) this.#debounce()
+  }
+
+  /**
+   * What every deploy writes would cause an endless loop: this command's redirected output, and
+   * the output of build commands. That is what changes during two builds in a row.
+   */
+  #isOutput(file: string): boolean {
+    this.#written?.add(file)
+    if (this.#written !== undefined && this.#writtenBefore.has(file)) return true
+    return this.#terminal.writesTo(file)
+  }
+
+  #onEvent(dir: string, given: string | null): void {
+    if (given !== null) {
+      const name = slashed(given)
+      const file = resolve(dir, name)
+      if (dir !== this.#tree && this.#inputs?.has(file) === false) return
       if (this.omitted?.some(path => `${name}/`.startsWith(`${path}/`))) return
-      // Ignore files that every deploy writes, which would cause an endless loop: this command's
-      // redirected output, and a server's data directory.
-      if (this.#terminal.writesTo(resolve(dir, name))) return
-      const [top = ''] = name.split('/')
-      if (name.includes('/') && isDataDir(join(dir, top))) return
+      if (/(?:^|\/)\.git(?:\/|$)/.test(name) || isInDataDir(file, dir)) return
+      if (this.#isOutput(file)) return
     }
     this.#debounce()
   }

@@ -2,6 +2,7 @@ import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSy
 import { dirname } from 'node:path'
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { fsyncDirSync } from '../../base/fsync.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 
@@ -78,9 +79,7 @@ async function save(session: Session, response: Response, path: string): Promise
     closeSync(file)
     if (!isSaved) rmSync(draft, { force: true })
   }
-  const folder = openSync(dirname(path), 'r')
-  fsyncSync(folder)
-  closeSync(folder)
+  fsyncDirSync(dirname(path))
   return bytes
 }
 

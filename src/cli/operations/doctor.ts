@@ -1,8 +1,9 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { localContext } from '../../config/contexts.ts'
 import type { Check } from '../../health/checks.ts'
 import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { type Host, Session, withSession } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 
 export function addDoctor(program: Command, host: Host): void {
@@ -11,7 +12,7 @@ export function addDoctor(program: Command, host: Host): void {
     .description('check the server, or this machine if no server is running')
     .action(
       withSession(host, async session => {
-        const report = await reportOf(session)
+        const report = await reportOf(withoutAmbientContext(session))
         await session.print(report, () => describe(report))
         const failed = report.checks.filter(check => check.status === 'fail')
         if (failed.length > 0) {
@@ -31,21 +32,30 @@ interface Report {
   readonly checks: readonly Check[]
 }
 
+/** It is about this machine unless a flag says otherwise, or this build can run no server. */
+function withoutAmbientContext(session: Session): Session {
+  const { host, flags, ambientContext: name } = session
+  if (name === undefined || host.machine === undefined) return session
+  session.terminal.note(`checking this machine; for the context ${name}, pass --context ${name}`)
+  return new Session(host, { ...flags, context: localContext })
+}
+
 async function reportOf(session: Session): Promise<Report> {
-  const { client } = session
+  const { client, host } = session
   try {
     const body = (await client.json('GET', '/fnd/v1/doctor')) as { checks?: unknown }
     return { server: client.url, checks: Array.isArray(body.checks) ? body.checks : [] }
   } catch (error) {
     if (!(error instanceof CliError) || error.reason !== 'unreachable') throw error
-    const { checkMachine } = await import('./machine.ts')
+    const { context } = session.config
+    if (host.machine === undefined || (context !== undefined && !context.isImplied)) throw error
     const none: Check = {
       name: 'server',
       status: 'warn',
       note: error.message,
       ...(error.hint === undefined ? {} : { hint: error.hint }),
     }
-    return { server: null, checks: [none, ...(await checkMachine(session))] }
+    return { server: null, checks: [none, ...(await host.machine.check(session))] }
   }
 }
 

@@ -11,7 +11,16 @@ export function addLeave(program: Command, host: Host): void {
     .option('--no-wait', 'return without waiting for the node to leave')
     .action(
       withSession(host, async (session, options: { wait?: boolean }) => {
-        const { client } = session
+        const { client, ambientContext: name } = session
+        if (name !== undefined) {
+          throw new CliError(
+            'usage',
+            `the context ${name} is in use; say which node should leave`,
+            {
+              hint: `pass --url, --context local for this machine, or --context ${name} for ${client.url}`,
+            },
+          )
+        }
         const response = await client.json('POST', '/fnd/v1/leave')
         if (options.wait === false) {
           return session.print(response, () => `the node at ${client.url} is leaving the cluster`)

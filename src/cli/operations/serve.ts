@@ -7,7 +7,7 @@ import { readService, type ServiceConfig } from '../../config/service.ts'
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../node/systemd/systemd.ts'
-import { nearNames } from '../near.ts'
+import { unknownCommand } from '../machine.ts'
 import { addExamples, joinValues } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { makeReload } from './reload.ts'
@@ -63,7 +63,7 @@ const serveOptions = [
   ['--log-format <format>', 'json, pretty or auto (env: FND_LOG_FORMAT, default: auto)'],
 ] as const
 
-export function addServe(program: Command, host: Host): Command {
+export function addServe(program: Command, host: Host): void {
   const command = program
     .command('serve', { isDefault: true })
     .description('start a server (the default command)')
@@ -87,16 +87,6 @@ export function addServe(program: Command, host: Host): Command {
     ['fnd --join 10.0.0.1:8081', 'join a cluster, with FND_JOIN_TOKEN set'],
     ['fnd --no-auth --listen 127.0.0.1:8080', 'no token, for local development'],
   ])
-  return command
-}
-
-/** As the default command, `serve` also receives misspelled commands. */
-function unknownCommand(program: Command, word: string): CliError {
-  const names = program.commands.map(one => one.name())
-  const near = nearNames(word, names)
-  return new CliError('usage', `unknown command ${word}`, {
-    hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : 'see: fnd --help',
-  })
 }
 
 async function serve(host: Host, flags: ConfigFlags): Promise<void> {

@@ -18,13 +18,15 @@ import type { Session } from '../session.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
 import { buildImage, imageNameOf, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
-import { runTool } from './run-tool.ts'
+import { runInShell, runTool } from './run-tool.ts'
 import { isHandler, withStdioAdapter } from './stdio-adapter.ts'
 import { readBundleDir } from './unpacked.ts'
 
 export interface ProjectOptions extends DeployOptions {
   /** Report the changes without making them. */
   readonly isDry?: boolean
+  /** Called before a function's build commands, which may write to the watched files. */
+  readonly onBuild?: (() => void) | undefined
 }
 
 /** Holds the hash of an image's sources, with which `fnd diff` detects a change. */
@@ -56,7 +58,10 @@ export interface FnCode {
 export async function prepareCode(job: CodeJob): Promise<FnCode> {
   const { fn, options } = job
   const { image, build = [] } = fn.fields
-  for (const line of options.isDry ? [] : build) await runTool(['sh', '-c', line], fn.dir)
+  for (const line of options.isDry ? [] : build) {
+    options.onBuild?.()
+    await runInShell(line, fn.dir)
+  }
   if (image !== undefined) return { image, annotations: await pinImage(job, image), inputs: [] }
   return needsImage(fn, options) ? buildAndPin(job) : bundleAndUpload(job)
 }

@@ -13,13 +13,14 @@ import { afterRelease, hasRelease } from '../deploy/release-command.ts'
 import { adoptSchedules } from '../deploy/schedules.ts'
 import { type Candidate, sendTrial } from '../deploy/trial.ts'
 import type { Deployed } from '../deploy/types.ts'
+import type { Sources } from '../deploy/watch.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import { findApp, listFns } from '../objects.ts'
 import { describeScheduleWrite, type ScheduleWrite } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
 import { type SettingsWrite, warnOfSettings } from '../setting-warnings.ts'
 import { printable } from '../terminal-text.ts'
-import { type ProjectOptions, prepareCode } from './code.ts'
+import { type FnCode, type ProjectOptions, prepareCode } from './code.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
 import { projectWarnings } from './warnings.ts'
@@ -47,10 +48,10 @@ export async function deployProjects(
   const projects = dirs.map(dir => loadProject(dir, options, warn))
   checkUse(projects, options)
   for (const fn of projects.flatMap(one => one.fns)) warnOfPaths(fn, warn)
-  const inputs: string[] = []
+  const sources: Sources[] = []
   const requests: Prepared[] = []
   for (const project of projects)
-    requests.push(await prepareRequest(session, project, options, inputs))
+    requests.push(await prepareRequest(session, project, options, sources))
   const deployed = requests.flatMap(one => [...one.writes.keys()])
   const all: Result = { changes: [], functions: [] }
   const queues: WireBacklog[] = []
@@ -80,7 +81,7 @@ export async function deployProjects(
   }
   if (session.isJson)
     await session.terminal.line(JSON.stringify(document, null, options.watch ? 0 : 2))
-  return { inputs, hasChanges: all.changes.some(({ action }) => action !== 'keep') }
+  return { sources, hasChanges: all.changes.some(({ action }) => action !== 'keep') }
 }
 
 /** Also true for a function that only `--prune` would remove, which is kept without details. */
@@ -141,12 +142,12 @@ function withFlags(
   return { ...fn, name, fields, ...(route && { route }) }
 }
 
-/** Uploads the code, and adds the files that were read to `inputs`. */
+/** Uploads the code, and adds what was read to `sources`. */
 async function prepareRequest(
   session: Session,
   project: Project,
   options: ProjectOptions,
-  inputs: string[],
+  sources: Sources[],
 ): Promise<Prepared> {
   const variables = { ...session.host.env, ...options.envFile?.values }
   // With --no-trigger, it is no mistake that a path or a host is ignored.
@@ -159,7 +160,7 @@ async function prepareRequest(
   const settings: SettingsWrite[] = []
   const functions: object[] = []
   const candidates = new Map<string, Candidate>()
-  if (project.file !== undefined) inputs.push(resolve(project.file))
+  if (project.file !== undefined) sources.push({ inputs: [resolve(project.file)], files: [] })
   for (const fn of project.fns.map(one => withFlags(one, options))) {
     const { annotations, ...fields } = fnRequest(fn, fnFieldsFrom(options), variables)
     const config = { ...app.config, ...fields.config }
@@ -197,11 +198,18 @@ async function prepareRequest(
     writes.set(`${project.name}/${fn.name}`, { stored, sent: all, isPruned: options.prune })
     const names = { app: project.name, name: fn.name, manifest: code.content?.manifest }
     settings.push({ ...names, stored: options.prune ? {} : stored, sent: all })
-    inputs.push(resolve(fn.file), ...code.inputs)
+    sources.push(sourcesOf(fn, code))
   }
   const { prune, check, isDry } = options
   const body = { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
   return { body, candidates, writes, settings }
+}
+
+function sourcesOf(fn: ProjectFn, { inputs, content }: FnCode): Sources {
+  // Build commands may read any file.
+  const inputDir = content?.inputDir ?? (fn.fields.build?.length ? resolve(fn.dir) : undefined)
+  const tree = inputDir !== undefined && { inputDir, omitted: content?.omitted ?? [] }
+  return { inputs: [resolve(fn.file), ...inputs], files: [], ...tree }
 }
 
 async function send(session: Session, { body, candidates }: Prepared): Promise<Result> {

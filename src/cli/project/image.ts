@@ -1,10 +1,12 @@
 /** Builds images with the `docker` command, which knows the user's builder and logins. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join, relative } from 'node:path'
+import { join } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { filesIn } from '../../bundler/files.ts'
+import { relativePath } from '../../bundler/platform.ts'
 import { dockerfileOf } from './dockerfile.ts'
 import { isProjectFile } from './find.ts'
 import type { ProjectFn } from './load.ts'
@@ -24,7 +26,7 @@ function recipeOf(fn: ProjectFn): string | undefined {
 export function sourceHashOf(fn: ProjectFn): string {
   const hasher = new Bun.CryptoHasher('sha256').update(recipeOf(fn) ?? '')
   for (const file of filesIn(fn.dir).filter(one => !isProjectFile(one))) {
-    hasher.update(`\0${relative(fn.dir, file)}\0`).update(readFileSync(file))
+    hasher.update(`\0${relativePath(fn.dir, file)}\0`).update(readFileSync(file))
   }
   return hasher.digest('hex')
 }

@@ -1,6 +1,8 @@
 /** Loads a project directory as one app with its functions, with the chosen stage applied. */
-import { basename, dirname, relative, resolve } from 'node:path'
+
+import { basename, dirname, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { relativePath } from '../../bundler/platform.ts'
 import { defaultHostSetting, hostSetting, redirectWwwSetting } from '../../model/hosts.ts'
 import { nameOf } from '../../model/v1-route.ts'
 import { lostLetterWarnings } from '../input-warnings.ts'
@@ -68,7 +70,7 @@ export function loadProject(
   const listed = new Map(staged instanceof Removal ? [] : Object.entries(staged ?? {}))
   const inFiles = funcFilesIn(dir).map(path => {
     const own = settle(applyStage(inherited(readFile(path, funcFile, warn))))
-    const below = relative(root, dirname(path))
+    const below = relativePath(root, dirname(path))
     const fn = fnOf(path, own, below, file && appName)
     const source = own.name || fn.route ? '' : below || (file ? '' : basename(resolve(root)))
     for (const text of lostLetterWarnings(source, fn.name, `set name in ${path}`)) warn(text)

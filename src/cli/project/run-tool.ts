@@ -1,10 +1,21 @@
+/** Runs programs until they exit. Their output goes to stderr, so that `--json` stays valid. */
 import { CliError } from '../../base/cli-error.ts'
+import { type Launch, programLaunch, shellLaunch } from '../../bundler/platform.ts'
 
-/** Runs a program until it exits. Its output goes to stderr, so that `--json` stays valid. */
 export async function runTool(command: readonly [string, ...string[]], dir: string): Promise<void> {
-  if (Bun.which(command[0]) === null)
-    throw new CliError('failed', `${command[0]} is required but not installed`)
-  const code = await Bun.spawn([...command], { cwd: dir, stdin: 'ignore', stdout: 2, stderr: 2 })
+  const [name, ...args] = command
+  const file = Bun.which(name)
+  if (file === null) throw new CliError('failed', `${name} is required but not installed`)
+  await run(programLaunch(file, args), command.join(' '), dir)
+}
+
+export function runInShell(line: string, dir: string): Promise<void> {
+  return run(shellLaunch(line, Bun.which('sh') !== null), line, dir)
+}
+
+async function run({ command, isVerbatim }: Launch, shown: string, cwd: string): Promise<void> {
+  const options = { cwd, windowsVerbatimArguments: isVerbatim }
+  const code = await Bun.spawn([...command], { ...options, stdin: 'ignore', stdout: 2, stderr: 2 })
     .exited
-  if (code !== 0) throw new CliError('failed', `${command.join(' ')} failed with exit code ${code}`)
+  if (code !== 0) throw new CliError('failed', `${shown} failed with exit code ${code}`)
 }

@@ -1,7 +1,10 @@
 /** Converts between a bundle and a directory with its `fnd.json`, preserving the bundle's hash. */
+
 import { chmodSync, lstatSync, mkdirSync, readdirSync, readlinkSync } from 'node:fs'
-import { join, relative } from 'node:path'
+import { join } from 'node:path'
 import type { BundleContent, BundleFile, BundleLink } from '../../bundler/bundle.ts'
+import { relativePath, slashed } from '../../bundler/platform.ts'
+import { isExecutableAt } from '../../bundler/script.ts'
 import { parseManifest } from '../../model/manifest.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import { unpack } from '../../store/bundles/unpack.ts'
@@ -26,10 +29,10 @@ export function readBundleDir(dir: string): BundleContent {
   const links: BundleLink[] = []
   const dirs: string[] = []
   for (const file of pathsBelow(dir).filter(one => one !== manifestPath)) {
-    const path = relative(dir, file)
+    const path = relativePath(dir, file)
     const stat = lstatSync(file)
-    const isExecutable = (stat.mode & 0o100) !== 0
-    if (stat.isSymbolicLink()) links.push({ path, target: readlinkSync(file) })
+    const isExecutable = stat.isFile() && isExecutableAt(file, stat.mode & 0o100)
+    if (stat.isSymbolicLink()) links.push({ path, target: slashed(readlinkSync(file)) })
     else if (stat.isFile()) files.push({ path, content: { file, bytes: stat.size }, isExecutable })
     else if (stat.isDirectory()) dirs.push(path)
   }

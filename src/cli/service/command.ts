@@ -6,7 +6,8 @@ import { type Host, withSession } from '../session.ts'
 const readyTimeoutSDefault = 120
 
 /** `service install` takes every option of `serve`. */
-export function addService(program: Command, host: Host, serve: Command): void {
+export function addService(program: Command, host: Host): void {
+  const serve = program.commands.find(command => command.name() === 'serve')
   const service = program.command('service').description('run fnd as a systemd service')
   addExamples(service, [
     ['sudo ./fnd service install', 'install and start it, or upgrade it'],
@@ -19,7 +20,7 @@ export function addService(program: Command, host: Host, serve: Command): void {
         `options and FND_* variables are saved in ${servicePaths.settings}`,
     )
     .configureHelp({ showGlobalOptions: false })
-  for (const { flags, description, parseArg } of serve.options) {
+  for (const { flags, description, parseArg } of serve?.options ?? []) {
     const option = new Option(flags, description.replace('./fnd-data', servicePaths.stateDir))
     install.addOption(parseArg === undefined ? option : option.argParser(parseArg))
   }

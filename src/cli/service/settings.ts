@@ -36,7 +36,7 @@ export function settingsOfArgs(args: readonly string[], options: readonly Option
 /** Returns the server's variables in `env`, without those of the client and of the unit. */
 export function settingsOfEnv(env: Env): Settings {
   const isSetting = (name: string): boolean =>
-    name.startsWith('FND_') && !/^FND_(URL|TOKEN|CA|RELOAD_ENV)(_FILE)?$/.test(name)
+    name.startsWith('FND_') && !/^FND_(URL|TOKEN|CA|CONTEXT|RELOAD_ENV)(_FILE)?$/.test(name)
   return Object.fromEntries(
     Object.entries(env).flatMap(([name, value]) =>
       isSetting(name) && value !== undefined ? [[name, value]] : [],

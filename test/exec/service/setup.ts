@@ -1,5 +1,3 @@
-/** Deploys small web services to the compiled fnd. */
-import { readFileSync } from 'node:fs'
 import { packBundle } from '../../../src/bundler/pack.ts'
 import type { ServiceManifest } from '../../../src/model/service-manifest.ts'
 import { annotationsFrom, type Fnd, type FnFields } from '../../e2e/fnd.ts'
@@ -40,7 +38,7 @@ export async function uploadService(fnd: Fnd, service: Service = {}): Promise<st
   const response = await fetch(`${fnd.url}/fnd/v1/bundles/${packed.id}`, {
     method: 'PUT',
     headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/x-tar' },
-    body: readFileSync(packed.path),
+    body: Buffer.concat(await Array.fromAsync(packed.chunks())),
   })
   if (!response.ok) throw new Error(`upload: ${response.status} ${await response.text()}`)
   return `bundle:${packed.id}`

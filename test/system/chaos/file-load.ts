@@ -5,7 +5,7 @@
  */
 
 import { createHash, randomBytes } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { packBundle } from '../../../src/bundler/pack.ts'
 import { content } from '../../e2e/fnd.ts'
@@ -80,7 +80,7 @@ export class FileLoad {
   async #deploy(member: Member): Promise<string | undefined> {
     const name = `f${randomName()}`
     await using packed = await packBundle(content({ source: `export default () => '${name}'` }))
-    const upload = { bytes: readFileSync(packed.path), timeoutMs: 2000 }
+    const upload = { bytes: Buffer.concat(await Array.fromAsync(packed.chunks())), timeoutMs: 2000 }
     if ((await member.request('PUT', `/fnd/v1/bundles/${packed.id}`, upload))?.status !== 200)
       return
     const body = { app_id: this.#target?.appId, name, image: `bundle:${packed.id}` }

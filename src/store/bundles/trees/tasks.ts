@@ -1,7 +1,6 @@
 /** The work on trees that a disk thread does. */
 import { statSync, writeFileSync } from 'node:fs'
 import { FndError } from '../../../base/errors.ts'
-import { hashUnchanged, type SizedFile } from '../../../base/hash-file.ts'
 import type { BundleLimits } from '../unpack.ts'
 import { commit, copyOut } from './commit.ts'
 import { type Cursor, compression, frameOf, packBlock } from './frames.ts'
@@ -26,8 +25,6 @@ const tasks = {
   },
   findDamaged: (layout: Layout, ids: readonly string[]) => ids.find(id => !isIntact(layout, id)),
   copyOut,
-  /** For a client, which has no store. */
-  hash: (_: Layout, files: readonly SizedFile[]) => files.map(hashUnchanged),
   sweep,
 }
 

@@ -1,6 +1,5 @@
 /** Functions of several kinds, which report the start of each call to the `CallRecorder`. */
 
-import { readFileSync } from 'node:fs'
 import { packBundle } from '../../../../src/bundler/pack.ts'
 import { annotationsFrom, content } from '../../../e2e/fnd.ts'
 import { until } from '../../../until.ts'
@@ -83,7 +82,7 @@ export async function uploadSource(member: Member, source: string): Promise<stri
   const response = await fetch(`${member.url}/fnd/v1/bundles/${packed.id}`, {
     method: 'PUT',
     headers: { authorization: `Bearer ${member.token}`, 'content-type': 'application/x-tar' },
-    body: readFileSync(packed.path),
+    body: Buffer.concat(await Array.fromAsync(packed.chunks())),
   })
   if (!response.ok) throw new Error(`upload: ${response.status} ${await response.text()}`)
   return `bundle:${packed.id}`

@@ -1,7 +1,7 @@
 /** Checks of a command's arguments that apply to every command. */
 import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
-import { CliError } from '../base/cli-error.ts'
+import { CliError } from '../../base/cli-error.ts'
 
 /** The runtime has put U+FFFD for bytes that are not UTF-8. Only the kernel has the originals. */
 export function checkEncoding(argv: readonly string[]): void {

@@ -1,9 +1,9 @@
 /** Detects native addons that fnd cannot load: those built for V8 instead of Node-API. */
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
-import { CliError } from '../base/cli-error.ts'
-import { packageDirOf } from './packages.ts'
-import type { Traced } from './trace.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { packageDirOf, packageNameOf } from '../packages.ts'
+import type { Traced } from '../trace.ts'
 
 /** Throws if the code cannot start without such an addon. Returns notes about the others. */
 export function checkAddons({ files, own }: Traced): readonly string[] {
@@ -13,7 +13,7 @@ export function checkAddons({ files, own }: Traced): readonly string[] {
     needsV8(paths.map(one => readFileSync(one))),
   )
   return incompatible.map(([dir]) => {
-    const name = dir.split('/node_modules/').slice(1).at(-1) ?? relative(process.cwd(), dir)
+    const name = packageNameOf(`${dir}/`) ?? relative(process.cwd(), dir)
     const problem = `${name} has a native addon for V8; fnd loads only those for Node-API`
     const file = own.keys().find(path => alwaysImports(own.get(path) ?? '', name))
     if (file === undefined) return `${problem}, so code that uses it will fail`

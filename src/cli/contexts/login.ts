@@ -1,0 +1,114 @@
+/** Verifies a token with its server, and stores it. */
+import { CliError } from '../../base/cli-error.ts'
+import { isLoopback } from '../../config/config.ts'
+import {
+  type Context,
+  type Contexts,
+  configOf,
+  localContext,
+  readContexts,
+  writeContexts,
+} from '../../config/contexts.ts'
+import { FndClient } from '../client.ts'
+import { readSecret } from '../commands/secrets.ts'
+import { readTextFile } from '../env-file.ts'
+import type { Session } from '../session.ts'
+
+export interface LoginOptions {
+  readonly name?: string
+  readonly caFile?: string
+}
+
+type Identity = Pick<Context, 'role' | 'app' | 'expires_at'>
+
+export async function login(session: Session, text: string, options: LoginOptions): Promise<void> {
+  const { host, terminal, flags } = session
+  const given = configOf({ url: loginUrl(text) }, host.env)
+  const { url } = given
+  const before = readContexts(host.env)
+  const name = contextName(before, url, options.name ?? flags.context)
+  const storedCa = before.contexts.find(one => one.name === name)?.ca
+  const ca = options.caFile === undefined ? given.ca || storedCa : readCa(options.caFile)
+  if (url.startsWith('http:') && !isOnLoopback(url)) {
+    terminal.note(`warning: ${url} is plain HTTP, so others on the network can read the token`)
+  }
+  const token = (flags.token ?? (await readSecret(session, `token for ${url}`))).trim()
+  if (!/^[!-~]+$/.test(token)) {
+    const problem = token === '' ? 'no token was given' : 'the token has spaces or is not ASCII'
+    throw new CliError('usage', problem, {
+      hint: 'enter only the token: at the prompt, on standard input or with --token',
+    })
+  }
+  const identity = await identify(new FndClient({ ...given, token, ca: ca ?? '' }, host.machine))
+  // Another login may have finished while the prompt waited.
+  const others = readContexts(host.env).contexts.filter(one => one.name !== name)
+  const contexts = [...others, { name, url, token, ca, ...identity }]
+  await writeContexts(host.env, { current: name, contexts })
+  const { role, app, expires_at } = identity
+  const access = [role, app && `for app ${app}`, expires_at && `until ${expires_at}`]
+    .filter(Boolean)
+    .join(' ')
+  await session.print(
+    { name, url, ...identity },
+    () => `logged in to ${url} with role ${access}\nthe current context is ${name}`,
+  )
+}
+
+function isOnLoopback(url: string): boolean {
+  return isLoopback(new URL(url).hostname.replace(/^\[|\]$/g, ''))
+}
+
+/** Without a scheme, a token goes to another machine only over HTTPS. */
+export function loginUrl(text: string): string {
+  const full = text.includes('://') ? text : `http://${text}`
+  if (!/^https?:\/\//i.test(full) || !URL.canParse(full)) {
+    throw new CliError('usage', `"${text}" is not a URL such as https://fn.example.com`)
+  }
+  return full === text || isOnLoopback(full) ? full : `https://${text}`
+}
+
+/** A name never moves to another server, because scripts and habits rely on it. */
+export function contextName(all: Contexts, url: string, given: string | undefined): string {
+  const same = all.contexts.filter(one => one.url === url)
+  const known = same.find(one => one.name === all.current) ?? same[0]
+  const name = given ?? known?.name ?? new URL(url).host
+  if (name === localContext || !/^[\w[][\w.:@[\]-]{0,259}$/.test(name)) {
+    throw new CliError('usage', `"${name}" cannot name a context`, {
+      hint: `pass --name with letters, digits and _.:@-, other than ${localContext}`,
+    })
+  }
+  const other = all.contexts.find(one => one.name === name && one.url !== url)
+  if (other === undefined) return name
+  throw new CliError('usage', `the context ${name} is for ${other.url}`, {
+    hint: `choose another --name, or first run: fnd context remove ${name}`,
+  })
+}
+
+function readCa(path: string): string {
+  // The file may hold a private key too, which must not be copied.
+  const found = readTextFile(path).match(
+    /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g,
+  )
+  if (found !== null) return found.join('\n')
+  throw new CliError('usage', `${path} holds no certificate in PEM format`)
+}
+
+async function identify(client: FndClient): Promise<Identity> {
+  const notFnd = new CliError('failed', `${client.url} does not respond like an fnd server`, {
+    hint: 'check the URL; if the admin API has an address of its own, log in there',
+  })
+  const get = async (path: string): Promise<Record<string, unknown> | undefined> => {
+    const response = await client.send(path)
+    if (response.status === 404) return undefined
+    if (!response.ok) throw await client.failure(response)
+    return Object(await response.json().catch(() => undefined))
+  }
+  const found = await get('/fnd/v1/whoami')
+  // An older server lacks that route, and has only the admin token.
+  if (found === undefined && Array.isArray((await get('/v2/apps?per_page=1'))?.items)) {
+    return { role: 'admin' }
+  }
+  if (typeof found?.role !== 'string') throw notFnd
+  const textOf = (value: unknown) => (typeof value === 'string' && value !== '' ? value : undefined)
+  return { role: found.role, app: textOf(found.app), expires_at: textOf(found.expires_at) }
+}

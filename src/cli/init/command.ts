@@ -1,0 +1,68 @@
+import { lstatSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
+import { basename, join, resolve } from 'node:path'
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { nameFrom } from '../deploy/command.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+
+export function addInit(program: Command, host: Host): void {
+  const command = program
+    .command('init')
+    .description('write a small working project')
+    .argument(
+      '[template]',
+      'function, service, or job for a queued job with a schedule',
+      'function',
+    )
+    .argument('[dir]', 'its directory, which names the app', '.')
+    .action(withSession(host, init))
+  addExamples(command, [
+    ['fnd init', 'a function in this directory'],
+    ['fnd init service site', 'a web service in ./site'],
+    ['fnd init job reports', 'a queued job with a schedule'],
+  ])
+}
+
+async function init(session: Session, name: string, dir: string): Promise<void> {
+  const { templates, gitignore } = await import('./templates.ts')
+  const make = templates.get(name)
+  if (make === undefined) {
+    throw new CliError('usage', `there is no template ${name}`, {
+      hint: `there are: ${[...templates.keys()].join(', ')}; for a directory: fnd init function ${name}`,
+    })
+  }
+  if (statSync(dir, { throwIfNoEntry: false })?.isDirectory() === false) {
+    throw new CliError('usage', `${dir} is not a directory`)
+  }
+  const app = nameFrom(basename(resolve(dir)))
+    .slice(0, 30)
+    .replace(/-+$/, '')
+  const template = make(app)
+  const exists = (file: string) => lstatSync(join(dir, file), { throwIfNoEntry: false })
+  const taken = [...Object.keys(template.files), 'app.yml', 'func.yaml'].filter(exists)
+  if (taken.length > 0) {
+    throw new CliError('usage', `${resolve(dir)} already has ${taken.join(', ')}`, {
+      hint: `nothing was written; name a new directory: fnd init ${name} <dir>`,
+    })
+  }
+  const files = { ...template.files, ...(!exists('.gitignore') && { '.gitignore': gitignore }) }
+  mkdirSync(dir, { recursive: true })
+  for (const [file, text] of Object.entries(files)) {
+    writeFileSync(join(dir, file), text, { flag: 'wx' })
+  }
+  const next = [
+    ...(resolve(dir) === resolve('.') ? [] : [`cd ${/^[\w./-]+$/.test(dir) ? dir : `"${dir}"`}`]),
+    session.host.machine === undefined
+      ? 'fnd login <url>  # once, to choose a server'
+      : 'fnd dev          # run it here until Ctrl-C, and redeploy on save',
+    'fnd deploy       # deploy it to your server',
+    ...template.next,
+  ]
+  const names = Object.keys(files)
+  await session.print({ template: name, app, dir: resolve(dir), files: names }, () =>
+    [`wrote the app ${app}: ${names.join(', ')}`, 'next:', ...next.map(line => `  ${line}`)].join(
+      '\n',
+    ),
+  )
+}

@@ -1,0 +1,147 @@
+/** `fnd dev`: `fnd deploy --watch` to a private node, with Redis, secrets and merged logs. */
+import { existsSync, statSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/text.ts'
+import { namesOf, planDeploy } from '../deploy/command.ts'
+import type { DeployOptions } from '../deploy/types.ts'
+import { deployOnChange, type Sources } from '../deploy/watch.ts'
+import { type EnvFiles, envFile } from '../env-file.ts'
+import { findApp, type WireApp } from '../objects.ts'
+import { loadProject } from '../project/load.ts'
+import { Session } from '../session.ts'
+import { MergedLogs } from './merged-logs.ts'
+import { type PrivateNode, withPrivateNode } from './private-node.ts'
+
+export interface DevOptions extends Omit<DeployOptions, 'trigger' | 'check'> {
+  readonly port?: number
+  readonly data?: string
+}
+
+const portDefault = 8700
+const drainMs = 2000
+
+export async function dev(session: Session, path: string, options: DevOptions): Promise<void> {
+  if (!existsSync(path)) throw new CliError('usage', `there is no file or directory ${path}`)
+  const port = options.port ?? (isFree(portDefault) ? portDefault : 0)
+  const settings = { port, data: options.data, isAnnounced: true, drainMs }
+  await withPrivateNode(session, settings, async node => {
+    await announce(node)
+    using logs = new MergedLogs(node.session)
+    const stopped = new AbortController()
+    const closed = node.closed.finally(() => stopped.abort())
+    const run = new DevRun(node.session, path, options)
+    const deploy = (onBuild: () => void) => run.deploy(onBuild).finally(() => logs.update())
+    await Promise.race([closed, deployOnChange(node.session, deploy, path, stopped.signal)])
+    await closed
+  })
+}
+
+function isFree(port: number): boolean {
+  try {
+    Bun.listen({ hostname: '127.0.0.1', port, socket: { data: () => undefined } }).stop(true)
+    return true
+  } catch {
+    return false
+  }
+}
+
+async function announce({ session, dataDir }: PrivateNode): Promise<void> {
+  const { url } = session.client
+  if (session.isJson) return session.terminal.line(JSON.stringify({ server: url, data: dataDir }))
+  const inTheWay = ['FND_TOKEN', 'FN_TOKEN', 'FND_CONTEXT']
+    .flatMap(name => [name, `${name}_FILE`])
+    .filter(name => session.host.env[name])
+  const unset = inTheWay.length === 0 ? '' : `unset ${inTheWay.join(' ')}; `
+  await session.terminal.line(
+    `fnd dev listens on ${url}; to use it from another terminal:\n` +
+      `  ${unset}export FND_URL=${url} FND_DATA=${Bun.$.escape(dataDir)}`,
+  )
+}
+
+/** These would point the code at another server, or move it off its port. */
+const notForCode = /^(?:FN_|FND_(?:URL|TOKEN|CONTEXT)$|PORT$)/
+
+class DevRun {
+  readonly #session: Session
+  readonly #path: string
+  readonly #options: DevOptions
+  readonly #envPaths: readonly string[]
+  /** The secrets that each app got from the env files, by its id. */
+  readonly #secrets = new Map<string, Readonly<Record<string, string>>>()
+  #isFirst = true
+
+  constructor(session: Session, path: string, options: DevOptions) {
+    const dir = statSync(path).isDirectory() ? path : dirname(path)
+    this.#session = session
+    this.#path = path
+    this.#options = options
+    this.#envPaths = options.envFile?.paths ?? ['.env', '.env.local'].map(name => join(dir, name))
+  }
+
+  async deploy(onBuild: () => void): Promise<Sources> {
+    const { host, flags } = this.#session
+    const env = this.#readEnv()
+    // For `${NAME}` in project files. The client's own settings must not come from there.
+    const variables = Object.entries(env.values).filter(([name]) => !/^FND?_/.test(name))
+    const hostEnv = { ...Object.fromEntries(variables), ...host.env }
+    const session = new Session({ ...host, env: hostEnv }, flags)
+    const options = { ...this.#options, envFile: { ...env, values: {} } }
+    const plan = await planDeploy(session, this.#path, {
+      ...options,
+      // A build changes the watched files, so it runs only once.
+      ...(options.build && { build: this.#isFirst }),
+      trigger: true,
+      check: true,
+      watch: true,
+    })
+    const apps =
+      plan.dirs.length === 0
+        ? [{ name: namesOf(this.#path, {}).app, fields: { redis: true } }]
+        : plan.dirs.map(dir => loadProject(dir, options, () => undefined))
+    for (const { name, fields } of apps) await this.#prepareApp(name, fields.redis !== false, env)
+    const sources = await plan.deploy(onBuild, { prune: true })
+    this.#isFirst = false
+    const envNames = this.#envPaths.map(path => basename(path))
+    return {
+      ...sources,
+      inputs: [...sources.inputs, ...this.#envPaths.map(path => resolve(path))],
+      omitted: (sources.omitted ?? []).filter(path => !envNames.includes(basename(path))),
+    }
+  }
+
+  #readEnv(): EnvFiles {
+    const isFile = (path: string) => statSync(path, { throwIfNoEntry: false })?.isFile() === true
+    const given = this.#options.envFile
+    // A pipe can be read only once.
+    if (given !== undefined && !given.paths.every(isFile)) return given
+    const none: EnvFiles = { paths: [], values: {}, warnings: [] }
+    return this.#envPaths.filter(isFile).reduce((before, path) => envFile(path, before), none)
+  }
+
+  /** Comes before the deploy, because code may need its secrets and Redis to start. */
+  async #prepareApp(name: string, hasRedis: boolean, env: EnvFiles): Promise<void> {
+    const { client, terminal } = this.#session
+    const { id } =
+      (await findApp(client, name)) ??
+      ((await client.json('POST', '/v2/apps', { name })) as WireApp)
+    if (hasRedis) await client.json('PUT', `/fnd/v1/apps/${id}/redis`)
+    const before = this.#secrets.get(id) ?? {}
+    if (Bun.deepEquals(before, env.values)) return
+    const skipped = Object.keys(env.values).filter(one => notForCode.test(one))
+    const set = Object.entries(env.values).filter(([one]) => !skipped.includes(one))
+    const unset = Object.keys(before).filter(one => !(one in env.values) && !notForCode.test(one))
+    const path = `/fnd/v1/apps/${id}/secrets`
+    if (unset.length > 0) await client.json('PUT', path, { unset })
+    if (set.length > 0) await client.json('PUT', path, { set: Object.fromEntries(set) })
+    this.#secrets.set(id, env.values)
+    const from = env.paths.join(' and ') || 'env files'
+    const notes = [
+      ...(this.#options.envFile === undefined ? env.warnings : []),
+      `${name}: ${countOf(set.length, 'secret')} from ${from}`,
+      ...(skipped.length === 0 ? [] : [`${name}: left out: ${skipped.join(', ')}`]),
+      ...('REDIS_URL' in env.values ? [`${name}: that REDIS_URL replaces the local Redis`] : []),
+    ]
+    for (const note of notes) terminal.note(note)
+  }
+}

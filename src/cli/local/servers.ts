@@ -1,0 +1,86 @@
+/** Finds a server on this machine, with its token and its CA, without any flags or variables. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { ClientConfig } from '../../config/config.ts'
+import { findServer, findServers, isThisHost } from '../../config/local-servers.ts'
+import { servicePaths } from '../../config/service.ts'
+import { type LocalTrust, readLocalTrust } from '../../tls/local-trust.ts'
+import type { LocalServers } from '../machine.ts'
+import { hasService } from '../service/find.ts'
+
+export const localServers: LocalServers = {
+  locate(given) {
+    const config = withService(given)
+    const located = { ...config, url: serverUrl(config) }
+    const isInContext = config.context !== undefined && !config.context.isImplied
+    return isInContext ? located : { ...located, token: config.token ?? localToken(located) }
+  },
+  trust(config, url) {
+    const { hostname, port } = new URL(url)
+    const local = localNodes(config).find(node => new URL(node.url).port === port)
+    return local !== undefined && isThisHost(hostname) ? local : undefined
+  },
+  tokenHint({ url }) {
+    if (!isThisHost(new URL(url).hostname) || !hasService()) return undefined
+    return "only root can read the service's token: use sudo, or pass --token or FND_TOKEN"
+  },
+  unreachableHint({ url, stateDir }, remote) {
+    const others = findServers(stateDir).map(server => server.url)
+    const local = hasService()
+      ? 'the service is found only with sudo, and only while it runs: systemctl status fnd'
+      : 'start one with: fnd'
+    const start = isThisHost(new URL(url).hostname) ? local : remote
+    return others.length === 0
+      ? start
+      : `${start}; you have a server running at ${others.join(', ')} (use --url)`
+  },
+}
+
+/** Points root's `config` at the running service, unless it already selects another server. */
+function withService(config: ClientConfig): ClientConfig {
+  const { stateDir } = servicePaths
+  if (process.getuid?.() !== 0) return config
+  if (config.isUrlGiven) {
+    return findServer(stateDir, config.url) === undefined ? config : { ...config, stateDir }
+  }
+  const [service] = findServers(stateDir)
+  if (service === undefined) return config
+  // The last directory is the default one; FND_DATA comes before it.
+  const isOtherData = config.dataDirs.slice(0, -1).some(dir => dir !== service.dataDir)
+  const hasOwnServer =
+    serverUrl(config) !== config.url || findServer(config.stateDir, config.url) !== undefined
+  if (isOtherData || hasOwnServer) return config
+  return { ...config, stateDir, url: service.url, isUrlGiven: true }
+}
+
+/** Without `--url`, a TLS node on this machine replaces the default address. */
+function serverUrl(config: ClientConfig): string {
+  if (config.isUrlGiven || findServer(config.stateDir, config.url) !== undefined) return config.url
+  return localNodes(config)[0]?.url ?? config.url
+}
+
+function localNodes({ dataDirs, stateDir }: ClientConfig): LocalTrust[] {
+  return [...dataDirs, ...findServers(stateDir).map(server => server.dataDir)]
+    .flatMap(dir => readLocalTrust(dir) ?? [])
+    .filter(node => isThisHost(new URL(node.url).hostname))
+}
+
+/**
+ * Finds the token of a server on this machine. It is only used for addresses of this machine, so
+ * that a local token is never sent to another host.
+ */
+function localToken(config: ClientConfig): string | undefined {
+  if (!isThisHost(new URL(config.url).hostname)) return undefined
+  const server = findServer(config.stateDir, config.url)
+  const dirs = [...(server === undefined ? [] : [server.dataDir]), ...config.dataDirs]
+  for (const dir of dirs) {
+    try {
+      const token = readFileSync(join(dir, 'admin.token'), 'utf8').trim()
+      if (token !== '') return token
+    } catch (cause) {
+      const code = (cause as NodeJS.ErrnoException).code ?? ''
+      if (!['ENOENT', 'EACCES', 'ENOTDIR'].includes(code)) throw cause
+    }
+  }
+  return undefined
+}

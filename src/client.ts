@@ -1,0 +1,7 @@
+/** The entry point of the client builds, which run no server. */
+import { runCli } from './cli/program.ts'
+import { Terminal } from './cli/terminal.ts'
+
+const host = { argv: process.argv.slice(2), env: process.env, terminal: new Terminal() }
+// Connections kept alive by fetch would hold the process for seconds.
+process.exit(await runCli(host))
