@@ -26,6 +26,8 @@ export interface Context {
   readonly headers: Headers
   /** The caller's request, if the call came through a trigger. */
   readonly http: { method: string; url: string; headers: Headers } | undefined
+  /** The trace headers to pass on to the calls that this one makes. */
+  readonly traceContext: { traceparent: string; tracestate?: string | undefined } | undefined
   setStatus(status: number): void
   setHeader(name: string, value: string | readonly string[]): void
 }
