@@ -221,6 +221,10 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
         './${executorThread}'`,
       'src/store/disk/thread-source.ts': await threadModule('diskThreadUrl', diskThread),
       'src/history/thread-source.ts': await threadModule('threadUrl', 'src/history/thread.ts'),
+      'src/exec/logs/thread-source.ts': await threadModule(
+        'searchThreadUrl',
+        'src/exec/logs/thread.ts',
+      ),
     }),
   }
   return {

@@ -46,8 +46,15 @@ export class BenchFnd implements AsyncDisposable {
   readonly url: string
   #process: Bun.Subprocess
   readonly #environment: Record<string, string | undefined>
+  readonly #program: string
 
-  private constructor(dir: string, port: number, environment: Record<string, string>) {
+  private constructor(
+    dir: string,
+    port: number,
+    environment: Record<string, string>,
+    program: string,
+  ) {
+    this.#program = program
     this.dir = dir
     this.port = port
     this.url = `http://127.0.0.1:${port}`
@@ -63,9 +70,12 @@ export class BenchFnd implements AsyncDisposable {
     this.#process = this.#start()
   }
 
-  static async start(environment: Record<string, string> = {}): Promise<BenchFnd> {
+  static async start(
+    environment: Record<string, string> = {},
+    program = binary,
+  ): Promise<BenchFnd> {
     const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-'))
-    const fnd = new BenchFnd(dir, await freePort(), environment)
+    const fnd = new BenchFnd(dir, await freePort(), environment, program)
     await fnd.waitUntilHealthy()
     return fnd
   }
@@ -75,7 +85,7 @@ export class BenchFnd implements AsyncDisposable {
   }
 
   #start(): Bun.Subprocess {
-    return Bun.spawn([binary], {
+    return Bun.spawn([this.#program], {
       env: this.#environment,
       cwd: this.dir,
       stdout: 'inherit',

@@ -90,6 +90,7 @@ const entryFiles = [
   'src/store/disk/lmdb-addon.ts',
   'src/store/disk/thread.ts',
   'src/history/thread.ts',
+  'src/exec/logs/thread.ts',
   'src/redis/replication/thread.ts',
   'build.ts',
 ]

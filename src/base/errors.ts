@@ -194,6 +194,11 @@ const table = {
   'bundle-too-large': { status: 413, message: 'Bundle too large for this server' },
   'bundle-not-found': { status: 404, message: 'Bundle not found' },
   'call-not-found': { status: 404, message: 'Call not found' },
+  'too-many-searches': {
+    status: 503,
+    message: 'Too many clients are searching logs',
+    retryAfterS: 10,
+  },
   'too-many-followers': {
     status: 503,
     message: 'Too many clients are following logs',

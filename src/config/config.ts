@@ -10,6 +10,7 @@ import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts
 import { type DockerConfig, readDocker } from './docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './http.ts'
 import { type LegacyConfig, readLegacy, withIronVariables } from './legacy.ts'
+import { type LogsConfig, readLogs } from './logs.ts'
 import { type QueueConfig, readQueue } from './queue.ts'
 import { type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
@@ -32,6 +33,7 @@ export interface Config {
   /** The domain under which web services get their default host names. */
   readonly domain: string
   readonly log: { readonly level: string; readonly format: 'json' | 'pretty' | 'auto' }
+  readonly logs: LogsConfig
   readonly cors: CorsConfig
   readonly proxies: ProxyConfig
   readonly limits: Limits
@@ -59,7 +61,7 @@ export interface Limits {
   readonly responseHeaderBytesMax: number
   /** FN_MAX_LOG_SIZE_BYTES: output kept per call. */
   readonly callLogBytesMax: number
-  /** Output kept for all calls on this node. */
+  /** Output that this node keeps in memory, until it is on disk. */
   readonly logBytesMax: number
   /** Size of this node's history file. */
   readonly historyBytesMax: number
@@ -168,6 +170,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     publicUrl: readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined),
     domain: readDomain(read),
     log: { level, format: formats[format as keyof typeof formats] ?? 'auto' },
+    logs: readLogs(read),
     cors: readCors(read),
     proxies: readProxies(read),
     limits: readLimits(read),

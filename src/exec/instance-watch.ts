@@ -32,7 +32,7 @@ export class InstanceWatch implements InstanceObserver {
     switch (event.kind) {
       case 'starting':
         this.startsTotal += 1
-        this.#output.open(instanceId, spec.fnId, this.#syslog.copyFor(spec, instanceId))
+        this.#output.open(instanceId, spec, this.#syslog.copyFor(spec, instanceId))
         return
       case 'ready':
         this.#log.debug({ ...about, pid: event.pid, start_ms: event.startMs }, 'instance ready')

@@ -1,5 +1,6 @@
 /** Free space on the file system of the data directory, and the warnings about it. */
 import { statfsSync } from 'node:fs'
+import { statfs } from 'node:fs/promises'
 import type { Clock } from '../base/clock.ts'
 import type { Warning } from '../cluster/members/control.ts'
 
@@ -16,6 +17,17 @@ const mib = 2 ** 20
 
 /** With less free space than these, a node refuses queued calls, changes, and deletions. */
 export const freeBytesFor = { calls: 128 * mib, changes: 64 * mib, deletions: 4 * mib } as const
+
+/** Logs leave this much free, so that they give way long before anything is refused. */
+const reservedBytes = 512 * mib
+const reservedInodes = 1024
+
+/** By how much function and access logs may grow; negative if they have to shrink. */
+export async function freeBytesForLogs(directory: string): Promise<number> {
+  const { bavail, bsize, ffree, files } = await statfs(directory)
+  const byInodes = files > 0 ? (ffree * reservedBytes) / reservedInodes : Infinity
+  return Math.min(bavail * bsize, byInodes) - reservedBytes
+}
 
 export class DiskSpace {
   readonly #directory: string

@@ -2,24 +2,12 @@
  * The event loop's client for the history's thread. It does not share the store's disk thread,
  * where a long query would delay a checkpoint.
  */
-import { closeSync, openSync } from 'node:fs'
+import { startThread } from '../base/thread.ts'
 import type { Task, TaskResult } from './file.ts'
 import { threadUrl } from './thread-source.ts'
 
 /** An idle thread is stopped to save its memory, but not between the writes of a busy node. */
 const idleMs = 75_000
-/** The thread needs two, and connections may take some while it starts. */
-const spareFilesMin = 32
-
-/** Bun ends the whole process if a new thread gets no file descriptor, so this throws instead. */
-function startThread(): Worker {
-  using probes = new DisposableStack()
-  for (let count = 0; count < spareFilesMin; count += 1) {
-    probes.adopt(openSync('/dev/null', 'r'), closeSync)
-  }
-  probes.dispose()
-  return new Worker(threadUrl())
-}
 
 export class HistoryThread implements Disposable {
   #thread: Worker | undefined
@@ -29,7 +17,7 @@ export class HistoryThread implements Disposable {
   async run(task: Task): Promise<TaskResult> {
     clearTimeout(this.#idleTimer)
     const result = await new Promise<TaskResult>(resolve => {
-      this.#thread ??= startThread()
+      this.#thread ??= startThread(threadUrl())
       this.#thread.onmessage = (event: MessageEvent<TaskResult>) => resolve(event.data)
       this.#thread.onerror = ({ message }) => {
         this[Symbol.dispose]()

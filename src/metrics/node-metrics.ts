@@ -42,6 +42,13 @@ const poolRows: readonly Row<PoolStats>[] = [
 
 const logRows: readonly Row<LogStats>[] = [
   ['fnd_log_held_bytes', 'gauge', 'Memory used by buffered call output', logs => logs.heldBytes],
+  ['fnd_log_disk_bytes', 'gauge', 'Disk space used by function logs', logs => logs.diskBytes],
+  [
+    'fnd_log_dropped_lines_total',
+    'counter',
+    'Lines lost because the disk was full or too slow',
+    logs => logs.droppedLinesTotal,
+  ],
   ['fnd_log_lines_total', 'counter', 'Lines that functions wrote', logs => logs.linesTotal],
   [
     'fnd_log_discarded_bytes_total',

@@ -77,6 +77,8 @@ export interface QueueStats {
 /** Figures from `CallOutput`. */
 export interface LogStats {
   readonly heldBytes: number
+  readonly diskBytes: number
+  readonly droppedLinesTotal: number
   readonly linesTotal: number
   readonly discardedBytesTotal: number
   readonly followers: number

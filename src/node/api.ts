@@ -138,7 +138,11 @@ export function makeHandler(deps: HandlerDeps): Handler {
       metricsApi(metrics),
     ],
     extraAdmin: [
-      logsApi({ logs: queries.logs, hasFn: id => routes.fnById(id) !== undefined }),
+      logsApi({
+        logs: queries.logs,
+        hasFn: id => routes.fnById(id) !== undefined,
+        readableApps: () => undefined,
+      }),
       certificatesApi(certificates),
       historyApi({
         history: history.queries,

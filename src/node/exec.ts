@@ -1,4 +1,5 @@
 /** Wires the execution of functions on this node: drivers, the instance pool and call output. */
+import { join } from 'node:path'
 import type { TryStart } from '../api/fnd/trials.ts'
 import { systemClock } from '../base/clock.ts'
 import type { IdSource } from '../base/ids.ts'
@@ -13,6 +14,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import { availableCores, availableMemoryMb, Cores } from '../exec/host.ts'
 import { InstanceWatch } from '../exec/instance-watch.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
+import type { LogSource } from '../exec/logs/log-line.ts'
 import { CallOutput } from '../exec/logs/output.ts'
 import { bothObservers, type CallObserver } from '../exec/observers.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
@@ -51,6 +53,8 @@ export interface ExecNode extends AsyncDisposable {
   readonly runner: Runner
   readonly invocations: Invocations
   readonly output: CallOutput
+  /** The ids and names that a function's output is stored under; undefined if it is deleted. */
+  logSourceOf(fnId: string): LogSource | undefined
   readonly syslog: SyslogSender
   readonly instanceWatch: InstanceWatch
   readonly cores: Cores
@@ -80,8 +84,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const { dataDir, limits } = config
   const newId = () => ids.next()
   await using opening = new AsyncDisposableStack()
-  const output = new CallOutput({ limits, clock: systemClock, logger: log })
-  // Opened before the drivers, so that it closes after the last instance has exited.
+  const disk = { ...config.logs.disk, dir: join(dataDir, 'logs'), logger: log }
+  const output = new CallOutput({ limits, clock: systemClock, logger: log, disk })
+  // Opened before the drivers, so that they close after the last instance has exited.
+  opening.use(output.store)
   const syslog = opening.use(new SyslogSender({ logger: log }))
   const probe = new FunctionProbe(dataDir)
   const driver = opening.use(
@@ -175,7 +181,6 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     if (after === undefined && before !== undefined) {
       metrics.forgetFn(fnId)
       counter.forget(fnId)
-      output.forgetFn(fnId)
     }
   })
   store.versions.onChange((id, after) => invocations.routeChanged(id, after))
@@ -187,6 +192,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     runner,
     invocations,
     output,
+    logSourceOf(fnId) {
+      const route = store.routes.fnById(fnId)
+      return route && { appId: route.app.id, appName: route.app.name, fnId, fnName: route.fn.name }
+    },
     syslog,
     instanceWatch,
     cores,
@@ -196,7 +205,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       tryStart(specOfRoute({ app, fn }, store, pauseAfterMs), { drivers, newId }),
     async startProcess(route, type, { id = newId(), ...options } = {}) {
       const spec = await reveal(specOfRoute(route, store, pauseAfterMs))
-      output.open(id, spec.fnId, syslog.copyFor(spec, id))
+      output.open(id, spec, syslog.copyFor(spec, id))
       const starting = driver.startCommand(spec, type, { id, ...options })
       const close = () => output.close(id)
       void starting.then(({ exited }) => exited).then(close, close)

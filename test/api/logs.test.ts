@@ -20,7 +20,14 @@ const api = new Elysia()
     set.status = error instanceof FndError ? error.status : 500
     return { message: String(error) }
   })
-  .use(logsApi({ logs: loneLogs(output), hasFn: fnId => fnId.startsWith('f'), heartbeatMs: 20 }))
+  .use(
+    logsApi({
+      logs: loneLogs(output),
+      hasFn: fnId => fnId.startsWith('f'),
+      readableApps: request => request.headers.get('apps')?.split(','),
+      heartbeatMs: 20,
+    }),
+  )
   .listen({ port: 0, hostname: '127.0.0.1' })
 const port = api.server?.port ?? 0
 const url = `http://127.0.0.1:${port}/fnd/v1`
@@ -31,13 +38,15 @@ function write(instanceId: string, text: string): void {
   void output.output(instanceId, 'stdout', encoder.encode(text))
 }
 
-function parse(text: string): { text: string }[] {
+function parse(text: string): { text: string; cursor: string }[] {
   return text
     .split('\n')
     .filter(line => line !== '')
     .map(line => JSON.parse(line))
 }
 
+const appId = 'A'.repeat(26)
+output.open('i1', { appId, appName: 'shop', fnId: 'f1', fnName: 'pay' })
 output.begin('i1', 'f1', callId)
 for (let line = 0; line < 200; line += 1) write('i1', `line ${line} é\n`)
 
@@ -46,24 +55,20 @@ describe('stored output', () => {
     const response = await fetch(`${url}/fns/f1/logs?lines=2`)
     expect(response.headers.get('content-type')).toBe('application/x-ndjson')
     const lines = parse(await response.text())
-    expect(lines).toEqual([
-      {
-        call_id: callId,
+    expect(lines).toEqual(
+      ['line 198 é', 'line 199 é'].map(text => ({
+        app: 'shop',
+        app_id: appId,
+        fn: 'pay',
         fn_id: 'f1',
+        call_id: callId,
         node: 1,
         time: expect.any(String),
         stream: 'stdout',
-        text: 'line 198 é',
-      },
-      {
-        call_id: callId,
-        fn_id: 'f1',
-        node: 1,
-        time: expect.any(String),
-        stream: 'stdout',
-        text: 'line 199 é',
-      },
-    ] as never)
+        text,
+        cursor: expect.any(String),
+      })),
+    )
     expect(parse(await (await fetch(`${url}/fns/f1/logs`)).text()).length).toBe(100)
     expect(await (await fetch(`${url}/fns/f-silent/logs`)).text()).toBe('')
   })
@@ -84,11 +89,62 @@ describe('stored output', () => {
   })
 })
 
+describe('searching', () => {
+  const textsOf = async (path: string, headers = {}) =>
+    parse(await (await fetch(`${url}/${path}`, { headers })).text()).map(({ text }) => text)
+
+  test('pages backward by cursor, and says when older lines are left', async () => {
+    const pages: [number, string | null][] = []
+    let seen: string[] = []
+    for (let before = ''; pages.at(-1)?.[1] !== null; ) {
+      const query = `app_id=${appId}&grep=LINE+1&ignore_case=1&lines=37&before=${before}`
+      const response = await fetch(`${url}/logs?${query}`)
+      const lines = parse(await response.text())
+      pages.push([lines.length, response.headers.get('fnd-truncated')])
+      seen = [...lines.map(({ text }) => text), ...seen]
+      before = lines[0]?.cursor ?? ''
+    }
+    expect(pages).toEqual([
+      [37, 'true'],
+      [37, 'true'],
+      [37, null],
+    ])
+    expect(seen).toEqual(await textsOf('logs?grep=line+1&since=1h'))
+  })
+
+  test('every route shows only the apps that the caller may read', async () => {
+    const paths = ['logs?lines=1', `logs?lines=1&app_id=${appId}`, 'fns/f1/logs?lines=1']
+    for (const path of paths) {
+      expect(await textsOf(path, { apps: appId })).toEqual(['line 199 é'])
+      expect(await textsOf(path, { apps: 'other' })).toEqual([])
+    }
+    const call = await fetch(`${url}/calls/${callId}/log`, { headers: { apps: 'other' } })
+    expect(call.status).toBe(404)
+  })
+
+  test.each([
+    ['app_id=shop', 'app_id must be an id'],
+    ['since=2026-02-30', 'since must be a duration or time'],
+    ['since=2026', 'since must be a duration or time'],
+    ['since=1h&until=2h', 'since must be earlier than until'],
+    ['until=1h&follow=1', 'follow cannot be combined'],
+    ['stream=both', 'stream must be stdout or stderr'],
+    ['before=7', 'before must be the cursor'],
+    ['lines=100001', 'from 0 to 100000, or all'],
+  ])('refuses %s', async (query, message) => {
+    const response = await fetch(`${url}/logs?${query}`)
+    expect([response.status, await response.text()]).toEqual([
+      400,
+      expect.stringContaining(message),
+    ])
+  })
+})
+
 describe('following', () => {
   test('sends past lines, new lines and heartbeats until the client disconnects', async () => {
     const abort = new AbortController()
     const response = await fetch(`${url}/fns/f1/logs?follow=1&lines=1`, { signal: abort.signal })
-    expect(output.stats.followers).toBe(1)
+    await until(() => output.stats.followers === 1)
     let text = ''
     const reading = (async () => {
       for await (const chunk of response.body ?? []) text += new TextDecoder().decode(chunk)

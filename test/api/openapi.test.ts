@@ -62,7 +62,7 @@ function allInstances() {
       metricsApi(new Metrics({ clock: systemClock, ...stamp })),
     ],
     extraAdmin: [
-      logsApi({ logs: loneLogs(output), hasFn: () => false }),
+      logsApi({ logs: loneLogs(output), hasFn: () => false, readableApps: () => undefined }),
       certificatesApi(undefined),
       scaleApi(() => Promise.reject(new FndError('busy'))),
     ],

@@ -216,7 +216,8 @@ describe('exit codes', () => {
     [['deplyo', 'x.ts'], 2, 'did you mean deploy?'],
     [['fns', 'update', 'shop/pay', '--memory', 'much'], 2, 'whole number'],
     [['call', 'shop/pay', '-d', '@missing'], 2, 'there is no file missing'],
-    [['logs', 'shop'], 2, 'neither app/function nor the id of a call'],
+    [['logs', 'shpo'], 5, 'did you mean shop?'],
+    [['logs', '--since', 'monday'], 2, 'Expected a duration or time'],
     [['serve', '--listen', 'nonsense:x'], 2, 'is not host:port'],
   ]
   for (const [args, code, text] of cases) {

@@ -68,7 +68,7 @@ export class MemoryNet {
       download: async (to, method, head) => {
         const { downloads } = this.#reach(self, to, method, head)
         const response = await downloads[method]?.({ from: self, method, head: copyAsJson(head) })
-        if (response === undefined) throw new FndError('internal')
+        if (response === undefined) throw new FndError('peer-method-unknown')
         return {
           head: copyAsJson(response.head),
           body: through(response.body, this.#linkOf(to, self)),

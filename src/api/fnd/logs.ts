@@ -1,78 +1,105 @@
-/** Routes that return or follow the output of functions, from all nodes. */
+/** Routes that search or follow the output of functions, on all nodes. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import type { ClusterLogs, FnLines } from '../../cluster/logs/logs.ts'
+import type { ClusterLogs, FoundLines } from '../../cluster/logs/logs.ts'
 import type { NodeLine } from '../../cluster/logs/merge.ts'
 import { errorResponse } from '../../http/error-response.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import {
+  cursorText,
+  type LogRequest,
+  logRequestFrom,
+  newestParameters,
+  searchParameters,
+} from './logs-query.ts'
 import { queriedNodesHeaders } from './queried-nodes.ts'
 
 export interface LogsOptions {
-  readonly logs: Pick<ClusterLogs, 'ofCall' | 'ofFn' | 'follow'>
+  readonly logs: Pick<ClusterLogs, 'search' | 'checkCanFollow' | 'follow'>
   readonly hasFn: (fnId: string) => boolean
+  /** The ids of the apps whose output a request may read; undefined for all. */
+  readonly readableApps: (request: Request) => readonly string[] | undefined
   /** Interval of the blank lines that keep proxies from closing a quiet stream. */
   readonly heartbeatMs?: number
 }
 
 const heartbeatMsDefault = 15_000
-const linesMax = 10_000
-const linesDefault = 100
-const contentType = 'application/x-ndjson'
-const headers = { 'content-type': contentType, 'cache-control': 'no-store' }
 const description =
-  'Covers all nodes. Each line is a JSON object with call_id (empty before the first call of an ' +
-  'instance), fn_id, node, time, stream (stdout or stderr) and text. Ignore blank lines. ' +
+  'Covers all nodes. Each line is a JSON object with app, app_id, fn, fn_id, call_id (empty ' +
+  'before the first call of an instance), node, time, stream (stdout or stderr), text and ' +
+  'cursor. Ignore blank lines. `Fnd-Truncated` is set if `lines` left out older lines, and ' +
   '`Fnd-Missing-Nodes` lists the nodes that did not respond.'
 
 /** `makeApi` adds the admin guard. */
 export function logsApi(options: LogsOptions) {
-  const { logs, hasFn, heartbeatMs = heartbeatMsDefault } = options
+  const detail = (summary: string) => ({ tags: ['Logs'], summary, description })
   return new Elysia({ name: 'api/logs', prefix: '/fnd/v1' })
     .get(
+      '/logs',
+      async ({ query, request }) => {
+        const wanted = logRequestFrom(query, Date.now())
+        return respond(options, request, wanted, await search(options, request, wanted))
+      },
+      { query: t.Object(searchParameters), detail: detail('Search the output of functions') },
+    )
+    .get(
       '/fns/:fn_id/logs',
-      async ({ params, query, request }) => {
-        if (!hasFn(params.fn_id)) throw new FndError('fn-not-found')
-        const [lines, isFollowed] = [parseLines(query.lines), parseFollow(query.follow)]
-        const past = await logs.ofFn(params.fn_id, lines)
-        const init = { headers: { ...headers, ...queriedNodesHeaders(past) } }
-        if (!isFollowed) return new Response(textOf(past.lines), init)
-        // A stream for HEAD would never be read or closed.
-        if (request.method === 'HEAD') return new Response(null, init)
-        // The stream is idle for as long as the function prints nothing.
-        holdConnection(request)
-        return new Response(followStream(logs, past, heartbeatMs), init)
+      async ({ params, query: { lines, follow }, request }) => {
+        if (!options.hasFn(params.fn_id)) throw new FndError('fn-not-found')
+        const newest = logRequestFrom({ lines, follow }, Date.now())
+        const wanted = { ...newest, filter: { fnId: params.fn_id } }
+        return respond(options, request, wanted, await search(options, request, wanted))
       },
       {
         params: t.Object({ fn_id: t.String() }),
-        query: t.Object({
-          follow: t.Optional(
-            t.String({ description: '`1` streams new lines until the client disconnects' }),
-          ),
-          lines: t.Optional(
-            t.String({
-              description: `Number of recent lines to return first, 0 to ${linesMax}`,
-              default: '100',
-            }),
-          ),
-        }),
-        detail: { tags: ['Logs'], summary: 'Get the output of a function', description },
+        query: t.Object(newestParameters),
+        detail: detail('Get the output of a function'),
       },
     )
     .get(
       '/calls/:call_id/log',
-      async ({ params }) => {
-        const found = await logs.ofCall(params.call_id)
-        const nodesHeaders = queriedNodesHeaders(found)
-        if (found.isKnown) {
-          return new Response(textOf(found.lines), { headers: { ...headers, ...nodesHeaders } })
-        }
-        return errorResponse(unknownCall(found.missing), { headers: Object.entries(nodesHeaders) })
+      async ({ params, request }) => {
+        const all = logRequestFrom({ lines: 'all' }, Date.now())
+        const wanted = { ...all, filter: { callId: params.call_id } }
+        const found = await search(options, request, wanted)
+        if (found.isKnown) return respond(options, request, wanted, found)
+        found[Symbol.dispose]()
+        const headers = Object.entries(queriedNodesHeaders(found))
+        return errorResponse(unknownCall(found.missing), { headers })
       },
-      {
-        params: t.Object({ call_id: t.String() }),
-        detail: { tags: ['Logs'], summary: 'Get the output of a call', description },
-      },
+      { params: t.Object({ call_id: t.String() }), detail: detail('Get the output of a call') },
     )
+}
+
+/** Every route reads through this function, which limits it to the apps of the caller. */
+function search({ logs, readableApps }: LogsOptions, request: Request, wanted: LogRequest) {
+  const readable = readableApps(request)
+  const appIds = wanted.filter.appIds?.filter(id => readable?.includes(id) !== false) ?? readable
+  if (wanted.isFollowed) logs.checkCanFollow()
+  // The connection is idle while a long search finds nothing, or a function prints nothing.
+  holdConnection(request)
+  return logs.search({ ...wanted, filter: { ...wanted.filter, appIds } }, request.signal)
+}
+
+function respond(
+  options: LogsOptions,
+  request: Request,
+  { isFollowed }: LogRequest,
+  found: FoundLines,
+) {
+  const headers = {
+    'content-type': 'application/x-ndjson',
+    'cache-control': 'no-store',
+    ...(found.isCut ? { 'fnd-truncated': 'true' } : {}),
+    ...queriedNodesHeaders(found),
+  }
+  // A stream for HEAD would never be read or closed.
+  if (request.method === 'HEAD') {
+    found[Symbol.dispose]()
+    return new Response(null, { headers })
+  }
+  holdConnection(request, isFollowed)
+  return new Response(streamOf(options, found, isFollowed), { headers })
 }
 
 function unknownCall(missing: readonly number[]): FndError {
@@ -80,69 +107,81 @@ function unknownCall(missing: readonly number[]): FndError {
   return new FndError('call-not-found', { detail: `no node has a record of it${others}` })
 }
 
-function parseLines(text: string | undefined): number {
-  if (text === undefined || text === '') return linesDefault
-  const lines = Number(text)
-  if (/^\d+$/.test(text) && lines <= linesMax) return lines
-  throw new FndError('invalid-field', {
-    field: 'lines',
-    detail: `lines must be a whole number from 0 to ${linesMax}`,
-  })
-}
-
-function parseFollow(text: string | undefined): boolean {
-  if (text === undefined || text === '0' || text === 'false') return false
-  if (text === '' || text === '1' || text === 'true') return true
-  throw new FndError('invalid-field', { field: 'follow', detail: 'follow must be 1 or 0' })
-}
-
-function textOf(lines: readonly NodeLine[]): string {
-  return lines.map(jsonOf).join('')
-}
-
 function jsonOf(line: NodeLine): string {
-  const { callId, fnId, node, timeMs, stream, text } = line
-  const time = new Date(timeMs).toISOString()
-  return `${JSON.stringify({ call_id: callId, fn_id: fnId, node, time, stream, text })}\n`
+  const fields = {
+    app: line.appName,
+    app_id: line.appId,
+    fn: line.fnName,
+    fn_id: line.fnId,
+    call_id: line.callId,
+    node: line.node,
+    time: new Date(line.timeMs).toISOString(),
+    stream: line.stream,
+    text: line.text,
+    cursor: line.number === 0 ? undefined : cursorText(line),
+  }
+  return `${JSON.stringify(fields)}\n`
 }
 
 /**
- * Streams past lines, then new ones. The listener's promise applies backpressure, so that a slow
- * client fills the bounded buffers of the log subscriptions and not the socket's queue.
+ * Streams the lines that were found, then new ones. `send` applies backpressure: a slow client
+ * pauses the search, or fills the bounded buffers of the subscriptions, and not the socket's queue.
  */
-function followStream(
-  logs: LogsOptions['logs'],
-  past: FnLines,
-  heartbeatMs: number,
+function streamOf(
+  { logs, heartbeatMs = heartbeatMsDefault }: LogsOptions,
+  found: FoundLines,
+  isFollowed: boolean,
 ): ReadableStream<Uint8Array> {
-  const encoder = new TextEncoder()
   // Every node that has delivered lines waits on this promise until the client reads.
   let drained: PromiseWithResolvers<void> | undefined
   let unsubscribe: (() => void) | undefined
   let heartbeat: ReturnType<typeof setInterval> | undefined
+  let isClosed = false
   const read = () => {
     drained?.resolve()
     drained = undefined
   }
+  const close = () => {
+    isClosed = true
+    unsubscribe?.()
+    clearInterval(heartbeat)
+    read()
+  }
+  const produce = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
+    const hasRoom = () => (controller.desiredSize ?? 0) > 0
+    const sendBlank = () => hasRoom() && controller.enqueue(Buffer.from('\n'))
+    const send = (lines: readonly NodeLine[]) => {
+      if (isClosed || lines.length === 0) return undefined
+      controller.enqueue(Buffer.from(lines.map(jsonOf).join('')))
+      if (hasRoom()) return undefined
+      drained ??= Promise.withResolvers()
+      return drained.promise
+    }
+    heartbeat = setInterval(sendBlank, heartbeatMs)
+    {
+      using _searching = found
+      for await (const lines of found.batches) {
+        await send(lines)
+        if (isClosed) return
+      }
+    }
+    if (isClosed) return
+    if (!isFollowed) {
+      close()
+      return controller.close()
+    }
+    // The blank line flushes the response headers even if there is no output yet.
+    if (!found.isKnown) sendBlank()
+    unsubscribe = logs.follow(found, send)
+  }
   return new ReadableStream<Uint8Array>({
     start(controller) {
-      // The blank line flushes the response headers even if there is no output yet.
-      controller.enqueue(encoder.encode(past.lines.length > 0 ? textOf(past.lines) : '\n'))
-      unsubscribe = logs.follow(past, lines => {
-        controller.enqueue(encoder.encode(textOf(lines)))
-        if ((controller.desiredSize ?? 0) > 0) return
-        drained ??= Promise.withResolvers()
-        return drained.promise
+      produce(controller).catch(error => {
+        if (!isClosed) controller.error(error)
+        close()
       })
-      heartbeat = setInterval(() => {
-        if ((controller.desiredSize ?? 0) > 0) controller.enqueue(encoder.encode('\n'))
-      }, heartbeatMs)
     },
     pull: read,
-    cancel() {
-      unsubscribe?.()
-      clearInterval(heartbeat)
-      read()
-    },
+    cancel: close,
   })
 }

@@ -167,7 +167,7 @@ async function result(session: Session, id: string): Promise<void> {
   })
 }
 
-/** What a function throws is only in its log, which is lost in a restart. */
+/** What a function throws is only in its log. */
 async function showErrorOutput({ client, terminal }: Session, id: string): Promise<void> {
   const response = await client.send(`/fnd/v1/calls/${id}/log`)
   if (!response.ok) return

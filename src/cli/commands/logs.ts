@@ -1,12 +1,15 @@
-import type { Command } from 'commander'
+import { type Command, InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { findBareFn, requireFn } from '../objects.ts'
-import { addExamples, wholeNumber } from '../options.ts'
+import { parseTimeBound, timeBoundExamples } from '../../base/time-bound.ts'
+import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
 
 /** One line that a function printed, as the server sends it. */
 export interface LogLine {
+  readonly app?: string
+  readonly fn?: string
   readonly call_id?: string
   readonly fn_id?: string
   /** Id of the node that ran the call. */
@@ -17,52 +20,128 @@ export interface LogLine {
 }
 
 interface LogsOptions {
-  readonly follow?: boolean
-  readonly lines: number
+  readonly follow?: true
+  readonly lines?: string
+  readonly since?: string
+  readonly until?: string
+  readonly grep?: string
+  readonly ignoreCase?: true
+  readonly stderr?: true
+}
+
+/** Query parameters; none selects all apps. */
+interface Selection {
+  readonly app_id?: string
+  readonly fn_id?: string
+  readonly call_id?: string
 }
 
 export function addLogs(program: Command, host: Host): void {
   const command = program
     .command('logs')
-    .description('show the output of a function on all nodes, or of one call')
-    .argument('<app/fn|call-id>', 'a function, or the id of a call')
+    .description('show, search or follow the output of functions on all nodes')
+    .argument('[app|app/fn|call-id]', 'an app, a function or the id of a call (default: all apps)')
     .option('-f, --follow', 'keep printing new output')
-    .option('-n, --lines <count>', 'number of recent lines to show', wholeNumber(0), 100)
-    .action(
-      withSession(host, async (session, target: string, options: LogsOptions) => {
-        const path = await pathFrom(session, target, options)
-        const response = await session.client.send(path)
-        if (!response.ok) throw await session.client.failure(response)
-        const shown = await showAll(session, response)
-        if (shown === 0 && callId.test(target)) {
-          session.terminal.note('no output is stored for this call')
-        }
-      }),
+    .option(
+      '-n, --lines <count>',
+      'number of recent lines, or all (default: 100; all for a call or with --since)',
+      lineCount,
     )
+    .option(
+      '--since <time>',
+      'from this long ago (2h), or this date or time; UTC without an offset',
+      timeBound,
+    )
+    .option('--until <time>', 'before this time, given like --since', timeBound)
+    .option('--grep <text>', 'only lines that contain this literal text')
+    .option('-i, --ignore-case', 'make --grep ignore case')
+    .option('--stderr', 'only lines written to stderr')
+    .action(withSession(host, showLogs))
   addExamples(command, [
-    ['fnd logs -f default/hello', 'follow the output'],
-    ['fnd logs -n 20 default/hello', 'the last 20 lines'],
+    ['fnd logs -f default/hello', 'follow a function'],
+    ['fnd logs -n 20 shop', 'the last 20 lines of an app'],
+    ['fnd logs --since 1d --grep error -i', 'search all apps'],
     ['fnd logs 01KAB3D5Y00000000000000012', 'one call, by its Fn-Call-Id header'],
   ])
 }
 
-const callId = /^[0-9A-Za-z]{26}$/
+function lineCount(text: string): string {
+  if (/^(\d+|all)$/.test(text)) return text
+  throw new InvalidArgumentError('Expected a whole number, or all.')
+}
 
-async function pathFrom(session: Session, target: string, options: LogsOptions): Promise<string> {
-  if (!callId.test(target)) {
-    const found = await (target.includes('/') ? requireFn : findBareFn)(session.client, target)
-    if (found === undefined) {
-      throw new CliError('usage', `"${target}" is neither app/function nor the id of a call`)
-    }
-    const follow = options.follow === true ? '&follow=1' : ''
-    return `/fnd/v1/fns/${found.fn.id}/logs?lines=${options.lines}${follow}`
+/** The server resolves it, since its clock is the one that stamps the lines. */
+function timeBound(text: string): string {
+  if (parseTimeBound(text, Date.now()) !== undefined) return text
+  throw new InvalidArgumentError(`Expected a duration or time such as ${timeBoundExamples}.`)
+}
+
+async function showLogs(session: Session, target: string | undefined, options: LogsOptions) {
+  if (options.follow && options.until !== undefined) {
+    throw new CliError('usage', '--follow cannot be combined with --until')
   }
-  if (options.follow === true) {
-    throw new CliError('usage', '-f follows a function, not a call', {
-      hint: 'write app/function',
+  const selection = await select(session, target)
+  const path = pathOf(selection, options)
+  const response = await session.client.send(path)
+  if (response.status === 404 && path.startsWith(searchPath)) {
+    throw new CliError('failed', `${session.client.url} is too old to search logs`, {
+      hint: 'upgrade it, or name one function or call, without filters',
     })
   }
-  return `/fnd/v1/calls/${target}/log`
+  if (!response.ok) throw await session.client.failure(response)
+  const namesFns = (selection.fn_id ?? selection.call_id) === undefined
+  const shown = await showAll(session, response, namesFns)
+  if (options.follow) return
+  if (response.headers.has('fnd-truncated')) {
+    session.terminal.note(`these are the last ${shown} lines; for more, use --lines or --since`)
+  } else if (shown === 0 && path.startsWith(searchPath)) {
+    session.terminal.note('no stored output matches')
+  } else if (shown === 0 && selection.call_id !== undefined) {
+    session.terminal.note('no output is stored for this call')
+  }
+}
+
+const callId = /^[0-9A-Za-z]{26}$/
+const searchPath = '/fnd/v1/logs'
+
+/** A bare name is a function's before it is an app's; `name/` is always an app. */
+async function select({ client, terminal }: Session, target?: string): Promise<Selection> {
+  if (target === undefined) return {}
+  if (callId.test(target)) return { call_id: target }
+  if (/^[^/]+\/$/.test(target))
+    return { app_id: (await requireApp(client, target.slice(0, -1))).id }
+  if (target.includes('/')) return { fn_id: (await requireFn(client, target)).fn.id }
+  if (target === '') throw new CliError('usage', 'the name is empty; omit it to select all apps')
+  const app = await findApp(client, target)
+  const found = await findBareFn(client, target).catch(error => {
+    const isAmbiguous = error instanceof CliError && error.reason === 'usage'
+    if (app === undefined || !isAmbiguous) throw error
+  })
+  if (found === undefined) return { app_id: (app ?? (await requireApp(client, target))).id }
+  if (app !== undefined) {
+    terminal.note(`showing the function ${found.app.name}/${target}; for the app, write ${target}/`)
+  }
+  return { fn_id: found.fn.id }
+}
+
+/** Servers before 0.3.0 have only the routes of a function and of a call, which take no filters. */
+function pathOf(selection: Selection, options: LogsOptions): string {
+  const { lines, since, until, grep } = options
+  const newest = { lines, follow: options.follow && '1' }
+  const filters = { since, until, grep, stream: options.stderr && 'stderr' }
+  const withQuery = (path: string, values: Record<string, string | undefined>) => {
+    const given = Object.entries(values).filter(([, value]) => value !== undefined)
+    return given.length === 0 ? path : `${path}?${new URLSearchParams(given as [string, string][])}`
+  }
+  const isPlain = Object.values(filters).every(value => value === undefined)
+  if (isPlain && selection.fn_id !== undefined) {
+    return withQuery(`/fnd/v1/fns/${selection.fn_id}/logs`, newest)
+  }
+  if (isPlain && selection.call_id !== undefined && (lines ?? options.follow) === undefined) {
+    return `/fnd/v1/calls/${selection.call_id}/log`
+  }
+  const ignore_case = options.ignoreCase && '1'
+  return withQuery(searchPath, { ...selection, ...filters, ignore_case, ...newest })
 }
 
 /** Parses newline-delimited JSON. A line truncated by a closed connection is dropped. */
@@ -78,7 +157,7 @@ export async function* jsonLines(response: Response): AsyncGenerator<unknown> {
 }
 
 /** Prints the lines and returns their number. */
-async function showAll(session: Session, response: Response): Promise<number> {
+async function showAll(session: Session, response: Response, namesFns: boolean): Promise<number> {
   const nodes = (response.headers.get('fnd-nodes') ?? '').split(', ')
   let isAlone = nodes.length === 1 && !response.headers.has('fnd-missing-nodes')
   let count = 0
@@ -86,16 +165,17 @@ async function showAll(session: Session, response: Response): Promise<number> {
     const line = each as LogLine
     // A node may join the cluster while the log is being followed.
     isAlone &&= line.node === undefined || nodes.includes(String(line.node))
-    await show(session, line, isAlone ? '' : ` node ${line.node}`)
+    const fn = namesFns && line.fn ? plainText(` ${line.app}/${line.fn}`) : ''
+    await show(session, line, (isAlone ? '' : ` node ${line.node}`) + fn)
     count += 1
   }
   return count
 }
 
-async function show(session: Session, line: LogLine, node: string): Promise<void> {
+async function show(session: Session, line: LogLine, origin: string): Promise<void> {
   if (session.isJson) return session.terminal.line(JSON.stringify(line))
   const call = line.call_id ? ` ${line.call_id}` : ''
   const { terminal, host } = session
   const text = plainText(line.text.replace(/\n$/, ''), terminal.isOutTty && !host.env.NO_COLOR)
-  await terminal.write(`${line.time}${node}${call} ${line.stream} ${text}\n`)
+  await terminal.write(`${line.time}${origin}${call} ${line.stream} ${text}\n`)
 }

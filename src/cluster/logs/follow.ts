@@ -1,30 +1,26 @@
 /**
- * Follows a function's output on all other nodes. A lost node is reported, retried, and resumed
- * where it stopped; a node that joins is followed too.
+ * Follows output on all nodes. A lost node is reported, retried, and resumed where it stopped; a
+ * node that joins is followed too.
  */
 import { FndError } from '../../base/errors.ts'
+import { type LogFilter, noticeText, sourceOf } from '../../exec/logs/log-line.ts'
 import type { NodeId } from '../../raft/core/types.ts'
-import { withStallTimeout } from '../files/stream.ts'
-import type { Peers } from '../link/types.ts'
-import { linesFrom } from './lines.ts'
+import type { TailStart } from './local.ts'
 import type { NodeLine } from './merge.ts'
-import { type LogCursor, logKeepaliveMs } from './serve.ts'
+import { isUnknownMethod, type NodesDeps, tailOf } from './nodes.ts'
 
 /** Like `LogListener`, but batches from several nodes may be in flight at once. */
 export type NodeLineListener = (lines: readonly NodeLine[]) => void | Promise<void>
 
-export interface RemoteLogFollowerDeps {
-  readonly nodeId: NodeId
-  readonly peers: Pick<Peers, 'download' | 'states'>
-  readonly fnId: string
-  /** The number of the newest line that the listener has from each node. */
+export interface FollowStart {
+  readonly filter: LogFilter
+  /** For each node, the number up to which the listener has its lines. */
   readonly lastNumbers: ReadonlyMap<NodeId, number>
-  readonly listener: NodeLineListener
 }
 
 interface FollowedNode {
   readonly node: NodeId
-  since: LogCursor
+  since: TailStart
   isBusy: boolean
   isLost: boolean
   retryMs: number
@@ -33,17 +29,26 @@ interface FollowedNode {
 const pollMs = 1000
 /** A refusal has a cause that does not go away quickly. */
 const refusalBackoffMs = 10_000
-const stallMs = 5 * logKeepaliveMs
 
-export class RemoteLogFollower {
-  readonly #deps: RemoteLogFollowerDeps
+/** A line by which node `node` reports that output is missing. */
+export function noticeLine(node: NodeId, { fnId = '' }: LogFilter, text: string): NodeLine {
+  const line = { ...sourceOf({ fnId }), callId: '', node, timeMs: Date.now(), number: 0 }
+  return { ...line, stream: 'stderr', text: noticeText(text) }
+}
+
+export class LogFollower {
+  readonly #deps: NodesDeps
+  readonly #start: FollowStart
+  readonly #listener: NodeLineListener
   readonly #closing = new AbortController()
   readonly #followed = new Map<NodeId, FollowedNode>()
   readonly #timer: ReturnType<typeof setInterval>
   readonly #startedMs = Date.now()
 
-  constructor(deps: RemoteLogFollowerDeps) {
+  constructor(deps: NodesDeps, start: FollowStart, listener: NodeLineListener) {
     this.#deps = deps
+    this.#start = start
+    this.#listener = listener
     this.#timer = setInterval(() => this.#poll(), pollMs)
     this.#poll()
   }
@@ -54,7 +59,7 @@ export class RemoteLogFollower {
   }
 
   #poll(): void {
-    const states = this.#deps.peers.states()
+    const states = [{ id: this.#deps.nodeId, isConnected: true }, ...this.#deps.peers.states()]
     const members = new Set(states.map(({ id }) => id))
     for (const node of this.#followed.keys()) if (!members.has(node)) this.#followed.delete(node)
     for (const { id, isConnected } of states) {
@@ -67,9 +72,8 @@ export class RemoteLogFollower {
   }
 
   #add(node: NodeId): FollowedNode {
-    const { fnId, lastNumbers } = this.#deps
-    const after = lastNumbers.get(node)
-    const since = { fnId, after: after ?? 0, sinceMs: after === undefined ? this.#startedMs : 0 }
+    const after = this.#start.lastNumbers.get(node)
+    const since = { after: after ?? 0, sinceMs: after === undefined ? this.#startedMs : 0 }
     const followed = { node, since, isBusy: false, isLost: after === undefined, retryMs: 0 }
     this.#followed.set(node, followed)
     return followed
@@ -89,20 +93,21 @@ export class RemoteLogFollower {
   /** Resolves with the reason why the stream closed. */
   async #read(followed: FollowedNode): Promise<string> {
     const { node, since } = followed
+    const { signal } = this.#closing
+    const request = { ...since, filter: this.#start.filter }
     try {
-      const { body } = await this.#deps.peers.download(node, 'logs.follow', since)
-      const chunks = withStallTimeout(body, stallMs, this.#closing.signal)
-      for await (const lines of linesFrom(chunks, since.fnId)) {
+      for await (const lines of tailOf(this.#deps, node, request, signal)) {
+        if (signal.aborted) break
         if (followed.isLost) await this.#emitNotice(`node ${node} is reachable again`)
         followed.isLost = false
         const last = lines.at(-1)
         if (last === undefined) continue
-        followed.since = { fnId: since.fnId, after: last.number, sinceMs: 0 }
+        followed.since = { after: last.number, sinceMs: 0 }
         await this.#emit(lines.map(line => ({ ...line, node })))
       }
     } catch (cause) {
       if (!(cause instanceof FndError)) throw cause
-      const isRefusal = cause.code === 'too-many-followers' || cause.code === 'peer-method-unknown'
+      const isRefusal = cause.code === 'too-many-followers' || isUnknownMethod(cause)
       if (isRefusal) followed.retryMs = performance.now() + refusalBackoffMs
       if (isRefusal) return cause.message
     }
@@ -110,13 +115,10 @@ export class RemoteLogFollower {
   }
 
   async #emit(lines: readonly NodeLine[]): Promise<void> {
-    if (!this.#closing.signal.aborted) await this.#deps.listener(lines)
+    if (!this.#closing.signal.aborted) await this.#listener(lines)
   }
 
-  /** Inserts a notice into the output. */
   #emitNotice(text: string): Promise<void> {
-    const { fnId, nodeId: node } = this.#deps
-    const line = { callId: '', fnId, node, timeMs: Date.now(), number: 0 }
-    return this.#emit([{ ...line, stream: 'stderr', text: `----- ${text} -----` }])
+    return this.#emit([noticeLine(this.#deps.nodeId, this.#start.filter, text)])
   }
 }

@@ -1,6 +1,9 @@
-/** The wire format of log lines between nodes: one JSON array per line. Pure. */
+/**
+ * The wire format of log lines between nodes: one JSON array per line. Releases before 0.3.0 send
+ * and read only its first five elements. Pure.
+ */
 import { FndError } from '../../base/errors.ts'
-import type { LogLine } from '../../exec/logs/call-log.ts'
+import type { LogLine, LogSource } from '../../exec/logs/log-line.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
@@ -8,8 +11,11 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const lineBytesMax = 1024 * 1024
 const newline = 10
 
-function textOf({ number, timeMs, stream, callId, text }: LogLine): string {
-  return `${JSON.stringify([number, timeMs, stream === 'stderr' ? 1 : 0, callId, text])}\n`
+function textOf(line: LogLine): string {
+  const { number, timeMs, stream, callId, text, appId, appName, fnId, fnName } = line
+  const isError = stream === 'stderr' ? 1 : 0
+  const fields = [number, timeMs, isError, callId, text, appId, appName, fnId, fnName]
+  return `${JSON.stringify(fields)}\n`
 }
 
 export function encodeLines(lines: readonly LogLine[]): Uint8Array {
@@ -27,26 +33,36 @@ export function encodeNewest(
   return { bytes: bytes.subarray(from), isCut: true }
 }
 
-/** Throws `FndError`. */
-export function decodeLines(bytes: Uint8Array, fnId: string): LogLine[] {
+/** `source` is that of lines which name none. Throws `FndError`. */
+export function decodeLines(bytes: Uint8Array, source: LogSource): LogLine[] {
   const texts = decoder.decode(bytes).split('\n')
-  return texts.filter(text => text !== '').map(text => parseLine(text, fnId))
+  return texts.filter(text => text !== '').map(text => parseLine(text, source))
 }
 
-function parseLine(text: string, fnId: string): LogLine {
-  const [number, timeMs, isError, callId, output] = parseArray(text)
+function parseLine(text: string, source: LogSource): LogLine {
+  const [number, timeMs, isError, callId, output, ...names] = parseArray(text)
   const isLine =
     Number.isSafeInteger(number) &&
     Number.isSafeInteger(timeMs) &&
     Math.abs(timeMs as number) <= 8.64e15 &&
     typeof callId === 'string' &&
-    typeof output === 'string'
+    typeof output === 'string' &&
+    names.slice(0, 4).every(name => typeof name === 'string')
   if (!isLine) throw malformedError()
+  const [
+    appId = source.appId,
+    appName = source.appName,
+    fnId = source.fnId,
+    fnName = source.fnName,
+  ] = names as string[]
   return {
     number: number as number,
     timeMs: timeMs as number,
     callId,
+    appId,
+    appName,
     fnId,
+    fnName,
     stream: isError === 1 ? 'stderr' : 'stdout',
     text: output,
   }
@@ -69,7 +85,7 @@ function malformedError(): FndError {
 /** Yields the lines of a stream in batches as they arrive, empty batches too. Throws `FndError`. */
 export async function* linesFrom(
   body: AsyncIterable<Uint8Array>,
-  fnId: string,
+  source: LogSource,
 ): AsyncGenerator<LogLine[]> {
   let rest: Uint8Array = new Uint8Array(0)
   for await (const chunk of body) {
@@ -79,7 +95,7 @@ export async function* linesFrom(
       if (rest.length > lineBytesMax) throw malformedError()
       continue
     }
-    const lines = decodeLines(Buffer.concat([rest, chunk.subarray(0, end)]), fnId)
+    const lines = decodeLines(Buffer.concat([rest, chunk.subarray(0, end)]), source)
     rest = chunk.slice(end)
     yield lines
   }

@@ -1,99 +1,98 @@
 /** Peer handlers that serve stored output, and stream new output. */
 import { FndError } from '../../base/errors.ts'
-import type { LogLine } from '../../exec/logs/call-log.ts'
-import type { CallOutput } from '../../exec/logs/output.ts'
+import { type LogFilter, type LogLine, noticeText } from '../../exec/logs/log-line.ts'
+import { pageLinesMax } from '../../exec/logs/search.ts'
 import { countOf, fieldOf } from '../files/stream.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { encodeLines, encodeNewest } from './lines.ts'
+import { type Output, pagesOf, tail } from './local.ts'
 
-export type Output = Pick<CallOutput, 'ofCall' | 'ofFn' | 'lastNumber' | 'follow'>
-
-/** Limit of the missed lines that a reconnecting follower gets. */
-const missedMax = 10_000
-/** Keepalive interval, by which both ends notice a dead peer. */
-export const logKeepaliveMs = 1000
-const blank = encodeLines([])
 const keepalive = new TextEncoder().encode('\n')
-
-export interface LogCursor {
-  readonly fnId: string
-  /** Only lines with a higher number are sent. */
-  readonly after: number
-  /** Only lines from this time on are sent. */
-  readonly sinceMs: number
-}
+/** No line is encoded in fewer bytes besides its text. */
+const encodedBytesMin = 32
 
 export function logHandlers(output: Output): PeerHandlers {
+  const follow = (filter: LogFilter, head: unknown) => {
+    const start = { after: countOf(head, 'after'), sinceMs: countOf(head, 'sinceMs') }
+    const batches = tail(output, { filter, ...start })
+    return { head: {}, body: encodeBatches(batches) }
+  }
   return {
     calls: {
-      'logs.fn': async ({ head }) => {
-        const lines = output.ofFn(idOf(head, 'fnId'), countOf(head, 'lines'))
-        const { bytes, isCut } = encodeNewest(lines, countOf(head, 'bytes'))
-        return { head: { isCut, lastNumber: output.lastNumber }, body: bytes }
+      'logs.open': async ({ head }) => {
+        const unfinished = output.unfinished(filterOf(head))
+        return {
+          head: { lastNumber: output.store.mark(), isKnown: unfinished !== undefined },
+          body: encodeLines(unfinished ?? []),
+        }
       },
-      'logs.call': async ({ head }) => {
-        const lines = output.ofCall(idOf(head, 'callId'))
-        if (lines === undefined) return { head: { isKnown: false } }
-        const { bytes, isCut } = encodeNewest(lines, countOf(head, 'bytes'))
-        const text = '----- earlier lines omitted: too large to fetch from another node -----'
-        const notice = isCut ? encodeLines(noticeBefore(lines, text)) : blank
-        const fnId = lines[0]?.fnId ?? ''
-        return { head: { isKnown: true, fnId }, body: Buffer.concat([notice, bytes]) }
+      'logs.page': async ({ head }) => {
+        const range = fieldOf(head, 'range')
+        const { lines, rest } = await output.store.page({
+          filter: filterOf(head),
+          range: { after: countOf(range, 'after'), before: countOf(range, 'before') },
+          isBackward: fieldOf(head, 'isBackward') === true,
+          linesMax: Math.min(countOf(head, 'linesMax'), pageLinesMax),
+        })
+        return { head: { rest }, body: encodeLines(lines) }
       },
+      ...callsOfOlderNodes(output),
     },
     uploads: {},
     downloads: {
-      'logs.follow': async ({ head }) => {
-        const since = { after: countOf(head, 'after'), sinceMs: countOf(head, 'sinceMs') }
-        return { head: {}, body: streamLines(output, { fnId: idOf(head, 'fnId'), ...since }) }
-      },
+      'logs.tail': async ({ head }) => follow(filterOf(head), head),
+      'logs.follow': async ({ head }) => follow({ fnId: idOf(head, 'fnId') }, head),
     },
   }
 }
 
-/** The newest stored lines that match, up to `missedMax`. */
-export function linesSince(
-  output: Output,
-  { fnId, after, sinceMs }: LogCursor,
-): readonly LogLine[] {
-  const lines = output.ofFn(fnId, missedMax + 1, after).filter(line => line.timeMs >= sinceMs)
-  if (lines.length <= missedMax) return lines
-  const newest = lines.slice(1)
-  return [...noticeBefore(newest, '----- earlier lines were dropped -----'), ...newest]
-}
-
-function noticeBefore([first]: readonly LogLine[], text: string): LogLine[] {
-  return first === undefined ? [] : [{ ...first, stream: 'stderr', text }]
-}
-
-/** Missed lines, then new ones; blank lines are keepalives. */
-async function* streamLines(output: Output, since: LogCursor): AsyncGenerator<Uint8Array> {
-  let lines: readonly LogLine[] = []
-  let wakeUp = Promise.withResolvers<void>()
-  let taken = Promise.withResolvers<void>()
-  const unsubscribe = output.follow(since.fnId, batch => {
-    lines = batch
-    taken = Promise.withResolvers()
-    wakeUp.resolve()
-    return taken.promise
-  })
-  const keepaliveTimer = setInterval(() => wakeUp.resolve(), logKeepaliveMs)
-  try {
-    yield Buffer.concat([encodeLines(linesSince(output, since)), keepalive])
-    for (;;) {
-      await wakeUp.promise
-      wakeUp = Promise.withResolvers()
-      const [batch, batchTaken] = [lines, taken]
-      lines = []
-      yield batch.length === 0 ? keepalive : encodeLines(batch)
-      // Only after the batch is sent, so that a slow link fills the follower's bounded buffer.
-      if (batch.length > 0) batchTaken.resolve()
-    }
-  } finally {
-    clearInterval(keepaliveTimer)
-    unsubscribe()
-    taken.resolve()
+/** Releases before 0.3.0 use these, and `logs.follow`. */
+function callsOfOlderNodes(output: Output): PeerHandlers['calls'] {
+  return {
+    'logs.fn': async ({ head }) => {
+      const [filter, bytesMax] = [{ fnId: idOf(head, 'fnId') }, countOf(head, 'bytes')]
+      const { lines, lastNumber } = await newest(output, filter, countOf(head, 'lines'), bytesMax)
+      const { bytes, isCut } = encodeNewest(lines, bytesMax)
+      return { head: { isCut, lastNumber }, body: bytes }
+    },
+    'logs.call': async ({ head }) => {
+      const [filter, bytesMax] = [{ callId: idOf(head, 'callId') }, countOf(head, 'bytes')]
+      const unfinished = output.unfinished(filter)
+      const stored = await newest(output, filter, Infinity, bytesMax)
+      const lines = [...stored.lines, ...(unfinished ?? [])]
+      const [first] = lines
+      if (first === undefined) return { head: { isKnown: !!unfinished, fnId: unfinished && '' } }
+      const { bytes, isCut } = encodeNewest(lines, bytesMax)
+      const text = noticeText('earlier lines omitted: too large to fetch from another node')
+      const notice = encodeLines(isCut ? [{ ...first, stream: 'stderr', text }] : [])
+      return { head: { isKnown: true, fnId: first.fnId }, body: Buffer.concat([notice, bytes]) }
+    },
   }
+}
+
+/** The newest `count` lines, oldest first; fewer if they exceed `bytesMax` already. */
+async function newest(output: Output, filter: LogFilter, count: number, bytesMax: number) {
+  const lastNumber = output.store.mark()
+  const range = { after: 0, before: lastNumber + 1 }
+  const linesMax = Math.min(count, pageLinesMax)
+  const lines: LogLine[] = []
+  let bytes = 0
+  for await (const page of pagesOf(output, { filter, range, isBackward: true, linesMax })) {
+    lines.push(...page)
+    for (const { text } of page) bytes += text.length + encodedBytesMin
+    if (lines.length >= count || bytes > bytesMax) break
+  }
+  return { lines: lines.slice(0, count).reverse(), lastNumber }
+}
+
+async function* encodeBatches(batches: AsyncIterable<readonly LogLine[]>) {
+  for await (const lines of batches) yield lines.length === 0 ? keepalive : encodeLines(lines)
+}
+
+function filterOf(head: unknown): LogFilter {
+  const filter = fieldOf(head, 'filter')
+  if (typeof filter === 'object' && filter !== null) return filter
+  throw new FndError('invalid-field', { field: 'filter' })
 }
 
 function idOf(head: unknown, field: string): string {

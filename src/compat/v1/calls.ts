@@ -62,11 +62,14 @@ async function show(deps: V1CallsDeps, params: Params): Promise<Response> {
 }
 
 async function showLog(deps: V1CallsDeps, request: Request, params: Params): Promise<Response> {
-  if ((await findCall(deps, params)) === undefined) {
+  const { lines } = await deps.logs.ofCall(params.call, [mustApp(deps.state, params.app).id])
+  const hasRecord = (await findCall(deps, params)) !== undefined
+  // The log of a synchronous call outlives its record.
+  if (!hasRecord && lines.length === 0) {
     throw new FndError('call-not-found', { message: 'Call log not found' })
   }
-  const { lines } = await deps.logs.ofCall(params.call)
-  const log = lines.map(line => `${line.text}\n`).join('') + (await deps.outputOf(params.call))
+  const output = hasRecord ? await deps.outputOf(params.call) : ''
+  const log = lines.map(line => `${line.text}\n`).join('') + output
   const accept = request.headers.get('accept') ?? '*/*'
   const type = ['application/json', 'text/plain', '*/*'].find(one => accept.includes(one))
   if (type === undefined) throw new FndError('not-acceptable')

@@ -1,9 +1,16 @@
 /**
- * Streams a function's output to live readers. Each has a bounded buffer: a reader slower than
- * the function loses the oldest unread lines, and gets a notice with their number.
+ * Streams function output to live readers. Each has a bounded buffer: a reader slower than the
+ * functions loses the oldest unread lines, and gets a notice with their number.
  */
 import { FndError } from '../../base/errors.ts'
-import type { LogLine } from './call-log.ts'
+import {
+  type LogFilter,
+  type LogLine,
+  type LogSource,
+  lineMatcher,
+  matchesSource,
+  noticeText,
+} from './log-line.ts'
 
 /**
  * Gets lines in order, in batches. While the promise it returned is pending nothing more is handed
@@ -16,6 +23,8 @@ const bufferedBytesMax = 256 * 1024
 const followersMax = 64
 
 class Follower {
+  readonly filter: LogFilter
+  readonly #matches: (line: LogLine) => boolean
   readonly #listener: LogListener
   #lines: LogLine[] = []
   #bytes = 0
@@ -23,11 +32,14 @@ class Follower {
   #isDelivering = false
   #isClosed = false
 
-  constructor(listener: LogListener) {
+  constructor(filter: LogFilter, listener: LogListener) {
+    this.filter = filter
+    this.#matches = lineMatcher(filter)
     this.#listener = listener
   }
 
   add(line: LogLine): void {
+    if (!this.#matches(line)) return
     this.#lines.push(line)
     this.#bytes += line.text.length
     let excess = 0
@@ -69,7 +81,7 @@ class Follower {
     this.#bytes = 0
     const first = lines[0]
     if (this.#droppedLines > 0 && first !== undefined) {
-      const text = `----- ${this.#droppedLines} lines were dropped: this reader is too slow -----`
+      const text = noticeText(`${this.#droppedLines} lines were dropped: this reader is too slow`)
       lines.unshift({ ...first, stream: 'stderr', text })
       this.#droppedLines = 0
     }
@@ -78,39 +90,36 @@ class Follower {
 }
 
 export class Followers {
-  readonly #byFn = new Map<string, Set<Follower>>()
-  #count = 0
+  readonly #all = new Set<Follower>()
 
   get count(): number {
-    return this.#count
+    return this.#all.size
   }
 
-  has(fnId: string): boolean {
-    return this.#byFn.has(fnId)
+  has(source: LogSource): boolean {
+    if (this.#all.size === 0) return false
+    for (const { filter } of this.#all) if (matchesSource(filter, source)) return true
+    return false
   }
 
   publish(line: LogLine): void {
-    const followers = this.#byFn.get(line.fnId)
-    if (followers === undefined) return
-    for (const follower of followers) follower.add(line)
+    for (const follower of this.#all) follower.add(line)
   }
 
-  /** Returns a function that unsubscribes; it is idempotent. */
-  add(fnId: string, listener: LogListener): () => void {
-    if (this.#count >= followersMax) {
-      throw new FndError('too-many-followers', { detail: `at most ${followersMax} at a time` })
-    }
-    const follower = new Follower(listener)
-    const followers = this.#byFn.get(fnId) ?? new Set()
-    followers.add(follower)
-    this.#byFn.set(fnId, followers)
-    this.#count += 1
+  /** Throws `too-many-followers`. */
+  checkRoom(): void {
+    if (this.#all.size < followersMax) return
+    throw new FndError('too-many-followers', { detail: `at most ${followersMax} at a time` })
+  }
+
+  /** Returns a function that unsubscribes; it is idempotent. Throws `too-many-followers`. */
+  add(filter: LogFilter, listener: LogListener): () => void {
+    this.checkRoom()
+    const follower = new Follower(filter, listener)
+    this.#all.add(follower)
     return () => {
       follower.close()
-      if (!followers.delete(follower)) return
-      this.#count -= 1
-      // A new set may have replaced this one if it was emptied before.
-      if (followers.size === 0 && this.#byFn.get(fnId) === followers) this.#byFn.delete(fnId)
+      this.#all.delete(follower)
     }
   }
 }

@@ -1,187 +1,119 @@
-/**
- * Stores function output in bounded memory: `callBytesMax` for one call (then one line says that
- * it was truncated), `bytesMax` for all. At the total limit, the functions that hold the most lose
- * their oldest calls first, down to a common level, so that a noisy function cannot evict the
- * quiet ones.
- */
-import { CallLog, headerBytes, type LogLine, type Stream } from './call-log.ts'
+/** This node's function output: a buffer in memory, the files behind it, and the search of both. */
+import type { Clock } from '../../base/clock.ts'
+import type { NewLine } from './block.ts'
+import { blocksOf, LogBuffer } from './buffer.ts'
+import { type LogFilter, type LogSource, matchesSource, numbersPerMs } from './log-line.ts'
+import { narrow, type Page, type PageRequest, planPage, type Range, restOf } from './search.ts'
+import { fileCostBytes, leadMsMax } from './segments.ts'
+import type { ScanResponse, StoredPart } from './thread.ts'
+import { SearchThread } from './thread-client.ts'
+import { type DiskOptions, LogWriter } from './writer.ts'
 
-export interface LogLimits {
-  readonly callBytesMax: number
-  readonly bytesMax: number
+export interface StoreStats {
+  readonly heldBytes: number
+  readonly diskBytes: number
+  /** Lines that should have reached the disk. */
+  readonly droppedLinesTotal: number
 }
 
-interface FnLogs {
-  readonly fnId: string
-  /** Oldest first; insertion order is age. */
-  readonly calls: Set<CallLog>
-  heldBytes: number
-}
+/** Blocks are copied to the thread, so a page takes fewer bytes of them than of files. */
+const blockCostFactor = 16
+const reportedFilesMax = 1000
 
-/** Memory of one function's map entries. */
-const fnOverheadBytes = 512
-const encoder = new TextEncoder()
+export class LogStore implements AsyncDisposable {
+  readonly #clock: Clock
+  readonly #disk: DiskOptions | undefined
+  readonly #buffer: LogBuffer
+  readonly #writer: LogWriter | undefined
+  readonly #isOnDisk: boolean
+  readonly #thread = new SearchThread()
+  readonly #reportedFiles = new Set<string>()
+  #lastNumber = 0
 
-export class LogStore {
-  readonly #limits: LogLimits
-  readonly #fns = new Map<string, FnLogs>()
-  readonly #calls = new Map<string, CallLog>()
-  #heldBytes = 0
-  #lastNumber: number
+  constructor(memoryBytesMax: number, clock: Clock, disk?: DiskOptions) {
+    this.#clock = clock
+    this.#disk = disk
+    this.#isOnDisk = (disk?.bytesMax ?? 0) > 0
+    const dropReason = this.#isOnDisk
+      ? 'were dropped: the disk is full or too slow'
+      : 'made room for newer output'
+    this.#buffer = new LogBuffer(memoryBytesMax, dropReason)
+    this.#writer = disk && new LogWriter(disk, this.#buffer, memoryBytesMax, clock)
+  }
 
-  /** Lines are numbered above `lastNumber`. */
-  constructor(limits: LogLimits, lastNumber: number) {
-    this.#lastNumber = lastNumber
-    this.#limits = {
-      bytesMax: limits.bytesMax,
-      // One call never takes more than a part of everything, so that dropping can be gradual.
-      callBytesMax: Math.min(limits.callBytesMax, Math.floor(limits.bytesMax / 8)),
+  get stats(): StoreStats {
+    return {
+      heldBytes: this.#buffer.heldBytes,
+      diskBytes: this.#writer?.segments.costBytes ?? 0,
+      droppedLinesTotal: this.#isOnDisk ? this.#buffer.droppedLinesTotal : 0,
     }
   }
 
-  get heldBytes(): number {
-    return this.#heldBytes
-  }
-
-  /** Number of the newest line. */
-  get lastNumber(): number {
+  /** Returns a number that no stored line is above, and that every later line will be above. */
+  mark(): number {
+    this.#lastNumber = Math.max(this.#lastNumber, this.#clock.nowMs() * numbersPerMs)
     return this.#lastNumber
   }
 
-  /** The log of a call; `''` stands for what instances print before their first call. */
-  call(callId: string, fnId: string): CallLog | undefined {
-    return this.#calls.get(keyOf(callId, fnId))
+  /** Returns the line's number. */
+  append(source: LogSource, line: NewLine): number {
+    this.#lastNumber = Math.max(this.#lastNumber + 1, line.timeMs * numbersPerMs)
+    this.#buffer.append(source, line, this.#lastNumber)
+    if (this.#isOnDisk) this.#writer?.wake()
+    return this.#lastNumber
   }
 
-  callById(callId: string): CallLog | undefined {
-    return this.#calls.get(callId)
+  /** Writes a batch now, and applies the limits. */
+  async flush(): Promise<void> {
+    await this.#writer?.flush()
   }
 
-  isFull(callId: string, fnId: string): boolean {
-    return this.call(callId, fnId)?.isFull ?? false
+  /** Rejects with `FndError`. */
+  async page(request: PageRequest): Promise<Page> {
+    await this.#writer?.loaded
+    const { isBackward } = request
+    const nowMs = this.#clock.nowMs()
+    // A segment is deleted only when its newest line has expired.
+    const keptFromMs = this.#isOnDisk ? nowMs - (this.#disk?.ageMsMax ?? 0) : 0
+    const sinceMs = Math.max(request.filter.sinceMs ?? 0, keptFromMs)
+    const filter = { ...request.filter, sinceMs }
+    const range = narrow(request.range, filter, nowMs, leadMsMax)
+    const plan = () => ({ ...request, filter, ...this.#plan(filter, range, isBackward) })
+    const { lines, done, damaged } = await this.#thread.scan(plan).catch((error: Error) => {
+      // The client only learns that this node is missing.
+      this.#disk?.logger.warn({ reason: error.message }, 'cannot search function logs')
+      throw error
+    })
+    for (const file of damaged) this.#report(file)
+    return { lines, rest: restOf(range, done, isBackward) }
   }
 
-  /** Returns what was stored: the line, the truncation notice, or nothing. */
-  append(
-    callId: string,
-    fnId: string,
-    stream: Stream,
-    bytes: Uint8Array,
-    timeMs: number,
-  ): 'kept' | 'cut' | 'discarded' {
-    const log = this.call(callId, fnId) ?? this.#open(callId, fnId)
-    if (log.isFull) return 'discarded'
-    this.#lastNumber += 1
-    const cost = headerBytes + bytes.length
-    if (callId === '') {
-      // Every instance of the function adds to this log, so it keeps the newest lines.
-      while (log.heldBytes + cost > this.#limits.callBytesMax && !log.isEmpty) {
-        this.#hold(fnId, -log.dropOldest())
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#thread[Symbol.dispose]()
+    await this.#writer?.[Symbol.asyncDispose]()
+  }
+
+  #plan(filter: LogFilter, range: Range, isBackward: boolean) {
+    const parts: StoredPart[] = []
+    for (const segment of this.#writer?.segments.all() ?? []) {
+      if (!matchesSource(filter, segment)) continue
+      const { appId, fnId, first, last, length, path: content } = segment
+      parts.push({ appId, fnId, first, last, length, content, cost: length + fileCostBytes })
+    }
+    for (const fn of this.#buffer.fns()) {
+      const { appId, fnId } = fn.source
+      for (const block of matchesSource(filter, fn.source) ? blocksOf(fn) : []) {
+        const { first, last, length } = block
+        const cost = block.heldBytes * blockCostFactor
+        parts.push({ appId, fnId, first, last, length, content: block.bytes(), cost })
       }
     }
-    const isOver = callId !== '' && log.takenBytes + cost > this.#limits.callBytesMax
-    if (isOver) log.isFull = true
-    const kept = isOver ? encoder.encode(this.cutText) : bytes
-    const grown = log.append(kept, stream, timeMs, this.#lastNumber)
-    this.#hold(fnId, grown)
-    return isOver ? 'cut' : 'kept'
+    return planPage(parts, range, isBackward)
   }
 
-  get cutText(): string {
-    const { callBytesMax } = this.#limits
-    return `----- more than ${callBytesMax} bytes of output, the rest is discarded -----`
+  #report({ path, reason }: ScanResponse['damaged'][number]): void {
+    if (this.#reportedFiles.has(path) || this.#reportedFiles.size >= reportedFilesMax) return
+    this.#reportedFiles.add(path)
+    this.#disk?.logger.warn({ path, reason }, 'skipped unreadable function logs')
   }
-
-  ofCall(log: CallLog): LogLine[] {
-    const lines = log.lines()
-    const [first] = lines
-    if (log.droppedLines === 0 || first === undefined) return lines
-    const text = `----- ${log.droppedLines} earlier lines made room for newer output -----`
-    return [{ ...first, stream: 'stderr', text }, ...lines]
-  }
-
-  /** The newest `lines` lines of a function, oldest first, of those numbered above `after`. */
-  ofFn(fnId: string, lines: number, after = 0): LogLine[] {
-    const fn = this.#fns.get(fnId)
-    if (fn === undefined || lines === 0) return []
-    const logs = [...fn.calls].sort((a, b) => b.lastNumber - a.lastNumber)
-    let found: LogLine[] = []
-    let floor = after + 1
-    for (const log of logs) {
-      if (log.lastNumber < floor) break
-      found = found.concat(log.lines(floor - 1))
-      if (found.length < lines) continue
-      found.sort((a, b) => a.number - b.number)
-      found = found.slice(-lines)
-      floor = found[0]?.number ?? 0
-    }
-    return found.sort((a, b) => a.number - b.number)
-  }
-
-  forgetFn(fnId: string): void {
-    const fn = this.#fns.get(fnId)
-    if (fn === undefined) return
-    for (const log of fn.calls) this.#calls.delete(keyOf(log.callId, fnId))
-    this.#heldBytes -= fn.heldBytes
-    this.#fns.delete(fnId)
-  }
-
-  #open(callId: string, fnId: string): CallLog {
-    const log = new CallLog(callId, fnId)
-    let fn = this.#fns.get(fnId)
-    if (fn === undefined) {
-      fn = { fnId, calls: new Set(), heldBytes: fnOverheadBytes }
-      this.#fns.set(fnId, fn)
-      this.#heldBytes += fnOverheadBytes
-    }
-    fn.calls.add(log)
-    this.#calls.set(keyOf(callId, fnId), log)
-    fn.heldBytes += log.heldBytes
-    this.#heldBytes += log.heldBytes
-    return log
-  }
-
-  #hold(fnId: string, bytes: number): void {
-    if (bytes === 0) return
-    const fn = this.#fns.get(fnId)
-    if (fn !== undefined) fn.heldBytes += bytes
-    this.#heldBytes += bytes
-    // A sixteenth is freed at once, so that the sort below is paid once per many lines.
-    if (this.#heldBytes > this.#limits.bytesMax) this.#shrinkTo((this.#limits.bytesMax * 15) / 16)
-  }
-
-  /** Finds the level that all functions fit under together, then cuts each down to it. */
-  #shrinkTo(target: number): void {
-    const ascending = [...this.#fns.values()].sort((a, b) => a.heldBytes - b.heldBytes)
-    let left = target
-    let level = 0
-    for (const [index, fn] of ascending.entries()) {
-      level = left / (ascending.length - index)
-      if (fn.heldBytes > level) break
-      left -= fn.heldBytes
-    }
-    for (const fn of ascending) this.#trim(fn, level)
-  }
-
-  /**
-   * Drops a function's oldest lines until it holds at most `level` bytes. In one pass: each new
-   * iterator of a `Set` would walk over all entries that were deleted from its front.
-   */
-  #trim(fn: FnLogs, level: number): void {
-    const before = fn.heldBytes
-    for (const log of fn.calls) {
-      while (fn.heldBytes > level && !log.isEmpty) fn.heldBytes -= log.dropOldest()
-      if (!log.isEmpty) break
-      fn.heldBytes -= log.heldBytes
-      fn.calls.delete(log)
-      this.#calls.delete(keyOf(log.callId, fn.fnId))
-    }
-    this.#heldBytes -= before - fn.heldBytes
-    if (fn.calls.size === 0) this.forgetFn(fn.fnId)
-  }
-}
-
-/** Call ids are unique in the node; what comes before the first call is kept once per function. */
-function keyOf(callId: string, fnId: string): string {
-  return callId === '' ? `start ${fnId}` : callId
 }

@@ -6,38 +6,42 @@
  * other line belongs to the instance's newest running call, or to its last call when it is idle,
  * or to no call before the first.
  *
- * No instance can flood fnd: lines are cut, memory is bounded (see `LogStore`), and each instance
- * is read at about 10 MB/s once it has used up a burst, by holding back the promise of `output`.
+ * No instance can flood fnd: lines are cut, a call's output is limited, storage is bounded (see
+ * `LogStore`), and each instance is read at about 10 MB/s once it has used up a burst, by holding
+ * back the promise of `output`.
  */
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
 import type { OutputSink } from '../driver.ts'
-import type { LogLine, Stream } from './call-log.ts'
-import { Followers, type LogListener } from './follow.ts'
+import type { NewLine } from './block.ts'
+import { Followers } from './follow.ts'
 import { LineSplitter } from './lines.ts'
-import { LogStore } from './log-store.ts'
+import {
+  type LogFilter,
+  type LogLine,
+  type LogSource,
+  lineMatcher,
+  matchesSource,
+  noticeText,
+  type Stream,
+  sourceOf,
+} from './log-line.ts'
+import { LogStore, type StoreStats } from './log-store.ts'
+import type { DiskOptions } from './writer.ts'
 
-/** `bytes` are valid only during the call. */
-export interface KeptLine {
-  /** `''` for output before the instance's first call. */
-  readonly callId: string
-  readonly stream: Stream
-  readonly timeMs: number
-  readonly bytes: Uint8Array
-}
-
-/** Gets each kept line of one instance, and returns at once. */
-export type LineCopy = (line: KeptLine) => void
+/** Gets each kept line of one instance, and returns at once. Its bytes are valid until then. */
+export type LineCopy = (line: NewLine) => void
 
 export interface CallOutputOptions {
   readonly limits: { readonly callLogBytesMax: number; readonly logBytesMax: number }
   readonly clock: Clock
   /** Gets each kept line at debug level, marked `user_log`. */
   readonly logger?: Logger
+  /** Without it, output is kept only in memory. */
+  readonly disk?: DiskOptions
 }
 
-export interface OutputStats {
-  readonly heldBytes: number
+export interface OutputStats extends StoreStats {
   readonly linesTotal: number
   readonly discardedBytesTotal: number
   readonly followers: number
@@ -50,8 +54,10 @@ const prefixLength = callIdLength + 2
 /** How many finished calls are remembered, because their lines may still be in the pipe. */
 const recentCallsMax = 64
 const closedInstancesMax = 256
-const startLinesMax = 20
-const startLineBytesMax = 1024
+const earlyLinesMax = 20
+const earlyLineBytesMax = 1024
+/** What a line counts towards the limit of its call, besides its text. */
+const lineCostBytes = 12
 
 const bytesPerMs = 10_000
 const allBytesPerMs = 50_000
@@ -76,7 +82,8 @@ interface StreamState {
 }
 
 class InstanceOutput {
-  fnId: string
+  /** Has no function id while the instance's function is unknown. */
+  source: LogSource
   copy: LineCopy | undefined
   readonly stdout: StreamState
   readonly stderr: StreamState
@@ -85,13 +92,15 @@ class InstanceOutput {
   readonly #recent: string[] = []
   #recentNext = 0
   lastCallId = ''
-  /** Output before the first call. */
-  startLines: LogLine[] = []
+  /** The last lines from while the function was unknown. */
+  readonly earlyLines: NewLine[] = []
+  /** The output of running and recent calls so far. */
+  readonly #callBytes = new Map<string, number>()
   /** Reading is throttled until this time, on the monotonic clock. */
   throttledUntilMs = 0
 
   constructor(
-    fnId: string,
+    source: LogSource,
     receive: (
       instance: InstanceOutput,
       state: StreamState,
@@ -99,7 +108,7 @@ class InstanceOutput {
       isContinued: boolean,
     ) => void,
   ) {
-    this.fnId = fnId
+    this.source = source
     const state = (stream: Stream): StreamState => {
       const created: StreamState = {
         stream,
@@ -117,7 +126,6 @@ class InstanceOutput {
   begin(callId: string): void {
     this.running.push(callId)
     this.lastCallId = callId
-    if (this.startLines.length > 0) this.startLines = []
   }
 
   end(callId: string): void {
@@ -138,6 +146,21 @@ class InstanceOutput {
     return this.running.includes(callId) || this.#recent.includes(callId)
   }
 
+  bytesOf(callId: string): number {
+    return this.#callBytes.get(callId) ?? 0
+  }
+
+  /** Adds to the output of a call, and returns its total. */
+  count(callId: string, bytes: number): number {
+    const total = this.bytesOf(callId) + bytes
+    this.#callBytes.set(callId, total)
+    if (this.#callBytes.size > 2 * this.running.length + 8 * recentCallsMax) {
+      const known = new Set([...this.running, ...this.#recent, this.lastCallId, callId])
+      for (const id of this.#callBytes.keys()) if (!known.has(id)) this.#callBytes.delete(id)
+    }
+    return total
+  }
+
   /** The call that the unfinished line belongs to, `undefined` when there is no such line. */
   unfinishedOf(state: StreamState): string | undefined {
     const bytes = state.lines.unfinished
@@ -150,8 +173,9 @@ class InstanceOutput {
 export class CallOutput implements OutputSink {
   readonly #clock: Clock
   readonly #logger: Logger | undefined
-  readonly #store: LogStore
-  readonly #followers = new Followers()
+  readonly store: LogStore
+  readonly followers = new Followers()
+  readonly #callBytesMax: number
   readonly #instances = new Map<string, InstanceOutput>()
   /** Instances that have exited, oldest first; kept a while for their last lines. */
   readonly #closed = new Set<string>()
@@ -163,17 +187,18 @@ export class CallOutput implements OutputSink {
   constructor(options: CallOutputOptions) {
     this.#clock = options.clock
     this.#logger = options.logger
-    const { callLogBytesMax: callBytesMax, logBytesMax: bytesMax } = options.limits
-    // Numbers keep rising across a restart, unless there were over a million lines per second.
-    this.#store = new LogStore({ callBytesMax, bytesMax }, options.clock.nowMs() * 1000)
+    const { callLogBytesMax, logBytesMax } = options.limits
+    // One call never takes more than a part of the memory, so that it cannot evict its own start.
+    this.#callBytesMax = Math.min(callLogBytesMax, Math.floor(logBytesMax / 8))
+    this.store = new LogStore(logBytesMax, options.clock, options.disk)
   }
 
   get stats(): OutputStats {
     return {
-      heldBytes: this.#store.heldBytes,
+      ...this.store.stats,
       linesTotal: this.#linesTotal,
       discardedBytesTotal: this.#discardedBytesTotal,
-      followers: this.#followers.count,
+      followers: this.followers.count,
     }
   }
 
@@ -181,15 +206,15 @@ export class CallOutput implements OutputSink {
    * Must be called before the instance starts, so that its first lines have a function. `copy`
    * also gets every line that is stored.
    */
-  open(instanceId: string, fnId: string, copy?: LineCopy): void {
-    this.#getOrCreate(instanceId, fnId).copy = copy
+  open(instanceId: string, source: LogSource, copy?: LineCopy): void {
+    this.#getOrCreate(instanceId, sourceOf(source)).copy = copy
   }
 
   /** A call begins on the instance. On the invoke path: two lookups, nothing allocated. */
   begin(instanceId: string, fnId: string, callId: string): void {
     const instance = this.#instances.get(instanceId)
-    if (instance !== undefined && instance.fnId === fnId) instance.begin(callId)
-    else this.#getOrCreate(instanceId, fnId).begin(callId)
+    if (instance !== undefined && instance.source.fnId === fnId) instance.begin(callId)
+    else this.#getOrCreate(instanceId, sourceOf({ fnId })).begin(callId)
   }
 
   end(instanceId: string, callId: string): void {
@@ -226,77 +251,41 @@ export class CallOutput implements OutputSink {
     return this.#throttle(instance, chunk.length, startMs)
   }
 
-  /** `undefined`: the call is unknown, or its output was evicted by newer output. */
-  ofCall(callId: string): LogLine[] | undefined {
-    const log = callId === '' ? undefined : this.#store.callById(callId)
-    const lines = log === undefined ? [] : this.#store.ofCall(log)
-    let isKnown = log !== undefined
-    for (const instance of this.#instances.values()) {
-      if (!instance.knows(callId)) continue
-      isKnown = true
-      this.#addUnfinished(lines, instance, callId)
-    }
-    return isKnown ? lines : undefined
+  /**
+   * The matching lines of the filter's call that have no newline yet. `undefined` unless the call
+   * runs or ran recently.
+   */
+  unfinished(filter: LogFilter): LogLine[] | undefined {
+    const { callId } = filter
+    if (callId === undefined) return undefined
+    const instances = [...this.#instances.values()].filter(
+      instance => matchesSource(filter, instance.source) && instance.knows(callId),
+    )
+    if (instances.length === 0) return undefined
+    return instances.flatMap(one => this.#unfinishedOf(one, callId)).filter(lineMatcher(filter))
   }
 
-  /** The newest `lines` lines of all calls of a function after number `after`, oldest first. */
-  ofFn(fnId: string, lines: number, after = 0): LogLine[] {
-    return this.#store.ofFn(fnId, lines, after)
-  }
-
-  /** Number of the newest stored line. */
-  get lastNumber(): number {
-    return this.#store.lastNumber
-  }
-
-  /** An instance's last lines, for a message about its failure to start. */
-  tail(instanceId: string): LogLine[] {
-    const instance = this.#instances.get(instanceId)
-    if (instance === undefined) return []
-    if (instance.lastCallId !== '') {
-      return (this.ofCall(instance.lastCallId) ?? []).slice(-startLinesMax)
-    }
-    const lines = [...instance.startLines]
-    this.#addUnfinished(lines, instance, '')
-    return lines
-  }
-
-  /** Subscribes to a function's lines; returns an unsubscriber. Throws `too-many-followers`. */
-  follow(fnId: string, listener: LogListener): () => void {
-    return this.#followers.add(fnId, listener)
-  }
-
-  /** The function was deleted. */
-  forgetFn(fnId: string): void {
-    this.#store.forgetFn(fnId)
-  }
-
-  #getOrCreate(instanceId: string, fnId: string): InstanceOutput {
+  #getOrCreate(instanceId: string, source: LogSource): InstanceOutput {
     this.#closed.delete(instanceId)
     const known = this.#instances.get(instanceId)
     if (known === undefined) {
-      const instance = new InstanceOutput(fnId, this.#receive)
+      const instance = new InstanceOutput(source, this.#receive)
       this.#instances.set(instanceId, instance)
       return instance
     }
-    if (known.fnId === '') this.#adopt(known, fnId)
+    if (known.source.fnId === '') {
+      known.source = source
+      for (const line of known.earlyLines.splice(0)) this.#publish(known, line)
+    }
     return known
   }
 
   /** Tracks an instance that was never opened or exited long ago, so its function is unknown. */
   #trackUnknown(instanceId: string): InstanceOutput {
-    const instance = new InstanceOutput('', this.#receive)
+    const instance = new InstanceOutput(sourceOf({}), this.#receive)
     this.#instances.set(instanceId, instance)
     this.#retire(instanceId)
     return instance
-  }
-
-  /** Files the lines that an instance printed before its function was known under that function. */
-  #adopt(instance: InstanceOutput, fnId: string): void {
-    instance.fnId = fnId
-    for (const { stream, text, timeMs } of instance.startLines) {
-      this.#store.append('', fnId, stream, encoder.encode(text), timeMs)
-    }
   }
 
   #retire(instanceId: string): void {
@@ -324,12 +313,12 @@ export class CallOutput implements OutputSink {
 
   /** Whether all lines of the chunk would be discarded, so that splitting it can be skipped. */
   #canSkip(instance: InstanceOutput, state: StreamState, chunk: Uint8Array): boolean {
-    if (!this.#store.isFull(instance.currentCallId, instance.fnId)) return false
+    if (!this.#isFull(instance, instance.currentCallId)) return false
     const { unfinished, isContinued } = state.lines
     // An unfinished prefix may turn out to name another call.
     if (!isContinued && unfinished?.[0] === recordSeparator) return false
     const owner = isContinued ? state.callId : (state.begunIn ?? instance.currentCallId)
-    if (!this.#store.isFull(owner, instance.fnId)) return false
+    if (!this.#isFull(instance, owner)) return false
     return chunk.indexOf(recordSeparator) === -1
   }
 
@@ -350,44 +339,54 @@ export class CallOutput implements OutputSink {
     this.#keep(instance, state, text)
   }
 
-  #keep(instance: InstanceOutput, state: StreamState, bytes: Uint8Array): void {
-    const { callId, stream } = state
-    const { fnId } = instance
-    if (callId === '') {
-      const text = decoder.decode(bytes.subarray(0, startLineBytesMax))
-      instance.startLines.push({ callId, fnId, timeMs: this.#nowMs, stream, text, number: 0 })
-      if (instance.startLines.length > startLinesMax) instance.startLines.shift()
-    }
-    const kept =
-      fnId === '' ? 'discarded' : this.#store.append(callId, fnId, stream, bytes, this.#nowMs)
+  #isFull(instance: InstanceOutput, callId: string): boolean {
+    return instance.bytesOf(callId) > this.#callBytesMax
+  }
+
+  #keep(instance: InstanceOutput, { callId, stream }: StreamState, bytes: Uint8Array): void {
+    const timeMs = this.#nowMs
     this.#linesTotal += 1
-    if (kept !== 'kept') this.#discardedBytesTotal += bytes.length
-    if (kept === 'discarded') return
-    if (instance.copy !== undefined) {
-      const line = kept === 'cut' ? encoder.encode(this.#store.cutText) : bytes
-      instance.copy({ callId, stream, timeMs: this.#nowMs, bytes: line })
+    if (instance.source.fnId === '') {
+      this.#discardedBytesTotal += bytes.length
+      const start = Uint8Array.from(bytes.subarray(0, earlyLineBytesMax))
+      instance.earlyLines.push({ callId, stream, timeMs, bytes: start })
+      if (instance.earlyLines.length > earlyLinesMax) instance.earlyLines.shift()
+      return
     }
+    const cost = lineCostBytes + bytes.length
+    // Output outside any call, such as that of a worker process, has no end to be cut at.
+    const total = callId === '' ? 0 : instance.count(callId, cost)
+    const bytesMax = this.#callBytesMax
+    if (total <= bytesMax) return this.#publish(instance, { callId, stream, timeMs, bytes })
+    this.#discardedBytesTotal += bytes.length
+    if (total - cost > bytesMax) return
+    const text = noticeText(`more than ${bytesMax} bytes of output, the rest is discarded`)
+    this.#publish(instance, { callId, stream, timeMs, bytes: encoder.encode(text) })
+  }
+
+  #publish({ source, copy }: InstanceOutput, line: NewLine): void {
+    const number = this.store.append(source, line)
+    copy?.(line)
     const isEchoed = this.#logger?.isLevelEnabled('debug') === true
-    if (!isEchoed && !this.#followers.has(fnId)) return
-    const text = kept === 'cut' ? this.#store.cutText : decoder.decode(bytes)
-    const number = this.#store.lastNumber
-    this.#followers.publish({ callId, fnId, timeMs: this.#nowMs, stream, text, number })
+    if (!isEchoed && !this.followers.has(source)) return
+    const { callId, stream, timeMs } = line
+    const text = decoder.decode(line.bytes)
+    this.followers.publish({ ...source, callId, timeMs, stream, text, number })
     if (isEchoed) {
-      this.#logger?.debug({ user_log: true, fn_id: fnId, call_id: callId, stream }, text)
+      this.#logger?.debug({ user_log: true, fn_id: source.fnId, call_id: callId, stream }, text)
     }
   }
 
-  #addUnfinished(lines: LogLine[], instance: InstanceOutput, callId: string): void {
-    for (const state of [instance.stdout, instance.stderr]) {
+  #unfinishedOf(instance: InstanceOutput, callId: string): LogLine[] {
+    if (this.#isFull(instance, callId)) return []
+    return [instance.stdout, instance.stderr].flatMap(state => {
       const bytes = state.lines.unfinished
-      if (bytes === undefined || instance.unfinishedOf(state) !== callId) continue
-      if (this.#store.isFull(callId, instance.fnId)) continue
+      if (bytes === undefined || instance.unfinishedOf(state) !== callId) return []
       const isNamed = !state.lines.isContinued && prefixOf(bytes, instance) !== undefined
       const text = decoder.decode(isNamed ? bytes.subarray(prefixLength) : bytes)
-      const { fnId } = instance
       const timeMs = this.#clock.nowMs()
-      lines.push({ callId, fnId, timeMs, stream: state.stream, text, number: 0 })
-    }
+      return [{ ...instance.source, callId, timeMs, stream: state.stream, text, number: 0 }]
+    })
   }
 
   /**

@@ -7,8 +7,8 @@
  * in Docker. The text is passed on byte for byte: RFC 5424 allows any octets if there is no BOM.
  */
 
-import type { Stream } from '../logs/call-log.ts'
 import { isInsideCharacter } from '../logs/lines.ts'
+import type { Stream } from '../logs/log-line.ts'
 
 /** The fields that all messages of an instance share. */
 export interface SyslogSource {

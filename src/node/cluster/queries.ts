@@ -29,7 +29,7 @@ export function openClusterQueries(deps: {
   const { cluster, handlers, exec } = deps
   const { store, peers } = cluster
   const { nodeId } = store.identity
-  const logs = new ClusterLogs({ nodeId, peers, output: exec.output })
+  const logs = new ClusterLogs({ nodeId, peers, output: exec.output, sourceOf: exec.logSourceOf })
   const local = (fnId: string) => localInstances(store, exec, fnId)
   handlers.register(logs.handlers)
   handlers.register({ calls: instanceHandlers({ localInstances: local }) })

@@ -188,9 +188,11 @@ export class Supervisor {
 
   /** Adds a line to the function's log. */
   #note({ fnId }: ProcessId, text: string): void {
-    const { output } = this.#deps.exec
+    const { output, logSourceOf } = this.#deps.exec
+    const source = logSourceOf(fnId)
+    if (source === undefined) return
     const id = `supervisor ${fnId}`
-    output.open(id, fnId)
+    output.open(id, source)
     void output.output(id, 'stderr', Buffer.from(`fnd: ${text}\n`))
     output.close(id)
   }

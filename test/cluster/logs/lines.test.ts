@@ -7,11 +7,16 @@ import {
   encodeNewest,
   linesFrom,
 } from '../../../src/cluster/logs/lines.ts'
-import type { LogLine } from '../../../src/exec/logs/call-log.ts'
+import { type LogLine, sourceOf } from '../../../src/exec/logs/log-line.ts'
+
+const source = sourceOf({ fnId: 'other' })
 
 const anyLine: fc.Arbitrary<LogLine> = fc.record({
   callId: fc.constantFrom('', '01TEST00000000000000000001'),
+  appId: fc.constant('a'),
+  appName: fc.string(),
   fnId: fc.constant('f'),
+  fnName: fc.string(),
   timeMs: fc.nat(),
   stream: fc.constantFrom('stdout', 'stderr'),
   text: fc.string({ unit: 'grapheme' }),
@@ -28,8 +33,8 @@ describe('log lines between nodes', () => {
     await fc.assert(
       fc.asyncProperty(someLines, fc.integer({ min: 1, max: 50 }), async (lines, size) => {
         const bytes = encodeLines(lines)
-        expect(decodeLines(bytes, 'f')).toEqual(lines)
-        const arrived = (await Array.fromAsync(linesFrom(cut(bytes, size), 'f'))).flat()
+        expect(decodeLines(bytes, source)).toEqual(lines)
+        const arrived = (await Array.fromAsync(linesFrom(cut(bytes, size), source))).flat()
         expect(arrived).toEqual(lines)
       }),
     )
@@ -39,7 +44,7 @@ describe('log lines between nodes', () => {
     fc.assert(
       fc.property(someLines, fc.nat(2000), (lines, bytesMax) => {
         const { bytes, isCut } = encodeNewest(lines, bytesMax)
-        const kept = decodeLines(bytes, 'f')
+        const kept = decodeLines(bytes, source)
         expect(bytes.length).toBeLessThanOrEqual(bytesMax)
         expect(kept).toEqual(lines.slice(lines.length - kept.length))
         expect(isCut).toBe(kept.length < lines.length)
@@ -52,9 +57,9 @@ describe('log lines between nodes', () => {
   test('invalid input is refused, and buffered only up to the line limit', async () => {
     const encoder = new TextEncoder()
     for (const text of ['{', 'null', '7', '[]', '["1",2,0,"",""]', '[1,1e300,0,"",""]']) {
-      expect(() => decodeLines(encoder.encode(`${text}\n`), 'f')).toThrow(FndError)
+      expect(() => decodeLines(encoder.encode(`${text}\n`), source)).toThrow(FndError)
     }
     const endless = cut(new Uint8Array(3 << 20).fill(32), 1 << 16)
-    expect(Array.fromAsync(linesFrom(endless, 'f'))).rejects.toThrow(FndError)
+    expect(Array.fromAsync(linesFrom(endless, source))).rejects.toThrow(FndError)
   })
 })

@@ -1,0 +1,14 @@
+import { closeSync, openSync } from 'node:fs'
+
+/** A thread needs two, and connections may take some while it starts. */
+const spareFilesMin = 32
+
+/** Bun ends the whole process if a new thread gets no file descriptor, so this throws instead. */
+export function startThread(url: string, options?: WorkerOptions): Worker {
+  using probes = new DisposableStack()
+  for (let count = 0; count < spareFilesMin; count += 1) {
+    probes.adopt(openSync('/dev/null', 'r'), closeSync)
+  }
+  probes.dispose()
+  return new Worker(url, options)
+}

@@ -1,0 +1,84 @@
+/** A line of a function's output, and the filter that selects lines. Pure. */
+
+export type Stream = 'stdout' | 'stderr'
+
+/** Stored with the lines, so that the names outlive the function. */
+export interface LogSource {
+  readonly appId: string
+  readonly appName: string
+  readonly fnId: string
+  readonly fnName: string
+}
+
+export interface LogLine extends LogSource {
+  /** `''` for output before the instance's first call. */
+  readonly callId: string
+  readonly timeMs: number
+  readonly stream: Stream
+  readonly text: string
+  /**
+   * Orders the lines of all nodes: the time in microseconds, raised until it is above that of the
+   * node's previous line. 0 for a line that is not stored.
+   */
+  readonly number: number
+}
+
+/** A line must match every field that is set. Peers exchange it as JSON. */
+export interface LogFilter {
+  readonly appIds?: readonly string[] | undefined
+  readonly fnId?: string | undefined
+  readonly callId?: string | undefined
+  /** Inclusive. */
+  readonly sinceMs?: number | undefined
+  /** Exclusive. */
+  readonly untilMs?: number | undefined
+  readonly stream?: Stream | undefined
+  /** Literal text. */
+  readonly grep?: string | undefined
+  readonly ignoresCase?: boolean | undefined
+}
+
+export const numbersPerMs = 1000
+
+export function sourceOf(from: Partial<LogSource>): LogSource {
+  const { appId = '', appName = '', fnId = '', fnName = '' } = from
+  return { appId, appName, fnId, fnName }
+}
+
+/** The text of a line that fnd inserts to report missing output. */
+export function noticeText(text: string): string {
+  return `----- ${text} -----`
+}
+
+export function matchesSource(
+  { appIds, fnId }: LogFilter,
+  source: Pick<LogSource, 'appId' | 'fnId'>,
+): boolean {
+  return (fnId ?? source.fnId) === source.fnId && appIds?.includes(source.appId) !== false
+}
+
+export function matchesTime({ sinceMs = 0, untilMs = Infinity }: LogFilter, timeMs: number) {
+  return timeMs >= sinceMs && timeMs < untilMs
+}
+
+export function textMatcher({ grep, ignoresCase }: LogFilter): (text: string) => boolean {
+  if (grep === undefined) return () => true
+  if (ignoresCase !== true) return text => text.includes(grep)
+  const pattern = new RegExp(grep.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i')
+  return text => pattern.test(text)
+}
+
+export function lineMatcher(filter: LogFilter): (line: LogLine) => boolean {
+  const matchesText = textMatcher(filter)
+  return line =>
+    matchesSource(filter, line) &&
+    matchesTime(filter, line.timeMs) &&
+    (filter.callId ?? line.callId) === line.callId &&
+    (filter.stream ?? line.stream) === line.stream &&
+    matchesText(line.text)
+}
+
+/** An estimate of the memory that a decoded line takes. */
+export function weightOf({ text }: LogLine): number {
+  return text.length + 200
+}
