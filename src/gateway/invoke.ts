@@ -5,7 +5,7 @@ import { FndError } from '../base/errors.ts'
 import type { FinishedCall } from '../exec/active-call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { connectionOptionsIn, isHopByHop } from '../http/headers.ts'
-import type { HttpRequest } from '../http/server/request.ts'
+import { type HttpRequest, noteCallee } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import type { FnRoute, Routes } from '../store/state/state.ts'
 import {
@@ -64,6 +64,7 @@ export function invokeFastPath(deps: GatewayDeps): FastPath {
 function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<FnRoute> {
   const current = deps.routes.fnById(withoutVersion(fnId))
   if (current === undefined) throw new FndError('fn-not-found')
+  noteCallee(request, current)
   const route = deps.versionAt(current, fnId)
   checkInvokeKey(route, request.headers)
   const head = new IncomingHead(request.headers)

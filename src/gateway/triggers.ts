@@ -6,7 +6,7 @@ import type { FinishedCall } from '../exec/active-call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { errorResponse } from '../http/error-response.ts'
 import { connectionOptionsIn, isHopByHop, untypedHeader } from '../http/headers.ts'
-import type { HttpRequest } from '../http/server/request.ts'
+import { type HttpRequest, noteCallee } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import { decodeSegment } from '../model/patterns.ts'
 import { asyncSetting, policyOf } from '../model/retry-policy.ts'
@@ -99,6 +99,7 @@ export function planTriggerCall(
   basePath: string,
 ): CallPlan<FnRoute> {
   const { route, parameters } = found
+  noteCallee(request, route)
   const { method, headers } = request
   checkInvokeKey(route, headers)
   const head = new IncomingHead(headers)

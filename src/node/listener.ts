@@ -5,6 +5,7 @@ import type { Config } from '../config/config.ts'
 import type { Handler } from '../http/server/response.ts'
 import { listenHttp, type ServerOptions } from '../http/server/server.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
+import type { AccessLog } from './access-log/access-log.ts'
 import { type Listener, type OpenPort, openPort } from './port.ts'
 import type { NodeTls } from './tls.ts'
 
@@ -16,6 +17,7 @@ export interface ListenerDeps {
   readonly log: Logger
   readonly tls: NodeTls | undefined
   readonly handle: Handler
+  readonly accessLog?: AccessLog | undefined
   readonly listen: Listen | undefined
   readonly isShedding: ServerOptions['isShedding']
 }
@@ -35,7 +37,8 @@ export async function openListener(deps: ListenerDeps): Promise<Listener> {
     isProxy: config.proxies.hasProtocol ? config.proxies.isTrusted : undefined,
     onError: err => log.error({ err }, 'request failed'),
   }
-  const open: OpenPort = port => openPort(port, listen)
+  const open: OpenPort = port =>
+    openPort({ ...port, handle: deps.accessLog?.around(port.handle) ?? port.handle }, listen)
   return tls === undefined ? open(options) : tls.listen(options, open)
 }
 

@@ -13,6 +13,7 @@ import { announceServer } from '../config/local-servers.ts'
 import { Slices } from '../exec/process/slices.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
+import { openAccessLog } from './access-log/open.ts'
 import { makeHandler } from './api.ts'
 import { openBalancer, PeerCalls } from './balancer.ts'
 import { NodeCatchUp } from './catch-up.ts'
@@ -82,6 +83,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const tls =
     config.tls &&
     (await (await import('./tls.ts')).openTls({ config, tls: config.tls, cluster, metrics, log }))
+  const accessLog = opening.use(await openAccessLog(config, metrics, log))
   // Opened before the instances, which use it until they have exited.
   const redis = opening.use(
     new RedisNode({ config, log, cluster, peerCalls, metrics, tls: tls?.terminator }),
@@ -173,6 +175,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     log,
     tls,
     handle: virtualIp.around(balancing.webSockets.around(handle)),
+    accessLog,
     listen,
     isShedding: virtualIp.isHandingOver,
   })

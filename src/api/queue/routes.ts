@@ -5,7 +5,7 @@ import { parseDuration } from '../../base/duration.ts'
 import { FndError } from '../../base/errors.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
 import { checkInvokeKey } from '../../gateway/invoke-key.ts'
-import { holdConnection } from '../../http/server/request.ts'
+import { holdConnection, noteCallee } from '../../http/server/request.ts'
 import type { CallView, QueuedCalls } from '../../queue/calls.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { adminOnly } from '../admin.ts'
@@ -127,6 +127,7 @@ export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
     async ({ request, params }) => {
       await catchUpOnFn(catchUp, deps.routes, params.fn_id)
       const route = mustRoute(deps, params.fn_id)
+      noteCallee(request, route)
       checkInvokeKey(route, request.headers)
       return deps.acceptor.enqueueBatch(request, route.fn)
     },

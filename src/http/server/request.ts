@@ -14,6 +14,12 @@ export interface HttpRequest {
   bytes(): Promise<Uint8Array>
 }
 
+/** The function that a request is for. */
+export interface Callee {
+  readonly app: { readonly name: string }
+  readonly fn: { readonly name: string }
+}
+
 export class ServerRequest implements HttpRequest {
   readonly method: string
   readonly url: string
@@ -22,6 +28,7 @@ export class ServerRequest implements HttpRequest {
   readonly address: string
   /** Suspends the idle timeout of its connection. */
   isHeld = false
+  callee: Callee | undefined
   readonly #body: RequestBody | undefined
   readonly #interim: InterimSender | undefined
   #abortController: AbortController | undefined
@@ -104,6 +111,12 @@ export function asReceived(request: HttpRequest): HttpRequest {
 
 export function clientAddress(request: HttpRequest): string {
   return originalOf(request)?.address ?? ''
+}
+
+/** Records the function for the access log. */
+export function noteCallee(request: HttpRequest, callee: Callee): void {
+  const original = originalOf(request)
+  if (original !== undefined) original.callee = callee
 }
 
 /** Suspends the idle timeout of the request's connection, at most until its response is sent. */
