@@ -1,5 +1,4 @@
-/** Guards and helpers that the resources of the admin API share. */
-import { Elysia } from 'elysia'
+/** Helpers that the resources of the admin API share. */
 import type { Clock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
@@ -8,49 +7,24 @@ import { baseOf } from '../http/url.ts'
 import type { App, Fn, Trigger } from '../model/objects.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { State } from '../store/state/state.ts'
-import type { Authorizer } from './auth.ts'
-import { readObject } from './body.ts'
+import type { Guard } from './access/guard.ts'
+import type { Visit } from './access/visit.ts'
 import type { Stamp } from './objects/validate.ts'
 
 export interface AdminDeps {
   readonly config: Config
-  readonly state: State
+  /** Changes go through `Visit.propose`, which checks and records them. */
+  readonly state: Omit<State, 'propose'>
   readonly clock: Clock
   readonly ids: IdSource
-  readonly authorizer: Authorizer
+  readonly guard: Pick<Guard, 'visitOf'>
 }
 
-/**
- * Authorizes a request and then parses its body. Elysia's first hook is `parse`, but only on routes
- * that may have a body; `transform` runs next, on all routes. Both authorize, so an unauthorized
- * body is never read. The hooks are scoped to one resource and do not run for calls.
- */
-export function adminGuard(
-  { config, authorizer }: Pick<AdminDeps, 'config' | 'authorizer'>,
-  { isBodyOptional = false } = {},
-) {
-  const bytesMax = adminBodyBytesMax(config)
-  return new Elysia()
-    .onParse({ as: 'scoped' }, ({ request }) => {
-      authorizer.authorize(request)
-      // A body sent with any other method is ignored.
-      const hasBody = request.method === 'POST' || request.method === 'PUT'
-      const isLeftOut = isBodyOptional && request.body === null
-      return hasBody && !isLeftOut ? readObject(request, bytesMax) : {}
-    })
-    .onTransform({ as: 'scoped' }, ({ request }) => void authorizer.authorize(request))
-}
+/** The dependencies of work that is done for one request. */
+export type WithVisit<Deps> = Deps & { readonly visit: Visit }
 
-export function adminBodyBytesMax({ limits }: Config): number {
-  return Math.min(limits.adminBodyBytesMax, limits.requestBytesMax || Infinity)
-}
-
-/** The guard of resources that have no JSON body. */
-export function adminOnly(authorizer: Authorizer) {
-  return new Elysia().onTransform(
-    { as: 'scoped' },
-    ({ request }) => void authorizer.authorize(request),
-  )
+export function withVisit<Deps extends AdminDeps>(deps: Deps, request: Request): WithVisit<Deps> {
+  return { ...deps, visit: deps.guard.visitOf(request) }
 }
 
 export function stampFrom(deps: AdminDeps): Stamp {

@@ -1,6 +1,6 @@
 /**
  * The admin token, which the first start writes to the data directory, and the authorizer that
- * checks it. Tokens are compared by their SHA-256, in constant time.
+ * checks credentials. The admin token is compared by its SHA-256, in constant time.
  */
 
 import { randomBytes, timingSafeEqual } from 'node:crypto'
@@ -11,6 +11,9 @@ import { createOnce, writePrivateFile } from '../base/fsync.ts'
 import { isLoopback } from '../config/config.ts'
 import { jwtError } from '../gateway/jwt.ts'
 import type { HttpRequest } from '../http/server/request.ts'
+import { type Role, tokenPattern, tokenPrefix } from '../model/access.ts'
+import type { Token } from '../store/state/kinds/tokens.ts'
+import type { Tokens } from './access/tokens.ts'
 
 export const tokenFile = 'admin.token'
 const tokenLengthMin = 16
@@ -54,20 +57,29 @@ function sha256(text: string): Uint8Array {
 
 /** The caller of an admin request, by the credential that it presented. */
 export interface Identity {
-  /** `local`: no credential, accepted because authentication is off (`--no-auth`). */
-  readonly kind: 'admin-token' | 'jwt' | 'local'
+  /** The actor in the audit log. A token's name cannot contain the colon of the built-in ones. */
+  readonly name: string
+  readonly role: Role
+  /** Set for an access token, which may be limited to an app and can be revoked. */
+  readonly token?: Token
 }
+
+const ofAdminToken: Identity = { name: 'fnd:admin', role: 'admin' }
+const ofJwt: Identity = { name: 'fnd:jwt', role: 'admin' }
+/** No credential, accepted because authentication is off (`--no-auth`). */
+const ofLocalProcess: Identity = { name: 'fnd:local', role: 'admin' }
 
 export interface AuthorizerOptions {
   /** Undefined when authentication is off. */
   readonly adminToken: string | undefined
+  readonly tokens?: Pick<Tokens, 'use'>
   /** `JWT_AUTH_KEY`, which only API v1 accepts; empty if not set. */
   readonly jwtKey: string
   readonly publicUrl: string
   readonly corsOrigins: readonly string[]
 }
 
-/** Decides who may use the admin API. A server has one, which all its resources share. */
+/** Finds out who sends a request. What the caller may do is decided in `access/`. */
 export class Authorizer {
   readonly #options: AuthorizerOptions
   readonly #tokenHash: Uint8Array | undefined
@@ -77,17 +89,19 @@ export class Authorizer {
     this.#tokenHash = options.adminToken === undefined ? undefined : sha256(options.adminToken)
   }
 
-  /** Throws `FndError` unless the request may administer this server. */
-  authorize(request: HttpRequest): Identity {
+  /** Throws `FndError` without a valid credential. Some routes accept more than a bearer token. */
+  authorize(request: HttpRequest, route = ''): Identity {
+    const header = request.headers.get('authorization') ?? ''
+    const isFnlb = route.startsWith('/1/lb/')
+    const presented = bearerOf(header) ?? (isFnlb ? passwordOf(header) : undefined)
+    const identity = presented === undefined ? undefined : this.identityOf(presented)
+    if (identity !== undefined) return identity
+    if (route.startsWith('/v1/') || route === '/tasks') return this.#authorizeV1(request)
     if (this.#tokenHash === undefined) {
       checkSameOrigin(request, this.#options)
-      return { kind: 'local' }
+      return ofLocalProcess
     }
-    const header = request.headers.get('authorization') ?? ''
-    const presented = /^bearer +(\S+)\s*$/i.exec(header)?.[1]
-    if (presented !== undefined && timingSafeEqual(this.#tokenHash, sha256(presented))) {
-      return { kind: 'admin-token' }
-    }
+    if (isFnlb) throw new FndError('unauthorized')
     throw new FndError('unauthorized', {
       detail:
         `it is in the file ${tokenFile} of the server's data directory; send it as ` +
@@ -105,21 +119,54 @@ export class Authorizer {
     }
   }
 
+  /** Undefined if the text is no token. Throws `FndError` for an access token that is invalid. */
+  identityOf(presented: string): Identity | undefined {
+    if (this.#isAdminToken(presented)) return ofAdminToken
+    const token = presented.startsWith(tokenPrefix) && this.#options.tokens?.use(presented)
+    return token ? { name: token.name, role: token.role, token } : undefined
+  }
+
+  /** Whether a header's value has the admin token, or what looks like an access token. */
+  holdsToken(value: string): boolean {
+    if (value.includes(tokenPrefix) && tokenPattern.test(value)) return true
+    return this.#isAdminToken(value.slice(value.lastIndexOf(' ') + 1))
+  }
+
+  /** The length is no secret, and spares most calls with an `Authorization` of their own a hash. */
+  #isAdminToken(text: string): boolean {
+    if (this.#tokenHash === undefined || text.length !== this.#options.adminToken?.length) {
+      return false
+    }
+    return timingSafeEqual(this.#tokenHash, sha256(text))
+  }
+
   /**
    * API v1 also accepts a JWT signed with `JWT_AUTH_KEY` or with the admin token, because
    * IronFunctions' command line can send nothing else. With `--no-auth`, a `JWT_AUTH_KEY` makes the
    * JWT mandatory.
    */
-  authorizeV1(request: HttpRequest): Identity {
-    const { adminToken, jwtKey } = this.#options
-    const isJwtRequired = adminToken === undefined && jwtKey !== ''
-    const identity = isJwtRequired ? undefined : this.identify(request)
-    if (identity !== undefined) return identity
-    const keys = [jwtKey, adminToken ?? ''].filter(key => key !== '')
-    if (keys.some(key => jwtError(request.headers, key) === undefined)) return { kind: 'jwt' }
-    if (keys.length === 0) throw new FndError('origin-forbidden')
-    throw new FndError('unauthorized', { message: 'Invalid API Authorization token.' })
+  #authorizeV1(request: HttpRequest): Identity {
+    const { adminToken = '', jwtKey } = this.#options
+    const keys = [jwtKey, adminToken].filter(key => key !== '')
+    if (keys.length === 0) {
+      if (this.identify(request) === undefined) throw new FndError('origin-forbidden')
+      return ofLocalProcess
+    }
+    if (keys.some(key => jwtError(request.headers, key) === undefined)) return ofJwt
+    throw new FndError('unauthorized', { message: v1Refusal })
   }
+}
+
+export const v1Refusal = 'Invalid API Authorization token.'
+
+function bearerOf(header: string): string | undefined {
+  return /^bearer +(\S+)\s*$/i.exec(header)?.[1]
+}
+
+/** A browser can prompt for the password of Basic authentication. */
+function passwordOf(header: string): string | undefined {
+  const [, basic = ''] = /^basic +(\S+)$/i.exec(header) ?? []
+  return /^[^:]*:([!-~]+)$/.exec(Buffer.from(basic, 'base64').toString())?.[1]
 }
 
 /**

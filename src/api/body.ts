@@ -3,10 +3,15 @@
 import { FndError } from '../base/errors.ts'
 import { parseFirstObject } from '../base/json-text.ts'
 import { firstInvalidLine, likelyTextOf } from '../base/text.ts'
+import type { Config } from '../config/config.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { parseTime } from './objects/json.ts'
 import { wrongTimeError } from './wrong-type.ts'
+
+export function adminBodyBytesMax({ limits }: Config): number {
+  return Math.min(limits.adminBodyBytesMax, limits.requestBytesMax || Infinity)
+}
 
 /** Streams the body. A disconnect throws `client-gone`. The server discards any unread rest. */
 export async function* bodyChunks(request: Pick<HttpRequest, 'body'>): AsyncGenerator<Uint8Array> {

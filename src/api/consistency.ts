@@ -6,7 +6,7 @@
 import { type AnyElysia, Elysia } from 'elysia'
 import { FndError } from '../base/errors.ts'
 import { queryOf } from '../http/url.ts'
-import type { State } from '../store/state/state.ts'
+import type { Reads } from '../store/state/state.ts'
 
 export interface ReadBarrier {
   /** Resolves when local reads see every acknowledged change. Rejects with `FndError`. */
@@ -54,7 +54,7 @@ interface ObjectIds {
   readonly trigger_id?: unknown
 }
 
-function hasUnknownId(state: State, fields: unknown): boolean {
+function hasUnknownId(state: Reads, fields: unknown): boolean {
   if (typeof fields !== 'object' || fields === null) return false
   const { app_id: app, fn_id: fn, trigger_id: trigger } = fields as ObjectIds
   return (
@@ -71,7 +71,7 @@ function hasUnknownId(state: State, fields: unknown): boolean {
  */
 export function withReadConsistency(
   readBarrier: ReadBarrier,
-  state: State,
+  state: Reads,
   instance: AnyElysia,
 ): AnyElysia {
   return new Elysia()

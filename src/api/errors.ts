@@ -10,6 +10,7 @@ import type { Logger } from '../base/log.ts'
 import { errorResponse } from '../http/error-response.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { pathOf } from '../http/url.ts'
+import { v1Refusal } from './auth.ts'
 import { wrongTypeError } from './wrong-type.ts'
 
 /** Formats the error for the API that the request addresses. API v1 and fnlb have their own. */
@@ -24,7 +25,11 @@ export function errorResponseTo(
   const usual = errorResponse(worded, { requestId })
   const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(path)?.[1]
   if (api === undefined) return usual
-  const { message } = worded
+  const isV1Refusal = error.code === 'token-invalid' && (api === 'v1' || api === 'tasks')
+  const message = isV1Refusal ? v1Refusal : worded.message
+  if (api === '1/lb' && usual.status === 401) {
+    usual.headers.set('www-authenticate', 'Basic realm="fnd: the token is the password"')
+  }
   const body = api === '1/lb' ? { msg: message } : { request_id: requestId, error: { message } }
   return new Response(`${JSON.stringify(body)}\n`, { status: usual.status, headers: usual.headers })
 }

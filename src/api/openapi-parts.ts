@@ -42,6 +42,11 @@ export type SchemaName =
   | 'Scale'
   | 'History'
   | 'Top'
+  | 'Identity'
+  | 'AccessToken'
+  | 'AccessTokenList'
+  | 'AuditRecord'
+  | 'AuditRecordList'
 
 export function json(name: SchemaName, description: string): ResponseDetail {
   const schema = { $ref: `#/components/schemas/${name}` }

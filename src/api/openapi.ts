@@ -2,6 +2,8 @@
 
 import { toOpenAPISchema } from '@elysiajs/openapi/openapi'
 import { type AnyElysia, t } from 'elysia'
+import { auditSchema } from './access/audit-routes.ts'
+import { accessTokenBody, accessTokenSchema, identitySchema } from './access/token-routes.ts'
 import { bundleSchema } from './fnd/bundles.ts'
 import { deployBody, deploySchema } from './fnd/deploys.ts'
 import { imagesSchema, prepareBody } from './fnd/images.ts'
@@ -89,6 +91,11 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   Scale: scaleSchema,
   History: historySchema,
   Top: topSchema,
+  Identity: identitySchema,
+  AccessToken: accessTokenSchema,
+  AccessTokenList: listOf('AccessToken'),
+  AuditRecord: auditSchema,
+  AuditRecordList: listOf('AuditRecord'),
 }
 
 type Operation = Record<string, unknown>
@@ -108,6 +115,7 @@ const bodyNames = new Map<unknown, SchemaName | object>([
   [trafficBody, trafficBody],
   [secretsBody, secretsBody],
   [tokenBody, tokenBody],
+  [accessTokenBody, accessTokenBody],
 ])
 
 /** `METHOD path` → the request body, which the generator leaves empty where we parse ourselves. */
@@ -129,6 +137,7 @@ function withId(operation: Operation, method: string, path: string): Operation {
   const isAdmin = Array.isArray(operation.security) && operation.security.length > 0
   const responses = {
     ...(isAdmin ? { 401: json('Error', 'A valid bearer token is required') } : {}),
+    ...(isAdmin ? { 403: json('Error', 'The token lacks the role or the app') } : {}),
     ...((operation.responses as object | undefined) ?? {
       default: { description: 'The response' },
     }),
@@ -226,6 +235,7 @@ export function openApiDocument(app: AnyElysia, version: string): object {
       { name: 'Logs', description: 'Output of functions.' },
       { name: 'Monitoring', description: 'Health and metrics.' },
       { name: 'Cluster', description: 'Nodes, membership and backups.' },
+      { name: 'Access', description: 'Access tokens and the audit log.' },
       { name: 'Node', description: 'Status of the receiving node.' },
       { name: 'API v1', description: 'For clients of Fn 0.3 and IronFunctions.' },
       { name: 'fnlb', description: 'The management API of fnlb.' },
@@ -237,7 +247,7 @@ export function openApiDocument(app: AnyElysia, version: string): object {
         adminToken: {
           type: 'http',
           scheme: 'bearer',
-          description: 'The token in `admin.token` of the data directory.',
+          description: 'An access token, or the token in `admin.token` of the data directory.',
         },
       },
     },

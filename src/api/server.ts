@@ -11,7 +11,11 @@ import type { Logger } from '../base/log.ts'
 import { commandVersionGiven } from '../base/version.ts'
 import type { ClusterControl } from '../cluster/members/control.ts'
 import type { Signer } from '../gateway/version-url.ts'
-import { type AdminDeps, adminOnly } from './admin.ts'
+import { auditApi } from './access/audit-routes.ts'
+import type { Guard } from './access/guard.ts'
+import { tokensApi } from './access/token-routes.ts'
+import type { Tokens } from './access/tokens.ts'
+import type { AdminDeps } from './admin.ts'
 import { type ReadBarrier, withReadConsistency } from './consistency.ts'
 import { makeErrorMapper } from './errors.ts'
 import { type Backups, backupApi } from './fnd/backup.ts'
@@ -32,7 +36,6 @@ import { type TryStart, trialsApi } from './fnd/trials.ts'
 import { versionsApi } from './fnd/versions.ts'
 import { makeNoRoute } from './not-found.ts'
 import { openApiDocument } from './openapi.ts'
-import { adminSecurity } from './openapi-parts.ts'
 import { projectsApi } from './projects/routes.ts'
 import { type CounterOf, RequestCount } from './request-metrics.ts'
 import { appsApi } from './v2/apps.ts'
@@ -40,6 +43,8 @@ import { fnsApi } from './v2/fns.ts'
 import { triggersApi } from './v2/triggers.ts'
 
 export interface ApiDeps extends AdminDeps {
+  readonly guard: Guard
+  readonly tokens: Tokens
   readonly log: Logger
   readonly bundles: Bundles
   readonly images: Images
@@ -60,11 +65,9 @@ export interface ApiDeps extends AdminDeps {
     readonly resources: readonly ((deps: ApiDeps) => AnyElysia)[]
     readonly notFound: (request: Request) => Response
   }
-  /** Resources that are public or have their own guard. */
+  /** Further resources. Like all others, they need rows in the access table. */
   readonly extra: readonly AnyElysia[]
   readonly redis: RedisReports
-  /** Resources to put behind the admin token. */
-  readonly extraAdmin: readonly AnyElysia[]
 }
 
 export function makeApi(deps: ApiDeps): AnyElysia {
@@ -90,7 +93,7 @@ export function makeApi(deps: ApiDeps): AnyElysia {
   app.onError(({ error, request, route }) =>
     count.countFailure(request, route, mapError(error, request)),
   )
-  const { readBarrier, state } = deps
+  const { readBarrier, state, guard } = deps
   // Reads of these resources accept the consistency options.
   const replicated = [
     ...deps.v1.resources,
@@ -104,9 +107,10 @@ export function makeApi(deps: ApiDeps): AnyElysia {
     redisApi,
     registriesApi,
     fnReportApi,
+    auditApi,
   ]
   for (const resource of replicated)
-    app.use(count.wrap(withReadConsistency(readBarrier, state, resource(deps))))
+    app.use(count.wrap(guard.wrap(withReadConsistency(readBarrier, state, resource(deps)))))
   const others = [
     bundlesApi,
     treesApi,
@@ -117,25 +121,17 @@ export function makeApi(deps: ApiDeps): AnyElysia {
     nodesApi,
     nodeActionsApi,
     tokenApi,
+    tokensApi,
     backupApi,
     // This resource exists only in builds that simulate the next version of fnd.
     ...(commandVersionGiven === undefined ? [] : [noteApi]),
   ]
-  for (const resource of others) app.use(count.wrap(resource(deps)))
-  for (const instance of deps.extraAdmin) {
-    app.use(
-      new Elysia({ detail: { security: adminSecurity } })
-        .use(adminOnly(deps.authorizer))
-        .use(instance),
-    )
-  }
-  for (const instance of deps.extra) app.use(instance)
-  app.use(
-    docsApi(() => {
-      document ??= openApiDocument(app, deps.version)
-      return document
-    }),
-  )
+  for (const resource of others) app.use(count.wrap(guard.wrap(resource(deps))))
+  const docs = docsApi(() => {
+    document ??= openApiDocument(app, deps.version)
+    return document
+  })
+  for (const instance of [...deps.extra, docs]) app.use(guard.wrap(instance))
   const noRoute = makeNoRoute(app, deps.v1.notFound)
   return app
 }

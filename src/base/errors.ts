@@ -36,6 +36,19 @@ const table = {
   },
   'write-overload': { status: 503, message: 'Too many pending changes', retryAfterS: 1 },
 
+  // Access.
+  forbidden: { status: 403, message: 'Forbidden' },
+  'token-invalid': { status: 401, message: 'The token is unknown, expired or revoked' },
+  'token-unconfirmed': {
+    status: 503,
+    message:
+      'This node has lost contact with its cluster, and cannot tell if the token was revoked',
+    retryAfterS: 1,
+  },
+  'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
+  'token-not-found': { status: 404, message: 'There is no token with this name' },
+  'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
+
   // Nodes.
   'node-exists': { status: 409, message: 'Another node has this id' },
   'snapshot-invalid': { status: 400, message: 'Invalid snapshot' },

@@ -2,6 +2,7 @@ import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { withTrueBounds } from '../base/errors.ts'
 import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
+import { commitHeader, tokenPrefix } from '../model/access.ts'
 import type { LocalServers } from './machine.ts'
 import { certificateFailure, tlsOptions } from './trust.ts'
 
@@ -27,6 +28,8 @@ export interface ClientEvents {
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
 export class FndClient {
   readonly url: string
+  /** The git commit that the following changes come from. */
+  commit: string | undefined
   readonly #config: ClientConfig
   readonly #events: ClientEvents | undefined
   readonly #servers: LocalServers | undefined
@@ -46,6 +49,11 @@ export class FndClient {
     this.#unannounced = this.#config.context?.name
   }
 
+  /** Undefined for the admin token, which an older server would pass on to a function. */
+  get accessToken(): string | undefined {
+    return this.#token?.startsWith(tokenPrefix) ? this.#token : undefined
+  }
+
   get stateDir(): string {
     return this.#config.stateDir
   }
@@ -53,6 +61,7 @@ export class FndClient {
   /** Returns the raw response, whatever its status. `target` is a path or a full URL. */
   async send(target: string, request: Request = {}): Promise<Response> {
     const headers = new Headers(request.headers)
+    if (request.isPublic !== true && this.commit) headers.set(commitHeader, this.commit)
     const url = target.startsWith('/') ? `${this.url}${target}` : target
     // A stored token goes only to the URL that it was stored for.
     const token = url.startsWith(`${this.url}/`) ? this.#token : this.#config.token
@@ -150,6 +159,12 @@ export class FndClient {
       404: 'not-found',
     }
     const reason = reasons[response.status] ?? 'failed'
+    if (reason === 'unauthorized' && this.accessToken !== undefined) {
+      const hint = message.includes('is for the app')
+        ? "name the token's app, for a deploy with --app"
+        : 'an admin can list and create tokens with: fnd tokens'
+      return new CliError('unauthorized', message, { hint })
+    }
     if (reason === 'unauthorized') {
       return new CliError('unauthorized', message, { hint: this.#tokenHint() })
     }

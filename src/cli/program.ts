@@ -3,6 +3,8 @@ import { CliError, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
 import { localContext } from '../config/contexts.ts'
+import { addAudit } from './access/audit.ts'
+import { addTokens } from './access/tokens.ts'
 import { addApps } from './commands/apps.ts'
 import { addCall } from './commands/call.ts'
 import { addCalls } from './commands/calls.ts'
@@ -46,7 +48,7 @@ export function makeProgram(host: Host): Command {
     )
     .usage('[command] [options]')
     .option('--url <url>', 'server URL (env: FND_URL, default: http://127.0.0.1:8080)')
-    .option('--token <token>', 'admin token (env: FND_TOKEN, default: that of your local server)')
+    .option('--token <token>', 'access token (env: FND_TOKEN, default: that of your local server)')
     .option(
       '--context <name>',
       'server from fnd login (env: FND_CONTEXT, default: the current one)',
@@ -124,6 +126,10 @@ function addCommands(program: Command, host: Host): void {
   addSecrets(program, host)
   addRedis(program, host)
   addRegistries(program, host)
+
+  program.commandsGroup('Control access:')
+  addTokens(program, host)
+  addAudit(program, host)
 
   program.commandsGroup('Operate a cluster:')
   addStatus(program, host)

@@ -77,6 +77,8 @@ async function destinationWarnings(client: FndClient, write: SettingsWrite): Pro
     const target = write.sent?.[annotationKeyOf(setting)]
     if (typeof target !== 'string' || target === '' || isHttpUrl(target)) continue
     const [name = '', appName = write.app] = target.split('/').reverse()
+    // An access token may not be allowed to look into another app.
+    if (appName !== write.app && client.accessToken !== undefined) continue
     const app = await findApp(client, appName)
     const fns = app === undefined ? [] : await listFns(client, app.id)
     const known = new Set([...fns.map(fn => `${appName}/${fn.name}`), ...(write.deployed ?? [])])

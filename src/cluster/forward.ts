@@ -192,13 +192,14 @@ export function until(
 
 const timeFields = ['atMs', 'createdMs', 'updatedMs'] as const
 /** Command fields that hold a whole object, which has timestamps of its own. */
-const nestedObjects = ['app', 'fn', 'trigger', 'login'] as const
+const nestedObjects = ['app', 'fn', 'trigger', 'login', 'audit'] as const
 
 /** Copies the command with the leader's time, so that all timestamps come from one clock. */
 export function restampCommand(command: Command, nowMs: number): Command {
   if (command.type === 'batch') {
     const commands = command.commands.map(one => restampCommand(one, nowMs) as ObjectCommand)
-    return { ...command, commands }
+    const { audit } = command
+    return { ...command, commands, ...(audit && { audit: { ...audit, atMs: nowMs } }) }
   }
   const stamped: Record<string, unknown> = restampObject(command, nowMs)
   for (const key of nestedObjects) {

@@ -19,6 +19,7 @@ const linearizableTimeoutMs = 5000
 
 export class ReadConsistency {
   readonly #deps: ReadConsistencyDeps
+  #confirmedMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: ReadConsistencyDeps) {
     this.#deps = deps
@@ -26,6 +27,11 @@ export class ReadConsistency {
 
   get appliedIndex(): number {
     return this.#deps.member.appliedIndex
+  }
+
+  /** A time of `performance.now()`: all changes acknowledged before it are applied locally. */
+  get confirmedMs(): number {
+    return this.#confirmedMs
   }
 
   /**
@@ -72,10 +78,12 @@ export class ReadConsistency {
   }
 
   #readIndex(timeoutMs: number): Promise<boolean> {
+    const startedMs = performance.now()
     return new Promise(resolve => {
       const timer = setTimeout(resolve, timeoutMs, false)
       this.#deps.member.read(isConfirmed => {
         clearTimeout(timer)
+        if (isConfirmed) this.#confirmedMs = Math.max(this.#confirmedMs, startedMs)
         resolve(isConfirmed)
       })
     })

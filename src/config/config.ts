@@ -6,6 +6,8 @@
 import { resolve } from 'node:path'
 import { parseListen } from '../base/address.ts'
 import { isHostName } from '../model/hosts.ts'
+import type { Retention } from '../store/state/kinds/audit.ts'
+import { readAudit } from './audit.ts'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts'
 import { type DockerConfig, readDocker } from './docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './http.ts'
@@ -38,6 +40,7 @@ export interface Config {
   readonly proxies: ProxyConfig
   readonly limits: Limits
   readonly queue: QueueConfig
+  readonly audit: Retention
   readonly redis: RedisConfig
   readonly exec: ExecConfig
   readonly docker: DockerConfig
@@ -175,6 +178,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     proxies: readProxies(read),
     limits: readLimits(read),
     queue: readQueue(read),
+    audit: readAudit(read),
     redis,
     exec: readExec(read),
     tracing: readTracing(read),

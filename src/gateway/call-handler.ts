@@ -8,7 +8,7 @@ import { asReceived, type HttpRequest, holdConnection } from '../http/server/req
 import { type AnyResponse, toWebResponse } from '../http/server/response.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
-import { type CatchUp, isNotFound } from './catch-up.ts'
+import { type CatchUp, mayBeStale } from './catch-up.ts'
 import type { Callers } from './forwarded.ts'
 import { type IncomingHead, invokeLines } from './request-headers.ts'
 import { callHeaders, type HeaderPairs, rejectedCallHeaders } from './response-headers.ts'
@@ -220,7 +220,7 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
       if (incoming instanceof Promise) void this.#sendLater(plan, incoming)
       else this.#send(plan, incoming)
     } catch (error) {
-      if (catchUp !== undefined && isNotFound(error))
+      if (catchUp !== undefined && mayBeStale(error))
         void this.#routeAfter(catchUp.confirm(), param)
       else this.#fail(error)
     }

@@ -12,16 +12,18 @@ export interface CatchUp {
   confirm(): Promise<void>
 }
 
-const notFoundCodes: readonly ErrorCode[] = [
+const staleCodes: readonly ErrorCode[] = [
   'app-not-found',
   'fn-not-found',
   'fn-version-not-found',
   'trigger-not-found',
   'route-not-found',
+  'token-unconfirmed',
 ]
 
-export function isNotFound(error: unknown): boolean {
-  return error instanceof FndError && notFoundCodes.includes(error.code)
+/** Whether the request may succeed once this node is current. */
+export function mayBeStale(error: unknown): boolean {
+  return error instanceof FndError && staleCodes.includes(error.code)
 }
 
 /** Resolves when `routes` is current enough to say whether the function exists. */

@@ -17,7 +17,7 @@ import {
   type RouteCounter,
 } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
-import { checkInvokeKey } from './invoke-key.ts'
+import { type CallTokens, checkInvokeKey } from './invoke-key.ts'
 import { IncomingHead } from './request-headers.ts'
 import { responseFrom } from './response-body.ts'
 import { CallResponseHeaders, type HeaderPairs } from './response-headers.ts'
@@ -25,6 +25,7 @@ import { type VersionAt, withoutVersion } from './version-url.ts'
 
 export interface GatewayDeps extends CallRouteDeps<FnRoute> {
   readonly routes: Routes
+  readonly tokens: CallTokens
   readonly versionAt: VersionAt
   readonly counterOf: (method: string, path: string) => RouteCounter
 }
@@ -66,8 +67,8 @@ function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<F
   if (current === undefined) throw new FndError('fn-not-found')
   noteCallee(request, current)
   const route = deps.versionAt(current, fnId)
-  checkInvokeKey(route, request.headers)
-  const head = new IncomingHead(request.headers)
+  checkInvokeKey(route, request, deps.tokens)
+  const head = new IncomingHead(request.headers, deps.tokens)
   if (!deps.callers.mayChooseUrl) head.dropClaimedUrl()
   if (head.forwarded !== undefined) {
     const host = request.headers.get('host') ?? ''

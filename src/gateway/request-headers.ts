@@ -3,7 +3,7 @@ import { connectionOptions, hopByHopNames } from '../http/headers.ts'
 import type { HeaderReader } from '../http/server/request.ts'
 import { type Caller, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
 
-type Special = 'forwarded' | 'te' | 'length' | 'coding' | 'kind' | 'hop' | 'explain'
+type Special = 'forwarded' | 'te' | 'length' | 'coding' | 'kind' | 'hop' | 'explain' | 'credential'
 
 const special: ReadonlyMap<string, Special> = new Map([
   ...hopByHopNames.map(name => [name, 'hop'] as const),
@@ -13,6 +13,8 @@ const special: ReadonlyMap<string, Special> = new Map([
   ['content-length', 'length'],
   ['transfer-encoding', 'coding'],
   ['fnd-explain', 'explain'],
+  ['authorization', 'credential'],
+  ['fnd-invoke-key', 'credential'],
 ])
 
 /**
@@ -34,6 +36,11 @@ function isReserved(name: string): boolean {
   return (name[0] === 'f' || name[0] === 'x') && reserved.test(name)
 }
 
+export interface TokenFinder {
+  /** Whether a header's value has the admin token, or what looks like an access token. */
+  holdsToken(value: string): boolean
+}
+
 export class IncomingHead {
   /** The headers for the function: lower-case name and value alternate. */
   readonly fields: string[] = []
@@ -47,7 +54,11 @@ export class IncomingHead {
   /** The forwarding headers as received; they are not in `fields`. */
   forwarded: ForwardedHeaders | undefined
 
-  constructor(headers: HeaderReader) {
+  readonly #tokens: TokenFinder | undefined
+
+  /** With `tokens`, a header that holds one of fnd's tokens is not passed to the function. */
+  constructor(headers: HeaderReader, tokens?: TokenFinder) {
+    this.#tokens = tokens
     const ofConnection = connectionOptions(headers.get('connection'))
     headers.forEach((value, name) => {
       if (!ofConnection.includes(name) && this.#read(name, value)) this.fields.push(name, value)
@@ -93,6 +104,8 @@ export class IncomingHead {
       case 'explain':
         this.isExplained = value !== '0'
         return false
+      case 'credential':
+        return this.#tokens?.holdsToken(value) !== true
       case 'hop':
         return false
     }

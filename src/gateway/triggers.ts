@@ -93,7 +93,7 @@ function plan(deps: GatewayDeps, request: HttpRequest, appParam: string): CallPl
 
 /** `basePath` is the part of the path before the part that matched the trigger's source. */
 export function planTriggerCall(
-  { callers }: GatewayDeps,
+  { callers, tokens }: GatewayDeps,
   request: HttpRequest,
   found: FoundRoute,
   basePath: string,
@@ -101,8 +101,8 @@ export function planTriggerCall(
   const { route, parameters } = found
   noteCallee(request, route)
   const { method, headers } = request
-  checkInvokeKey(route, headers)
-  const head = new IncomingHead(headers)
+  checkInvokeKey(route, request, tokens)
+  const head = new IncomingHead(headers, tokens)
   // A browser needs the function's own response to its preflight.
   head.isDetached ||=
     route.fn.annotations[asyncSetting] === 'true' &&

@@ -15,7 +15,8 @@ export function errorResponse(error: FndError, options: ErrorResponseOptions = {
   const headers = [...(options.headers ?? [])]
   headers.push(['Content-Type', 'application/json; charset=utf-8'])
   if (retryAfterS !== undefined) headers.push(['Retry-After', String(retryAfterS)])
-  if (code === 'unauthorized') headers.push(['WWW-Authenticate', 'Bearer'])
+  if (code === 'unauthorized' || code === 'token-invalid')
+    headers.push(['WWW-Authenticate', 'Bearer'])
   const body = JSON.stringify({ message, code, field, failure, requestId })
   return new Response(`${body}\n`, { status, headers })
 }

@@ -1,6 +1,5 @@
 /** Wires everything that a node serves over HTTP. A new resource is registered here. */
 
-import type { Authorizer } from '../api/auth.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
 import { logsApi } from '../api/fnd/logs.ts'
@@ -28,6 +27,7 @@ import type { Handler } from '../http/server/response.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { versionRouteId } from '../store/state/version-routes.ts'
 import type { BalancerNode } from './balancer.ts'
+import type { AccessNode } from './cluster/access.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ClusterQueries } from './cluster/queries.ts'
 import { legacyApis, v1Admin } from './compat.ts'
@@ -45,7 +45,7 @@ export interface HandlerDeps {
   readonly log: Logger
   readonly ids: IdSource
   readonly metrics: Metrics
-  readonly authorizer: Authorizer
+  readonly access: AccessNode
   readonly cluster: ClusterNode
   readonly exec: ExecNode
   readonly balancing: BalancerNode
@@ -64,8 +64,9 @@ export interface HandlerDeps {
 }
 
 export function makeHandler(deps: HandlerDeps): Handler {
-  const { config, log, ids, metrics, authorizer, cluster, exec, balancing, catchUp } = deps
+  const { config, log, ids, metrics, cluster, exec, balancing, catchUp } = deps
   const { queue, queries, scale, reports, readyChecks, certificates, onBug } = deps
+  const { authorizer, guard, tokens } = deps.access
   const { store, secrets } = cluster
   const { routes, versions } = store
   const { history, tracing } = deps.monitoring
@@ -79,9 +80,10 @@ export function makeHandler(deps: HandlerDeps): Handler {
     },
     clientAddress,
   )
-  const queued = queueApi({ config, authorizer, cluster, queue, queries, catchUp, callers })
+  const queued = queueApi({ config, guard, cluster, queue, queries, catchUp, callers })
   const gateway: DispatchDeps['gateway'] = {
     routes,
+    tokens: guard,
     versionAt: makeVersionAt(secrets, (fnId, number) =>
       versions.byId(versionRouteId(fnId, number)),
     ),
@@ -116,7 +118,8 @@ export function makeHandler(deps: HandlerDeps): Handler {
     cluster: cluster.members,
     readBarrier: cluster.readBarrier,
     backups: cluster.backups,
-    authorizer,
+    guard,
+    tokens,
     version,
     counterOf,
     onBug,
@@ -126,7 +129,7 @@ export function makeHandler(deps: HandlerDeps): Handler {
       triggerCallsApi(gateway),
       ...legacyApis({
         config,
-        authorizer,
+        guard,
         gateway,
         cluster,
         queries,
@@ -136,20 +139,21 @@ export function makeHandler(deps: HandlerDeps): Handler {
       ...queued.resources,
       healthApi({ version, commit, readyChecks }),
       metricsApi(metrics),
-    ],
-    extraAdmin: [
       logsApi({
         logs: queries.logs,
         hasFn: id => routes.fnById(id) !== undefined,
-        readableApps: () => undefined,
+        readableApps(request) {
+          const { appId } = guard.visitOf(request)
+          return appId === undefined ? undefined : [appId]
+        },
       }),
-      certificatesApi(certificates),
       historyApi({
         history: history.queries,
         routes,
         clock: systemClock,
-        onlyAppOf: () => undefined,
+        onlyAppOf: request => guard.visitOf(request).appId,
       }),
+      certificatesApi(certificates, guard),
       scaleApi(scale.report),
       routeApi(balancing.route),
       platformsApi(queries.gather('node.platform', () => [ownPlatform()])),

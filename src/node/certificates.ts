@@ -3,6 +3,7 @@ import type { CertificateStatus, Certificates } from '../api/fnd/certificates.ts
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { TlsConfig } from '../config/tls.ts'
+import type { Audit } from '../store/state/kinds/audit.ts'
 import { AcmeIssuer } from '../tls/acme-issuer.ts'
 import { wantedNames } from '../tls/acme-plan.ts'
 import type { Certificate } from '../tls/certificate.ts'
@@ -69,11 +70,17 @@ export class NodeCertificates implements Certificates {
     return [...inFiles, ...ordered]
   }
 
-  async renew(name: string): Promise<void> {
+  async renew(name: string, audit?: Audit): Promise<void> {
     await this.#cluster.readBarrier.linearize()
     if (!this.#acmeNames().includes(name)) throw new FndError('certificate-not-found')
     const patch = { dueMs: 0, error: '' }
-    await this.#cluster.state.propose({ type: 'certificate.set', name, patch })
+    const outcome = await this.#cluster.state.propose({
+      type: 'certificate.set',
+      name,
+      patch,
+      audit,
+    })
+    if (!outcome.ok) throw new FndError(outcome.code)
   }
 
   /** The ACME server may request a challenge before this node has applied it. */

@@ -1,6 +1,6 @@
 /** Wires what a node serves to clients of Fn 0.3, IronFunctions and fnlb. */
 import type { AnyElysia } from 'elysia'
-import type { Authorizer } from '../api/auth.ts'
+import type { Guard } from '../api/access/guard.ts'
 import { withReadConsistency } from '../api/consistency.ts'
 import type { ApiDeps } from '../api/server.ts'
 import { systemClock } from '../base/clock.ts'
@@ -34,7 +34,7 @@ export function v1Admin(config: Config): ApiDeps['v1'] {
 
 interface LegacyApiDeps {
   readonly config: Config
-  readonly authorizer: Authorizer
+  readonly guard: Guard
   readonly gateway: GatewayDeps
   readonly cluster: ClusterNode
   readonly queries: ClusterQueries
@@ -43,7 +43,7 @@ interface LegacyApiDeps {
 }
 
 export function legacyApis(deps: LegacyApiDeps): AnyElysia[] {
-  const { config, authorizer, gateway, cluster, queries, queue, counts } = deps
+  const { config, guard, gateway, cluster, queries, queue, counts } = deps
   const { state, store, readBarrier } = cluster
   const history = new CallHistory()
   const recorded = queries.gather('v1.calls', (query: CallQuery) => history.find(query))
@@ -53,17 +53,17 @@ export function legacyApis(deps: LegacyApiDeps): AnyElysia[] {
   }
   const outputOf = (id: string) => queuedOutput(queue.calls, id)
   const samples = queries.gather('lb.stats', () => localSamples(deps))
-  const nodes = { ...membersAsNodes(cluster.members), samples: () => samples({}) }
+  const nodes = { ...membersAsNodes(cluster.members, guard), samples: () => samples({}) }
   return [
     v1GatewayApi(gateway, { dialect: config.legacy.dialect, history, clock: systemClock }),
     withReadConsistency(
       readBarrier,
       state,
-      v1CallsApi({ authorizer, state, findCalls, outputOf, logs: queries.logs }),
+      v1CallsApi({ guard, state, findCalls, outputOf, logs: queries.logs }),
     ),
-    tasksApi({ config, authorizer }, ironTasks({ store, readBarrier, leader: queue.leader })),
+    tasksApi({ config }, ironTasks({ store, readBarrier, leader: queue.leader })),
     statsApi(() => ({ ...counts.stats, Queue: counts.stats.Queue + backlogOf(cluster) })),
-    fnlbApi(nodes, authorizer),
+    fnlbApi(nodes),
   ]
 }
 

@@ -1,7 +1,6 @@
 /** The composition root: builds the parts of a node, in the order in which they start. */
 
 import { randomBytes } from 'node:crypto'
-import { Authorizer, ensureAdminToken } from '../api/auth.ts'
 import type { ReadyCheck } from '../api/health.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
@@ -17,6 +16,7 @@ import { openAccessLog } from './access-log/open.ts'
 import { makeHandler } from './api.ts'
 import { openBalancer, PeerCalls } from './balancer.ts'
 import { NodeCatchUp } from './catch-up.ts'
+import { openAccess } from './cluster/access.ts'
 import { type ClusterNode, openCluster } from './cluster/cluster.ts'
 import { openClusterQueries } from './cluster/queries.ts'
 import { VirtualIp } from './cluster/virtual-ip.ts'
@@ -72,12 +72,6 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     }),
   )
   const { store } = cluster
-  const authorizer = new Authorizer({
-    adminToken: config.isAuthOff ? undefined : ensureAdminToken(config.dataDir),
-    jwtKey: config.legacy.jwtKey,
-    publicUrl: config.publicUrl,
-    corsOrigins: config.cors.origins,
-  })
   const ids = newIdSource()
 
   const tls =
@@ -116,6 +110,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   )
   const scale = opening.use(openScale(cluster, handlers, runner))
   const catchUp = new NodeCatchUp(cluster, balancing)
+  const access = opening.use(openAccess({ config, log, cluster, handlers, catchUp }))
   const { drainMs } = config.limits
   const lifecycle = new Lifecycle({ cluster, balancing, catchUp, runner, virtualIp, drainMs })
   const queue = opening.use(
@@ -154,7 +149,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     log,
     ids,
     metrics,
-    authorizer,
+    access,
     cluster,
     exec,
     balancing,

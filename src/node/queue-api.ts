@@ -1,5 +1,5 @@
 /** Wires the HTTP routes of the durable queue. */
-import type { Authorizer } from '../api/auth.ts'
+import type { Guard } from '../api/access/guard.ts'
 import { Acceptor } from '../api/queue/accept.ts'
 import { backlogsApi } from '../api/queue/backlogs.ts'
 import { resumeApi } from '../api/queue/resume.ts'
@@ -15,7 +15,7 @@ import type { QueueNode } from './queue.ts'
 
 export interface QueueApiDeps {
   readonly config: Config
-  readonly authorizer: Authorizer
+  readonly guard: Guard
   readonly cluster: ClusterNode
   readonly queue: QueueNode
   readonly queries: ClusterQueries
@@ -24,7 +24,7 @@ export interface QueueApiDeps {
 }
 
 export function queueApi(deps: QueueApiDeps) {
-  const { config, authorizer, cluster, queue, queries, catchUp, callers } = deps
+  const { config, guard, cluster, queue, queries, catchUp, callers } = deps
   const { intake, contents, calls, bulk, functions, starts, nodeName } = queue
   const { routes } = cluster.store
   const acceptor = new Acceptor({
@@ -43,7 +43,7 @@ export function queueApi(deps: QueueApiDeps) {
     starts,
     nodeName,
     acceptor,
-    authorizer,
+    guard,
     routes,
     allRoutes: () => routes.all(),
     linearize: () => cluster.readBarrier.linearize(),
@@ -55,7 +55,7 @@ export function queueApi(deps: QueueApiDeps) {
       batchApi(apiDeps, catchUp),
       callsAdminApi(apiDeps),
       backlogsApi(apiDeps),
-      schedulesApi(apiDeps, cluster.state),
+      schedulesApi(apiDeps),
       resumeApi(apiDeps, cluster.state),
       callRecordsApi(apiDeps, queries.logs),
     ],

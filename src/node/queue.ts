@@ -1,6 +1,7 @@
 /** Wires the durable queue to the log, the peers, the balancer and the pool. */
 
 import { systemClock } from '../base/clock.ts'
+import { FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
@@ -25,6 +26,7 @@ import { ScheduledStarts } from '../queue/schedules/scheduled-starts.ts'
 import { Scheduler } from '../queue/schedules/scheduler.ts'
 import { Upkeep } from '../queue/upkeep.ts'
 import { QueueWorker } from '../queue/worker.ts'
+import type { QueueCommand } from '../store/queue/commands.ts'
 import type { Store } from '../store/replica.ts'
 import { localExecutorOf } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
@@ -98,7 +100,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       nodeName,
       worker: workerOn,
       placement: makePlacement(store, functions, balancer),
-      propose: cluster.files.proposeQueued,
+      propose: command => proposeIfAllowed(cluster, command),
       limits: config.queue,
       isPaused: trackPause(store),
       pressure,
@@ -186,6 +188,13 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     warnings: () => [...upkeep.warnings(), ...(store.state.isQueuePaused() ? [paused] : [])],
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
   }
+}
+
+/** Applying a queue command cannot read the tokens, so the leader checks for a revocation. */
+function proposeIfAllowed({ store, files }: ClusterNode, command: QueueCommand) {
+  const tokenId = command.audit?.tokenId
+  const isAllowed = tokenId === undefined || store.state.isTokenValid(tokenId, command.atMs)
+  return isAllowed ? files.proposeQueued(command) : Promise.reject(new FndError('token-invalid'))
 }
 
 function followSchedules({ routes, member }: Store, starts: ScheduledStarts, log: Logger) {

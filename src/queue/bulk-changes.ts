@@ -2,7 +2,7 @@
 import { callsMax } from '../store/queue/entry.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import { type CallFilter, indexFor, needsNodes, rowTestOf, type ShownState } from './call-filter.ts'
-import type { ChangeType, QueuedCalls } from './calls.ts'
+import type { ChangeOptions, ChangeType, QueuedCalls } from './calls.ts'
 import { isDelivery } from './envelope.ts'
 import type { QueueFunctions } from './functions.ts'
 import { queueRefusal } from './intake.ts'
@@ -34,8 +34,12 @@ export class BulkChanges {
     this.#deps = deps
   }
 
-  /** Changes the calls that match by now. A redrive with `toFnId` moves them to that function. */
-  async change(type: ChangeType, filter: StateFilter, toFnId?: string): Promise<BulkResult> {
+  /** Changes the calls that match by now. */
+  async change(
+    type: ChangeType,
+    filter: StateFilter,
+    options: ChangeOptions = {},
+  ): Promise<BulkResult> {
     const { queue, calls, linearize } = this.#deps
     await linearize()
     if (type === 'redrive') await this.#waitForOrphans(filter)
@@ -44,7 +48,7 @@ export class BulkChanges {
     for (const lane of calls.lanesOf(filter)) found.set(lane, await this.#find(lane, filter))
     let [count, skipped, early] = [0, 0, 0]
     for (const [lane, ids] of found) {
-      const target = type === 'redrive' ? this.#targetOf(lane, toFnId) : lane
+      const target = type === 'redrive' ? this.#targetOf(lane, options.toFnId) : lane
       if (target === undefined) {
         skipped += ids.length
         continue
@@ -56,7 +60,7 @@ export class BulkChanges {
         const isEarly = page.map(
           id => type === 'redrive' && calls.losesDelay(queue.call(id), target),
         )
-        const results = await calls.commit(type, lane, page, target)
+        const results = await calls.commit(type, lane, page, { ...options, toFnId: target })
         count += results.filter(outcome => outcome === 'ok').length
         early += results.filter((outcome, at) => outcome === 'ok' && isEarly[at]).length
         if (results.includes('queue-full'))

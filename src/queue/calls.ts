@@ -9,6 +9,7 @@ import { callsMax, moveVersion } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { type CallRow, isFinished } from '../store/queue/rows.ts'
 import type { Feature } from '../store/state/features.ts'
+import type { Audit } from '../store/state/kinds/audit.ts'
 import { type CallFilter, indexFor, needsNodes, rowTestOf, type ShownState } from './call-filter.ts'
 import type { Contents } from './contents.ts'
 import { decodeHead, deliveryLane, fnIdOf, headerPairs, isDelivery } from './envelope.ts'
@@ -40,6 +41,13 @@ export interface CallView {
 }
 
 export type ChangeType = 'cancel' | 'redrive' | 'drop'
+
+export interface ChangeOptions {
+  /** A redrive moves the calls to this function. */
+  readonly toFnId?: string | undefined
+  /** Builds the audit record of one log entry. */
+  readonly auditOf?: (fnId: string, ids: readonly string[]) => Audit | undefined
+}
 
 export interface StoredMessage {
   readonly headers: [string, string][]
@@ -115,9 +123,12 @@ export class QueuedCalls {
     return this.#open(isFinished(row) ? this.#deps.queue.response(id) : undefined, absent)
   }
 
-  /** A redrive with `toFnId` moves the call to that function. */
-  async change(type: ChangeType, { id, row }: CallView, toFnId?: string): Promise<CallView> {
-    const [outcome = 'unknown'] = await this.commit(type, row.fnId, [id], toFnId)
+  async change(
+    type: ChangeType,
+    { id, row }: CallView,
+    options?: ChangeOptions,
+  ): Promise<CallView> {
+    const [outcome = 'unknown'] = await this.commit(type, row.fnId, [id], options)
     if (outcome !== 'ok') throw errorOf(outcome)
     await this.#deps.linearize()
     // A call that is kept for no time may be gone already.
@@ -131,16 +142,17 @@ export class QueuedCalls {
     type: ChangeType,
     lane: string,
     ids: readonly string[],
-    toFnId = lane,
+    { toFnId = lane, auditOf }: ChangeOptions = {},
   ): Promise<ChangeResults> {
     const { leader, policyOf, gate } = this.#deps
     if (ids.length === 0) return []
     const isMove = type === 'redrive' && toFnId !== lane
     if (isMove) await gate.require([movedCalls])
+    const audit = auditOf?.(fnIdOf(lane), ids)
     const { result } = await leader.commit(
       isMove
-        ? { type: 'move', ...unstamped, fnId: toFnId, ids }
-        : { type, ...unstamped, keepMs: policyOf(lane).keepResultsMs, ids },
+        ? { type: 'move', ...unstamped, fnId: toFnId, ids, audit }
+        : { type, ...unstamped, keepMs: policyOf(lane).keepResultsMs, ids, audit },
     )
     return result as ChangeResults
   }

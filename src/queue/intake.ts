@@ -6,6 +6,7 @@ import type { Fn } from '../model/objects.ts'
 import { policyOf } from '../model/retry-policy.ts'
 import type {
   Content,
+  EnqueuedCall,
   EnqueueResult,
   FileRef,
   NewCall,
@@ -13,6 +14,7 @@ import type {
 } from '../store/queue/commands.ts'
 import { queueVersion } from '../store/queue/entry.ts'
 import type { Feature } from '../store/state/features.ts'
+import type { Audit } from '../store/state/kinds/audit.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import { type Contents, noBytes } from './contents.ts'
 import { encodeHead, type Instructions } from './envelope.ts'
@@ -94,6 +96,14 @@ export class Intake {
     } finally {
       this.#pendingBytes -= bytes
     }
+  }
+
+  /** Like `submit`, in a log entry of its own that has the record. */
+  async submitAudited(submission: Submission, audit: Audit | undefined): Promise<Accepted> {
+    const receipt = await this.#commit([await this.#buildCall(submission)], audit)
+    const result = receipt.result as EnqueueResult
+    if (!result.ok) throw this.#refusal(result.reason, '')
+    return { id: (result.calls[0] as EnqueuedCall).id, receipt }
   }
 
   /** Enqueues all of the calls, or none. */
@@ -178,11 +188,11 @@ export class Intake {
   }
 
   /** Safe to repeat while leaders change, because the queue knows a call by its id. */
-  async #commit(calls: readonly NewCall[]): Promise<Receipt> {
+  async #commit(calls: readonly NewCall[], audit?: Audit): Promise<Receipt> {
     const deadlineMs = performance.now() + commitTimeoutMs
     for (let mayBeCommitted = false; ; await Bun.sleep(retryMs)) {
       try {
-        const receipt = await this.#deps.leader.commit({ type: 'keep', ...unstamped, calls })
+        const receipt = await this.#deps.leader.commit({ type: 'keep', ...unstamped, calls, audit })
         if ((receipt.result as EnqueueResult).ok) this.#deps.metrics.accepted += calls.length
         return receipt
       } catch (cause) {

@@ -83,7 +83,8 @@ function parseCommand(bytes: Uint8Array): QueueCommand {
   try {
     return decodeEntry(bytes)
   } catch (cause) {
-    if (cause instanceof RangeError || cause instanceof StartError) invalid('command')
+    if ([RangeError, SyntaxError, StartError].some(kind => cause instanceof kind))
+      invalid('command')
     throw cause
   }
 }

@@ -274,6 +274,7 @@ function localState(db: StateDb, routes: RouteTable, group: Group): LocalState {
     trigger: id => routes.triggerById(id),
     addressClash: (trigger, ignoredIds) => routes.addressClash(trigger, ignoredIds),
     triggersAtHost: name => routes.triggersAtHost(name),
+    hostNames: () => routes.hostNames(),
     clusterVersion: () => db.clusterVersion,
     nextNodeId: () => db.nextNodeId,
     async proposeLocally(command) {

@@ -37,9 +37,12 @@ test('the authorizer returns the identity of the caller', () => {
   const requestWith = (headers: Record<string, string>) => new Request('http://x/', { headers })
   const withToken = new Authorizer({ ...options, adminToken: 'secret' })
   const admin = requestWith({ authorization: 'Bearer secret' })
-  expect(withToken.authorize(admin)).toEqual({ kind: 'admin-token' })
+  expect(withToken.authorize(admin)).toEqual({ name: 'fnd:admin', role: 'admin' })
   expect(withToken.identify(requestWith({ authorization: 'Bearer wrong' }))).toBeUndefined()
   const withoutToken = new Authorizer({ ...options, adminToken: undefined })
-  expect(withoutToken.authorize(requestWith({ host: 'localhost' }))).toEqual({ kind: 'local' })
+  expect(withoutToken.authorize(requestWith({ host: 'localhost' }))).toEqual({
+    name: 'fnd:local',
+    role: 'admin',
+  })
   expect(withoutToken.identify(requestWith({ host: 'example.com' }))).toBeUndefined()
 })

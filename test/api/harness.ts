@@ -5,6 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type AnyElysia, Elysia } from 'elysia'
 import pino from 'pino'
+import { Guard } from '../../src/api/access/guard.ts'
+import { type AccessTable, accessTable } from '../../src/api/access/table.ts'
+import { Tokens } from '../../src/api/access/tokens.ts'
 import { Authorizer } from '../../src/api/auth.ts'
 import type { ReadBarrier } from '../../src/api/consistency.ts'
 import type { Backups } from '../../src/api/fnd/backup.ts'
@@ -39,6 +42,7 @@ export interface CallOptions {
 
 export interface Harness extends AsyncDisposable {
   readonly app: AnyElysia
+  readonly guard: Guard
   readonly metrics: Metrics
   readonly store: LoneStore
   readonly config: Config
@@ -81,6 +85,8 @@ export interface HarnessOptions {
   readonly cluster?: ClusterControl
   readonly readBarrier?: ReadBarrier
   readonly backups?: Backups
+  /** Rows for routes that only a test has. */
+  readonly rules?: AccessTable
   readonly extraAdmin?: readonly AnyElysia[]
 }
 
@@ -100,16 +106,40 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
   const logLines: string[] = []
   const status = () => store.status()
   const lone = loneCluster({ config: read.config, version: '0.0.0-test', status })
+  const log = pino({ base: null }, { write: line => void logLines.push(line) })
+  const common = { state: store.state, clock: systemClock, log }
+  const { linearize } = lone.readBarrier
+  const tokens = new Tokens({
+    ...common,
+    linearize,
+    confirmedMs: () => 0,
+    isAlone: () => true,
+    waitForPeers: async () => true,
+  })
+  const guard = new Guard({
+    ...common,
+    config: read.config,
+    nodeId: 1,
+    tokens,
+    authorizer: new Authorizer({
+      adminToken: read.config.isAuthOff ? undefined : token,
+      tokens,
+      jwtKey: read.config.legacy.jwtKey,
+      publicUrl: read.config.publicUrl,
+      corsOrigins: read.config.cors.origins,
+    }),
+    catchUp: linearize,
+    fnOfCall: () => undefined,
+    table: { ...accessTable, ...options.rules },
+  })
   const app = makeApi({
+    ...common,
     config: read.config,
     v1: v1Admin(read.config),
     cluster: options.cluster ?? lone.cluster,
     readBarrier: options.readBarrier ?? lone.readBarrier,
     backups: options.backups ?? lone.backups,
-    state: store.state,
-    clock: systemClock,
     ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    log: pino({ base: null }, { write: line => void logLines.push(line) }),
     bundles: store.bundles,
     images: options.images ?? noImages,
     secrets: new SecretBox(dataDir),
@@ -125,20 +155,16 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     },
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
     runReleases: () => Promise.resolve(),
-    authorizer: new Authorizer({
-      adminToken: read.config.isAuthOff ? undefined : token,
-      jwtKey: read.config.legacy.jwtKey,
-      publicUrl: read.config.publicUrl,
-      corsOrigins: read.config.cors.origins,
-    }),
+    guard,
+    tokens,
     version: '0.0.0-test',
     counterOf: (method, path) => metrics.route(method, path),
     onBug: error => void bugs.push(error),
-    extra: options.extra ?? [openRoutes()],
-    extraAdmin: options.extraAdmin ?? [],
+    extra: [...(options.extra ?? [openRoutes()]), ...(options.extraAdmin ?? [])],
   })
   return {
     app,
+    guard,
     metrics,
     store,
     config: read.config,

@@ -48,6 +48,7 @@ function allInstances() {
     enqueue: () => Promise.reject(new Error('no call is detached here')),
     newCallId: () => '',
     unexpected: () => new Response(null, { status: 500 }),
+    tokens: { holdsToken: () => false, mayCall: () => false },
     counterOf: () => ({ request: () => undefined, response: () => undefined }),
   }
   const output = new CallOutput({
@@ -63,7 +64,7 @@ function allInstances() {
     ],
     extraAdmin: [
       logsApi({ logs: loneLogs(output), hasFn: () => false, readableApps: () => undefined }),
-      certificatesApi(undefined),
+      certificatesApi(undefined, { visitOf: () => expect.unreachable() }),
       scaleApi(() => Promise.reject(new FndError('busy'))),
     ],
   }

@@ -24,7 +24,10 @@ const logs = new Elysia({ prefix: '/fnd/v1' }).get(
 
 let api: Harness
 beforeAll(async () => {
-  api = await openApi({ extra: [openRoutes(), faults], extraAdmin: [logs] })
+  const rules = Object.fromEntries(
+    faults.routes.map(({ path }) => [`GET ${path}`, { need: 'anyone', scope: [] } as const]),
+  )
+  api = await openApi({ extra: [openRoutes(), faults], extraAdmin: [logs], rules })
 })
 afterAll(() => api[Symbol.asyncDispose]())
 

@@ -36,6 +36,7 @@ const parts = {
     failed.push(error)
     return new Response(null, { status: 500 })
   },
+  tokens: { holdsToken: () => false, mayCall: () => false },
   counterOf: () => ({ request: () => undefined, response: () => undefined }),
 }
 const invoke = invokeFastPath(parts)

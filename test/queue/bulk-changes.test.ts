@@ -57,7 +57,7 @@ test('waiting calls are cancelled without the running ones, and move in their or
   expect(await bulk.change('cancel', { fnIds, states: ['waiting'] })).toMatchObject({ count: 2497 })
   const cancelled = { fnIds, states: ['cancelled'] } as const
   expect(await bulk.change('redrive', cancelled)).toEqual({ count: 0, skipped: 2497, early: 0 })
-  expect(await bulk.change('redrive', cancelled, 'g')).toEqual({
+  expect(await bulk.change('redrive', cancelled, { toFnId: 'g' })).toEqual({
     count: 2497,
     skipped: 0,
     early: 0,

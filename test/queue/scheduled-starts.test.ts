@@ -21,7 +21,7 @@ function open(overlap?: Schedule['overlap']) {
     queue.apply({ type: 'cancel', atMs: 0, keepMs: 1000, ids })
   const starts = new ScheduledStarts({
     queue,
-    intake: { submit },
+    intake: { submit, submitAudited: submit },
     calls: { cancelUnstarted: async () => 0 },
     linearize: async () => undefined,
     fnOf: () => fn,

@@ -167,6 +167,16 @@ export function aJoin(uuid: string, changes: Partial<NodeJoin> = {}): NodeJoin {
   }
 }
 
+export const aToken = {
+  id: 'i',
+  name: 'ci',
+  sha256: 'h',
+  role: 'deploy',
+  app: 'a',
+  createdBy: 'c',
+  createdMs: 1,
+  expiresMs: 0,
+} as const
 const login = { appId: 'a', host: 'h', username: 'u', sealed: 's', updatedMs: 1 }
 const maps = { config: { a: '1' }, annotations: { k: '1' } }
 const limits = { memoryMb: 1, timeoutS: 1, idleTimeoutS: 1 }
@@ -204,6 +214,11 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   'redis.rotate': { type: 'redis.rotate', appId: 'a', atMs: 10, sealed: 't' },
   'redis.flush': { type: 'redis.flush', appId: 'a', generation: 'h' },
   'redis.disable': { type: 'redis.disable', appId: 'a', atMs: 11 },
+  'token.create': { type: 'token.create', token: aToken },
+  'token.use': { type: 'token.use', ids: ['i'], atMs: 12 },
+  'token.delete': { type: 'token.delete', name: 'ci' },
+  'audit.record': { type: 'audit.record' },
+  'bundle.upload': { type: 'bundle.upload', app: 'a', hash: 'h', atMs: 13 },
   'registry.set': { type: 'registry.set', login },
   'registry.delete': { type: 'registry.delete', appId: 'a', host: 'h' },
   'certificate.set': { type: 'certificate.set', name: 'n', patch: { chain: 'c', dueMs: 5 } },

@@ -2,7 +2,7 @@
 
 import { Elysia } from 'elysia'
 import { holdConnection } from '../../http/server/request.ts'
-import { type AdminDeps, adminOnly } from '../admin.ts'
+import type { AdminDeps } from '../admin.ts'
 import { responses, adminSecurity as security } from '../openapi-parts.ts'
 import { type DownloadStream, downloadResponse } from './download.ts'
 
@@ -41,7 +41,7 @@ const backupRoute = {
 }
 
 export function backupApi(deps: AdminDeps & { readonly backups: Backups }) {
-  return new Elysia().use(adminOnly(deps.authorizer)).get(
+  return new Elysia().get(
     '/fnd/v1/backup',
     async ({ request }) => {
       // A large backup on a slow link outlasts the idle timeout.

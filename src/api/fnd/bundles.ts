@@ -1,11 +1,13 @@
 /** Code deployed without an image: content-addressed bundles, streamed to and from their store. */
 
+import { createHash } from 'node:crypto'
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { bundleFilesMax } from '../../model/objects.ts'
 import type { BundleLimits, BundleTar } from '../../store/bundles/bundles.ts'
 import type { Frames, Missing } from '../../store/bundles/trees/frames.ts'
-import { type AdminDeps, adminOnly } from '../admin.ts'
+import type { TreeObjects } from '../access/tree-proofs.ts'
+import { type AdminDeps, type WithVisit, withVisit } from '../admin.ts'
 import { bodyChunks } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
@@ -15,6 +17,7 @@ import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 export interface Bundles {
   put(hash: string, body: AsyncIterable<Uint8Array>, limits: BundleLimits): Promise<StoredBundle>
   putTree(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing>
+  readonly trees: TreeObjects
   /** Rejects with `FndError` while a node of the cluster cannot store trees. */
   checkTreeSupport?(): Promise<void>
   /** Undefined when this node does not hold the bundle. */
@@ -111,6 +114,13 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
   const { bundleBytesMax: bytesMax } = deps.config.limits
   const limits = { bytesMax, filesMax: bundleFilesMax }
 
+  /** For a token of one app, the bundles of other apps do not exist. */
+  const ownHashFrom = (parameter: unknown, request: Request): string => {
+    const hash = hashFrom(parameter)
+    if (!deps.guard.visitOf(request).mayUseBundle(hash)) throw new FndError('bundle-not-found')
+    return hash
+  }
+
   const mustFind = (hash: string): object => {
     const bundle = bundles.get(hash)
     if (bundle === undefined) throw new FndError('bundle-not-found')
@@ -118,7 +128,6 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
   }
 
   return new Elysia()
-    .use(adminOnly(deps.authorizer))
     .put(
       '/fnd/v1/bundles/:hash',
       async ({ params, request }) => {
@@ -126,20 +135,33 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
         if (Number(request.headers.get('content-length') ?? 0) > bytesMax) {
           throw new FndError('bundle-too-large', { detail: `more than ${bytesMax} bytes` })
         }
-        const { manifest } = await bundles.put(hash, bodyChunks(request), limits)
+        const own = withVisit(deps, request)
+        let isRead = false
+        async function* chunks(): AsyncGenerator<Uint8Array> {
+          isRead = true
+          yield* bodyChunks(request)
+        }
+        const { manifest } = await bundles.put(hash, chunks(), limits)
+        // The store reads nothing if it has the bundle, which may be another app's.
+        if (!isRead && !own.visit.mayUseBundle(hash)) {
+          // A tree's hash covers only the root of its index.
+          if (bundles.trees.has(hash)) throw new FndError('bundle-hash-mismatch')
+          await checkHash(chunks(), hash, bytesMax)
+        }
+        await recordUpload(own, hash)
         return jsonResponse({ hash, manifest })
       },
       putRoute,
     )
     .get(
       '/fnd/v1/bundles/:hash',
-      ({ params }) => jsonResponse(mustFind(hashFrom(params.hash))),
+      ({ params, request }) => jsonResponse(mustFind(ownHashFrom(params.hash, request))),
       getRoute,
     )
     .get(
       '/fnd/v1/bundles/:hash/archive',
-      async ({ params }) => {
-        const tar = await bundles.tar(hashFrom(params.hash))
+      async ({ params, request }) => {
+        const tar = await bundles.tar(ownHashFrom(params.hash, request))
         if (tar === undefined) throw new FndError('bundle-not-found')
         return new Response(tar.chunks, { headers: { 'content-type': 'application/x-tar' } })
       },
@@ -147,10 +169,29 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
     )
     .head(
       '/fnd/v1/bundles/:hash',
-      async ({ params }) => {
-        if (!(await bundles.confirm(hashFrom(params.hash)))) throw new FndError('bundle-not-found')
+      async ({ params, request }) => {
+        if (!(await bundles.confirm(ownHashFrom(params.hash, request))))
+          throw new FndError('bundle-not-found')
         return new Response(null, { status: 200 })
       },
       headRoute,
     )
+}
+
+async function checkHash(chunks: AsyncIterable<Uint8Array>, hash: string, bytesMax: number) {
+  const hasher = createHash('sha256')
+  let bytes = 0
+  for await (const chunk of chunks) {
+    bytes += chunk.length
+    if (bytes > bytesMax) throw new FndError('bundle-too-large')
+    hasher.update(chunk)
+  }
+  if (`sha256-${hasher.digest('hex')}` !== hash) throw new FndError('bundle-hash-mismatch')
+}
+
+/** With a token for one app, this also lets that app run the bundle. */
+export async function recordUpload({ visit, clock }: WithVisit<AdminDeps>, hash: string) {
+  const { app } = visit
+  if (app === undefined) return visit.record({ object: hash })
+  await visit.propose({ type: 'bundle.upload', app, hash, atMs: clock.nowMs() })
 }

@@ -1,6 +1,8 @@
 /** The certificates of the TLS listener. Keys never leave the nodes. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { AdminDeps } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
@@ -18,7 +20,7 @@ export interface CertificateStatus {
 export interface Certificates {
   list(): readonly CertificateStatus[]
   /** Makes the next ACME order due immediately. */
-  renew(name: string): Promise<void>
+  renew(name: string, audit?: Audit): Promise<void>
 }
 
 const schema = t.Object({
@@ -43,8 +45,8 @@ function toWire({ names, source, notAfterMs, dueMs, error }: CertificateStatus):
   }
 }
 
-/** `certificates` is undefined without TLS. `makeApi` adds the admin guard. */
-export function certificatesApi(certificates: Certificates | undefined) {
+/** `certificates` is undefined without TLS. */
+export function certificatesApi(certificates: Certificates | undefined, guard: AdminDeps['guard']) {
   const detail = { tags: ['Cluster'], security }
   const listed = { description: 'The certificates', content: { 'application/json': { schema } } }
   return new Elysia()
@@ -61,9 +63,9 @@ export function certificatesApi(certificates: Certificates | undefined) {
     )
     .post(
       '/fnd/v1/certificates/:name/renew',
-      async ({ params }) => {
+      async ({ params, request }) => {
         if (certificates === undefined) throw new FndError('certificate-not-found')
-        await certificates.renew(params.name.toLowerCase())
+        await certificates.renew(params.name.toLowerCase(), guard.visitOf(request).audit())
         return new Response(null, { status: 204 })
       },
       {

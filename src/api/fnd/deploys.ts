@@ -11,8 +11,8 @@ import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
-import type { State } from '../../store/state/state.ts'
-import { type AdminDeps, adminGuard, publicBase, stampFrom } from '../admin.ts'
+import type { Reads } from '../../store/state/state.ts'
+import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
 import { deployedHosts, serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import {
   checkFnStarts,
@@ -125,11 +125,12 @@ const all = { after: '', limit: 2 ** 31 - 1 }
 
 export function deploysApi(deps: DeployDeps) {
   const { state } = deps
-  return new Elysia().use(adminGuard(deps)).post(
+  return new Elysia().post(
     '/fnd/v1/deploys',
     async ({ body, request }) => {
       await fetchBundles(deps, [body])
-      const { triggerId, ...plan } = await proposePlan(state, () => planOf(deps, body))
+      const own = withVisit(deps, request)
+      const { triggerId, ...plan } = await proposePlan(own, () => planOf(own, body))
       const now = { fn: state.fn(plan.wanted.id), trigger: state.trigger(triggerId ?? ''), ...plan }
       return jsonResponse(deployedToWire(deps, request, now))
     },
@@ -177,14 +178,14 @@ const triesMax = 5
 
 /** Plans again after a conflict, because a concurrent deploy may have created the same objects. */
 export async function proposePlan<P extends Pick<Plan, 'commands'>>(
-  state: State,
+  deps: WithVisit<AdminDeps>,
   makePlan: () => P,
 ): Promise<P> {
   let before = ''
   for (let tries = 1; ; tries++) {
     const plan = makePlan()
     if (plan.commands.length === 0) return plan
-    const outcome = await propose(state, plan.commands)
+    const outcome = await propose(deps, plan.commands)
     if (outcome.ok) return plan
     const kinds = plan.commands.map(command => command.type).join()
     if (kinds === before || tries === triesMax) throw new FndError(outcome.code)
@@ -192,9 +193,12 @@ export async function proposePlan<P extends Pick<Plan, 'commands'>>(
   }
 }
 
-async function propose(state: State, commands: readonly ObjectCommand[]): Promise<Outcome> {
+async function propose(
+  { state, visit }: WithVisit<AdminDeps>,
+  commands: readonly ObjectCommand[],
+): Promise<Outcome> {
   try {
-    return await state.propose({ type: 'batch', commands })
+    return await visit.propose({ type: 'batch', commands })
   } catch (error) {
     if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
   }
@@ -205,12 +209,12 @@ async function propose(state: State, commands: readonly ObjectCommand[]): Promis
   await state.checkUpgrade(steps)
   let outcome: Outcome = { ok: true, object: null }
   for (const step of steps) {
-    if (outcome.ok) outcome = await state.propose(step)
+    if (outcome.ok) outcome = await visit.propose(step)
   }
   return outcome
 }
 
-export function planOf(deps: DeployDeps, input: DeployInput): Plan {
+export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput): Plan {
   const { state } = deps
   const [known] = state.apps({ name: input.app }, one)
   const app = known ?? newApp({ name: input.app }, stampFrom(deps))
@@ -245,7 +249,7 @@ type TriggerCommand = Extract<ObjectCommand, { type: 'trigger.create' | 'trigger
 
 /** Returns the id of the existing trigger if it needs no change. */
 function triggerCommand(
-  deps: DeployDeps,
+  deps: WithVisit<DeployDeps>,
   app: App,
   fn: Fn,
   input: DeployInput,
@@ -291,7 +295,7 @@ function addressOf(source: string): string {
 }
 
 function checkFree(
-  state: State,
+  state: Reads,
   fn: Pick<Fn, 'id' | 'appId'>,
   source: string,
   annotations: Annotations = {},

@@ -4,7 +4,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { isReference } from '../../model/image-reference.ts'
-import { type AdminDeps, adminGuard } from '../admin.ts'
+import type { AdminDeps } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -124,7 +124,6 @@ function pullFrom(text: string | undefined): ImageSpec['pull'] {
 export function imagesApi(deps: AdminDeps & { readonly images: Images }) {
   const { state, images } = deps
   return new Elysia()
-    .use(adminGuard(deps))
     .get(
       '/fnd/v1/images',
       () => {

@@ -30,7 +30,6 @@ const description =
   'cursor. Ignore blank lines. `Fnd-Truncated` is set if `lines` left out older lines, and ' +
   '`Fnd-Missing-Nodes` lists the nodes that did not respond.'
 
-/** `makeApi` adds the admin guard. */
 export function logsApi(options: LogsOptions) {
   const detail = (summary: string) => ({ tags: ['Logs'], summary, description })
   return new Elysia({ name: 'api/logs', prefix: '/fnd/v1' })

@@ -3,7 +3,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { ClusterControl, ClusterStatus } from '../../cluster/members/control.ts'
 import { idFrom } from '../../http/url.ts'
-import { type AdminDeps, adminOnly, publicBase } from '../admin.ts'
+import { type AdminDeps, publicBase } from '../admin.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -36,10 +36,10 @@ const listedMax = 1000
 /** Reports on functions. They read replicated rows, so the consistency options apply. */
 export function fnReportApi(deps: AdminDeps & { readonly reports: NodeReports }) {
   const { state, reports, config } = deps
-  const list = new Elysia().use(adminOnly(deps.authorizer)).get(
+  const list = new Elysia().get(
     '/fnd/v1/fns',
     ({ query, request }) => {
-      const { app_id: appId, after = '' } = query
+      const { app_id: appId = deps.guard.visitOf(request).appId, after = '' } = query
       const base = publicBase(config, request)
       const fns = state.fnsById(appId === undefined ? {} : { appId }, { after, limit: listedMax })
       const last = fns.length < listedMax ? undefined : fns.at(-1)
@@ -92,18 +92,31 @@ export function fnReportApi(deps: AdminDeps & { readonly reports: NodeReports })
   )
 }
 
+/** The text of a warning may name any app. */
+function withCodesOnly(status: ClusterStatus): ClusterStatus {
+  const [message, hint] = ['details are hidden', 'use a token that is not limited to an app']
+  const codes = new Set(status.warnings.map(({ code }) => code))
+  return { ...status, warnings: Array.from(codes, code => ({ code, message, hint })) }
+}
+
 /** Reports on this node, which need no quorum. */
 export function nodeApi(
   deps: AdminDeps & { readonly reports: NodeReports; readonly cluster: ClusterControl },
 ) {
   const { reports, cluster } = deps
   return new Elysia()
-    .use(adminOnly(deps.authorizer))
     .get(
       '/fnd/v1/status',
-      async ({ query }) => {
+      async ({ query, request }) => {
         const status = await (reports.cluster?.(query.check === 'true') ?? cluster.status())
-        return jsonResponse({ ...(await reports.status()), cluster: clusterToWire(status) })
+        const node = await reports.status()
+        const isLimited = deps.guard.visitOf(request).app !== undefined
+        if (!isLimited) return jsonResponse({ ...node, cluster: clusterToWire(status) })
+        return jsonResponse({
+          ...node,
+          redis: undefined,
+          cluster: clusterToWire(withCodesOnly(status)),
+        })
       },
       {
         query: t.Object(

@@ -8,7 +8,8 @@ import type {
   NodeReport,
   PendingJoin,
 } from '../../cluster/members/control.ts'
-import { type AdminDeps, adminGuard } from '../admin.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { AdminDeps } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -315,7 +316,6 @@ async function nodeBody(cluster: ClusterControl, id: number): Promise<object> {
 export function nodesApi(deps: NodesApiDeps) {
   const { cluster } = deps
   return new Elysia()
-    .use(adminGuard(deps, { isBodyOptional: true }))
     .get(
       '/fnd/v1/nodes',
       async () => {
@@ -347,11 +347,12 @@ export function nodesApi(deps: NodesApiDeps) {
     )
     .delete(
       '/fnd/v1/nodes/:node_id',
-      async ({ params, query }) => {
+      async ({ params, query, request }) => {
         const id = idFrom(params.node_id)
         const force = isForced(query.force)
         const node = await nodeBody(cluster, id)
-        const lost = await cluster.remove(id, force)
+        const audit = deps.guard.visitOf(request).audit({ summary: force ? 'forced' : '' })
+        const lost = await cluster.remove(id, force, audit)
         return jsonResponse({ ...node, state: 'leaving', lost }, 202)
       },
       deleteRoute,
@@ -363,23 +364,22 @@ export function nodeActionsApi(deps: NodesApiDeps) {
   const { cluster } = deps
   /** Makes a handler that applies an action to a node and returns the updated node. */
   const change =
-    (act: (id: number) => Promise<void>) =>
-    async ({ params }: { readonly params: { readonly node_id: unknown } }) => {
+    (act: (id: number, audit: Audit | undefined) => Promise<void>) =>
+    async ({ params, request }: { params: { node_id: unknown }; request: Request }) => {
       const id = idFrom(params.node_id)
-      await act(id)
+      await act(id, deps.guard.visitOf(request).audit())
       return jsonResponse(await nodeBody(cluster, id))
     }
   const path = '/fnd/v1/nodes/:node_id' as const
   return new Elysia()
-    .use(adminGuard(deps, { isBodyOptional: true }))
     .post(
       `${path}/drain`,
-      change(id => cluster.drain(id)),
+      change((id, audit) => cluster.drain(id, audit)),
       drainRoute,
     )
     .post(
       `${path}/undrain`,
-      change(id => cluster.undrain(id)),
+      change((id, audit) => cluster.undrain(id, audit)),
       undrainRoute,
     )
     .post(

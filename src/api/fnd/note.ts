@@ -1,14 +1,16 @@
 /** Proposes a command that only the next version knows, so that tests can observe an upgrade. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import { type AdminDeps, adminGuard } from '../admin.ts'
+import type { AdminDeps } from '../admin.ts'
 import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
 export function noteApi(deps: AdminDeps) {
-  return new Elysia().use(adminGuard(deps)).post(
+  return new Elysia().post(
     '/fnd/v1/cluster/note',
-    async ({ body }) => {
-      const outcome = await deps.state.propose({ type: 'cluster.note', text: body.text })
+    async ({ body, request }) => {
+      const outcome = await deps.guard
+        .visitOf(request)
+        .propose({ type: 'cluster.note', text: body.text })
       if (!outcome.ok) throw new FndError(outcome.code)
       return new Response(null, { status: 204 })
     },

@@ -20,7 +20,6 @@ export function ownPlatform(): NodePlatform {
   return own
 }
 
-/** `makeApi` adds the admin guard. */
 export function platformsApi(ofAllNodes: (query: object) => Promise<NodePlatform[]>) {
   const list = async () => {
     const byText = new Map((await ofAllNodes({})).map(one => [JSON.stringify(one), one]))

@@ -5,7 +5,7 @@ import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { ownerOfRedisPassword } from '../../store/state/kinds/redis.ts'
-import { type AdminDeps, adminOnly } from '../admin.ts'
+import { type AdminDeps, type WithVisit, withVisit } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -65,9 +65,13 @@ export function redisCommand(deps: RedisDeps, action: Action, appId: string): Co
   }
 }
 
-export async function changeRedis(deps: RedisDeps, action: Action, appId: string): Promise<void> {
+export async function changeRedis(
+  deps: WithVisit<RedisDeps>,
+  action: Action,
+  appId: string,
+): Promise<void> {
   const wasEnabled = deps.state.redisApp(appId) !== undefined
-  const outcome = await deps.state.propose(redisCommand(deps, action, appId))
+  const outcome = await deps.visit.propose(redisCommand(deps, action, appId))
   if (!outcome.ok) throw new FndError(outcome.code)
   // An old password must be refused by every node once the change is reported.
   if (wasEnabled || action === 'rotate') await deps.redis.waitForPeers()
@@ -98,7 +102,7 @@ export function redisApi(deps: RedisDeps) {
     return jsonResponse({ enabled, ...(enabled && (await redis.report(appId))) })
   }
   const change = (action: Action) => async (context: Context) => {
-    await changeRedis(deps, action, appIdOf(context))
+    await changeRedis(withVisit(deps, context.request), action, appIdOf(context))
     return describe(context).catch((cause: unknown) => {
       if (!(cause instanceof FndError) || cause.code !== 'redis-unavailable') throw cause
       const message = 'The change was made, but Redis is unavailable on this node'
@@ -115,7 +119,6 @@ export function redisApi(deps: RedisDeps) {
   }
   const restart = 'Running instances are replaced.'
   return new Elysia()
-    .use(adminOnly(deps.authorizer))
     .get(path, describe, route("Describe an app's Redis", 'Never contains the password.'))
     .put(path, change('enable'), route('Enable Redis', `Idempotent. ${restart}`))
     .delete(path, change('disable'), route('Disable Redis', `Deletes all keys. ${restart}`))

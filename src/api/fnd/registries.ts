@@ -8,7 +8,7 @@ import { idFrom } from '../../http/url.ts'
 import { isDomain } from '../../model/image-reference.ts'
 import { type App, ownerOfLogin, type RegistryLogin } from '../../model/objects.ts'
 import { hostOf } from '../../model/registry-auth.ts'
-import { type AdminDeps, adminGuard, deletedResponse } from '../admin.ts'
+import { type AdminDeps, deletedResponse } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
 import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -137,7 +137,6 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
   }
 
   return new Elysia()
-    .use(adminGuard(deps))
     .get(
       path,
       ({ params }) => {
@@ -156,14 +155,14 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
     )
     .put(
       `${path}/:host`,
-      async ({ params, body }) => {
+      async ({ params, body, request }) => {
         const appId = mustFindApp(params.app_id).id
         const host = hostFrom(params.host)
         const { username, secret } = secretFrom(body)
         // Encrypted before the proposal, because the Raft log is retained and replicated.
         const sealed = secrets.seal(secret, ownerOfLogin({ appId, host }))
         const login = { appId, host, username, sealed, updatedMs: clock.nowMs() }
-        const outcome = await state.propose({ type: 'registry.set', login })
+        const outcome = await deps.guard.visitOf(request).propose({ type: 'registry.set', login })
         if (!outcome.ok) throw new FndError(outcome.code)
         return jsonResponse(registryToWire(login))
       },
@@ -171,10 +170,12 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
     )
     .delete(
       `${path}/:host`,
-      async ({ params }) => {
+      async ({ params, request }) => {
         const appId = mustFindApp(params.app_id).id
         const host = hostFrom(params.host)
-        return deletedResponse(await state.propose({ type: 'registry.delete', appId, host }))
+        return deletedResponse(
+          await deps.guard.visitOf(request).propose({ type: 'registry.delete', appId, host }),
+        )
       },
       deleteRoute,
     )

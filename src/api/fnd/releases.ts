@@ -3,7 +3,7 @@ import { Elysia } from 'elysia'
 import { type LineWriter, writeJsonLines } from '../../base/json-lines.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { adminGuard } from '../admin.ts'
+import { withVisit } from '../admin.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -62,14 +62,15 @@ export function releasesApi(deps: ProjectsApiDeps & { readonly runReleases: RunR
     return new Response(events, { headers })
   }
   return new Elysia()
-    .use(adminGuard(deps))
     .post(
       '/fnd/v1/deploys/release',
       async ({ body, request }) => {
+        const own = withVisit(deps, request)
         await deps.readBarrier.linearize()
         await fetchBundles(deps, [body])
         return respond(request, () => {
-          const { app, wanted } = planOf(deps, body)
+          const { app, wanted, commands } = planOf(own, body)
+          own.visit.check({ type: 'batch', commands })
           return { app, fns: [wanted].filter(hasRelease) }
         })
       },
@@ -78,14 +79,15 @@ export function releasesApi(deps: ProjectsApiDeps & { readonly runReleases: RunR
     .post(
       '/fnd/v1/projects/release',
       async ({ body, request }) => {
+        const own = withVisit(deps, request)
         await deps.readBarrier.linearize()
         await fetchBundles(deps, body.functions)
-        const draft = new Plan(deps, body, new Map())
-        checkPlan(deps, body, draft)
+        const draft = new Plan(own, body, new Map())
+        checkPlan(own, body, draft)
         const names = (body.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
-        if (names.length > 0 && draft.redis === 'enable') await enableRedis(deps, draft.app)
+        if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft.app)
         return respond(request, () => {
-          const { app, fns } = new Plan(deps, body, new Map())
+          const { app, fns } = new Plan(own, body, new Map())
           return { app, fns: fns.filter(({ name }) => names.includes(name)) }
         })
       },

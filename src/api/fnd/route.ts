@@ -65,7 +65,6 @@ function routeToWire({ to, why, reason, seenBy, nodes }: RouteReport): object {
   return { node: to ?? null, why, reason, seen_by: seenBy, items }
 }
 
-/** `makeApi` adds the admin guard. */
 export function routeApi(report: (fnId: string) => RouteReport | undefined) {
   return new Elysia().get(
     '/fnd/v1/fns/:fn_id/route',

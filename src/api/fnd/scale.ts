@@ -59,7 +59,6 @@ function scaleToWire({ hint, wanted, there, reasons, nodes, missing }: ScaleRepo
   return { hint, nodes: wanted, nodes_now: there, reasons, items, missing }
 }
 
-/** `makeApi` adds the admin guard. */
 export function scaleApi(report: () => Promise<ScaleReport>) {
   return new Elysia().get('/fnd/v1/scale', async () => jsonResponse(scaleToWire(await report())), {
     detail: {

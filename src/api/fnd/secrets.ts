@@ -3,7 +3,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
-import { type AdminDeps, adminGuard } from '../admin.ts'
+import type { AdminDeps } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -73,6 +73,7 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
     return jsonResponse({ items })
   }
   const update = async (
+    request: Request,
     scope: SecretScope,
     { set = {}, unset = [] }: typeof secretsBody.static,
   ) => {
@@ -82,19 +83,18 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
     })
     if (sealed.length + unset.length === 0) throw invalid('set and unset are both empty')
     const change = { ...scope, atMs: clock.nowMs(), set: Object.fromEntries(sealed), unset }
-    const outcome = await state.propose({ type: 'secrets.update', ...change })
+    const outcome = await deps.guard.visitOf(request).propose({ type: 'secrets.update', ...change })
     if (!outcome.ok) throw new FndError(outcome.code)
     return list(scope)
   }
   return new Elysia()
-    .use(adminGuard(deps))
     .get(appPath, ({ params }) => list(appScope(params.app_id)), { ...ofApp.list, ...appParams })
     .get(fnPath, ({ params }) => list(fnScope(params.fn_id)), { ...ofFn.list, ...fnParams })
-    .put(appPath, ({ params, body }) => update(appScope(params.app_id), body), {
+    .put(appPath, ({ params, body, request }) => update(request, appScope(params.app_id), body), {
       ...ofApp.update,
       ...appParams,
     })
-    .put(fnPath, ({ params, body }) => update(fnScope(params.fn_id), body), {
+    .put(fnPath, ({ params, body, request }) => update(request, fnScope(params.fn_id), body), {
       ...ofFn.update,
       ...fnParams,
     })

@@ -2,7 +2,7 @@
 import { Elysia, t } from 'elysia'
 import type { ClusterControl } from '../../cluster/members/control.ts'
 import { joinTokenTtlMsDefault, joinTokenTtlMsMax } from '../../config/cluster.ts'
-import { type AdminDeps, adminGuard } from '../admin.ts'
+import type { AdminDeps } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
@@ -64,7 +64,6 @@ const leaveRoute = {
 export function tokenApi(deps: AdminDeps & { readonly cluster: ClusterControl }) {
   const { cluster } = deps
   return new Elysia()
-    .use(adminGuard(deps, { isBodyOptional: true }))
     .post(
       '/fnd/v1/token',
       async ({ body }) => {
@@ -76,8 +75,8 @@ export function tokenApi(deps: AdminDeps & { readonly cluster: ClusterControl })
     )
     .post(
       '/fnd/v1/leave',
-      async () => {
-        await cluster.leave()
+      async ({ request }) => {
+        await cluster.leave(deps.guard.visitOf(request).audit())
         return jsonResponse({ state: 'leaving' }, 202)
       },
       leaveRoute,

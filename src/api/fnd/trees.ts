@@ -3,11 +3,13 @@
 import { Elysia, t } from 'elysia'
 import { holdConnection } from '../../http/server/request.ts'
 import { treeFilesMax } from '../../model/objects.ts'
-import { type AdminDeps, adminOnly } from '../admin.ts'
+import type { Frames } from '../../store/bundles/trees/frames.ts'
+import type { TreeProofs } from '../access/tree-proofs.ts'
+import { type AdminDeps, withVisit } from '../admin.ts'
 import { bodyChunks } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
-import { type Bundles, hashFrom, hashParams } from './bundles.ts'
+import { type Bundles, hashFrom, hashParams, recordUpload } from './bundles.ts'
 
 export const treeLimitsSchema = t.Object(
   { bytes_max: t.Integer(), files_max: t.Integer() },
@@ -54,8 +56,17 @@ const uploadRoute = {
 export function treesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
   const { bundles } = deps
   const limits = { bytesMax: deps.config.limits.bundleBytesMax, filesMax: treeFilesMax }
+  let proofs: Promise<TreeProofs> | undefined
+  const receive = async (app: string | undefined, hash: string, frames: Frames) => {
+    const own = app === undefined ? undefined : deps.state.bundlesOfApp(app)
+    if (app === undefined || own?.has(hash) !== false) return bundles.putTree(hash, frames, limits)
+    proofs ??= import('../access/tree-proofs.ts').then(
+      ({ TreeProofs }) => new TreeProofs(bundles.trees, limits),
+    )
+    const unproven = await (await proofs).receive(app, own, hash, frames)
+    return unproven.ids.length > 0 ? unproven : bundles.putTree(hash, [], limits)
+  }
   return new Elysia()
-    .use(adminOnly(deps.authorizer))
     .get(
       '/fnd/v1/trees',
       async () => {
@@ -74,7 +85,9 @@ export function treesApi(deps: AdminDeps & { readonly bundles: Bundles }) {
           // Building and replicating a large tree outlasts the idle timeout.
           holdConnection(request)
         }
-        const { ids, bytes } = await bundles.putTree(hash, frames(), limits)
+        const own = withVisit(deps, request)
+        const { ids, bytes } = await receive(own.visit.app, hash, frames())
+        if (ids.length === 0) await recordUpload(own, hash)
         return jsonResponse({ missing: ids, missing_bytes: bytes })
       },
       uploadRoute,

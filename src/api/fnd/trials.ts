@@ -4,7 +4,7 @@ import type { Trial } from '../../exec/trial.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
-import { type AdminDeps, adminGuard, stampFrom } from '../admin.ts'
+import { type AdminDeps, stampFrom } from '../admin.ts'
 import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { fnSchema } from '../objects/schemas.ts'
@@ -50,7 +50,7 @@ const one = { after: '', limit: 1 }
 
 export function trialsApi(deps: AdminDeps & EnvironmentDeps & { readonly tryStart: TryStart }) {
   const { state, tryStart } = deps
-  return new Elysia().use(adminGuard(deps)).post(
+  return new Elysia().post(
     '/fnd/v1/trials',
     async ({ body, query, request }) => {
       // A web service can take longer to start than the connection's idle timeout.
@@ -65,6 +65,7 @@ export function trialsApi(deps: AdminDeps & EnvironmentDeps & { readonly tryStar
         old === undefined
           ? newFn(input, stamp, defaultsFor(deps, input))
           : patchedFn(old, fnPatch(input, old))
+      deps.guard.visitOf(request).checkImage(fn.image)
       const startedMs = deps.clock.monotonicMs()
       const { isApp, ...service } = await tryStart(app, fn)
       const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)

@@ -5,7 +5,7 @@ import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
 import { idFrom } from '../../http/url.ts'
 import type { Fn } from '../../model/objects.ts'
 import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
-import { type AdminDeps, adminGuard, fnOf, publicBase } from '../admin.ts'
+import { type AdminDeps, fnOf, publicBase } from '../admin.ts'
 import type { ReadBarrier } from '../consistency.ts'
 import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
 import * as wire from '../objects/schemas.ts'
@@ -30,6 +30,8 @@ export const versionSchema = t.Object(
     url: t.Nullable(t.String({ description: 'The URL of the first trigger, for this version.' })),
     invoke_url: t.String(),
     created_at: wire.updatedAtSchema,
+    author: t.Nullable(t.String({ description: 'The actor that deployed it.' })),
+    commit: t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of that request.' })),
   },
   { description: 'The code, config and limits of one deploy.' },
 )
@@ -82,7 +84,6 @@ export function versionsApi(deps: VersionDeps) {
     })
   }
   return new Elysia()
-    .use(adminGuard(deps))
     .get(
       '/fnd/v1/fns/:fn_id/versions',
       ({ params, request }) => list(mustFind(params.fn_id), request),
@@ -94,7 +95,11 @@ export function versionsApi(deps: VersionDeps) {
         await readBarrier.linearize()
         const fn = mustFind(params.fn_id)
         const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
-        fnOf(await state.propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }))
+        fnOf(
+          await deps.guard
+            .visitOf(request)
+            .propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }),
+        )
         return list(mustFind(fn.id), request)
       },
       trafficRoute,
@@ -127,6 +132,7 @@ export function versionToWire(
   base: string,
 ): typeof versionSchema.static {
   const { image, memoryMb, timeoutS, idleTimeoutS, config } = version.content
+  const origin = state.authorOf(fn.id, version.number)
   const suffix = versionSuffix(secrets, fn.id, version.number)
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
   return {
@@ -142,5 +148,7 @@ export function versionToWire(
     url: trigger ? `${base}/t/${state.app(fn.appId)?.name}${suffix}${shownPath(trigger)}` : null,
     invoke_url: `${base}/invoke/${fn.id}${suffix}`,
     created_at: timeText(version.createdMs),
+    author: origin?.author ?? null,
+    commit: origin?.commit || null,
   }
 }

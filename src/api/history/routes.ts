@@ -48,7 +48,6 @@ function respond(body: object, sources: QueriedNodes): Response {
   return response
 }
 
-/** `makeApi` adds the admin guard. */
 export function historyApi(deps: HistoryApiDeps) {
   const { history, clock } = deps
   return new Elysia({ name: 'api/history', prefix: '/fnd/v1' })

@@ -2,7 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
 import { serviceDefaults } from '../../model/service-manifest.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
 import type { Bundles } from '../fnd/bundles.ts'
 import { type FnDefaults, type FnInput, fnDefaults } from './validate.ts'
 
@@ -16,7 +16,7 @@ const pointerBytes = 8
 const bundlePrefix = 'bundle:'
 
 export interface EnvironmentDeps {
-  readonly state: Pick<State, 'fns'>
+  readonly state: Pick<Reads, 'fns'>
   readonly bundles: Pick<Bundles, 'get' | 'fetch'>
 }
 

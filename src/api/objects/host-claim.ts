@@ -3,7 +3,9 @@
  * never when it is applied, so that stored claims remain and an old log replays to the same state.
  */
 import { FndError } from '../../base/errors.ts'
+import type { Config } from '../../config/config.ts'
 import {
+  defaultHostsOf,
   type Host,
   hostsOf,
   isWildcard,
@@ -13,12 +15,14 @@ import {
 } from '../../model/hosts.ts'
 import type { Trigger } from '../../model/objects.ts'
 import type { HostClash } from '../../store/state/addresses.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
+import type { Visit } from '../access/visit.ts'
 import { type OwnAddresses, ownHosts } from '../own-hosts.ts'
 
 export interface HostClaimDeps {
-  readonly state: State
-  readonly config: OwnAddresses
+  readonly state: Reads
+  readonly config: OwnAddresses & Pick<Config, 'domain'>
+  readonly visit: Visit
 }
 
 export function checkHostClaim(deps: HostClaimDeps, trigger: Trigger): void {
@@ -31,7 +35,8 @@ export function checkHostClaim(deps: HostClaimDeps, trigger: Trigger): void {
   for (const host of hosts) checkClaim(deps, trigger, host)
 }
 
-function checkClaim({ state, config }: HostClaimDeps, trigger: Trigger, { name, path }: Host) {
+function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host) {
+  const { state, config, visit } = deps
   const stored = state.triggersAtHost(name)
   const isOwn = ({ appId }: Trigger) => appId === trigger.appId
   const hasAddress = ({ annotations }: Trigger) =>
@@ -42,6 +47,10 @@ function checkClaim({ state, config }: HostClaimDeps, trigger: Trigger, { name, 
   if (use !== undefined) {
     const detail = `${name} is ${use}. Choose another host name for the function or for fnd`
     throw new FndError('trigger-host-reserved', { detail })
+  }
+
+  if (visit.app !== undefined && touchesOtherApp(deps, visit.app, trigger, name)) {
+    throw visit.refuseOutside(`the host ${name} overlaps with the host names of another app`)
   }
 
   // A name that nobody uses yet belongs to the app whose wildcard covers it.
@@ -59,14 +68,34 @@ function checkClaim({ state, config }: HostClaimDeps, trigger: Trigger, { name, 
   throw new FndError('trigger-host-exists', { message })
 }
 
+/** Whether another app has the name, one that it covers or is covered by, or may get it later. */
+function touchesOtherApp(
+  { state, config }: HostClaimDeps,
+  app: string,
+  trigger: Trigger,
+  name: string,
+) {
+  const covered = isWildcard(name) ? state.hostNames().filter(one => wildcardOf(one) === name) : []
+  const users = [name, wildcardOf(name), ...covered].flatMap(one => state.triggersAtHost(one))
+  if (users.some(({ appId }) => appId !== trigger.appId)) return true
+  // Default host names are `<function>.<app>.<domain>`.
+  const below = name.endsWith(`.${config.domain}`) ? name.slice(0, -config.domain.length - 1) : ''
+  const [ownWildcard = ''] = defaultHostsOf(app, '', config.domain).map(wildcardOf)
+  return below.includes('.') && !name.endsWith(ownWildcard.slice(1))
+}
+
 function sharesHost({ annotations }: Trigger): boolean {
   return annotations[shareHostSetting] === 'true'
 }
 
 /** Says who has the address. The owner may be a function that the same deploy creates. */
-export function hostClashMessage(state: State, { host, owner }: HostClash): string {
+export function hostClashMessage(
+  { state, visit }: HostClaimDeps,
+  { host, owner }: HostClash,
+): string {
   const [app, fn] = [state.app(owner.appId), state.fn(owner.fnId)]
-  const name = app && fn ? `${app.name}/${fn.name}/${owner.name}` : owner.name
+  const path = app && fn ? `${app.name}/${fn.name}/${owner.name}` : owner.name
+  const name = app === undefined || visit.sees(app.name) ? path : 'another app'
   return (
     `Another trigger already uses this host: ${host.name}${host.path} belongs to ${name}. ` +
     'Choose another name, or first deploy that function with --no-host'

@@ -400,6 +400,6 @@ export function checkAddress(deps: HostClaimDeps, trigger: Trigger): void {
   const { state } = deps
   const clash = state.addressClash(trigger)
   if (clash === 'source') throw new FndError('trigger-source-exists')
-  if (clash) throw new FndError('trigger-host-exists', { message: hostClashMessage(state, clash) })
+  if (clash) throw new FndError('trigger-host-exists', { message: hostClashMessage(deps, clash) })
   checkHostClaim(deps, trigger)
 }

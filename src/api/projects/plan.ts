@@ -9,7 +9,7 @@ import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
-import { type AdminDeps, stampFrom } from '../admin.ts'
+import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
 import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../fnd/deploys.ts'
 import {
   deployedHosts,
@@ -28,7 +28,7 @@ import { appPatch, newApp, newTrigger, triggerPatch } from '../objects/validate.
 import { differences, withRemovals } from './compare.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from './schema.ts'
 
-type PlanDeps = AdminDeps & EnvironmentDeps
+type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps>
 
 const all = { after: '', limit: 2 ** 31 - 1 }
 
@@ -276,7 +276,7 @@ export class Plan {
                 'trigger-source-exists',
                 `another trigger already uses ${addressText(trigger)}`,
               ] as const)
-            : (['trigger-host-exists', hostClashMessage(state, clash)] as const)
+            : (['trigger-host-exists', hostClashMessage(this.#deps, clash)] as const)
         throw new FndError(code, { field: 'triggers', message: `function ${fn.name}: ${reason}` })
       }
       try {

@@ -6,7 +6,7 @@ import { holdConnection } from '../../http/server/request.ts'
 import { hostsOf } from '../../model/hosts.ts'
 import type { App } from '../../model/objects.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
-import { adminGuard, appOf } from '../admin.ts'
+import { appOf, type WithVisit, withVisit } from '../admin.ts'
 import { type DeployDeps, deployedToWire, proposePlan } from '../fnd/deploys.ts'
 import { changeRedis, type RedisDeps, redisCommand } from '../fnd/redis.ts'
 import type { TryStart } from '../fnd/trials.ts'
@@ -17,6 +17,8 @@ import { invalid, Plan, withFnName } from './plan.ts'
 import { type ProjectChange, type ProjectInput, projectBody } from './schema.ts'
 
 export type ProjectsApiDeps = DeployDeps & RedisDeps & { readonly tryStart: TryStart }
+
+type Deps = WithVisit<ProjectsApiDeps>
 
 const route = {
   body: projectBody,
@@ -32,11 +34,12 @@ const route = {
 const one = { after: '', limit: 1 }
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-export function projectsApi(deps: ProjectsApiDeps) {
-  const { state, readBarrier } = deps
-  return new Elysia().use(adminGuard(deps)).post(
+export function projectsApi(shared: ProjectsApiDeps) {
+  const { state, readBarrier } = shared
+  return new Elysia().post(
     '/fnd/v1/projects',
     async ({ body, request }) => {
+      const deps = withVisit(shared, request)
       await readBarrier.linearize()
       await fetchBundles(deps, body.functions)
       const draft = new Plan(deps, body, new Map())
@@ -50,7 +53,7 @@ export function projectsApi(deps: ProjectsApiDeps) {
       const sources = new Map(
         state.triggers({ appId: draft.app.id }, all).map(old => [old.id, old.source]),
       )
-      const plan = await proposePlan(state, () => new Plan(deps, body, isApp))
+      const plan = await proposePlan(deps, () => new Plan(deps, body, isApp))
       const { app } = plan
       if (plan.redis === 'disable') await changeRedis(deps, 'disable', app.id)
       const isAppChange = ({ kind }: ProjectChange) => kind === 'app'
@@ -72,25 +75,26 @@ export function projectsApi(deps: ProjectsApiDeps) {
   )
 }
 
-export function checkPlan(deps: ProjectsApiDeps, body: ProjectInput, draft: Plan): void {
+export function checkPlan(deps: Deps, body: ProjectInput, draft: Plan): void {
   if (draft.commands.length > batchMax)
     throw invalid(
       'functions',
       `a deploy can make at most ${batchMax} changes; deploy fewer functions at a time`,
     )
+  deps.visit.check({ type: 'batch', commands: draft.commands })
   checkRequired(deps, body, draft)
 }
 
 /** A new app is created first. Both stay if the deploy fails later. */
-export async function enableRedis(deps: ProjectsApiDeps, app: App): Promise<void> {
-  const { state } = deps
+export async function enableRedis(deps: Deps, app: App): Promise<void> {
+  const { state, visit } = deps
   await state.checkUpgrade([redisCommand(deps, 'enable', app.id)])
-  if (state.app(app.id) === undefined) appOf(await state.propose({ type: 'app.create', app }))
+  if (state.app(app.id) === undefined) appOf(await visit.propose({ type: 'app.create', app }))
   await changeRedis(deps, 'enable', app.id)
 }
 
 /** Lists the changes that only `prune` would make. */
-function pruneOnlyChanges(deps: ProjectsApiDeps, input: ProjectInput, plan: Plan): ProjectChange[] {
+function pruneOnlyChanges(deps: Deps, input: ProjectInput, plan: Plan): ProjectChange[] {
   if (input.prune) return []
   const planned = new Map(plan.changes.map(change => [change.name, change.details]))
   return prunedChanges(deps, input).flatMap(change => {
@@ -102,7 +106,7 @@ function pruneOnlyChanges(deps: ProjectsApiDeps, input: ProjectInput, plan: Plan
   })
 }
 
-function prunedChanges(deps: ProjectsApiDeps, input: ProjectInput): ProjectChange[] {
+function prunedChanges(deps: Deps, input: ProjectInput): ProjectChange[] {
   try {
     return new Plan(deps, { ...input, prune: true }, new Map()).changes
   } catch (error) {

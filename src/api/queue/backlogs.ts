@@ -4,10 +4,17 @@ import { holdConnection } from '../../http/server/request.ts'
 import type { BulkChanges } from '../../queue/bulk-changes.ts'
 import type { ChangeType } from '../../queue/calls.ts'
 import type { FnBacklog } from '../../queue/functions.ts'
-import { adminOnly } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { changeFilterFrom, type FilterQuery, filterQuery } from './filter.ts'
-import { type CallsApiDeps, callRouteOptions, mustRoute, targetQuery } from './routes.ts'
+import {
+  type CallsApiDeps,
+  callRouteOptions,
+  changeBy,
+  mustRoute,
+  seesFn,
+  targetQuery,
+  withinApp,
+} from './routes.ts'
 
 export interface BacklogsApiDeps extends CallsApiDeps {
   readonly bulk: BulkChanges
@@ -33,8 +40,15 @@ export function backlogsApi(deps: BacklogsApiDeps) {
       const filter = changeFilterFrom(type, query)
       holdConnection(request)
       await linearize()
-      const toFnId = query.to === undefined ? undefined : mustRoute(deps, query.to).fn.id
-      const { count, skipped, early } = await bulk.change(type, filter, toFnId)
+      const toFnId =
+        type === 'redrive' && query.to !== undefined ? mustRoute(deps, query.to).fn.id : undefined
+      const visit = deps.guard.visitOf(request)
+      const options = changeBy(deps, visit, toFnId)
+      const { count, skipped, early } = await bulk.change(
+        type,
+        withinApp(deps, visit, filter),
+        options,
+      )
       return jsonResponse({ count, skipped: skipped || undefined, early: early || undefined })
     }
   const changeFailed =
@@ -43,12 +57,13 @@ export function backlogsApi(deps: BacklogsApiDeps) {
       change(type)({ request, query: { fn_id: query.fn_id } })
   const ofFunction = t.Object({ fn_id: filterQuery.fn_id })
   return new Elysia({ prefix: '/fnd/v1' })
-    .use(adminOnly(deps.authorizer))
     .get(
       '/queues',
-      async () => {
+      async ({ request }) => {
         await linearize()
-        return jsonResponse({ items: functions.backlogs().map(backlogToWire) })
+        const visit = deps.guard.visitOf(request)
+        const backlogs = functions.backlogs().filter(({ name }) => seesFn(visit, name))
+        return jsonResponse({ items: backlogs.map(backlogToWire) })
       },
       callRouteOptions('Count the unfinished and failed calls of each function', 200),
     )

@@ -1,23 +1,22 @@
 /** Resumes the queue of a cluster that was restored with `fnd restore --paused`. */
 import { Elysia } from 'elysia'
-import type { State } from '../../store/state/state.ts'
-import { adminOnly } from '../admin.ts'
-import type { Authorizer } from '../auth.ts'
+import type { Reads } from '../../store/state/state.ts'
+import type { AdminDeps } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { callRouteOptions } from './routes.ts'
 
 interface ResumeApiDeps {
-  readonly authorizer: Authorizer
+  readonly guard: AdminDeps['guard']
   readonly linearize: () => Promise<void>
 }
 
-export function resumeApi({ authorizer, linearize }: ResumeApiDeps, state: State) {
-  return new Elysia().use(adminOnly(authorizer)).post(
+export function resumeApi({ guard, linearize }: ResumeApiDeps, state: Reads) {
+  return new Elysia().post(
     '/fnd/v1/queue/resume',
-    async () => {
+    async ({ request }) => {
       await linearize()
       const wasPaused = state.isQueuePaused()
-      if (wasPaused) await state.propose({ type: 'queue.resume' })
+      if (wasPaused) await guard.visitOf(request).propose({ type: 'queue.resume' })
       return jsonResponse({ was_paused: wasPaused })
     },
     callRouteOptions('Resume queued calls and schedules after a paused restore', 200),

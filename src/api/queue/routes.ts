@@ -6,12 +6,13 @@ import { FndError } from '../../base/errors.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
 import { checkInvokeKey } from '../../gateway/invoke-key.ts'
 import { holdConnection, noteCallee } from '../../http/server/request.ts'
-import type { CallView, QueuedCalls } from '../../queue/calls.ts'
+import type { CallFilter } from '../../queue/call-filter.ts'
+import type { CallView, ChangeOptions, QueuedCalls } from '../../queue/calls.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import { adminOnly } from '../admin.ts'
-import type { Authorizer } from '../auth.ts'
+import type { Guard } from '../access/guard.ts'
+import type { Visit } from '../access/visit.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { adminSecurity, responses } from '../openapi-parts.ts'
+import { responses } from '../openapi-parts.ts'
 import type { Acceptor } from './accept.ts'
 import { filterFrom, filterQuery, optional } from './filter.ts'
 import { invalidField } from './options.ts'
@@ -21,7 +22,7 @@ import { callToWire, type NameLookups } from './wire.ts'
 export interface CallsApiDeps extends NameLookups {
   readonly calls: QueuedCalls
   readonly acceptor: Acceptor
-  readonly authorizer: Authorizer
+  readonly guard: Guard
 }
 
 const waitMsMax = 300_000
@@ -37,7 +38,7 @@ export function callRouteOptions(summary: string, status: number, ...errors: num
   const documented = responses({ [status]: { description: summary } }, 404, ...errors, 503)
   return {
     parse: 'none' as const,
-    detail: { tags: ['Calls'], security: adminSecurity, summary, responses: documented },
+    detail: { tags: ['Calls'], summary, responses: documented },
   }
 }
 
@@ -47,14 +48,42 @@ export function mustRoute({ routes }: Pick<NameLookups, 'routes'>, fnId: string)
   return route
 }
 
-/** Routes for the administrator, and for anyone who has a call's signed URL. */
-export function callApi(deps: CallsApiDeps) {
-  const { calls, acceptor, authorizer } = deps
-  const find = (request: Request, name: string, wait?: string) => {
-    if (name.includes('.')) return calls.get(acceptor.verify(name), waitMsFrom(wait))
-    authorizer.authorize(request)
-    return calls.get(name, waitMsFrom(wait))
+/** Whether a function, given as `app/name`, belongs to an app that the caller may see. */
+export function seesFn(visit: Visit, path: string | undefined): boolean {
+  return visit.sees(path?.split('/', 1)[0] ?? '')
+}
+
+/** For a token of one app, a filter without functions selects those of that app. */
+export function withinApp<F extends CallFilter>(
+  { functions }: NameLookups,
+  visit: Visit,
+  filter: F,
+): F {
+  if (visit.app === undefined || filter.fnIds !== undefined) return filter
+  const own = functions.backlogs().filter(({ name }) => seesFn(visit, name))
+  return { ...filter, fnIds: own.map(({ fnId }) => fnId) }
+}
+
+/** A change by a signed URL has no visit and no record, or any caller could flood the audit log. */
+export function changeBy(
+  { functions }: NameLookups,
+  visit: Visit | undefined,
+  toFnId?: string,
+): ChangeOptions {
+  const auditOf = (fnId: string, ids: readonly string[]) => {
+    const [object = '', app = ''] = (functions.nameOf(fnId) ?? fnId).split('/').reverse()
+    const calls = ids.length === 1 ? `call ${ids[0]}` : `${ids.length} calls`
+    const to = toFnId === undefined || toFnId === fnId ? '' : ` to ${functions.nameOf(toFnId)}`
+    return visit?.audit({ app, object, summary: calls + to })
   }
+  return { toFnId, auditOf }
+}
+
+/** Routes for tokens, and for anyone who has a call's signed URL. */
+export function callApi(deps: CallsApiDeps) {
+  const { calls, acceptor, guard } = deps
+  const find = (name: string, wait?: string) =>
+    calls.get(name.includes('.') ? acceptor.verify(name) : name, waitMsFrom(wait))
   const show = (view: CallView, status = 200, more = {}) => {
     const response = jsonResponse({ ...callToWire(deps, view), ...more }, status)
     response.headers.set('Cache-Control', 'no-store')
@@ -65,7 +94,7 @@ export function callApi(deps: CallsApiDeps) {
       '/:call_id',
       async ({ request, params, query }) => {
         if (query.wait !== undefined) holdConnection(request)
-        return show(await find(request, params.call_id, query.wait))
+        return show(await find(params.call_id, query.wait))
       },
       {
         params,
@@ -77,7 +106,7 @@ export function callApi(deps: CallsApiDeps) {
       '/:call_id/response',
       async ({ request, params, query }) => {
         if (query.wait !== undefined) holdConnection(request)
-        return responseOf(calls, await find(request, params.call_id, query.wait))
+        return responseOf(calls, await find(params.call_id, query.wait))
       },
       {
         params,
@@ -88,22 +117,23 @@ export function callApi(deps: CallsApiDeps) {
     .delete(
       '/:call_id',
       async ({ request, params }) => {
-        const view = await find(request, params.call_id)
+        const view = await find(params.call_id)
         if (view.state === 'cancelled') return show(view)
-        return show(await calls.change('cancel', view))
+        return show(await calls.change('cancel', view, changeBy(deps, guard.findVisit(request))))
       },
       { params, ...callRouteOptions('Cancel a waiting or running call', 200, 409) },
     )
     .post(
       '/:call_id/redrive',
       async ({ request, params, query }) => {
-        const view = await find(request, params.call_id)
+        const view = await find(params.call_id)
         // A call's URL gives no access to other functions.
-        if (query.to !== undefined) authorizer.authorize(request)
+        if (query.to !== undefined) await guard.requireToken(request)
         const toFnId = redriveTarget(deps, view, query.to)
-        if (toFnId !== view.row.fnId) authorizer.authorize(request)
+        if (toFnId !== view.row.fnId) await guard.requireToken(request)
         const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
-        return show(await calls.change('redrive', view, toFnId), 202, more)
+        const options = changeBy(deps, guard.findVisit(request), toFnId)
+        return show(await calls.change('redrive', view, options), 202, more)
       },
       {
         params,
@@ -128,7 +158,7 @@ export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
       await catchUpOnFn(catchUp, deps.routes, params.fn_id)
       const route = mustRoute(deps, params.fn_id)
       noteCallee(request, route)
-      checkInvokeKey(route, request.headers)
+      checkInvokeKey(route, request, deps.guard)
       return deps.acceptor.enqueueBatch(request, route.fn)
     },
     {
@@ -147,12 +177,12 @@ export function callsAdminApi(deps: CallsApiDeps) {
     per_page: optional('1 to 100'),
   })
   return new Elysia({ prefix: '/fnd/v1' })
-    .use(adminOnly(deps.authorizer))
     .get(
       '/calls',
-      async ({ query }) => {
+      async ({ query, request }) => {
         const { after, limit } = callPageFrom(query)
-        const { views, next } = await calls.list(filterFrom(query), limit, after)
+        const filter = withinApp(deps, deps.guard.visitOf(request), filterFrom(query))
+        const { views, next } = await calls.list(filter, limit, after)
         return jsonResponse({
           next_cursor: cursorOf(next),
           items: views.map(view => callToWire(deps, view)),
@@ -167,8 +197,9 @@ export function callsAdminApi(deps: CallsApiDeps) {
     )
     .post(
       '/calls/:call_id/drop',
-      async ({ params }) => {
-        await calls.change('drop', await calls.get(params.call_id))
+      async ({ params, request }) => {
+        const options = changeBy(deps, deps.guard.visitOf(request))
+        await calls.change('drop', await calls.get(params.call_id), options)
         return new Response(null, { status: 204 })
       },
       { params, ...callRouteOptions('Delete a finished call', 204, 409) },

@@ -5,8 +5,8 @@ import { nextStart } from '../../model/cron.ts'
 import { policyOf } from '../../model/retry-policy.ts'
 import { type Schedule, schedulePrefix, schedulesOf, withPause } from '../../model/schedule.ts'
 import type { ScheduledStarts } from '../../queue/schedules/scheduled-starts.ts'
-import type { FnRoute, State } from '../../store/state/state.ts'
-import { adminOnly, fnOf } from '../admin.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import { fnOf } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import { type CallsApiDeps, callRouteOptions, mustRoute } from './routes.ts'
 
@@ -33,8 +33,8 @@ function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule) {
 const params = t.Object({ fn_id: t.String(), name: t.String() })
 type Params = typeof params.static
 
-export function schedulesApi(deps: SchedulesApiDeps, state: State) {
-  const { starts, acceptor, linearize } = deps
+export function schedulesApi(deps: SchedulesApiDeps) {
+  const { starts, acceptor, linearize, guard } = deps
   const find = async ({ fn_id: fnId, name }: Params) => {
     await linearize()
     const route = mustRoute(deps, fnId)
@@ -42,25 +42,26 @@ export function schedulesApi(deps: SchedulesApiDeps, state: State) {
     if (schedule === undefined) throw new FndError('schedule-not-found')
     return { route, schedule, text: route.fn.annotations[schedulePrefix + name] as string }
   }
-  const store = async ({ fn_id: id, name }: Params, text: string) => {
+  const store = async (request: Request, { fn_id: id, name }: Params, text: string) => {
     const patch = { annotations: { [schedulePrefix + name]: text } }
-    fnOf(await state.propose({ type: 'fn.update', id, atMs: Date.now(), patch }))
+    fnOf(await guard.visitOf(request).propose({ type: 'fn.update', id, atMs: Date.now(), patch }))
   }
-  const setPause = async (params: Params, isPaused: boolean) => {
+  const setPause = async (request: Request, params: Params, isPaused: boolean) => {
     const { route, schedule, text } = await find(params)
-    await store(params, withPause(text, isPaused))
+    await store(request, params, withPause(text, isPaused))
     const { length } = await starts.unfinished(params.fn_id, params.name)
     const wire = scheduleToWire(route, { ...schedule, paused: isPaused })
     return jsonResponse({ ...wire, unfinished: length })
   }
   return new Elysia({ prefix: '/fnd/v1' })
-    .use(adminOnly(deps.authorizer))
     .get(
       '/schedules',
-      async ({ query }) => {
+      async ({ query, request }) => {
         await linearize()
         const routes = query.fn_id === undefined ? deps.allRoutes() : [mustRoute(deps, query.fn_id)]
-        const items = [...routes].flatMap(route =>
+        const visit = guard.visitOf(request)
+        const shown = [...routes].filter(({ app }) => visit.sees(app.name))
+        const items = shown.flatMap(route =>
           schedulesOf(route.fn.annotations).map(schedule => scheduleToWire(route, schedule)),
         )
         return jsonResponse({ items })
@@ -74,25 +75,34 @@ export function schedulesApi(deps: SchedulesApiDeps, state: State) {
       '/fns/:fn_id/schedules/:name/run',
       async ({ request, params }) => {
         const { route, schedule } = await find(params)
-        return acceptor.respond(request, await starts.startNow(route.fn, schedule))
+        const audit = guard.visitOf(request).audit({ summary: `schedule ${schedule.name}` })
+        return acceptor.respond(request, await starts.startNow(route.fn, schedule, audit))
       },
       { params, ...callRouteOptions('Enqueue the call of a schedule now', 202, 429) },
     )
-    .post('/fns/:fn_id/schedules/:name/pause', ({ params }) => setPause(params, true), {
-      params,
-      ...callRouteOptions('Pause a schedule', 200, 409),
-    })
-    .post('/fns/:fn_id/schedules/:name/resume', ({ params }) => setPause(params, false), {
-      params,
-      ...callRouteOptions('Resume a paused schedule', 200),
-    })
+    .post(
+      '/fns/:fn_id/schedules/:name/pause',
+      ({ params, request }) => setPause(request, params, true),
+      {
+        params,
+        ...callRouteOptions('Pause a schedule', 200, 409),
+      },
+    )
+    .post(
+      '/fns/:fn_id/schedules/:name/resume',
+      ({ params, request }) => setPause(request, params, false),
+      {
+        params,
+        ...callRouteOptions('Resume a paused schedule', 200),
+      },
+    )
     .delete(
       '/fns/:fn_id/schedules/:name',
-      async ({ params }) => {
+      async ({ params, request }) => {
         const { fn_id: fnId, name } = params
         await find(params)
         const ids = await starts.unfinished(fnId, name)
-        await store(params, 'null')
+        await store(request, params, 'null')
         // The leader cancels them too, but the response must not come before that is done.
         await starts.cancel(fnId, name)
         return jsonResponse({ deleted: name, ...(await starts.count(ids)) })

@@ -2,7 +2,7 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
 import type { App } from '../../model/objects.ts'
-import { type AdminDeps, adminGuard, appOf, deletedResponse, stampFrom } from '../admin.ts'
+import { type AdminDeps, appOf, deletedResponse, stampFrom } from '../admin.ts'
 import { checkAppStarts, type EnvironmentDeps } from '../objects/environment.ts'
 import { appToWire, jsonResponse } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
@@ -79,22 +79,24 @@ export function appsApi(deps: AdminDeps & EnvironmentDeps) {
   }
 
   return new Elysia()
-    .use(adminGuard(deps))
     .get(
       '/v2/apps',
       ({ request }) => {
         const query = listQuery(request)
         const page = pageFrom(query)
-        const apps = state.apps(query.name ? { name: query.name } : {}, page)
+        const name = deps.guard.visitOf(request).app ?? query.name
+        const apps = state.apps(name ? { name } : {}, page)
         return jsonResponse(listBody(apps, page, appToWire))
       },
       listRoute,
     )
     .post(
       '/v2/apps',
-      async ({ body }) => {
+      async ({ body, request }) => {
         const app = newApp(body, stampFrom(deps))
-        return jsonResponse(appToWire(appOf(await state.propose({ type: 'app.create', app }))))
+        return jsonResponse(
+          appToWire(appOf(await deps.guard.visitOf(request).propose({ type: 'app.create', app }))),
+        )
       },
       createRoute,
     )
@@ -105,7 +107,7 @@ export function appsApi(deps: AdminDeps & EnvironmentDeps) {
     )
     .put(
       '/v2/apps/:app_id',
-      async ({ params, body }) => {
+      async ({ params, body, request }) => {
         const id = idFrom(params.app_id)
         checkSameId(body, id, 'app')
         const old = mustFind(id)
@@ -114,16 +116,20 @@ export function appsApi(deps: AdminDeps & EnvironmentDeps) {
           checkAppStarts(deps, { id, config: { ...old.config, ...patch.config } })
         }
         const atMs = deps.clock.nowMs()
-        const outcome = await state.propose({ type: 'app.update', id, atMs, patch })
+        const outcome = await deps.guard
+          .visitOf(request)
+          .propose({ type: 'app.update', id, atMs, patch })
         return jsonResponse(appToWire(appOf(outcome)))
       },
       updateRoute,
     )
     .delete(
       '/v2/apps/:app_id',
-      async ({ params }) => {
+      async ({ params, request }) => {
         const { id } = mustFind(idFrom(params.app_id))
-        return deletedResponse(await state.propose({ type: 'app.delete', id }))
+        return deletedResponse(
+          await deps.guard.visitOf(request).propose({ type: 'app.delete', id }),
+        )
       },
       deleteRoute,
     )

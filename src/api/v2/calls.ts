@@ -4,7 +4,6 @@ import { FndError } from '../../base/errors.ts'
 import type { ClusterLogs } from '../../cluster/logs/logs.ts'
 import { idFrom } from '../../http/url.ts'
 import type { CallView } from '../../queue/calls.ts'
-import { adminOnly } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
 import { listRecords, logOf, recordOf } from '../queue/records.ts'
@@ -22,7 +21,6 @@ export function callRecordsApi(deps: CallsApiDeps, logs: Pick<ClusterLogs, 'ofCa
     fn_id: view.fnId,
   })
   return new Elysia()
-    .use(adminOnly(deps.authorizer))
     .get(
       '/v2/fns/:fn_id/calls',
       async ({ params, query }) => {

@@ -3,14 +3,7 @@ import { FndError } from '../../base/errors.ts'
 import { idForm } from '../../base/ids.ts'
 import { idFrom } from '../../http/url.ts'
 import type { Fn } from '../../model/objects.ts'
-import {
-  type AdminDeps,
-  adminGuard,
-  deletedResponse,
-  fnOf,
-  publicBase,
-  stampFrom,
-} from '../admin.ts'
+import { type AdminDeps, deletedResponse, fnOf, publicBase, stampFrom } from '../admin.ts'
 import {
   checkFnStarts,
   defaultsFor,
@@ -107,7 +100,6 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps) {
   }
 
   return new Elysia()
-    .use(adminGuard(deps))
     .get(
       '/v2/fns',
       ({ request }) => {
@@ -124,16 +116,17 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps) {
     .post(
       '/v2/fns',
       async ({ body, query, request }) => {
+        const visit = deps.guard.visitOf(request)
+        // The id may be that of a deleted function, whose calls and logs the new one would get.
+        if (query.id && visit.app)
+          throw visit.refuseOutside('the id of a function cannot be chosen')
         await fetchBundles(deps, [body])
         const stamp = { ...stampFrom(deps), ...(query.id && { id: query.id }) }
         const fn = newFn(body, stamp, defaultsFor(deps, body))
         const app = state.app(fn.appId)
         if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
         checkFnStarts(deps, app, fn)
-        const outcome = await state.propose({
-          type: 'fn.create',
-          fn: { ...fn, shape: app.shape },
-        })
+        const outcome = await visit.propose({ type: 'fn.create', fn: { ...fn, shape: app.shape } })
         return jsonResponse(fnToWire(fnOf(outcome), publicBase(config, request)))
       },
       createRoute,
@@ -148,7 +141,7 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps) {
     )
     .put(
       '/v2/fns/:fn_id',
-      async ({ params, body }) => {
+      async ({ params, body, request }) => {
         const id = idFrom(params.fn_id)
         checkSameId(body, id, 'fn')
         const old = mustFind(id)
@@ -159,16 +152,18 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps) {
           checkFnStarts(deps, app, { image: patch.image ?? old.image, config })
         }
         const atMs = deps.clock.nowMs()
-        const outcome = await state.propose({ type: 'fn.update', id, atMs, patch })
+        const outcome = await deps.guard
+          .visitOf(request)
+          .propose({ type: 'fn.update', id, atMs, patch })
         return jsonResponse(fnToWire(fnOf(outcome), undefined))
       },
       updateRoute,
     )
     .delete(
       '/v2/fns/:fn_id',
-      async ({ params }) => {
+      async ({ params, request }) => {
         const { id } = mustFind(idFrom(params.fn_id))
-        return deletedResponse(await state.propose({ type: 'fn.delete', id }))
+        return deletedResponse(await deps.guard.visitOf(request).propose({ type: 'fn.delete', id }))
       },
       deleteRoute,
     )

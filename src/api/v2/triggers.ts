@@ -4,14 +4,15 @@ import { decodePath, idFrom } from '../../http/url.ts'
 import type { Trigger } from '../../model/objects.ts'
 import type { TriggerPatch } from '../../store/state/commands.ts'
 import type { Page } from '../../store/state/rows.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
 import {
   type AdminDeps,
-  adminGuard,
   deletedResponse,
   publicBase,
   stampFrom,
   triggerOf,
+  type WithVisit,
+  withVisit,
 } from '../admin.ts'
 import { jsonResponse, triggerToWire } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
@@ -110,13 +111,13 @@ const sourceRoute = {
   },
 }
 
-type TriggerFilter = Parameters<State['triggers']>[0]
+type TriggerFilter = Parameters<Reads['triggers']>[0]
 
 /**
  * Triggers of different functions may share a name, and the cursor is a name. A page that stopped
  * between two of them would skip the rest, so it is extended past the limit to include them all.
  */
-function wholePage(state: State, filter: TriggerFilter, page: Page): readonly Trigger[] {
+function wholePage(state: Reads, filter: TriggerFilter, page: Page): readonly Trigger[] {
   const triggers = state.triggers(filter, page)
   const last = triggers.at(-1)
   if (last === undefined || triggers.length < page.limit) return triggers
@@ -125,7 +126,11 @@ function wholePage(state: State, filter: TriggerFilter, page: Page): readonly Tr
   return [...triggers, ...sameName.filter(({ id }) => id > last.id)]
 }
 
-function validatePatch(deps: AdminDeps, old: Trigger, input: TriggerInput): TriggerPatch {
+function validatePatch(
+  deps: WithVisit<AdminDeps>,
+  old: Trigger,
+  input: TriggerInput,
+): TriggerPatch {
   const patch = triggerPatch(input, old)
   const annotations = mergedTexts(old.annotations, patch.annotations)
   checkAddress(deps, { ...old, ...patch, annotations })
@@ -136,14 +141,14 @@ function filterOf({ fn_id: fnId, name }: Readonly<Record<string, string>>) {
   return { ...(fnId ? { fnId } : {}), ...(name ? { name } : {}) }
 }
 
+function mustFind(state: Reads, id: string): Trigger {
+  const trigger = state.trigger(id)
+  if (trigger === undefined) throw new FndError('trigger-not-found')
+  return trigger
+}
+
 export function triggersApi(deps: AdminDeps) {
   const { state } = deps
-
-  const mustFind = (id: string): Trigger => {
-    const trigger = state.trigger(id)
-    if (trigger === undefined) throw new FndError('trigger-not-found')
-    return trigger
-  }
 
   const toWireWithUrl = (trigger: Trigger, request: Request): object => {
     const app = state.app(trigger.appId)
@@ -154,7 +159,6 @@ export function triggersApi(deps: AdminDeps) {
   }
 
   return new Elysia()
-    .use(adminGuard(deps))
     .get(
       '/v2/triggers',
       ({ request }) => {
@@ -170,8 +174,10 @@ export function triggersApi(deps: AdminDeps) {
       '/v2/triggers',
       async ({ body, request }) => {
         const trigger = newTrigger(body, stampFrom(deps))
-        checkAddress(deps, trigger)
-        const outcome = await state.propose({ type: 'trigger.create', trigger })
+        checkAddress(withVisit(deps, request), trigger)
+        const outcome = await deps.guard
+          .visitOf(request)
+          .propose({ type: 'trigger.create', trigger })
         return jsonResponse(toWireWithUrl(triggerOf(outcome), request))
       },
       createRoute,
@@ -179,26 +185,30 @@ export function triggersApi(deps: AdminDeps) {
     .get(
       '/v2/triggers/:trigger_id',
       ({ params, request }) =>
-        jsonResponse(toWireWithUrl(mustFind(idFrom(params.trigger_id)), request)),
+        jsonResponse(toWireWithUrl(mustFind(state, idFrom(params.trigger_id)), request)),
       getRoute,
     )
     .put(
       '/v2/triggers/:trigger_id',
-      async ({ params, body }) => {
+      async ({ params, body, request }) => {
         const id = idFrom(params.trigger_id)
         checkSameId(body, id, 'trigger')
-        const patch = validatePatch(deps, mustFind(id), body)
+        const patch = validatePatch(withVisit(deps, request), mustFind(state, id), body)
         const atMs = deps.clock.nowMs()
-        const outcome = await state.propose({ type: 'trigger.update', id, atMs, patch })
+        const outcome = await deps.guard
+          .visitOf(request)
+          .propose({ type: 'trigger.update', id, atMs, patch })
         return jsonResponse(triggerToWire(triggerOf(outcome), undefined))
       },
       updateRoute,
     )
     .delete(
       '/v2/triggers/:trigger_id',
-      async ({ params }) => {
-        const { id } = mustFind(idFrom(params.trigger_id))
-        return deletedResponse(await state.propose({ type: 'trigger.delete', id }))
+      async ({ params, request }) => {
+        const { id } = mustFind(state, idFrom(params.trigger_id))
+        return deletedResponse(
+          await deps.guard.visitOf(request).propose({ type: 'trigger.delete', id }),
+        )
       },
       deleteRoute,
     )

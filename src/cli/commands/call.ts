@@ -1,6 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
+import { invokeKeySetting } from '../../model/settings.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
@@ -84,6 +85,11 @@ async function call(
   }
   for (const [name, value] of Object.entries(queueHeaders)) {
     if (value !== undefined) header.set(name, Buffer.from(value).toString('latin1'))
+  }
+  const { accessToken } = session.client
+  const hasKey = header.has('fnd-invoke-key') || header.has('authorization')
+  if (accessToken && app.annotations?.[invokeKeySetting] && !hasKey) {
+    header.set('fnd-invoke-key', accessToken)
   }
   for (const warning of queueHeaderWarnings(header)) session.terminal.note(warning)
   await invoke(session, endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`, body, {

@@ -99,7 +99,11 @@ function targetOf(call: WireCall): string {
 
 async function show(session: Session, id: string): Promise<void> {
   const call = (await session.client.json('GET', pathOf(id))) as WireCall
-  const request = await requestOf(session, id)
+  const request = await requestOf(session, id).catch(error => {
+    // The role `read` sees the call, but not its input.
+    if (error instanceof CliError && error.reason === 'unauthorized') return new Response()
+    throw error
+  })
   const body = await request.bytes()
   const preview = new TextDecoder().decode(body.subarray(0, previewBytesMax)).replace(/\s+/g, ' ')
   const url = request.headers.get('fn-http-request-url')

@@ -90,7 +90,9 @@ async function showLogs(session: Session, target: string | undefined, options: L
   }
   if (!response.ok) throw await session.client.failure(response)
   const namesFns = (selection.fn_id ?? selection.call_id) === undefined
-  const shown = await showAll(session, response, namesFns)
+  const shown = await showAll(session, response, namesFns).catch(async error => {
+    throw error?.code === 'ECONNRESET' ? await whyCut(session) : error
+  })
   if (options.follow) return
   if (response.headers.has('fnd-truncated')) {
     session.terminal.note(`these are the last ${shown} lines; for more, use --lines or --since`)
@@ -99,6 +101,13 @@ async function showLogs(session: Session, target: string | undefined, options: L
   } else if (shown === 0 && selection.call_id !== undefined) {
     session.terminal.note('no output is stored for this call')
   }
+}
+
+/** The server cuts the stream of a token that is revoked or has expired. */
+async function whyCut({ client }: Session): Promise<CliError> {
+  const response = await client.send('/fnd/v1/whoami')
+  if (response.status === 401) return client.failure(response)
+  return new CliError('failed', `${client.url} closed the connection`)
 }
 
 const callId = /^[0-9A-Za-z]{26}$/

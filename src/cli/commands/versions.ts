@@ -18,6 +18,9 @@ export interface WireVersion {
   readonly url: string | null
   readonly invoke_url: string
   readonly created_at: string
+  /** Absent if the server is too old to know them. */
+  readonly author?: string | null
+  readonly commit?: string | null
 }
 
 type Shares = Readonly<Record<number, number>>
@@ -151,8 +154,13 @@ function tableOf(versions: readonly WireVersion[]): string {
     `v${one.version}${one.current ? ' (current)' : ''}`,
     `${one.percent}%`,
     one.created_at.replace(/\.\d+/, ''),
+    one.author ?? '-',
+    one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? '-',
     shortImage(one.image),
     one.url ?? one.invoke_url,
   ])
-  return formatTable(['VERSION', 'TRAFFIC', 'DEPLOYED', 'CODE', 'ADDRESS'], rows)
+  return formatTable(
+    ['VERSION', 'TRAFFIC', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CODE', 'ADDRESS'],
+    rows,
+  )
 }

@@ -4,6 +4,7 @@ import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent } from '../../bundler/content.ts'
+import { gitCommitOf } from '../access/git-commit.ts'
 import { processNotes } from '../commands/processes.ts'
 import { percentage } from '../commands/versions.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
@@ -137,12 +138,16 @@ export async function planDeploy(
   }
   const dirs = await projectsToDeploy(path, options)
   if (dirs.length === 0) checkSingleUse(path, options)
+  const source = options.image === undefined ? (path ?? '.') : undefined
+  // The output of a build would make the directory dirty, so the first deploy looks before it.
+  const commits = [await gitCommitOf(source, session.host.env)]
   if (options.build && dirs.length === 0) {
     await (await import('./build.ts')).buildProject(session.terminal, path ?? '.')
   }
   // A build changes the watched files, so it runs only once.
   let build = options.build === true
   const once: DeployPlan['deploy'] = async (onBuild, ofProjects) => {
+    session.client.commit = commits.pop() ?? (await gitCommitOf(source, session.host.env))
     if (options.image !== undefined) {
       await deployOfImage(session, options.image, options)
       return { inputs: [], files: [] }

@@ -41,6 +41,10 @@ export async function exportApps(
   if (existsSync(dir) && readdirSync(dir).some(name => !name.startsWith('.'))) {
     throw new CliError('usage', `${dir} is not empty`, { hint: 'name a new directory' })
   }
+  const identity = client.accessToken && (await client.json('GET', '/fnd/v1/whoami'))
+  if (Object(identity).role === 'read') {
+    throw new CliError('unauthorized', 'an export has config and code, so it needs the role deploy')
+  }
   const apps = only === undefined ? await listApps(client) : [await requireApp(client, only)]
   const dirOf = dirNames(dir)
   const written: { app: string; dir: string; functions: number }[] = []

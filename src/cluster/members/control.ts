@@ -2,6 +2,7 @@
 
 import type { NodeState } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
 
 /** `none`: not in the configuration, yet or any more. */
 export type NodeRole = 'leader' | 'voter' | 'learner' | 'none'
@@ -111,10 +112,10 @@ export interface ClusterControl {
    * Removes a node permanently. An unreachable node is refused unless `isForced`. Resolves with the
    * code and calls that are lost because no reachable node has their files.
    */
-  remove(id: NodeId, isForced: boolean): Promise<readonly string[]>
+  remove(id: NodeId, isForced: boolean, audit?: Audit): Promise<readonly string[]>
   /** The node accepts no new calls, and is demoted to learner if possible. */
-  drain(id: NodeId): Promise<void>
-  undrain(id: NodeId): Promise<void>
+  drain(id: NodeId, audit?: Audit): Promise<void>
+  undrain(id: NodeId, audit?: Audit): Promise<void>
   promote(id: NodeId): Promise<void>
   demote(id: NodeId): Promise<void>
   /** Resolves with the new leader. Without `to`, picks the most up-to-date voter. */
@@ -124,5 +125,5 @@ export interface ClusterControl {
   approve(fingerprint: string): Promise<NodeId>
   mintToken(ttlMs: number): Promise<JoinToken>
   /** Resolves once this node has started to leave; the process exits when it is removed. */
-  leave(): Promise<void>
+  leave(audit?: Audit): Promise<void>
 }

@@ -5,6 +5,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Node } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { Obstacle } from '../files/census.ts'
 import { listText } from '../files/warnings.ts'
 import type { PeerHandlers } from '../link/types.ts'
@@ -90,10 +91,10 @@ export class Members implements ClusterControl, AsyncDisposable {
     return this.#cluster.nodes()
   }
 
-  async remove(id: NodeId, isForced: boolean): Promise<readonly string[]> {
+  async remove(id: NodeId, isForced: boolean, audit?: Audit): Promise<readonly string[]> {
     const { nodeId, rows, files } = this.#deps
     const row = this.#requireNode(id)
-    if (id === nodeId) return this.leave().then(() => [])
+    if (id === nodeId) return this.leave(audit).then(() => [])
     if (!this.#hasOtherMember(id)) throw new FndError('last-node')
     const isReachable = this.#isReachable(id)
     const lost = isReachable ? [] : await files.lost()
@@ -109,7 +110,7 @@ export class Members implements ClusterControl, AsyncDisposable {
           'the node needs an empty data directory',
       })
     }
-    await rows.setState(id, 'leaving')
+    await rows.setState(id, 'leaving', audit)
     if (isForced) await this.#abandon(id)
     return lost
   }
@@ -123,18 +124,18 @@ export class Members implements ClusterControl, AsyncDisposable {
     }
   }
 
-  async drain(id: NodeId): Promise<void> {
+  async drain(id: NodeId, audit?: Audit): Promise<void> {
     const { state } = this.#requireNode(id)
     if (state === 'draining') return
     if (state !== 'active') throw new FndError('node-draining')
-    await this.#deps.rows.setState(id, 'draining')
+    await this.#deps.rows.setState(id, 'draining', audit)
   }
 
-  async undrain(id: NodeId): Promise<void> {
+  async undrain(id: NodeId, audit?: Audit): Promise<void> {
     const { state } = this.#requireNode(id)
     if (state === 'active') return
     if (state !== 'draining') throw new FndError('node-draining')
-    await this.#deps.rows.setState(id, 'active')
+    await this.#deps.rows.setState(id, 'active', audit)
   }
 
   async promote(id: NodeId): Promise<void> {
@@ -164,10 +165,14 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   /** Drains first, so that calls finish and a successor is promoted while this node still votes. */
-  async leave(): Promise<void> {
+  async leave(audit?: Audit): Promise<void> {
     const { nodeId, rows } = this.#deps
     if (!this.#hasOtherMember(nodeId)) throw new FndError('last-node')
-    if (this.#requireNode(nodeId).state === 'active') await rows.setState(nodeId, 'draining')
+    const { state } = this.#requireNode(nodeId)
+    // For a node that is already drained, the entry only carries the record.
+    if (state === 'active' || (state === 'draining' && audit !== undefined)) {
+      await rows.setState(nodeId, 'draining', audit)
+    }
     this.#departure.begin()
   }
 

@@ -2,6 +2,7 @@
 import type { Logger } from '../../base/log.ts'
 import type { Node, NodeState } from '../../model/objects.ts'
 import type { ConfChange, CoreStatus, NodeId } from '../../raft/core/types.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { Obstacle } from '../files/census.ts'
 import type { GuardedChange } from '../files/gate.ts'
 import type { Peers } from '../link/types.ts'
@@ -23,7 +24,7 @@ export interface NodeRows {
   /** The version of commands that the cluster uses. */
   readonly commandVersion: number
   /** Rejects with `node-not-found` if there is no such row. */
-  setState(id: NodeId, state: NodeState): Promise<void>
+  setState(id: NodeId, state: NodeState, audit?: Audit): Promise<void>
   removeRow(id: NodeId): Promise<void>
   raiseVersion(version: number): Promise<void>
 }

@@ -1,5 +1,6 @@
 /** Presents the cluster's members as fnlb's node list. Deleting a node there drains the member. */
 
+import type { AdminDeps } from '../../api/admin.ts'
 import { FndError } from '../../base/errors.ts'
 import type { ClusterControl } from '../../cluster/members/control.ts'
 import type { BalancedNodes } from './api.ts'
@@ -8,7 +9,10 @@ export function hostOf({ apiUrl }: { readonly apiUrl: string }): string {
   return apiUrl.replace(/^\w+:\/\//, '')
 }
 
-export function membersAsNodes(cluster: ClusterControl): Omit<BalancedNodes, 'samples'> {
+export function membersAsNodes(
+  cluster: ClusterControl,
+  guard: AdminDeps['guard'],
+): Omit<BalancedNodes, 'samples'> {
   const members = async () => {
     const { nodes } = await cluster.nodes()
     // Members that share FND_PUBLIC_URL are distinguished by their peer addresses.
@@ -19,6 +23,8 @@ export function membersAsNodes(cluster: ClusterControl): Omit<BalancedNodes, 'sa
     }))
   }
   const find = async (host: string) => (await members()).find(member => member.host === host)
+  const auditOf = (request: Request, id: number) =>
+    guard.visitOf(request).audit({ object: `node ${id}` })
   return {
     async list() {
       const active = (await members()).filter(({ state }) => state === 'active')
@@ -27,17 +33,17 @@ export function membersAsNodes(cluster: ClusterControl): Omit<BalancedNodes, 'sa
         active.map(({ host, health }) => [host, isUp(health) ? 'online' : 'offline']),
       )
     },
-    async add(host) {
+    async add(host, request) {
       const member = await find(host)
       if (member === undefined) {
         const message = `${host} is not a member: start it with --join, or balance it with fnd lb`
         throw new FndError('invalid-field', { message })
       }
-      if (member.state !== 'active') await cluster.undrain(member.id)
+      if (member.state !== 'active') await cluster.undrain(member.id, auditOf(request, member.id))
     },
-    async remove(host) {
+    async remove(host, request) {
       const member = await find(host)
-      if (member?.state === 'active') await cluster.drain(member.id)
+      if (member?.state === 'active') await cluster.drain(member.id, auditOf(request, member.id))
     },
   }
 }

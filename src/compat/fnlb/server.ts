@@ -106,13 +106,14 @@ function makeManagementHandler(token: string | undefined, nodes: BalancedNodes):
     publicUrl: '',
     corsOrigins: [],
   })
-  const api = fnlbApi(nodes, authorizer)
+  const api = fnlbApi(nodes)
   const noRoute = makeNoRoute(api, () => jsonResponse({ msg: 'unknown command' }, 404))
   const app = new Elysia({ handler: { standardHostname: false } })
     .onError(({ error, code, request }) => {
       if (error instanceof FndError) return errorResponseTo(request, error)
       return code === 'NOT_FOUND' ? noRoute(request) : undefined
     })
+    .onTransform(({ request, route }) => void authorizer.authorize(request, route))
     .use(api)
   return request => app.fetch(request.toWeb())
 }

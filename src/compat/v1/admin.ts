@@ -1,26 +1,19 @@
-/** What the resources of API v1 share: authorization, apps by name, paging, OpenAPI details. */
-import { Elysia } from 'elysia'
-import { type AdminDeps, adminBodyBytesMax } from '../../api/admin.ts'
-import { readJson } from '../../api/body.ts'
+/** What the resources of API v1 share: apps by name, paging, OpenAPI details. */
+import type { AdminDeps } from '../../api/admin.ts'
+import { adminBodyBytesMax, readJson } from '../../api/body.ts'
 import type { ReadBarrier } from '../../api/consistency.ts'
 import type { EnvironmentDeps } from '../../api/objects/environment.ts'
 import { pageFrom } from '../../api/objects/page.ts'
-import { json, adminSecurity as security } from '../../api/openapi-parts.ts'
+import { json } from '../../api/openapi-parts.ts'
 import { FndError } from '../../base/errors.ts'
 import { queryOf } from '../../http/url.ts'
 import type { App } from '../../model/objects.ts'
 import type { Dialect } from '../../model/settings.ts'
 import type { Page } from '../../store/state/rows.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
 import { dialectOf, type Evidence, isGoClient, storedDialect } from './dialect.ts'
 
 export type V1Deps = AdminDeps & EnvironmentDeps & { readonly readBarrier: ReadBarrier }
-
-export function v1Guard({ authorizer }: Pick<V1Deps, 'authorizer'>) {
-  return new Elysia().onTransform({ as: 'scoped' }, ({ request }) => {
-    authorizer.authorizeV1(request)
-  })
-}
 
 export function readV1Body({ config }: Pick<V1Deps, 'config'>, request: Request) {
   return readJson(request, adminBodyBytesMax(config))
@@ -34,7 +27,7 @@ export const firstOnly: Page = { after: '', limit: 1 }
 export const unpaged: Page = { after: '', limit: 2 ** 31 - 1 }
 
 /** Only IronFunctions' apps are marked. One of Fn is known by its routes. */
-export function dialectOfApp(state: State, app: App | undefined): Dialect | undefined {
+export function dialectOfApp(state: Reads, app: App | undefined): Dialect | undefined {
   const marked = storedDialect(app)
   if (app === undefined || marked !== undefined) return marked
   const fns = state.fns({ appId: app.id }, { after: '', limit: 100 })
@@ -42,11 +35,11 @@ export function dialectOfApp(state: State, app: App | undefined): Dialect | unde
 }
 
 /** Elysia gives null for a parameter that is not valid percent-encoding. */
-export function findApp(state: State, name: string | null): App | undefined {
+export function findApp(state: Reads, name: string | null): App | undefined {
   return state.apps({ name: name ?? '' }, firstOnly)[0]
 }
 
-export function mustApp(state: State, name: string): App {
+export function mustApp(state: Reads, name: string): App {
   const app = findApp(state, name)
   if (app === undefined) throw new FndError('app-not-found')
   return app
@@ -83,11 +76,11 @@ export function operation(
   const schema = { type: 'string' } as const
   const responses = {
     [status]: { description: 'Success' },
-    401: json('V1Error', 'The admin token or a JWT is required'),
+    401: json('V1Error', 'A token or a JWT is required'),
     default: json('V1Error', 'Error'),
   }
   const parameters = query.map(name => ({ name, in: 'query', schema }))
-  const detail = { tags: ['API v1'], security, summary, responses, parameters }
+  const detail = { tags: ['API v1'], summary, responses, parameters }
   return {
     parse: 'none' as const,
     detail: body === undefined ? detail : { ...detail, requestBody: body.requestBody },

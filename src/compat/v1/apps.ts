@@ -16,7 +16,6 @@ import {
   pageOf,
   readV1Body,
   type V1Deps,
-  v1Guard,
 } from './admin.ts'
 import { storedDialect, texts } from './dialect.ts'
 import { appToV1 } from './json.ts'
@@ -26,7 +25,6 @@ import { newV1App, refuseIf } from './validate.ts'
 export function v1AppsApi(deps: V1Deps) {
   const body = appEnvelope
   return new Elysia()
-    .use(v1Guard(deps))
     .get(
       '/v1/apps',
       ({ request }) => list(deps, request),
@@ -53,7 +51,8 @@ export function v1AppsApi(deps: V1Deps) {
 function list(deps: V1Deps, request: Request): Response {
   const dialect = dialectFor(deps, { request })
   const page = pageOf(request, dialect)
-  const apps = deps.state.apps({}, page)
+  const { app: name } = deps.guard.visitOf(request)
+  const apps = deps.state.apps(name === undefined ? {} : { name }, page)
   const names = apps.map(app => app.name)
   return jsonResponse({
     message: 'Successfully listed applications',
@@ -66,7 +65,7 @@ async function create(deps: V1Deps, request: Request): Promise<Response> {
   const body = appEnvelope.open(await readV1Body(deps, request))
   const dialect = dialectFor(deps, { request, body })
   const app = newV1App(body, dialect, stampFrom(deps))
-  const created = appOf(await deps.state.propose({ type: 'app.create', app }))
+  const created = appOf(await deps.guard.visitOf(request).propose({ type: 'app.create', app }))
   return jsonResponse({ message: 'App successfully created', app: appToV1(created, dialect) })
 }
 
@@ -86,7 +85,9 @@ async function update(deps: V1Deps, request: Request, name: string): Promise<Res
   const patch = appPatch(appFieldsOf(body), old)
   checkAppStarts(deps, { id: old.id, config: { ...old.config, ...patch.config } })
   const atMs = deps.clock.nowMs()
-  const app = appOf(await deps.state.propose({ type: 'app.update', id: old.id, atMs, patch }))
+  const app = appOf(
+    await deps.guard.visitOf(request).propose({ type: 'app.update', id: old.id, atMs, patch }),
+  )
   return jsonResponse({ message: texts[dialect].appUpdated, app: appToV1(app, dialect) })
 }
 
@@ -97,7 +98,7 @@ async function remove(deps: V1Deps, request: Request, name: string): Promise<Res
   if (dialectFor(deps, { request, stored: storedDialect(app) }) === 'iron') {
     refuseIf(state.fns({ appId: app.id }, firstOnly).length > 0, 'Cannot remove apps with routes')
   }
-  const outcome = await state.propose({ type: 'app.delete', id: app.id })
+  const outcome = await deps.guard.visitOf(request).propose({ type: 'app.delete', id: app.id })
   if (!outcome.ok) throw new FndError(outcome.code)
   return jsonResponse({ message: 'App deleted' })
 }

@@ -6,10 +6,10 @@ import { boundFrom } from '../../api/queue/records.ts'
 import { FndError } from '../../base/errors.ts'
 import type { ClusterLogs } from '../../cluster/logs/logs.ts'
 import type { App } from '../../model/objects.ts'
-import { mustApp, operation, queryIn, type V1Deps, v1Guard } from './admin.ts'
+import { mustApp, operation, queryIn, type V1Deps } from './admin.ts'
 import type { CallQuery, CallRecord } from './call-history.ts'
 
-interface V1CallsDeps extends Pick<V1Deps, 'authorizer' | 'state'> {
+interface V1CallsDeps extends Pick<V1Deps, 'guard' | 'state'> {
   /** Searches all nodes and the queue; newest first. */
   readonly findCalls: (query: CallQuery) => Promise<readonly CallRecord[]>
   /** Returns the response body of a queued call, or `''` for other calls. */
@@ -22,7 +22,6 @@ type Params = Readonly<Record<'app' | 'call', string>>
 export function v1CallsApi(deps: V1CallsDeps) {
   const query = ['path', 'from_time', 'to_time', 'cursor', 'per_page']
   return new Elysia()
-    .use(v1Guard(deps))
     .get(
       '/v1/apps/:app/calls',
       ({ request, params }) => list(deps, request, params.app),
@@ -68,7 +67,8 @@ async function showLog(deps: V1CallsDeps, request: Request, params: Params): Pro
   if (!hasRecord && lines.length === 0) {
     throw new FndError('call-not-found', { message: 'Call log not found' })
   }
-  const output = hasRecord ? await deps.outputOf(params.call) : ''
+  const showsOutput = hasRecord && deps.guard.visitOf(request).has('deploy')
+  const output = showsOutput ? await deps.outputOf(params.call) : ''
   const log = lines.map(line => `${line.text}\n`).join('') + output
   const accept = request.headers.get('accept') ?? '*/*'
   const type = ['application/json', 'text/plain', '*/*'].find(one => accept.includes(one))

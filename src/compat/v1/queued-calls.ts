@@ -8,12 +8,12 @@ import { FndError } from '../../base/errors.ts'
 import { idForm } from '../../base/ids.ts'
 import type { QueuedCalls } from '../../queue/calls.ts'
 import type { QueueReads } from '../../store/queue/reads.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
 import type { CallQuery, CallRecord } from './call-history.ts'
 import { routesOf } from './route-store.ts'
 
 interface QueuedRecordDeps {
-  readonly state: State
+  readonly state: Reads
   readonly queue: QueueReads
   readonly calls: Pick<QueuedCalls, 'get'>
 }

@@ -1,6 +1,6 @@
 /** Routes as a view of the store: lookups, and the commands that create, update and delete one. */
 
-import { stampFrom } from '../../api/admin.ts'
+import { stampFrom, type WithVisit } from '../../api/admin.ts'
 import { checkFnStarts, defaultsFor } from '../../api/objects/environment.ts'
 import { checkHostClaim } from '../../api/objects/host-claim.ts'
 import {
@@ -23,17 +23,17 @@ import {
   sourceOf,
 } from '../../model/v1-route.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
 import { firstOnly, unpaged, type V1Deps } from './admin.ts'
 import { pathOfRoute, type Route } from './json.ts'
 
-function routeOf(state: State, app: App, trigger: Trigger): Route {
+function routeOf(state: Reads, app: App, trigger: Trigger): Route {
   const fn = state.fn(trigger.fnId)
   assert(fn !== undefined, 'every trigger has a function')
   return { app, fn, trigger }
 }
 
-export function findRoute(state: State, app: App | undefined, path: string): Route | undefined {
+export function findRoute(state: Reads, app: App | undefined, path: string): Route | undefined {
   if (app === undefined) return undefined
   const source = sourceOf(cleanPath(path))
   // Triggers made through API v2 may end with a slash.
@@ -42,7 +42,7 @@ export function findRoute(state: State, app: App | undefined, path: string): Rou
 }
 
 /** The routes of an app, sorted by path. Of several triggers on one path, the oldest counts. */
-export function routesOf(state: State, app: App): (Route & { readonly path: string })[] {
+export function routesOf(state: Reads, app: App): (Route & { readonly path: string })[] {
   const bySource = Map.groupBy(state.triggers({ appId: app.id }, unpaged), one => one.source)
   return [...bySource.values()]
     .map(same => same.reduce((a, b) => (a.id < b.id ? a : b)))
@@ -52,7 +52,7 @@ export function routesOf(state: State, app: App): (Route & { readonly path: stri
 }
 
 export function planCreate(
-  deps: V1Deps,
+  deps: WithVisit<V1Deps>,
   app: App,
   input: RouteInput,
   dialect: Dialect,
@@ -77,7 +77,7 @@ export function planCreate(
 }
 
 export function planUpdate(
-  deps: V1Deps,
+  deps: WithVisit<V1Deps>,
   route: Route,
   input: RouteInput,
   dialect: Dialect,
@@ -115,7 +115,7 @@ function mergeHeaders(old: RouteHeaders, patch: RouteHeaders, dialect: Dialect):
 }
 
 /** A function is deleted with its last route. */
-export function planDelete(state: State, { app, fn, trigger }: Route): ObjectCommand {
+export function planDelete(state: Reads, { app, fn, trigger }: Route): ObjectCommand {
   const isLast = state.triggers({ appId: app.id, fnId: fn.id }, unpaged).length === 1
   return isLast ? { type: 'fn.delete', id: fn.id } : { type: 'trigger.delete', id: trigger.id }
 }

@@ -1,6 +1,6 @@
 /** /v1/apps/:app/routes: each HTTP trigger with its function. */
 import { Elysia } from 'elysia'
-import { stampFrom } from '../../api/admin.ts'
+import { stampFrom, type WithVisit, withVisit } from '../../api/admin.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { FndError } from '../../base/errors.ts'
 import { decodePath, pathOf } from '../../http/url.ts'
@@ -8,7 +8,7 @@ import type { App } from '../../model/objects.ts'
 import type { Dialect } from '../../model/settings.ts'
 import { cleanPath } from '../../model/v1-route.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
-import type { State } from '../../store/state/state.ts'
+import type { Reads } from '../../store/state/state.ts'
 import {
   cursorOf,
   dialectFor,
@@ -21,7 +21,6 @@ import {
   readV1Body,
   unpaged,
   type V1Deps,
-  v1Guard,
 } from './admin.ts'
 import { storedDialect, texts } from './dialect.ts'
 import { type Route, routeToV1 } from './json.ts'
@@ -35,7 +34,6 @@ export function v1RoutesApi(deps: V1Deps) {
   const body = routeEnvelope
   const query = ['image', 'cursor', 'per_page']
   return new Elysia()
-    .use(v1Guard(deps))
     .get(
       '/v1/routes',
       ({ request }) => listAll(deps, request),
@@ -66,20 +64,22 @@ function addressOf(request: Request): Address {
   return { appName: decodePath(app), path: cleanPath(path) }
 }
 
-function mustRoute(state: State, { appName, path }: Address): Route {
+function mustRoute(state: Reads, { appName, path }: Address): Route {
   const route = findRoute(state, mustApp(state, appName), path)
   if (route === undefined) throw new FndError('route-not-found')
   return route
 }
 
-function filterRoutes(state: State, app: App, request: Request) {
+function filterRoutes(state: Reads, app: App, request: Request) {
   const { image } = queryIn(request)
   return routesOf(state, app).filter(({ fn }) => !image || fn.image === image)
 }
 
 /** Only IronFunctions has this list. */
-function listAll({ state }: V1Deps, request: Request): Response {
-  const found = state.apps({}, unpaged).flatMap(app => filterRoutes(state, app, request))
+function listAll({ state, guard }: V1Deps, request: Request): Response {
+  const visit = guard.visitOf(request)
+  const apps = state.apps({}, unpaged).filter(({ name }) => visit.sees(name))
+  const found = apps.flatMap(app => filterRoutes(state, app, request))
   const routes = found.map(route => routeToV1(route, 'iron'))
   return jsonResponse({ message: texts.iron.routesListed, routes })
 }
@@ -117,9 +117,9 @@ function show(deps: V1Deps, request: Request): Response {
 
 async function remove(deps: V1Deps, request: Request): Promise<Response> {
   await deps.readBarrier.linearize()
-  const outcome = await deps.state.propose(
-    planDelete(deps.state, findRequestedRoute(deps, request)),
-  )
+  const outcome = await deps.guard
+    .visitOf(request)
+    .propose(planDelete(deps.state, findRequestedRoute(deps, request)))
   if (!outcome.ok) throw new FndError('route-not-found')
   return jsonResponse({ message: 'Route deleted' })
 }
@@ -133,8 +133,13 @@ async function write(deps: V1Deps, request: Request): Promise<Response> {
   const address = request.method === 'POST' ? { ...inUrl, path: body.path ?? '' } : inUrl
   for (let tries = 1; ; tries++) {
     await deps.readBarrier.linearize()
-    const { commands, dialect, message } = planWrite(deps, request, address, body)
-    const outcome = await deps.state.propose({ type: 'batch', commands })
+    const { commands, dialect, message } = planWrite(
+      withVisit(deps, request),
+      request,
+      address,
+      body,
+    )
+    const outcome = await deps.guard.visitOf(request).propose({ type: 'batch', commands })
     if (outcome.ok) {
       return jsonResponse({ message, route: routeToV1(mustRoute(deps.state, address), dialect) })
     }
@@ -143,7 +148,7 @@ async function write(deps: V1Deps, request: Request): Promise<Response> {
 }
 
 function planWrite(
-  deps: V1Deps,
+  deps: WithVisit<V1Deps>,
   request: Request,
   { appName, path }: Address,
   body: ReturnType<typeof routeEnvelope.open>,

@@ -2,7 +2,7 @@
 import { Elysia } from 'elysia'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { FndError } from '../../base/errors.ts'
-import { operation, readV1Body, type V1Deps, v1Guard } from './admin.ts'
+import { operation, readV1Body, type V1Deps } from './admin.ts'
 import { structOf } from './schemas.ts'
 
 export interface Tasks {
@@ -13,7 +13,7 @@ export interface Tasks {
 }
 
 /** Requires authorization, unlike IronFunctions, because a task contains its route's config. */
-export function tasksApi(deps: Pick<V1Deps, 'config' | 'authorizer'>, tasks: Tasks) {
+export function tasksApi(deps: Pick<V1Deps, 'config'>, tasks: Tasks) {
   const status = 202
   const reserve = async ({ method }: Request) =>
     Response.json(method === 'HEAD' ? null : await tasks.reserve(), { status })
@@ -25,7 +25,6 @@ export function tasksApi(deps: Pick<V1Deps, 'config' | 'authorizer'>, tasks: Tas
     throw new FndError('call-not-found', { message: 'Not reserved' })
   }
   return new Elysia()
-    .use(v1Guard(deps))
     .get('/tasks', ({ request }) => reserve(request), operation('Reserve a task', { status }))
     .delete('/tasks', ({ request }) => finish(request), operation('Finish a task', { status }))
 }

@@ -328,8 +328,8 @@ function makeNodeRows(store: Store, forwarder: Forwarder): NodeRows {
     get commandVersion() {
       return state.clusterVersion()
     },
-    setState: (id, wanted) =>
-      change({ type: 'node.update', id, atMs: Date.now(), patch: { state: wanted } }),
+    setState: (id, wanted, audit) =>
+      change({ type: 'node.update', id, atMs: Date.now(), patch: { state: wanted }, audit }),
     removeRow: id => change({ type: 'node.remove', id }),
     raiseVersion: to => change({ type: 'cluster.version', version: to }),
   }

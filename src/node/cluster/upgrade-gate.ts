@@ -95,6 +95,7 @@ export class UpgradeGate {
     const { store, replicator } = this.#deps
     const check = async (hash: string) => this.require(await this.#featuresOfBundle(hash))
     return {
+      trees: store.bundles.trees,
       get: hash => replicator.get(hash),
       fetch: hash => replicator.ensure(hash),
       tar: hash => replicator.tar(hash),

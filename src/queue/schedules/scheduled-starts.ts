@@ -6,6 +6,7 @@ import { type Schedule, schedulePrefix, schedulesOf } from '../../model/schedule
 import { callsMax } from '../../store/queue/entry.ts'
 import type { QueueReads } from '../../store/queue/reads.ts'
 import { isFinished } from '../../store/queue/rows.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { QueuedCalls } from '../calls.ts'
 import { decodeHead } from '../envelope.ts'
 import { type Accepted, digest, type Intake } from '../intake.ts'
@@ -13,7 +14,7 @@ import { isStartOf, orderKeyOf, scheduledCall } from './scheduled-call.ts'
 
 export interface ScheduledStartsDeps {
   readonly queue: QueueReads
-  readonly intake: Pick<Intake, 'submit'>
+  readonly intake: Pick<Intake, 'submit' | 'submitAudited'>
   readonly calls: Pick<QueuedCalls, 'cancelUnstarted'>
   /** Resolves when local reads are linearizable. */
   readonly linearize: () => Promise<void>
@@ -53,9 +54,9 @@ export class ScheduledStarts {
   }
 
   /** Never dropped, but unless overlaps are allowed it waits for the schedule's other calls. */
-  startNow(fn: Fn, schedule: Schedule): Promise<Accepted> {
+  startNow(fn: Fn, schedule: Schedule, audit?: Audit): Promise<Accepted> {
     const start = { atMs: Date.now(), isManual: true } as const
-    return this.#deps.intake.submit(scheduledCall(fn, schedule, start))
+    return this.#deps.intake.submitAudited(scheduledCall(fn, schedule, start), audit)
   }
 
   /** The ids of the unfinished calls that the clock started for a schedule, oldest first. */

@@ -2,6 +2,7 @@
  * The queue's commands and their results. Field names and string values are part of the format:
  * commands are forwarded between nodes, and the JSON of each result goes into the queue's hash.
  */
+import type { Audit } from '../state/kinds/audit.ts'
 
 /** A request or a response. Its head is opaque to the store. */
 export interface Content {
@@ -77,7 +78,9 @@ export interface AttemptEnd {
  * The leader stamps its time into each command. Rows expire by the newest of these times, so that
  * all nodes agree.
  */
-export type QueueCommand =
+export type QueueCommand = QueueChange & { readonly audit?: Audit | undefined }
+
+type QueueChange =
   /** Enqueues all of the calls or none. */
   | {
       readonly type: 'keep'

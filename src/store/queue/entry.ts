@@ -3,6 +3,7 @@
  * fields. State commands are JSON after a byte below 128 (state/codec.ts).
  */
 import { StartError } from '../../base/errors.ts'
+import type { Audit } from '../state/kinds/audit.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
 import type { AttemptEnd, Content, Limits, NewCall, QueueCommand } from './commands.ts'
 
@@ -25,6 +26,8 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
   sweep: 133,
   move: 134,
 }
+/** Precedes a command with its audit record, which the state stores. Since command version 6. */
+const auditedKind = 135
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 
 /** Whether an entry holds a queue command; an empty entry does not. */
@@ -37,6 +40,9 @@ export function isQueueEntry(bytes: Uint8Array): boolean {
 const writer = new ByteWriter()
 
 export function encodeEntry(command: QueueCommand): Uint8Array {
+  if (command.audit !== undefined) {
+    writer.u8(auditedKind).text(JSON.stringify({ ...command.audit, atMs: command.atMs }))
+  }
   writer.u8(kinds[command.type]).u48(command.atMs)
   switch (command.type) {
     case 'keep':
@@ -68,9 +74,25 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
   return writer.take()
 }
 
+/** Reads only the beginning of the entry. */
+export function auditOfEntry(bytes: Uint8Array): Audit | undefined {
+  return bytes[0] === auditedKind ? readAudit(new ByteReader(bytes)) : undefined
+}
+
+function readAudit(reader: ByteReader): Audit {
+  reader.u8()
+  return JSON.parse(reader.text())
+}
+
 /** Throws `StartError` for an unknown kind, since guessing could make this replica diverge. */
 export function decodeEntry(bytes: Uint8Array): QueueCommand {
   const reader = new ByteReader(bytes)
+  if (bytes[0] !== auditedKind) return readCommand(reader)
+  const audit = readAudit(reader)
+  return { ...readCommand(reader), audit }
+}
+
+function readCommand(reader: ByteReader): QueueCommand {
   const kind = reader.u8()
   const atMs = reader.u48()
   switch (kind) {

@@ -2,6 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { Group } from '../../raft/group.ts'
+import { auditVersion, isAudit } from '../state/kinds/audit.ts'
 import { preview } from './apply.ts'
 import type { Bodies } from './bodies.ts'
 import type {
@@ -66,7 +67,8 @@ export class Queue extends QueueReads {
    */
   async propose(command: QueueCommand): Promise<{ index: number; result: QueueResult }> {
     const { group, clusterVersion } = this.#deps
-    const needed = command.type === 'move' ? moveVersion : queueVersion
+    const ofKind = command.type === 'move' ? moveVersion : queueVersion
+    const needed = command.audit === undefined ? ofKind : auditVersion
     if (clusterVersion() < needed) {
       const detail = `the queue needs version ${needed}, not ${clusterVersion()}`
       throw new FndError('upgrade-pending', { detail })
@@ -90,6 +92,7 @@ function validateCommand(command: QueueCommand): void {
 }
 
 function isValid(command: QueueCommand): boolean {
+  if (command.audit !== undefined && !isAudit(command.audit)) return false
   switch (command.type) {
     case 'sweep':
       return true

@@ -5,12 +5,44 @@
 import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Command, ObjectCommand } from './commands.ts'
-import { done } from './kind.ts'
+import { conflict, done } from './kind.ts'
+import { type Audit, addRecord } from './kinds/audit.ts'
+import { newestVersion, setAuthor } from './kinds/authors.ts'
+import { isTokenValid } from './kinds/tokens.ts'
 import { deployFn, isDeploy, mayReachRollout, updateRollout } from './kinds/versions.ts'
 import { ruleOf } from './kinds.ts'
 import type { Tx } from './rows.ts'
 
 export function apply(tx: Tx, command: Command): Applied {
+  const { audit } = command
+  return audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit)
+}
+
+function applyAudited(tx: Tx, command: Command, audit: Audit): Applied {
+  // The node that accepted the token may not have known of a revocation that precedes this entry.
+  if (audit.tokenId !== undefined && !isTokenValid(tx, audit.tokenId, audit.atMs)) {
+    return conflict('token-invalid')
+  }
+  const versions = deployedFnIds(command).map(id => ({ id, before: newestVersion(tx, id) }))
+  const applied = applyChange(tx, command)
+  if (!applied.outcome.ok) return applied
+  addRecord(tx, audit)
+  for (const { id, before } of versions) {
+    const version = newestVersion(tx, id)
+    if (version > before) setAuthor(tx, id, version, audit)
+  }
+  return applied
+}
+
+/** The functions of which the command may create a version. */
+function deployedFnIds(command: Command): string[] {
+  if (command.type === 'batch') return command.commands.flatMap(deployedFnIds)
+  if (command.type === 'fn.create') return [command.fn.id]
+  if (command.type === 'fn.update' && command.patch.image !== undefined) return [command.id]
+  return command.type === 'fn.deploy' ? [command.id] : []
+}
+
+function applyChange(tx: Tx, command: Command): Applied {
   if (command.type === 'batch') return applyBatch(tx, command.commands)
   if (command.type === 'fn.update') {
     if (isDeploy(tx, command)) return deployFn(tx, { ...command, percent: 100 })
@@ -26,7 +58,7 @@ function applyBatch(tx: Tx, commands: readonly ObjectCommand[]): Applied {
   const changes: Change[] = []
   tx.run('SAVEPOINT batch')
   for (const command of commands) {
-    const applied = apply(tx, command)
+    const applied = applyChange(tx, command)
     if (!applied.outcome.ok) {
       tx.run('ROLLBACK TO batch')
       tx.run('RELEASE batch')

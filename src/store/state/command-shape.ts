@@ -5,6 +5,7 @@
  */
 import { fits, isObject } from './checks.ts'
 import type { Command } from './commands.ts'
+import { isAudit } from './kinds/audit.ts'
 import { ruleOf } from './kinds.ts'
 
 export const batchMax = 5000
@@ -12,6 +13,7 @@ export const batchMax = 5000
 /** An unknown type passes: it may be from a later fnd, and the codec reports `upgrade-pending`. */
 export function mayBeCommand(value: unknown): value is Command {
   if (!isObject(value) || typeof value.type !== 'string') return false
+  if (value.audit !== undefined && !isAudit(value.audit)) return false
   if (value.type !== 'batch') return fits(value, ruleOf(value.type)?.shape ?? {})
   const { commands } = value
   return Array.isArray(commands) && commands.length <= batchMax && commands.every(isObjectCommand)

@@ -1,4 +1,5 @@
 import type { AppCommand } from './kinds/apps.ts'
+import type { Audit } from './kinds/audit.ts'
 import type { FnCommand } from './kinds/fns.ts'
 import type { TriggerCommand } from './kinds/triggers.ts'
 import type { VersionCommand } from './kinds/versions.ts'
@@ -12,10 +13,11 @@ export type { TriggerPatch } from './kinds/triggers.ts'
  * Every durable change. The leader validates, then stamps ids and times into the command, so that
  * applying it is a pure function of the rows and the command on every node.
  */
-export type Command =
+export type Command = (
   | RowCommand
   /** All of the commands in order, or none: the first conflict is the outcome of the batch. */
   | { readonly type: 'batch'; readonly commands: readonly ObjectCommand[] }
+) & { readonly audit?: Audit | undefined }
 
 /** Changes of Fn's objects. */
 export type ObjectCommand = AppCommand | FnCommand | TriggerCommand | VersionCommand

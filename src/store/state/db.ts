@@ -17,12 +17,13 @@ import type { ConfState } from '../../raft/core/types.ts'
 import type { CommittedEntry, StateMachine } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
 import { DiskThread, type DiskWork } from '../disk/thread-client.ts'
-import { isQueueEntry } from '../queue/entry.ts'
+import { auditOfEntry, isQueueEntry } from '../queue/entry.ts'
 import { isRedisBegin, isRedisEntry } from '../redis/entry.ts'
 import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Change, Outcome } from './applied.ts'
 import { apply } from './apply.ts'
 import { checkCommandVersion, commandVersion, decodeCommand } from './codec.ts'
+import { addRecord } from './kinds/audit.ts'
 import type { Row, SqlValue, Tx } from './rows.ts'
 import { decodeConfState, encodeConfState, firstConfState, prepareSchema } from './schema.ts'
 import { Wal } from './wal.ts'
@@ -309,9 +310,14 @@ export class StateDb implements StateMachine, Disposable {
       assert(entry.index === index, 'entries are applied without gaps')
       if (isConf(entry)) confState = entry.confState
       term = entry.term
-      // Entries of the other machines change no rows here, and those have hashes of their own.
+      // The other machines have hashes of their own. Only an audit record of theirs is a row here.
       if (entry.kind === 'normal' && (isQueueEntry(entry.bytes) || isRedisEntry(entry.bytes))) {
         if (isRedisBegin(entry.bytes)) this.#db.run(`PRAGMA application_id = ${hasRedisId}`)
+        const audit = auditOfEntry(entry.bytes)
+        if (audit !== undefined) {
+          addRecord(this.#tx, audit)
+          hash = nextHash(hash, entry, undefined)
+        }
         outcomes.push(undefined)
         continue
       }

@@ -101,6 +101,8 @@ const commandNames: Partial<Record<Command['type'], string>> = {
   'fn.traffic': 'function versions',
   'secrets.update': 'secrets',
   'redis.enable': 'Redis',
+  'token.create': 'access tokens',
+  'token.delete': 'access tokens',
   'certificate.set': 'ACME certificates',
 }
 

@@ -1,6 +1,8 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 import type { Kind, Rule } from './kind.ts'
 import { apps } from './kinds/apps.ts'
+import { audit } from './kinds/audit.ts'
+import { authors } from './kinds/authors.ts'
 import { certificates } from './kinds/certificates.ts'
 import { deletedFns } from './kinds/deleted-fns.ts'
 import { fns } from './kinds/fns.ts'
@@ -10,7 +12,9 @@ import { recoveries } from './kinds/recoveries.ts'
 import { redis } from './kinds/redis.ts'
 import { registries } from './kinds/registries.ts'
 import { secrets } from './kinds/secrets.ts'
+import { tokens } from './kinds/tokens.ts'
 import { triggers } from './kinds/triggers.ts'
+import { uploads } from './kinds/uploads.ts'
 import { versions } from './kinds/versions.ts'
 import type { Rows } from './rows.ts'
 
@@ -27,6 +31,10 @@ const kinds = [
   pause,
   recoveries,
   redis,
+  tokens,
+  audit,
+  authors,
+  uploads,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

@@ -10,6 +10,7 @@ export interface Reads extends Queries {
   addressClash(trigger: Trigger, ignoredIds?: ReadonlySet<string>): AddressClash | undefined
   /** The triggers of all apps that are served under this host name. */
   triggersAtHost(name: string): Trigger[]
+  hostNames(): string[]
 }
 
 /** The state as the store provides it, without forwarding to other nodes. */

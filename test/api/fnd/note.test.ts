@@ -1,11 +1,10 @@
 import { expect, test } from 'bun:test'
-import { Authorizer } from '../../../src/api/auth.ts'
+import type { Visit } from '../../../src/api/access/visit.ts'
 import { noteApi } from '../../../src/api/fnd/note.ts'
 import { systemClock } from '../../../src/base/clock.ts'
 import { IdSource } from '../../../src/base/ids.ts'
 import type { Outcome } from '../../../src/store/state/applied.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
-import type { State } from '../../../src/store/state/state.ts'
 import { openApi } from '../harness.ts'
 
 const path = '/fnd/v1/cluster/note'
@@ -26,17 +25,16 @@ test('only the text is proposed', async () => {
     config: api.config,
     clock: systemClock,
     ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    authorizer: new Authorizer({
-      adminToken: undefined,
-      jwtKey: '',
-      publicUrl: '',
-      corsOrigins: [],
-    }),
-    state: { propose } as unknown as State,
+    guard: { visitOf: () => ({ propose }) as Visit },
+    state: api.store.state,
   })
   const answerTo = (body: object) =>
     app.handle(
-      new Request(`http://fnd.test${path}`, { method: 'POST', body: JSON.stringify(body) }),
+      new Request(`http://fnd.test${path}`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify(body),
+      }),
     )
   expect((await answerTo({ text: 'x', other: 1 })).status).toBe(204)
   expect((await answerTo({ text: 1 })).status).toBe(422)

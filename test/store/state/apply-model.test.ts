@@ -163,6 +163,12 @@ class Model {
       case 'redis.flush':
       case 'redis.disable':
         throw new Error(`${given.type} is tested in test/redis`)
+      case 'token.create':
+      case 'token.use':
+      case 'token.delete':
+      case 'audit.record':
+      case 'bundle.upload':
+        throw new Error(`${given.type} is tested in test/api/access`)
       case 'queue.resume':
         throw new Error(`${given.type} is tested in drill.test.ts`)
       case 'batch': {

@@ -59,11 +59,20 @@ export class Trees implements AsyncDisposable {
 
   /** Stores the objects in `frames`, and the tree if that completes it. Rejects with `FndError`. */
   async receive(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing> {
+    await this.receiveObjects(hash, frames, limits)
+    return this.#recoverAfterFailure(this.#inTurn(() => this.#commit(hash, limits)))
+  }
+
+  /** Like `receive`, but does not build the tree. */
+  async receiveObjects(hash: string, frames: Frames, limits: BundleLimits): Promise<void> {
     if (!hashPattern.test(hash)) throw new FndError('bundle-hash-invalid', { detail: hash })
     await this.#recover()
+    await this.#recoverAfterFailure(this.#write(hash, frames, limits))
+  }
+
+  async #recoverAfterFailure<T>(work: Promise<T>): Promise<T> {
     try {
-      await this.#write(hash, frames, limits)
-      return await this.#inTurn(() => this.#commit(hash, limits))
+      return await work
     } catch (error) {
       if (error instanceof FndError && error.code === 'store-failed') this.#recovery = undefined
       throw error

@@ -1,0 +1,97 @@
+/** Lists the audit log. */
+import { Elysia, t } from 'elysia'
+import { parseDuration } from '../../base/duration.ts'
+import { FndError } from '../../base/errors.ts'
+import { type AuditPage, dayMs } from '../../store/state/kinds/audit.ts'
+import type { AdminDeps } from '../admin.ts'
+import { jsonResponse, parseTime, timeText } from '../objects/json.ts'
+import { pageFrom } from '../objects/page.ts'
+import { pageQuery } from '../objects/schemas.ts'
+import { json, responses } from '../openapi-parts.ts'
+import { optional } from '../queue/filter.ts'
+import { invalidField } from '../queue/options.ts'
+import { cursorOf } from '../queue/page.ts'
+
+export const auditSchema = t.Object(
+  {
+    id: t.Number({ description: 'Counts the records, without gaps.' }),
+    time: t.String({ description: 'RFC 3339, UTC.' }),
+    actor: t.String({ description: "A token's name, `fnd:admin`, `fnd:jwt` or `fnd:local`." }),
+    address: t.String({ description: "The client's IP address." }),
+    node: t.Number({ description: 'The id of the node that received the request.' }),
+    action: t.String(),
+    app: t.Nullable(t.String()),
+    object: t.Nullable(t.String()),
+    summary: t.String({ description: 'Readable text, without config or secret values.' }),
+  },
+  { description: 'A record of the audit log.' },
+)
+
+export type WireAuditRecord = typeof auditSchema.static
+
+const times = 'an RFC 3339 time, a date in UTC, or a duration before now such as 2h'
+
+const route = {
+  query: t.Object(
+    {
+      ...pageQuery,
+      actor: optional('Only records of this actor.'),
+      app: optional('Only records of the app with this name.'),
+      action: optional('An action such as `fn.delete`, or a group such as `fn`.'),
+      since: optional(`The earliest time: ${times}.`),
+      until: optional('The latest time, likewise.'),
+    },
+    { additionalProperties: true },
+  ),
+  detail: {
+    tags: ['Access'],
+    summary: 'List the audit log, newest first',
+    description: 'A filtered page may be short or empty, and still have a `next_cursor`.',
+    responses: responses({ 200: json('AuditRecordList', 'A page of records') }, 400, 503),
+  },
+}
+
+export function auditApi({ state, clock, config }: AdminDeps) {
+  return new Elysia().get(
+    '/fnd/v1/audit',
+    ({ query }) => {
+      const { actor = '', app = '', action = '' } = query
+      const { after, limit } = pageFrom(query)
+      if (!/^\d{0,15}$/.test(after)) throw new FndError('invalid-cursor', { field: 'cursor' })
+      const nowMs = clock.nowMs()
+      // Expired records are deleted only by later changes.
+      const keptMs = nowMs - config.audit.daysMax * dayMs
+      const sinceMs = Math.max(keptMs, timeFrom('since', query.since, nowMs) ?? 0)
+      const untilMs = timeFrom('until', query.until, nowMs) ?? Number.MAX_SAFE_INTEGER
+      const before = after === '' ? Number.MAX_SAFE_INTEGER : Number(after)
+      const page = state.auditPage({ actor, app, action, sinceMs, untilMs }, before, limit)
+      const items = page.records.map(recordToWire)
+      return jsonResponse({ next_cursor: cursorOf(page.next?.toString()), items })
+    },
+    route,
+  )
+}
+
+function timeFrom(field: string, text: string | undefined, nowMs: number): number | undefined {
+  if (text === undefined) return undefined
+  const agoMs = /[a-z]$/.test(text) ? parseDuration(text) : undefined
+  if (agoMs !== undefined) return nowMs - agoMs
+  const timeMs = parseTime(/^[\d-]{0,10}$/.test(text) ? `${text}T00:00:00Z` : text)
+  if (typeof timeMs === 'number') return timeMs
+  throw invalidField(field, `must be ${times}`)
+}
+
+function recordToWire(record: AuditPage['records'][number]): WireAuditRecord {
+  const { seq, atMs, actor, address, nodeId, action, app, object, summary } = record
+  return {
+    id: seq,
+    time: timeText(atMs),
+    actor,
+    address,
+    node: nodeId,
+    action,
+    app: app || null,
+    object: object || null,
+    summary,
+  }
+}

@@ -1,0 +1,200 @@
+/** Enforces the access table on the routes of the router, and tells the gateway about tokens. */
+import { type AnyElysia, Elysia } from 'elysia'
+import { FndError } from '../../base/errors.ts'
+import { parseExact } from '../../base/json-text.ts'
+import type { Config } from '../../config/config.ts'
+import type { CallTokens } from '../../gateway/invoke-key.ts'
+import type { HttpRequest } from '../../http/server/request.ts'
+import { includesRole } from '../../model/access.ts'
+import type { Token } from '../../store/state/kinds/tokens.ts'
+import type { Authorizer, Identity } from '../auth.ts'
+import { adminBodyBytesMax, readObject } from '../body.ts'
+import { jsonResponse } from '../objects/json.ts'
+import { adminSecurity } from '../openapi-parts.ts'
+import { Auditor, type AuditorDeps } from './auditor.ts'
+import { redact } from './redact.ts'
+import { type Owners, type RequestParts, referencesOf } from './scope.ts'
+import { whileValid } from './stream.ts'
+import { type AccessTable, accessTable, isOpen, type Rule, ruleOf } from './table.ts'
+import type { Tokens } from './tokens.ts'
+import { Visit, type VisitDeps } from './visit.ts'
+
+export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
+  readonly config: Config
+  readonly authorizer: Authorizer
+  readonly tokens: Tokens
+  /** Resolves when this node knows every acknowledged change. Rejects with `FndError`. */
+  readonly catchUp: () => Promise<void>
+  readonly table?: AccessTable
+}
+
+interface RouteRequest extends RequestParts {
+  readonly route: string
+}
+
+const streamTypes = /^(?:application\/(?:x-ndjson|x-tar|octet-stream)|text\/event-stream)/
+
+/** Other routes read their body themselves, or have none. */
+function takesJson({ path, hooks }: AnyElysia['routes'][number]): boolean {
+  const isRaw = [hooks.parse ?? []].flat().some(parser => (parser.fn ?? parser) === 'none')
+  return hooks.body !== undefined || (path.startsWith('/fnd/') && !isRaw)
+}
+
+export class Guard implements CallTokens {
+  readonly #deps: GuardDeps & VisitDeps
+  readonly #table: AccessTable
+  readonly #visits = new WeakMap<Request, Visit>()
+  /** Requests that were let in for the signature in their URL, which the handler verifies. */
+  readonly #signed = new WeakMap<Request, RouteRequest>()
+
+  constructor(deps: GuardDeps) {
+    this.#deps = { ...deps, auditor: new Auditor(deps) }
+    this.#table = deps.table ?? accessTable
+  }
+
+  /**
+   * Wraps routes in the hooks. Elysia's first hook is `parse`, but only on routes that may have a
+   * body; `transform` runs next, on all routes. Both admit, so an unauthorized body is never read.
+   * Instances with only open routes get no hooks, so that calls pay nothing. Elysia prepares for
+   * all routes whatever a hook mentions, so none may mention the headers or the query.
+   */
+  wrap(instance: AnyElysia): AnyElysia {
+    const { routes } = instance
+    if (routes.every(({ method, path }) => isOpen(ruleOf(this.#table, method, path))))
+      return instance
+    const withBody = routes.filter(takesJson)
+    const parsed = new Set(withBody.map(({ method, path }) => `${method} ${path}`))
+    const bytesMax = adminBodyBytesMax(this.#deps.config)
+    return new Elysia({ detail: { security: adminSecurity } })
+      .onParse(async ({ request, route, params }) => {
+        await this.#admit({ request, route, params })
+        // Fn's API refuses a missing body, and fnd's own takes it for an empty object.
+        const isLeftOut = route.startsWith('/fnd/') && request.body === null
+        const isParsed = parsed.has(`${request.method} ${route}`) && !isLeftOut
+        return isParsed ? await readObject(request, bytesMax) : {}
+      })
+      .onTransform(async ({ request, route, params }) => {
+        if (!this.#visits.has(request)) await this.#admit({ request, route, params })
+      })
+      .onBeforeHandle(async ({ request, body }) => {
+        const visit = this.#visits.get(request)
+        if (visit !== undefined) await this.#prepare(visit, body)
+      })
+      .onAfterHandle(async ({ request, responseValue }) => {
+        const visit = this.#visits.get(request)
+        if (visit?.identity.token === undefined) return undefined
+        return await this.#limitResponse(visit, visit.identity.token, responseValue)
+      })
+      .use(instance)
+  }
+
+  /** Throws `FndError` for a request that has no token. */
+  visitOf(request: Request): Visit {
+    const visit = this.#visits.get(request)
+    if (visit === undefined) throw new FndError('unauthorized')
+    return visit
+  }
+
+  /** Undefined for a request by a call's signed URL. */
+  findVisit(request: Request): Visit | undefined {
+    return this.#visits.get(request)
+  }
+
+  /** For a request by a signed URL that asks for more than the URL permits. */
+  async requireToken(request: Request): Promise<Visit> {
+    const parts = this.#signed.get(request)
+    if (parts !== undefined) await this.#identify(parts, this.#ruleOf(parts))
+    return this.visitOf(request)
+  }
+
+  holdsToken(value: string): boolean {
+    return this.#deps.authorizer.holdsToken(value)
+  }
+
+  mayCall(presented: string, appName: string, request: HttpRequest): boolean {
+    const identity = this.#deps.authorizer.identityOf(presented)
+    if (identity === undefined) return false
+    const { name, role, token } = identity
+    const hasRole = includesRole(role, 'invoke')
+    if (hasRole && (!token?.app || token.app === appName)) return true
+    const reason = hasRole
+      ? `is limited to the app ${token?.app}, and this call is for another app`
+      : `has the role ${role}, and a call needs invoke`
+    const summary = `call: the token ${reason}`
+    this.#deps.auditor.recordRefusal(request, identity, { app: appName, object: '', summary })
+    throw new FndError('forbidden', { message: `The token ${name} ${reason}` })
+  }
+
+  #ruleOf({ request, route }: RouteRequest): Rule {
+    const rule = ruleOf(this.#table, request.method, route)
+    if (rule !== undefined) return rule
+    throw new FndError('forbidden', {
+      detail: 'this route has no access rule, which is a bug in fnd',
+    })
+  }
+
+  async #admit(parts: RouteRequest): Promise<void> {
+    const rule = this.#ruleOf(parts)
+    if (isOpen(rule)) return
+    if (rule.acceptsSignature && String(Object(parts.params).call_id).includes('.')) {
+      this.#signed.set(parts.request, parts)
+    } else await this.#identify(parts, rule)
+  }
+
+  async #identify(parts: RouteRequest, rule: Rule): Promise<void> {
+    const { authorizer, catchUp } = this.#deps
+    const { request, route } = parts
+    let identity: Identity
+    try {
+      identity = authorizer.authorize(request, route)
+    } catch (error) {
+      if (!(error instanceof FndError && error.code === 'token-unconfirmed')) throw error
+      await catchUp().catch(cause => Promise.reject(cause instanceof FndError ? error : cause))
+      identity = authorizer.authorize(request, route)
+    }
+    const visit = new Visit(this.#deps, identity, rule, route, parts)
+    const { need, scope } = rule
+    if (need !== 'token' && need !== 'anyone' && need !== 'caller') visit.requireRole(need)
+    if (visit.app !== undefined) {
+      if (scope.includes('all-apps')) throw visit.refuseOutside('this request is for all apps')
+      // Ownership is decided by current rows, also that of bundles and host names.
+      await catchUp()
+      for (const reference of referencesOf(scope, parts)) visit.requireOwn(reference)
+    }
+    this.#visits.set(request, visit)
+  }
+
+  async #prepare(visit: Visit, body: unknown): Promise<void> {
+    const { auditor } = this.#deps
+    const { scope, action, isRecordedFirst } = visit.rule
+    visit.parts = { ...visit.parts, body }
+    if (visit.app !== undefined) {
+      for (const reference of referencesOf(scope, visit.parts)) visit.requireOwn(reference)
+    }
+    if (action !== undefined && !auditor.isOn) await auditor.waitUntilOnIfUpgraded()
+    if (isRecordedFirst) await visit.record()
+  }
+
+  /** Returns undefined to leave the response as it is. */
+  async #limitResponse(visit: Visit, token: Token, value: unknown): Promise<Response | undefined> {
+    const { tokens } = this.#deps
+    const response = value instanceof Response ? value : Response.json(value)
+    // A read may have waited for minutes. A change was checked when it was applied.
+    const error = visit.rule.action === undefined ? tokens.errorOf(token) : undefined
+    if (error !== undefined) {
+      void response.body?.cancel()
+      throw error
+    }
+    const type = response.headers.get('content-type') ?? ''
+    const { status, headers } = response
+    if (type.startsWith('application/json') && !visit.has('deploy')) {
+      const shown = jsonResponse(redact(parseExact(await response.text())) as object, status)
+      headers.forEach((text, name) => {
+        if (name !== 'content-length') shown.headers.set(name, text)
+      })
+      return shown
+    }
+    if (!streamTypes.test(type) || response.body === null) return undefined
+    return new Response(whileValid(tokens, token, response.body), { status, headers })
+  }
+}

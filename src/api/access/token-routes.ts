@@ -1,0 +1,206 @@
+/** Creates, lists and revokes access tokens, and tells a caller what its own may do. */
+import { Elysia, t } from 'elysia'
+import { FndError } from '../../base/errors.ts'
+import { type Role, roles } from '../../model/access.ts'
+import type { StoredToken } from '../../store/state/kinds/tokens.ts'
+import { type AdminDeps, deletedResponse, stampFrom } from '../admin.ts'
+import type { ReadBarrier } from '../consistency.ts'
+import type { NodeReports } from '../fnd/node.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
+import { idParameter, wireObject } from '../objects/schemas.ts'
+import { newApp } from '../objects/validate.ts'
+import { json, noContent, responses } from '../openapi-parts.ts'
+import { invalidField } from '../queue/options.ts'
+import { hashOfToken, newTokenText, type Tokens } from './tokens.ts'
+
+export interface TokensApiDeps extends AdminDeps {
+  readonly tokens: Tokens
+  readonly readBarrier: ReadBarrier
+  readonly reports: Pick<NodeReports, 'status'>
+}
+
+const ttlSMax = 3650 * 86_400
+const time = (description: string) => t.Nullable(t.String({ description }))
+
+const rights = {
+  name: t.String(),
+  role: t.String({ description: roles.join(', ') }),
+  app: t.Nullable(t.String({ description: 'The name of its app; null for all apps.' })),
+  expires_at: time('Null if it does not expire.'),
+}
+
+export const identitySchema = t.Object(rights, { description: 'What a token may do.' })
+
+export const accessTokenSchema = t.Object(
+  {
+    ...rights,
+    created_at: t.String(),
+    created_by: t.String(),
+    last_used_at: time('Accurate to a minute. Null if it was never used.'),
+    token: t.Optional(
+      t.String({ description: 'The secret, only in the response that creates it.' }),
+    ),
+    warning: t.Optional(t.String({ description: 'Why this node cannot enforce its limits.' })),
+  },
+  { description: 'An access token.' },
+)
+
+export const accessTokenBody = wireObject(
+  {
+    name: t.String({ description: 'Up to 64 letters, digits, `_`, `-`, `.` and `@`.' }),
+    role: rights.role,
+    app: t.Optional(t.String({ description: 'Limits it to this app, which need not exist yet.' })),
+    ttl_s: t.Optional(t.Number({ description: 'Lifetime in seconds. Default: unlimited.' })),
+  },
+  'The token to create.',
+)
+
+export type WireAccessToken = typeof accessTokenSchema.static
+
+const tags = ['Access']
+const path = '/fnd/v1/tokens'
+
+const whoamiRoute = {
+  detail: {
+    tags,
+    summary: 'Describe the token of this request',
+    description: 'Works with every role.',
+    responses: responses({ 200: json('Identity', 'Its name and rights') }),
+  },
+}
+
+const listRoute = {
+  detail: {
+    tags,
+    summary: 'List the access tokens',
+    description: 'Includes expired ones. Secrets are not stored.',
+    responses: responses({ 200: json('AccessTokenList', 'Sorted by name') }, 503),
+  },
+}
+
+const createRoute = {
+  body: accessTokenBody,
+  detail: {
+    tags,
+    summary: 'Create an access token',
+    description: 'Only this response has the secret.',
+    responses: responses({ 200: json('AccessToken', 'The token') }, 400, 409, 503),
+  },
+}
+
+const revokeRoute = {
+  params: t.Object({ name: idParameter('Name of the token') }),
+  detail: {
+    tags,
+    summary: 'Revoke an access token',
+    description: 'Responds when no node accepts it, which takes 5 s if one is unreachable.',
+    responses: responses(noContent, 404, 409, 503),
+  },
+}
+
+export function tokensApi(deps: TokensApiDeps) {
+  const { guard, tokens, readBarrier } = deps
+  return new Elysia()
+    .get(
+      '/fnd/v1/whoami',
+      ({ request }) => {
+        const { name, role, token } = guard.visitOf(request).identity
+        const expires_at = timeOrNull(token?.expiresMs ?? 0)
+        return jsonResponse({ name, role, app: token?.app || null, expires_at })
+      },
+      whoamiRoute,
+    )
+    .get(
+      path,
+      async () => {
+        await readBarrier.linearize()
+        return jsonResponse({ items: tokens.list().map(tokenToWire) })
+      },
+      listRoute,
+    )
+    .post(path, ({ request, body }) => create(deps, request, body), createRoute)
+    .delete(
+      `${path}/:name`,
+      async ({ request, params }) => {
+        const command = { type: 'token.delete', name: String(params.name ?? '') } as const
+        const response = deletedResponse(await guard.visitOf(request).propose(command))
+        await tokens.spreadRevocation()
+        return response
+      },
+      revokeRoute,
+    )
+}
+
+async function create(deps: TokensApiDeps, request: Request, body: typeof accessTokenBody.static) {
+  const visit = deps.guard.visitOf(request)
+  const { id, nowMs } = stampFrom(deps)
+  const text = newTokenText()
+  const { name, ttl_s: ttlS } = body
+  const token = {
+    id,
+    name,
+    sha256: hashOfToken(text),
+    role: validate(body),
+    app: body.app === undefined ? '' : newApp({ name: body.app }, { id, nowMs }).name,
+    createdBy: visit.identity.name,
+    createdMs: nowMs,
+    expiresMs: ttlS === undefined ? 0 : nowMs + ttlS * 1000,
+  }
+  const outcome = await visit.propose({ type: 'token.create', token })
+  if (!outcome.ok) throw new FndError(outcome.code)
+  await deps.tokens.spreadCreation()
+  const warning = await warningFor(deps, token.role)
+  const response = jsonResponse({ ...tokenToWire({ ...token, usedMs: 0 }), token: text, warning })
+  response.headers.set('cache-control', 'no-store')
+  return response
+}
+
+function validate(body: typeof accessTokenBody.static): Role {
+  const { name, app, ttl_s: ttlS } = body
+  // A misspelt `app` or `ttl_s` would give the token more rights than were meant.
+  const unknown = Object.keys(body).find(key => !Object.hasOwn(accessTokenBody.properties, key))
+  if (unknown !== undefined) {
+    throw invalidField(unknown.slice(0, 64), 'is not a known field; use name, role, app and ttl_s')
+  }
+  if (!/^[A-Za-z\d][\w.@-]{0,63}$/.test(name)) {
+    const rule = 'must be up to 64 letters, digits, _, -, . and @, and begin with a letter or digit'
+    throw invalidField('name', rule)
+  }
+  const role = roles.find(one => one === body.role)
+  if (role === undefined) throw invalidField('role', `must be one of ${roles.join(', ')}`)
+  if (app === '') throw invalidField('app', 'must not be empty; leave it out for all apps')
+  if (role === 'admin' && app !== undefined) {
+    throw invalidField('role', 'admin cannot be limited to an app; deploy can do everything in one')
+  }
+  if (ttlS !== undefined && !(Number.isInteger(ttlS) && ttlS >= 1 && ttlS <= ttlSMax)) {
+    throw invalidField('ttl_s', 'must be whole seconds, from one second to ten years')
+  }
+  return role
+}
+
+async function warningFor({ config, reports }: TokensApiDeps, role: Role) {
+  if (role === 'admin') return undefined
+  if (config.isAuthOff)
+    return 'this node runs with --no-auth, so requests without a token may do all'
+  if (role !== 'deploy' || Object(await reports.status()).isolation !== 'process') return undefined
+  return (
+    'this node does not isolate functions, so code that this token deploys can read the admin ' +
+    'token and all apps; see fnd doctor'
+  )
+}
+
+function timeOrNull(ms: number): string | null {
+  return ms === 0 ? null : timeText(ms)
+}
+
+function tokenToWire(token: StoredToken): WireAccessToken {
+  return {
+    name: token.name,
+    role: token.role,
+    app: token.app || null,
+    expires_at: timeOrNull(token.expiresMs),
+    created_at: timeText(token.createdMs),
+    created_by: token.createdBy,
+    last_used_at: timeOrNull(token.usedMs),
+  }
+}

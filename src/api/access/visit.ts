@@ -1,0 +1,161 @@
+/** One admin request: its caller, and the only way in which a handler can change the state. */
+import { FndError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import { includesRole, type Role } from '../../model/access.ts'
+import type { Outcome } from '../../store/state/applied.ts'
+import type { Command } from '../../store/state/commands.ts'
+import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { State } from '../../store/state/state.ts'
+import type { Identity } from '../auth.ts'
+import type { Auditor } from './auditor.ts'
+import { whyAdminOnly, whyForeignCode, whyOutside } from './reach.ts'
+import {
+  notFoundCodes,
+  type Owners,
+  type Reference,
+  type RequestParts,
+  referencesOf,
+  targetOf,
+} from './scope.ts'
+import { type Description, describeCommand, noDescription } from './summary.ts'
+import type { Rule } from './table.ts'
+
+export interface VisitDeps extends Owners {
+  readonly state: State
+  readonly auditor: Auditor
+  readonly log: Logger
+}
+
+export class Visit {
+  readonly identity: Identity
+  readonly rule: Rule
+  /** The body is added once it is parsed. */
+  parts: RequestParts
+  readonly #deps: VisitDeps
+  readonly #route: string
+
+  constructor(deps: VisitDeps, identity: Identity, rule: Rule, route: string, parts: RequestParts) {
+    this.#deps = deps
+    this.identity = identity
+    this.rule = rule
+    this.#route = route
+    this.parts = parts
+  }
+
+  /** The name of the app that the caller is limited to; undefined if there is no limit. */
+  get app(): string | undefined {
+    return this.identity.token?.app || undefined
+  }
+
+  /** The id of that app; `''`, which no app has, while it does not exist. */
+  get appId(): string | undefined {
+    const { app: name } = this
+    return name && (this.#deps.state.apps({ name }, { after: '', limit: 1 })[0]?.id ?? '')
+  }
+
+  has(role: Role): boolean {
+    return includesRole(this.identity.role, role)
+  }
+
+  /** Whether a list may show this app. */
+  sees(appName: string): boolean {
+    return this.app === undefined || this.app === appName
+  }
+
+  /** Throws `FndError` unless the caller has the role. */
+  requireRole(role: Role, what = 'this request'): void {
+    if (this.has(role)) return
+    throw this.#refuse(`has the role ${this.identity.role}, and ${what} needs ${role}`)
+  }
+
+  /** Records a refusal, and returns its error. `reason` must not reveal anything of other apps. */
+  refuseOutside(reason: string, target?: Description): FndError {
+    return this.#refuse(`is limited to the app ${this.app}, and ${reason}`, target)
+  }
+
+  /** Throws `FndError` unless the object belongs to the caller's app. */
+  requireOwn(reference: Reference): void {
+    const target = targetOf(this.#deps, reference)
+    // It is not left to the handler, which may find the object a moment later.
+    if (target === undefined) throw new FndError(notFoundCodes[reference.kind])
+    if (this.sees(target.app)) return
+    const other = reference.kind === 'name' ? `the app ${target.app.slice(0, 255)}` : 'another app'
+    throw this.refuseOutside(`this request is for ${other}`, { ...target, summary: '' })
+  }
+
+  mayUseBundle(hash: string): boolean {
+    return this.app === undefined || this.#deps.state.bundlesOfApp(this.app).has(hash)
+  }
+
+  /** Throws `FndError` unless the caller may run this code. */
+  checkImage(image: string): void {
+    const reason = this.app && whyForeignCode(this.#deps.state, this.app, [image])
+    if (reason) throw this.refuseOutside(reason)
+  }
+
+  /** Throws `FndError` unless the caller may make this change. */
+  check(command: Command): void {
+    if (this.has('admin')) return
+    const { state } = this.#deps
+    const what = whyAdminOnly(state, command)
+    if (what !== undefined) this.requireRole('admin', what)
+    const reason = this.app && whyOutside(state, this.app, command)
+    if (reason) throw this.refuseOutside(reason, describeCommand(state, command))
+  }
+
+  /** Checks the change, and proposes it with its audit record. */
+  async propose(command: Command): Promise<Outcome> {
+    const { state } = this.#deps
+    this.check(command)
+    const audit = this.audit(describeCommand(state, command))
+    const outcome = await state.propose(audit === undefined ? command : { ...command, audit })
+    if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
+    return outcome
+  }
+
+  /** The record for a change that another part proposes. Undefined while there is no audit log. */
+  audit(what: Partial<Description> = {}): Audit | undefined {
+    const { auditor } = this.#deps
+    if (!auditor.isOn) return undefined
+    const action = this.rule.action ?? this.#route
+    const base = what.app === undefined ? this.#target() : noDescription
+    return auditor.auditOf(this.parts.request, this.identity, action, { ...base, ...what })
+  }
+
+  /**
+   * Writes a record in an entry of its own. The admin token goes on without one, because a backup
+   * is needed most when the cluster has no quorum or no space.
+   */
+  async record(what?: Partial<Description>): Promise<void> {
+    const { state, log } = this.#deps
+    const audit = this.audit(what)
+    if (audit === undefined) return
+    try {
+      const outcome = await state.propose({ type: 'audit.record', audit })
+      if (!outcome.ok) throw new FndError(outcome.code)
+    } catch (error) {
+      if (!(error instanceof FndError) || this.identity.token !== undefined) throw error
+      log.warn({ audit, reason: error.message }, 'cannot write an audit record')
+    }
+  }
+
+  #refuse(reason: string, target = this.#target()): FndError {
+    const { request } = this.parts
+    const summary = `${request.method} ${this.#route}: the token ${reason}`
+    this.#deps.auditor.recordRefusal(request, this.identity, { ...target, summary })
+    return new FndError('forbidden', { message: `The token ${this.identity.name} ${reason}` })
+  }
+
+  /** What the request names. Only fields that are known to hold no secret are read. */
+  #target(): Description {
+    const [reference] = referencesOf(this.rule.scope, this.parts)
+    const target = reference && targetOf(this.#deps, reference)
+    const { node_id: nodeId, name } = Object(this.parts.params)
+    const { name: fnName, image, fingerprint, to } = Object(this.parts.body)
+    const node = nodeId ?? to
+    const named = [name, fnName === target?.app ? undefined : fnName, image, fingerprint]
+    const [other = ''] = named.filter(one => typeof one === 'string')
+    const object = target?.object || (/^\d+$/.test(String(node)) ? `node ${node}` : other)
+    return { app: target?.app ?? '', object, summary: '' }
+  }
+}

@@ -1,0 +1,85 @@
+import { type Command, Option } from 'commander'
+import type { WireAccessToken } from '../../api/access/token-routes.ts'
+import { roles } from '../../model/access.ts'
+import { addExamples, wholeSeconds } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+interface CreateOptions {
+  readonly role: string
+  readonly app?: string
+  readonly ttl?: number
+}
+
+const path = '/fnd/v1/tokens'
+
+export function addTokens(program: Command, host: Host): void {
+  const tokens = program.command('tokens').description('manage access tokens for people and CI')
+  addExamples(tokens, [
+    ['fnd tokens create ci --role deploy --app shop', 'a token that deploys one app'],
+    ['fnd tokens revoke ci', 'end its access'],
+  ])
+  const role = new Option('--role <role>', 'what it may do').choices(roles).makeOptionMandatory()
+  const create = tokens
+    .command('create')
+    .description('create a token and print it, once')
+    .argument('<name>', 'its name in the audit log')
+    .addOption(role)
+    .option('--app <app>', 'limit it to this app, which need not exist yet (default: all apps)')
+    .option(
+      '--ttl <duration>',
+      'how long it is valid, such as 90d (default: until revoked)',
+      wholeSeconds,
+    )
+    .action(withSession(host, createToken))
+  addExamples(create, [
+    ['fnd tokens create ci --role deploy --app shop --ttl 90d', 'for a pipeline'],
+    ['fnd tokens create support --role read', 'status and logs, but no config'],
+  ])
+  const list = tokens
+    .command('list')
+    .alias('ls')
+    .description('list the tokens and their last use')
+    .action(withSession(host, listTokens))
+  addExamples(list, [['fnd tokens list', 'includes expired ones']])
+  const revoke = tokens
+    .command('revoke')
+    .alias('rm')
+    .description('revoke a token on all nodes')
+    .argument('<name>', 'name of the token')
+    .action(
+      withSession(host, async (session, name: string) => {
+        await session.client.json('DELETE', `${path}/${encodeURIComponent(name)}`)
+        await session.print({ revoked: name }, () => `revoked ${name}`)
+      }),
+    )
+  addExamples(revoke, [['fnd tokens revoke ci', 'returns when no node accepts it']])
+}
+
+/** Only the token goes to standard output, for `token=$(fnd tokens create …)`. */
+async function createToken(session: Session, name: string, options: CreateOptions): Promise<void> {
+  const body = { name, role: options.role, app: options.app, ttl_s: options.ttl }
+  const created = (await session.client.json('POST', path, body)) as WireAccessToken
+  await session.print(created, () => created.token ?? '')
+  const { terminal } = session
+  if (created.warning !== undefined) terminal.note(`warning: ${created.warning}`)
+  if (!session.isJson && terminal.isOutTty) {
+    terminal.note('Store it now; it is not shown again. Pass it as FND_TOKEN or with --token.')
+  }
+}
+
+async function listTokens(session: Session): Promise<void> {
+  const { items } = (await session.client.json('GET', path)) as { items: WireAccessToken[] }
+  const time = (text: string | null) => text?.replace(/\.\d+/, '') ?? 'never'
+  const isExpired = ({ expires_at: at }: WireAccessToken) => at && Date.parse(at) <= Date.now()
+  const rows = items.map(one => [
+    one.name,
+    one.role,
+    one.app ?? '(all)',
+    time(one.last_used_at),
+    time(one.expires_at) + (isExpired(one) ? ' (expired)' : ''),
+    one.created_by,
+  ])
+  const heading = ['NAME', 'ROLE', 'APP', 'LAST USED', 'EXPIRES', 'CREATED BY']
+  await session.print(items, () => (rows.length === 0 ? 'no tokens' : formatTable(heading, rows)))
+}

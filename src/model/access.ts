@@ -1,0 +1,16 @@
+/** Roles, and the form of the tokens that have them. */
+
+export const roles = ['admin', 'deploy', 'invoke', 'read'] as const
+export type Role = (typeof roles)[number]
+
+/** Lets the gateway and secret scanners recognise a token. */
+export const tokenPrefix = 'fndt_'
+export const tokenPattern = /\bfndt_[\da-f]{64}\b/
+
+export const commitHeader = 'fnd-git-commit'
+export const commitPattern = /^[\da-f]{7,64}(?:-dirty)?$/
+
+/** `read` and `invoke` do not include each other. */
+export function includesRole(role: Role, needed: Role): boolean {
+  return role === needed || role === 'admin' || (role === 'deploy' && needed !== 'admin')
+}

@@ -1,0 +1,72 @@
+/** Wires access control: the tokens and their lease, the authorizer and the guard. */
+import { Guard } from '../../api/access/guard.ts'
+import { Tokens } from '../../api/access/tokens.ts'
+import { Authorizer, ensureAdminToken } from '../../api/auth.ts'
+import { systemClock as clock } from '../../base/clock.ts'
+import { idForm } from '../../base/ids.ts'
+import type { Logger } from '../../base/log.ts'
+import { broadcast } from '../../cluster/broadcast.ts'
+import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
+import type { Config } from '../../config/config.ts'
+import { fnIdOf } from '../../queue/envelope.ts'
+import type { NodeCatchUp } from '../catch-up.ts'
+import type { ClusterNode } from './cluster.ts'
+
+export interface AccessNode extends Disposable {
+  readonly authorizer: Authorizer
+  readonly guard: Guard
+  readonly tokens: Tokens
+}
+
+const method = 'tokens.catch-up'
+
+export function openAccess(deps: {
+  readonly config: Config
+  readonly log: Logger
+  readonly cluster: ClusterNode
+  readonly handlers: PeerHandlerRegistry
+  readonly catchUp: NodeCatchUp
+}): AccessNode {
+  const { config, log, cluster, handlers, catchUp } = deps
+  const { store, state, peers, readBarrier } = cluster
+  const { nodeId } = store.identity
+  const tokens = new Tokens({
+    state,
+    clock,
+    log,
+    confirmedMs: () => readBarrier.confirmedMs,
+    linearize: () => readBarrier.linearize(),
+    isAlone: () => catchUp.isSingle,
+    async waitForPeers() {
+      const { responses } = await broadcast(peers, { method, head: null }, () => undefined)
+      const confirmed = new Set([nodeId, ...responses.map(({ node }) => node)])
+      return state.nodes().every(({ id }) => confirmed.has(id))
+    },
+  })
+  store.onTable('tokens', () => tokens.reload())
+  handlers.register({
+    calls: { [method]: () => readBarrier.linearize().then(() => ({ head: null })) },
+  })
+  const authorizer = new Authorizer({
+    adminToken: config.isAuthOff ? undefined : ensureAdminToken(config.dataDir),
+    tokens,
+    jwtKey: config.legacy.jwtKey,
+    publicUrl: config.publicUrl,
+    corsOrigins: config.cors.origins,
+  })
+  const guard = new Guard({
+    config,
+    state,
+    clock,
+    log,
+    nodeId,
+    authorizer,
+    tokens,
+    catchUp: () => catchUp.confirm(),
+    fnOfCall(id) {
+      const row = idForm.test(id) ? store.queue.call(id) : undefined
+      return row && fnIdOf(row.fnId)
+    },
+  })
+  return { authorizer, guard, tokens, [Symbol.dispose]: () => tokens[Symbol.dispose]() }
+}

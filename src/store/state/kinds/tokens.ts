@@ -1,0 +1,119 @@
+/** Named access tokens. Commands and rows hold only their SHA-256. */
+import type { Role } from '../../../model/access.ts'
+import type { Applied } from '../applied.ts'
+import * as is from '../checks.ts'
+import { conflict, done, type Rules } from '../kind.ts'
+import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+
+export interface Token {
+  /** Distinguishes it from a revoked token of the same name. */
+  readonly id: string
+  readonly name: string
+  readonly sha256: string
+  readonly role: Role
+  /** The name of its app, which need not exist; `''` for all apps. */
+  readonly app: string
+  readonly createdBy: string
+  readonly createdMs: number
+  /** 0 for never. */
+  readonly expiresMs: number
+}
+
+export interface StoredToken extends Token {
+  /** 0 for never. */
+  readonly usedMs: number
+}
+
+type TokenCommand =
+  | { readonly type: 'token.create'; readonly token: Token }
+  | { readonly type: 'token.delete'; readonly name: string }
+  | { readonly type: 'token.use'; readonly ids: readonly string[]; readonly atMs: number }
+
+// These constants decide what applying a command does: changing them needs a new command version.
+const since = 6
+const tokensMax = 1000
+
+const tables = `
+CREATE TABLE IF NOT EXISTS tokens (
+  id TEXT PRIMARY KEY NOT NULL, name TEXT NOT NULL UNIQUE, sha256 TEXT NOT NULL,
+  role TEXT NOT NULL, app TEXT NOT NULL, created_by TEXT NOT NULL, created_ms INTEGER NOT NULL,
+  expires_ms INTEGER NOT NULL, used_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;`
+
+const changed = done([{ kind: 'table', id: 'tokens' }])
+
+const rules: Rules<TokenCommand> = {
+  'token.create': {
+    since,
+    shape: {
+      token: is.object({
+        id: is.text,
+        name: is.text,
+        sha256: is.text,
+        role: is.text,
+        app: is.text,
+        createdBy: is.text,
+        createdMs: is.count,
+        expiresMs: is.count,
+      }),
+    },
+    apply: (tx, { token }) => createToken(tx, token),
+  },
+  'token.delete': {
+    since,
+    shape: { name: is.text },
+    apply: (tx, { name }) => {
+      if (!tx.get('SELECT 1 FROM tokens WHERE name = ?', name)) return conflict('token-not-found')
+      tx.run('DELETE FROM tokens WHERE name = ?', name)
+      return changed
+    },
+  },
+  'token.use': {
+    since,
+    shape: { ids: is.list(is.text), atMs: is.count },
+    apply: (tx, { ids, atMs }) => {
+      for (const id of ids) tx.run('UPDATE tokens SET used_ms = ? WHERE id = ?', atMs, id)
+      return done()
+    },
+  },
+}
+
+const queries = (rows: Rows) => ({
+  tokens: () => rows.all('SELECT * FROM tokens ORDER BY name').map(tokenFrom),
+  isTokenValid: (id: string, atMs: number) => isTokenValid(rows, id, atMs),
+})
+
+export const tokens = { tables, rules, queries }
+
+export function isTokenValid(rows: Rows, id: string, atMs: number): boolean {
+  const sql = 'SELECT 1 FROM tokens WHERE id = ? AND (expires_ms = 0 OR expires_ms > ?)'
+  return rows.get(sql, id, atMs) !== undefined
+}
+
+function createToken(tx: Tx, token: Token): Applied {
+  const { id, name, sha256, role, app, createdBy, createdMs, expiresMs } = token
+  if (tx.get('SELECT 1 FROM tokens WHERE id = ? OR name = ?', id, name) !== undefined) {
+    return conflict('token-exists')
+  }
+  if (Number(tx.get('SELECT count(*) AS count FROM tokens')?.count) >= tokensMax) {
+    return conflict('tokens-too-many')
+  }
+  const sql = 'INSERT INTO tokens VALUES (?, ?, ?, ?, ?, ?, ?, ?, 0)'
+  tx.run(sql, id, name, sha256, role, app, createdBy, createdMs, expiresMs)
+  return changed
+}
+
+function tokenFrom(row: Row): StoredToken {
+  return {
+    id: text(row, 'id'),
+    name: text(row, 'name'),
+    sha256: text(row, 'sha256'),
+    // A role that this version does not know permits nothing.
+    role: text(row, 'role') as Role,
+    app: text(row, 'app'),
+    createdBy: text(row, 'created_by'),
+    createdMs: number(row, 'created_ms'),
+    expiresMs: number(row, 'expires_ms'),
+    usedMs: number(row, 'used_ms'),
+  }
+}

@@ -1,0 +1,48 @@
+/** The bundles that the tokens of an app have uploaded, and that the app may therefore run. */
+import * as is from '../checks.ts'
+import { done, type Rules } from '../kind.ts'
+import { type Rows, text } from '../rows.ts'
+
+interface Upload {
+  readonly type: 'bundle.upload'
+  /** The app's name. */
+  readonly app: string
+  readonly hash: string
+  readonly atMs: number
+}
+
+/** A row is needed only until the deploy. Changing this needs a new command version. */
+const keptMs = 86_400_000
+
+const tables = `
+CREATE TABLE IF NOT EXISTS uploads (
+  app TEXT NOT NULL, hash TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (app, hash)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS uploads_by_time ON uploads (at_ms);`
+
+const rules: Rules<Upload> = {
+  'bundle.upload': {
+    since: 6,
+    shape: { app: is.text, hash: is.text, atMs: is.count },
+    apply: (tx, { app, hash, atMs }) => {
+      tx.run('DELETE FROM uploads WHERE at_ms < ?', atMs - keptMs)
+      tx.run('REPLACE INTO uploads VALUES (?, ?, ?)', app, hash, atMs)
+      return done()
+    },
+  },
+}
+
+const queries = (rows: Rows) => ({
+  /** The hashes of the bundles that the app runs, keeps as a version, or has uploaded. */
+  bundlesOfApp(name: string): Set<string> {
+    const sql = `WITH own AS (
+        SELECT id, image FROM fns WHERE app_id = (SELECT id FROM apps WHERE name = ?1))
+      SELECT substr(image, 8) AS hash FROM (
+        SELECT image FROM own UNION SELECT versions.image FROM own JOIN versions ON fn_id = own.id
+      ) WHERE image GLOB 'bundle:*'
+      UNION SELECT hash FROM uploads WHERE app = ?1`
+    return new Set(rows.all(sql, name).map(row => text(row, 'hash')))
+  },
+})
+
+export const uploads = { tables, rules, queries }

@@ -1,0 +1,109 @@
+/** The command line with a token for one app. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { respondsWith, Workspace } from './workspace.ts'
+
+setDefaultTimeout(120_000)
+
+const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+let work: Workspace
+let token: string
+const ci = (env = {}) => ({ env: { FND_TOKEN: token, ...env } })
+const service = (word: string) =>
+  `require('http').createServer((_, res) => res.end('${word}')).listen(process.env.PORT)`
+
+beforeAll(async () => {
+  await node.start()
+  work = new Workspace(node, {
+    'pay/pay.ts': respondsWith('one'),
+    'echo.ts': `export default { fetch(request) {
+      console.log('called'); return Response.json(Object.fromEntries(request.headers)) } }`,
+    'site/Procfile': 'web: node server.js\nrelease: echo migrated\n',
+    'site/server.js': service('first'),
+    'project/app.yaml': 'name: shop\nfunctions:\n  list:\n    code: list.ts\n',
+    'project/list.ts': respondsWith('list'),
+  })
+  token = (await work.json('tokens create ci --role deploy --app shop --ttl 90d')).token
+})
+afterAll(async () => {
+  work[Symbol.dispose]()
+  await node[Symbol.asyncDispose]()
+})
+
+function git(...args: string[]): string {
+  const flags = ['-c', 'user.name=a', '-c', 'user.email=a@example.com', '-C', `${work.dir}/pay`]
+  const env = { PATH: process.env.PATH ?? '' }
+  return Bun.spawnSync(['git', ...flags, ...args], { env })
+    .stdout.toString()
+    .trim()
+}
+
+test('it creates its app, and versions have an author and a commit', async () => {
+  await work.ok('deploy pay/pay.ts --app shop', ci({ GITHUB_SHA: 'abc1234' }))
+  work.write({ 'pay/pay.ts': respondsWith('two') })
+  for (const line of ['init', 'add .', 'commit -m two']) git(...line.split(' '))
+  await work.ok('deploy pay/pay.ts --app shop', ci({ GITHUB_SHA: 'abc1234' }))
+  work.write({ 'pay/pay.ts': respondsWith('three') })
+  await work.ok('deploy pay/pay.ts --app shop')
+  const head = git('rev-parse', 'HEAD')
+  expect(await work.json('versions shop/pay', ci())).toMatchObject([
+    { author: 'fnd:admin', commit: `${head}-dirty` },
+    { author: 'ci', commit: head },
+    { author: 'ci', commit: 'abc1234' },
+  ])
+  await work.ok('rollback shop/pay', ci())
+  expect(await work.ok('call shop/pay', ci())).toContain('two')
+})
+
+test('it deploys a web service with a release command, twice, and a project', async () => {
+  await work.ok('deploy site --app shop', ci())
+  work.write({ 'site/server.js': service('second') })
+  await work.ok('deploy site --app shop', ci())
+  expect(await work.get('/t/shop/site')).toBe('second')
+  await work.ok('deploy project', ci())
+  await work.ok('diff project --exit-code', ci())
+})
+
+test('it replaces the invoke key, and no function sees a token', async () => {
+  const { url, app_id } = await work.json('deploy echo.ts --app shop', ci())
+  const received = async (headers: Record<string, string>) => work.get(url, { headers })
+  const bearer = (text: string) => ({ authorization: `Bearer ${text}` })
+  for (const annotations of [{}, { 'fnd.io/invoke-key': 'k'.repeat(16) }]) {
+    await node.api('PUT', `/v2/apps/${app_id}`, { annotations })
+    for (const text of [token, node.token]) {
+      expect(JSON.parse(await received(bearer(text)))).not.toHaveProperty('authorization')
+      const headers = JSON.parse(await received({ 'fnd-invoke-key': text, ...bearer('user') }))
+      expect([headers.authorization, headers['fnd-invoke-key']]).toEqual(['Bearer user', undefined])
+    }
+  }
+  expect(await received({})).toBe('401')
+  expect(await work.ok('call shop/echo', ci())).not.toContain(token)
+  const id = (await work.ok('call --async shop/echo', ci())).trim()
+  expect(await work.ok(`calls result ${id}`, ci())).not.toContain(token)
+  expect(await work.ok('calls', ci())).toContain(id)
+  await until(async () => (await work.ok(`logs ${id}`, ci())).includes('called'))
+  expect(await work.ok('logs shop/echo', ci())).toContain('called')
+
+  const body = { name: 'rival', role: 'read', app: 'rival' }
+  const rival = { env: { FND_TOKEN: (await node.api('POST', '/fnd/v1/tokens', body)).token } }
+  expect(await work.fails(`logs ${id}`, rival)).toContain('no node has a record of it')
+  expect(await work.ok('logs --grep called', ci())).toContain('called')
+  for (const filter of ['--grep called', `${id} --lines 5`]) {
+    expect(await work.ok(`logs ${filter}`, rival)).toBe('')
+  }
+})
+
+test('it is refused elsewhere, is revoked, and the audit log shows it all', async () => {
+  expect(await work.fails('deploy echo.ts --app bank', ci())).toContain('limited to the app shop')
+  expect(await work.ok('tokens list')).toMatch(/^ci +deploy +shop +\d{4}-/m)
+  const following = work.fails('logs -f shop/echo', ci())
+  await work.ok('apps list', ci())
+  await work.ok('tokens revoke ci')
+  expect(await following).toContain('revoked')
+  expect(await work.fails('apps list', ci())).toContain('revoked')
+  const text = await work.ok('audit')
+  expect(text).toMatch(/fnd:admin +127.0.0.1 +token.revoke +shop\/ci/)
+  expect(text).toMatch(/ci +127.0.0.1 +refused +bank/)
+  expect(text).toMatch(/ci +127.0.0.1 +fn.deploy +shop\/pay/)
+})

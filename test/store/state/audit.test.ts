@@ -1,0 +1,83 @@
+import { expect, test } from 'bun:test'
+import { decodeEntry, encodeEntry } from '../../../src/store/queue/entry.ts'
+import { encodeCommand } from '../../../src/store/state/codec.ts'
+import { mayBeCommand } from '../../../src/store/state/command-shape.ts'
+import type { Command } from '../../../src/store/state/commands.ts'
+import { StateDb } from '../../../src/store/state/db.ts'
+import { type Audit, dayMs } from '../../../src/store/state/kinds/audit.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
+import { aFn, anApp, aToken } from '../sample.ts'
+
+const anAudit = (changes: Partial<Audit> = {}): Audit => ({
+  ...{ atMs: 1, actor: 'ci', address: '', nodeId: 1, action: 'x', app: '', object: '' },
+  ...{ summary: '', recordsMax: 100, daysMax: 1, ...changes },
+})
+const everything = { actor: '', app: '', action: '', sinceMs: 0, untilMs: Number.MAX_SAFE_INTEGER }
+
+function open() {
+  const db = new StateDb(':memory:')
+  const state = queriesOf(db.rows)
+  const append = (bytes: Uint8Array) =>
+    db.apply([{ index: db.appliedIndex + 1, term: 1, kind: 'normal', bytes }])[0]
+  const apply = (command: Command) => append(encodeCommand(command, 6))
+  apply({ type: 'cluster.version', version: 6 })
+  const seqs = () => state.auditPage(everything, 1e9, 1000).records.map(({ seq }) => seq)
+  return { db, state, append, apply, seqs, [Symbol.dispose]: () => db[Symbol.dispose]() }
+}
+
+test('a change is refused where it is ordered after its token was revoked or has expired', () => {
+  using log = open()
+  const create = (id: string, atMs: number) =>
+    log.apply({ type: 'app.create', app: anApp(id), audit: anAudit({ tokenId: 'i', atMs }) })
+  log.apply({ type: 'token.create', token: { ...aToken, expiresMs: 10 } })
+  expect(create('a', 9)?.ok).toBe(true)
+  expect(create('b', 10)).toEqual({ ok: false, code: 'token-invalid' })
+  log.apply({ type: 'token.delete', name: aToken.name })
+  log.apply({ type: 'token.create', token: { ...aToken, id: 'another' } })
+  expect(create('c', 9)).toEqual({ ok: false, code: 'token-invalid' })
+  expect(create('a', 9)?.ok).toBe(false)
+  expect(log.seqs()).toEqual([1])
+})
+
+test('retention drops records by count and by age', () => {
+  using log = open()
+  const add = (atMs: number) => log.apply({ type: 'audit.record', audit: anAudit({ atMs }) })
+  for (let atMs = 1; atMs <= 150; atMs++) add(atMs)
+  expect([log.seqs().length, log.seqs().at(-1)]).toEqual([100, 51])
+  add(dayMs + 149)
+  expect(log.seqs()).toEqual([151, 150, 149])
+})
+
+test("a queue entry carries its record and the leader's time into the state and its hash", () => {
+  using log = open()
+  const command = { type: 'drop', atMs: 7, ids: ['a'], audit: anAudit({ atMs: 7 }) } as const
+  const before = log.db.stateHash
+  expect(decodeEntry(encodeEntry({ ...command, audit: anAudit() }))).toEqual(command)
+  log.append(encodeEntry(command))
+  expect([log.seqs(), log.db.stateHash === before]).toEqual([[1], false])
+})
+
+test('a version keeps the author that created it', () => {
+  using log = open()
+  log.apply({ type: 'app.create', app: anApp('a') })
+  log.apply({ type: 'fn.create', fn: aFn('f', 'a'), audit: anAudit({ commit: 'abc1234' }) })
+  for (const actor of ['ada', 'bob']) {
+    log.apply({
+      type: 'fn.update',
+      id: 'f',
+      atMs: 2,
+      patch: { image: 'new' },
+      audit: anAudit({ actor }),
+    })
+  }
+  expect([1, 2].map(version => log.state.authorOf('f', version))).toEqual([
+    { author: 'ci', commit: 'abc1234' },
+    { author: 'ada', commit: '' },
+  ])
+})
+
+test('a malformed record is not appended, and none is before version 6', () => {
+  const command = { type: 'app.delete', id: 'a', audit: anAudit() } as const
+  expect([command, { ...command, audit: {} }].map(mayBeCommand)).toEqual([true, false])
+  expect(() => encodeCommand(command, 5)).toThrow(/newer fnd/)
+})

@@ -1,0 +1,74 @@
+/** Tokens and the audit log on three nodes. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import type { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+
+setDefaultTimeout(120_000)
+
+let cluster: LocalCluster
+let leader: Fnd
+let followers: [Fnd, Fnd]
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start(3)
+  const all = await Promise.all(cluster.nodes.map(node => node.api('GET', '/fnd/v1/status')))
+  leader = cluster.node(all.findIndex(({ role }) => role === 'leader'))
+  followers = cluster.nodes.filter(node => node !== leader) as [Fnd, Fnd]
+})
+afterAll(() => cluster[Symbol.asyncDispose]())
+
+async function create(name: string): Promise<string> {
+  const body = { name, role: 'deploy', app: 'shop' }
+  return (await followers[0].api('POST', '/fnd/v1/tokens', body)).token
+}
+
+async function statusAt(node: Fnd, token: string, method = 'GET', path = '/fnd/v1/whoami') {
+  const headers = { authorization: `Bearer ${token}` }
+  return (await fetch(node.url + path, { method, headers })).status
+}
+
+const statuses = (token: string) => Promise.all(cluster.nodes.map(node => statusAt(node, token)))
+
+test('every node knows of a token and its revocation, and has the same records', async () => {
+  const token = await create('ci')
+  expect(await statuses(token)).toEqual([200, 200, 200])
+  const { invokeUrl } = await leader.create('f', 'example/image', { app: 'shop' })
+  const headers = { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' }
+  const id = (await fetch(invokeUrl, { method: 'POST', headers })).headers.get('fn-call-id')
+  expect(await statusAt(followers[1], token, 'DELETE', `/fnd/v1/calls/${id}`)).toBe(200)
+  await followers[0].api('DELETE', '/fnd/v1/tokens/ci')
+  expect(await statuses(token)).toEqual([401, 401, 401])
+  await cluster.waitUntilConverged()
+  for (const node of cluster.nodes) {
+    const { items } = await node.api('GET', '/fnd/v1/audit?actor=ci')
+    expect(items).toMatchObject([{ action: 'calls.cancel', app: 'shop', summary: `call ${id}` }])
+  }
+})
+
+test('a node that misses a revocation does not accept the token afterwards', async () => {
+  const token = await create('missed')
+  const [lagging, other] = followers
+  lagging.process.kill('SIGSTOP')
+  await leader.api('DELETE', '/fnd/v1/tokens/missed')
+  for (const node of [leader, other]) node.process.kill('SIGSTOP')
+  lagging.process.kill('SIGCONT')
+  // It may still find the revocation in its socket buffer.
+  expect([401, 503]).toContain(await statusAt(lagging, token))
+  expect((await lagging.request('GET', '/fnd/v1/backup')).status).toBe(200)
+  for (const node of [leader, other]) node.process.kill('SIGCONT')
+  await until(async () => (await statuses(token)).every(status => status === 401))
+})
+
+test('leaving and removing a node are recorded', async () => {
+  await cluster.waitUntilHealthy()
+  const { node_id: id } = await followers[0].api('GET', '/fnd/v1/status')
+  const retry = (node: Fnd, method: string, path: string) =>
+    until(async () => (await node.request(method, path)).ok)
+  await retry(leader, 'DELETE', `/fnd/v1/nodes/${id}`)
+  await retry(followers[1], 'POST', '/fnd/v1/leave')
+  await until(async () => {
+    const text = await (await leader.request('GET', '/fnd/v1/audit?action=node')).text()
+    return text.includes('node.leave') && text.includes('node.remove')
+  })
+})
