@@ -195,6 +195,9 @@ test.each([...releases])(
     await upgrade(cluster, 2)
     await lead(cluster, 3)
     await expectRefused(third, refused.slice(-10), release)
+    const token = { name: 'ci', role: 'deploy' }
+    const early = await third.request('POST', '/fnd/v1/tokens', token)
+    expect(await outcomeOf(early)).toMatch(/^409 .*upgrade-pending/)
     for (const { attempt } of allowed) expect(await attempt(third)).toBe('accepted')
     expect(await deploy('common', 'common.js')(first)).toBe('accepted')
     await expectServedEverywhere(cluster, '/t/common/common', 'common')
@@ -209,6 +212,8 @@ test.each([...releases])(
     const isRaised = async () =>
       (await first.api('GET', '/fnd/v1/status')).cluster.command_version === commandVersion
     await until(isRaised, 'the cluster has the new version', clusterTimeoutMs)
+    await third.api('POST', '/fnd/v1/tokens', token)
+    expect((await first.api('GET', '/fnd/v1/audit')).items[0].action).toBe('token.create')
     await cluster.waitUntilConverged()
 
     const { items } = await third.api('GET', '/fnd/v1/nodes')
