@@ -3,6 +3,7 @@ import type { Clock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Config } from '../config/config.ts'
+import { callsBaseOf } from '../http/server/request.ts'
 import { baseOf } from '../http/url.ts'
 import type { App, Fn, Trigger } from '../model/objects.ts'
 import type { Outcome } from '../store/state/applied.ts'
@@ -33,7 +34,7 @@ export function stampFrom(deps: AdminDeps): Stamp {
 
 /** The base URL to show in derived annotations. */
 export function publicBase(config: Config, request: Request): string {
-  return config.publicUrl === '' ? baseOf(request) : config.publicUrl
+  return config.publicUrl || (callsBaseOf(request) ?? baseOf(request))
 }
 
 /** Returns the object that a change produced. Throws `FndError` if the change was rejected. */

@@ -6,13 +6,14 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { isLoopback } from '../base/address.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { createOnce, writePrivateFile } from '../base/fsync.ts'
-import { isLoopback } from '../config/config.ts'
 import { jwtError } from '../gateway/jwt.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { type Role, tokenPattern, tokenPrefix } from '../model/access.ts'
 import type { Token } from '../store/state/kinds/tokens.ts'
+import { sessionPattern, sessionPrefix, signSession, verifySession } from './access/session-text.ts'
 import type { Tokens } from './access/tokens.ts'
 
 export const tokenFile = 'admin.token'
@@ -62,6 +63,8 @@ export interface Identity {
   readonly role: Role
   /** Set for an access token, which may be limited to an app and can be revoked. */
   readonly token?: Token
+  /** Set for a session of the console. */
+  readonly expiresMs?: number
 }
 
 const ofAdminToken: Identity = { name: 'fnd:admin', role: 'admin' }
@@ -72,7 +75,7 @@ const ofLocalProcess: Identity = { name: 'fnd:local', role: 'admin' }
 export interface AuthorizerOptions {
   /** Undefined when authentication is off. */
   readonly adminToken: string | undefined
-  readonly tokens?: Pick<Tokens, 'use'>
+  readonly tokens?: Pick<Tokens, 'use' | 'useByHash'>
   /** `JWT_AUTH_KEY`, which only API v1 accepts; empty if not set. */
   readonly jwtKey: string
   readonly publicUrl: string
@@ -122,13 +125,31 @@ export class Authorizer {
   /** Undefined if the text is no token. Throws `FndError` for an access token that is invalid. */
   identityOf(presented: string): Identity | undefined {
     if (this.#isAdminToken(presented)) return ofAdminToken
+    if (presented.startsWith(sessionPrefix)) return this.#identityOfSession(presented)
     const token = presented.startsWith(tokenPrefix) && this.#options.tokens?.use(presented)
     return token ? { name: token.name, role: token.role, token } : undefined
+  }
+
+  /** A bearer token with the identity's rights. Undefined when authentication is off. */
+  sessionOf({ token }: Identity, expiresMs: number): string | undefined {
+    const key = this.#options.adminToken
+    return key && signSession(key, { tokenHash: token?.sha256 ?? '', expiresMs })
+  }
+
+  #identityOfSession(text: string): Identity {
+    const { adminToken: key, tokens } = this.#options
+    const session = key && tokens && verifySession(key, text, Date.now())
+    if (!session) throw new FndError('token-invalid', { message: 'The session has ended' })
+    const { tokenHash, expiresMs } = session
+    if (tokenHash === '') return { ...ofAdminToken, expiresMs }
+    const token = tokens.useByHash(tokenHash)
+    return { name: token.name, role: token.role, token, expiresMs }
   }
 
   /** Whether a header's value has the admin token, or what looks like an access token. */
   holdsToken(value: string): boolean {
     if (value.includes(tokenPrefix) && tokenPattern.test(value)) return true
+    if (value.includes(sessionPrefix) && sessionPattern.test(value)) return true
     return this.#isAdminToken(value.slice(value.lastIndexOf(' ') + 1))
   }
 

@@ -43,6 +43,8 @@ export type SchemaName =
   | 'History'
   | 'Top'
   | 'Identity'
+  | 'ConsoleLink'
+  | 'Session'
   | 'AccessToken'
   | 'AccessTokenList'
   | 'AuditRecord'

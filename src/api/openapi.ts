@@ -4,6 +4,7 @@ import { toOpenAPISchema } from '@elysiajs/openapi/openapi'
 import { type AnyElysia, t } from 'elysia'
 import { auditSchema } from './access/audit-routes.ts'
 import { accessTokenBody, accessTokenSchema, identitySchema } from './access/token-routes.ts'
+import { linkSchema, sessionSchema } from './console/session-routes.ts'
 import { bundleSchema } from './fnd/bundles.ts'
 import { deployBody, deploySchema } from './fnd/deploys.ts'
 import { imagesSchema, prepareBody } from './fnd/images.ts'
@@ -92,6 +93,8 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   History: historySchema,
   Top: topSchema,
   Identity: identitySchema,
+  ConsoleLink: linkSchema,
+  Session: sessionSchema,
   AccessToken: accessTokenSchema,
   AccessTokenList: listOf('AccessToken'),
   AuditRecord: auditSchema,

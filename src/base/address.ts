@@ -43,3 +43,7 @@ export function isHostPort(text: string): boolean {
   if (address === undefined || address.host.length > 253 || /:0\d*$/.test(text)) return false
   return URL.canParse(`http://${text}`)
 }
+
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host)
+}

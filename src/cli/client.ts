@@ -28,6 +28,8 @@ export interface ClientEvents {
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
 export class FndClient {
   readonly url: string
+  /** Where functions are called. An admin listener names another address in its responses. */
+  callsUrl: string
   /** The git commit that the following changes come from. */
   commit: string | undefined
   readonly #config: ClientConfig
@@ -43,6 +45,7 @@ export class FndClient {
     const isUnused = context === undefined || (context.isImplied && located.token !== undefined)
     this.#config = isUnused ? located : { ...located, context }
     this.url = located.url
+    this.callsUrl = located.url
     this.#servers = servers
     this.#events = events
     this.#token = located.token ?? context?.token
@@ -84,6 +87,8 @@ export class FndClient {
         ...(request.body === undefined ? {} : { body: request.body }),
         ...(request.signal === undefined ? {} : { signal: request.signal }),
       } as RequestInit)
+      if (request.isPublic !== true)
+        this.callsUrl = response.headers.get('fnd-calls-url') ?? this.url
       const missing = response.headers.get('fnd-missing-nodes')
       if (missing !== null && request.isPublic !== true) this.#events?.missing(missing)
       return response

@@ -4,6 +4,7 @@ import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
 import { localContext } from '../config/contexts.ts'
 import { addAudit } from './access/audit.ts'
+import { addConsole } from './access/console.ts'
 import { addTokens } from './access/tokens.ts'
 import { addApps } from './commands/apps.ts'
 import { addCall } from './commands/call.ts'
@@ -133,6 +134,7 @@ function addCommands(program: Command, host: Host): void {
 
   program.commandsGroup('Operate a cluster:')
   addStatus(program, host)
+  addConsole(program, host)
   addNodes(program, host)
   addToken(program, host)
   addLeave(program, host)

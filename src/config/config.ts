@@ -4,9 +4,10 @@
  */
 
 import { resolve } from 'node:path'
-import { parseListen } from '../base/address.ts'
+import { isLoopback, parseListen } from '../base/address.ts'
 import { isHostName } from '../model/hosts.ts'
 import type { Retention } from '../store/state/kinds/audit.ts'
+import { type AdminConfig, type AdminFlags, readAdmin } from './admin.ts'
 import { readAudit } from './audit.ts'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts'
 import { type DockerConfig, readDocker } from './docker.ts'
@@ -25,6 +26,7 @@ export interface Config {
   readonly host: string
   readonly port: number
   readonly tls: TlsConfig | undefined
+  readonly admin: AdminConfig
   readonly dataDir: string
   /** Where this user's servers leave a record for the CLI (`local-servers.ts`). */
   readonly stateDir: string
@@ -96,7 +98,7 @@ export interface ExecConfig {
   readonly isIsolationRequired: boolean
 }
 
-export interface ConfigFlags extends ClusterFlags, TlsFlags, VirtualIpFlags {
+export interface ConfigFlags extends AdminFlags, ClusterFlags, TlsFlags, VirtualIpFlags {
   readonly listen?: string
   readonly data?: string
   readonly auth?: boolean
@@ -118,10 +120,6 @@ export const requestHeaderBytesDefault = 16 * 1024
 
 /** Twice the 60 s for which most proxies reuse a connection, so that they close it first. */
 export const keepAliveMsDefault = 120_000
-
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host)
-}
 
 export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   const read = new Reader(withIronVariables(env))
@@ -163,14 +161,16 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
         `for this machine only, write 127.0.0.1:${redis.listen.port}`,
     )
   }
+  const publicUrl = readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined)
   const config: Config = {
     host: listen?.host ?? '0.0.0.0',
     port: listen?.port ?? 8080,
     tls,
+    admin: readAdmin(read, flags, { port: listen?.port, publicUrl, isAuthOff }),
     dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
     stateDir: userDir('state', env),
     isAuthOff,
-    publicUrl: readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined),
+    publicUrl,
     domain: readDomain(read),
     log: { level, format: formats[format as keyof typeof formats] ?? 'auto' },
     logs: readLogs(read),

@@ -17,10 +17,12 @@ import {
 } from 'node:fs'
 import { hostname, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
-import { isLoopback } from './config.ts'
+import { isLoopback } from '../base/address.ts'
 
 export interface ServerRecord {
   readonly url: string
+  /** Set if the admin API has an address of its own. */
+  readonly adminUrl?: string | undefined
   readonly pid: number
   readonly dataDir: string
   /** The process's start time from /proc, which guards against pid reuse. */
@@ -30,7 +32,7 @@ export interface ServerRecord {
 /** Writes the record. Returns a function that removes it, which the server calls on exit. */
 export function announceServer(
   stateDir: string,
-  server: { readonly url: string; readonly dataDir: string; readonly pid: number },
+  server: Omit<ServerRecord, 'startedAt'>,
 ): () => void {
   const dir = join(stateDir, 'servers')
   if (!makeOwnDir(dir)) return () => undefined
@@ -85,10 +87,11 @@ export function findServers(stateDir: string): ServerRecord[] {
 export function findServer(stateDir: string, url: string): ServerRecord | undefined {
   const wanted = new URL(url)
   if (!isThisHost(wanted.hostname)) return undefined
-  return findServers(stateDir).find(record => {
-    const own = new URL(record.url)
-    return own.protocol === wanted.protocol && portOf(own) === portOf(wanted)
-  })
+  const isWanted = (own: URL | null) =>
+    own?.protocol === wanted.protocol && portOf(own) === portOf(wanted)
+  return findServers(stateDir).find(
+    record => isWanted(URL.parse(record.url)) || isWanted(URL.parse(record.adminUrl ?? '')),
+  )
 }
 
 /** Whether `host` is this machine, so that a token from a local file may be sent to it. */

@@ -1,5 +1,6 @@
 /** Wires everything that a node serves over HTTP. A new resource is registered here. */
 
+import { sessionsApis } from '../api/console/session-routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
 import { logsApi } from '../api/fnd/logs.ts'
@@ -23,15 +24,15 @@ import { invokeApi } from '../gateway/invoke.ts'
 import { triggerCallsApi } from '../gateway/triggers.ts'
 import { makeVersionAt } from '../gateway/version-url.ts'
 import { clientAddress } from '../http/server/request.ts'
-import type { Handler } from '../http/server/response.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { versionRouteId } from '../store/state/version-routes.ts'
+import type { AdminPorts } from './admin/ports.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { AccessNode } from './cluster/access.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ClusterQueries } from './cluster/queries.ts'
 import { legacyApis, v1Admin } from './compat.ts'
-import { type DispatchDeps, makeDispatcher } from './dispatch.ts'
+import { type DispatchDeps, type Handlers, makeDispatcher } from './dispatch.ts'
 import type { ExecNode } from './exec.ts'
 import type { Monitoring } from './monitoring/monitoring.ts'
 import type { Processes } from './processes/open.ts'
@@ -46,6 +47,7 @@ export interface HandlerDeps {
   readonly ids: IdSource
   readonly metrics: Metrics
   readonly access: AccessNode
+  readonly adminPorts: AdminPorts
   readonly cluster: ClusterNode
   readonly exec: ExecNode
   readonly balancing: BalancerNode
@@ -63,10 +65,11 @@ export interface HandlerDeps {
   readonly onBug: (error: AssertionError) => void
 }
 
-export function makeHandler(deps: HandlerDeps): Handler {
+export function makeHandlers(deps: HandlerDeps): Handlers {
   const { config, log, ids, metrics, cluster, exec, balancing, catchUp } = deps
   const { queue, queries, scale, reports, readyChecks, certificates, onBug } = deps
-  const { authorizer, guard, tokens } = deps.access
+  const { authorizer, guard, tokens, links } = deps.access
+  const { adminPorts } = deps
   const { store, secrets } = cluster
   const { routes, versions } = store
   const { history, tracing } = deps.monitoring
@@ -137,6 +140,13 @@ export function makeHandler(deps: HandlerDeps): Handler {
         counts: exec.legacyCounts,
       }),
       ...queued.resources,
+      ...sessionsApis({
+        guard,
+        authorizer,
+        links,
+        clock: systemClock,
+        locate: request => adminPorts.locate(request),
+      }),
       healthApi({ version, commit, readyChecks }),
       metricsApi(metrics),
       logsApi({
@@ -159,5 +169,5 @@ export function makeHandler(deps: HandlerDeps): Handler {
       platformsApi(queries.gather('node.platform', () => [ownPlatform()])),
     ],
   })
-  return makeDispatcher({ config, api, gateway, store, log })
+  return makeDispatcher({ config, api, gateway, store, log, adminPorts })
 }

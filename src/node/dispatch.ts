@@ -12,6 +12,8 @@ import { triggerFastPath } from '../gateway/triggers.ts'
 import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
 import type { Store } from '../store/replica.ts'
+import { adminHandler, mainRouter } from './admin/handlers.ts'
+import type { AdminPorts, AdminSide } from './admin/ports.ts'
 
 export interface DispatchDeps {
   readonly config: Config
@@ -19,22 +21,30 @@ export interface DispatchDeps {
   readonly gateway: GatewayDeps & Required<Pick<GatewayDeps, 'catchUp' | 'explain'>>
   readonly store: Store
   readonly log: Logger
+  readonly adminPorts: AdminPorts
 }
 
-export function makeDispatcher(deps: DispatchDeps): Handler {
-  const { config, api, gateway } = deps
+export type Handlers = Readonly<Record<'main' | AdminSide, Handler>>
+
+export function makeDispatcher(deps: DispatchDeps): Handlers {
+  const { config, api, gateway, adminPorts } = deps
   const { isOwnHost, isOwnRoute } = ownRouteTests(deps)
   const host = hostFastPath(gateway, { isOwnHost, isOwnRoute })
   const { catchUp, explain } = gateway
   const router = withHostCatchUp(
     { catchUp, host, isOwnHost, isAdmin: explain.isAllowed },
-    api.fetch,
+    mainRouter(config, adminPorts, api.fetch),
   )
   const rest = withCors(
     config.cors,
     withFastPaths(invokeFastPath(gateway), triggerFastPath(gateway), router),
   )
-  return request => host(request) ?? rest(request)
+  const route: Handler = request => api.fetch(request.toWeb())
+  return {
+    main: request => host(request) ?? rest(request),
+    admin: adminHandler('admin', config, adminPorts, withCors(config.cors, route)),
+    console: adminHandler('console', config, adminPorts, route),
+  }
 }
 
 /**

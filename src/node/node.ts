@@ -13,7 +13,8 @@ import { Slices } from '../exec/process/slices.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { openAccessLog } from './access-log/open.ts'
-import { makeHandler } from './api.ts'
+import { AdminPorts } from './admin/ports.ts'
+import { makeHandlers } from './api.ts'
 import { openBalancer, PeerCalls } from './balancer.ts'
 import { NodeCatchUp } from './catch-up.ts'
 import { openAccess } from './cluster/access.ts'
@@ -144,12 +145,14 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   lifecycle.addReadyCheck(() => dockerCheck(exec))
   const readyChecks = () => lifecycle.readyChecks()
 
-  const handle = makeHandler({
+  const adminPorts = new AdminPorts(config, log)
+  const served = makeHandlers({
     config,
     log,
     ids,
     metrics,
     access,
+    adminPorts,
     cluster,
     exec,
     balancing,
@@ -169,7 +172,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     config,
     log,
     tls,
-    handle: virtualIp.around(balancing.webSockets.around(handle)),
+    handlers: { ...served, main: virtualIp.around(balancing.webSockets.around(served.main)) },
+    adminPorts,
     accessLog,
     listen,
     isShedding: virtualIp.isHandingOver,
@@ -180,7 +184,9 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const { url } = server
   listening.resolve(ownUrlsOf(config, url))
   cluster.announce(server.port)
-  opening.defer(announceServer(config.stateDir, { url, dataDir: config.dataDir, pid: process.pid }))
+  const { adminUrl } = adminPorts
+  const record = { url, adminUrl, dataDir: config.dataDir, pid: process.pid }
+  opening.defer(announceServer(config.stateDir, record))
   exec.loadFunctions()
   const collector = setInterval(() => {
     if (!lifecycle.isStopping) void collectBundles(cluster, log)
@@ -192,13 +198,14 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       version,
       commit,
       url,
+      admin: adminUrl,
       data: config.dataDir,
       isolation: exec.driver.isolation().level,
       node: store.identity.nodeId,
       cluster: store.identity.clusterId,
       peers: cluster.address,
     },
-    `fnd listens on ${url}`,
+    `fnd listens on ${url}${adminUrl ? `, and for admin requests on ${adminUrl}` : ''}`,
   )
   for (const warning of config.legacy.warnings) log.warn(warning)
   if (config.isAuthOff) {

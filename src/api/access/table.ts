@@ -168,6 +168,8 @@ export const accessTable: AccessTable = {
   'POST /fnd/v1/tokens': admin('token.create'),
   'DELETE /fnd/v1/tokens/:name': admin('token.revoke'),
   'GET /fnd/v1/audit': admin(),
+  'POST /fnd/v1/sessions/links': first(read(noApp, 'session.create')),
+  'POST /fnd/v1/sessions': anyone,
 
   // The cluster.
   'GET /fnd/v1/status': read(limitedByHandler),

@@ -72,7 +72,11 @@ export class Tokens implements Disposable {
 
   /** Finds a presented token, and notes its use. Throws `FndError` unless it is valid. */
   use(text: string): Token {
-    const token = this.#byHash.get(hashOfToken(text))
+    return this.useByHash(hashOfToken(text))
+  }
+
+  useByHash(hash: string): Token {
+    const token = this.#byHash.get(hash)
     const error = this.errorOf(token)
     if (error !== undefined || token === undefined) throw error
     this.#usedMs.set(token.id, this.#deps.clock.nowMs())

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { RedisReport } from '../../api/fnd/redis.ts'
-import { isLoopback } from '../../config/config.ts'
+import { isLoopback } from '../../base/address.ts'
 import { requireApp } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'

@@ -1,6 +1,7 @@
 /** Verifies a token with its server, and stores it. */
+
+import { isLoopback } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
-import { isLoopback } from '../../config/config.ts'
 import {
   type Context,
   type Contexts,

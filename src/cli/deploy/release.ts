@@ -103,7 +103,7 @@ export function deployedFrom(client: FndClient, released: DeployResponse): Deplo
     fn_id: fn.id,
     url: trigger === null ? null : (endpointOf(trigger, httpEndpoint) ?? null),
     invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
-    ...hostUrlsOf(client.url, trigger),
+    ...hostUrlsOf(client.callsUrl, trigger),
     ...(released.processes && { processes: released.processes }),
     ...(released.has_web === false && { has_web: false }),
     version: version.version,

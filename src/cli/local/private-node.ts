@@ -93,8 +93,9 @@ function keptDir(given: string): string {
 }
 
 /** Variables that would give the node a real server's addresses, or join it to a cluster. */
-const publicSetting =
-  /^FND?_(?:JOIN|VIRTUAL_IP|ADVERTISE|PUBLIC_|DOMAIN|ACME|TLS_|PROXY_PROTOCOL|NO_AUTH|\w+_LISTEN)/
+const publicSettings =
+  'JOIN|VIRTUAL_IP|ADVERTISE|PUBLIC_|DOMAIN|ACME|TLS_|PROXY_PROTOCOL|NO_AUTH|CONSOLE_|\\w+_LISTEN'
+const publicSetting = new RegExp(`^FND?_(?:${publicSettings})`)
 
 /** Takes the limits from the environment, but not the data directory or the addresses. */
 function privateConfig(host: Host, dataDir: string, options: PrivateNodeOptions): Config {

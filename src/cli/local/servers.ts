@@ -11,21 +11,24 @@ import { hasService } from '../service/find.ts'
 export const localServers: LocalServers = {
   locate(given) {
     const config = withService(given)
-    const located = { ...config, url: serverUrl(config) }
+    const url = serverUrl(config)
+    const adminUrl = given.isUrlGiven ? undefined : findServer(config.stateDir, url)?.adminUrl
+    const located = { ...config, url: adminUrl ?? url }
     const isInContext = config.context !== undefined && !config.context.isImplied
     return isInContext ? located : { ...located, token: config.token ?? localToken(located) }
   },
   trust(config, url) {
-    const { hostname, port } = new URL(url)
+    // The admin listener has the certificates of the main one.
+    const { port } = new URL(findServer(config.stateDir, url)?.url ?? url)
     const local = localNodes(config).find(node => new URL(node.url).port === port)
-    return local !== undefined && isThisHost(hostname) ? local : undefined
+    return local !== undefined && isThisHost(new URL(url).hostname) ? local : undefined
   },
   tokenHint({ url }) {
     if (!isThisHost(new URL(url).hostname) || !hasService()) return undefined
     return "only root can read the service's token: use sudo, or pass --token or FND_TOKEN"
   },
   unreachableHint({ url, stateDir }, remote) {
-    const others = findServers(stateDir).map(server => server.url)
+    const others = findServers(stateDir).map(server => server.adminUrl ?? server.url)
     const local = hasService()
       ? 'the service is found only with sudo, and only while it runs: systemctl status fnd'
       : 'start one with: fnd'

@@ -15,6 +15,10 @@ import { makeReload } from './reload.ts'
 /** Each description names its environment variable, which `fnd service install` reads from it. */
 const serveOptions = [
   ['--listen <host:port>', 'address for HTTP (env: FND_LISTEN, default: 0.0.0.0:8080)'],
+  [
+    '--admin-listen <host:port>',
+    'separate address for the admin API, metrics and the console (env: FND_ADMIN_LISTEN)',
+  ],
   ['--data <dir>', 'data directory (env: FND_DATA, default: ./fnd-data)'],
   [
     '--acme <hosts>',

@@ -29,6 +29,8 @@ export class ServerRequest implements HttpRequest {
   /** Suspends the idle timeout of its connection. */
   isHeld = false
   callee: Callee | undefined
+  /** Where functions are called, if the request came to a listener that serves none. */
+  callsBase: string | undefined
   readonly #body: RequestBody | undefined
   readonly #interim: InterimSender | undefined
   #abortController: AbortController | undefined
@@ -111,6 +113,10 @@ export function asReceived(request: HttpRequest): HttpRequest {
 
 export function clientAddress(request: HttpRequest): string {
   return originalOf(request)?.address ?? ''
+}
+
+export function callsBaseOf(request: HttpRequest): string | undefined {
+  return originalOf(request)?.callsBase
 }
 
 /** Records the function for the access log. */

@@ -2,6 +2,7 @@
 import { Guard } from '../../api/access/guard.ts'
 import { Tokens } from '../../api/access/tokens.ts'
 import { Authorizer, ensureAdminToken } from '../../api/auth.ts'
+import { Links } from '../../api/console/links.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
@@ -16,6 +17,7 @@ export interface AccessNode extends Disposable {
   readonly authorizer: Authorizer
   readonly guard: Guard
   readonly tokens: Tokens
+  readonly links: Links
 }
 
 const method = 'tokens.catch-up'
@@ -68,5 +70,7 @@ export function openAccess(deps: {
       return row && fnIdOf(row.fnId)
     },
   })
-  return { authorizer, guard, tokens, [Symbol.dispose]: () => tokens[Symbol.dispose]() }
+  const links = new Links({ nodeId, clock, peers })
+  handlers.register({ calls: links.handlers })
+  return { authorizer, guard, tokens, links, [Symbol.dispose]: () => tokens[Symbol.dispose]() }
 }

@@ -1,4 +1,5 @@
 /** The checks that only `fnd doctor` shows. `host-problems.ts` has those shared with the status. */
+import { formatAddress, isLoopback } from '../../base/address.ts'
 import type { Config } from '../../config/config.ts'
 import type { DockerRuntime } from '../../exec/docker/open.ts'
 import type { Isolation, IsolationMeasure } from '../../exec/driver.ts'
@@ -21,6 +22,7 @@ export function doctorChecks(config: Config, { driver, docker, runner }: ExecNod
           hint: 'start fnd without --no-auth',
         }
       : { name: 'admin token', status: 'ok', note: 'required' },
+    adminAddressCheck(config),
     daemonCheck(docker),
     isolation.level === 'process'
       ? { name: 'isolation', status: 'warn', note: 'level process', hint: driver.isolationHint() }
@@ -69,6 +71,21 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
 
 function measureCheck(group: string, { name, enforced, note }: IsolationMeasure): Check {
   return { name: `${group}: ${name}`, status: enforced ? 'ok' : 'warn', note }
+}
+
+function adminAddressCheck({ admin, host, port, publicUrl, proxies }: Config): Check {
+  const name = 'admin address'
+  if (admin.listen !== undefined) {
+    return { name, status: 'ok', note: `${formatAddress(admin.listen)}, apart from calls` }
+  }
+  const isProxied = publicUrl !== '' || proxies.isTrusted !== undefined
+  if (isLoopback(host) && !isProxied) return { name, status: 'ok', note: 'on loopback' }
+  return {
+    name,
+    status: 'warn',
+    note: `whoever can call functions on port ${port} also reaches the admin API and /metrics`,
+    hint: 'move them to a private address, such as FND_ADMIN_LISTEN=127.0.0.1:9000',
+  }
 }
 
 function memoryCheck(runner: Runner): Check {

@@ -37,7 +37,9 @@ export class SocketStore {
 
   /** Closes the inherited sockets that `config` does not listen on, and frees their ports. */
   dropUnused(config: Config): void {
-    const addresses = [config, config.tls?.redirectListen].filter(one => one !== undefined)
+    const { tls, admin } = config
+    const all = [config, tls?.redirectListen, admin.listen, admin.console]
+    const addresses = all.filter(one => typeof one === 'object')
     const wanted = addresses.map(({ host, port }) => nameOf(host, port))
     for (const [name, fd] of this.#inherited) {
       if (wanted.includes(name)) continue

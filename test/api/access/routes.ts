@@ -137,6 +137,8 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/tokens', 'admin all'],
   ['DELETE /fnd/v1/tokens/spare', 'admin all'],
   ['GET /fnd/v1/audit', 'admin all'],
+  ['POST /fnd/v1/sessions/links', 'read any'],
+  ['POST /fnd/v1/sessions', 'open any', { code: '{code}' }],
 
   ['GET /fnd/v1/status', 'read any'],
   ['GET /fnd/v1/doctor', 'read all'],

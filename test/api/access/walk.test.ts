@@ -36,6 +36,7 @@ const tars = { shop: await tarOf('shop'), rival: await tarOf('rival') }
 const key = { 'fnd-invoke-key': 'SECRET-invoke-key-0123' }
 const detached = { 'fn-invoke-type': 'detached' }
 let count = 0
+let loginCode = ''
 
 beforeAll(async () => {
   server = await openServer()
@@ -91,6 +92,7 @@ function fill(text: string, app: string): string {
     newHash: newTar.hash,
     treeHash: tree.hash,
     host: new URL(server.url).host,
+    code: loginCode,
   }
   return text.replace(/\{(\w+)\}/g, (_, name) => values[name] ?? expect.unreachable(name))
 }
@@ -152,6 +154,9 @@ test('a route that is missing from the table is refused, even for the admin toke
 
 test.each(samples.map(sample => [sample[0], sample] as const))('%s', async (line, sample) => {
   const [need, reach] = sample[1].split(' ')
+  if (line.endsWith('/sessions')) {
+    loginCode = (await server.ok('POST /fnd/v1/sessions/links')).url.split('=')[1]
+  }
   const anonymous = await send(sample, '', 'shop')
   expect(anonymous.status).toBe(need === 'open' ? 200 : 401)
   if (need === 'open') return

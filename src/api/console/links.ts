@@ -1,0 +1,67 @@
+/**
+ * One-time codes that a browser exchanges for a session. A code stays in the memory of the node
+ * that made it, which works without a quorum; other nodes pass it on to that one.
+ */
+import { randomBytes } from 'node:crypto'
+import type { Clock } from '../../base/clock.ts'
+import { FndError } from '../../base/errors.ts'
+import type { PeerHandlers, Peers } from '../../cluster/link/types.ts'
+
+/** Enough to copy a link from a terminal on the server. */
+const linkLifeMs = 5 * 60_000
+const linksMax = 1000
+const method = 'console.redeem'
+
+export interface SignIn {
+  readonly token: string
+  readonly expiresMs: number
+}
+
+export interface LinksDeps {
+  readonly nodeId: number
+  readonly clock: Clock
+  readonly peers: Pick<Peers, 'call' | 'states'>
+}
+
+export class Links {
+  readonly #deps: LinksDeps
+  /** Oldest first. */
+  readonly #pending = new Map<string, { readonly signIn: SignIn; readonly untilMs: number }>()
+  readonly handlers: NonNullable<PeerHandlers['calls']> = {
+    [method]: async ({ head }) => ({ head: this.#take(String(head)) ?? null }),
+  }
+
+  constructor(deps: LinksDeps) {
+    this.#deps = deps
+  }
+
+  create(signIn: SignIn): { readonly code: string; readonly expiresMs: number } {
+    const { nodeId, clock } = this.#deps
+    for (const [code, { untilMs }] of this.#pending) {
+      if (untilMs > clock.nowMs() && this.#pending.size < linksMax) break
+      this.#pending.delete(code)
+    }
+    const code = `${nodeId}-${randomBytes(24).toString('hex')}`
+    const untilMs = clock.nowMs() + linkLifeMs
+    this.#pending.set(code, { signIn, untilMs })
+    return { code, expiresMs: untilMs }
+  }
+
+  /** Rejects with `FndError` if the code is unknown, used or expired. */
+  async redeem(code: string): Promise<SignIn> {
+    const { peers } = this.#deps
+    const owner = peers.states().find(({ id }) => code.startsWith(`${id}-`))
+    const signIn = owner
+      ? ((await peers.call(owner.id, method, code, { timeoutMs: 5000 })).head as SignIn | null)
+      : this.#take(code)
+    if (signIn) return signIn
+    const message = 'This link has expired or was already used; get another with: fnd console'
+    throw new FndError('token-invalid', { message })
+  }
+
+  #take(code: string): SignIn | undefined {
+    const found = this.#pending.get(code)
+    this.#pending.delete(code)
+    return found && found.untilMs > this.#deps.clock.nowMs() ? found.signIn : undefined
+  }
+}

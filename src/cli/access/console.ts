@@ -1,0 +1,64 @@
+import { spawn } from 'node:child_process'
+import type { Command } from 'commander'
+import { CliError } from '../../base/cli-error.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { printable } from '../terminal-text.ts'
+
+interface Link {
+  readonly url: string
+  readonly expires_at: string | null
+  readonly warning?: string
+}
+
+export function addConsole(program: Command, host: Host): void {
+  const command = program
+    .command('console')
+    .description('open the web console in a browser, signed in')
+    .option('--no-open', 'only print the link')
+    .action(withSession(host, openConsole))
+  addExamples(command, [
+    ['fnd console', 'with the rights of your token'],
+    ['sudo fnd console', 'on a server: print a link for the browser on your own machine'],
+  ])
+}
+
+async function openConsole(session: Session, options: { readonly open: boolean }): Promise<void> {
+  const { client, terminal, host } = session
+  const link = (await client.json('POST', '/fnd/v1/sessions/links').catch(error => {
+    const isOld = error instanceof CliError && error.message.includes('/sessions/links')
+    if (!isOld) throw error
+    throw new CliError('failed', `${client.url} has no console`, { hint: 'upgrade the server' })
+  })) as Link
+  // The opener would also run a file or another program that a server names.
+  const url = /^https?:\/\//.test(link.url) ? URL.parse(link.url)?.href : undefined
+  if (url === undefined) throw new CliError('failed', `${client.url} returned no link`)
+  await session.print(link, () => url)
+  if (session.isJson) return
+  if (link.warning !== undefined) terminal.note(`warning: ${printable(link.warning)}`)
+  const opener = options.open ? openerOf(process.platform, host.env) : undefined
+  if (opener !== undefined && (await launch([...opener, url]))) return
+  const life = link.expires_at === null ? '' : '; it works once, within 5 minutes'
+  terminal.note(`open this link in a browser${life}`)
+  const { hostname, port } = new URL(url)
+  if (hostname === '127.0.0.1' && port !== '') {
+    terminal.note(`from another machine, first run: ssh -L ${port}:127.0.0.1:${port} <server>`)
+  }
+}
+
+/** The command that opens a URL; undefined on a machine without a desktop. */
+export function openerOf(platform: string, env: Host['env']): readonly string[] | undefined {
+  if (env.BROWSER) return [env.BROWSER]
+  if (platform === 'darwin') return ['open']
+  if (platform === 'win32') return ['rundll32', 'url.dll,FileProtocolHandler']
+  return env.DISPLAY || env.WAYLAND_DISPLAY ? ['xdg-open'] : undefined
+}
+
+/** An opener that is the browser itself keeps running, so only an early failure counts. */
+function launch([program = '', ...args]: readonly string[]): Promise<boolean> {
+  return new Promise(resolve => {
+    const child = spawn(program, args, { stdio: 'ignore', detached: true })
+    child.on('error', () => resolve(false)).on('exit', code => resolve(code === 0))
+    setTimeout(() => resolve(true), 1000)
+  })
+}
