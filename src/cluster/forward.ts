@@ -8,6 +8,7 @@
 import { FndError } from '../base/errors.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
+import { isObject } from '../store/state/checks.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
 import type { Command, ObjectCommand } from '../store/state/commands.ts'
 import { decodeJson } from './link/frames.ts'
@@ -68,12 +69,14 @@ export class Forwarder {
         if (member.lead !== nodeId) {
           throw new FndError('no-leader', { detail: `node ${nodeId} is not the leader` })
         }
-        const command = decodeJson(body)?.value
+        const received = decodeJson(body)?.value
+        // The result is checked too, since an entry that cannot be applied stops every node.
+        const command = mayBeCommand(received) && restampCommand(received, nowMs())
         // Only the leader may raise the cluster version: a node that does not know it stops.
         if (!mayBeCommand(command) || command.type === 'cluster.version') {
           throw new FndError('invalid-field', { field: 'command' })
         }
-        const { index, outcome } = await member.propose(restampCommand(command, nowMs()))
+        const { index, outcome } = await member.propose(command)
         // The forwarding node responds to its client only after it has applied the entry.
         member.sendCommitIndex()
         return { head: { index }, body: encoder.encode(JSON.stringify(outcome)) }
@@ -191,7 +194,7 @@ export function until(
 }
 
 const timeFields = ['atMs', 'createdMs', 'updatedMs'] as const
-/** Command fields that hold a whole object, which has timestamps of its own. */
+/** Command fields that may hold a whole object, which has timestamps of its own. */
 const nestedObjects = ['app', 'fn', 'trigger', 'login', 'audit'] as const
 
 /** Copies the command with the leader's time, so that all timestamps come from one clock. */
@@ -204,7 +207,7 @@ export function restampCommand(command: Command, nowMs: number): Command {
   const stamped: Record<string, unknown> = restampObject(command, nowMs)
   for (const key of nestedObjects) {
     const object = stamped[key]
-    if (object !== undefined) stamped[key] = restampObject(object as object, nowMs)
+    if (isObject(object)) stamped[key] = restampObject(object, nowMs)
   }
   return stamped as unknown as Command
 }

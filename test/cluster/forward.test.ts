@@ -40,6 +40,8 @@ test('only the timestamps of the command and its object are set', () => {
     id: 'a',
   })
   expect(restampCommand(command, 9)).toEqual({ ...command, atMs: 9 })
+  const upload = { type: 'bundle.upload', app: 'shop', hash: 'h', atMs: 1 } as const
+  expect(restampCommand(upload, 9)).toEqual({ ...upload, atMs: 9 })
 })
 
 const stamps = ['atMs', 'createdMs', 'updatedMs']
