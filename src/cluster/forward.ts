@@ -195,7 +195,7 @@ export function until(
 
 const timeFields = ['atMs', 'createdMs', 'updatedMs'] as const
 /** Command fields that may hold a whole object, which has timestamps of its own. */
-const nestedObjects = ['app', 'fn', 'trigger', 'login', 'audit'] as const
+const nestedObjects = ['app', 'fn', 'trigger', 'login', 'token', 'audit'] as const
 
 /** Copies the command with the leader's time, so that all timestamps come from one clock. */
 export function restampCommand(command: Command, nowMs: number): Command {
