@@ -1,19 +1,21 @@
 /**
  * The admin token, which the first start writes to the data directory, and the authorizer that
- * checks credentials. The admin token is compared by its SHA-256, in constant time.
+ * checks credentials.
  */
 
-import { randomBytes, timingSafeEqual } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { randomBytes } from 'node:crypto'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isLoopback } from '../base/address.ts'
 import { FndError, StartError } from '../base/errors.ts'
-import { createOnce, writePrivateFile } from '../base/fsync.ts'
+import { createOnce, replacePrivateFile, writePrivateFile } from '../base/fsync.ts'
 import { jwtError } from '../gateway/jwt.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { type Role, tokenPattern, tokenPrefix } from '../model/access.ts'
 import type { Token } from '../store/state/kinds/tokens.ts'
+import { AdminTokens } from './access/admin-tokens.ts'
 import { sessionPattern, sessionPrefix, signSession, verifySession } from './access/session-text.ts'
+import type { Validity } from './access/stream.ts'
 import type { Tokens } from './access/tokens.ts'
 
 export const tokenFile = 'admin.token'
@@ -36,12 +38,16 @@ function readToken(path: string): string | undefined {
   return text
 }
 
+export function newAdminToken(): string {
+  return randomBytes(32).toString('base64url')
+}
+
 /** Returns the token of this data directory, and creates it if there is none. */
 export function ensureAdminToken(dataDir: string): string {
   const path = join(dataDir, tokenFile)
   const existing = readToken(path)
   if (existing !== undefined) return existing
-  const token = randomBytes(32).toString('base64url')
+  const token = newAdminToken()
   createOnce(path, `${token}\n`)
   // Another process may have created the file first.
   return readToken(path) ?? token
@@ -52,8 +58,12 @@ export async function adoptAdminToken(dataDir: string, token: string): Promise<v
   await writePrivateFile(join(dataDir, tokenFile), `${token}\n`)
 }
 
-function sha256(text: string): Uint8Array {
-  return Bun.CryptoHasher.hash('sha256', text)
+/** Stores a rotated token. Returns false if the file has it already. */
+export function saveAdminToken(dataDir: string, token: string): boolean {
+  const path = join(dataDir, tokenFile)
+  if (existsSync(path) && readFileSync(path, 'utf8').trim() === token) return false
+  replacePrivateFile(path, `${token}\n`)
+  return true
 }
 
 /** The caller of an admin request, by the credential that it presented. */
@@ -65,6 +75,8 @@ export interface Identity {
   readonly token?: Token
   /** Set for a session of the console. */
   readonly expiresMs?: number
+  /** Set for the admin token, and for a JWT or session signed with it. A rotation ends them. */
+  readonly adminTokenId?: string | undefined
 }
 
 const ofAdminToken: Identity = { name: 'fnd:admin', role: 'admin' }
@@ -73,8 +85,8 @@ const ofJwt: Identity = { name: 'fnd:jwt', role: 'admin' }
 const ofLocalProcess: Identity = { name: 'fnd:local', role: 'admin' }
 
 export interface AuthorizerOptions {
-  /** Undefined when authentication is off. */
-  readonly adminToken: string | undefined
+  /** Text for a token that is never rotated. Undefined when authentication is off. */
+  readonly adminToken: AdminTokens | string | undefined
   readonly tokens?: Pick<Tokens, 'use' | 'useByHash'>
   /** `JWT_AUTH_KEY`, which only API v1 accepts; empty if not set. */
   readonly jwtKey: string
@@ -85,11 +97,12 @@ export interface AuthorizerOptions {
 /** Finds out who sends a request. What the caller may do is decided in `access/`. */
 export class Authorizer {
   readonly #options: AuthorizerOptions
-  readonly #tokenHash: Uint8Array | undefined
+  readonly #admin: AdminTokens | undefined
 
   constructor(options: AuthorizerOptions) {
     this.#options = options
-    this.#tokenHash = options.adminToken === undefined ? undefined : sha256(options.adminToken)
+    const { adminToken: given } = options
+    this.#admin = typeof given === 'string' ? new AdminTokens({ text: given }) : given
   }
 
   /** Throws `FndError` without a valid credential. Some routes accept more than a bearer token. */
@@ -100,7 +113,7 @@ export class Authorizer {
     const identity = presented === undefined ? undefined : this.identityOf(presented)
     if (identity !== undefined) return identity
     if (route.startsWith('/v1/') || route === '/tasks') return this.#authorizeV1(request)
-    if (this.#tokenHash === undefined) {
+    if (this.#admin === undefined) {
       checkSameOrigin(request, this.#options)
       return ofLocalProcess
     }
@@ -124,41 +137,53 @@ export class Authorizer {
 
   /** Undefined if the text is no token. Throws `FndError` for an access token that is invalid. */
   identityOf(presented: string): Identity | undefined {
-    if (this.#isAdminToken(presented)) return ofAdminToken
+    const admin = this.#admin?.find(presented)
+    if (admin !== undefined) return { ...ofAdminToken, adminTokenId: admin.id }
     if (presented.startsWith(sessionPrefix)) return this.#identityOfSession(presented)
     const token = presented.startsWith(tokenPrefix) && this.#options.tokens?.use(presented)
     return token ? { name: token.name, role: token.role, token } : undefined
   }
 
   /** A bearer token with the identity's rights. Undefined when authentication is off. */
-  sessionOf({ token }: Identity, expiresMs: number): string | undefined {
-    const key = this.#options.adminToken
-    return key && signSession(key, { tokenHash: token?.sha256 ?? '', expiresMs })
+  sessionOf({ token, adminTokenId }: Identity, expiresMs: number): string | undefined {
+    if (this.#admin === undefined) return undefined
+    // A token in its grace period must not get a session that outlasts it.
+    const key = this.#admin.valid.find(({ id }) => id === (adminTokenId ?? id))
+    if (key === undefined) throw new FndError('token-invalid')
+    return signSession(key.text, { tokenHash: token?.sha256 ?? '', expiresMs })
   }
 
   #identityOfSession(text: string): Identity {
-    const { adminToken: key, tokens } = this.#options
-    const session = key && tokens && verifySession(key, text, Date.now())
-    if (!session) throw new FndError('token-invalid', { message: 'The session has ended' })
-    const { tokenHash, expiresMs } = session
-    if (tokenHash === '') return { ...ofAdminToken, expiresMs }
-    const token = tokens.useByHash(tokenHash)
-    return { name: token.name, role: token.role, token, expiresMs }
+    const { tokens } = this.#options
+    for (const { text: key, id: adminTokenId } of this.#admin?.valid ?? []) {
+      const session = tokens && verifySession(key, text, Date.now())
+      if (!session) continue
+      const { tokenHash, expiresMs } = session
+      if (tokenHash === '') return { ...ofAdminToken, expiresMs, adminTokenId }
+      const token = tokens.useByHash(tokenHash)
+      return { name: token.name, role: token.role, token, expiresMs, adminTokenId }
+    }
+    throw new FndError('token-invalid', { message: 'The session has ended' })
   }
 
   /** Whether a header's value has the admin token, or what looks like an access token. */
   holdsToken(value: string): boolean {
     if (value.includes(tokenPrefix) && tokenPattern.test(value)) return true
     if (value.includes(sessionPrefix) && sessionPattern.test(value)) return true
-    return this.#isAdminToken(value.slice(value.lastIndexOf(' ') + 1))
+    return this.#admin?.find(value.slice(value.lastIndexOf(' ') + 1)) !== undefined
   }
 
-  /** The length is no secret, and spares most calls with an `Authorization` of their own a hash. */
-  #isAdminToken(text: string): boolean {
-    if (this.#tokenHash === undefined || text.length !== this.#options.adminToken?.length) {
-      return false
+  /** Follows the admin token behind an identity. Undefined for any other credential. */
+  adminValidityOf({ adminTokenId }: Identity): Validity | undefined {
+    const admin = this.#admin
+    if (admin === undefined || adminTokenId === undefined) return undefined
+    return {
+      watch: watcher => admin.watch(watcher),
+      error: () =>
+        admin.valid.some(({ id }) => id === adminTokenId)
+          ? undefined
+          : new FndError('token-invalid', { message: 'The admin token has been rotated' }),
     }
-    return timingSafeEqual(this.#tokenHash, sha256(text))
   }
 
   /**
@@ -167,13 +192,16 @@ export class Authorizer {
    * JWT mandatory.
    */
   #authorizeV1(request: HttpRequest): Identity {
-    const { adminToken = '', jwtKey } = this.#options
-    const keys = [jwtKey, adminToken].filter(key => key !== '')
+    const { jwtKey } = this.#options
+    const keys = [{ text: jwtKey, id: undefined }, ...(this.#admin?.valid ?? [])].filter(
+      ({ text }) => text !== '',
+    )
     if (keys.length === 0) {
       if (this.identify(request) === undefined) throw new FndError('origin-forbidden')
       return ofLocalProcess
     }
-    if (keys.some(key => jwtError(request.headers, key) === undefined)) return ofJwt
+    const key = keys.find(({ text }) => jwtError(request.headers, text) === undefined)
+    if (key !== undefined) return { ...ofJwt, adminTokenId: key.id }
     throw new FndError('unauthorized', { message: v1Refusal })
   }
 }

@@ -3,11 +3,19 @@
 import { toOpenAPISchema } from '@elysiajs/openapi/openapi'
 import { type AnyElysia, t } from 'elysia'
 import { auditSchema } from './access/audit-routes.ts'
+import { storedJoinTokenSchema, tokenBody, tokenSchema } from './access/join-token-routes.ts'
+import {
+  adminRotationBody,
+  adminRotationSchema,
+  keyRotationBody,
+  keyRotationSchema,
+} from './access/rotation-routes.ts'
 import { accessTokenBody, accessTokenSchema, identitySchema } from './access/token-routes.ts'
 import { linkSchema, sessionSchema } from './console/session-routes.ts'
 import { bundleSchema } from './fnd/bundles.ts'
 import { deployBody, deploySchema } from './fnd/deploys.ts'
 import { imagesSchema, prepareBody } from './fnd/images.ts'
+import { leavingSchema } from './fnd/leave.ts'
 import { statusSchema } from './fnd/node.ts'
 import {
   approveBody,
@@ -23,7 +31,6 @@ import { registryBody, registrySchema } from './fnd/registries.ts'
 import { routeSchema } from './fnd/route.ts'
 import { scaleSchema } from './fnd/scale.ts'
 import { secretSchema, secretsBody } from './fnd/secrets.ts'
-import { leavingSchema, tokenBody, tokenSchema } from './fnd/token.ts'
 import { missingObjectsSchema, treeLimitsSchema } from './fnd/trees.ts'
 import { trialSchema } from './fnd/trials.ts'
 import { trafficBody, versionSchema } from './fnd/versions.ts'
@@ -77,6 +84,10 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   PendingJoinList: listOf('PendingJoin'),
   Joined: joinedSchema,
   JoinToken: tokenSchema,
+  StoredJoinToken: storedJoinTokenSchema,
+  StoredJoinTokenList: listOf('StoredJoinToken'),
+  AdminTokenRotation: adminRotationSchema,
+  SecretsKeyRotation: keyRotationSchema,
   Leaving: leavingSchema,
   Status: statusSchema,
   Trial: trialSchema,
@@ -118,6 +129,8 @@ const bodyNames = new Map<unknown, SchemaName | object>([
   [trafficBody, trafficBody],
   [secretsBody, secretsBody],
   [tokenBody, tokenBody],
+  [adminRotationBody, adminRotationBody],
+  [keyRotationBody, keyRotationBody],
   [accessTokenBody, accessTokenBody],
 ])
 

@@ -13,6 +13,7 @@ import type { ClusterControl } from '../cluster/members/control.ts'
 import type { Signer } from '../gateway/version-url.ts'
 import { auditApi } from './access/audit-routes.ts'
 import type { Guard } from './access/guard.ts'
+import { joinTokensApi } from './access/join-token-routes.ts'
 import { tokensApi } from './access/token-routes.ts'
 import type { Tokens } from './access/tokens.ts'
 import type { AdminDeps } from './admin.ts'
@@ -23,6 +24,7 @@ import { type Bundles, bundlesApi } from './fnd/bundles.ts'
 import { deploysApi } from './fnd/deploys.ts'
 import { docsApi } from './fnd/docs.ts'
 import { type Images, imagesApi } from './fnd/images.ts'
+import { leaveApi } from './fnd/leave.ts'
 import { fnReportApi, type NodeReports, nodeApi } from './fnd/node.ts'
 import { nodeActionsApi, nodesApi } from './fnd/nodes.ts'
 import { noteApi } from './fnd/note.ts'
@@ -30,7 +32,6 @@ import { type RedisReports, redisApi } from './fnd/redis.ts'
 import { type Encrypter, registriesApi } from './fnd/registries.ts'
 import { type RunReleases, releasesApi } from './fnd/releases.ts'
 import { secretsApi } from './fnd/secrets.ts'
-import { tokenApi } from './fnd/token.ts'
 import { treesApi } from './fnd/trees.ts'
 import { type TryStart, trialsApi } from './fnd/trials.ts'
 import { versionsApi } from './fnd/versions.ts'
@@ -120,7 +121,8 @@ export function makeApi(deps: ApiDeps): AnyElysia {
     releasesApi,
     nodesApi,
     nodeActionsApi,
-    tokenApi,
+    joinTokensApi,
+    leaveApi,
     tokensApi,
     backupApi,
     // This resource exists only in builds that simulate the next version of fnd.

@@ -48,6 +48,19 @@ const table = {
   'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
   'token-not-found': { status: 404, message: 'There is no token with this name' },
   'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
+  'rotation-conflict': { status: 409, message: 'Another rotation happened at the same time' },
+  'rotation-incomplete': {
+    status: 503,
+    message: 'The new secrets key is in use, and the leader will finish re-encrypting',
+    retryAfterS: 5,
+  },
+  'secrets-unreadable-here': { status: 409, message: 'This node cannot decrypt', separator: ' ' },
+  'secrets-key-replaced': {
+    status: 409,
+    message:
+      "This node's secrets.key is outdated. Try again; if that fails, copy the file from " +
+      'another node or a backup, and restart fnd',
+  },
 
   // Nodes.
   'node-exists': { status: 409, message: 'Another node has this id' },
@@ -80,6 +93,14 @@ const table = {
     retryAfterS: 1,
   },
   'join-not-found': { status: 404, message: 'No node with this fingerprint is waiting to join' },
+  'join-token-not-found': {
+    status: 404,
+    message: 'There is no such join token; an unlisted one can only be revoked with all others',
+  },
+  'join-tokens-too-many': {
+    status: 409,
+    message: 'There can be at most 10000 join tokens; revoke some, or use a shorter --ttl',
+  },
   'join-overload': { status: 503, message: 'Too many nodes are waiting to join', retryAfterS: 60 },
 
   // Apps.

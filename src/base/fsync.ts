@@ -7,6 +7,8 @@ import {
   linkSync,
   mkdirSync,
   openSync,
+  renameSync,
+  rmSync,
   unlinkSync,
   writeFileSync,
 } from 'node:fs'
@@ -73,6 +75,19 @@ export async function writePrivateFile(path: string, text: string | Uint8Array):
     await handle.close()
   }
   await rename(draft, path)
+}
+
+/** Replaces a small private file, atomically and durably. */
+export function replacePrivateFile(path: string, text: string): void {
+  const draft = `${path}.partial`
+  try {
+    writeFileSync(draft, text, { mode: 0o600 })
+    fsyncFile(draft)
+    renameSync(draft, path)
+  } finally {
+    rmSync(draft, { force: true })
+  }
+  fsyncDirSync(dirname(path))
 }
 
 /** Creates a private file unless it exists. A crash leaves the whole file or none. */

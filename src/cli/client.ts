@@ -57,6 +57,16 @@ export class FndClient {
     return this.#token?.startsWith(tokenPrefix) ? this.#token : undefined
   }
 
+  /** The token in use, unless it is an access token. */
+  get adminToken(): string | undefined {
+    return this.accessToken === undefined ? this.#token : undefined
+  }
+
+  /** Returns a client for the same server. */
+  withToken(token: string): FndClient {
+    return new FndClient({ ...this.#config, token }, this.#servers)
+  }
+
   get stateDir(): string {
     return this.#config.stateDir
   }

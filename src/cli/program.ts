@@ -5,6 +5,7 @@ import { commit, version } from '../base/version.ts'
 import { localContext } from '../config/contexts.ts'
 import { addAudit } from './access/audit.ts'
 import { addConsole } from './access/console.ts'
+import { addRotate } from './access/rotate.ts'
 import { addTokens } from './access/tokens.ts'
 import { addApps } from './commands/apps.ts'
 import { addCall } from './commands/call.ts'
@@ -131,6 +132,7 @@ function addCommands(program: Command, host: Host): void {
   program.commandsGroup('Control access:')
   addTokens(program, host)
   addAudit(program, host)
+  addRotate(program, host)
 
   program.commandsGroup('Operate a cluster:')
   addStatus(program, host)

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import type { App, Fn } from '../model/objects.ts'
 import { type FnSettings, routeSettings } from '../model/settings.ts'
+import { identityOfSealed } from '../store/state/kinds/sealed.ts'
 import type { FnSpec, Format } from './driver.ts'
 
 export interface SpecSettings extends FnSettings {
@@ -59,7 +60,10 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
 function keyOf(spec: Omit<FnSpec, 'key'>): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
   const { stopTimeoutS, env, service: { startTimeoutS, ...service } = {}, ...inside } = rest
-  const identity = JSON.stringify([inside, service, sorted(env)])
+  // A rotation of the secrets key changes the ciphertexts, but not the values.
+  const secrets = inside.secrets?.map(one => ({ ...one, sealed: identityOfSealed(one.sealed) }))
+  const redis = inside.redis && identityOfSealed(inside.redis)
+  const identity = JSON.stringify([{ ...inside, secrets, redis }, service, sorted(env)])
   return createHash('sha256').update(identity).digest('hex')
 }
 

@@ -12,8 +12,13 @@ export type Signer = Pick<SecretBox, 'fingerprint'>
 /** Returns the version that `name` selects. Throws `FndError` if it does not exist. */
 export type VersionAt = (route: FnRoute, name: string) => FnRoute
 
-export function versionSuffix(signer: Signer, fnId: string, version: number): string {
-  const mac = signer.fingerprint(`version ${fnId} ${version}`)
+export function versionSuffix(
+  signer: Signer,
+  fnId: string,
+  version: number,
+  createdMs: number,
+): string {
+  const mac = signer.fingerprint(`version ${fnId} ${version}`, createdMs)
   return `@v${version}-${Buffer.from(mac, 'base64url').toString('hex', 0, 8)}`
 }
 
@@ -31,10 +36,10 @@ export function makeVersionAt(
     if (at < 0) return route
     const version = Number.parseInt(name.slice(at + 2), 10)
     const given = Buffer.from(name.slice(at))
-    const expected = Buffer.from(versionSuffix(signer, route.fn.id, version))
+    const found = find(route.fn.id, version)
+    const expected = Buffer.from(versionSuffix(signer, route.fn.id, version, found?.versionMs ?? 0))
     const isValid = given.length === expected.length && timingSafeEqual(given, expected)
-    const found = isValid ? find(route.fn.id, version) : undefined
-    if (found === undefined) throw new FndError('fn-version-not-found')
+    if (!isValid || found === undefined) throw new FndError('fn-version-not-found')
     return found
   }
 }

@@ -14,3 +14,9 @@ export const commitPattern = /^[\da-f]{7,64}(?:-dirty)?$/
 export function includesRole(role: Role, needed: Role): boolean {
   return role === needed || role === 'admin' || (role === 'deploy' && needed !== 'admin')
 }
+
+/** What is stored of a join token. Its holder can compute the id. */
+export function joinTokenKeyOf(token: string): { readonly id: string; readonly sha256: string } {
+  const sha256 = Bun.CryptoHasher.hash('sha256', token.trim(), 'hex')
+  return { id: sha256.slice(0, 12), sha256 }
+}

@@ -1,5 +1,6 @@
 /** Wires everything that a node serves over HTTP. A new resource is registered here. */
 
+import { rotationApi } from '../api/access/rotation-routes.ts'
 import { sessionsApis } from '../api/console/session-routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
@@ -164,6 +165,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         onlyAppOf: request => guard.visitOf(request).appId,
       }),
       certificatesApi(certificates, guard),
+      rotationApi(deps.access.rotation, guard),
       scaleApi(scale.report),
       routeApi(balancing.route),
       platformsApi(queries.gather('node.platform', () => [ownPlatform()])),

@@ -1,6 +1,6 @@
 /** Wires backups: a snapshot of the state, the bundles that it needs, and the keys. */
 
-import { ensureAdminToken, tokenFile } from '../api/auth.ts'
+import { tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/fnd/backup.ts'
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
@@ -8,7 +8,7 @@ import { version } from '../base/version.ts'
 import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
 import type { ReplicatedBundles } from '../cluster/files/bundles.ts'
 import type { Store } from '../store/replica.ts'
-import type { SecretBox } from '../store/secrets.ts'
+import { secretsKeyFile } from '../store/secrets.ts'
 import {
   type BackupPart,
   exportBackup,
@@ -17,11 +17,11 @@ import {
   partOfBytes,
 } from '../store/snapshot/backup.ts'
 import type { TakenSnapshot } from '../store/snapshot/snapshots.ts'
+import type { NodeKeys } from './keys/keys.ts'
 
 interface BackupSources {
-  readonly dataDir: string
   readonly store: Store
-  readonly secrets: SecretBox
+  readonly keys: NodeKeys
   readonly replicator: ReplicatedBundles
   readonly bodies: ReplicatedBodies
   readonly log: Logger
@@ -52,14 +52,14 @@ async function buildBackup(
   snapshot: TakenSnapshot,
   bodiesBefore: readonly string[],
 ): Promise<Backup> {
-  const { dataDir, store, secrets } = sources
+  const { store, keys } = sources
   const { bundles, missing } = await collectBundles(sources, snapshot.bundles)
   const bodies = await collectBodies(sources, bodiesBefore)
   const files = store.queue.bodies
   const { clusterId, nodeId } = store.identity
   const parts = [
-    partOfBytes('secrets.key', secrets.exportKey()),
-    partOfBytes(tokenFile, new TextEncoder().encode(`${ensureAdminToken(dataDir)}\n`)),
+    partOfBytes(secretsKeyFile, keys.secrets.exportKey()),
+    partOfBytes(tokenFile, new TextEncoder().encode(`${keys.adminTokens.current.text}\n`)),
     ...bundles,
     ...bodies.map(hash => partOfBody(hash, files.sizeOf(hash) ?? 0, () => files.read(hash))),
   ]

@@ -3,6 +3,7 @@ import type { CertificateStatus, Certificates } from '../api/fnd/certificates.ts
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { TlsConfig } from '../config/tls.ts'
+import type { Command } from '../store/state/commands.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import { AcmeIssuer } from '../tls/acme-issuer.ts'
 import { wantedNames } from '../tls/acme-plan.ts'
@@ -10,6 +11,7 @@ import type { Certificate } from '../tls/certificate.ts'
 import type { CertificateFile } from '../tls/files.ts'
 import { StoredCertificates } from '../tls/stored.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
+import { proposeSealed } from './keys/reseal.ts'
 
 export class NodeCertificates implements Certificates {
   readonly #tls: TlsConfig
@@ -28,9 +30,10 @@ export class NodeCertificates implements Certificates {
   startIssuer(log: Logger): AcmeIssuer | undefined {
     if (this.#tls.acme === undefined) return undefined
     const { store, secrets } = this.#cluster
+    const propose = async (command: Command) => (await store.state.proposeLocally(command)).outcome
     return new AcmeIssuer({
       config: this.#tls.acme,
-      state: store.state,
+      state: { ...store.state, propose: command => proposeSealed(secrets, command, propose) },
       stored: this.#stored,
       secrets,
       log,

@@ -5,6 +5,7 @@
 import { randomUUID } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { saveAdminToken } from '../api/auth.ts'
 import { StartError } from '../base/errors.ts'
 import { readStoredCa, removeClusterFiles } from '../cluster/join/ca.ts'
 import { unmarkSuperseded, whySuperseded } from '../cluster/recovery/markers.ts'
@@ -14,6 +15,7 @@ import { Bundles } from '../store/bundles/bundles.ts'
 import { DataLock } from '../store/disk/lock.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { JournaledLog } from '../store/log/log.ts'
+import { SecretBox } from '../store/secrets.ts'
 import { recoverStore } from '../store/snapshot/recover.ts'
 import {
   checkNoUnfinishedRestore,
@@ -21,10 +23,14 @@ import {
   restoreBackup as restore,
 } from '../store/snapshot/restore.ts'
 import { StateDb } from '../store/state/db.ts'
+import { findAdminToken } from '../store/state/kinds/admin-token.ts'
+import { revokeJoinTokens } from '../store/state/kinds/join-tokens.ts'
 import { setQueuePaused } from '../store/state/kinds/pause.ts'
 import { addRecovery, forgetRecoveries } from '../store/state/kinds/recoveries.ts'
+import { findSecretsKey } from '../store/state/kinds/secrets-key.ts'
 import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
+import { KeyWrapper } from './keys/wrapper.ts'
 
 export { isFreeToRestore }
 
@@ -102,7 +108,11 @@ export async function recoverData(dataDir: string): Promise<Restored> {
     storeDir,
     clusterId,
     uuid: randomUUID(),
-    amend: (tx, nodeId) => recordRecovery(tx, dataDir, nodeId),
+    amend: (tx, nodeId) => {
+      recordRecovery(tx, dataDir, nodeId)
+      saveRotatedKeys(tx, dataDir)
+      revokeJoinTokens(tx)
+    },
   })
   await unmarkSuperseded(dataDir)
   // Removes the old cluster's certificates; the next start creates a new CA. This comes last: the
@@ -130,6 +140,7 @@ export async function restoreBackup(
       setQueuePaused(tx, isPaused)
       // A copy must not contact the machines of the original.
       forgetRecoveries(tx)
+      revokeJoinTokens(tx)
       const fns = tx.all('SELECT annotations FROM fns')
       schedules = fns.flatMap(row => schedulesOf(map(row, 'annotations'))).length
     },
@@ -146,6 +157,17 @@ function recordRecovery(tx: Tx, dataDir: string, nodeId: number): void {
   if (old === undefined || addresses.length < 2) return
   const proof = makeProof(old.key, nodeId, Date.now())
   addRecovery(tx, { authority: old.certificate, addresses, proof })
+}
+
+/** The rest of the log may have held a rotation, which only the old CA's key can decrypt. */
+function saveRotatedKeys(tx: Tx, dataDir: string): void {
+  const old = readStoredCa(dataDir)
+  if (old === undefined) return
+  const wrapper = new KeyWrapper(old.key)
+  const ring = wrapper.unwrapRing(findSecretsKey(tx))
+  if (ring !== undefined) new SecretBox(dataDir).adopt(ring)
+  const admin = wrapper.unwrapAdminToken(findAdminToken(tx))
+  if (admin !== undefined) saveAdminToken(dataDir, admin.current.text)
 }
 
 function mustHoldData(dataDir: string): string {

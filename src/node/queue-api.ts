@@ -31,7 +31,7 @@ export function queueApi(deps: QueueApiDeps) {
     intake,
     contents,
     callers,
-    sign: text => cluster.secrets.fingerprint(text),
+    sign: (text, createdMs) => cluster.secrets.fingerprint(text, createdMs),
     publicUrl: config.publicUrl,
     callbackHosts: config.queue.callbackHosts,
     requestBytesMax: config.limits.requestBytesMax,

@@ -8,98 +8,170 @@ import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:cr
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../base/errors.ts'
-import { createOnce } from '../base/fsync.ts'
+import { createOnce, replacePrivateFile } from '../base/fsync.ts'
+import {
+  formatRing,
+  type KeyRing,
+  newestKey,
+  parseRing,
+  type RingKey,
+  secretsKeyBytes,
+  withKey,
+} from './key-ring.ts'
+import { generationOf, prefixOf } from './state/kinds/sealed.ts'
 
-const keyBytes = 32
+export const secretsKeyFile = 'secrets.key'
 const nonceBytes = 12
 const tagBytes = 16
-/** Format version at the start of every ciphertext. */
-const formatPrefix = 'v1.'
-
-interface Keys {
-  readonly encryption: Uint8Array
-  readonly fingerprint: Uint8Array
-}
+/** Longer than any clock skew, so that a URL signed before a rotation stays the same after it. */
+const signingDelayMs = 60_000
 
 export class SecretBox {
-  readonly #dataDir: string
-  #keys: Keys | undefined
+  readonly #path: string
+  readonly #onUnknownKey: () => void
+  readonly #derived = new WeakMap<RingKey, { encryption: Uint8Array; fingerprint: Uint8Array }>()
+  #ring: KeyRing | undefined
 
-  constructor(dataDir: string) {
-    this.#dataDir = dataDir
+  /** `onUnknownKey` may `adopt` a ring that has the key of a ciphertext. */
+  constructor(dataDir: string, onUnknownKey: () => void = () => undefined) {
+    this.#path = join(dataDir, secretsKeyFile)
+    this.#onUnknownKey = onUnknownKey
   }
 
   /** Encrypts a secret. `open` needs the same `owner`. Creates the key on first use. */
   seal(secret: string, owner: string): string {
-    const nonce = randomBytes(nonceBytes)
-    const cipher = createCipheriv('aes-256-gcm', this.#loadKeys().encryption, nonce)
-    cipher.setAAD(Buffer.from(owner))
-    const ciphertext = Buffer.concat([cipher.update(secret, 'utf8'), cipher.final()])
-    const bytes = Buffer.concat([nonce, ciphertext, cipher.getAuthTag()])
-    return formatPrefix + bytes.toString('base64url')
+    return this.#seal(secret, owner, randomBytes(nonceBytes))
   }
 
   /** Decrypts. Returns undefined if the key or owner differs, or the ciphertext was modified. */
   open(ciphertext: string, owner: string): string | undefined {
-    if (!ciphertext.startsWith(formatPrefix)) return undefined
-    const bytes = Buffer.from(ciphertext.slice(formatPrefix.length), 'base64url')
-    if (bytes.length < nonceBytes + tagBytes) return undefined
-    const nonce = bytes.subarray(0, nonceBytes)
-    const cipher = createDecipheriv('aes-256-gcm', this.#loadKeys().encryption, nonce)
-    cipher.setAAD(Buffer.from(owner))
-    cipher.setAuthTag(bytes.subarray(-tagBytes))
-    try {
-      const text = cipher.update(bytes.subarray(nonceBytes, -tagBytes))
-      return Buffer.concat([text, cipher.final()]).toString('utf8')
-    } catch (cause) {
-      // The only possible failure is a mismatch of the authentication tag.
-      if (cause instanceof Error) return undefined
-      throw cause
-    }
+    const generation = generationOf(ciphertext)
+    if (generation === undefined) return undefined
+    if (generation > newestKey(this.#load()).generation) this.#onUnknownKey()
+    const key = this.#load().find(one => one.generation === generation)
+    return key && decrypt(this.#derive(key).encryption, bytesOf(ciphertext), owner)
   }
 
-  /** A keyed hash for comparing secrets; without the key, guesses cannot be tested against it. */
-  fingerprint(secret: string): string {
-    return new Bun.CryptoHasher('sha256', this.#loadKeys().fingerprint)
+  /**
+   * Encrypts a secret again, with the newest key. Undefined if `open` fails. The nonce stays, for
+   * `identityOfSealed`; that is safe, because under each key it still belongs to one plaintext.
+   */
+  reseal(ciphertext: string, owner: string): string | undefined {
+    const secret = this.open(ciphertext, owner)
+    const nonce = bytesOf(ciphertext).subarray(0, nonceBytes)
+    return secret === undefined ? undefined : this.#seal(secret, owner, nonce)
+  }
+
+  /**
+   * A keyed hash; without the key, guesses cannot be tested against it. It uses the key of the time
+   * at which its subject was created, or else the first key, so a rotation does not change it.
+   */
+  fingerprint(secret: string, createdMs = 0): string {
+    const ring = this.#load()
+    const key = ring.findLast(({ signsFromMs }) => signsFromMs <= createdMs) ?? ring[0]
+    return new Bun.CryptoHasher('sha256', this.#derive(key).fingerprint)
       .update(secret)
       .digest('base64url')
   }
 
   /** Returns the key file's bytes, for a joining node. Creates the key if there is none yet. */
   exportKey(): Uint8Array {
-    ensureKey(join(this.#dataDir, 'secrets.key'))
-    return readFileSync(join(this.#dataDir, 'secrets.key'))
+    return Buffer.from(formatRing(this.#load()))
   }
 
-  #loadKeys(): Keys {
-    this.#keys ??= keysFrom(ensureKey(join(this.#dataDir, 'secrets.key')))
-    return this.#keys
+  /** Returns this ring with a new key after generation `after`. Nothing changes until `adopt`. */
+  nextRing(after: number, nowMs: number): KeyRing {
+    const ring = this.#load()
+    return withKey(ring, {
+      bytes: randomBytes(secretsKeyBytes),
+      generation: Math.max(after, newestKey(ring).generation) + 1,
+      signsFromMs: nowMs + signingDelayMs,
+    })
+  }
+
+  /**
+   * Uses a ring from the state, unless the file has a later one, as it has while the log is
+   * replayed. Throws a system error if the file cannot be written; the ring is in use even then.
+   */
+  adopt(ring: KeyRing): void {
+    const stored = parseRing(readText(this.#path) ?? '')
+    const { bytes } = newestKey(ring)
+    const isStored = stored?.some(key => key.bytes.equals(bytes)) === true
+    this.#ring = isStored ? stored : ring
+    if (!isStored) replacePrivateFile(this.#path, formatRing(ring))
+  }
+
+  #seal(secret: string, owner: string, nonce: Uint8Array): string {
+    const key = newestKey(this.#load())
+    const bytes = encrypt(this.#derive(key).encryption, secret, owner, nonce)
+    return prefixOf(key.generation) + bytes.toString('base64url')
+  }
+
+  #load(): KeyRing {
+    this.#ring ??= ensureRing(this.#path)
+    return this.#ring
+  }
+
+  /** Derives separate keys for encryption and for fingerprints. The labels must never change. */
+  #derive(key: RingKey) {
+    const derive = (use: string) => new Uint8Array(hkdfSync('sha256', key.bytes, '', use, 32))
+    const known = this.#derived.get(key)
+    if (known !== undefined) return known
+    const derived = { encryption: derive('fnd seal'), fingerprint: derive('fnd fingerprint') }
+    this.#derived.set(key, derived)
+    return derived
   }
 }
 
-/** Derives separate keys for encryption and for fingerprints. The labels must never change. */
-function keysFrom(key: Uint8Array): Keys {
-  const derive = (use: string) => new Uint8Array(hkdfSync('sha256', key, '', use, keyBytes))
-  return { encryption: derive('fnd seal'), fingerprint: derive('fnd fingerprint') }
+/** Returns the nonce, the ciphertext and the tag. */
+export function encrypt(
+  key: Uint8Array,
+  secret: string,
+  owner: string,
+  nonce: Uint8Array = randomBytes(nonceBytes),
+): Buffer {
+  const cipher = createCipheriv('aes-256-gcm', key, nonce)
+  cipher.setAAD(Buffer.from(owner))
+  return Buffer.concat([nonce, cipher.update(secret, 'utf8'), cipher.final(), cipher.getAuthTag()])
 }
 
-/** Reads or creates the key. It is durable before anything is encrypted with it. */
-function ensureKey(path: string): Uint8Array {
-  const existing = readKey(path)
-  if (existing !== undefined) return existing
-  createOnce(path, `${randomBytes(keyBytes).toString('base64')}\n`)
-  return readKey(path) as Uint8Array
-}
-
-function readKey(path: string): Uint8Array | undefined {
+export function decrypt(key: Uint8Array, bytes: Buffer, owner: string): string | undefined {
+  if (bytes.length < nonceBytes + tagBytes) return undefined
+  const cipher = createDecipheriv('aes-256-gcm', key, bytes.subarray(0, nonceBytes))
+  cipher.setAAD(Buffer.from(owner))
+  cipher.setAuthTag(bytes.subarray(-tagBytes))
   try {
-    const key = Buffer.from(readFileSync(path, 'utf8').trim(), 'base64')
-    if (key.length === keyBytes) return key
+    const text = cipher.update(bytes.subarray(nonceBytes, -tagBytes))
+    return Buffer.concat([text, cipher.final()]).toString('utf8')
+  } catch (cause) {
+    // The only possible failure is a mismatch of the authentication tag.
+    if (cause instanceof Error) return undefined
+    throw cause
+  }
+}
+
+function bytesOf(ciphertext: string): Buffer {
+  return Buffer.from(ciphertext.slice(ciphertext.indexOf('.') + 1), 'base64url')
+}
+
+/** Reads the ring, or creates its first key. It is durable before anything is encrypted with it. */
+function ensureRing(path: string): KeyRing {
+  if (readText(path) === undefined) {
+    createOnce(path, `${randomBytes(secretsKeyBytes).toString('base64')}\n`)
+  }
+  const ring = parseRing(readText(path) ?? '')
+  if (ring !== undefined) return ring
+  throw new StartError(
+    `${path} does not hold a key of ${secretsKeyBytes} bytes; restore it from a backup or ` +
+      'another node',
+  )
+}
+
+function readText(path: string): string | undefined {
+  try {
+    return readFileSync(path, 'utf8')
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
     throw cause
   }
-  throw new StartError(
-    `${path} does not hold a key of ${keyBytes} bytes; restore it from a backup or another node`,
-  )
 }

@@ -9,7 +9,7 @@ import type { AcmeConfig } from '../config/tls.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { CertificatePatch } from '../store/state/kinds/certificates.ts'
-import type { LocalState } from '../store/state/state.ts'
+import type { State } from '../store/state/state.ts'
 import {
   nextOrder,
   type RenewalWindow,
@@ -20,11 +20,12 @@ import {
   retryDelayMs,
 } from './acme-plan.ts'
 import type { Certificate } from './certificate.ts'
-import { keyOwner, type StoredCertificates } from './stored.ts'
+import { accountKeyOwner, keyOwner, type StoredCertificates } from './stored.ts'
 
 export interface AcmeIssuerDeps {
   readonly config: AcmeConfig
-  readonly state: LocalState
+  /** Its `propose` rejects unless this node is the leader. */
+  readonly state: Pick<State, 'sealedAcmeKey' | 'propose'>
   readonly stored: StoredCertificates
   readonly secrets: SecretBox
   readonly log: Logger
@@ -151,7 +152,7 @@ export class AcmeIssuer {
   async #accountKey(makeKey: () => Promise<string>): Promise<string> {
     const { state, secrets } = this.#deps
     const { directory } = this.#deps.config
-    const owner = `acme account ${directory}`
+    const owner = accountKeyOwner(directory)
     const known = secrets.open(state.sealedAcmeKey(directory), owner)
     if (known !== undefined) return known
     const key = await makeKey()
@@ -175,7 +176,7 @@ export class AcmeIssuer {
 
   async #propose(command: Command): Promise<void> {
     if (this.#isStopped) throw new FndError('shutting-down')
-    const { outcome } = await this.#deps.state.proposeLocally(command)
+    const outcome = await this.#deps.state.propose(command)
     if (!outcome.ok) throw new FndError(outcome.code)
   }
 }

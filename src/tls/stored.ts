@@ -47,3 +47,7 @@ export class StoredCertificates {
 export function keyOwner(name: string): string {
   return `certificate ${name}`
 }
+
+export function accountKeyOwner(directory: string): string {
+  return `acme account ${directory}`
+}

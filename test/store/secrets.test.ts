@@ -2,7 +2,9 @@ import { expect, test } from 'bun:test'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import fc from 'fast-check'
+import { formatRing, type KeyRing, parseRing, withKey } from '../../src/store/key-ring.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
+import { identityOfSealed } from '../../src/store/state/kinds/sealed.ts'
 import { seeded } from '../seed.ts'
 import { temporaryDir } from './sample.ts'
 
@@ -57,4 +59,56 @@ test('the key is created on first use, owner-only; a damaged one is refused', ()
   expect(readFileSync(path, 'utf8')).not.toContain('secret')
   writeFileSync(path, 'short')
   expect(() => new SecretBox(dir.path).seal('secret', 'owner')).toThrow(/secrets.key/)
+})
+
+test('a rotated key encrypts; the old one alone cannot read that, and the new ring reads all', () => {
+  using dir = temporaryDir()
+  const box = new SecretBox(dir.path)
+  const before = box.seal('secret', 'owner')
+  const stolen = new SecretBox(dir.path)
+  stolen.exportKey()
+  box.adopt(box.nextRing(0, 0))
+  const after = box.reseal(before, 'owner') ?? ''
+  expect(stolen.open(before, 'owner')).toBe('secret')
+  for (const text of [after, after.replace('k1.', 'v1.')]) {
+    expect(stolen.open(text, 'owner')).toBeUndefined()
+  }
+  const restarted = new SecretBox(dir.path)
+  expect([before, after].map(text => restarted.open(text, 'owner'))).toEqual(['secret', 'secret'])
+  expect(identityOfSealed(after)).toBe(identityOfSealed(before))
+  expect(identityOfSealed(box.seal('secret', 'owner'))).not.toBe(identityOfSealed(before))
+  expect(statSync(join(dir.path, 'secrets.key')).mode & 0o777).toBe(0o600)
+})
+
+test('replaying an earlier rotation does not take a later key away', () => {
+  using dir = temporaryDir()
+  const box = new SecretBox(dir.path)
+  const first = box.nextRing(0, 0)
+  box.adopt(first)
+  box.adopt(box.nextRing(1, 0))
+  const sealed = box.seal('secret', 'owner')
+  box.adopt(first)
+  expect(new SecretBox(dir.path).open(sealed, 'owner')).toBe('secret')
+})
+
+test('a rotation changes only the signatures of what is created later', () => {
+  using dir = temporaryDir()
+  const box = new SecretBox(dir.path)
+  const sign = () => [0, 1_030_000, 1_060_000].map(createdMs => box.fingerprint('url', createdMs))
+  const before = sign()
+  box.adopt(box.nextRing(0, 1_000_000))
+  expect(sign().map((one, at) => one === before[at])).toEqual([true, true, false])
+})
+
+test('a full ring fits a join, and gives no time back to the first key', () => {
+  const keyOf = (generation: number) => ({
+    bytes: Buffer.alloc(32, generation),
+    generation,
+    signsFromMs: generation && 2e12 + generation,
+  })
+  let ring: KeyRing = [keyOf(0)]
+  for (let generation = 1; generation <= 120; generation++) ring = withKey(ring, keyOf(generation))
+  expect(ring.slice(0, 2)).toEqual([keyOf(0), { ...keyOf(72), signsFromMs: 2e12 + 1 }])
+  expect(parseRing(formatRing(ring))).toEqual(ring)
+  expect(btoa(formatRing(ring)).length).toBeLessThan(10_000)
 })

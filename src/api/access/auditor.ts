@@ -65,7 +65,7 @@ export class Auditor {
     }
     return {
       ...this.#recordOf(request, identity, action, what),
-      tokenId: identity.token?.id,
+      tokenId: identity.token?.id ?? identity.adminTokenId,
       commit,
     }
   }

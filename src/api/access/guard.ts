@@ -6,7 +6,6 @@ import type { Config } from '../../config/config.ts'
 import type { CallTokens } from '../../gateway/invoke-key.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { includesRole } from '../../model/access.ts'
-import type { Token } from '../../store/state/kinds/tokens.ts'
 import type { Authorizer, Identity } from '../auth.ts'
 import { adminBodyBytesMax, readObject } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
@@ -14,7 +13,7 @@ import { adminSecurity } from '../openapi-parts.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { redact } from './redact.ts'
 import { type Owners, type RequestParts, referencesOf } from './scope.ts'
-import { whileValid } from './stream.ts'
+import { type Validity, whileValid } from './stream.ts'
 import { type AccessTable, accessTable, isOpen, type Rule, ruleOf } from './table.ts'
 import type { Tokens } from './tokens.ts'
 import { Visit, type VisitDeps } from './visit.ts'
@@ -82,8 +81,9 @@ export class Guard implements CallTokens {
       })
       .onAfterHandle(async ({ request, responseValue }) => {
         const visit = this.#visits.get(request)
-        if (visit?.identity.token === undefined) return undefined
-        return await this.#limitResponse(visit, visit.identity.token, responseValue)
+        const validity = visit && this.#validityOf(visit.identity)
+        if (visit === undefined || validity === undefined) return undefined
+        return await this.#limitResponse(visit, validity, responseValue)
       })
       .use(instance)
   }
@@ -172,19 +172,44 @@ export class Guard implements CallTokens {
       for (const reference of referencesOf(scope, visit.parts)) visit.requireOwn(reference)
     }
     if (action !== undefined && !auditor.isOn) await auditor.waitUntilOnIfUpgraded()
+    // A body can take long to arrive, and the admin token may go on without a log entry.
+    const error = this.#deps.authorizer.adminValidityOf(visit.identity)?.error()
+    if (error !== undefined) throw error
     if (isRecordedFirst) await visit.record()
   }
 
+  /** Undefined for a credential that cannot end. */
+  #validityOf(identity: Identity): Validity | undefined {
+    const { tokens, authorizer } = this.#deps
+    const { token } = identity
+    const admin = authorizer.adminValidityOf(identity)
+    if (token === undefined) return admin
+    // A session of an access token depends on the admin token too.
+    return {
+      error: () => tokens.errorOf(token) ?? admin?.error(),
+      watch(watcher) {
+        const stops = [tokens.watch(watcher), admin?.watch(watcher)]
+        return () => {
+          for (const stop of stops) stop?.()
+        }
+      },
+    }
+  }
+
   /** Returns undefined to leave the response as it is. */
-  async #limitResponse(visit: Visit, token: Token, value: unknown): Promise<Response | undefined> {
-    const { tokens } = this.#deps
-    const response = value instanceof Response ? value : Response.json(value)
+  async #limitResponse(
+    visit: Visit,
+    validity: Validity,
+    value: unknown,
+  ): Promise<Response | undefined> {
     // A read may have waited for minutes. A change was checked when it was applied.
-    const error = visit.rule.action === undefined ? tokens.errorOf(token) : undefined
+    const error = visit.rule.action === undefined ? validity.error() : undefined
     if (error !== undefined) {
-      void response.body?.cancel()
+      if (value instanceof Response) void value.body?.cancel()
       throw error
     }
+    if (!(value instanceof Response) && visit.has('deploy')) return undefined
+    const response = value instanceof Response ? value : Response.json(value)
     const type = response.headers.get('content-type') ?? ''
     const { status, headers } = response
     if (type.startsWith('application/json') && !visit.has('deploy')) {
@@ -195,6 +220,6 @@ export class Guard implements CallTokens {
       return shown
     }
     if (!streamTypes.test(type) || response.body === null) return undefined
-    return new Response(whileValid(tokens, token, response.body), { status, headers })
+    return new Response(whileValid(validity, response.body), { status, headers })
   }
 }

@@ -1,8 +1,15 @@
-import type { Token } from '../../store/state/kinds/tokens.ts'
-import type { Tokens } from './tokens.ts'
+import type { FndError } from '../../base/errors.ts'
+
+/** Follows a credential after it was accepted. */
+export interface Validity {
+  /** Why it cannot be used now; undefined if it can. */
+  error(): FndError | undefined
+  /** Calls `watcher` whenever it may have become invalid. Returns an unsubscriber. */
+  watch(watcher: () => void): () => void
+}
 
 /** Breaks the stream when its token is no longer valid. */
-export function whileValid(tokens: Tokens, token: Token, body: ReadableStream<Uint8Array>) {
+export function whileValid(validity: Validity, body: ReadableStream<Uint8Array>) {
   const reader = body.getReader()
   let unwatch = (): void => undefined
   let isOver = false
@@ -13,14 +20,14 @@ export function whileValid(tokens: Tokens, token: Token, body: ReadableStream<Ui
     reader.cancel(reason).catch(() => undefined)
   }
   const check = (controller: ReadableStreamDefaultController<Uint8Array>) => {
-    const error = isOver ? undefined : tokens.errorOf(token)
+    const error = isOver ? undefined : validity.error()
     if (error === undefined) return
     end(error)
     controller.error(error)
   }
   return new ReadableStream<Uint8Array>({
     start(controller) {
-      unwatch = tokens.watch(() => check(controller))
+      unwatch = validity.watch(() => check(controller))
     },
     async pull(controller) {
       const { done, value } = await reader.read().catch(error => {

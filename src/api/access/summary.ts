@@ -116,7 +116,26 @@ function describeOther(state: Reads, names: Names, step: Command): Description {
       return { app, object: step.name, summary: '' }
     }
     default:
-      return noDescription
+      return { ...noDescription, ...describeCredential(step) }
+  }
+}
+
+function describeCredential(step: Command): Partial<Description> {
+  switch (step.type) {
+    case 'admin-token.rotate': {
+      const grace = step.graceMs === 0 ? 'no grace period' : `grace period ${step.graceMs / 1000} s`
+      return { summary: `${grace}, all join tokens revoked` }
+    }
+    case 'secrets-key.rotate':
+      return { summary: `generation ${step.generation}` }
+    case 'join-token.create':
+      return { object: step.id, summary: `expires ${new Date(step.expiresMs).toISOString()}` }
+    case 'join-token.delete':
+      return { object: step.id }
+    case 'join-tokens.delete':
+      return { summary: 'all join tokens' }
+    default:
+      return {}
   }
 }
 

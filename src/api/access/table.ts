@@ -170,6 +170,8 @@ export const accessTable: AccessTable = {
   'GET /fnd/v1/audit': admin(),
   'POST /fnd/v1/sessions/links': first(read(noApp, 'session.create')),
   'POST /fnd/v1/sessions': anyone,
+  'POST /fnd/v1/rotate/admin-token': admin('admin-token.rotate'),
+  'POST /fnd/v1/rotate/secrets-key': admin('secrets-key.rotate'),
 
   // The cluster.
   'GET /fnd/v1/status': read(limitedByHandler),
@@ -186,7 +188,10 @@ export const accessTable: AccessTable = {
   'POST /fnd/v1/nodes/:node_id/promote': first(admin('node.promote')),
   'POST /fnd/v1/nodes/:node_id/demote': first(admin('node.demote')),
   'POST /fnd/v1/leave': admin('node.leave'),
-  'POST /fnd/v1/token': first(admin('join-token.create')),
+  'POST /fnd/v1/token': admin('join-token.create'),
+  'GET /fnd/v1/join-tokens': admin(),
+  'DELETE /fnd/v1/join-tokens': admin('join-token.revoke'),
+  'DELETE /fnd/v1/join-tokens/:id': admin('join-token.revoke'),
   'GET /fnd/v1/backup': first(admin('backup.download')),
   'GET /fnd/v1/certificates': read(allApps),
   'POST /fnd/v1/certificates/:name/renew': admin('certificate.renew'),

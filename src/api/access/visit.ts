@@ -122,21 +122,33 @@ export class Visit {
     return auditor.auditOf(this.parts.request, this.identity, action, { ...base, ...what })
   }
 
-  /**
-   * Writes a record in an entry of its own. The admin token goes on without one, because a backup
-   * is needed most when the cluster has no quorum or no space.
-   */
+  /** Like `propose`, but for the admin token it returns undefined if the log cannot be written. */
+  proposeIfPossible(command: Command): Promise<Outcome | undefined> {
+    const describe = () => this.audit(describeCommand(this.#deps.state, command))
+    return this.propose(command).catch(error => this.#goOnUnrecorded(error, describe()))
+  }
+
+  /** Writes a record in an entry of its own. */
   async record(what?: Partial<Description>): Promise<void> {
-    const { state, log } = this.#deps
     const audit = this.audit(what)
     if (audit === undefined) return
     try {
-      const outcome = await state.propose({ type: 'audit.record', audit })
+      const outcome = await this.#deps.state.propose({ type: 'audit.record', audit })
       if (!outcome.ok) throw new FndError(outcome.code)
     } catch (error) {
-      if (!(error instanceof FndError) || this.identity.token !== undefined) throw error
-      log.warn({ audit, reason: error.message }, 'cannot write an audit record')
+      this.#goOnUnrecorded(error, audit)
     }
+  }
+
+  /**
+   * Throws the error, except for an admin token that is not known to be rotated: a backup is needed
+   * most when the cluster has no quorum or no space.
+   */
+  #goOnUnrecorded(error: unknown, audit: Audit | undefined): undefined {
+    if (!(error instanceof FndError) || error.code === 'token-invalid') throw error
+    if (this.identity.token !== undefined) throw error
+    this.#deps.log.warn({ audit, reason: error.message }, 'cannot write an audit record')
+    return undefined
   }
 
   #refuse(reason: string, target = this.#target()): FndError {

@@ -133,7 +133,7 @@ export function versionToWire(
 ): typeof versionSchema.static {
   const { image, memoryMb, timeoutS, idleTimeoutS, config } = version.content
   const origin = state.authorOf(fn.id, version.number)
-  const suffix = versionSuffix(secrets, fn.id, version.number)
+  const suffix = versionSuffix(secrets, fn.id, version.number, version.createdMs)
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
   return {
     version: version.number,

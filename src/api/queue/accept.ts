@@ -2,6 +2,7 @@
 
 import { timingSafeEqual } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
+import { timeOfId } from '../../base/ids.ts'
 import { type CallPlan, incomingBody, linesOf } from '../../gateway/call-handler.ts'
 import type { Callers } from '../../gateway/forwarded.ts'
 import { IncomingHead } from '../../gateway/request-headers.ts'
@@ -21,7 +22,7 @@ export interface AcceptorDeps {
   readonly intake: Intake
   readonly contents: Contents
   /** A MAC in base64url, under a key that all nodes have. */
-  readonly sign: (text: string) => string
+  readonly sign: (text: string, createdMs: number) => string
   readonly callers: Pick<Callers, 'of'>
   readonly publicUrl: string
   readonly callbackHosts: readonly string[]
@@ -119,7 +120,7 @@ export class Acceptor {
   }
 
   #sign(id: string): string {
-    return `${id}.${this.#deps.sign(`call ${id}`).slice(0, macLength)}`
+    return `${id}.${this.#deps.sign(`call ${id}`, timeOfId(id)).slice(0, macLength)}`
   }
 
   #baseOf(request: HttpRequest, { forwarded }: IncomingHead): string {

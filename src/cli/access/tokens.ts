@@ -70,6 +70,10 @@ async function createToken(session: Session, name: string, options: CreateOption
 
 async function listTokens(session: Session): Promise<void> {
   const { items } = (await session.client.json('GET', path)) as { items: WireAccessToken[] }
+  await session.print(items, () => (items.length === 0 ? 'no tokens' : tokensTable(items)))
+}
+
+export function tokensTable(items: readonly WireAccessToken[]): string {
   const time = (text: string | null) => text?.replace(/\.\d+/, '') ?? 'never'
   const isExpired = ({ expires_at: at }: WireAccessToken) => at && Date.parse(at) <= Date.now()
   const rows = items.map(one => [
@@ -81,5 +85,5 @@ async function listTokens(session: Session): Promise<void> {
     one.created_by,
   ])
   const heading = ['NAME', 'ROLE', 'APP', 'LAST USED', 'EXPIRES', 'CREATED BY']
-  await session.print(items, () => (rows.length === 0 ? 'no tokens' : formatTable(heading, rows)))
+  return formatTable(heading, rows)
 }

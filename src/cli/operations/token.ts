@@ -1,12 +1,18 @@
 import type { Command } from 'commander'
+import type { WireJoinToken } from '../../api/access/join-token-routes.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { joinTokenKeyOf } from '../../model/access.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
 
 interface WireToken {
   readonly token: string
   readonly expires_at: string
   readonly address: string
 }
+
+const path = '/fnd/v1/join-tokens'
 
 export function addToken(program: Command, host: Host): void {
   const command = program
@@ -35,4 +41,58 @@ export function addToken(program: Command, host: Host): void {
     ['fnd token', 'on a terminal, also prints the join command'],
     ['fnd token --ttl 1h > token', 'save it for FND_JOIN_TOKEN_FILE'],
   ])
+  const list = command
+    .command('list')
+    .alias('ls')
+    .description('list the join tokens that have not expired')
+    .action(withSession(host, listJoinTokens))
+  addExamples(list, [['fnd token list', 'with their ids, and how many nodes used each']])
+  const revoke = command
+    .command('revoke')
+    .alias('rm')
+    .description('revoke a join token; nodes that have joined stay')
+    .argument('[id]', 'its id from fnd token list, or the token itself')
+    .option('--all', 'revoke every join token, also those that are not listed')
+    .action(withSession(host, revokeJoinToken))
+  addExamples(revoke, [
+    ['fnd token revoke 3f9a1c0e57b2', 'one token'],
+    ['fnd token revoke --all', 'including those from before an upgrade'],
+  ])
+}
+
+async function listJoinTokens(session: Session): Promise<void> {
+  const { items } = (await session.client.json('GET', path)) as { items: WireJoinToken[] }
+  const time = (text: string) => text.replace(/\.\d+/, '')
+  const rows = items.map(one => [
+    one.id,
+    time(one.created_at),
+    one.created_by,
+    time(one.expires_at),
+    String(one.uses),
+  ])
+  const heading = ['ID', 'CREATED', 'CREATED BY', 'EXPIRES', 'USES']
+  await session.print(items, () =>
+    rows.length === 0 ? 'no join tokens' : formatTable(heading, rows),
+  )
+}
+
+async function revokeJoinToken(
+  session: Session,
+  given: string | undefined,
+  { all = false }: { all?: boolean },
+): Promise<void> {
+  if (all === (given !== undefined)) {
+    throw new CliError('usage', 'give either the id of a join token or --all', {
+      hint: 'see the ids with: fnd token list',
+    })
+  }
+  // A token must not get into a URL, which may be logged.
+  const id = given?.startsWith('fnd-') ? joinTokenKeyOf(given).id : given
+  if (id !== undefined && !/^[\da-f]{12}$/.test(id)) {
+    throw new CliError('usage', 'this is neither a join token nor the id of one', {
+      hint: 'see fnd token list; to revoke an access token, run: fnd tokens revoke <name>',
+    })
+  }
+  await session.client.json('DELETE', id === undefined ? path : `${path}/${id}`)
+  await session.print({ revoked: id ?? 'all' }, () => `revoked ${id ?? 'all join tokens'}`)
 }

@@ -29,7 +29,7 @@ export interface JoinRequest {
 /** A member's interim response. */
 export type JoinProgress =
   | { readonly state: 'waiting'; readonly fingerprint: string }
-  /** Redirect to the leader. `token` is set if this member has authenticated the node already. */
+  /** Redirect to the leader. `token` is set if this member trusts a node that has none. */
   | { readonly state: 'redirect'; readonly address: string; readonly token: string }
   | { readonly state: 'no-leader'; readonly addresses: readonly string[] }
 

@@ -20,7 +20,7 @@ import {
   joinFrameBytesMax,
   validateJoinRequest,
 } from './messages.ts'
-import { mintToken, validateJoinToken } from './token.ts'
+import { mintToken, type TokenFacts, validateJoinToken } from './token.ts'
 
 const pendingMax = 64
 /** A limit per address, so that one machine cannot fill the list. */
@@ -46,12 +46,17 @@ export interface JoinServerOptions {
   readonly leader: () => KnownLeader
   /** Peer addresses of the members. */
   readonly addresses: () => readonly string[]
+  /** Looks a token up in this node's state. */
+  readonly factsOf: (token: string) => TokenFacts
+  /** Resolves with whether this node now knows every acknowledged change. */
+  readonly catchUp: () => Promise<boolean>
   /**
    * Commits `node.join`; the same uuid gets the same id again. An `FndError` refuses the node with
    * its message or, if it is retryable, makes the node try again.
    */
   readonly propose: (
     request: JoinRequest,
+    token: TokenFacts | undefined,
   ) => Promise<{ readonly nodeId: NodeId; readonly nodes: readonly unknown[] }>
   /** `secretsKey`: the bytes of `secrets.key`, undefined when there is none. */
   readonly secrets: () => Promise<{
@@ -148,27 +153,49 @@ export class JoinServer {
   }
 
   async #decide(link: Link, request: JoinRequest): Promise<void> {
-    const { ca, wallMs, leader, addresses } = this.#options
+    const { ca, wallMs, leader, addresses, factsOf } = this.#options
     if (!isValidKey(request.publicKey))
       return refuse(link, 'malformed', 'The public key is not a P-256 key.')
     const hasToken = request.token !== ''
-    const problem = hasToken ? validateJoinToken(ca.pair, request.token, wallMs()) : undefined
-    if (problem !== undefined) return refuse(link, 'not-member', problem)
+    const facts = hasToken ? await this.#checkToken(link, request.token) : undefined
+    if (hasToken && facts === undefined) return
     const isAuthenticated = hasToken || (isSameMachine(link) && (await isTrustedLocalProcess(link)))
     if (!link.isOpen) return
     const lead = leader()
     if (lead.kind === 'other') {
-      const token = isAuthenticated ? mintToken(ca.pair, wallMs() + redirectTokenTtlMs) : ''
+      // A node that has a token keeps it: another in exchange would survive its revocation.
+      const mint = () => mintToken(ca.pair, wallMs() + redirectTokenTtlMs, factsOf('').epoch)
+      const token = isAuthenticated && !hasToken ? mint() : ''
       return sendProgress(link, { state: 'redirect', address: lead.address, token }, true)
     }
     if (lead.kind === 'none') {
       return sendProgress(link, { state: 'no-leader', addresses: addresses() }, true)
     }
     if (!isAuthenticated) return this.#wait(link, request)
-    await this.#grant(link, request).catch(error => {
+    await this.#grant(link, request, facts).catch(error => {
       // The joiner has received the refusal already.
       assert(error instanceof FndError, 'a failed join must be an FndError')
     })
+  }
+
+  /** Resolves with undefined, after responding to the node, unless the token is valid. */
+  async #checkToken(link: Link, token: string): Promise<TokenFacts | undefined> {
+    const { ca, wallMs, addresses, factsOf, catchUp } = this.#options
+    const check = () => {
+      const facts = factsOf(token)
+      return { facts, problem: validateJoinToken(ca.pair, token, wallMs(), facts) }
+    }
+    const first = check()
+    if (first.problem === undefined) return first.facts
+    // Only a token of this cluster that has not expired can be newer than this node's state.
+    const mayBeNew = !validateJoinToken(ca.pair, token, wallMs(), { epoch: 0, tokenId: '' })
+    const isKnown = !mayBeNew || (await catchUp())
+    if (!link.isOpen) return undefined
+    const { facts, problem } = check()
+    if (problem === undefined) return facts
+    if (isKnown) refuse(link, 'not-member', problem)
+    else sendProgress(link, { state: 'no-leader', addresses: addresses() }, true)
+    return undefined
   }
 
   #wait(link: Link, request: JoinRequest): void {
@@ -232,11 +259,11 @@ export class JoinServer {
   }
 
   /** If the proposal fails, notifies the joining node and rethrows. */
-  async #grant(link: Link, request: JoinRequest): Promise<NodeId> {
+  async #grant(link: Link, request: JoinRequest, token?: TokenFacts): Promise<NodeId> {
     const { ca, clusterId, propose, secrets, onBug } = this.#options
     link.markIdentified()
     try {
-      const { nodeId, nodes } = await propose(request)
+      const { nodeId, nodes } = await propose(request, token)
       const certificate = await ca.issue(nodeId, request.publicKey)
       const { adminToken, secretsKey } = await secrets()
       const grant: JoinGrant = {

@@ -1,7 +1,7 @@
 /** Wires access control: the tokens and their lease, the authorizer and the guard. */
 import { Guard } from '../../api/access/guard.ts'
 import { Tokens } from '../../api/access/tokens.ts'
-import { Authorizer, ensureAdminToken } from '../../api/auth.ts'
+import { Authorizer } from '../../api/auth.ts'
 import { Links } from '../../api/console/links.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
@@ -11,6 +11,7 @@ import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { Config } from '../../config/config.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { NodeCatchUp } from '../catch-up.ts'
+import { Rotation } from '../keys/rotation.ts'
 import type { ClusterNode } from './cluster.ts'
 
 export interface AccessNode extends Disposable {
@@ -18,6 +19,7 @@ export interface AccessNode extends Disposable {
   readonly guard: Guard
   readonly tokens: Tokens
   readonly links: Links
+  readonly rotation: Rotation
 }
 
 const method = 'tokens.catch-up'
@@ -30,7 +32,7 @@ export function openAccess(deps: {
   readonly catchUp: NodeCatchUp
 }): AccessNode {
   const { config, log, cluster, handlers, catchUp } = deps
-  const { store, state, peers, readBarrier } = cluster
+  const { store, state, peers, readBarrier, keys } = cluster
   const { nodeId } = store.identity
   const tokens = new Tokens({
     state,
@@ -50,7 +52,7 @@ export function openAccess(deps: {
     calls: { [method]: () => readBarrier.linearize().then(() => ({ head: null })) },
   })
   const authorizer = new Authorizer({
-    adminToken: config.isAuthOff ? undefined : ensureAdminToken(config.dataDir),
+    adminToken: config.isAuthOff ? undefined : keys.adminTokens,
     tokens,
     jwtKey: config.legacy.jwtKey,
     publicUrl: config.publicUrl,
@@ -72,5 +74,15 @@ export function openAccess(deps: {
   })
   const links = new Links({ nodeId, clock, peers })
   handlers.register({ calls: links.handlers })
-  return { authorizer, guard, tokens, links, [Symbol.dispose]: () => tokens[Symbol.dispose]() }
+  // `Lifecycle` reports a failure to catch up.
+  catchUp.current.then(
+    () => keys.caughtUp(),
+    () => undefined,
+  )
+  const rotation = new Rotation(cluster, handlers, log)
+  const close = () => {
+    rotation[Symbol.dispose]()
+    tokens[Symbol.dispose]()
+  }
+  return { authorizer, guard, tokens, links, rotation, [Symbol.dispose]: close }
 }

@@ -31,11 +31,13 @@ import { Problems } from '../../health/problems.ts'
 import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import type { Node } from '../../model/objects.ts'
 import type { Store } from '../../store/replica.ts'
-import { SecretBox } from '../../store/secrets.ts'
+import type { SecretBox } from '../../store/secrets.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { State } from '../../store/state/state.ts'
 import { makeBackups } from '../backup.ts'
+import { NodeKeys } from '../keys/keys.ts'
+import { proposeSealed } from '../keys/reseal.ts'
 import { type FilesNode, openFiles } from './files.ts'
 import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
@@ -59,6 +61,7 @@ export interface ClusterNode extends AsyncDisposable {
   /** Reads from the local store, and sends changes through the leader. */
   readonly state: State
   readonly secrets: SecretBox
+  readonly keys: NodeKeys
   readonly backups: Backups
   readonly peers: ClusterPeers
   readonly members: Members
@@ -99,7 +102,6 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   opening.use(store)
   const { member } = store
   const { clusterId, nodeId } = store.identity
-  const secrets = new SecretBox(dataDir)
   throwIfSuperseded(dataDir)
   await checkJoinTargetCluster(config, store.identity, store.state.nodes())
   const ca = await ClusterCa.open({
@@ -110,6 +112,9 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     isFirst: store.state.nodes().every(({ id }) => id === nodeId),
   })
   opening.defer(() => ca.stop())
+  const isJoining = entry?.joined !== undefined
+  const keys = opening.use(new NodeKeys({ dataDir, store, caKey: ca.pair.key, log, isJoining }))
+  const { secrets } = keys
   const directory = new PeerDirectory(store, (entry?.joined?.nodes ?? []) as Node[])
   const port = entry?.port ?? config.cluster.peerListen.port
   const ownAddress = await advertisedAddress(config.cluster, port, config.cluster.join[0])
@@ -119,6 +124,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const wipe = makeWipeDetector(config, store, log)
   const problems = new Problems()
   problems.add(() => wipe.warnings())
+  problems.add(() => keys.warnings())
 
   // Peer events use `joins` and `members`, so nothing may be awaited until those exist.
   const events: PeerEvents = {
@@ -148,7 +154,8 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   }
   const peers = listenToPeers({ config, store, ca, handlers, events, port, ownAddress })
   opening.defer(() => peers.close())
-  const joins = makeJoins({ store, ca, secrets, peers, config, log })
+  const linearize = (): Promise<void> => readBarrier.linearize()
+  const joins = makeJoins({ store, ca, keys, peers, linearize, log })
   opening.defer(() => joins.stop())
   const files = opening.use(openFiles({ dataDir, store, peers, handlers, log }))
   const { bundles: replicator, bodies } = files
@@ -193,7 +200,8 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
       approve: fingerprint => joins.approve(fingerprint),
       mint: ttlMs => {
         const expiresMs = Date.now() + ttlMs
-        return { token: mintToken(ca.pair, expiresMs), expiresMs, address: peers.address }
+        const token = mintToken(ca.pair, expiresMs, store.state.joinEpoch())
+        return { token, expiresMs, address: peers.address }
       },
     },
     monotonicMs: () => performance.now(),
@@ -219,9 +227,9 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   handlers.register({ calls: members.calls })
   handlers.register({ calls: forwarder.calls })
   const gate: UpgradeGate = new UpgradeGate({ store, peers, replicator, readBarrier })
-  const state = gate.stateWith(command =>
-    wipe.isWiped ? Promise.reject(new FndError('node-wiped')) : forwarder.propose(command),
-  )
+  const forward = (command: Command) =>
+    wipe.isWiped ? Promise.reject(new FndError('node-wiped')) : forwarder.propose(command)
+  const state = gate.stateWith(command => proposeSealed(secrets, command, forward))
 
   // Background work, and last the Raft member itself.
   directory.attach(peers)
@@ -263,7 +271,8 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     store,
     state,
     secrets,
-    backups: makeBackups({ dataDir, store, secrets, replicator, bodies, log }),
+    keys,
+    backups: makeBackups({ store, keys, replicator, bodies, log }),
     peers,
     members,
     readBarrier,
@@ -274,7 +283,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     gate,
     wipe,
     address: peers.address,
-    wasMember: entry?.joined === undefined,
+    wasMember: !isJoining,
     stopRequested: stopRequest.promise,
     beforeLeaving: drain => void drains.push(drain),
     announce: apiPort =>

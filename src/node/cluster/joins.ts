@@ -1,26 +1,26 @@
 /** Wires the server that admits joining nodes. */
-import { ensureAdminToken } from '../../api/auth.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ClusterCa } from '../../cluster/join/ca.ts'
 import { JoinServer } from '../../cluster/join/server.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'
 import { addressRefusal, joinRefusal } from '../../cluster/members/upgrade.ts'
-import type { Config } from '../../config/config.ts'
+import { joinTokenKeyOf } from '../../model/access.ts'
 import type { Node } from '../../model/objects.ts'
 import type { Store } from '../../store/replica.ts'
-import type { SecretBox } from '../../store/secrets.ts'
 import type { Outcome } from '../../store/state/applied.ts'
+import { joinTokensVersion } from '../../store/state/kinds/join-tokens.ts'
+import type { NodeKeys } from '../keys/keys.ts'
 
 export function makeJoins(deps: {
   readonly store: Store
   readonly ca: ClusterCa
-  readonly secrets: SecretBox
+  readonly keys: NodeKeys
   readonly peers: ClusterPeers
-  readonly config: Config
+  readonly linearize: () => Promise<void>
   readonly log: Logger
 }): JoinServer {
-  const { store, ca, secrets, peers, config, log } = deps
+  const { store, ca, keys, peers, linearize, log } = deps
   const { clusterId, nodeId } = store.identity
   return new JoinServer({
     clusterId,
@@ -33,7 +33,17 @@ export function makeJoins(deps: {
       return address === undefined ? { kind: 'none' } : { kind: 'other', address }
     },
     addresses: () => store.state.nodes().map(({ peerAddress }) => peerAddress),
-    propose: async request => {
+    factsOf: token => {
+      const { id, sha256 } = joinTokenKeyOf(token)
+      const isStored = store.state.joinToken(id)?.sha256 === sha256
+      return { epoch: store.state.joinEpoch(), tokenId: isStored ? id : undefined }
+    },
+    catchUp: () =>
+      linearize().then(
+        () => true,
+        error => (error instanceof FndError ? false : Promise.reject(error)),
+      ),
+    propose: async (request, token) => {
       // The first node must have its own row first, or the joining node would get its id.
       if (store.state.node(nodeId) === undefined) throw new FndError('no-leader')
       const { uuid, name, apiUrl, version, commandVersion, address } = request
@@ -52,14 +62,18 @@ export function makeJoins(deps: {
         commandVersion,
         peerAddress: address,
         atMs: Date.now(),
+        admission: view.clusterVersion >= joinTokensVersion ? token : undefined,
       })
       const joined = mustNode(outcome)
-      log.info({ node: joined.id, name: joined.name, address }, 'node joined the cluster')
+      log.info(
+        { node: joined.id, name: joined.name, address, joinToken: token?.tokenId },
+        'node joined the cluster',
+      )
       return { nodeId: joined.id, nodes: store.state.nodes() }
     },
     secrets: async () => ({
-      adminToken: ensureAdminToken(config.dataDir),
-      secretsKey: secrets.exportKey(),
+      adminToken: keys.adminTokens.current.text,
+      secretsKey: keys.secrets.exportKey(),
     }),
     onPending: ({ fingerprint, name, remoteAddress }) =>
       log.warn(

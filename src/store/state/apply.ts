@@ -8,6 +8,7 @@ import type { Command, ObjectCommand } from './commands.ts'
 import { conflict, done } from './kind.ts'
 import { type Audit, addRecord } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
+import { usesReplacedKey } from './kinds/sealed-commands.ts'
 import { isTokenValid } from './kinds/tokens.ts'
 import { deployFn, isDeploy, mayReachRollout, updateRollout } from './kinds/versions.ts'
 import { ruleOf } from './kinds.ts'
@@ -48,6 +49,7 @@ function applyChange(tx: Tx, command: Command): Applied {
     if (isDeploy(tx, command)) return deployFn(tx, { ...command, percent: 100 })
     if (mayReachRollout(tx, command.id)) return updateRollout(tx, command)
   }
+  if (usesReplacedKey(tx, command)) return conflict('secrets-key-replaced')
   const rule = ruleOf(command.type)
   assert(rule !== undefined, 'the log holds only known commands')
   return rule.apply(tx, command)

@@ -103,6 +103,10 @@ const commandNames: Partial<Record<Command['type'], string>> = {
   'redis.enable': 'Redis',
   'token.create': 'access tokens',
   'token.delete': 'access tokens',
+  'admin-token.rotate': 'rotating the admin token',
+  'secrets-key.rotate': 'rotating the secrets key',
+  'join-token.delete': 'revoking join tokens',
+  'join-tokens.delete': 'revoking join tokens',
   'certificate.set': 'ACME certificates',
 }
 

@@ -1,17 +1,20 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 import type { Kind, Rule } from './kind.ts'
+import { adminToken } from './kinds/admin-token.ts'
 import { apps } from './kinds/apps.ts'
 import { audit } from './kinds/audit.ts'
 import { authors } from './kinds/authors.ts'
 import { certificates } from './kinds/certificates.ts'
 import { deletedFns } from './kinds/deleted-fns.ts'
 import { fns } from './kinds/fns.ts'
+import { joinTokens } from './kinds/join-tokens.ts'
 import { nodes } from './kinds/nodes.ts'
 import { pause } from './kinds/pause.ts'
 import { recoveries } from './kinds/recoveries.ts'
 import { redis } from './kinds/redis.ts'
 import { registries } from './kinds/registries.ts'
 import { secrets } from './kinds/secrets.ts'
+import { secretsKey } from './kinds/secrets-key.ts'
 import { tokens } from './kinds/tokens.ts'
 import { triggers } from './kinds/triggers.ts'
 import { uploads } from './kinds/uploads.ts'
@@ -35,6 +38,9 @@ const kinds = [
   audit,
   authors,
   uploads,
+  adminToken,
+  secretsKey,
+  joinTokens,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

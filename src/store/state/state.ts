@@ -61,4 +61,6 @@ export interface FnRoute {
   readonly fn: Fn
   /** Set on a route to one version, whose instances are kept apart under this id. */
   readonly id?: string
+  /** When that version was created. */
+  readonly versionMs?: number
 }

@@ -93,9 +93,14 @@ function buildVersionRoutes({ app, fn }: FnRoute, versions: readonly Version[]):
   const { 'fnd.io/min-instances': _, ...annotations } = fn.annotations
   const routes = new Map<string, FnRoute>()
   const slots: FnRoute[] = []
-  for (const { number, content, isCurrent, percent } of versions) {
+  for (const { number, content, isCurrent, percent, createdMs } of versions) {
     const id = versionRouteId(fn.id, number)
-    const route = { app, fn: withContent({ ...fn, annotations }, content), id }
+    const route = {
+      app,
+      fn: withContent({ ...fn, annotations }, content),
+      id,
+      versionMs: createdMs,
+    }
     routes.set(id, route)
     if (!isCurrent) slots.push(...Array<FnRoute>(percent).fill(route))
   }

@@ -139,6 +139,8 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/audit', 'admin all'],
   ['POST /fnd/v1/sessions/links', 'read any'],
   ['POST /fnd/v1/sessions', 'open any', { code: '{code}' }],
+  ['POST /fnd/v1/rotate/admin-token', 'admin all', { grace_s: 3600 }],
+  ['POST /fnd/v1/rotate/secrets-key', 'admin all'],
 
   ['GET /fnd/v1/status', 'read any'],
   ['GET /fnd/v1/doctor', 'read all'],
@@ -155,6 +157,9 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/nodes/1/demote', 'admin all'],
   ['POST /fnd/v1/leave', 'admin all'],
   ['POST /fnd/v1/token', 'admin all'],
+  ['GET /fnd/v1/join-tokens', 'admin all'],
+  ['DELETE /fnd/v1/join-tokens/unknown', 'admin all'],
+  ['DELETE /fnd/v1/join-tokens', 'admin all'],
   ['GET /fnd/v1/backup', 'admin all'],
   ['GET /fnd/v1/certificates', 'read all'],
   ['POST /fnd/v1/certificates/shop.example/renew', 'admin all'],

@@ -23,6 +23,7 @@ const unrecorded = [
   'POST /fnd/v1/queue/resume',
   'DELETE /fnd/v1/nodes/1',
   'POST /fnd/v1/leave',
+  'DELETE /fnd/v1/join-tokens/unknown',
   'POST /fnd/v1/certificates/shop.example/renew',
   'DELETE /tasks',
 ]

@@ -140,6 +140,7 @@ describe('tokens and leaving', () => {
     const made = await api.call('POST', '/fnd/v1/token')
     expect(made.body).toEqual({
       token: 'fnd-abc.1.def',
+      id: null,
       expires_at: '2026-11-21T10:14:50.102Z',
       address: '10.0.0.1:8081',
     })

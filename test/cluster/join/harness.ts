@@ -47,6 +47,8 @@ export async function startMember(settings: MemberSettings = {}): Promise<JoinMe
     wallMs: () => Date.now(),
     addresses: () => [],
     leader: () => member.leader,
+    factsOf: () => ({ epoch: 0 }),
+    catchUp: async () => true,
     propose: async request => {
       requests.push(request)
       return { nodeId: 10 + requests.length, nodes: [{ id: 1 }] }

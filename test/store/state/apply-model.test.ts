@@ -169,6 +169,14 @@ class Model {
       case 'audit.record':
       case 'bundle.upload':
         throw new Error(`${given.type} is tested in test/api/access`)
+      case 'join-token.create':
+      case 'join-token.delete':
+      case 'join-tokens.delete':
+      case 'admin-token.rotate':
+      case 'secrets-key.rotate':
+      case 'secrets-key.reseal':
+      case 'secrets-key.complete':
+        throw new Error(`${given.type} is tested in keys.test.ts`)
       case 'queue.resume':
         throw new Error(`${given.type} is tested in drill.test.ts`)
       case 'batch': {

@@ -198,6 +198,12 @@ test.each([...releases])(
     const token = { name: 'ci', role: 'deploy' }
     const early = await third.request('POST', '/fnd/v1/tokens', token)
     expect(await outcomeOf(early)).toMatch(/^409 .*upgrade-pending/)
+    for (const line of ['rotate admin-token', 'rotate secrets-key', 'token revoke --all']) {
+      expect((await cli(third, ...line.split(' '))).stderr).toContain('requires a newer fnd')
+    }
+    const signed = await third.api('POST', '/fnd/v1/token', {})
+    const ofRelease = await first.api('POST', '/fnd/v1/token', {})
+    expect(signed.id).toBeNull()
     for (const { attempt } of allowed) expect(await attempt(third)).toBe('accepted')
     expect(await deploy('common', 'common.js')(first)).toBe('accepted')
     await expectServedEverywhere(cluster, '/t/common/common', 'common')
@@ -219,6 +225,15 @@ test.each([...releases])(
     const { items } = await third.api('GET', '/fnd/v1/nodes')
     await using late = new Fnd({ ...env, FND_JOIN: items[2].address })
     await expect(late.start(old)).rejects.toThrow(/too old for the cluster.*0\.3\.0/)
+
+    // Tokens from before the upgrade pass the token check until the admin token is rotated.
+    const joinWith = async ({ token }: { token: string }) => {
+      await using node = new Fnd({ ...env, FND_JOIN: items[2].address, FND_JOIN_TOKEN: token })
+      return await node.start(old).catch(String)
+    }
+    for (const one of [signed, ofRelease]) expect(await joinWith(one)).toContain('too old')
+    await third.api('POST', '/fnd/v1/rotate/admin-token', {})
+    for (const one of [signed, ofRelease]) expect(await joinWith(one)).toContain('was revoked')
   },
   600_000,
 )

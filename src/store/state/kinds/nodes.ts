@@ -8,6 +8,7 @@ import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { type Admission, countUse, isAdmission, isRevoked } from './join-tokens.ts'
 
 type NodeCommand =
   /**
@@ -38,6 +39,8 @@ export interface NodeJoin {
   readonly version: string
   readonly commandVersion: number
   readonly atMs: number
+  /** The join token that was presented. Set only from `joinTokensVersion` on. */
+  readonly admission?: Admission | undefined
 }
 
 export interface NodePatch {
@@ -68,7 +71,13 @@ const state = is.oneOf('active', 'draining', 'leaving', 'replaced')
 const rules: Rules<NodeCommand> = {
   'node.join': {
     since: 3,
-    shape: { ...announced, id: is.optional(is.positive), uuid: is.text, atMs: is.count },
+    shape: {
+      ...announced,
+      id: is.optional(is.positive),
+      uuid: is.text,
+      atMs: is.count,
+      admission: is.optional(isAdmission),
+    },
     apply: joinNode,
   },
   'node.update': {
@@ -112,6 +121,8 @@ const queries = (rows: Rows) => ({
 export const nodes = { tables, rules, queries }
 
 function joinNode(tx: Tx, given: NodeJoin): Applied {
+  const { admission } = given
+  if (admission !== undefined && isRevoked(tx, admission)) return conflict('token-invalid')
   const known = tx.get('SELECT * FROM nodes WHERE uuid = ?', given.uuid)
   if (known !== undefined) {
     const { name, peerAddress, apiUrl, version, commandVersion } = given
@@ -122,6 +133,7 @@ function joinNode(tx: Tx, given: NodeJoin): Applied {
   if (tx.get('SELECT 1 FROM nodes WHERE id = ?', id) !== undefined) {
     return conflict('node-exists')
   }
+  if (admission?.tokenId !== undefined) countUse(tx, admission.tokenId)
   const replaced = tx
     .all('SELECT * FROM nodes WHERE peer_address = ? ORDER BY id', given.peerAddress)
     .flatMap(row => putNode(tx, nodeFrom(row), { state: 'replaced' }).changes)

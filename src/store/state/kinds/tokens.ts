@@ -4,6 +4,7 @@ import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { adminIdPrefix, isAdminTokenValid } from './admin-token.ts'
 
 export interface Token {
   /** Distinguishes it from a revoked token of the same name. */
@@ -85,7 +86,9 @@ const queries = (rows: Rows) => ({
 
 export const tokens = { tables, rules, queries }
 
+/** `id` is that of an access token or of an admin token. */
 export function isTokenValid(rows: Rows, id: string, atMs: number): boolean {
+  if (id.startsWith(adminIdPrefix)) return isAdminTokenValid(rows, id, atMs)
   const sql = 'SELECT 1 FROM tokens WHERE id = ? AND (expires_ms = 0 OR expires_ms > ?)'
   return rows.get(sql, id, atMs) !== undefined
 }

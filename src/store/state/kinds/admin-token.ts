@@ -1,0 +1,79 @@
+/**
+ * The admin token, once it has been rotated. Its id is `admin:<cluster>:<MAC of the token>`. A row
+ * with another `<cluster>` was left by the origin of a restored cluster, and has no effect.
+ */
+import * as is from '../checks.ts'
+import { conflict, done, type Rules } from '../kind.ts'
+import { number, type Rows, text } from '../rows.ts'
+import { revokeJoinTokens } from './join-tokens.ts'
+
+export const adminIdPrefix = 'admin:'
+
+export interface AdminTokenRow {
+  readonly id: string
+  readonly previousId: string
+  /** The previous token is valid before this time; 0 without a grace period. */
+  readonly graceEndMs: number
+  /** The token, and the previous one if it has a grace period, encrypted for the members. */
+  readonly wrapped: string
+}
+
+interface Rotation extends Omit<AdminTokenRow, 'graceEndMs'> {
+  readonly type: 'admin-token.rotate'
+  readonly atMs: number
+  readonly graceMs: number
+}
+
+const tables = `
+CREATE TABLE IF NOT EXISTS admin_token (
+  one INTEGER PRIMARY KEY CHECK (one = 1), id TEXT NOT NULL, previous_id TEXT NOT NULL,
+  grace_end_ms INTEGER NOT NULL, wrapped TEXT NOT NULL
+) STRICT;`
+
+const rules: Rules<Rotation> = {
+  'admin-token.rotate': {
+    since: 6,
+    shape: {
+      id: is.text,
+      previousId: is.text,
+      wrapped: is.text,
+      atMs: is.count,
+      graceMs: is.count,
+    },
+    apply: (tx, { id, previousId, wrapped, atMs, graceMs }) => {
+      // A node that missed a rotation must not give a replaced token a grace period.
+      const currentId = rowFor(tx, previousId)?.id ?? previousId
+      if (currentId !== previousId) return conflict('rotation-conflict')
+      const graceEndMs = graceMs === 0 ? 0 : atMs + graceMs
+      const sql = 'REPLACE INTO admin_token VALUES (1, ?, ?, ?, ?)'
+      tx.run(sql, id, previousId, graceEndMs, wrapped)
+      revokeJoinTokens(tx)
+      return done([{ kind: 'table', id: 'admin_token' }])
+    },
+  },
+}
+
+const queries = (rows: Rows) => ({ adminToken: () => findAdminToken(rows) })
+
+export const adminToken = { tables, rules, queries }
+
+export function findAdminToken(rows: Rows): AdminTokenRow | undefined {
+  const row = rows.get('SELECT * FROM admin_token')
+  if (row === undefined) return undefined
+  return {
+    id: text(row, 'id'),
+    previousId: text(row, 'previous_id'),
+    graceEndMs: number(row, 'grace_end_ms'),
+    wrapped: text(row, 'wrapped'),
+  }
+}
+
+export function isAdminTokenValid(rows: Rows, id: string, atMs: number): boolean {
+  const row = rowFor(rows, id)
+  return row === undefined || id === row.id || (id === row.previousId && atMs < row.graceEndMs)
+}
+
+function rowFor(rows: Rows, id: string): AdminTokenRow | undefined {
+  const row = findAdminToken(rows)
+  return row?.id.startsWith(id.slice(0, id.lastIndexOf(':') + 1)) ? row : undefined
+}

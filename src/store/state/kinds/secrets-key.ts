@@ -1,0 +1,100 @@
+/** The secrets key, once it has been rotated, and the re-encryption of what it protects. */
+
+import * as is from '../checks.ts'
+import { conflict, done, type Rules } from '../kind.ts'
+import { number, type Rows, text } from '../rows.ts'
+import {
+  replaceSealed,
+  type SealedTable,
+  type SealedValue,
+  sealedColumns,
+  sealedPage,
+  sealedTables,
+} from './sealed.ts'
+
+export interface SecretsKeyRow {
+  readonly generation: number
+  /** The key ring, encrypted with a key that only members have. */
+  readonly wrapped: string
+  /** Whether every value has been re-encrypted. */
+  readonly isComplete: boolean
+}
+
+type SecretsKeyCommand =
+  | { readonly type: 'secrets-key.rotate'; readonly generation: number; readonly wrapped: string }
+  | {
+      readonly type: 'secrets-key.reseal'
+      readonly generation: number
+      readonly values: readonly SealedValue[]
+    }
+  | { readonly type: 'secrets-key.complete'; readonly generation: number }
+
+const tables = `
+CREATE TABLE IF NOT EXISTS secrets_key (
+  id INTEGER PRIMARY KEY CHECK (id = 1), generation INTEGER NOT NULL, wrapped TEXT NOT NULL,
+  is_complete INTEGER NOT NULL
+) STRICT;`
+
+const since = 6
+const changed = done([{ kind: 'table', id: 'secrets_key' }])
+const hasFields = is.object({
+  table: is.oneOf(...sealedTables),
+  key: is.list(is.text),
+  sealed: is.text,
+})
+
+function isSealedValue(value: unknown): boolean {
+  if (!hasFields(value)) return false
+  const { table, key } = value as SealedValue
+  return key.length === sealedColumns[table].key.length
+}
+
+const rules: Rules<SecretsKeyCommand> = {
+  'secrets-key.rotate': {
+    since,
+    shape: { generation: is.positive, wrapped: is.text },
+    apply: (tx, { generation, wrapped }) => {
+      if (generation <= generationIn(tx)) return conflict('rotation-conflict')
+      tx.run('REPLACE INTO secrets_key VALUES (1, ?, ?, 0)', generation, wrapped)
+      return changed
+    },
+  },
+  'secrets-key.reseal': {
+    since,
+    shape: { generation: is.positive, values: is.list(isSealedValue) },
+    apply: (tx, { generation, values }) => {
+      if (generation !== generationIn(tx)) return conflict('rotation-conflict')
+      for (const value of values) replaceSealed(tx, value, generation)
+      // No plaintext has changed, so nothing in memory needs to follow.
+      return done()
+    },
+  },
+  'secrets-key.complete': {
+    since,
+    shape: { generation: is.positive },
+    apply: (tx, { generation }) => {
+      if (generation !== generationIn(tx)) return conflict('rotation-conflict')
+      tx.run('UPDATE secrets_key SET is_complete = 1')
+      return changed
+    },
+  },
+}
+
+const queries = (rows: Rows) => ({
+  secretsKey: () => findSecretsKey(rows),
+  sealedPage: (table: SealedTable, after: readonly string[], limit: number) =>
+    sealedPage(rows, table, after, limit),
+})
+
+export const secretsKey = { tables, rules, queries }
+
+export function findSecretsKey(rows: Rows): SecretsKeyRow | undefined {
+  const row = rows.get('SELECT * FROM secrets_key')
+  if (row === undefined) return undefined
+  const isComplete = number(row, 'is_complete') === 1
+  return { generation: number(row, 'generation'), wrapped: text(row, 'wrapped'), isComplete }
+}
+
+export function generationIn(rows: Rows): number {
+  return Number(rows.get('SELECT generation FROM secrets_key')?.generation ?? 0)
+}
