@@ -61,7 +61,7 @@ test('the key is created on first use, owner-only; a damaged one is refused', ()
   expect(() => new SecretBox(dir.path).seal('secret', 'owner')).toThrow(/secrets.key/)
 })
 
-test('a rotated key encrypts; the old one alone cannot read that, and the new ring reads all', () => {
+test('the old key cannot read what was re-encrypted, and the new ring reads everything', () => {
   using dir = temporaryDir()
   const box = new SecretBox(dir.path)
   const before = box.seal('secret', 'owner')

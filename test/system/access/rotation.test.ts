@@ -60,7 +60,7 @@ afterAll(async () => {
   await cluster[Symbol.asyncDispose]()
 })
 
-test('instances and URLs outlast a rotation, and a node that was down follows by the log', async () => {
+test('instances and URLs outlast a rotation, and an absent node follows by the log', async () => {
   await n3.stop('SIGKILL')
   const before = await call(n1)
   const headers = { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' }
