@@ -10,6 +10,7 @@ import { isLoopback } from '../base/address.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { createOnce, replacePrivateFile, writePrivateFile } from '../base/fsync.ts'
 import { jwtError } from '../gateway/jwt.ts'
+import { basicPasswordOf } from '../gateway/request-headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { type Role, tokenPattern, tokenPrefix } from '../model/access.ts'
 import type { Token } from '../store/state/kinds/tokens.ts'
@@ -108,8 +109,9 @@ export class Authorizer {
   /** Throws `FndError` without a valid credential. Some routes accept more than a bearer token. */
   authorize(request: HttpRequest, route = ''): Identity {
     const header = request.headers.get('authorization') ?? ''
+    // A browser can prompt for the password of Basic authentication.
     const isFnlb = route.startsWith('/1/lb/')
-    const presented = bearerOf(header) ?? (isFnlb ? passwordOf(header) : undefined)
+    const presented = bearerOf(header) ?? (isFnlb ? basicPasswordOf(header) : undefined)
     const identity = presented === undefined ? undefined : this.identityOf(presented)
     if (identity !== undefined) return identity
     if (route.startsWith('/v1/') || route === '/tasks') return this.#authorizeV1(request)
@@ -210,12 +212,6 @@ export const v1Refusal = 'Invalid API Authorization token.'
 
 function bearerOf(header: string): string | undefined {
   return /^bearer +(\S+)\s*$/i.exec(header)?.[1]
-}
-
-/** A browser can prompt for the password of Basic authentication. */
-function passwordOf(header: string): string | undefined {
-  const [, basic = ''] = /^basic +(\S+)$/i.exec(header) ?? []
-  return /^[^:]*:([!-~]+)$/.exec(Buffer.from(basic, 'base64').toString())?.[1]
 }
 
 /**

@@ -3,6 +3,7 @@
  * that do not handle CORS themselves. It works on raw header lines, so that calls stay on the fast
  * path. It is not installed if no origin is configured.
  */
+import { isPreflight } from '../gateway/browsers.ts'
 import { discardBody } from '../http/relay.ts'
 import { type HttpRequest, ServerRequest } from '../http/server/request.ts'
 import { RequestHeaders } from '../http/server/request-head.ts'
@@ -52,9 +53,7 @@ class Cors {
     if (origin === null) return this.#isOpen ? this.#next(request) : this.#serve(request, origin)
     const isListed = this.#isOpen || this.#options.origins.includes(origin)
     // OPTIONS without this header is an ordinary request, which a function may handle.
-    if (request.method === 'OPTIONS' && request.headers.has('access-control-request-method')) {
-      return this.#preflight(request, origin, isListed)
-    }
+    if (isPreflight(request)) return this.#preflight(request, origin, isListed)
     if (isListed) return this.#serve(request, origin)
     return isTriggerCall(request) ? this.#serveIfFunctionAllows(request, origin) : forbidden
   }
@@ -86,6 +85,7 @@ class Cors {
   /** Sends a new preflight: the browser's may have reached another node, or been skipped. */
   async #serveIfFunctionAllows(request: ServerRequest, origin: string): Promise<AnyResponse> {
     const preflight = await toRawResponse(await this.#next(preflightFor(request)))
+    if (preflight.status === 429) return preflight
     discard(preflight)
     return allows(preflight, origin) ? this.#next(request) : forbidden
   }

@@ -3,12 +3,15 @@ import type { Metrics } from '../metrics/metrics.ts'
 
 export type MetricsReader = Pick<Metrics, 'scrape' | 'contentType'>
 
+/** Returns what the sender of the request may see of a scrape. */
+export type MetricsView = (request: Request, text: string) => string
+
 /** Unauthenticated, as in Fn. Metrics name functions but never contain their data. */
-export function metricsApi(metrics: MetricsReader) {
+export function metricsApi(metrics: MetricsReader, view: MetricsView = (_, text) => text) {
   return new Elysia({ name: 'api/metrics' }).get(
     '/metrics',
-    async () =>
-      new Response(await metrics.scrape(), {
+    async ({ request }) =>
+      new Response(view(request, await metrics.scrape()), {
         headers: { 'content-type': metrics.contentType, 'cache-control': 'no-store' },
       }),
     {

@@ -111,6 +111,7 @@ const table = {
   'app-shape-invalid': { status: 400, message: 'Invalid app shape' },
   'app-syslog-invalid': { status: 400, message: 'invalid syslog url' },
   'app-exists': { status: 409, message: 'App already exists' },
+  'quota-too-small': { status: 409, message: 'The app does not fit its memory quota' },
   'app-not-found': { status: 404, message: 'App not found' },
   'app-id-mismatch': { status: 400, message: 'App ID in path does not match ID in body' },
   'app-name-immutable': { status: 409, message: 'Could not update - name is immutable' },
@@ -318,6 +319,7 @@ const table = {
 
   // Calls.
   'call-key-required': { status: 401, message: 'This app requires an invoke key' },
+  'rate-limited': { status: 429, message: 'Too many requests', retryAfterS: 1 },
   'call-moved': {
     status: 503,
     message: 'The call was withdrawn so that it can run on another node',
@@ -334,6 +336,7 @@ const table = {
   },
   'node-too-small': { status: 400, message: 'Requested CPU/Memory cannot be allocated' },
   busy: { status: 503, message: 'Timed out - server too busy', retryAfterS: 15 },
+  'quota-reached': { status: 503, message: 'The app is at its memory quota', retryAfterS: 15 },
   'call-timeout': { status: 504, message: 'Timed out' },
   'function-died': { status: 502, message: 'error receiving function response' },
   'function-out-of-memory': {
@@ -442,7 +445,8 @@ export interface StartFailure {
 export interface FndErrorOptions {
   readonly failure?: StartFailure | undefined
   /** Appended to the message after `: `, to name the object or the cause. */
-  readonly detail?: string
+  readonly detail?: string | undefined
+  readonly retryAfterS?: number
   /** Replaces the table's message, for example where Fn's text contains a value. */
   readonly message?: string
   /** The JSON name of the invalid request field. */
@@ -471,7 +475,7 @@ export class FndError extends Error {
     )
     this.code = code
     this.status = row.status
-    this.retryAfterS = row.retryAfterS
+    this.retryAfterS = options.retryAfterS ?? row.retryAfterS
     this.field = options.field
     this.detail = options.detail
     this.failure = options.failure

@@ -57,6 +57,11 @@ export class FndClient {
     return this.#token?.startsWith(tokenPrefix) ? this.#token : undefined
   }
 
+  /** Any kind of token. Only a server that has private functions may get it with a call. */
+  get token(): string | undefined {
+    return this.#token
+  }
+
   /** The token in use, unless it is an access token. */
   get adminToken(): string | undefined {
     return this.accessToken === undefined ? this.#token : undefined

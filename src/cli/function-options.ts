@@ -1,14 +1,8 @@
 /** The flags for function settings, shared by `fnd deploy`, `diff`, `run` and `fns update`. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import {
-  expectedSyntax,
-  flagSettings,
-  functionSettings,
-  parseSetting,
-  type Setting,
-  toApiSettings,
-} from '../model/function-settings.ts'
+import { flagSettings, functionSettings, type Setting } from '../model/function-settings.ts'
+import { expectedSyntax, parseSetting, toApiSettings } from '../model/setting-texts.ts'
 import { envFile } from './env-file.ts'
 import { overriddenKeys, spacedNameWarnings } from './input-warnings.ts'
 import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'

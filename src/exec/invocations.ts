@@ -193,6 +193,7 @@ const waitOutcomes: { readonly [Code in ErrorCode]?: WaitOutcome } = {
   'client-gone': 'canceled',
   'call-moved': 'moved',
   busy: 'busy',
+  'quota-reached': 'busy',
 }
 
 /** Counts calls into the metrics of their functions. */

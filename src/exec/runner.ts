@@ -6,13 +6,11 @@
 import { assert, type ErrorCode, FndError } from '../base/errors.ts'
 import { waitAtMost } from '../base/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
-import { ExchangeError } from '../http/client/exchange-error.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './call.ts'
 import { type CallEnd, endOf, exitStatusWaitMs } from './call-end.ts'
 import { CallList } from './call-list.ts'
 import { DeadlineFormatter } from './deadline-header.ts'
-import { StdioErrorResponse } from './docker/stdio/format-error.ts'
 import type { FnSpec } from './driver.ts'
 import { IsolatedSpecs } from './isolated.ts'
 import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
@@ -22,6 +20,7 @@ import { Pins, pollTimeoutMs } from './pins.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './pool/pool.ts'
+import { errorOfResponse } from './response-error.ts'
 import { lastGraceMsMax, shortGraceMs } from './stops.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
@@ -98,10 +97,14 @@ export class Runner {
     return this.#pool.memoryMbFree
   }
 
-  /** Sets memory aside for a process outside the pool; undefined if it does not fit. */
-  reserve(memoryMb: number): Disposable | undefined {
+  get quotas(): Pool<ActiveCall>['quotas'] {
+    return this.#pool.quotas
+  }
+
+  /** Sets memory aside for a process, within the quota of `appId`; undefined if it does not fit. */
+  reserve(memoryMb: number, appId?: string): Disposable | undefined {
     const change = (mb: number) => {
-      const fits = this.#pool.reserve(mb, this.#now())
+      const fits = this.#pool.reserve(mb, this.#now(), appId)
       this.#applyEffects()
       return fits
     }
@@ -203,8 +206,10 @@ export class Runner {
 
   /** Withdraws a waiting call. False if it already has a slot or has finished. */
   withdraw(call: ActiveCall): boolean {
+    // If no other node takes the call, its caller gets this error.
+    const detail = call.request.attempt ? undefined : this.#pool.quotaShortageOf(call.spec.key)
     if (call.wasRecalled || !this.#pool.cancel(call, this.#now())) return false
-    this.#refuse(call, new FndError('call-moved'))
+    this.#refuse(call, new FndError(detail ? 'quota-reached' : 'call-moved', { detail }))
     this.#applyEffectsSoon()
     return true
   }
@@ -467,27 +472,5 @@ export class Runner {
 
   #now(): number {
     return this.#options.clock.monotonicMs()
-  }
-}
-
-/**
- * Maps a response other than 200 to Fn's error, and discards its body. The stdio formats are
- * served by fnd's own bridge, which can report a more precise error than the status does.
- */
-function errorOfResponse({ format }: FnSpec, response: FnResponse): FndError {
-  if (response.body instanceof ReadableStream) void discard(response.body)
-  const bridgeError =
-    format !== 'http-stream' && response instanceof StdioErrorResponse ? response.error : undefined
-  return bridgeError ?? new FndError(codeOf(response.status) ?? 'internal')
-}
-
-/** Reads a body completely, so that the connection and the instance stay usable. */
-async function discard(body: ReadableStream<Uint8Array>): Promise<void> {
-  const reader = body.getReader()
-  try {
-    while (!(await reader.read()).done);
-  } catch (cause) {
-    // The exchange failed meanwhile; the runner learns of that through `release`.
-    if (!(cause instanceof ExchangeError)) throw cause
   }
 }

@@ -8,6 +8,7 @@ import { asReceived, type HttpRequest, holdConnection } from '../http/server/req
 import { type AnyResponse, toWebResponse } from '../http/server/response.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
+import { refusalCorsHeaders } from './browsers.ts'
 import { type CatchUp, mayBeStale } from './catch-up.ts'
 import type { Callers } from './forwarded.ts'
 import { type IncomingHead, invokeLines } from './request-headers.ts'
@@ -100,6 +101,9 @@ export interface CallPlan<Route> {
   readonly trigger: TriggerRequest | undefined
 }
 
+/** A response if fnd answers in place of the function. */
+export type Planned<Route> = CallPlan<Route> | Response
+
 /** The header lines of the call in Fn's contract. */
 export function linesOf({ head, trigger }: CallPlan<unknown>): string {
   return trigger === undefined ? invokeLines(head) : contractLines(trigger)
@@ -127,7 +131,7 @@ export interface CallRouteDeps<Route> {
 /** Calls by id and calls by trigger differ in how they map the request and the response. */
 export interface CallRoute<Route, Deps> {
   /** Throws `FndError` if the request cannot become a call. `param` is the first path parameter. */
-  plan(deps: Deps, request: HttpRequest, param: string): CallPlan<Route>
+  plan(deps: Deps, request: HttpRequest, param: string): Planned<Route>
   respond(call: FinishedCall, fnResponse: FnResponse, method: string): AnyResponse
 }
 
@@ -215,6 +219,7 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
   #route(param: string, catchUp: CatchUp | undefined): void {
     try {
       const plan = this.#callRoute.plan(this.#deps, this.caller, param)
+      if (plan instanceof Response) return this.#finish(plan)
       if (plan.head.isDetached) return void this.#enqueue(plan)
       const incoming = incomingBody(this.caller, plan.head, this.#deps.limits)
       if (incoming instanceof Promise) void this.#sendLater(plan, incoming)
@@ -288,6 +293,7 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
     if (!(error instanceof FndError)) {
       return this.#finish(this.#deps.unexpected(error, this.caller))
     }
-    this.#finish(callErrorResponse(error, rejectedCallHeaders(this.#deps.newCallId())))
+    const own = rejectedCallHeaders(this.#deps.newCallId())
+    this.#finish(callErrorResponse(error, [...own, ...refusalCorsHeaders(this.caller, error)]))
   }
 }

@@ -37,6 +37,14 @@ export class Callers {
     return peer.includes(':') ? bareAddress(peer) : peer
   }
 
+  /** The address of the client, which only a trusted proxy can vouch for. */
+  clientOf(request: HttpRequest): string {
+    const peer = this.addressOf(request)
+    if (this.#rules.isProxy?.(peer) !== true) return peer
+    const received = forwardedNames.map(name => [name, request.headers.get(name) ?? undefined])
+    return callerFrom(Object.fromEntries(received), peer, '', this.#rules).address ?? peer
+  }
+
   /** `host` is that of the request's URL. */
   of(request: HttpRequest, host: string, received: ForwardedHeaders = {}): Caller {
     return callerFrom(received, this.addressOf(request), host, this.#rules)
@@ -138,4 +146,13 @@ export function bareAddress(text: string): string {
   const address = text.trim()
   const match = /^\[([^\]]+)\](?::\d+)?$|^(\d+\.\d+\.\d+\.\d+):\d+$/.exec(address)
   return (match?.[1] ?? match?.[2] ?? address).replace(/^::ffff:(?=\d+\.)/i, '')
+}
+
+/** An IPv6 address gives its /64, since one subscriber has all of that. Others are unchanged. */
+export function networkOf(address: string): string {
+  if (!address.includes(':')) return address
+  const [before = [], after = []] = address.split('::').map(part => (part ? part.split(':') : []))
+  const zeros = Array<string>(Math.max(0, 8 - before.length - after.length)).fill('0')
+  const groups = [...before, ...zeros, ...after].slice(0, 4)
+  return groups.map(group => Number.parseInt(group, 16).toString(16)).join(':')
 }

@@ -5,7 +5,7 @@ import type { HttpRequest } from '../http/server/request.ts'
 import { pathOf } from '../http/url.ts'
 import { wildcardOf } from '../model/hosts.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { type CallPlan, type CallRoute, handleCall } from './call-handler.ts'
+import { type CallRoute, handleCall, type Planned } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
 import type { GatewayDeps } from './invoke.ts'
 import { IncomingHead } from './request-headers.ts'
@@ -51,7 +51,7 @@ function hostOf(url: string): string {
   return name.toLowerCase().replace(/\.$/, '')
 }
 
-function plan(deps: GatewayDeps, request: HttpRequest, name: string): CallPlan<FnRoute> {
+function plan(deps: GatewayDeps, request: HttpRequest, name: string): Planned<FnRoute> {
   const { url } = request
   const found = deps.routes.fnByHost(name, request.method, pathOf(url))
   if (found === undefined) throw new FndError('trigger-not-found')

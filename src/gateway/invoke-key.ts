@@ -1,38 +1,54 @@
 import { FndError } from '../base/errors.ts'
-import type { HttpRequest } from '../http/server/request.ts'
-import { isInvokeKeyValid, jwtKeySetting, requiresInvokeKey } from '../model/settings.ts'
+import type { HeaderReader, HttpRequest } from '../http/server/request.ts'
+import { isInvokeKeyValid, isPrivate, jwtKeySetting, requiresInvokeKey } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { jwtError } from './jwt.ts'
-import type { TokenFinder } from './request-headers.ts'
+import { basicPasswordOf, type TokenFinder } from './request-headers.ts'
 
 export interface CallTokens extends TokenFinder {
   /**
-   * Whether `presented` is a token that may call the app. False if it is no token at all. Throws
-   * `FndError` for one that is revoked, lacks the right, or cannot be confirmed.
+   * The name of the token, if it may call the app. Undefined if `presented` is no token at all.
+   * Throws `FndError` for one that is revoked, lacks the right, or cannot be confirmed.
    */
-  mayCall(presented: string, appName: string, request: HttpRequest): boolean
+  callerOf(presented: string, appName: string, request: HttpRequest): string | undefined
 }
 
+/** No token has this name. */
+const invokeKeyName = 'fnd:key'
+const privateMessage =
+  'This function is private; send a token or the invoke key of its app as "Authorization: Bearer <token>"'
+
 /**
- * Rejects a call to an app that requires a key, unless the request has it in `Fnd-Invoke-Key` or,
- * for clients that can set nothing else, as a bearer token. One of fnd's tokens can replace the
- * key. A function with a `jwt_key` requires its JWT at every URL, not only under `/r/`.
+ * Rejects a call to a private function, or to an app that has an invoke key, unless the request has
+ * that key or one of fnd's tokens. Returns the name of the credential; undefined if none is needed.
+ * A function with a `jwt_key` requires its JWT at every URL, not only under `/r/`.
  */
 export function checkInvokeKey(
   { app, fn }: FnRoute,
   request: HttpRequest,
   tokens: CallTokens,
-): void {
+): string | undefined {
   const { headers } = request
   const jwtKey = fn.annotations[jwtKeySetting]
   const message = jwtKey && jwtError(headers, JSON.parse(jwtKey))
   if (message) throw new FndError('call-key-required', { message })
-  if (!requiresInvokeKey(app.annotations)) return
-  const own = headers.get('fnd-invoke-key')
-  const bearer = /^Bearer +(\S+)$/i.exec(headers.get('authorization') ?? '')?.[1]
-  const presented = own ?? bearer ?? null
-  if (isInvokeKeyValid(app.annotations, presented)) return
-  if (presented === null || !tokens.mayCall(presented, app.name, request)) {
-    throw new FndError('call-key-required')
+  if (!isPrivate(fn.annotations) && !requiresInvokeKey(app.annotations)) return undefined
+  const presented = credentialOf(headers)
+  if (presented !== undefined) {
+    if (isInvokeKeyValid(app.annotations, presented)) return invokeKeyName
+    const name = tokens.callerOf(presented, app.name, request)
+    if (name !== undefined) return name
   }
+  throw new FndError(
+    'call-key-required',
+    isPrivate(fn.annotations) ? { message: privateMessage } : {},
+  )
+}
+
+/** A password serves the clients that take nothing but a URL. */
+function credentialOf(headers: HeaderReader): string | undefined {
+  const own = headers.get('fnd-invoke-key')
+  if (own !== null) return own
+  const authorization = headers.get('authorization') ?? ''
+  return /^Bearer +(\S+)$/i.exec(authorization)?.[1] ?? basicPasswordOf(authorization)
 }

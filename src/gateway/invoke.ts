@@ -18,6 +18,7 @@ import {
 } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
 import { type CallTokens, checkInvokeKey } from './invoke-key.ts'
+import type { RateLimits } from './rate-limits.ts'
 import { IncomingHead } from './request-headers.ts'
 import { responseFrom } from './response-body.ts'
 import { CallResponseHeaders, type HeaderPairs } from './response-headers.ts'
@@ -26,6 +27,7 @@ import { type VersionAt, withoutVersion } from './version-url.ts'
 export interface GatewayDeps extends CallRouteDeps<FnRoute> {
   readonly routes: Routes
   readonly tokens: CallTokens
+  readonly rateLimits: Pick<RateLimits, 'take'>
   readonly versionAt: VersionAt
   readonly counterOf: (method: string, path: string) => RouteCounter
 }
@@ -67,7 +69,7 @@ function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<F
   if (current === undefined) throw new FndError('fn-not-found')
   noteCallee(request, current)
   const route = deps.versionAt(current, fnId)
-  checkInvokeKey(route, request, deps.tokens)
+  deps.rateLimits.take(route, request, checkInvokeKey(route, request, deps.tokens))
   const head = new IncomingHead(request.headers, deps.tokens)
   if (!deps.callers.mayChooseUrl) head.dropClaimedUrl()
   if (head.forwarded !== undefined) {

@@ -41,6 +41,12 @@ export interface TokenFinder {
   holdsToken(value: string): boolean
 }
 
+/** The password in a value of `Authorization`, if its scheme is Basic. */
+export function basicPasswordOf(value: string): string | undefined {
+  const encoded = /^basic +(\S+)$/i.exec(value)?.[1]
+  return encoded && /^[^:]*:([!-~]+)$/.exec(Buffer.from(encoded, 'base64').toString())?.[1]
+}
+
 export class IncomingHead {
   /** The headers for the function: lower-case name and value alternate. */
   readonly fields: string[] = []
@@ -105,7 +111,7 @@ export class IncomingHead {
         this.isExplained = value !== '0'
         return false
       case 'credential':
-        return this.#tokens?.holdsToken(value) !== true
+        return this.#tokens?.holdsToken(basicPasswordOf(value) ?? value) !== true
       case 'hop':
         return false
     }

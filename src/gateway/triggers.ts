@@ -10,8 +10,10 @@ import { type HttpRequest, noteCallee } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import { decodeSegment } from '../model/patterns.ts'
 import { asyncSetting, policyOf } from '../model/retry-policy.ts'
+import { isPrivate } from '../model/settings.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
-import { type CallPlan, type CallRoute, handleCall, handleRoutedCall } from './call-handler.ts'
+import { isPreflight, privatePreflight } from './browsers.ts'
+import { type CallRoute, handleCall, handleRoutedCall, type Planned } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
 import type { GatewayDeps } from './invoke.ts'
 import { checkInvokeKey } from './invoke-key.ts'
@@ -69,7 +71,7 @@ export function triggerFastPath(deps: GatewayDeps): FastPath {
   }
 }
 
-function plan(deps: GatewayDeps, request: HttpRequest, appParam: string): CallPlan<FnRoute> {
+function plan(deps: GatewayDeps, request: HttpRequest, appParam: string): Planned<FnRoute> {
   const { url } = request
   const name = decodeSegment(appParam)
   const app = deps.routes.appByName(withoutVersion(name))
@@ -93,21 +95,22 @@ function plan(deps: GatewayDeps, request: HttpRequest, appParam: string): CallPl
 
 /** `basePath` is the part of the path before the part that matched the trigger's source. */
 export function planTriggerCall(
-  { callers, tokens }: GatewayDeps,
+  { callers, tokens, rateLimits }: GatewayDeps,
   request: HttpRequest,
   found: FoundRoute,
   basePath: string,
-): CallPlan<FnRoute> {
+): Planned<FnRoute> {
   const { route, parameters } = found
   noteCallee(request, route)
   const { method, headers } = request
-  checkInvokeKey(route, request, tokens)
+  if (isPreflight(request) && isPrivate(route.fn.annotations)) return privatePreflight(request)
+  rateLimits.take(route, request, checkInvokeKey(route, request, tokens))
   const head = new IncomingHead(headers, tokens)
   // A browser needs the function's own response to its preflight.
   head.isDetached ||=
     route.fn.annotations[asyncSetting] === 'true' &&
     policyOf(route.fn.annotations).asyncMethods?.includes(method) !== false &&
-    !(method === 'OPTIONS' && headers.has('access-control-request-method'))
+    !isPreflight(request)
   let { url } = request
   if (head.forwarded === undefined && callers.isPlain) {
     head.fields.push('x-forwarded-for', callers.addressOf(request))

@@ -14,6 +14,8 @@ export interface Figures {
   readonly queueFailures: number
   /** The most unfinished queued calls that were seen. */
   readonly queueDepth: number
+  /** Calls that the rate limit refused. They are not among `calls`. */
+  readonly rateLimited: number
   /** An error code, or a status; `''` if there was no error. */
   readonly lastError: string
   readonly lastErrorMs: number
@@ -29,6 +31,7 @@ export const noFigures: Figures = {
   waitMsMax: 0,
   queueFailures: 0,
   queueDepth: 0,
+  rateLimited: 0,
   lastError: '',
   lastErrorMs: 0,
   latency: [],
@@ -68,6 +71,7 @@ export function merge(a: Figures, b: Figures): Figures {
     waitMsMax: Math.max(a.waitMsMax, b.waitMsMax),
     queueFailures: a.queueFailures + b.queueFailures,
     queueDepth: Math.max(a.queueDepth, b.queueDepth),
+    rateLimited: a.rateLimited + b.rateLimited,
     lastError,
     lastErrorMs,
     latency: mergeHistograms(a.latency, b.latency),
@@ -106,7 +110,7 @@ function mergeHistograms(a: readonly number[], b: readonly number[]): number[] {
 export function encodeFigures(figures: Figures): string {
   const { calls, errors, coldStarts, waitMs, waitMsMax, queueFailures, queueDepth } = figures
   const numbers = [calls, errors, coldStarts, waitMs, waitMsMax, queueFailures, queueDepth]
-  const rounded = numbers.map(value => Math.round(value * 100) / 100)
+  const rounded = [...numbers, figures.rateLimited].map(value => Math.round(value * 100) / 100)
   return JSON.stringify([figures.latency, figures.lastError, figures.lastErrorMs, ...rounded])
 }
 
@@ -131,6 +135,7 @@ export function decodeFigures(text: string): Figures {
     waitMsMax,
     queueFailures,
     queueDepth,
+    rateLimited: numbers[8] ?? 0,
     lastError,
     lastErrorMs,
     latency,

@@ -82,6 +82,11 @@ export class Recorder implements CallObserver {
     this.#countError(tally, fn.id, code)
   }
 
+  /** Such a call is neither a call nor an error of the function. */
+  rateLimited(fn: FnRoute['fn'], calls: number): void {
+    this.#deps.history.tallyOf(fn.id, fn.appId).rateLimited += calls
+  }
+
   #countError(tally: Tally, fnId: string, error: string): void {
     tally.countError(error, this.#deps.clock.nowMs())
     this.#deps.onError(fnId)

@@ -10,6 +10,7 @@ export class Tally {
   waitMsMax = 0
   queueFailures = 0
   queueDepth = 0
+  rateLimited = 0
   lastError = ''
   lastErrorMs = 0
   #latency: Uint32Array | undefined

@@ -6,6 +6,7 @@
 import { FndError } from '../base/errors.ts'
 import type { ActiveCall, CallRequest } from '../exec/active-call.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
+import { quotaMbOf } from '../model/memory-quota.ts'
 import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
@@ -226,7 +227,8 @@ export class Balancer implements Placer {
   #sizeOf(route: FnRoute): FnFootprint {
     let size = this.#sizes.get(route)
     if (size === undefined) {
-      size = { id: routeId(route), ...this.#deps.local.sizeOf(route) }
+      const quota = Number.isFinite(quotaMbOf(route.app)) && { quotaAppId: route.app.id }
+      size = { id: routeId(route), ...quota, ...this.#deps.local.sizeOf(route) }
       this.#sizes.set(route, size)
     }
     return size

@@ -6,7 +6,7 @@
  * its capacity.
  */
 import type { FnLoad } from '../exec/pool/fleet.ts'
-import { isQuick, type LoadReport } from './load-report.ts'
+import { isQuick, type LoadReport, type NodeLoad } from './load-report.ts'
 import { type CallRefusal, type FnView, NodeView } from './node-view.ts'
 import {
   type Choice,
@@ -24,6 +24,8 @@ import { distanceOf, hashOf } from './rendezvous.ts'
 
 export interface FnFootprint {
   readonly id: string
+  /** Present if the app has a memory quota. */
+  readonly quotaAppId?: string
   readonly memoryMb: number
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
@@ -188,8 +190,9 @@ export class ClusterLoad {
   hasOtherRoom(fn: FnFootprint, { to, why }: Decision, request: PlacementRequest): boolean {
     if (why === 'warm' || why === 'warm-here') return false
     return this.#candidatesFor(fn, request).some(({ node, exclusion: out, busy }) => {
-      const freeMb = this.#nodes.get(node)?.load?.memoryMbFree ?? 0
-      return node !== to && out === undefined && busy < crowdedShare && freeMb >= fn.memoryMb
+      const load = this.#nodes.get(node)?.load
+      const hasRoom = (load?.memoryMbFree ?? 0) >= fn.memoryMb && fitsQuota(load, fn)
+      return node !== to && out === undefined && busy < crowdedShare && hasRoom
     })
   }
 
@@ -242,8 +245,9 @@ export class ClusterLoad {
     into.waitMs = load?.waitMs ?? 0
     into.isQuick = load !== undefined && isQuick(load)
     into.busy = node.load?.busy ?? 0
-    into.hasMemory = (node.load?.memoryMbFree ?? 0) - node.claimedMb >= fn.memoryMb
-    const isTight = !into.hasMemory && canMakeRoom(node, fn.memoryMb)
+    const mayStart = fitsQuota(node.load, fn)
+    into.hasMemory = mayStart && (node.load?.memoryMbFree ?? 0) - node.claimedMb >= fn.memoryMb
+    const isTight = mayStart && !into.hasMemory && canMakeRoom(node, fn.memoryMb)
     into.idleMs = isTight ? node.load?.idleMs : undefined
   }
 
@@ -282,6 +286,10 @@ function outageOf(
   const outage = node.outage(request.nowMs)
   if (outage !== undefined || view === undefined) return outage
   return request.nowMs < view.refusedUntilMs ? 'refused' : undefined
+}
+
+function fitsQuota(load: NodeLoad | undefined, { quotaAppId, memoryMb }: FnFootprint): boolean {
+  return quotaAppId === undefined || (load?.quotaRoomMb?.[quotaAppId] ?? memoryMb) >= memoryMb
 }
 
 function canMakeRoom({ load, claimedMb }: NodeView, memoryMb: number): boolean {

@@ -13,6 +13,8 @@ export interface NodeLoad {
   readonly busy: number
   /** Waiting calls of all functions. */
   readonly waiting: number
+  /** By app: the free and idle memory within its quota. An absent app has room. */
+  readonly quotaRoomMb?: Readonly<Record<string, number>>
   /** The node is stopping or drained, and has handed its warm functions off. */
   readonly isDraining?: boolean
   /** The version of the host's Node, if it has one. */
@@ -53,7 +55,11 @@ export const emptyLoad: FnLoad = Object.freeze({
 /** Validates a report from another node. */
 export function isLoadReport(value: unknown): value is LoadReport {
   const { node, fns } = (value ?? {}) as Record<string, unknown>
-  return hasCounts(node, nodeFields) && isRecord(fns) && Object.values(fns).every(isFnLoad)
+  const { quotaRoomMb = {} } = Object(node)
+  const hasRooms = isRecord(quotaRoomMb) && Object.values(quotaRoomMb).every(Number.isFinite)
+  return (
+    hasCounts(node, nodeFields) && hasRooms && isRecord(fns) && Object.values(fns).every(isFnLoad)
+  )
 }
 
 const nodeFields = ['memoryMbMax', 'memoryMbFree', 'memoryMbIdle', 'idleMs', 'busy', 'waiting']

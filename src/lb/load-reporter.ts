@@ -82,6 +82,7 @@ function isNodeChangeSignificant(reported: NodeLoad | undefined, now: NodeLoad):
   if (reported === undefined || reported.memoryMbMax !== now.memoryMbMax) return true
   if (reported.isDraining !== now.isDraining || reported.nodeVersion !== now.nodeVersion)
     return true
+  if (JSON.stringify(reported.quotaRoomMb) !== JSON.stringify(now.quotaRoomMb)) return true
   const memoryStepMb = memoryStepShare * now.memoryMbMax
   return (
     Math.abs(reported.memoryMbFree - now.memoryMbFree) > memoryStepMb ||

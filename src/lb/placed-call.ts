@@ -50,6 +50,7 @@ interface ResponseHead {
 /** Errors after which another node is tried, provided that the call has not begun. */
 export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'busy',
+  'quota-reached',
   'shutting-down',
   'call-moved',
   'version-unknown',
@@ -60,6 +61,8 @@ export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'docker-unavailable',
   'docker-disk-full',
 ] satisfies ErrorCode[])
+
+const overloads: readonly ErrorCode[] = ['busy', 'quota-reached', 'node-too-small']
 
 const refusals: { readonly [Code in ErrorCode]?: CallRefusal } = {
   'shutting-down': 'draining',
@@ -176,7 +179,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
   #retryOrFail(lastError: FndError): void {
     this.#rounds += 1
     const isLate = this.#rounds > roundsMax || this.isOverdue
-    const isFull = lastError.code === 'busy' || lastError.code === 'node-too-small'
+    const isFull = overloads.includes(lastError.code)
     if (isLate || (isFull && !this.#wasDeclined)) return this.#fail(lastError)
     this.#wasDeclined = false
     this.at = 0

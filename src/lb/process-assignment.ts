@@ -11,6 +11,8 @@ export interface ProcessId {
 
 export interface WantedProcess extends ProcessId {
   readonly memoryMb: number
+  /** Present if its app has a memory quota. */
+  readonly quota?: { readonly appId: string; readonly memoryMb: number } | undefined
   /** The nodes that lack its runtime. */
   readonly unfit: readonly number[]
 }
@@ -19,6 +21,8 @@ export interface ProcessHost {
   readonly node: number
   /** Free, or held by idle instances; 0 on a node that drains. */
   readonly memoryMbAvailable: number
+  /** The same within the quota, by app. An absent app has all of its quota. */
+  readonly quotaRoomMb?: Readonly<Record<string, number>> | undefined
   readonly processes: readonly (ProcessId & { readonly state: string })[]
 }
 
@@ -41,8 +45,9 @@ export function assignProcesses<W extends WantedProcess>(
   wanted: readonly W[],
   hosts: readonly ProcessHost[],
 ): Assignment<W> {
-  const loads = hosts.map(({ node, memoryMbAvailable, processes }) => ({
+  const loads = hosts.map(({ node, memoryMbAvailable, quotaRoomMb, processes }) => ({
     node,
+    quotaRoomMb: { ...quotaRoomMb },
     memoryMb: memoryMbAvailable,
     counts: countByFn(processes),
   }))
@@ -51,7 +56,7 @@ export function assignProcesses<W extends WantedProcess>(
   const changes: Change[] = []
   const unplaced: W[] = []
   for (const process of wanted) {
-    const { fnId, name, memoryMb, unfit } = process
+    const { fnId, name, memoryMb, quota, unfit } = process
     const copies = copiesByKey.get(keyOf(process))
     // One that is stopping still counts, so that its successor does not run beside it.
     if (copies !== undefined) {
@@ -65,12 +70,17 @@ export function assignProcesses<W extends WantedProcess>(
       continue
     }
     const countOn = ({ counts }: (typeof loads)[number]) => counts.get(fnId) ?? 0
+    const roomOn = ({ quotaRoomMb }: (typeof loads)[number]) =>
+      quota === undefined ? Infinity : (quotaRoomMb[quota.appId] ?? quota.memoryMb)
     const [best] = loads
-      .filter(load => load.memoryMb >= memoryMb && !unfit.includes(load.node))
+      .filter(
+        load => Math.min(load.memoryMb, roomOn(load)) >= memoryMb && !unfit.includes(load.node),
+      )
       .sort((a, b) => countOn(a) - countOn(b) || b.memoryMb - a.memoryMb || a.node - b.node)
     if (best === undefined) unplaced.push(process)
     else {
       best.memoryMb -= memoryMb
+      if (quota !== undefined) best.quotaRoomMb[quota.appId] = roomOn(best) - memoryMb
       best.counts.set(fnId, countOn(best) + 1)
       changes.push({ do: 'start', node: best.node, fnId, name })
     }

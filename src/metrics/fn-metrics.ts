@@ -30,6 +30,7 @@ interface Times {
   readonly startMs: Buckets
   readonly runMs: Buckets
   failures: number
+  rateLimited: number
 }
 
 function timesOf(app: string, fn: string): Times {
@@ -39,6 +40,7 @@ function timesOf(app: string, fn: string): Times {
     startMs: new Buckets(boundsMs),
     runMs: new Buckets(boundsMs),
     failures: 0,
+    rateLimited: 0,
   }
 }
 
@@ -69,6 +71,10 @@ export class FnMetrics {
   /** A call was an error by the history's definition, which includes the function's own 5xx. */
   failed(): void {
     this.#times.failures += 1
+  }
+
+  rateLimited(calls: number): void {
+    this.#times.rateLimited += calls
   }
 
   /** A call arrived and waits for a slot. `start` or `leave` follows. */
@@ -114,7 +120,7 @@ export class FnMetrics {
 
 const other = { appId: 'other', appName: 'other', fnId: 'other', fnName: 'other' }
 /** Samples of the histograms of a function, and the length of one without the function's names. */
-const timeSamples = 3 * (boundsMs.length + 3) + 1
+const timeSamples = 3 * (boundsMs.length + 3) + 2
 const timeSampleBytes = 60
 
 export interface FnMetricsLimits {
@@ -215,6 +221,16 @@ export function registerFnMetrics(registry: SeriesRegistry, table: FnMetricsTabl
     *samples(): Generator<Sample> {
       for (const { failures, waitMs, names } of table.times()) {
         if (failures + waitMs.count > 0) yield { value: failures, sharedLabels: names }
+      }
+    },
+  })
+  registry.add({
+    name: 'fnd_rate_limited_total',
+    type: 'counter',
+    help: "Calls that a function's rate limit refused",
+    *samples(): Generator<Sample> {
+      for (const { rateLimited, names } of table.times()) {
+        if (rateLimited > 0) yield { value: rateLimited, sharedLabels: names }
       }
     },
   })

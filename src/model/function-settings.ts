@@ -10,6 +10,8 @@
 import type { Annotations } from './objects.ts'
 import {
   boolean,
+  callerKind,
+  countPerPeriod,
   destination,
   duration,
   headerMap,
@@ -167,6 +169,32 @@ const instance = {
   },
 } as const satisfies Section
 
+/** The gateway applies these to a request before it becomes a call. */
+const access = {
+  isPrivate: {
+    name: 'private',
+    type: boolean,
+    default: false,
+    help: "require a token or the app's invoke key for every call",
+    note: 'See [Private functions](access.md#private-functions). `--prune` keeps it.',
+    restarts: false,
+  },
+  rateLimit: {
+    name: 'rate-limit',
+    type: countPerPeriod,
+    defaultText: 'no limit',
+    help: 'requests to accept, such as 100/s or 600/m; further ones get 429',
+    restarts: false,
+  },
+  rateLimitBy: {
+    name: 'rate-limit-by',
+    type: callerKind,
+    defaultText: 'all callers share it',
+    help: 'give each address, token or header:<name> its own --rate-limit',
+    restarts: false,
+  },
+} as const satisfies Section
+
 /** These apply to web services only. */
 const service = {
   runtime: {
@@ -275,8 +303,8 @@ const queue = {
     name: 'max-rate',
     type: rate,
     defaultText: 'no limit',
-    help: 'attempts that may start in the cluster, such as 10/s or 600/m',
-    note: 'See [Rate limits](async.md#rate-limits).',
+    help: 'pace at which queued calls start in the cluster, such as 10/s; the others wait',
+    note: 'See [Pacing](async.md#pacing).',
     restarts: false,
   },
   isPaused: {
@@ -382,7 +410,7 @@ const route = {
   },
 } as const satisfies Section
 
-export const functionSettings = { limits, instance, service, processes, queue, route } as const
+export const functionSettings = { limits, instance, access, service, processes, queue, route }
 
 type Sections = typeof functionSettings
 
@@ -443,34 +471,4 @@ export function defaultsOf<S extends Section>(section: S): SettingsWithDefaults<
     setting.default === undefined ? undefined : setting.type.read(setting.default),
   ])
   return Object.fromEntries(entries)
-}
-
-/** Places stored values where the API expects them: in fields of the function or in annotations. */
-export function toApiSettings(storedValueOf: (setting: Setting) => unknown) {
-  const fields: Record<string, unknown> = {}
-  const annotations: Record<string, unknown> = {}
-  for (const setting of flagSettings) {
-    const value = storedValueOf(setting)
-    if (value === undefined) continue
-    if (isApiField(setting)) fields[fieldNameOf(setting)] = value
-    else annotations[annotationKeyOf(setting)] = value
-  }
-  return { fields, annotations }
-}
-
-/**
- * Converts the text of a flag or YAML field to the stored value; undefined if it is invalid. An
- * empty text stays empty, which removes an annotation.
- */
-export function parseSetting(setting: Setting, text: string): unknown {
-  return text === '' && !isApiField(setting) ? '' : setting.type.parse(text)
-}
-
-/** Says what to write instead of a text that `parseSetting` refuses. */
-export function expectedSyntax({ type }: Setting, text: string): string {
-  // Docker writes 512M, and Kubernetes 512Mi.
-  const [, count, prefix] = /^([\d.]+) ?([kmgt])i?$/i.exec(text) ?? []
-  const size = `${count}${prefix?.toUpperCase()}iB`
-  const isSize = type.placeholder === 'size' && type.parse(size) !== undefined
-  return isSize ? `${type.syntax}; write ${size}` : type.syntax
 }

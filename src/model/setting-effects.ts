@@ -59,6 +59,10 @@ const rules: Readonly<Record<SettingRow['name'], Rule>> = {
   'pause-after-ms': facts =>
     forImages(facts) || (instanceOf(facts).isSticky && 'sticky containers are not paused'),
   digest: forImages,
+  private: always,
+  'rate-limit': always,
+  'rate-limit-by': ({ annotations }) =>
+    !readSettings(functionSettings.access, annotations).rateLimit && 'it needs rate-limit',
   runtime: forServices,
   'health-path': forServices,
   'start-timeout': forServices,

@@ -146,9 +146,19 @@ export const destination = string(
 
 const periodsMs: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000 }
 
-function intervalMsOf(text: string): number | undefined {
+export interface Rate {
+  readonly count: number
+  readonly periodMs: number
+}
+
+function parseRate(text: string): Rate | undefined {
   const [, count, unit = ''] = /^([1-9]\d{0,5})\/([smh])$/.exec(text) ?? []
-  return count === undefined ? undefined : (periodsMs[unit] as number) / Number(count)
+  return count ? { count: Number(count), periodMs: periodsMs[unit] as number } : undefined
+}
+
+function intervalMsOf(text: string): number | undefined {
+  const parsed = parseRate(text)
+  return parsed && parsed.periodMs / parsed.count
 }
 
 /** Stored as it is written, `10/s`, and read as the milliseconds between two events. */
@@ -159,6 +169,22 @@ export const rate: SettingType<string, number> = {
     text => intervalMsOf(text) !== undefined,
   ),
   read: intervalMsOf,
+}
+
+/** Like `rate`, but it keeps the count, which may be used in one burst. */
+export const countPerPeriod: SettingType<string, Rate> = { ...rate, read: parseRate }
+
+/** What tells callers apart. A header's name is in lower case. */
+export type CallerKind = 'address' | 'token' | { readonly header: string }
+
+export const callerKind: SettingType<string, CallerKind> = {
+  ...string('caller', 'address, token, or a header as in header:X-Api-Key', text =>
+    /^(address|token|header:[\w-]{1,64})$/.test(text),
+  ),
+  read: stored =>
+    stored === 'address' || stored === 'token'
+      ? stored
+      : { header: stored.slice('header:'.length).toLowerCase() },
 }
 
 /** Stored as it is written: `POST,PUT`. */

@@ -24,6 +24,7 @@ import {
   redirectWwwSetting,
   shareHostSetting,
 } from './hosts.ts'
+import { memoryQuotaSetting, memoryQuotaType } from './memory-quota.ts'
 import { methodsSetting } from './methods.ts'
 import type { Annotations } from './objects.ts'
 import { isScheduleKey, scheduleError } from './schedule.ts'
@@ -31,10 +32,13 @@ import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'
 
-const { instance, route } = functionSettings
+const { access, instance, route } = functionSettings
 
 export const settingPrefix = 'fnd.io/'
 export const stickySetting = annotationKeyOf(instance.isSticky)
+export const privateSetting = annotationKeyOf(access.isPrivate)
+export const rateLimitSetting = annotationKeyOf(access.rateLimit)
+export const rateLimitBySetting = annotationKeyOf(access.rateLimitBy)
 export const invokeKeySetting = 'fnd.io/invoke-key'
 /** Pins a function to the image that it was deployed with, even if the tag moves. */
 export const digestSetting = annotationKeyOf(instance.digest)
@@ -83,6 +87,7 @@ const checks: Readonly<Record<'app' | 'fn' | 'trigger', ReadonlyMap<string, Chec
   app: new Map([
     [invokeKeySetting, invokeKey],
     [dialectSetting, instance.dialect.type.check],
+    [memoryQuotaSetting, memoryQuotaType.check],
   ]),
   fn: new Map(
     allSettings
@@ -158,15 +163,18 @@ export function storedInvokeKey(key: string): string {
   return JSON.stringify(`sha256:${digest(key).toString('hex')}`)
 }
 
+export function isPrivate(fnAnnotations: Annotations): boolean {
+  return fnAnnotations[privateSetting] === 'true'
+}
+
 export function requiresInvokeKey(appAnnotations: Annotations): boolean {
   return Object.hasOwn(appAnnotations, invokeKeySetting)
 }
 
-/** Whether `presented` is the app's invoke key. Always true if the app has none. */
-export function isInvokeKeyValid(appAnnotations: Annotations, presented: string | null): boolean {
+/** Whether `presented` is the app's invoke key. False if the app has none. */
+export function isInvokeKeyValid(appAnnotations: Annotations, presented: string): boolean {
   const stored = appAnnotations[invokeKeySetting]
-  if (stored === undefined) return true
-  if (presented === null) return false
+  if (stored === undefined) return false
   const expected = Buffer.from(stored.slice('"sha256:'.length, -1), 'hex')
   return expected.length === 32 && timingSafeEqual(expected, digest(presented))
 }

@@ -11,6 +11,9 @@ import { routeApi } from '../api/fnd/route.ts'
 import { scaleApi } from '../api/fnd/scale.ts'
 import { healthApi, type ReadyCheck } from '../api/health.ts'
 import { historyApi } from '../api/history/routes.ts'
+import { endpointsApi } from '../api/limits/endpoints.ts'
+import { hidingPrivateIds } from '../api/limits/private-ids.ts'
+import { quotaUseApi } from '../api/limits/quota-use.ts'
 import { metricsApi } from '../api/metrics.ts'
 import { makeApi } from '../api/server.ts'
 import { systemClock } from '../base/clock.ts'
@@ -20,11 +23,11 @@ import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
 import type { Config } from '../config/config.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
-import { Callers } from '../gateway/forwarded.ts'
+import type { Callers } from '../gateway/forwarded.ts'
 import { invokeApi } from '../gateway/invoke.ts'
+import type { RateLimits } from '../gateway/rate-limits.ts'
 import { triggerCallsApi } from '../gateway/triggers.ts'
 import { makeVersionAt } from '../gateway/version-url.ts'
-import { clientAddress } from '../http/server/request.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { versionRouteId } from '../store/state/version-routes.ts'
 import type { AdminPorts } from './admin/ports.ts'
@@ -39,6 +42,7 @@ import type { Monitoring } from './monitoring/monitoring.ts'
 import type { Processes } from './processes/open.ts'
 import type { QueueNode } from './queue.ts'
 import { queueApi } from './queue-api.ts'
+import { reportQuotaUse } from './quotas.ts'
 import type { RedisNode } from './redis/redis.ts'
 import type { Scale } from './scale.ts'
 
@@ -53,6 +57,8 @@ export interface HandlerDeps {
   readonly exec: ExecNode
   readonly balancing: BalancerNode
   readonly catchUp: CatchUp
+  readonly callers: Callers
+  readonly rateLimits: RateLimits
   readonly queue: QueueNode
   readonly queries: ClusterQueries
   readonly monitoring: Monitoring
@@ -67,7 +73,7 @@ export interface HandlerDeps {
 }
 
 export function makeHandlers(deps: HandlerDeps): Handlers {
-  const { config, log, ids, metrics, cluster, exec, balancing, catchUp } = deps
+  const { config, log, ids, metrics, cluster, exec, balancing, catchUp, callers, rateLimits } = deps
   const { queue, queries, scale, reports, readyChecks, certificates, onBug } = deps
   const { authorizer, guard, tokens, links } = deps.access
   const { adminPorts } = deps
@@ -75,19 +81,11 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
   const { routes, versions } = store
   const { history, tracing } = deps.monitoring
   const counterOf = (method: string, path: string) => metrics.route(method, path)
-  const callers = new Callers(
-    {
-      isProxy: config.proxies.isTrusted,
-      proxyHeaders: config.proxies.headers,
-      publicUrl: config.publicUrl,
-      isTls: config.tls !== undefined,
-    },
-    clientAddress,
-  )
-  const queued = queueApi({ config, guard, cluster, queue, queries, catchUp, callers })
+  const queued = queueApi({ config, guard, cluster, queue, queries, catchUp, callers, rateLimits })
   const gateway: DispatchDeps['gateway'] = {
     routes,
     tokens: guard,
+    rateLimits,
     versionAt: makeVersionAt(secrets, (fnId, number) =>
       versions.byId(versionRouteId(fnId, number)),
     ),
@@ -149,7 +147,8 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         locate: request => adminPorts.locate(request),
       }),
       healthApi({ version, commit, readyChecks }),
-      metricsApi(metrics),
+      metricsApi(metrics, hidingPrivateIds({ routes, authorizer, signer: secrets })),
+      endpointsApi({ config, state: cluster.state, catchUp }),
       logsApi({
         logs: queries.logs,
         hasFn: id => routes.fnById(id) !== undefined,
@@ -164,6 +163,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         clock: systemClock,
         onlyAppOf: request => guard.visitOf(request).appId,
       }),
+      quotaUseApi(guard, reportQuotaUse({ store, runner: exec.runner, queries, metrics })),
       certificatesApi(certificates, guard),
       rotationApi(deps.access.rotation, guard),
       scaleApi(scale.report),

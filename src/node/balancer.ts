@@ -72,7 +72,7 @@ export interface BalancerNodeDeps {
 }
 
 /** Long, because a timeout closes the connection, and with it the calls that run on that node. */
-const reportTimeoutMs = 3000
+export const reportTimeoutMs = 3000
 const pollMs = 20
 /** Bounds the wait for load reports, because an unresponsive node never sends one. */
 const firstReportsTimeoutMs = 3000

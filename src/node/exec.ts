@@ -25,6 +25,7 @@ import { specOf } from '../exec/spec.ts'
 import { SyslogSender } from '../exec/syslog/sender.ts'
 import { tryStart } from '../exec/trial.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import { quotaMbOf } from '../model/memory-quota.ts'
 import { serviceDefaults } from '../model/service-manifest.ts'
 import { fnSettings } from '../model/settings.ts'
 import type { Store } from '../store/replica.ts'
@@ -151,6 +152,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       waitingPerFnMax: limits.waitingPerFnMax,
       waitingMax: limits.waitingMax,
       waitMs: limits.waitMs,
+      quotaMbOf: appId => quotaMbOf(store.routes.appById(appId)),
     },
     headBytesMax: limits.responseHeaderBytesMax,
     bodyBytesMax: limits.responseBytesMax,

@@ -10,6 +10,8 @@ import { commit, version } from '../base/version.ts'
 import type { Config } from '../config/config.ts'
 import { announceServer } from '../config/local-servers.ts'
 import { Slices } from '../exec/process/slices.ts'
+import { Callers } from '../gateway/forwarded.ts'
+import { clientAddress } from '../http/server/request.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { openAccessLog } from './access-log/open.ts'
@@ -28,6 +30,7 @@ import { openMonitoring } from './monitoring/monitoring.ts'
 import { type OwnUrls, ownUrlsOf } from './own-url.ts'
 import { openProcesses } from './processes/open.ts'
 import { openQueue } from './queue.ts'
+import { openRateLimits } from './rate-limits.ts'
 import { RedisNode } from './redis/redis.ts'
 import { openScale } from './scale.ts'
 import { diskCheck, dockerCheck, membershipCheck } from './status/ready-checks.ts'
@@ -145,6 +148,9 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   lifecycle.addReadyCheck(() => dockerCheck(exec))
   const readyChecks = () => lifecycle.readyChecks()
 
+  const callers = callersOf(config)
+  const { recorder } = monitoring.history
+  const rateLimits = opening.use(openRateLimits({ cluster, peerCalls, callers, recorder, metrics }))
   const adminPorts = new AdminPorts(config, log)
   const served = makeHandlers({
     config,
@@ -157,6 +163,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     exec,
     balancing,
     catchUp,
+    callers,
+    rateLimits,
     queue,
     queries,
     monitoring,
@@ -236,6 +244,11 @@ function exitWith(log: Logger, message: string): (error: Error) => void {
     log.fatal({ err: error }, message)
     process.exit(1)
   }
+}
+
+function callersOf({ proxies, publicUrl, tls }: Config): Callers {
+  const rules = { isProxy: proxies.isTrusted, proxyHeaders: proxies.headers, publicUrl }
+  return new Callers({ ...rules, isTls: tls !== undefined }, clientAddress)
 }
 
 function newIdSource(): IdSource {

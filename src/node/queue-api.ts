@@ -9,6 +9,7 @@ import { callRecordsApi } from '../api/v2/calls.ts'
 import type { Config } from '../config/config.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
 import type { Callers } from '../gateway/forwarded.ts'
+import type { RateLimits } from '../gateway/rate-limits.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ClusterQueries } from './cluster/queries.ts'
 import type { QueueNode } from './queue.ts'
@@ -21,6 +22,7 @@ export interface QueueApiDeps {
   readonly queries: ClusterQueries
   readonly catchUp: CatchUp
   readonly callers: Callers
+  readonly rateLimits: RateLimits
 }
 
 export function queueApi(deps: QueueApiDeps) {
@@ -44,6 +46,7 @@ export function queueApi(deps: QueueApiDeps) {
     nodeName,
     acceptor,
     guard,
+    rateLimits: deps.rateLimits,
     routes,
     allRoutes: () => routes.all(),
     linearize: () => cluster.readBarrier.linearize(),

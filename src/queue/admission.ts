@@ -9,6 +9,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { instancesMaxDefault } from '../exec/spec.ts'
 import type { LocalExecutor } from '../lb/balancer.ts'
+import { quotaMbOf } from '../model/memory-quota.ts'
 import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Attempt } from './attempt.ts'
@@ -88,7 +89,8 @@ export class Admission {
     const spec = specOf(route)
     // The concurrency is provisional until the code is here and the pool knows the function.
     if (spec.concurrency === 1 && local.loadOf(route) !== undefined) return undefined
-    const isCapped = spec.instancesMax < instancesMaxDefault
+    const isCapped =
+      spec.instancesMax < instancesMaxDefault || Number.isFinite(quotaMbOf(route.app))
     return isolationOf(suspicion, { ...spec, isCapped }, memoryMb * queueShare)
   }
 
@@ -165,10 +167,9 @@ export class Admission {
     if (size > 0 && next !== undefined && nowMs - lane.turnFromMs > turnMs) return false
     const neededMb = this.#memoryMbOf(lane, size + 1)
     if (neededMb === this.#memoryMbOf(lane, size)) return true
-    let othersMb = 0
-    for (const other of this.#lanes.values()) {
-      if (other !== lane) othersMb += this.#memoryMbOf(other, other.admitted.size)
-    }
+    const { othersMb, ofAppMb } = this.#memoryBeside(lane)
+    // Attempts that the quota has no room for would only use up the share of other apps.
+    if (size > 0 && ofAppMb + neededMb > quotaMbOf(lane.route.app)) return false
     const fits = (mb: number) => othersMb === 0 || othersMb + mb <= shareMb
     // Past its first instance a function takes at most two thirds of what other lanes leave.
     if (size > 0) return neededMb <= ((shareMb - othersMb) * 2) / 3
@@ -177,6 +178,18 @@ export class Admission {
     if (next !== undefined && next.id !== id) return fits(neededMb) && !fits(next.neededMb)
     this.#next = fits(neededMb) ? undefined : { id, neededMb, untilMs: nowMs + turnMs }
     return fits(neededMb)
+  }
+
+  /** The memory of the other lanes, and the part of it that belongs to the same app. */
+  #memoryBeside(lane: Lane): { othersMb: number; ofAppMb: number } {
+    let othersMb = 0
+    let ofAppMb = 0
+    for (const other of this.#lanes.values()) {
+      const mb = other === lane ? 0 : this.#memoryMbOf(other, other.admitted.size)
+      othersMb += mb
+      if (other.route.app.id === lane.route.app.id) ofAppMb += mb
+    }
+    return { othersMb, ofAppMb }
   }
 
   #memoryMbOf({ route, isIsolated }: Lane, calls: number): number {

@@ -36,7 +36,12 @@ export interface AttemptDeps {
   readonly onStarted: (attempt: Attempt) => void
 }
 
-const routineRefusals: readonly ErrorCode[] = ['busy', 'call-moved', 'shutting-down']
+const routineRefusals: readonly ErrorCode[] = [
+  'busy',
+  'quota-reached',
+  'call-moved',
+  'shutting-down',
+]
 /** Refusals that say nothing about the call: it may run later, or elsewhere. */
 export const transientRefusals: ReadonlySet<ErrorCode> = new Set([
   ...routineRefusals,

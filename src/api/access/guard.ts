@@ -24,6 +24,7 @@ export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
   readonly tokens: Tokens
   /** Resolves when this node knows every acknowledged change. Rejects with `FndError`. */
   readonly catchUp: () => Promise<void>
+  readonly serviceOf: VisitDeps['serviceOf']
   readonly table?: AccessTable
 }
 
@@ -111,12 +112,12 @@ export class Guard implements CallTokens {
     return this.#deps.authorizer.holdsToken(value)
   }
 
-  mayCall(presented: string, appName: string, request: HttpRequest): boolean {
+  callerOf(presented: string, appName: string, request: HttpRequest): string | undefined {
     const identity = this.#deps.authorizer.identityOf(presented)
-    if (identity === undefined) return false
+    if (identity === undefined) return undefined
     const { name, role, token } = identity
     const hasRole = includesRole(role, 'invoke')
-    if (hasRole && (!token?.app || token.app === appName)) return true
+    if (hasRole && (!token?.app || token.app === appName)) return name
     const reason = hasRole
       ? `is limited to the app ${token?.app}, and this call is for another app`
       : `has the role ${role}, and a call needs invoke`

@@ -5,6 +5,7 @@ import { isHttpUrl } from '../../model/setting-types.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'
 import type { Reads } from '../../store/state/state.ts'
+import { whyQuotaChange } from '../limits/quota-check.ts'
 import { stepsOf } from './summary.ts'
 
 const { onSuccess, onFailure } = functionSettings.queue
@@ -22,6 +23,8 @@ export function whyAdminOnly(state: Reads, command: Command): string | undefined
     const url = step.type === 'app.update' ? (step.patch.syslogUrl ?? '') : created
     // fnd would write the app's output to any socket of the host, with its own privileges.
     if (url !== old && /^unix/i.test(url)) return 'a unix socket as syslog_url'
+    const reason = whyQuotaChange(state, step)
+    if (reason !== undefined) return reason
   }
   return undefined
 }

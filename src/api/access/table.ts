@@ -118,6 +118,7 @@ export const accessTable: AccessTable = {
   // Functions and apps.
   'GET /fnd/v1/fns': read([...appQuery, ...limitedByHandler]),
   'GET /fnd/v1/fns/:fn_id': read(fn),
+  'GET /fnd/v1/endpoints/:app/:fn': needs('invoke')(appName),
   'GET /fnd/v1/fns/:fn_id/versions': read(fn),
   'PUT /fnd/v1/fns/:fn_id/traffic': deploy(fn, 'fn.traffic'),
   'GET /fnd/v1/fns/:fn_id/route': read(fn),
@@ -126,6 +127,7 @@ export const accessTable: AccessTable = {
   'GET /fnd/v1/logs': read([...appQuery, ...fnQuery, ...limitedByHandler]),
   'GET /fnd/v1/history': read([...appQuery, ...someFns]),
   'GET /fnd/v1/top': read([...appQuery, ...limitedByHandler]),
+  'GET /fnd/v1/quota-use': read(limitedByHandler),
   'GET /fnd/v1/fns/:fn_id/secrets': read(fn),
   'PUT /fnd/v1/fns/:fn_id/secrets': deploy(fn, 'secrets.update'),
   'GET /fnd/v1/apps/:app_id/secrets': read(app),

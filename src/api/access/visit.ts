@@ -7,6 +7,7 @@ import type { Command } from '../../store/state/commands.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { State } from '../../store/state/state.ts'
 import type { Identity } from '../auth.ts'
+import { checkFitsQuota, type QuotaDeps, withoutQuota } from '../limits/quota-check.ts'
 import type { Auditor } from './auditor.ts'
 import { whyAdminOnly, whyForeignCode, whyOutside } from './reach.ts'
 import {
@@ -20,7 +21,7 @@ import {
 import { type Description, describeCommand, noDescription } from './summary.ts'
 import type { Rule } from './table.ts'
 
-export interface VisitDeps extends Owners {
+export interface VisitDeps extends Owners, QuotaDeps {
   readonly state: State
   readonly auditor: Auditor
   readonly log: Logger
@@ -93,9 +94,13 @@ export class Visit {
     if (reason) throw this.refuseOutside(reason)
   }
 
-  /** Throws `FndError` unless the caller may make this change. */
+  /** Throws `FndError` unless the caller may make this change, and its app has the memory. */
   check(command: Command): void {
-    if (this.has('admin')) return
+    if (!this.has('admin')) this.#checkReach(command)
+    checkFitsQuota(this.#deps, command)
+  }
+
+  #checkReach(command: Command): void {
     const { state } = this.#deps
     const what = whyAdminOnly(state, command)
     if (what !== undefined) this.requireRole('admin', what)
@@ -104,9 +109,10 @@ export class Visit {
   }
 
   /** Checks the change, and proposes it with its audit record. */
-  async propose(command: Command): Promise<Outcome> {
+  async propose(given: Command): Promise<Outcome> {
     const { state } = this.#deps
-    this.check(command)
+    this.check(given)
+    const command = this.has('admin') ? given : withoutQuota(given)
     const audit = this.audit(describeCommand(state, command))
     const outcome = await state.propose(audit === undefined ? command : { ...command, audit })
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)

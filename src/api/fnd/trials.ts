@@ -5,6 +5,7 @@ import { holdConnection } from '../../http/server/request.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { type AdminDeps, stampFrom } from '../admin.ts'
+import { checkInstanceFits } from '../limits/quota-check.ts'
 import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { fnSchema } from '../objects/schemas.ts'
@@ -66,6 +67,7 @@ export function trialsApi(deps: AdminDeps & EnvironmentDeps & { readonly tryStar
           ? newFn(input, stamp, defaultsFor(deps, input))
           : patchedFn(old, fnPatch(input, old))
       deps.guard.visitOf(request).checkImage(fn.image)
+      checkInstanceFits(app, fn)
       const startedMs = deps.clock.monotonicMs()
       const { isApp, ...service } = await tryStart(app, fn)
       const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)

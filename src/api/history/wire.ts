@@ -10,6 +10,7 @@ const latency = t.Nullable(t.Number({ description: 'Within 5%; null without call
 const figuresSchema = t.Object({
   calls: t.Number({ description: 'Calls that ended; each attempt of a queued call is one.' }),
   errors: t.Number(),
+  rate_limited: t.Number({ description: 'Refused with 429; not among calls or errors.' }),
   p50_ms: latency,
   p95_ms: latency,
   p99_ms: latency,
@@ -71,6 +72,7 @@ function figuresToWire(figures: Figures): WireFigures {
   return {
     calls,
     errors,
+    rate_limited: figures.rateLimited,
     p50_ms: percentile(0.5),
     p95_ms: percentile(0.95),
     p99_ms: percentile(0.99),

@@ -1,7 +1,8 @@
 /** Describes how a stored object differs from the desired one. Pure. */
+import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
-import { digestSetting, invokeKeySetting } from '../../model/settings.ts'
+import { digestSetting, invokeKeySetting, privateSetting } from '../../model/settings.ts'
 
 type Stored = Partial<App & Fn & Trigger>
 
@@ -59,8 +60,14 @@ export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   }
 }
 
-/** Removing an invoke key would open the app, and removing a pause would resume the queue. */
-const unprunable = [digestSetting, invokeKeySetting, pausedSetting]
+/** An omission must not open a function to everyone, resume its queue or lift a quota. */
+const unprunable = [
+  digestSetting,
+  invokeKeySetting,
+  privateSetting,
+  pausedSetting,
+  memoryQuotaSetting,
+]
 
 /** Deploys write some annotations themselves. */
 function isPrunable(key: string): boolean {

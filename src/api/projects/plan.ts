@@ -102,7 +102,8 @@ export class Plan {
       )
     }
     if (old === undefined) {
-      const app = newApp(input, stampFrom(this.#deps))
+      const annotations = withoutEmpty(input.annotations)
+      const app = newApp({ ...input, annotations }, stampFrom(this.#deps))
       this.#writes.push({ type: 'app.create', app })
       this.#recordChange('create', [])
       return app
@@ -225,9 +226,7 @@ export class Plan {
   }
 
   #createTrigger(fn: Fn, wanted: ProjectTrigger): void {
-    const annotations = Object.fromEntries(
-      Object.entries(wanted.annotations ?? {}).filter(([, value]) => value !== ''),
-    )
+    const annotations = withoutEmpty(wanted.annotations)
     const fields = { ...wanted, annotations, app_id: fn.appId, fn_id: fn.id, type: 'http' }
     const trigger = newTrigger(fields, stampFrom(this.#deps))
     this.#addTrigger(fn, trigger)
@@ -288,6 +287,11 @@ export class Plan {
       added.put(trigger)
     }
   }
+}
+
+/** An empty value removes an annotation, and a new object has none to remove. */
+function withoutEmpty(annotations: object | null | undefined): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(annotations ?? {}).filter(([, value]) => value !== ''))
 }
 
 /** Detects a renamed trigger: the source is the same and the methods overlap. */

@@ -69,12 +69,19 @@ export class Acceptor {
     return this.#acceptedResponse(request, accepted, head, isOwnStatus ? asyncStatus : 202)
   }
 
-  async enqueueBatch(request: HttpRequest, fn: Fn): Promise<Response> {
+  /** `admit` gets the number of calls, and throws `FndError` to refuse them all. */
+  async enqueueBatch(
+    request: HttpRequest,
+    fn: Fn,
+    admit: (calls: number) => void,
+  ): Promise<Response> {
     const { intake, callbackHosts, requestBytesMax } = this.#deps
     const { headers } = request
     const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
     const context = { fn, headers, callbackHosts, nowMs: Date.now() }
-    const all = await intake.submitAll(parseBatch(text.replace(/^\ufeff/, ''), context))
+    const submissions = parseBatch(text.replace(/^\ufeff/, ''), context)
+    admit(submissions.length)
+    const all = await intake.submitAll(submissions)
     const base = this.#baseOf(request, new IncomingHead(headers))
     const calls = all.map(({ id }) => ({ call_id: id, location: this.#locationOf(base, id) }))
     const { index, term, ackedBy } = (all[0] as Accepted).receipt

@@ -5,6 +5,7 @@ import { parseDuration } from '../../base/duration.ts'
 import { FndError } from '../../base/errors.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
 import { checkInvokeKey } from '../../gateway/invoke-key.ts'
+import type { RateLimits } from '../../gateway/rate-limits.ts'
 import { holdConnection, noteCallee } from '../../http/server/request.ts'
 import type { CallFilter } from '../../queue/call-filter.ts'
 import type { CallView, ChangeOptions, QueuedCalls } from '../../queue/calls.ts'
@@ -23,6 +24,7 @@ export interface CallsApiDeps extends NameLookups {
   readonly calls: QueuedCalls
   readonly acceptor: Acceptor
   readonly guard: Guard
+  readonly rateLimits: RateLimits
 }
 
 const waitMsMax = 300_000
@@ -131,6 +133,9 @@ export function callApi(deps: CallsApiDeps) {
         if (query.to !== undefined) await guard.requireToken(request)
         const toFnId = redriveTarget(deps, view, query.to)
         if (toFnId !== view.row.fnId) await guard.requireToken(request)
+        // Otherwise a caller could repeat one accepted call without limit.
+        const route = guard.findVisit(request) ? undefined : deps.routes.fnById(toFnId)
+        if (route !== undefined) deps.rateLimits.take(route, request, undefined)
         const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
         const options = changeBy(deps, guard.findVisit(request), toFnId)
         return show(await calls.change('redrive', view, options), 202, more)
@@ -158,8 +163,11 @@ export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
       await catchUpOnFn(catchUp, deps.routes, params.fn_id)
       const route = mustRoute(deps, params.fn_id)
       noteCallee(request, route)
-      checkInvokeKey(route, request, deps.guard)
-      return deps.acceptor.enqueueBatch(request, route.fn)
+      const credential = checkInvokeKey(route, request, deps.guard)
+      deps.rateLimits.check(route, request, credential)
+      return deps.acceptor.enqueueBatch(request, route.fn, calls =>
+        deps.rateLimits.take(route, request, credential, calls),
+      )
     },
     {
       parse,

@@ -1,6 +1,8 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
+import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
 import { listApps, listFns, requireApp, type WireApp } from '../objects.ts'
 import { addExamples, keyJson, keyValue } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
@@ -10,6 +12,7 @@ interface AppOptions {
   readonly config?: Readonly<Record<string, string>>
   readonly annotation?: Readonly<Record<string, unknown>>
   readonly syslogUrl?: string
+  readonly memoryQuota?: number | ''
 }
 
 export function addApps(program: Command, host: Host): void {
@@ -35,14 +38,11 @@ function addList(apps: Command, host: Host): void {
     .description('list all apps')
     .action(
       withSession(host, async session => {
-        const found = await listApps(session.client)
+        const found = await withQuotaUse(session.client, await listApps(session.client))
         await session.print(found, () =>
           found.length === 0
             ? 'no apps yet; deploy a function with: fnd deploy <file>'
-            : formatTable(
-                ['NAME', 'ID', 'UPDATED'],
-                found.map(app => [app.name, app.id, app.updated_at ?? '']),
-              ),
+            : tableOf(found),
         )
       }),
     )
@@ -50,6 +50,17 @@ function addList(apps: Command, host: Host): void {
     ['fnd apps list', 'as a table'],
     ['fnd apps list --json', 'for scripts'],
   ])
+}
+
+function tableOf(apps: readonly AppWithUse[]): string {
+  const columns = apps.some(app => app.memory) ? 4 : 3
+  const rows = apps.map(({ name, id, updated_at = '', memory }) =>
+    [name, id, updated_at, memory ? `${memory.used_mb} of ${memory.quota_mb} MiB` : '-'].slice(
+      0,
+      columns,
+    ),
+  )
+  return formatTable(['NAME', 'ID', 'UPDATED', 'MEMORY QUOTA'].slice(0, columns), rows)
 }
 
 function addShow(apps: Command, host: Host): void {
@@ -60,7 +71,8 @@ function addShow(apps: Command, host: Host): void {
     .argument('<app>', 'app name')
     .action(
       withSession(host, async (session, name: string) => {
-        const app = await requireApp(session.client, name)
+        const found = await requireApp(session.client, name)
+        const [app = found] = await withQuotaUse(session.client, [found])
         await session.print(app, () => describeApp(app))
       }),
     )
@@ -94,7 +106,10 @@ function addUpdate(apps: Command, host: Host): void {
         await session.print(app, () => `updated app ${name}`)
       }),
     )
-  addExamples(command, [['fnd apps update shop --config REGION=', 'remove a variable']])
+  addExamples(command, [
+    ['fnd apps update shop --config REGION=', 'remove a variable'],
+    ['fnd apps update shop --memory-quota 2g', 'limit its memory on each node'],
+  ])
 }
 
 function addRemove(apps: Command, host: Host): void {
@@ -135,21 +150,30 @@ function withAppOptions(command: Command): Command {
       '--syslog-url <url>',
       'send function output to this syslog server (udp, tcp, tcp+tls, unix or unixgram)',
     )
+    .option(
+      '--memory-quota <size>',
+      'memory for its instances and processes on each node; "" for no limit; admins only',
+      quotaFlag,
+    )
 }
 
 function appFieldsFrom(options: AppOptions): Record<string, unknown> {
+  const { annotation, memoryQuota } = options
+  const annotations =
+    memoryQuota === undefined ? annotation : { ...annotation, [memoryQuotaSetting]: memoryQuota }
   return {
     ...(options.config === undefined ? {} : { config: options.config }),
-    ...(options.annotation === undefined ? {} : { annotations: options.annotation }),
+    ...(annotations === undefined ? {} : { annotations }),
     ...(options.syslogUrl === undefined ? {} : { syslog_url: options.syslogUrl }),
   }
 }
 
-function describeApp(app: WireApp): string {
+function describeApp(app: AppWithUse): string {
   return formatFields([
     ['name', app.name],
     ['id', app.id],
     ...(app.syslog_url === undefined ? [] : [['syslog', app.syslog_url] as const]),
+    ...quotaFields(app),
     ['created', app.created_at ?? ''],
     ['updated', app.updated_at ?? ''],
     ...entries('config', app.config),

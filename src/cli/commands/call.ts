@@ -1,11 +1,9 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
-import { pausedSetting } from '../../model/retry-policy.ts'
-import { invokeKeySetting } from '../../model/settings.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
-import { endpointOf, invokeEndpoint, requireFn } from '../objects.ts'
+import { findCallee, withCallToken } from '../limits/callee.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 
@@ -75,8 +73,8 @@ async function call(
 ): Promise<void> {
   // The body comes first, so that a missing file is reported before any request is sent.
   const body = bodyFrom(session, options.data)
-  const { app, fn } = await requireFn(session.client, path)
-  const header = new Headers(options.header)
+  const callee = await findCallee(session.client, path)
+  const header = withCallToken(options.header, callee.token)
   const queueHeaders = {
     'Fn-Invoke-Type': options.async && 'detached',
     'Fnd-Delay': options.delay,
@@ -86,18 +84,10 @@ async function call(
   for (const [name, value] of Object.entries(queueHeaders)) {
     if (value !== undefined) header.set(name, Buffer.from(value).toString('latin1'))
   }
-  const { accessToken } = session.client
-  const hasKey = header.has('fnd-invoke-key') || header.has('authorization')
-  if (accessToken && app.annotations?.[invokeKeySetting] && !hasKey) {
-    header.set('fnd-invoke-key', accessToken)
-  }
   for (const warning of queueHeaderWarnings(header)) session.terminal.note(warning)
-  await invoke(session, endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`, body, {
-    ...options,
-    header,
-  })
-  const isHeld = header.get('fn-invoke-type') === 'detached' && fn.annotations?.[pausedSetting]
-  if (isHeld) notePause(session, `${app.name}/${fn.name}`)
+  await invoke(session, callee.url, body, { ...options, header })
+  const isHeld = header.get('fn-invoke-type') === 'detached' && callee.isPaused
+  if (isHeld) notePause(session, callee.path)
 }
 
 export function notePause({ terminal }: Session, path: string): void {
@@ -159,7 +149,7 @@ export async function printAccepted(session: Session, response: Response): Promi
 function hintFor({ status, headers }: Response, callId: string | null): string {
   const retryAfter = headers.get('retry-after')
   if (status === 401)
-    return 'the app requires an invoke key; pass it with: -H "Fnd-Invoke-Key: <key>"'
+    return 'pass a token or the invoke key of the app with: -H "Fnd-Invoke-Key: <key>"'
   if (retryAfter !== null) return `try again in ${retryAfter} s`
   // The function did not run, so it has no output.
   if (status === 400 || status === 413) return 'correct the request; see: fnd call --help'

@@ -4,6 +4,7 @@ import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { fetchSummary, historyFields, type Summary } from '../history/summary.ts'
+import { accessFields } from '../limits/text.ts'
 import {
   endpointOf,
   invokeEndpoint,
@@ -217,6 +218,7 @@ function describeFn(app: WireApp, fn: RunningFn, history: Summary | undefined): 
     ['isolation', fn.isolation.level],
     ...missing.map(({ name, note }) => ['not enforced', `${name}: ${note}`] as const),
     ['invoke', endpointOf(fn, invokeEndpoint) ?? ''],
+    ...accessFields(`${app.name}/${fn.name}`, fn),
     ['created', fn.created_at ?? ''],
     ['updated', fn.updated_at ?? ''],
     ...entries('config', fn.config),

@@ -9,6 +9,7 @@ import { namesOf } from '../deploy/command.ts'
 import { release } from '../deploy/release.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../function-options.ts'
+import { withCallToken } from '../limits/callee.ts'
 import { outputOf, portNumber, withPrivateNode } from '../local/private-node.ts'
 import { addExamples, type FnOptions } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
@@ -85,7 +86,8 @@ async function callOnce(
   options: RunOptions,
 ): Promise<void> {
   try {
-    await invoke(own, deployed.invoke_url, body, options)
+    const header = withCallToken(options.header, deployed.private && own.client.token)
+    await invoke(own, deployed.invoke_url, body, { ...options, header })
   } catch (error) {
     // Drop the hint to run `fnd logs`: the output is printed below, and the server then exits.
     throw error instanceof CliError ? new CliError(error.reason, error.message) : error
@@ -105,7 +107,9 @@ interface ServedFunction {
 async function serve(own: Session, served: ServedFunction, options: RunOptions): Promise<void> {
   const { fn_id } = served.deployed
   const url = served.deployed.host_url ?? served.deployed.url
-  await own.print(served.deployed, () => `${url}\ncall it with:\n  curl ${url}`)
+  // The token is that of this run's own node, and ends with it.
+  const header = served.deployed.private ? ` -H "Authorization: Bearer ${own.client.token}"` : ''
+  await own.print(served.deployed, () => `${url}\ncall it with:\n  curl${header} ${url}`)
   // The stream closes when the server stops, which the caller awaits.
   const output = showOutput(own, fn_id, 'lines=1000&follow=1')
   const closed = Promise.all([served.closed, output.catch(() => undefined)])

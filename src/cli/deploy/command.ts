@@ -9,6 +9,7 @@ import { processNotes } from '../commands/processes.ts'
 import { percentage } from '../commands/versions.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { lostLetterWarnings } from '../input-warnings.ts'
+import { curlOf, privateNotes } from '../limits/text.ts'
 import { storedAnnotations } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
@@ -294,7 +295,7 @@ export function nameFrom(text: string): string {
 }
 
 function describe(deployed: Deployed, tookS: string): string {
-  const text = describeAddresses(deployed, tookS)
+  const text = [describeAddresses(deployed, tookS), ...privateNotes(deployed)].join('\n')
   return deployed.note === undefined ? text : `${text}\n${deployed.note}`
 }
 
@@ -312,7 +313,7 @@ function describeAddresses(deployed: Deployed, tookS: string): string {
   if (deployed.has_web === false) return [...lines, ...processNotes(deployed)].join('\n')
   lines.push(...(deployed.host_urls ?? []).map(url => `  ${url}`))
   if (deployed.url !== null)
-    lines.push(`  ${deployed.url}`, 'call it with:', `  curl ${deployed.url}`)
-  else lines.push('call it with:', `  curl -X POST ${deployed.invoke_url}`)
+    lines.push(`  ${deployed.url}`, 'call it with:', `  ${curlOf(deployed)} ${deployed.url}`)
+  else lines.push('call it with:', `  ${curlOf(deployed)} -X POST ${deployed.invoke_url}`)
   return [...lines, ...processNotes(deployed), ...hostNotes(deployed)].join('\n')
 }

@@ -1,5 +1,6 @@
 /** Uploads a bundle, and creates or updates its app, function and trigger on the server. */
 import type { BundleContent } from '../../bundler/bundle.ts'
+import { privateSetting } from '../../model/settings.ts'
 import type { FndClient } from '../client.ts'
 import type { WireVersion } from '../commands/versions.ts'
 import { fnFieldsFrom } from '../function-options.ts'
@@ -103,6 +104,7 @@ export function deployedFrom(client: FndClient, released: DeployResponse): Deplo
     fn_id: fn.id,
     url: trigger === null ? null : (endpointOf(trigger, httpEndpoint) ?? null),
     invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
+    ...(fn.annotations?.[privateSetting] === true && { private: true }),
     ...hostUrlsOf(client.callsUrl, trigger),
     ...(released.processes && { processes: released.processes }),
     ...(released.has_web === false && { has_web: false }),

@@ -55,6 +55,8 @@ export interface Deployed {
   /** The trigger's URL; null if the function has no trigger. */
   readonly url: string | null
   readonly invoke_url: string
+  /** Present if every call needs a token or the invoke key. */
+  readonly private?: true
   /** The URL at the first host name that is not a wildcard. */
   readonly host_url?: string
   /** The URLs at all host names. */

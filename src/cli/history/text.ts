@@ -36,6 +36,7 @@ function problemText(fn: WireRankedFn, nowMs: number): string {
     fn.problem === 'paused' && 'queue paused',
     lastErrorText(fn, nowMs),
     fn.queue_failures > 0 && `${countOf(fn.queue_failures, 'queued call')} failed`,
+    fn.rate_limited > 0 && `${fn.rate_limited} rate-limited`,
   ]
   return parts.filter(Boolean).join(', ')
 }
@@ -62,11 +63,12 @@ export function topText({ items, count, until }: WireTop, window: string): strin
 /** The fields of `fnd fns show` for one period. */
 export function summaryFields(name: string, total: WireFigures): [string, string][] {
   const { calls, errors, queue_depth: depth, queue_failures: failures } = total
-  if (calls + depth + failures === 0) return [[name, 'no calls']]
+  if (calls + depth + failures === 0 && !total.rate_limited) return [[name, 'no calls']]
   const counts = [
     countOf(calls, 'call'),
     `${countOf(errors, 'error')}${errors > 0 ? ` (${shareText(total)})` : ''}`,
     countOf(total.cold_starts, 'cold start'),
+    total.rate_limited > 0 && `${total.rate_limited} rate-limited`,
     depth > 0 && `up to ${depth} queued`,
     failures > 0 && `${countOf(failures, 'queued call')} failed`,
   ]

@@ -15,6 +15,7 @@ import { type Candidate, sendTrial } from '../deploy/trial.ts'
 import type { Deployed } from '../deploy/types.ts'
 import type { Sources } from '../deploy/watch.ts'
 import { fnFieldsFrom } from '../function-options.ts'
+import { privateNotes } from '../limits/text.ts'
 import { findApp, listFns } from '../objects.ts'
 import { describeScheduleWrite, type ScheduleWrite } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
@@ -270,5 +271,6 @@ function describe(
   }
   lines.push(...functions.flatMap(one => one.note?.split('\n') ?? []))
   lines.push(...functions.flatMap(processNotes), ...functions.flatMap(hostNotes))
+  lines.push(...functions.flatMap(privateNotes))
   return lines.map(printable).join('\n')
 }

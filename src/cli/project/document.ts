@@ -1,13 +1,8 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
 import { isMap, isScalar, isSeq } from 'yaml'
 import { parseExact, stringifyExact } from '../../base/json-text.ts'
-import {
-  expectedSyntax,
-  isApiField,
-  parseSetting,
-  type Setting,
-  type StoredValue,
-} from '../../model/function-settings.ts'
+import { isApiField, type Setting, type StoredValue } from '../../model/function-settings.ts'
+import { expectedSyntax, parseSetting } from '../../model/setting-texts.ts'
 import { readTextFile } from '../env-file.ts'
 import { nearNames } from '../near.ts'
 import { Removal } from './stages.ts'

@@ -5,14 +5,10 @@ import { join } from 'node:path'
 import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
 import { isExactNumber } from '../../base/json-text.ts'
-import {
-  annotationKeyOf,
-  fieldNameOf,
-  flagSettings,
-  parseSetting,
-} from '../../model/function-settings.ts'
+import { annotationKeyOf, fieldNameOf, flagSettings } from '../../model/function-settings.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { isScheduleKey, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
+import { parseSetting } from '../../model/setting-texts.ts'
 import { invokeKeySetting } from '../../model/settings.ts'
 import type { WireRedis } from '../commands/redis.ts'
 import { digestKey } from '../deploy/conflicts.ts'

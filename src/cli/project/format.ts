@@ -6,6 +6,7 @@ import {
   type SettingRow,
   type StoredValue,
 } from '../../model/function-settings.ts'
+import { parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
 import { overlapPolicies, schedulePlatforms } from '../../model/schedule.ts'
 import {
   annotation,
@@ -137,6 +138,9 @@ const app = {
   syslog_url: text,
   shape: text,
   redis: flag,
+  memory_quota: (yaml => parseQuota(text(yaml)) ?? fail(yaml, `must be ${quotaSyntax}`)) as Reader<
+    number | ''
+  >,
   functions: map(funcFields),
 }
 

@@ -1,24 +1,27 @@
 /** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
 import type { FnInput } from '../../api/objects/validate.ts'
-import { fieldNameOf, toApiSettings } from '../../model/function-settings.ts'
+import { fieldNameOf } from '../../model/function-settings.ts'
 import { hostAnnotations, hostField } from '../../model/hosts.ts'
+import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { methodsSetting } from '../../model/methods.ts'
 import { schedulePrefix } from '../../model/schedule.ts'
+import { toApiSettings } from '../../model/setting-texts.ts'
 import { fnChangesOf, fnFieldsOf, nameOf, sourceOf } from '../../model/v1-route.ts'
 import type { AppFile, FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
 import { expandVariables, type Variables } from './variables.ts'
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
-  const { syslog_url, shape, redis } = fields
+  const { syslog_url, shape, redis, memory_quota: quota } = fields
   const { config, annotations } = expandMaps(file, fields, variables)
   return {
     name,
     syslog_url,
     shape,
     redis,
-    annotations,
+    annotations:
+      quota === undefined ? annotations : { ...annotations, [memoryQuotaSetting]: quota },
     config,
     empty_config: emptyNames(config),
     is_whole: isWhole,

@@ -4,7 +4,7 @@ import { Elysia } from 'elysia'
 import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { FinishedCall } from '../../exec/active-call.ts'
-import { type CallPlan, type CallRoute, handleRoutedCall } from '../../gateway/call-handler.ts'
+import { type CallRoute, handleRoutedCall, type Planned } from '../../gateway/call-handler.ts'
 import type { GatewayDeps } from '../../gateway/invoke.ts'
 import { planTriggerCall, respondToTrigger } from '../../gateway/triggers.ts'
 import type { FnResponse } from '../../http/client/exchange.ts'
@@ -54,7 +54,7 @@ class RouteCall implements CallRoute<FnRoute, GatewayDeps> {
     this.#createdMs = options.clock.nowMs()
   }
 
-  plan(deps: GatewayDeps, request: HttpRequest): CallPlan<FnRoute> {
+  plan(deps: GatewayDeps, request: HttpRequest): Planned<FnRoute> {
     const { url } = request
     const [, appName = '', path = '/'] = /^\/r\/([^/]*)(.+)?$/.exec(pathOf(url)) ?? []
     const app = deps.routes.appByName(decodePath(appName))

@@ -6,7 +6,6 @@
  * one, and are stopped after their last. Memory moves only towards an even split, so it does not
  * move back and forth. Where there is too little for an instance of each app, they take turns.
  */
-import { chooseVictims } from './eviction.ts'
 import type { Fleet, PoolInstance } from './fleet.ts'
 import type { Inventory } from './inventory.ts'
 
@@ -47,16 +46,15 @@ export class Fairness<C extends object> {
   /** Evicts idle instances of other functions as far as needed; false when that is not enough. */
   makeRoom(fleet: Fleet<C>, nowMs: number): boolean {
     if (this.isReservedAgainst(fleet)) return false
-    const needMb = fleet.demand.memoryMb - this.#inventory.freeMb
-    if (needMb <= 0) return true
+    if (this.#inventory.hasFreeMemory(fleet)) return true
     if (!this.#inventory.canMakeRoom(fleet)) return false
-    const victims = chooseVictims(this.#evictableFor(fleet, nowMs), needMb)
-    for (const victim of victims) this.#inventory.stop(victim, 'evicted')
-    return victims.length > 0
+    const { memoryMb, appId } = fleet.demand
+    return this.#inventory.evict(this.#evictableFor(fleet, nowMs), memoryMb, appId)
   }
 
   /** Whether running calls of other apps hold enough memory that the function is entitled to. */
   canClaim(fleet: Fleet<C>, nowMs: number): boolean {
+    if (!this.#inventory.quotas.mayGrow(fleet)) return false
     const reclaimableMb = this.#reclaimableMb(fleet, hasNoInstance(fleet))
     return reclaimableMb > 0 && reclaimableMb >= this.#missingMb(fleet, nowMs)
   }
@@ -148,7 +146,7 @@ export class Fairness<C extends object> {
   }
 
   #heldMb(fleet: Fleet<C>): number {
-    return this.#inventory.memoryMbOf(fleet.demand.appId)
+    return this.#inventory.quotas.instancesMbOf(fleet.demand.appId)
   }
 
   #missingMb(fleet: Fleet<C>, nowMs: number): number {

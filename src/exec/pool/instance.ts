@@ -26,7 +26,7 @@ export class InstanceState<F> {
   canPause = false
   /** It has sessions, so it is not stopped yet when its function changes. */
   isHeld = false
-  /** It is doomed because `instancesMax` was lowered. */
+  /** It is doomed because `instancesMax` or its app's quota has no room for it. */
   isSurplus = false
   /** The time from which `pauseAfterMs` is counted. */
   pauseFromMs = 0

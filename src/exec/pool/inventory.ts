@@ -8,6 +8,7 @@ import { instancesPerCoreMax, suspectMs } from './blocking.ts'
 import { chooseVictims } from './eviction.ts'
 import type { Demand, Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
 import { type InstanceId, InstanceState } from './instance.ts'
+import { type QuotaOf, Quotas } from './quotas.ts'
 import { shareBetween } from './spread.ts'
 
 export type StopReason = 'idle' | 'evicted' | 'retired' | 'unfit' | 'draining'
@@ -55,6 +56,8 @@ export interface PoolLoad {
   /** How long the next instance to be evicted has been idle; 0 if there is none. */
   readonly idleMs: number
   readonly waiting: number
+  /** By app: the free and idle memory within its quota. Only for apps that hold memory here. */
+  readonly quotaRoomMb?: Readonly<Record<string, number>>
   /** Functions with instances or waiting calls, by key; not those that take no more calls. */
   readonly fns: ReadonlyMap<string, FnLoad>
 }
@@ -75,6 +78,7 @@ export interface Strain {
 export class Inventory<C extends object> {
   readonly fleets = new Map<string, Fleet<C>>()
   readonly memoryMbMax: number
+  readonly quotas: Quotas<C>
   effects: Effect<C>[] = []
   /** Memory of all instances, starting ones too. */
   memoryMb = 0
@@ -86,14 +90,14 @@ export class Inventory<C extends object> {
   /** A lower bound on the time of the next idle timeout or pause. */
   idleWakeMs = Number.POSITIVE_INFINITY
   readonly #instances = new Map<InstanceId, PoolInstance<C>>()
-  readonly #memoryMbByApp = new Map<string, number>()
   #lastId = 0
   #refusedTotal = 0
   /** Round-robin cursor over the functions to measure. */
   #measureCursor = 0
 
-  constructor(memoryMbMax: number) {
+  constructor(memoryMbMax: number, quotaMbOf?: QuotaOf) {
     this.memoryMbMax = memoryMbMax
+    this.quotas = new Quotas(quotaMbOf)
   }
 
   /** Undefined for an instance that was stopped or is gone. */
@@ -122,7 +126,9 @@ export class Inventory<C extends object> {
       if (sinceMs !== undefined) idleMs = Math.max(idleMs, nowMs - sinceMs)
     }
     const { memoryMbMax, freeMb: memoryMbFree, evictableMb: memoryMbIdle } = this
-    return { memoryMbMax, memoryMbFree, memoryMbIdle, idleMs, waiting, fns }
+    const rooms = this.quotas.uses().map(({ appId, roomMb }) => [appId, roomMb])
+    const ofQuotas = rooms.length > 0 && { quotaRoomMb: Object.fromEntries(rooms) }
+    return { memoryMbMax, memoryMbFree, memoryMbIdle, idleMs, waiting, fns, ...ofQuotas }
   }
 
   strain(nowMs: number): Strain {
@@ -131,7 +137,9 @@ export class Inventory<C extends object> {
     let memoryWaitMs = 0
     for (const fleet of this.fleets.values()) {
       const { running, waiting, instances, firstWaiter, demand } = fleet
-      const isAtLimit = instances.size >= demand.instancesMax
+      // More nodes must not be the way around a quota.
+      const isAtLimit =
+        instances.size >= demand.instancesMax || (waiting > 0 && !this.quotas.mayGrow(fleet))
       calls += isAtLimit ? Math.min(running, instances.size) : running + waiting
       if (firstWaiter === undefined || isAtLimit || !this.#lacksCapacity(fleet, nowMs)) continue
       const waitedMs = nowMs - firstWaiter.sinceMs
@@ -147,15 +155,9 @@ export class Inventory<C extends object> {
     this.#refusedTotal += 1
   }
 
-  memoryMbOf(appId: string): number {
-    return this.#memoryMbByApp.get(appId) ?? 0
-  }
-
   #addMemory({ demand }: Fleet<C>, mb: number): void {
     this.memoryMb += mb
-    const ofApp = this.memoryMbOf(demand.appId) + mb
-    if (ofApp === 0) this.#memoryMbByApp.delete(demand.appId)
-    else this.#memoryMbByApp.set(demand.appId, ofApp)
+    this.quotas.addMemory(demand.appId, 'instancesMb', mb)
   }
 
   /** Whether calls wait for node capacity, rather than for a start, an image or a backoff. */
@@ -182,6 +184,7 @@ export class Inventory<C extends object> {
     this.#addMemory(fleet, instance.memoryMb)
     this.starting += 1
     assert(this.memoryMb <= this.memoryMbMax, 'the memory of all instances fits the node')
+    assert(this.quotas.freeMb(fleet.demand.appId) >= 0, 'an instance starts within its quota')
     this.effects.push({ do: 'start', instance: instance.id, key: fleet.demand.key })
   }
 
@@ -248,17 +251,21 @@ export class Inventory<C extends object> {
     const use = ({ phase, running }: PoolInstance<C>) =>
       phase === 'doomed' ? -2 : phase === 'ready' ? running : -1
     const surplus = [...fleet.instances].sort((a, b) => use(b) - use(a)).slice(demand.instancesMax)
-    for (const instance of surplus) {
-      instance.isSurplus = true
-      if (instance.running === 0) this.stop(instance, 'retired')
-      else fleet.doom(instance)
-    }
+    for (const instance of surplus) this.stopSurplus(instance)
     return surplus.filter(({ running }) => running > 0)
+  }
+
+  /** Stops an instance that a limit has no room for, after its running calls. */
+  stopSurplus(instance: PoolInstance<C>): void {
+    instance.isSurplus = true
+    if (instance.running === 0) this.stop(instance, 'retired')
+    else instance.fleet.doom(instance)
   }
 
   forgetIfRetired(fleet: Fleet<C>): void {
     if (!fleet.isRetired || fleet.waiting > 0 || fleet.instances.size > 0) return
     this.fleets.delete(fleet.demand.key)
+    this.quotas.forget(fleet)
   }
 
   /** Maintains the sum of evictable memory, so that `canMakeRoom` needs no search. */
@@ -280,18 +287,41 @@ export class Inventory<C extends object> {
     return this.memoryMbMax - this.memoryMb
   }
 
-  /** Takes memory for something that is not an instance, or with a negative amount returns it. */
-  reserve(mb: number): boolean {
-    if (mb > this.freeMb + this.evictableMb) return false
-    const victims = chooseVictims(this.evictableFor(undefined), mb - this.freeMb)
-    for (const victim of victims) this.stop(victim, 'evicted')
+  /**
+   * Takes memory for something that is not an instance, or with a negative amount returns it. With
+   * `appId`, it counts against that app's quota.
+   */
+  reserve(mb: number, appId?: string): boolean {
+    if (mb > 0 && !this.evict(this.evictableFor(undefined), mb, appId)) return false
     this.memoryMb += mb
+    if (appId !== undefined) this.quotas.addMemory(appId, 'reservedMb', mb)
     return true
+  }
+
+  /** Evicts candidates until `mb` fit the app's quota and the node; none if that is impossible. */
+  evict(candidates: PoolInstance<C>[], mb: number, appId: string | undefined): boolean {
+    const overQuotaMb = appId === undefined ? 0 : mb - this.quotas.freeMb(appId)
+    const ofApp = candidates.filter(({ fleet }) => fleet.demand.appId === appId)
+    const own = chooseVictims(ofApp, overQuotaMb)
+    if (overQuotaMb > 0 && own.length === 0) return false
+    const needMb = own.reduce((left, { memoryMb }) => left - memoryMb, mb - this.freeMb)
+    const others = chooseVictims(
+      candidates.filter(one => !own.includes(one)),
+      needMb,
+    )
+    if (needMb > 0 && others.length === 0) return false
+    for (const victim of [...own, ...others]) this.stop(victim, 'evicted')
+    return true
+  }
+
+  /** Whether another instance fits without an eviction. */
+  hasFreeMemory({ demand }: Fleet<C>): boolean {
+    return demand.memoryMb <= Math.min(this.freeMb, this.quotas.freeMb(demand.appId))
   }
 
   canMakeRoom(fleet: Fleet<C>): boolean {
     const othersMb = this.evictableMb - fleet.evictableMb
-    return fleet.demand.memoryMb <= this.freeMb + othersMb
+    return fleet.demand.memoryMb <= this.freeMb + othersMb && this.quotas.fits(fleet)
   }
 
   /** The idle instances of other functions that are beyond their `instancesMin`. */

@@ -3,11 +3,11 @@
  * is paused or evicted. It is pure and synchronous; time is an argument, and decisions are returned
  * as effects that the runner applies in order.
  *
- * Invariants after each operation: the memory of all instances fits the node; no call waits while
- * an instance of its function has a free slot, or is paused and not being resumed; every waiting
- * call is assigned, failed or cancelled exactly once. A stopped instance counts as gone at once,
- * and `Stops` keeps its memory from being used twice. Reports about an instance that was already
- * stopped are ignored, because the two can race.
+ * Invariants after each operation: the memory of all instances fits the node, and no start takes
+ * an app beyond its quota; no call waits while an instance of its function has a free slot, or is
+ * paused and not being resumed; every waiting call is assigned, failed or cancelled exactly once. A
+ * stopped instance counts as gone at once, and `Stops` keeps its memory from being used twice.
+ * Reports about an instance that was already stopped are ignored, because the two can race.
  */
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
@@ -21,6 +21,7 @@ import {
   type PoolLoad,
   type Strain,
 } from './inventory.ts'
+import type { QuotaOf, Quotas } from './quotas.ts'
 import { backoffMs, backoffMsMax } from './scale.ts'
 import { Scaler } from './scaler.ts'
 import { WaitingCalls } from './waiting-calls.ts'
@@ -37,6 +38,8 @@ export interface PoolLimits {
   readonly waitingPerFnMax: number
   readonly waitingMax: number
   readonly waitMs: number
+  /** A change takes effect by the next tick. Absent: no app has a quota. */
+  readonly quotaMbOf?: QuotaOf
 }
 
 /** `waiting`: an `assign` or `fail` effect for the call follows, perhaps in the same turn. */
@@ -58,7 +61,7 @@ export class Pool<C extends object> {
     assert(limits.startsMax >= 1, 'startsMax is at least 1')
     assert(limits.cpus >= 1, 'cpus is at least 1')
     this.#limits = limits
-    this.#inventory = new Inventory(limits.memoryMbMax)
+    this.#inventory = new Inventory(limits.memoryMbMax, limits.quotaMbOf)
     this.#fairness = new Fairness(this.#inventory, limits.waitMs)
     this.#scaler = new Scaler(limits, this.#inventory, this.#fairness)
     this.#waiting = new WaitingCalls(limits, this.#inventory, this.#scaler)
@@ -77,6 +80,7 @@ export class Pool<C extends object> {
   define(demand: Demand, nowMs: number): void {
     const fleet = this.#inventory.fleets.get(demand.key) ?? new Fleet<C>(demand)
     this.#inventory.fleets.set(demand.key, fleet)
+    this.#inventory.quotas.add(fleet)
     fleet.isRetired = false
     if (fleet.demand !== demand) {
       for (const one of this.#inventory.setDemand(fleet, demand, nowMs)) this.#fairness.forget(one)
@@ -96,8 +100,14 @@ export class Pool<C extends object> {
     if (fleet === undefined || fleet.isRetired) return
     fleet.isRetired = true
     this.#scaler.keepMin(fleet, nowMs)
+    this.#stopUnused(fleet, nowMs)
+  }
+
+  /** Stops what a closing function no longer needs, and passes the memory on. */
+  #stopUnused(fleet: Fleet<C>, nowMs: number): void {
     this.#inventory.stopUnused(fleet)
     this.#scaler.retryDeferred(nowMs)
+    this.#scaler.retryAtQuota(fleet.demand.appId, nowMs)
   }
 
   /** Refuses new calls and stops idle instances, on SIGTERM. Waiting calls are still served. */
@@ -105,6 +115,7 @@ export class Pool<C extends object> {
     this.#inventory.isDraining = true
     for (const fleet of this.#inventory.fleets.values()) this.#inventory.stopUnused(fleet)
     this.#scaler.retryDeferred(nowMs)
+    for (const { demand } of this.#waiting.fleets) this.#scaler.retryAtQuota(demand.appId, nowMs)
   }
 
   /** Hot path: no allocation and no search when an instance has a free slot. */
@@ -136,14 +147,12 @@ export class Pool<C extends object> {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
     instance.isHeld = isHeld
-    if (isHeld || !instance.fleet.isRetired) return
-    this.#inventory.stopUnused(instance.fleet)
-    this.#scaler.retryDeferred(nowMs)
+    if (!isHeld && instance.fleet.isRetired) this.#stopUnused(instance.fleet, nowMs)
   }
 
   /** See `Inventory.reserve`. Idle instances are evicted for it. */
-  reserve(memoryMb: number, nowMs: number): boolean {
-    const fits = this.#inventory.reserve(memoryMb)
+  reserve(memoryMb: number, nowMs: number, appId?: string): boolean {
+    const fits = this.#inventory.reserve(memoryMb, appId)
     this.#scaler.retryDeferred(nowMs)
     return fits
   }
@@ -157,13 +166,20 @@ export class Pool<C extends object> {
       this.#waiting.fail(call, failure.code, failure.detail)
       return 'waiting'
     }
-    if (!this.#canGetInstance(fleet, nowMs) || !this.#waiting.makeRoom(fleet)) return 'busy'
-    this.#waiting.add(fleet, call, nowMs)
+    if (this.#canGetInstance(fleet, nowMs) && this.#waiting.makeRoom(fleet)) {
+      this.#waiting.add(fleet, call, nowMs)
+      return 'waiting'
+    }
+    const shortage = this.#inventory.quotas.shortageOf(fleet)
+    if (shortage === undefined) return 'busy'
+    this.#waiting.fail(call, 'quota-reached', shortage)
     return 'waiting'
   }
 
   #canGetInstance(fleet: Fleet<C>, nowMs: number): boolean {
     if (fleet.instances.size > 0 || this.#inventory.canMakeRoom(fleet)) return true
+    const { quotas } = this.#inventory
+    if (!quotas.mayGrow(fleet)) return quotas.mayEverFit(fleet)
     if (this.#fairness.canClaim(fleet, nowMs)) return true
     this.#inventory.countRefusal()
     return false
@@ -173,10 +189,8 @@ export class Pool<C extends object> {
   cancel(call: C, nowMs: number): boolean {
     const fleet = this.#waiting.remove(call)
     if (fleet === undefined) return false
-    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
-      this.#inventory.stopUnused(fleet)
-      this.#scaler.retryDeferred(nowMs)
-    }
+    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#stopUnused(fleet, nowMs)
+    else this.#scaler.retryAtQuota(fleet.demand.appId, nowMs)
     return true
   }
 
@@ -271,6 +285,7 @@ export class Pool<C extends object> {
     if (verdict === 'keep') {
       fleet.exits = 0
       if (instance.phase === 'ready') this.#fairness.yieldIfClaimed(instance, nowMs)
+      if (instance.phase === 'ready') this.#scaler.yieldAtQuota(instance, nowMs)
     } else {
       fleet.doom(instance)
       this.#fairness.forget(instance)
@@ -289,6 +304,7 @@ export class Pool<C extends object> {
       this.#inventory.stopUnused(fleet)
       this.#scaler.retryDeferred(nowMs)
     } else if (this.#scaler.hasDeferred) this.#scaler.retryDeferred(nowMs)
+    if (instance.running === 0) this.#scaler.retryAtQuota(fleet.demand.appId, nowMs)
   }
 
   /** Stops an instance after its running calls. Unless forced, false if callers would notice. */
@@ -392,6 +408,16 @@ export class Pool<C extends object> {
 
   get memoryMbFree(): number {
     return this.#inventory.freeMb
+  }
+
+  get quotas(): Pick<Quotas<C>, 'uses'> {
+    return this.#inventory.quotas
+  }
+
+  /** Says why a function's calls wait, if the quota of its app is the reason. */
+  quotaShortageOf(key: string): string | undefined {
+    const fleet = this.#inventory.fleets.get(key)
+    return fleet && this.#inventory.quotas.shortageOf(fleet)
   }
 
   get hasEffects(): boolean {

@@ -1,6 +1,6 @@
 /** Starts and resumes the pool's instances, and shares memory and starts between functions. */
 import type { Fairness } from './fairness.ts'
-import type { Fleet } from './fleet.ts'
+import type { Fleet, PoolInstance } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
 import type { Inventory } from './inventory.ts'
 import { wantsStart } from './scale.ts'
@@ -23,6 +23,11 @@ export class Scaler<C extends object> {
   #deferredMbMin = Number.POSITIVE_INFINITY
   /** Functions with fewer instances than `instancesMin`. */
   readonly #belowMin = new Set<Fleet<C>>()
+  /**
+   * Apps whose quota has denied a start since the last tick. Their functions are not deferred, or
+   * every call of another app would search for memory on their behalf.
+   */
+  readonly #atQuota = new Set<string>()
   isSaturated = false
 
   constructor(limits: ScalerLimits, inventory: Inventory<C>, fairness: Fairness<C>) {
@@ -57,6 +62,10 @@ export class Scaler<C extends object> {
   }
 
   tick(waiting: Set<Fleet<C>>, nowMs: number): void {
+    const surplus = this.#inventory.quotas.surplus()
+    for (const instance of surplus) this.#inventory.stopSurplus(instance)
+    for (const { fleet } of surplus) this.afterChange(fleet, nowMs)
+    this.#atQuota.clear()
     this.#share(waiting, nowMs)
     this.#fairness.choose(this.#deferred, nowMs)
     for (const fleet of this.#belowMin) this.keepMin(fleet, nowMs)
@@ -87,7 +96,28 @@ export class Scaler<C extends object> {
     this.#inventory.forgetIfRetired(fleet)
     if (fleet.waiting > 0) this.#defer(fleet)
     this.retryDeferred(nowMs)
+    this.retryAtQuota(fleet.demand.appId, nowMs)
     this.keepMin(fleet, nowMs)
+  }
+
+  /** Gives the memory that a function has freed or left idle to the others of its app. */
+  retryAtQuota(appId: string, nowMs: number): void {
+    if (!this.#isAtQuota(appId)) return
+    const waiting = this.#inventory.quotas.fleetsOf(appId).filter(one => one.waiting > 0)
+    this.#share(new Set(waiting), nowMs)
+  }
+
+  /** Runs when a call has finished on a ready instance, and dooms it if its app needs the room. */
+  yieldAtQuota(instance: PoolInstance<C>, nowMs: number): void {
+    const { fleet } = instance
+    if (!this.#isAtQuota(fleet.demand.appId)) return
+    if (!this.#inventory.quotas.mustYield(instance, nowMs)) return
+    instance.isSurplus = true
+    fleet.doom(instance)
+  }
+
+  #isAtQuota(appId: string): boolean {
+    return this.#atQuota.size > 0 && this.#atQuota.has(appId)
   }
 
   /** Starts one more instance for waiting calls if they need it and the node has room. */
@@ -106,6 +136,10 @@ export class Scaler<C extends object> {
     if (fleet.instances.size >= fleet.demand.instancesMax) return false
     if (fleet.isRetired && fleet.usable > 0) return false
     if (nowMs < fleet.backoffUntilMs || fleet.fetching > 0) return false
+    if (!this.#inventory.quotas.mayGrow(fleet)) {
+      this.#atQuota.add(fleet.demand.appId)
+      return false
+    }
     if (
       this.#inventory.starting >= this.#limits.startsMax ||
       !this.#fairness.makeRoom(fleet, nowMs)
@@ -163,7 +197,7 @@ export class Scaler<C extends object> {
       nowMs >= dueMs
     ) {
       if (this.#inventory.starting >= this.#limits.startsMax || fleet.fetching > 0) break
-      if (demand.memoryMb > this.#inventory.freeMb || this.#fairness.isReservedAgainst(fleet)) break
+      if (!this.#inventory.hasFreeMemory(fleet) || this.#fairness.isReservedAgainst(fleet)) break
       this.#inventory.start(fleet, nowMs)
     }
     if (fleet.usable + fleet.paused >= min) this.#belowMin.delete(fleet)

@@ -89,7 +89,8 @@ export class WaitingCalls<C extends object> {
   expire(nowMs: number): void {
     for (const fleet of this.fleets) {
       while (fleet.firstWaiter && nowMs - fleet.firstWaiter.sinceMs >= this.#limits.waitMs) {
-        this.fail(this.#dequeue(fleet.firstWaiter), 'busy')
+        const shortage = this.#inventory.quotas.shortageOf(fleet)
+        this.fail(this.#dequeue(fleet.firstWaiter), shortage ? 'quota-reached' : 'busy', shortage)
       }
       this.#stopIfClosing(fleet)
     }

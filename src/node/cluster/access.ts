@@ -3,6 +3,7 @@ import { Guard } from '../../api/access/guard.ts'
 import { Tokens } from '../../api/access/tokens.ts'
 import { Authorizer } from '../../api/auth.ts'
 import { Links } from '../../api/console/links.ts'
+import { serviceOf } from '../../api/objects/deployed-hosts.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
@@ -67,6 +68,7 @@ export function openAccess(deps: {
     authorizer,
     tokens,
     catchUp: () => catchUp.confirm(),
+    serviceOf: fn => serviceOf(store, fn),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined
       return row && fnIdOf(row.fnId)

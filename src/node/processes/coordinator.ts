@@ -8,6 +8,7 @@ import type { Warning } from '../../cluster/members/control.ts'
 import { fitsNode } from '../../exec/host-node.ts'
 import { assignProcesses, type Change, type ProcessHost } from '../../lb/process-assignment.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
+import { quotaMbOf } from '../../model/memory-quota.ts'
 import { givenCountsOf } from '../../model/process-types.ts'
 import { type ProcessReport, Supervisor } from './supervisor.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
@@ -98,6 +99,7 @@ export class Coordinator {
       node: cluster.store.identity.nodeId,
       isDraining: isDraining(),
       memoryMbAvailable: isDraining() ? 0 : memoryMbAvailable + memoryMbEvictable,
+      quotaRoomMb: exec.runner.load().quotaRoomMb,
       nodeVersion,
       processes: this.#supervisor.list(),
     }
@@ -178,6 +180,8 @@ function usesNode({ route }: Formation): boolean {
 function wantedOf(formation: Formation, reports: readonly NodeReport[]) {
   const { route, manifest, counts } = formation
   const { id: fnId, memoryMb } = route.fn
+  const quotaMb = quotaMbOf(route.app)
+  const quota = Number.isFinite(quotaMb) ? { appId: route.app.id, memoryMb: quotaMb } : undefined
   const unfit = (usesNode(formation) ? reports : [])
     .filter(({ nodeVersion }) => !fitsNode(nodeVersion, manifest.engines?.node))
     .map(({ node }) => node)
@@ -186,6 +190,7 @@ function wantedOf(formation: Formation, reports: readonly NodeReport[]) {
       fnId,
       name: `${type}.${at + 1}`,
       memoryMb,
+      quota,
       unfit,
       formation,
     })),
@@ -196,7 +201,9 @@ function unplacedWarning(formation: Formation, all: readonly { name: string }[])
   const { app, fn } = formation.route
   const more = all.length > 1 ? ` and ${all.length - 1} more` : ''
   const runtime = usesNode(formation) ? ' and a fitting version of Node' : ''
-  const reason = `no active node has ${fn.memoryMb} MiB free${runtime}`
+  const quotaMb = quotaMbOf(app)
+  const quota = Number.isFinite(quotaMb) ? ` within the app's memory quota of ${quotaMb} MiB` : ''
+  const reason = `no active node has ${fn.memoryMb} MiB free${quota}${runtime}`
   return {
     code: 'process-unplaced',
     message: `${all[0]?.name}${more} of ${app.name}/${fn.name} cannot start: ${reason}`,

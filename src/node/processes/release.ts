@@ -107,6 +107,7 @@ async function runHere({ exec }: ProcessesDeps, route: FnRoute, writer: Writer) 
   const { memoryMb, annotations } = route.fn
   const section = functionSettings.processes
   const { releaseTimeoutS } = { ...defaultsOf(section), ...readSettings(section, annotations) }
+  // Outside the app's quota, so that an app that uses all of it can still be deployed.
   using reservation = exec.runner.reserve(memoryMb)
   if (reservation === undefined) return `the node does not have ${memoryMb} MiB free`
   const decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() }

@@ -130,7 +130,7 @@ export class Supervisor {
     const current = () => (one.isRemoved ? undefined : this.#formationOf(one.report))
     for (let formation = current(); formation !== undefined; ) {
       const { memoryMb } = formation.route.fn
-      using reservation = this.#deps.exec.runner.reserve(memoryMb)
+      using reservation = this.#deps.exec.runner.reserve(memoryMb, formation.route.app.id)
       if (reservation === undefined) return
       // The memory stays reserved between runs, so that no instance takes it.
       for (; formation?.route.fn.memoryMb === memoryMb; formation = current()) {

@@ -24,7 +24,7 @@ type Versions = Readonly<Record<string, number>>
 
 /** Keys omit `fnd.io/`. `name=value` stands for a value that was added after its setting. */
 export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
-  app: { 'invoke-key': 3, dialect: 5 },
+  app: { 'invoke-key': 3, dialect: 5, 'memory-quota': 6 },
   fn: {
     concurrency: 3,
     'min-instances': 3,
@@ -66,6 +66,9 @@ export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
     'health-path': 6,
     'start-timeout': 6,
     disk: 6,
+    private: 6,
+    'rate-limit': 6,
+    'rate-limit-by': 6,
   },
   trigger: { methods: 5, host: 5, 'share-host': 6, 'default-host': 6, 'redirect-www': 6 },
 }

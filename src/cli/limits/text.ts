@@ -1,0 +1,28 @@
+/** Says that a function is private or has a rate limit, and how to call it. Pure. */
+import { privateSetting, rateLimitBySetting, rateLimitSetting } from '../../model/settings.ts'
+import type { Deployed } from '../deploy/types.ts'
+import type { WireFn } from '../objects.ts'
+
+export function curlOf({ private: isPrivate }: Pick<Deployed, 'private'>): string {
+  return isPrivate ? 'curl -H "Authorization: Bearer $TOKEN"' : 'curl'
+}
+
+export function privateNotes({ app, fn, private: isPrivate }: Deployed): string[] {
+  if (!isPrivate) return []
+  return [
+    `${app}/${fn} is private; call it with "fnd call ${app}/${fn}", or with a token from:`,
+    `  fnd tokens create <name> --role invoke --app ${app}`,
+  ]
+}
+
+/** The fields of `fnd fns show`. */
+export function accessFields(path: string, { annotations = {} }: WireFn): [string, string][] {
+  const { [rateLimitSetting]: limit, [rateLimitBySetting]: by } = annotations
+  const fields: [string, string][] = []
+  if (annotations[privateSetting] === true) {
+    const how = `use "fnd call ${path}", or send "Authorization: Bearer <token or invoke key>"`
+    fields.push(['access', `private; ${how}`])
+  }
+  if (limit) fields.push(['rate limit', by ? `${limit} for each ${by}` : `${limit}`])
+  return fields
+}

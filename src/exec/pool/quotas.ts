@@ -1,0 +1,213 @@
+/**
+ * Accounts for the memory of each app, and decides what its quota allows. Pure.
+ *
+ * An app at its quota makes room only among its own instances. Its functions that have none get
+ * their first one in the order in which their calls arrived, and the others yield for that.
+ */
+import type { Fleet, PoolInstance } from './fleet.ts'
+
+/** Returns an app's quota on this node; Infinity if it has none. */
+export type QuotaOf = (appId: string) => number
+
+export interface QuotaUse {
+  readonly appId: string
+  readonly quotaMb: number
+  readonly usedMb: number
+  /** What is free, or held by idle instances. */
+  readonly roomMb: number
+}
+
+interface Account<C extends object> {
+  readonly fleets: Set<Fleet<C>>
+  instancesMb: number
+  /** Memory of processes outside the pool. */
+  reservedMb: number
+}
+
+/** The minimum lifetime of a function's last instance. */
+const turnMs = 2000
+const unlimited = Number.POSITIVE_INFINITY
+
+export class Quotas<C extends object> {
+  readonly #quotaMbOf: QuotaOf
+  readonly #accounts = new Map<string, Account<C>>()
+
+  constructor(quotaMbOf: QuotaOf = () => unlimited) {
+    this.#quotaMbOf = quotaMbOf
+  }
+
+  add(fleet: Fleet<C>): void {
+    this.#change(fleet.demand.appId, account => account.fleets.add(fleet))
+  }
+
+  forget(fleet: Fleet<C>): void {
+    this.#change(fleet.demand.appId, account => account.fleets.delete(fleet))
+  }
+
+  addMemory(appId: string, kind: 'instancesMb' | 'reservedMb', mb: number): void {
+    this.#change(appId, account => {
+      account[kind] += mb
+    })
+  }
+
+  #change(appId: string, change: (account: Account<C>) => void): void {
+    const account = this.#accounts.get(appId) ?? {
+      fleets: new Set(),
+      instancesMb: 0,
+      reservedMb: 0,
+    }
+    change(account)
+    if (account.fleets.size + account.reservedMb === 0) this.#accounts.delete(appId)
+    else this.#accounts.set(appId, account)
+  }
+
+  fleetsOf(appId: string): Fleet<C>[] {
+    return [...(this.#accounts.get(appId)?.fleets ?? [])]
+  }
+
+  instancesMbOf(appId: string): number {
+    return this.#accounts.get(appId)?.instancesMb ?? 0
+  }
+
+  #usedMb(appId: string): number {
+    const account = this.#accounts.get(appId)
+    return account === undefined ? 0 : account.instancesMb + account.reservedMb
+  }
+
+  /** Negative after the quota was lowered. */
+  freeMb(appId: string): number {
+    return this.#quotaMbOf(appId) - this.#usedMb(appId)
+  }
+
+  /** What is free, and what evicting the idle instances of functions other than `except` frees. */
+  roomMb(appId: string, except?: Fleet<C>): number {
+    const freeMb = this.freeMb(appId)
+    if (freeMb === unlimited) return unlimited
+    return freeMb + sumOf(this.fleetsOf(appId), one => (one === except ? 0 : one.evictableMb))
+  }
+
+  /** Whether the quota has room for another instance. */
+  fits(fleet: Fleet<C>): boolean {
+    return fleet.demand.memoryMb <= this.roomMb(fleet.demand.appId, fleet)
+  }
+
+  /** Like `fits`, but room that an earlier function needs for its first instance is taken. */
+  mayGrow(fleet: Fleet<C>): boolean {
+    const { appId, memoryMb } = fleet.demand
+    const leftMb = this.roomMb(appId, fleet) - memoryMb
+    if (leftMb < 0 || leftMb === unlimited) return leftMb >= 0
+    const first = this.#firstInLine(appId)
+    return first === undefined || first === fleet || first.demand.memoryMb <= leftMb
+  }
+
+  /** False if processes, kept instances and WebSockets leave no room, so waiting is useless. */
+  mayEverFit(fleet: Fleet<C>): boolean {
+    const { appId, memoryMb } = fleet.demand
+    const keptMb = sumOf(this.fleetsOf(appId), one => {
+      if (one === fleet || one.isRetired) return 0
+      const connected = sumOf([...one.instances], ({ webSockets }) => Math.min(1, webSockets))
+      return Math.max(connected, Math.min(one.instances.size, keptOf(one))) * one.demand.memoryMb
+    })
+    const reservedMb = this.#accounts.get(appId)?.reservedMb ?? 0
+    return memoryMb + keptMb + reservedMb <= this.#quotaMbOf(appId)
+  }
+
+  /** Says why the function's calls wait, if its quota is the reason. */
+  shortageOf(fleet: Fleet<C>): string | undefined {
+    const { appId, memoryMb, instancesMax } = fleet.demand
+    if (fleet.instances.size >= instancesMax || this.mayGrow(fleet)) return undefined
+    const use = `it uses ${this.#usedMb(appId)} of ${this.#quotaMbOf(appId)} MiB on this node`
+    return `${use}, and another instance needs ${memoryMb} MiB`
+  }
+
+  /** Whether an instance that has just finished a call must make way for another function. */
+  mustYield(instance: PoolInstance<C>, nowMs: number): boolean {
+    const { fleet, running, webSockets, readyMs } = instance
+    const first = this.#starved(fleet.demand.appId)
+    if (first === undefined || webSockets > 0 || fleet.usable <= keptOf(fleet)) return false
+    if (fleet.usable > 1) return true
+    // A last instance has a turn, and serves the calls that came earlier.
+    return running === 0 && nowMs - readyMs >= turnMs && sinceMsOf(first) < sinceMsOf(fleet)
+  }
+
+  /**
+   * The instances that must stop: those beyond a quota that was lowered, the least used first, and
+   * those that only sessions keep after a redeploy, if the app has no other room.
+   */
+  surplus(): PoolInstance<C>[] {
+    const found: PoolInstance<C>[] = []
+    for (const appId of this.#accounts.keys()) {
+      const freeMb = this.freeMb(appId)
+      const isStarved = freeMb !== unlimited && this.#starved(appId) !== undefined
+      if (freeMb >= 0 && !isStarved) continue
+      let excessMb = -freeMb - this.#doomedMb(appId)
+      for (const { instance } of this.fleetsOf(appId).flatMap(byUse).sort(dispensableFirst)) {
+        const { isHeld, fleet, memoryMb } = instance
+        if (excessMb <= 0 && !(isStarved && isHeld && fleet.isRetired)) continue
+        found.push(instance)
+        excessMb -= memoryMb
+      }
+    }
+    return found
+  }
+
+  /** The apps that have a quota and hold memory. */
+  uses(): QuotaUse[] {
+    const uses: QuotaUse[] = []
+    for (const appId of this.#accounts.keys()) {
+      const [quotaMb, usedMb] = [this.#quotaMbOf(appId), this.#usedMb(appId)]
+      if (quotaMb === unlimited || usedMb === 0) continue
+      uses.push({ appId, quotaMb, usedMb, roomMb: this.roomMb(appId) })
+    }
+    return uses
+  }
+
+  /** The function without any instance whose calls have waited longest. */
+  #firstInLine(appId: string): Fleet<C> | undefined {
+    return this.fleetsOf(appId)
+      .filter(one => one.waiting > 0 && one.instances.size === 0)
+      .sort((a, b) => sinceMsOf(a) - sinceMsOf(b))
+      .find(one => this.mayEverFit(one))
+  }
+
+  /** That function, unless it has room or will have when the doomed instances have stopped. */
+  #starved(appId: string): Fleet<C> | undefined {
+    const first = this.#firstInLine(appId)
+    const isShort = first && first.demand.memoryMb > this.roomMb(appId) + this.#doomedMb(appId)
+    return isShort ? first : undefined
+  }
+
+  #doomedMb(appId: string): number {
+    const instances = this.fleetsOf(appId).flatMap(fleet => [...fleet.instances])
+    return sumOf(instances, ({ phase, memoryMb }) => (phase === 'doomed' ? memoryMb : 0))
+  }
+}
+
+function keptOf<C extends object>({ isRetired, demand }: Fleet<C>): number {
+  return isRetired ? 0 : demand.instancesMin
+}
+
+function sinceMsOf<C extends object>({ firstWaiter }: Fleet<C>): number {
+  return firstWaiter?.sinceMs ?? unlimited
+}
+
+interface Ranked<C extends object> {
+  readonly instance: PoolInstance<C>
+  /** It is one of its function's `instancesMin`. */
+  readonly isKept: boolean
+}
+
+function byUse<C extends object>(fleet: Fleet<C>): Ranked<C>[] {
+  return [...fleet.instances]
+    .filter(({ phase }) => phase !== 'doomed')
+    .sort((a, b) => b.running - a.running)
+    .map((instance, at) => ({ instance, isKept: at < keptOf(fleet) }))
+}
+
+function dispensableFirst<C extends object>(a: Ranked<C>, b: Ranked<C>): number {
+  return Number(a.isKept) - Number(b.isKept) || a.instance.running - b.instance.running
+}
+
+function sumOf<T>(items: readonly T[], amountOf: (item: T) => number): number {
+  return items.reduce((sum, item) => sum + amountOf(item), 0)
+}

@@ -1,0 +1,66 @@
+/** The memory quota of an app, and how much of it the app's functions need. Pure. */
+import { mebibyte, parseSize } from '../base/size.ts'
+import type { App } from './objects.ts'
+import { mebibytes } from './setting-types.ts'
+
+export const memoryQuotaSetting = 'fnd.io/memory-quota'
+export const memoryQuotaType = mebibytes(1, 2 ** 24)
+
+/** MiB on each node; Infinity without a quota. */
+export function quotaMbOf(app: Pick<App, 'annotations'> | undefined): number {
+  const stored = app?.annotations[memoryQuotaSetting]
+  return stored === undefined ? Number.POSITIVE_INFINITY : Number(stored)
+}
+
+export const quotaSyntax = 'a size of at least 1 MiB, such as 512MiB or 2g, or "" for no quota'
+
+/** Converts a flag or YAML field to the annotation's value; undefined if it is invalid. */
+export function parseQuota(text: string): number | '' | undefined {
+  if (text === '') return ''
+  const mb = parseSize(text.replace(/[mgt]i?$/i, '$&b'), mebibyte)
+  return memoryQuotaType.check(mb) === undefined ? mb : undefined
+}
+
+/** One version of a function that may run. */
+export interface Footprint {
+  readonly name: string
+  readonly memoryMb: number
+  /** Instances that every node keeps. */
+  readonly instancesMin: number
+  /** False for a service that has only other process types. */
+  readonly takesCalls: boolean
+  /** Procfile processes in the whole cluster. */
+  readonly processes: number
+}
+
+export interface MemoryNeed {
+  readonly memoryMb: number
+  /** What it consists of, in words. */
+  readonly parts: readonly string[]
+}
+
+/**
+ * The least quota with which everything can run: the kept instances, the processes spread over the
+ * nodes, and on one node an instance of any other function, since those can take turns.
+ */
+export function memoryNeedOf(all: readonly Footprint[], nodes: number): MemoryNeed {
+  const largestFirst = all.toSorted((a, b) => b.memoryMb - a.memoryMb)
+  const keptMb = all.reduce((sum, one) => sum + one.instancesMin * one.memoryMb, 0)
+  const loadsMb = Array<number>(Math.max(1, nodes)).fill(0)
+  for (const { memoryMb, processes } of largestFirst) {
+    for (let count = 0; count < processes; count++) {
+      const leastMb = Math.min(...loadsMb)
+      loadsMb[loadsMb.indexOf(leastMb)] = leastMb + memoryMb
+    }
+  }
+  const largest = largestFirst.find(one => one.takesCalls && one.instancesMin === 0)
+  const [leastMb, mostMb] = [Math.min(...loadsMb), Math.max(...loadsMb)]
+  const turnMb = largest !== undefined && leastMb + largest.memoryMb > mostMb ? largest.memoryMb : 0
+  const processesMb = turnMb > 0 ? leastMb : mostMb
+  const parts = [
+    keptMb > 0 && `${keptMb} MiB for min-instances`,
+    processesMb > 0 && `${processesMb} MiB for processes`,
+    turnMb > 0 && `${turnMb} MiB for an instance of ${largest?.name}`,
+  ]
+  return { memoryMb: keptMb + processesMb + turnMb, parts: parts.filter(part => part !== false) }
+}

@@ -1,0 +1,38 @@
+/** Converts function settings from the texts of flags and YAML fields. Pure. */
+import {
+  annotationKeyOf,
+  fieldNameOf,
+  flagSettings,
+  isApiField,
+  type Setting,
+} from './function-settings.ts'
+
+/** Places stored values where the API expects them: in fields of the function or in annotations. */
+export function toApiSettings(storedValueOf: (setting: Setting) => unknown) {
+  const fields: Record<string, unknown> = {}
+  const annotations: Record<string, unknown> = {}
+  for (const setting of flagSettings) {
+    const value = storedValueOf(setting)
+    if (value === undefined) continue
+    if (isApiField(setting)) fields[fieldNameOf(setting)] = value
+    else annotations[annotationKeyOf(setting)] = value
+  }
+  return { fields, annotations }
+}
+
+/**
+ * Converts the text of a flag or YAML field to the stored value; undefined if it is invalid. An
+ * empty text stays empty, which removes an annotation.
+ */
+export function parseSetting(setting: Setting, text: string): unknown {
+  return text === '' && !isApiField(setting) ? '' : setting.type.parse(text)
+}
+
+/** Says what to write instead of a text that `parseSetting` refuses. */
+export function expectedSyntax({ type }: Setting, text: string): string {
+  // Docker writes 512M, and Kubernetes 512Mi.
+  const [, count, prefix] = /^([\d.]+) ?([kmgt])i?$/i.exec(text) ?? []
+  const size = `${count}${prefix?.toUpperCase()}iB`
+  const isSize = type.placeholder === 'size' && type.parse(size) !== undefined
+  return isSize ? `${type.syntax}; write ${size}` : type.syntax
+}
