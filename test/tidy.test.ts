@@ -47,7 +47,7 @@ const coreFiles = [
   /^src\/store\/queue\/(apply|transaction)\.ts$/,
   /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
-  /^src\/lb\/(placement|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,
+  /^src\/lb\/(placement|rate-limiter|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,
   /^src\/cluster\/files\/(census|warnings)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
   /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,

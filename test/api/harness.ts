@@ -130,6 +130,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     }),
     catchUp: linearize,
     fnOfCall: () => undefined,
+    serviceOf: () => undefined,
     table: { ...accessTable, ...options.rules },
   })
   const app = makeApi({

@@ -48,7 +48,8 @@ function allInstances() {
     enqueue: () => Promise.reject(new Error('no call is detached here')),
     newCallId: () => '',
     unexpected: () => new Response(null, { status: 500 }),
-    tokens: { holdsToken: () => false, mayCall: () => false },
+    tokens: { holdsToken: () => false, callerOf: () => undefined },
+    rateLimits: { take: () => undefined },
     counterOf: () => ({ request: () => undefined, response: () => undefined }),
   }
   const output = new CallOutput({

@@ -36,7 +36,8 @@ const parts = {
     failed.push(error)
     return new Response(null, { status: 500 })
   },
-  tokens: { holdsToken: () => false, mayCall: () => false },
+  tokens: { holdsToken: () => false, callerOf: () => undefined },
+  rateLimits: { take: () => undefined },
   counterOf: () => ({ request: () => undefined, response: () => undefined }),
 }
 const invoke = invokeFastPath(parts)

@@ -63,3 +63,13 @@ test(`one round places each process once, or no node has room for it (seed ${see
   })
   fc.assert(property, { seed })
 })
+
+test('a process goes where the quota of its app has room', () => {
+  const quota = { appId: 'app', memoryMb: 200 }
+  const wanted = ['w.1', 'w.2'].map(name => ({ fnId: 'f', name, memoryMb: 128, quota, unfit: [] }))
+  const { changes, unplaced } = assignProcesses(wanted, [
+    { node: 1, memoryMbAvailable: 9000, quotaRoomMb: { app: 100 }, processes: [] },
+    { node: 2, memoryMbAvailable: 1000, processes: [] },
+  ])
+  expect([changes.map(({ node }) => node), unplaced.length]).toEqual([[2], 1])
+})

@@ -114,6 +114,12 @@ const samples: Readonly<Record<string, Samples>> = {
     valid: [...numbers(3_600_000, 0, -1), ['1m30s', 90_000]],
     invalid: [...numbers(-2, 3_600_001), ['1h30m', 5_400_000]],
   },
+  private: { valid: [['true', true]], invalid: texts('maybe') },
+  'rate-limit': { valid: texts('100/s', '600/m', '1/h'), invalid: texts('10', '0/s', '1/d') },
+  'rate-limit-by': {
+    valid: texts('address', 'token', 'header:X-Key'),
+    invalid: texts('ip', 'header'),
+  },
   runtime: words('node', 'embedded'),
   'health-path': words('/healthz', '/'),
   'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
@@ -149,7 +155,8 @@ const samples: Readonly<Record<string, Samples>> = {
 function effectOf(fn: Fn) {
   const { key: _, ...spec } = specOfFn(fn)
   const processes = readSettings(functionSettings.processes, fn.annotations)
-  return { spec, processes, policy: policyOf(fn.annotations) }
+  const access = readSettings(functionSettings.access, fn.annotations)
+  return { spec, processes, access, policy: policyOf(fn.annotations) }
 }
 
 const manifests = {
@@ -172,6 +179,7 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   disk: ['directory', 'service'],
   processes: ['service'],
   'release-timeout': ['service'],
+  'rate-limit-by': [],
   'async-methods': [],
   'async-status': [],
 }

@@ -1,5 +1,15 @@
-/** The node and the functions for the pool's random tests. */
+/** The node, the functions and the steps for the pool's random tests. */
 import type { Demand, PoolLimits } from '../../../src/exec/pool/pool.ts'
+
+export type StepKind =
+  | ('resumed' | 'resumeFailed' | 'pauseFailed')
+  | ('acquire' | 'keep' | 'unfit' | 'ready' | 'failed' | 'gone')
+  | ('fetch' | 'observe' | 'tick' | 'cancel' | 'retire' | 'define' | 'late' | 'drain')
+export interface Step {
+  readonly what: StepKind
+  readonly key: string
+  readonly pick: number
+}
 
 export const limits: PoolLimits = {
   memoryMbMax: 100,

@@ -4,17 +4,7 @@
  */
 import { expect } from 'bun:test'
 import { type Demand, type InstanceId, Pool } from '../../../src/exec/pool/pool.ts'
-import { demands, limits } from './demands.ts'
-
-export type StepKind =
-  | ('resumed' | 'resumeFailed' | 'pauseFailed')
-  | ('acquire' | 'keep' | 'unfit' | 'ready' | 'failed' | 'gone')
-  | ('fetch' | 'observe' | 'tick' | 'cancel' | 'retire' | 'define' | 'late' | 'drain')
-export interface Step {
-  readonly what: StepKind
-  readonly key: string
-  readonly pick: number
-}
+import { demands, limits, type Step } from './demands.ts'
 
 interface Call {
   readonly id: number
@@ -35,7 +25,8 @@ interface ModelInstance {
 }
 
 export class World {
-  readonly pool = new Pool<Call>(limits)
+  readonly pool: Pool<Call>
+  readonly quotaMb: number
   readonly instances = new Map<InstanceId, ModelInstance>()
   /** Ids of stopped or exited instances, for late reports. */
   readonly formerIds: InstanceId[] = []
@@ -51,7 +42,9 @@ export class World {
   /** The latest time until which failed starts may delay new ones. */
   readonly backoffUntilMs = new Map<string, number>()
 
-  constructor() {
+  constructor(quotaMb = Infinity) {
+    this.quotaMb = quotaMb
+    this.pool = new Pool({ ...limits, quotaMbOf: () => quotaMb })
     for (const each of demands) this.define(each.key)
   }
 
@@ -342,7 +335,7 @@ export class World {
   checkMemory(): void {
     let usedMb = 0
     for (const { key } of this.instances.values()) usedMb += this.demandOf(key).memoryMb
-    expect(usedMb).toBeLessThanOrEqual(limits.memoryMbMax)
+    expect(usedMb).toBeLessThanOrEqual(Math.min(limits.memoryMbMax, this.quotaMb))
   }
 
   check(): void {
@@ -389,8 +382,12 @@ export class World {
     if (this.queue(key).length === 0 || instances.length >= instancesMax) return
     if (instances.some(each => each.state !== 'doomed') || starting >= limits.startsMax) return
     if ((this.backoffUntilMs.get(key) ?? 0) > this.nowMs) return
-    const stats = this.pool.stats()
-    expect(stats.memoryMbAvailable + stats.memoryMbEvictable).toBeLessThan(memoryMb)
+    const { memoryMbUsed, memoryMbEvictable } = this.pool.stats()
+    // At the quota, room may be kept for another function that has no instance.
+    const others = demands.filter(one => one.key !== key && this.queue(one.key).length > 0)
+    if (this.quotaMb < Infinity && others.some(one => this.of(one.key).length === 0)) return
+    const roomMb = Math.min(limits.memoryMbMax, this.quotaMb) - memoryMbUsed + memoryMbEvictable
+    expect(roomMb).toBeLessThan(memoryMb)
   }
 
   checkStats(): void {

@@ -201,6 +201,47 @@ describe('a call', () => {
   })
 })
 
+test("a token for one app deploys its image, and cannot run another app's", async () => {
+  const tokenFor = async (app: string): Promise<string> =>
+    (await cli(['tokens', 'create', app, '--role', 'deploy', '--app', app])).json.token
+  const [owner, rival] = [await tokenFor('owner'), await tokenFor('rival')]
+  const run = (token: string, line: string, stdin = '') =>
+    runCli(line.split(' '), { server: { url: node.url, token }, stdin })
+  const post = (path: string) => fetch(node.url + path, { method: 'POST', body: 'abc' })
+  await makeImages(daemon.docker, ['fn-static'])
+  // The first deploy creates the app.
+  expect((await run(rival, 'deploy --image fn-static:1 --app rival --name f')).exitCode).toBe(0)
+  expect(await (await post('/t/rival/f')).text()).toBe('abc')
+
+  // An image of its own, which the daemon has under no public name.
+  const container = await daemon.docker.createContainer({ Image: 'fn-static:1' })
+  await container.commit({ repo: 'own', tag: '1', comment: 'private' })
+  await container.remove()
+  const name = await registry.push(daemon.docker, 'own:1', 'p/own:1')
+  await daemon.docker.getImage('own:1').remove()
+  await run(owner, 'apps create owner')
+  const login = `registries set owner ${registry.name} --username ${registry.username}`
+  await run(owner, `${login} --password-stdin`, registry.password)
+  const deployed = await run(owner, `deploy --image ${name} --app owner --name f --json`)
+  expect(deployed).toMatchObject({ exitCode: 0, stderr: '' })
+  expect(await (await post('/t/owner/f')).text()).toBe('abc')
+
+  const { digest } = JSON.parse(deployed.stdout)
+  const { Id: id } = await daemon.docker.getImage(name).inspect()
+  expect((await run(rival, `deploy --image ${name} --app owner`)).stderr).toContain('app rival')
+  const references = [name, name.replace(/:1$/, `@${digest}`), id, id.slice(7, 19)]
+  const pinned = `fn-static:1 --annotation fnd.io/digest=${id}`
+  for (const image of [...references, `${name} --pull never`, pinned]) {
+    if (image !== pinned) {
+      const refused = await run(rival, `deploy --image ${image} --app rival --name g`)
+      expect(refused.stderr, image).toContain('Failed to pull image')
+    }
+    // An update pulls nothing, so the call must refuse it.
+    expect((await run(rival, `fns update rival/f --image ${image}`)).exitCode, image).toBe(0)
+    expect(await (await post('/t/rival/f')).text(), image).toContain('Failed to pull image')
+  }
+})
+
 test('a hung registry blocks only its own function, whose calls report it', async () => {
   await node.stop()
   await start({ FND_WAIT_TIMEOUT: '10s', FND_MAX_STARTS: '1' })

@@ -1,7 +1,8 @@
 /** Checks random sequences of pool events against the model in `pool-world.ts`. */
 import { test } from 'bun:test'
 import fc from 'fast-check'
-import { type Step, type StepKind, World } from '../../exec/pool/world.ts'
+import type { Step, StepKind } from '../../exec/pool/demands.ts'
+import { World } from '../../exec/pool/world.ts'
 
 /** The first seed is fixed, so that a regression can be distinguished from bad luck. */
 const seeds = [1, Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)]
@@ -47,3 +48,15 @@ for (const seed of seeds) {
     )
   })
 }
+
+test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%d)', seed => {
+  const quotas = fc.constantFrom(30, 50, 60, 90)
+  fc.assert(
+    fc.property(quotas, fc.array(step, { maxLength: 150, size: 'max' }), (quotaMb, steps) => {
+      const world = new World(quotaMb)
+      for (const each of steps) world.do(each)
+      world.finish()
+    }),
+    { seed, numRuns: 300 },
+  )
+})
