@@ -246,6 +246,7 @@ export class ClusterLoad {
     into.isQuick = load !== undefined && isQuick(load)
     into.busy = node.load?.busy ?? 0
     const mayStart = fitsQuota(node.load, fn)
+    into.isAtQuota = !mayStart
     into.hasMemory = mayStart && (node.load?.memoryMbFree ?? 0) - node.claimedMb >= fn.memoryMb
     const isTight = mayStart && !into.hasMemory && canMakeRoom(node, fn.memoryMb)
     into.idleMs = isTight ? node.load?.idleMs : undefined
@@ -316,6 +317,7 @@ function emptyCandidate(node: NodeView): Mutable<NodeCandidate> {
     isQuick: false,
     busy: 0,
     hasMemory: false,
+    isAtQuota: false,
     idleMs: undefined,
   }
 }

@@ -28,6 +28,8 @@ export interface NodeCandidate {
   readonly busy: number
   /** One more instance fits without an eviction. */
   readonly hasMemory: boolean
+  /** The app's memory quota has no room for one more instance there. */
+  readonly isAtQuota?: boolean
   /** Idle time of the instance that would be evicted; undefined if eviction cannot make room. */
   readonly idleMs: number | undefined
 }
@@ -260,7 +262,9 @@ function placeCold(candidates: readonly NodeCandidate[]): Choice | undefined {
   if (room !== undefined) return { to: room, why: room === first ? 'home' : 'next-home' }
   // The instance that has been idle for longest is missed the least.
   if (idlest !== undefined) return { to: idlest, why: 'make-room' }
-  if (soonest !== undefined) return { to: soonest, why: 'soonest' }
+  // Busy cores are better than a wait that may end in an error.
+  const isStuck = soonest?.isAtQuota === true && candidates.some(hasMemory)
+  if (soonest !== undefined && !isStuck) return { to: soonest, why: 'soonest' }
   const last = candidates.find(hasMemory) ?? first ?? candidates.find(isUnresponsive)
   return last === undefined ? undefined : { to: last, why: last === first ? 'home' : 'next-home' }
 }
@@ -307,12 +311,9 @@ export function chooseBetterNode(
   if (!isStuck || at.waitMs <= (at.hasMemory ? crowdedWaitMs : coldMs)) return undefined
   let to: NodeCandidate | undefined
   for (const each of candidates) {
-    if (
-      each === at ||
-      each.exclusion !== undefined ||
-      !(canStart(each) || (each.hasInstances && !hasMoved))
-    )
-      continue
+    if (each === at || each.exclusion !== undefined) continue
+    const hasRoom = canStart(each) || (at.isAtQuota === true && each.hasMemory)
+    if (!hasRoom && !(each.hasInstances && !hasMoved)) continue
     if (to === undefined || waitOf(each) < waitOf(to)) to = each
   }
   if (to === undefined || 2 * waitOf(to) + coldMs > at.waitMs) return undefined

@@ -60,10 +60,13 @@ describe('a private function', () => {
         line,
       ).toEqual([401, 401, 403, 200])
     }
-    const socket = new WebSocket(`${server.url}/t/shop/pay`)
-    await new Promise(resolve => socket.addEventListener('close', resolve))
-    const { total } = await server.ok(`GET /fnd/v1/history?fn_id=${fn.id}&since=1h`)
-    expect(total.calls).toBeLessThanOrEqual(ways.length)
+    const handshake = {
+      upgrade: 'websocket',
+      connection: 'upgrade',
+      'sec-websocket-version': '13',
+      'sec-websocket-key': btoa('0123456789abcdef'),
+    }
+    expect(await statusOf('', 'GET /t/shop/pay', undefined, handshake)).toBe(401)
     const scrape = async (token: string) => (await server.send(token, 'GET /metrics')).text
     await until(async () => (await scrape(server.root)).includes(fn.id))
     for (const token of ['', caller]) expect(await scrape(token)).not.toContain(fn.id)
