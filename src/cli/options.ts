@@ -2,6 +2,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { parseSeconds } from '../base/duration.ts'
 import { parseExact } from '../base/json-text.ts'
+import { parseTimeBound, timeBoundExamples } from '../base/time-bound.ts'
 import type { EnvFiles } from './env-file.ts'
 
 /** Adds examples to a command's help. Each is a command line and a comment. */
@@ -9,6 +10,19 @@ export function addExamples(command: Command, lines: readonly (readonly [string,
   const width = Math.max(...lines.map(([line]) => line.length))
   const text = lines.map(([line, what]) => `  ${line.padEnd(width)}  # ${what}`).join('\n')
   command.addHelpText('after', `\nExamples:\n${text}`)
+}
+
+/** The server resolves the times, since its clock is the one that stamps the data. */
+export function addTimeOptions(command: Command): Command {
+  const since = 'from this long ago (2h), or this date or time; UTC without an offset'
+  return command
+    .option('--since <time>', since, timeBound)
+    .option('--until <time>', 'before this time, given like --since', timeBound)
+}
+
+function timeBound(text: string): string {
+  if (parseTimeBound(text, Date.now()) !== undefined) return text
+  throw new InvalidArgumentError(`Expected a duration or time such as ${timeBoundExamples}.`)
 }
 
 /** Parses a repeatable `KEY=VALUE`. */

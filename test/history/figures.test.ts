@@ -83,8 +83,10 @@ test.each([
 })
 
 test('bad parameters are named', () => {
-  expect(() => seriesRange({ since: 'yesterday' }, nowMs)).toThrow('since must be a time')
-  expect(() => seriesRange({ since: '1m', until: '1h' }, nowMs)).toThrow('since must not be later')
+  expect(() => seriesRange({ since: 'yesterday' }, nowMs)).toThrow(
+    'since must be a duration or time',
+  )
+  expect(() => seriesRange({ since: '1m', until: '1h' }, nowMs)).toThrow('since must be earlier')
   expect(() => seriesRange({ step: '30s' }, nowMs)).toThrow('step must be whole minutes')
   expect(() => seriesRange({ step: '0' }, nowMs)).toThrow('step must be whole minutes')
   expect(() => seriesRange({ since: '2d', step: '5m' }, nowMs)).toThrow('must be whole hours')

@@ -1,10 +1,10 @@
 /** Parses the query parameters of the log routes. Pure. */
 import { t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import { parseTimeBound, timeBoundExamples } from '../../base/time-bound.ts'
 import type { Cursor } from '../../cluster/logs/merge.ts'
 import type { LogQuery } from '../../cluster/logs/nodes.ts'
 import type { Stream } from '../../exec/logs/log-line.ts'
+import { timeForms, timeRangeFrom } from '../time-range.ts'
 
 const linesMax = 100_000
 const linesDefault = 100
@@ -23,8 +23,8 @@ export const searchParameters = {
   app_id: optional('Only this app, including its deleted functions'),
   fn_id: optional('Only this function'),
   call_id: optional('Only this call; `lines` then defaults to `all`'),
-  since: optional('From this time, date (UTC) or duration ago; `lines` then defaults to `all`'),
-  until: optional('Before this time, date (UTC) or duration ago'),
+  since: optional(`From ${timeForms}; \`lines\` then defaults to \`all\``),
+  until: optional('Before this time, given like `since`'),
   grep: optional(`Only lines that contain this text, of up to ${grepLengthMax} characters`),
   ignore_case: optional('`1` makes `grep` ignore case'),
   stream: optional('Only `stdout` or `stderr`'),
@@ -48,17 +48,13 @@ export function logRequestFrom(given: LogParameters, nowMs: number): LogRequest 
     appIds: appId === undefined ? undefined : [appId],
     fnId: parseId(given, 'fn_id'),
     callId: parseId(given, 'call_id'),
-    sinceMs: parseTime(given, 'since', nowMs),
-    untilMs: parseTime(given, 'until', nowMs),
+    ...timeRangeFrom(given, nowMs),
     stream: parseStream(given.stream),
     grep: given.grep || undefined,
     ignoresCase: parseSwitch(given, 'ignore_case'),
   }
   if ((filter.grep?.length ?? 0) > grepLengthMax) {
     throw invalid('grep', `must have at most ${grepLengthMax} characters`)
-  }
-  if ((filter.sinceMs ?? -1) >= (filter.untilMs ?? Infinity)) {
-    throw invalid('since', 'must be earlier than until')
   }
   const [after, before] = [parseCursor(given, 'after'), parseCursor(given, 'before')]
   const isFollowed = parseSwitch(given, 'follow')
@@ -83,14 +79,6 @@ function parseId(given: LogParameters, field: 'app_id' | 'fn_id' | 'call_id'): s
   const text = given[field]
   if (text === undefined || /^\w{26}$/.test(text)) return text
   throw invalid(field, 'must be an id of 26 characters')
-}
-
-function parseTime(given: LogParameters, field: 'since' | 'until', nowMs: number) {
-  const text = given[field]
-  if (!text) return undefined
-  const timeMs = parseTimeBound(text, nowMs)
-  if (timeMs !== undefined) return timeMs
-  throw invalid(field, `must be a duration or time such as ${timeBoundExamples}, with + as %2B`)
 }
 
 function parseStream(text: string | undefined): Stream | undefined {

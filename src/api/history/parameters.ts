@@ -2,6 +2,7 @@
 import { parseDuration } from '../../base/duration.ts'
 import { FndError } from '../../base/errors.ts'
 import { dayMs, hourMs, keptMs, minuteMs, rangeOf } from '../../history/query.ts'
+import { type TimeParameters, timeRangeFrom } from '../time-range.ts'
 
 type Text = string | undefined
 
@@ -12,23 +13,12 @@ function invalid(field: string, rule: string): FndError {
   return new FndError('invalid-field', { field, detail: `${field} ${rule}` })
 }
 
-const timePattern = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
-
-function timeMs(field: string, text: string, nowMs: number): number {
-  const agoMs = parseDuration(text)
-  if (agoMs !== undefined) return nowMs - agoMs
-  // In a query string, an offset's unescaped plus sign arrives as a space.
-  const time = text.replace(/ (?=\d\d:\d\d$)/, '+')
-  const ms = timePattern.test(time) ? Date.parse(time) : Number.NaN
-  if (!Number.isNaN(ms)) return ms
-  throw invalid(field, 'must be a time such as 2026-05-01T12:00:00Z, or an age such as 90m')
-}
-
 /** The range is cut to what can exist: from the oldest hour that is kept until now. */
-export function seriesRange(given: { since?: Text; until?: Text; step?: Text }, nowMs: number) {
-  const endMs = given.until ? timeMs('until', given.until, nowMs) : nowMs
-  const startMs = given.since ? timeMs('since', given.since, nowMs) : endMs - hourMs
-  if (startMs > endMs) throw invalid('since', 'must not be later than until, or than now')
+export function seriesRange(given: TimeParameters & { step?: Text }, nowMs: number) {
+  const wanted = timeRangeFrom(given, nowMs)
+  const endMs = wanted.untilMs ?? nowMs
+  const startMs = wanted.sinceMs ?? endMs - hourMs
+  if (startMs > endMs) throw invalid('since', 'must not be later than now')
   const clamp = (ms: number) => Math.min(nowMs, Math.max(ms, nowMs - keptMs[hourMs]))
   const [sinceMs, untilMs] = [clamp(startMs), clamp(endMs)]
   const hasMinutes = nowMs - sinceMs < keptMs[minuteMs]

@@ -8,6 +8,7 @@ import type { RouteTable } from '../../store/state/routes.ts'
 import { type QueriedNodes, queriedNodesHeaders } from '../fnd/queried-nodes.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
+import { timeForms } from '../time-range.ts'
 import { limitFrom, limitMax, seriesRange, windowRange } from './parameters.ts'
 import { seriesToWire, topToWire } from './wire.ts'
 
@@ -64,8 +65,8 @@ export function historyApi(deps: HistoryApiDeps) {
         query: t.Object({
           fn_id: optional('Only this function'),
           app_id: optional('Only this app'),
-          since: optional('A time in RFC 3339, or an age such as `6h`; an hour before `until`'),
-          until: optional('A time or an age; now by default'),
+          since: optional(`From ${timeForms}; an hour before \`until\``),
+          until: optional('Given like `since`; now by default'),
           step: optional('Whole minutes within the last day, otherwise whole hours'),
         }),
         detail: {
