@@ -1,16 +1,17 @@
 /** Lists the audit log. */
 import { Elysia, t } from 'elysia'
-import { parseDuration } from '../../base/duration.ts'
 import { FndError } from '../../base/errors.ts'
 import { type AuditPage, dayMs } from '../../store/state/kinds/audit.ts'
 import type { AdminDeps } from '../admin.ts'
-import { jsonResponse, parseTime, timeText } from '../objects/json.ts'
+import { jsonResponse, timeText } from '../objects/json.ts'
 import { pageFrom } from '../objects/page.ts'
 import { pageQuery } from '../objects/schemas.ts'
 import { json, responses } from '../openapi-parts.ts'
 import { optional } from '../queue/filter.ts'
 import { invalidField } from '../queue/options.ts'
 import { cursorOf } from '../queue/page.ts'
+import { timeForms, timeRangeFrom } from '../time-range.ts'
+import { accessTable } from './table.ts'
 
 export const auditSchema = t.Object(
   {
@@ -29,17 +30,16 @@ export const auditSchema = t.Object(
 
 export type WireAuditRecord = typeof auditSchema.static
 
-const times = 'an RFC 3339 time, a date in UTC, or a duration before now such as 2h'
-
 const route = {
   query: t.Object(
     {
       ...pageQuery,
       actor: optional('Only records of this actor.'),
       app: optional('Only records of the app with this name.'),
+      object: optional('Only records of the function or other object with this name.'),
       action: optional('An action such as `fn.delete`, or a group such as `fn`.'),
-      since: optional(`The earliest time: ${times}.`),
-      until: optional('The latest time, likewise.'),
+      since: optional(`From ${timeForms}.`),
+      until: optional('Before this time, given like `since`.'),
     },
     { additionalProperties: true },
   ),
@@ -55,16 +55,18 @@ export function auditApi({ state, clock, config }: AdminDeps) {
   return new Elysia().get(
     '/fnd/v1/audit',
     ({ query }) => {
-      const { actor = '', app = '', action = '' } = query
+      const { actor = '', app = '', object = '', action = '' } = query
+      checkAction(action)
       const { after, limit } = pageFrom(query)
       if (!/^\d{0,15}$/.test(after)) throw new FndError('invalid-cursor', { field: 'cursor' })
       const nowMs = clock.nowMs()
       // Expired records are deleted only by later changes.
       const keptMs = nowMs - config.audit.daysMax * dayMs
-      const sinceMs = Math.max(keptMs, timeFrom('since', query.since, nowMs) ?? 0)
-      const untilMs = timeFrom('until', query.until, nowMs) ?? Number.MAX_SAFE_INTEGER
+      const range = timeRangeFrom(query, nowMs)
+      const sinceMs = Math.max(keptMs, range.sinceMs ?? 0)
+      const untilMs = range.untilMs ?? Number.MAX_SAFE_INTEGER
       const before = after === '' ? Number.MAX_SAFE_INTEGER : Number(after)
-      const page = state.auditPage({ actor, app, action, sinceMs, untilMs }, before, limit)
+      const page = state.auditPage({ actor, app, object, action, sinceMs, untilMs }, before, limit)
       const items = page.records.map(recordToWire)
       return jsonResponse({ next_cursor: cursorOf(page.next?.toString()), items })
     },
@@ -72,13 +74,14 @@ export function auditApi({ state, clock, config }: AdminDeps) {
   )
 }
 
-function timeFrom(field: string, text: string | undefined, nowMs: number): number | undefined {
-  if (text === undefined) return undefined
-  const agoMs = /[a-z]$/.test(text) ? parseDuration(text) : undefined
-  if (agoMs !== undefined) return nowMs - agoMs
-  const timeMs = parseTime(/^[\d-]{0,10}$/.test(text) ? `${text}T00:00:00Z` : text)
-  if (typeof timeMs === 'number') return timeMs
-  throw invalidField(field, `must be ${times}`)
+/** A misspelt action would look as if nothing had happened. */
+function checkAction(given: string): void {
+  const actions = new Set(Object.values(accessTable).flatMap(({ action }) => action ?? []))
+  const known = [...actions, 'refused'].sort()
+  if (given === '' || known.some(one => one === given || one.startsWith(`${given}.`))) return
+  const similar = known.filter(one => one.includes(given))
+  const listed = (similar.length > 0 ? similar : known).join(', ')
+  throw invalidField('action', `must be an action, or its part before the dot, such as: ${listed}`)
 }
 
 function recordToWire(record: AuditPage['records'][number]): WireAuditRecord {

@@ -120,10 +120,12 @@ export class Visit {
   }
 
   /** The record for a change that another part proposes. Undefined while there is no audit log. */
-  audit(what: Partial<Description> = {}): Audit | undefined {
+  audit(
+    what: Partial<Description> = {},
+    action = this.rule.action ?? this.#route,
+  ): Audit | undefined {
     const { auditor } = this.#deps
     if (!auditor.isOn) return undefined
-    const action = this.rule.action ?? this.#route
     const base = what.app === undefined ? this.#target() : noDescription
     return auditor.auditOf(this.parts.request, this.identity, action, { ...base, ...what })
   }
@@ -135,8 +137,8 @@ export class Visit {
   }
 
   /** Writes a record in an entry of its own. */
-  async record(what?: Partial<Description>): Promise<void> {
-    const audit = this.audit(what)
+  async record(what?: Partial<Description>, action?: string): Promise<void> {
+    const audit = this.audit(what, action)
     if (audit === undefined) return
     try {
       const outcome = await this.#deps.state.propose({ type: 'audit.record', audit })

@@ -140,9 +140,11 @@ function checkRequired(
 }
 
 /** Test-starts each changed bundle. Returns, by function name, whether it has its own routes. */
-async function tryStartAll({ tryStart }: ProjectsApiDeps, plan: Plan, signal: AbortSignal) {
+async function tryStartAll({ tryStart, visit }: Deps, plan: Plan, signal: AbortSignal) {
   const isApp = new Map<string, boolean>()
   for (const fn of plan.changedFns.filter(({ image }) => image.startsWith('bundle:'))) {
+    // The code gets the app's secrets, and its failure is shown to the caller.
+    await visit.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
     const trial = await tryStart(plan.app, fn).catch(error =>
       Promise.reject(withFnName(fn.name, error)),
     )

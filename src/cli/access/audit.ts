@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { WireAuditRecord } from '../../api/access/audit-routes.ts'
-import { addExamples, wholeNumber } from '../options.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { addExamples, addTimeOptions, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 
@@ -14,23 +15,36 @@ export function addAudit(program: Command, host: Host): void {
   const command = program
     .command('audit')
     .description('list who changed what, when and from where, newest first')
+    .argument('[app|app/fn]', 'only this app or function, which may have been deleted')
     .option('--actor <name>', 'only this token, or fnd:admin for the admin token')
     .option('--app <app>', 'only this app')
     .option('--action <action>', 'only an action such as fn.delete, or a group such as fn')
-    .option('--since <time>', 'from this time: 2h, 2027-01-31 or 2027-01-31T07:00:00Z')
-    .option('--until <time>', 'up to this time')
+  addTimeOptions(command)
     .option('-n, --limit <count>', 'maximum number of records to list', wholeNumber(1), 100)
     .action(withSession(host, list))
   addExamples(command, [
-    ['fnd audit --app shop --since 7d', 'what happened to an app this week'],
-    ['fnd audit --action fn.delete', 'who deleted functions'],
+    ['fnd audit shop --since 7d', 'what happened to an app this week'],
+    ['fnd audit shop/pay --action fn.delete', 'who deleted a function'],
     ['fnd audit --actor ci --action refused', 'what a token tried in vain'],
   ])
 }
 
-async function list(session: Session, options: AuditOptions): Promise<void> {
+function queryOf(target: string | undefined, options: AuditOptions): URLSearchParams {
   const query = new URLSearchParams()
   for (const name of filters) if (options[name] !== undefined) query.set(name, options[name])
+  if (target === undefined) return query
+  const [, app, object = ''] = /^([^/]+)(?:\/(.*))?$/.exec(target) ?? []
+  if (app === undefined) throw new CliError('usage', `"${target}" is not an app or app/function`)
+  if ((options.app ?? app) !== app) {
+    throw new CliError('usage', `${target} is not in the app ${options.app}; leave out --app`)
+  }
+  query.set('app', app)
+  query.set('object', object)
+  return query
+}
+
+async function list(session: Session, target: string | undefined, options: AuditOptions) {
+  const query = queryOf(target, options)
   const found: WireAuditRecord[] = []
   for await (const record of session.client.items(`/fnd/v1/audit?${query}`)) {
     if (found.push(record as WireAuditRecord) > options.limit) break

@@ -5,6 +5,7 @@
 import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Command, ObjectCommand } from './commands.ts'
+import { prepareFnRecords } from './fn-records.ts'
 import { conflict, done } from './kind.ts'
 import { type Audit, addRecord } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
@@ -25,8 +26,10 @@ function applyAudited(tx: Tx, command: Command, audit: Audit): Applied {
     return conflict('token-invalid')
   }
   const versions = deployedFnIds(command).map(id => ({ id, before: newestVersion(tx, id) }))
+  const addFnRecords = prepareFnRecords(tx, command, audit)
   const applied = applyChange(tx, command)
   if (!applied.outcome.ok) return applied
+  addFnRecords()
   addRecord(tx, audit)
   for (const { id, before } of versions) {
     const version = newestVersion(tx, id)

@@ -12,7 +12,14 @@ const anAudit = (changes: Partial<Audit> = {}): Audit => ({
   ...{ atMs: 1, actor: 'ci', address: '', nodeId: 1, action: 'x', app: '', object: '' },
   ...{ summary: '', recordsMax: 100, daysMax: 1, ...changes },
 })
-const everything = { actor: '', app: '', action: '', sinceMs: 0, untilMs: Number.MAX_SAFE_INTEGER }
+const everything = {
+  actor: '',
+  app: '',
+  object: '',
+  action: '',
+  sinceMs: 0,
+  untilMs: Number.MAX_SAFE_INTEGER,
+}
 
 function open() {
   const db = new StateDb(':memory:')
@@ -73,6 +80,28 @@ test('a version keeps the author that created it', () => {
   expect([1, 2].map(version => log.state.authorOf('f', version))).toEqual([
     { author: 'ci', commit: 'abc1234' },
     { author: 'ada', commit: '' },
+  ])
+})
+
+test('each function of a changed or deleted app has a record, whatever the summary holds', () => {
+  using log = open()
+  const [a, b, c] = [aFn('a', 'x'), aFn('b', 'x'), aFn('c', 'x')] as const
+  const audit = anAudit({ action: 'app.deploy' })
+  log.apply({ type: 'app.create', app: anApp('x') })
+  log.apply({ type: 'batch', commands: [a, b, c].map(fn => ({ type: 'fn.create', fn })), audit })
+  const change = { type: 'fn.update', id: 'b', atMs: 2, patch: { memoryMb: 64 } } as const
+  log.apply({ type: 'batch', commands: [{ type: 'fn.delete', id: 'a' }, change], audit })
+  log.apply({ type: 'fn.delete', id: 'c', audit: anAudit({ action: 'fn.delete', object: c.name }) })
+  log.apply({ type: 'app.delete', id: 'x', audit: anAudit({ action: 'app.delete' }) })
+  const historyOf = ({ name: object }: typeof a) =>
+    log.state
+      .auditPage({ ...everything, object }, 1e9, 10)
+      .records.map(({ actor, action, summary }) => `${actor} ${action} ${summary}`)
+  const created = 'ci fn.deploy v1 deployed by app.deploy'
+  expect([a, b, c].map(historyOf)).toEqual([
+    ['ci fn.delete deleted by app.deploy', created],
+    ['ci fn.delete deleted by app.delete', 'ci fn.update changed by app.deploy', created],
+    ['ci fn.delete ', created],
   ])
 })
 

@@ -32,9 +32,11 @@ export interface Audit extends AuditRecord, Retention {
 export interface AuditFilter {
   readonly actor: string
   readonly app: string
+  readonly object: string
   /** An action, or its part before the dot. */
   readonly action: string
   readonly sinceMs: number
+  /** Exclusive. */
   readonly untilMs: number
 }
 
@@ -84,11 +86,11 @@ const queries = (rows: Rows) => ({
     const bound = (end: 'min' | 'max') => Number(rows.get(`SELECT ${end}(seq) n FROM audit`)?.n)
     const to = Math.min(before - 1, bound('max'))
     const from = to - scannedMax + 1
-    const { actor, app, action, sinceMs, untilMs } = filter
-    const sql = `SELECT * FROM audit WHERE seq BETWEEN ?1 AND ?2 AND at_ms BETWEEN ?3 AND ?4
-      AND ?5 IN ('', actor) AND ?6 IN ('', app)
+    const { actor, app, object, action, sinceMs, untilMs } = filter
+    const sql = `SELECT * FROM audit WHERE seq BETWEEN ?1 AND ?2 AND at_ms >= ?3 AND at_ms < ?4
+      AND ?5 IN ('', actor) AND ?6 IN ('', app) AND ?9 IN ('', object)
       AND (?7 IN ('', action) OR instr(action, ?7 || '.') = 1) ORDER BY seq DESC LIMIT ?8`
-    const found = rows.all(sql, from, to, sinceMs, untilMs, actor, app, action, limit)
+    const found = rows.all(sql, from, to, sinceMs, untilMs, actor, app, action, limit, object)
     const records = found.map(recordFrom)
     const reached = records[limit - 1]?.seq ?? from
     return { records, next: reached > bound('min') ? reached : undefined }
