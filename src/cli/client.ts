@@ -4,7 +4,7 @@ import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { commitHeader, tokenPrefix } from '../model/access.ts'
 import type { LocalServers } from './machine.ts'
-import { certificateFailure, tlsOptions } from './trust.ts'
+import { tlsFailure, tlsOptions } from './trust.ts'
 
 export interface Request {
   readonly method?: string
@@ -109,7 +109,7 @@ export class FndClient {
       return response
     } catch (cause) {
       if (request.signal?.aborted === true) throw cause
-      throw certificateFailure(url, cause) ?? this.#unreachable(url, cause)
+      throw tlsFailure(url, cause) ?? this.#unreachable(url, cause)
     }
   }
 
@@ -186,7 +186,10 @@ export class FndClient {
       return new CliError('unauthorized', message, { hint })
     }
     if (reason === 'unauthorized') {
-      return new CliError('unauthorized', message, { hint: this.#tokenHint() })
+      // The server's advice is for those who write their own requests.
+      const short = this.#token === undefined ? 'a token is required' : 'the token is not valid'
+      const isGeneral = message.startsWith('A valid bearer token is required')
+      return new CliError('unauthorized', isGeneral ? short : message, { hint: this.#tokenHint() })
     }
     if (/\btimeout value is out of range.* 300$/.test(message)) {
       return new CliError(reason, message, {
@@ -210,10 +213,10 @@ export class FndClient {
     }
     const local = this.#token === undefined ? this.#servers?.tokenHint(this.#config) : undefined
     if (local !== undefined) return local
-    const where = 'the server keeps it in <data directory>/admin.token'
+    const where = 'the admin token is in <data directory>/admin.token'
     return this.#token === undefined
       ? `pass the token with --token or FND_TOKEN; ${where}`
-      : `the token is not valid for this server; ${where}`
+      : `check --token or FND_TOKEN; ${where}`
   }
 
   #unreachable(url: string, cause: unknown): CliError {

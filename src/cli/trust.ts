@@ -16,9 +16,16 @@ export async function tlsOptions(
   return { ca: local.ca, serverName: local.serverName }
 }
 
-/** Undefined when `cause` is not about the server's certificate. */
-export function certificateFailure(target: string, cause: unknown): CliError | undefined {
+/** Undefined when `cause` is not about TLS. */
+export function tlsFailure(target: string, cause: unknown): CliError | undefined {
   const { code = '' } = cause as NodeJS.ErrnoException
+  if (code === 'EPROTO') {
+    const { host } = new URL(target)
+    return new CliError('unreachable', `the server at ${host} does not respond to HTTPS`, {
+      hint: `if it serves plain HTTP, use http://${host}`,
+      cause,
+    })
+  }
   if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return undefined
   const hint = {
     ERR_TLS_CERT_ALTNAME_INVALID: 'use one of the host names of the certificate in --url',

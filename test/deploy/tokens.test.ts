@@ -94,6 +94,50 @@ test('it replaces the invoke key, and no function sees a token', async () => {
   }
 })
 
+test("a project's trial starts and deletions are found by the function's name", async () => {
+  const project = (fns: string) => `name: blog\nfunctions: {${fns}}\n`
+  work.write({
+    'blog/app.yaml': `${project('a: {code: a.ts}, b: {code: a.ts}')}config: {GREETING: hi}`,
+    'blog/a.ts': respondsWith('a'),
+    'blog/boom.ts': "throw new Error('boom')",
+  })
+  await work.ok('deploy blog --no-check')
+  work.write({ 'blog/app.yaml': project('boom: {code: boom.ts}') })
+  expect(await work.fails('deploy blog')).toContain('boom')
+  expect(await work.json('audit blog/boom')).toMatchObject([{ action: 'fn.trial' }])
+
+  work.write({ 'blog/app.yaml': project('a: {code: a.ts}') })
+  expect(await work.ok('deploy blog --no-check')).toMatch(
+    /app blog: config GREETING would be removed\n.*blog\/b: would be removed/,
+  )
+  await work.ok('deploy blog --no-check --prune')
+  expect(await work.fails('logs blog/b')).toContain('its output is still in: fnd logs blog;')
+  await work.ok('apps rm blog --recursive')
+  expect(await work.json('audit blog --action fn.delete')).toMatchObject([
+    { object: 'a', summary: 'deleted by app.delete' },
+    { object: 'b', summary: 'deleted by app.deploy' },
+  ])
+})
+
+test('a refusal names the role, and options that would be misread are refused', async () => {
+  const reader = await node.api('POST', '/fnd/v1/tokens', { name: 'reader', role: 'read' })
+  expect(await work.fails('deploy project', ci({ FND_TOKEN: reader.token }))).toContain(
+    'has the role read, and this request needs deploy',
+  )
+  expect(await work.fails('tokens create x --role read --ttl 90')).toMatch(/^2 .*with a unit/)
+  expect(await work.fails('audit --action delete')).toContain('app.delete, fn.delete')
+})
+
+test.each(['logs', 'audit', 'history'])('%s reads times like the others', async route => {
+  const statusOf = async (since: string) =>
+    (await node.request('GET', `/fnd/v1/${route}?since=${since}`)).status
+  const valid = ['2h', '2020-01-31', '2020-01-31%2010:00', '2020-01-31T10:00:00+01:00']
+  for (const since of valid) expect(await statusOf(since), since).toBe(200)
+  for (const since of ['90', '2020-02-30', '1h&until=2h']) {
+    expect(await statusOf(since), since).toBe(400)
+  }
+})
+
 test('it is refused elsewhere, is revoked, and the audit log shows it all', async () => {
   expect(await work.fails('deploy echo.ts --app bank', ci())).toContain('limited to the app shop')
   expect(await work.ok('tokens list')).toMatch(/^ci +deploy +shop +\d{4}-/m)

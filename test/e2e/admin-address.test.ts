@@ -116,6 +116,7 @@ test('FND_ADMIN_LISTEN leaves only calls and health checks on the main port', as
     const statuses = [await statusOf(apart.url + path, init), await statusOf(admin + path, init)]
     expect(statuses, path).toEqual([404, 200])
   }
+  expect(await (await fetch(`${apart.url}/fnd/docs`)).text()).toContain('FND_ADMIN_LISTEN')
   for (const path of ['/healthz', '/readyz', '/version']) {
     expect([await statusOf(apart.url + path), await statusOf(admin + path)]).toEqual([200, 200])
   }

@@ -1,4 +1,4 @@
-import { type Command, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { WireAccessToken } from '../../api/access/token-routes.ts'
 import { roles } from '../../model/access.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
@@ -29,7 +29,7 @@ export function addTokens(program: Command, host: Host): void {
     .option(
       '--ttl <duration>',
       'how long it is valid, such as 90d (default: until revoked)',
-      wholeSeconds,
+      lifetime,
     )
     .action(withSession(host, createToken))
   addExamples(create, [
@@ -54,6 +54,12 @@ export function addTokens(program: Command, host: Host): void {
       }),
     )
   addExamples(revoke, [['fnd tokens revoke ci', 'returns when no node accepts it']])
+}
+
+/** A plain number is as likely to mean days as seconds. */
+function lifetime(text: string): number {
+  if (/[a-z]$/.test(text)) return wholeSeconds(text)
+  throw new InvalidArgumentError('Expected a duration with a unit, such as 90d, 12h or 30m.')
 }
 
 /** Only the token goes to standard output, for `token=$(fnd tokens create …)`. */

@@ -1,8 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { parseTimeBound, timeBoundExamples } from '../../base/time-bound.ts'
 import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
+import { addExamples, addTimeOptions } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
 
@@ -47,12 +46,7 @@ export function addLogs(program: Command, host: Host): void {
       'number of recent lines, or all (default: 100; all for a call or with --since)',
       lineCount,
     )
-    .option(
-      '--since <time>',
-      'from this long ago (2h), or this date or time; UTC without an offset',
-      timeBound,
-    )
-    .option('--until <time>', 'before this time, given like --since', timeBound)
+  addTimeOptions(command)
     .option('--grep <text>', 'only lines that contain this literal text')
     .option('-i, --ignore-case', 'make --grep ignore case')
     .option('--stderr', 'only lines written to stderr')
@@ -70,17 +64,15 @@ function lineCount(text: string): string {
   throw new InvalidArgumentError('Expected a whole number, or all.')
 }
 
-/** The server resolves it, since its clock is the one that stamps the lines. */
-function timeBound(text: string): string {
-  if (parseTimeBound(text, Date.now()) !== undefined) return text
-  throw new InvalidArgumentError(`Expected a duration or time such as ${timeBoundExamples}.`)
-}
-
 async function showLogs(session: Session, target: string | undefined, options: LogsOptions) {
   if (options.follow && options.until !== undefined) {
     throw new CliError('usage', '--follow cannot be combined with --until')
   }
-  const selection = await select(session, target)
+  const selection = await select(session, target).catch(error => {
+    throw error instanceof CliError && error.reason === 'not-found'
+      ? withDeletedHint(error, target)
+      : error
+  })
   const path = pathOf(selection, options)
   const response = await session.client.send(path)
   if (response.status === 404 && path.startsWith(searchPath)) {
@@ -101,6 +93,13 @@ async function showLogs(session: Session, target: string | undefined, options: L
   } else if (shown === 0 && selection.call_id !== undefined) {
     session.terminal.note('no output is stored for this call')
   }
+}
+
+/** Output outlives its function and its app, but their names do not. */
+function withDeletedHint({ reason, message, hint }: CliError, target = ''): CliError {
+  const app = message.includes('function in app') ? ` ${target.split('/')[0]}` : ''
+  const kept = `if it was deleted, its output is still in: fnd logs${app}`
+  return new CliError(reason, message, { hint: hint === undefined ? kept : `${kept}; ${hint}` })
 }
 
 /** The server cuts the stream of a token that is revoked or has expired. */

@@ -101,6 +101,12 @@ async function identify(client: FndClient): Promise<Identity> {
   const get = async (path: string): Promise<Record<string, unknown> | undefined> => {
     const response = await client.send(path)
     if (response.status === 404) return undefined
+    if (response.status === 401) {
+      const { message } = await client.failure(response)
+      throw new CliError('unauthorized', `cannot log in to ${client.url}: ${message}`, {
+        hint: 'an admin can create a token with: fnd tokens create',
+      })
+    }
     if (!response.ok) throw await client.failure(response)
     return Object(await response.json().catch(() => undefined))
   }

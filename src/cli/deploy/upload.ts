@@ -41,8 +41,10 @@ async function uploadTar({ client, terminal }: Target, packed: PackedBundle): Pr
   const head = await client.send(path, { method: 'HEAD' })
   if (head.ok) return
   if (head.status !== 404) {
-    // A response to HEAD has no body, and so no message.
-    if (head.status === 401 || head.status === 403) throw await client.failure(head)
+    // A response to HEAD has no body, so the reason is fetched with GET.
+    const refusal = await client.send(path)
+    if (!refusal.ok) throw await client.failure(refusal)
+    await refusal.body?.cancel()
     throw new CliError('failed', `looking up bundle ${packed.id} failed with status ${head.status}`)
   }
   const bar = new ProgressBar(terminal, 'uploading')

@@ -247,6 +247,14 @@ async function describeSchedules({ writes }: Prepared): Promise<string[]> {
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
 
+/** The server words what only `--prune` would do as if it had been done. */
+function asPossibility(change: ProjectChange): ProjectChange {
+  const details = change.details.map(one =>
+    one.replace(/ (added|changed|removed)$/, ' would be $1').replace(' -> ', ' would become '),
+  )
+  return { ...change, details: details.length > 0 ? details : ['would be removed'] }
+}
+
 function describe(
   { name }: Project,
   { changes, functions }: Result,
@@ -255,11 +263,11 @@ function describe(
   const line = ({ action, kind, name, details }: ProjectChange) =>
     `${signs[action]} ${kind} ${name}${details.length > 0 ? ': ' : ''}${details.join(', ')}`
   const applied = changes.filter(({ action }) => action !== 'keep').map(line)
-  const kept = changes.filter(({ action }) => action === 'keep').map(line)
-  const lines = [
-    ...applied,
-    ...(kept.length > 0 ? ['only --prune removes or resets:', ...kept] : []),
-  ]
+  const kept = changes
+    .filter(({ action }) => action === 'keep')
+    .map(asPossibility)
+    .map(line)
+  const lines = [...applied, ...(kept.length > 0 ? ['left as it is; with --prune:', ...kept] : [])]
   if (applied.length === 0) lines.push(`${name}: no changes`)
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
