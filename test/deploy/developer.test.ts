@@ -1,6 +1,6 @@
 /** From `fnd init` over `fnd dev` and `fnd login` to a deploy. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { existsSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaries } from '../bundler/binaries.ts'
 import { bareEnv } from '../cli/run-cli.ts'
@@ -19,7 +19,12 @@ test('login stores a verified token, which commands then use', async () => {
   using work = new Workspace(node)
   const file = join(work.dir, '.home/.config/fnd/contexts.json')
   const login = `login ${node.url} --name prod`
-  expect(await work.fails(login, { ...unset, stdin: 'wrong' })).toStartWith('4 ')
+  expect(await work.fails(login, { ...unset, stdin: 'wrong' })).toMatch(
+    /^4 error: cannot log in to \S+ the token is not valid\n.*fnd tokens create\n$/,
+  )
+  expect(await work.fails(`${login.replace('http:', 'https:')} --token t`, unset)).toContain(
+    `if it serves plain HTTP, use ${node.url}`,
+  )
   expect(existsSync(file)).toBe(false)
   expect(await work.ok(login, { ...unset, stdin: `${node.token}\r\n` })).toContain('role admin')
   expect([file, join(file, '..')].map(path => statSync(path).mode & 0o777)).toEqual([0o600, 0o700])
@@ -35,7 +40,9 @@ test('login stores a verified token, which commands then use', async () => {
   expect(await work.fails('restore x --data y --context prod', unset)).toContain('this machine')
   await work.ok('logout', unset)
   expect(readFileSync(file, 'utf8')).not.toContain(node.token)
-  expect(await work.fails('apps list', unset)).toMatch(/^4 .*logged out of prod/s)
+  expect(await work.fails('apps list', unset)).toMatch(
+    /^4 error: a token is required\n.*logged out of prod/,
+  )
 })
 
 test("a scoped token's role is shown, and the token follows no redirect elsewhere", async () => {
@@ -101,6 +108,29 @@ test('a start that fails for want of a fitting addon is explained', async () => 
   )
 })
 
+async function startDev(work: Workspace, ...flags: string[]) {
+  const child = Bun.spawn([binary, 'dev', '--port', '0', ...flags], {
+    cwd: work.dir,
+    env: { ...bareEnv({}), HOME: join(work.dir, '.home'), DOCKER_HOST: 'none' },
+    stderr: 'pipe',
+  })
+  let output = ''
+  for (const stream of [child.stdout, child.stderr]) {
+    void (async () => {
+      for await (const chunk of stream) output += Buffer.from(chunk)
+    })()
+  }
+  const stop = () => {
+    child.kill('SIGINT')
+    return child.exited
+  }
+  const shown = (text: string) => until(() => output.includes(text), `fnd dev prints ${text}`)
+  await shown('waiting for changes').catch(error => stop().then(() => Promise.reject(error)))
+  const [, url = '', data = ''] = /export FND_URL=(\S+) FND_DATA="?([^"\s]+)/.exec(output) ?? []
+  const dispose = async () => void (await stop())
+  return { url, data, shown, stop, output: () => output, [Symbol.asyncDispose]: dispose }
+}
+
 test('dev runs a project with Redis, its queue and .env, and follows saves', async () => {
   const code = (word: string) => `export default async () => {
     console.log('${word}', process.env.WORD, await Bun.redis.incr('calls'))
@@ -116,20 +146,8 @@ functions:
     '.env': `WORD=a\nFND_URL=${node.url}`,
   })
   await work.ok(`login ${node.url} --token ${node.token}`, unset)
-  await using dev = Bun.spawn([binary, 'dev', '--port', '0'], {
-    cwd: work.dir,
-    env: { ...bareEnv({}), HOME: join(work.dir, '.home'), DOCKER_HOST: 'none' },
-    stderr: 'pipe',
-  })
-  let output = ''
-  for (const stream of [dev.stdout, dev.stderr]) {
-    void (async () => {
-      for await (const chunk of stream) output += Buffer.from(chunk)
-    })()
-  }
-  const shown = (text: string) => until(() => output.includes(text), `fnd dev prints ${text}`)
-  await shown('waiting for changes')
-  const [, url = '', data = ''] = /export FND_URL=(\S+) FND_DATA="?([^"\s]+)/.exec(output) ?? []
+  await using dev = await startDev(work)
+  const { url, data, shown } = dev
   const answers = (text: string) =>
     until(async () => (await work.get(`${url}/t/shop/web`)) === text, text)
   expect(await work.ok(`call shop/web --url ${url}`, unset)).toBe('one a')
@@ -145,9 +163,34 @@ functions:
   work.write({ '.env': 'WORD=b' })
   await answers('two b')
 
-  dev.kill('SIGINT')
-  expect(await dev.exited).toBe(0)
+  expect(await dev.stop()).toBe(0)
   expect(data).toContain('fnd-run-')
   expect(existsSync(data)).toBe(false)
   expect((await node.api('GET', '/v2/apps?name=shop')).items).toEqual([])
+})
+
+test('dev keeps nothing of an earlier run or name that the project no longer has', async () => {
+  const project = (name: string) => `name: ${name}\nredis: false\nfunctions: {web: {code: web.ts}}`
+  using work = new Workspace(node, {
+    'app.yaml': project('shop'),
+    'web.ts': `export default () => { console.log(process.env.WORD, process.env.OWN); return '' }`,
+    '.env': 'WORD=first',
+  })
+  {
+    await using dev = await startDev(work, '--data', '.fnd')
+    await work.ok(`secrets set shop OWN --url ${dev.url}`, { ...unset, stdin: 'mine' })
+    await work.get(`${dev.url}/t/shop/web`)
+    await dev.shown('web | first mine')
+  }
+  rmSync(join(work.dir, '.env'))
+  await using dev = await startDev(work, '--data', '.fnd')
+  await work.get(`${dev.url}/t/shop/web`)
+  await dev.shown('web | undefined mine')
+  expect(dev.output()).not.toContain('first')
+  const [, command] = /fnd (console --url \S+)/.exec(dev.output()) ?? []
+  expect(await work.ok(`${command} --no-open`, unset)).toStartWith('http://')
+
+  work.write({ 'app.yaml': project('store') })
+  await dev.shown('deployed store')
+  expect(await work.json(`apps list --url ${dev.url}`, unset)).toMatchObject([{ name: 'store' }])
 })

@@ -10,7 +10,8 @@ import { type EnvFiles, envFile } from '../env-file.ts'
 import { findApp, type WireApp } from '../objects.ts'
 import { loadProject } from '../project/load.ts'
 import { Session } from '../session.ts'
-import { MergedLogs } from './merged-logs.ts'
+import { DevApps } from './dev-apps.ts'
+import { printMergedLogs } from './merged-logs.ts'
 import { type PrivateNode, withPrivateNode } from './private-node.ts'
 
 export interface DevOptions extends Omit<DeployOptions, 'trigger' | 'check'> {
@@ -25,13 +26,20 @@ export async function dev(session: Session, path: string, options: DevOptions): 
   if (!existsSync(path)) throw new CliError('usage', `there is no file or directory ${path}`)
   const port = options.port ?? (isFree(portDefault) ? portDefault : 0)
   const settings = { port, data: options.data, isAnnounced: true, drainMs }
+  const since = new Date()
   await withPrivateNode(session, settings, async node => {
     await announce(node)
-    using logs = new MergedLogs(node.session)
     const stopped = new AbortController()
     const closed = node.closed.finally(() => stopped.abort())
-    const run = new DevRun(node.session, path, options)
-    const deploy = (onBuild: () => void) => run.deploy(onBuild).finally(() => logs.update())
+    const run = new DevRun(node, path, options)
+    using cleanup = new DisposableStack()
+    cleanup.defer(() => stopped.abort())
+    void printMergedLogs(node.session, {
+      since,
+      onlyApp: () => run.onlyApp,
+      signal: stopped.signal,
+    })
+    const deploy = (onBuild: () => void) => run.deploy(onBuild)
     await Promise.race([closed, deployOnChange(node.session, deploy, path, stopped.signal)])
     await closed
   })
@@ -55,7 +63,8 @@ async function announce({ session, dataDir }: PrivateNode): Promise<void> {
   const unset = inTheWay.length === 0 ? '' : `unset ${inTheWay.join(' ')}; `
   await session.terminal.line(
     `fnd dev listens on ${url}; to use it from another terminal:\n` +
-      `  ${unset}export FND_URL=${url} FND_DATA=${Bun.$.escape(dataDir)}`,
+      `  ${unset}export FND_URL=${url} FND_DATA=${Bun.$.escape(dataDir)}\n` +
+      `to open its console:\n  ${unset}fnd console --url ${url}`,
   )
 }
 
@@ -69,14 +78,21 @@ class DevRun {
   readonly #envPaths: readonly string[]
   /** The secrets that each app got from the env files, by its id. */
   readonly #secrets = new Map<string, Readonly<Record<string, string>>>()
+  readonly #apps: DevApps
   #isFirst = true
 
-  constructor(session: Session, path: string, options: DevOptions) {
+  constructor({ session, dataDir }: PrivateNode, path: string, options: DevOptions) {
     const dir = statSync(path).isDirectory() ? path : dirname(path)
     this.#session = session
+    this.#apps = new DevApps(dataDir)
     this.#path = path
     this.#options = options
     this.#envPaths = options.envFile?.paths ?? ['.env', '.env.local'].map(name => join(dir, name))
+  }
+
+  get onlyApp(): string | undefined {
+    const { names } = this.#apps
+    return names.length === 1 ? names[0] : undefined
   }
 
   async deploy(onBuild: () => void): Promise<Sources> {
@@ -99,6 +115,9 @@ class DevRun {
       plan.dirs.length === 0
         ? [{ name: namesOf(this.#path, {}).app, fields: { redis: true } }]
         : plan.dirs.map(dir => loadProject(dir, options, () => undefined))
+    for (const name of this.#apps.names) {
+      if (!apps.some(app => app.name === name)) await this.#removeApp(name)
+    }
     for (const { name, fields } of apps) await this.#prepareApp(name, fields.redis !== false, env)
     const sources = await plan.deploy(onBuild, { prune: true })
     this.#isFirst = false
@@ -119,20 +138,38 @@ class DevRun {
     return this.#envPaths.filter(isFile).reduce((before, path) => envFile(path, before), none)
   }
 
+  /** Comes before the deploy, because a renamed app may need the host names of the old one. */
+  async #removeApp(name: string): Promise<void> {
+    const { client, terminal } = this.#session
+    const app = await findApp(client, name)
+    if (app !== undefined) {
+      await client.json('DELETE', `/v2/apps/${app.id}`)
+      terminal.note(`removed the app ${name}, which is no longer in the project`)
+    }
+    this.#apps.delete(name)
+  }
+
   /** Comes before the deploy, because code may need its secrets and Redis to start. */
   async #prepareApp(name: string, hasRedis: boolean, env: EnvFiles): Promise<void> {
     const { client, terminal } = this.#session
     const { id } =
       (await findApp(client, name)) ??
       ((await client.json('POST', '/v2/apps', { name })) as WireApp)
+    const before = this.#apps.secretsOf(name)
+    this.#apps.set(name, before)
     if (hasRedis) await client.json('PUT', `/fnd/v1/apps/${id}/redis`)
-    const before = this.#secrets.get(id) ?? {}
-    if (Bun.deepEquals(before, env.values)) return
+    const isUnchanged = Bun.deepEquals(this.#secrets.get(id) ?? {}, env.values)
     const skipped = Object.keys(env.values).filter(one => notForCode.test(one))
     const set = Object.entries(env.values).filter(([one]) => !skipped.includes(one))
-    const unset = Object.keys(before).filter(one => !(one in env.values) && !notForCode.test(one))
     const path = `/fnd/v1/apps/${id}/secrets`
+    const { items } = (await client.json('GET', path)) as { items: { name: string }[] }
+    const unset = items
+      .map(one => one.name)
+      .filter(one => before.includes(one) && !Object.hasOwn(env.values, one))
+    if (isUnchanged && unset.length === 0) return
     if (unset.length > 0) await client.json('PUT', path, { unset })
+    const names = set.map(([one]) => one)
+    this.#apps.set(name, names)
     if (set.length > 0) await client.json('PUT', path, { set: Object.fromEntries(set) })
     this.#secrets.set(id, env.values)
     const from = env.paths.join(' and ') || 'env files'

@@ -1,61 +1,38 @@
 /** Prints the output of all functions of a node, each line after its function's name. */
 import { CliError } from '../../base/cli-error.ts'
-import type { LogLine } from '../commands/logs.ts'
-import { listApps, listFns } from '../objects.ts'
+import { jsonLines, type LogLine } from '../commands/logs.ts'
 import type { Session } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
-import { outputOf } from './private-node.ts'
 
-export class MergedLogs implements Disposable {
-  readonly #session: Session
-  /** By the function's id. */
-  readonly #followers = new Map<string, AbortController>()
-  #width = 0
+export interface MergedLogsOptions {
+  /** Older lines are from an earlier run. */
+  readonly since: Date
+  /** The app whose name is left out. */
+  readonly onlyApp: () => string | undefined
+  readonly signal: AbortSignal
+}
 
-  constructor(session: Session) {
-    this.#session = session
+export async function printMergedLogs(session: Session, options: MergedLogsOptions): Promise<void> {
+  const { client, terminal, host } = session
+  const { since, onlyApp, signal } = options
+  let width = 0
+  const textOf = ({ app, fn, text }: LogLine) => {
+    const name = !fn ? 'fnd' : app === onlyApp() ? fn : `${app}/${fn}`
+    width = Math.max(width, name.length)
+    const plain = plainText(text.replace(/\n$/, ''), terminal.isOutTty && !host.env.NO_COLOR)
+    return `${name.padEnd(width)} | ${plain}\n`
   }
-
-  /** Follows the functions that exist now. */
-  async update(): Promise<void> {
-    const { client } = this.#session
-    const apps = await listApps(client)
-    const names = new Map<string, string>()
-    for (const app of apps) {
-      for (const { id, name } of await listFns(client, app.id)) {
-        names.set(id, apps.length === 1 ? name : `${app.name}/${name}`)
-      }
+  try {
+    const path = `/fnd/v1/logs?follow=1&since=${since.toISOString()}`
+    const response = await client.send(path, { signal })
+    if (!response.ok) throw await client.failure(response)
+    for await (const line of jsonLines(response)) {
+      if (session.isJson) await terminal.line(JSON.stringify(line))
+      else await terminal.write(textOf(line as LogLine))
     }
-    this.#width = Math.max(0, ...names.values().map(name => name.length))
-    for (const [id, follower] of this.#followers) {
-      if (names.has(id)) continue
-      follower.abort()
-      this.#followers.delete(id)
-    }
-    for (const [id, name] of names) if (!this.#followers.has(id)) void this.#follow(id, name)
-  }
-
-  async #follow(id: string, name: string): Promise<void> {
-    const follower = new AbortController()
-    this.#followers.set(id, follower)
-    try {
-      const lines = outputOf(this.#session, id, 'lines=1000&follow=1', follower.signal)
-      for await (const line of lines) await this.#show(name, line)
-    } catch (error) {
-      // Any other error means that the function, the node or the terminal is gone.
-      if (!(error instanceof CliError) || error.reason !== 'failed') return
-      this.#session.terminal.note(`warning: the output of ${name} is not shown: ${error.message}`)
-    }
-  }
-
-  #show(name: string, line: LogLine): Promise<void> {
-    const { terminal, host, isJson } = this.#session
-    if (isJson) return terminal.line(JSON.stringify({ fn: name, ...line }))
-    const text = plainText(line.text.replace(/\n$/, ''), terminal.isOutTty && !host.env.NO_COLOR)
-    return terminal.write(`${name.padEnd(this.#width)} | ${text}\n`)
-  }
-
-  [Symbol.dispose](): void {
-    for (const follower of this.#followers.values()) follower.abort()
+  } catch (error) {
+    // Any other error means that the node or the terminal is gone.
+    if (!(error instanceof CliError) || error.reason !== 'failed') return
+    terminal.note(`warning: the output of functions is not shown: ${error.message}`)
   }
 }

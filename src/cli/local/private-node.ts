@@ -120,9 +120,8 @@ export async function* outputOf(
   { client }: Session,
   fnId: string,
   query: string,
-  signal?: AbortSignal,
 ): AsyncGenerator<LogLine> {
-  const response = await client.send(`/fnd/v1/fns/${fnId}/logs?${query}`, signal && { signal })
+  const response = await client.send(`/fnd/v1/fns/${fnId}/logs?${query}`)
   if (!response.ok) throw await client.failure(response)
   yield* jsonLines(response) as AsyncGenerator<LogLine>
 }

@@ -1,0 +1,41 @@
+/**
+ * The apps that `fnd dev` has created, with the names of the secrets that it took from env files.
+ * A later run undoes these, and leaves alone what the user has added with other commands.
+ */
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+export class DevApps {
+  readonly #path: string
+  readonly #secrets: Map<string, readonly string[]>
+
+  constructor(dataDir: string) {
+    this.#path = join(dataDir, 'dev-apps.json')
+    this.#secrets = new Map(
+      existsSync(this.#path) ? JSON.parse(readFileSync(this.#path, 'utf8')) : [],
+    )
+  }
+
+  get names(): string[] {
+    return [...this.#secrets.keys()]
+  }
+
+  secretsOf(app: string): readonly string[] {
+    return this.#secrets.get(app) ?? []
+  }
+
+  set(app: string, secrets: readonly string[]): void {
+    this.#secrets.set(app, secrets)
+    this.#save()
+  }
+
+  delete(app: string): void {
+    this.#secrets.delete(app)
+    this.#save()
+  }
+
+  #save(): void {
+    writeFileSync(`${this.#path}.new`, JSON.stringify([...this.#secrets]), { flush: true })
+    renameSync(`${this.#path}.new`, this.#path)
+  }
+}
