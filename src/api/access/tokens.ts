@@ -42,6 +42,8 @@ export class Tokens implements Disposable {
   #byHash = new Map<string, Token>()
   /** Token id → its last use on this node, since the last tick. */
   readonly #usedMs = new Map<string, number>()
+  /** Token id → when this node last stored a use. The stored time is by the leader's clock. */
+  readonly #sentMs = new Map<string, number>()
   readonly #watchers = new Set<() => void>()
   /** Runs only while there are tokens. */
   #timer: ReturnType<typeof setInterval> | undefined
@@ -142,12 +144,17 @@ export class Tokens implements Disposable {
     if (this.#usedMs.size === 0) return
     const { state, clock } = this.#deps
     const stored = new Map(state.tokens().map(({ id, usedMs }) => [id, usedMs]))
+    for (const id of this.#sentMs.keys()) if (!stored.has(id)) this.#sentMs.delete(id)
     const ids: string[] = []
     for (const [id, usedMs] of this.#usedMs) {
       const storedMs = stored.get(id)
-      if (storedMs !== undefined && usedMs - storedMs >= useEveryMs) ids.push(id)
+      const lastMs = Math.max(storedMs ?? Infinity, this.#sentMs.get(id) ?? 0)
+      if (usedMs - lastMs >= useEveryMs) ids.push(id)
       else this.#usedMs.delete(id)
     }
-    if (ids.length > 0) await state.propose({ type: 'token.use', ids, atMs: clock.nowMs() })
+    if (ids.length === 0) return
+    const atMs = clock.nowMs()
+    await state.propose({ type: 'token.use', ids, atMs })
+    for (const id of ids) this.#sentMs.set(id, atMs)
   }
 }

@@ -8,7 +8,7 @@ import type { Command } from '../../../src/store/state/commands.ts'
 const opened = new DisposableStack()
 afterAll(() => opened.dispose())
 
-function open(expiresMs = 0) {
+function open(expiresMs = 0, leaderLagMs = 0) {
   const node = { nowMs: 100_000, confirmedMs: 100_000, isCutOff: false, entries: [] as Command[] }
   const row = { id: 'i', name: 'ci', role: 'read', app: '', createdBy: '', createdMs: 0 } as const
   let usedMs = 0
@@ -17,7 +17,7 @@ function open(expiresMs = 0) {
       tokens: () => [{ ...row, sha256: hashOfToken('text'), expiresMs, usedMs }],
       async propose(command) {
         node.entries.push(command)
-        usedMs = node.nowMs
+        usedMs = node.nowMs - leaderLagMs
         return { ok: true, object: null }
       },
     },
@@ -66,12 +66,15 @@ test('a token expires, and its streams notice that at the next tick', async () =
   expect(() => tokens.use('text')).toThrow(/ci expired/)
 })
 
-test('constant use costs one log entry a minute', async () => {
-  const { node, tokens } = open()
-  for (let second = 0; second < 150; second++) {
-    tokens.use('text')
-    await tokens.tick()
-    node.nowMs += 1000
-  }
-  expect(node.entries).toHaveLength(3)
-})
+test.each([0, 90_000])(
+  'constant use costs one entry a minute, with a leader %d ms behind',
+  async lagMs => {
+    const { node, tokens } = open(0, lagMs)
+    for (let second = 0; second < 150; second++) {
+      tokens.use('text')
+      await tokens.tick()
+      node.nowMs += 1000
+    }
+    expect(node.entries).toHaveLength(3)
+  },
+)
