@@ -32,6 +32,20 @@ export async function openServer(env: Record<string, string> = {}) {
   const node = await startNode(read.config, pino({ level: 'silent' }))
   const root = readFileSync(join(dir, 'data', 'admin.token'), 'utf8').trim()
 
+  return {
+    ...clientOf(node.url, root),
+    async close() {
+      await node.stop()
+      process.umask(umask)
+      rmSync(dir, { recursive: true, force: true })
+    },
+  }
+}
+
+export type Client = ReturnType<typeof clientOf>
+
+/** `root` is the admin token. */
+export function clientOf(url: string, root: string) {
   /** `line` is a method and a path. */
   async function send(
     token: string,
@@ -41,7 +55,7 @@ export async function openServer(env: Record<string, string> = {}) {
   ): Promise<ApiResponse> {
     const [method = '', path] = line.split(' ')
     const payload = body instanceof Uint8Array ? body : JSON.stringify(body)
-    const response = await fetch(node.url + path, {
+    const response = await fetch(url + path, {
       method,
       headers: { ...(token && { authorization: `Bearer ${token}` }), ...headers },
       ...(body !== undefined && { body: payload }),
@@ -63,7 +77,7 @@ export async function openServer(env: Record<string, string> = {}) {
   }
 
   return {
-    url: node.url,
+    url,
     root,
     send,
     ok,
@@ -71,11 +85,6 @@ export async function openServer(env: Record<string, string> = {}) {
       (await ok('POST /fnd/v1/tokens', { name, role, app })).token,
     audit: async (query = ''): Promise<WireAuditRecord[]> =>
       (await ok(`GET /fnd/v1/audit?per_page=100&${query}`)).items,
-    async close() {
-      await node.stop()
-      process.umask(umask)
-      rmSync(dir, { recursive: true, force: true })
-    },
   }
 }
 

@@ -1,5 +1,8 @@
 /** Tokens and the audit log on three nodes. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { samples } from '../../api/access/routes.ts'
+import { createSampleApps, usesUp } from '../../api/access/sample-apps.ts'
+import { clientOf } from '../../api/access/server.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
@@ -44,6 +47,45 @@ test('every node knows of a token and its revocation, and has the same records',
     const { items } = await node.api('GET', '/fnd/v1/audit?actor=ci')
     expect(items).toMatchObject([{ action: 'calls.cancel', app: 'shop', summary: `call ${id}` }])
   }
+})
+
+/** The sample call never runs, and there is no Docker. */
+const failures: Record<string, number> = {
+  'GET /v2/fns/{fn}/calls/{waiting}/log': 404,
+  'GET /fnd/v1/calls/{waiting}/log': 404,
+  'GET /fnd/v1/calls/{waiting}/response': 409,
+  'POST /fnd/v1/trials?app={app}': 503,
+}
+
+test('every request of a token for one app works through a follower', async () => {
+  const follower = clientOf(followers[0].url, followers[0].token)
+  const { seed, send, prepare } = await createSampleApps(follower)
+  const token = await create('walker')
+  const newestId = async () => (await follower.audit('actor=walker'))[0]?.id
+  for (const sample of samples) {
+    const [line, access] = sample
+    if (!/^(token|invoke|read|deploy) (app|any|code)$/.test(access)) continue
+    await prepare(line, 'shop')
+    const before = await newestId()
+    const { status, text } = await send(sample, token, 'shop')
+    const who = `${line}: ${status} ${text.slice(0, 300)}`
+    expect(status < 300 ? 200 : status, who).toBe(failures[line] ?? 200)
+    const isChange = !/^(GET|HEAD)/.test(line) && !access.startsWith('invoke')
+    expect((await newestId()) !== before, who).toBe(isChange)
+    if (usesUp(line)) await seed('shop')
+  }
+  expect((await followers[0].api('GET', '/fnd/v1/status')).role).toBe('follower')
+  await cluster.waitUntilConverged()
+  const paths = ['/fnd/v1/audit?per_page=100', '/v2/apps', '/fnd/v1/calls?per_page=100']
+  await until(async () => {
+    const [first, ...others] = await Promise.all(
+      cluster.nodes.map(async node => {
+        const lists = await Promise.all(paths.map(path => node.api('GET', path)))
+        return JSON.stringify(lists).replaceAll(node.url, '')
+      }),
+    )
+    return others.every(one => one === first)
+  }, 'all nodes list the same')
 })
 
 test('a node that misses a revocation does not accept the token afterwards', async () => {
