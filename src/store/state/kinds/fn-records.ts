@@ -2,10 +2,10 @@
  * Gives each function that a change of an app or a route touches an audit record of its own. They
  * are derived while the entry is applied, because only then is it known which functions an app has.
  */
-import type { Command } from './commands.ts'
-import { type Audit, addRecord } from './kinds/audit.ts'
-import { newestVersion } from './kinds/authors.ts'
-import { type Tx, text } from './rows.ts'
+import type { Command } from '../commands.ts'
+import { type Tx, text } from '../rows.ts'
+import { type Audit, addRecord } from './audit.ts'
+import { newestVersion } from './authors.ts'
 
 /** Call it before the change. The function that it returns adds the records after the change. */
 export function prepareFnRecords(tx: Tx, command: Command, audit: Audit): () => void {
