@@ -9,10 +9,17 @@ export interface ProcessId {
   readonly name: string
 }
 
+export interface ProcessQuota {
+  readonly appId: string
+  readonly memoryMb: number
+  /** The part that processes must leave on every node, for the instances that serve calls. */
+  readonly callsMb: number
+}
+
 export interface WantedProcess extends ProcessId {
   readonly memoryMb: number
   /** Present if its app has a memory quota. */
-  readonly quota?: { readonly appId: string; readonly memoryMb: number } | undefined
+  readonly quota?: ProcessQuota | undefined
   /** The nodes that lack its runtime. */
   readonly unfit: readonly number[]
 }
@@ -45,9 +52,10 @@ export function assignProcesses<W extends WantedProcess>(
   wanted: readonly W[],
   hosts: readonly ProcessHost[],
 ): Assignment<W> {
+  const wantedByKey = new Map(wanted.map(one => [keyOf(one), one]))
   const loads = hosts.map(({ node, memoryMbAvailable, quotaRoomMb, processes }) => ({
     node,
-    quotaRoomMb: { ...quotaRoomMb },
+    quotaRoomMb: processRoomMb(quotaRoomMb, processes.map(keyOf), wantedByKey),
     memoryMb: memoryMbAvailable,
     counts: countByFn(processes),
   }))
@@ -71,7 +79,7 @@ export function assignProcesses<W extends WantedProcess>(
     }
     const countOn = ({ counts }: (typeof loads)[number]) => counts.get(fnId) ?? 0
     const roomOn = ({ quotaRoomMb }: (typeof loads)[number]) =>
-      quota === undefined ? Infinity : (quotaRoomMb[quota.appId] ?? quota.memoryMb)
+      quota === undefined ? Infinity : (quotaRoomMb[quota.appId] ?? 0)
     const [best] = loads
       .filter(
         load => Math.min(load.memoryMb, roomOn(load)) >= memoryMb && !unfit.includes(load.node),
@@ -86,6 +94,25 @@ export function assignProcesses<W extends WantedProcess>(
     }
   }
   return { changes, unplaced }
+}
+
+/** For each app with a quota, what further processes may take on a node that runs `keys`. */
+function processRoomMb(
+  reportedMb: ProcessHost['quotaRoomMb'],
+  keys: readonly string[],
+  wanted: ReadonlyMap<string, WantedProcess>,
+): Record<string, number> {
+  const roomMb: Record<string, number> = {}
+  for (const { quota } of wanted.values()) {
+    if (quota !== undefined) roomMb[quota.appId] = quota.memoryMb - quota.callsMb
+  }
+  for (const { quota, memoryMb } of keys.flatMap(key => wanted.get(key) ?? [])) {
+    if (quota !== undefined) roomMb[quota.appId] = (roomMb[quota.appId] ?? 0) - memoryMb
+  }
+  for (const [appId, mb] of Object.entries(reportedMb ?? {})) {
+    roomMb[appId] = Math.min(mb, roomMb[appId] ?? 0)
+  }
+  return roomMb
 }
 
 function countByFn(processes: readonly ProcessId[]): Map<string, number> {

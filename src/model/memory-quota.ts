@@ -39,28 +39,32 @@ export interface MemoryNeed {
   readonly parts: readonly string[]
 }
 
+/** Calls need the kept instances, and one of any other function, since those can take turns. */
+export function callsNeedOf(all: readonly Omit<Footprint, 'processes'>[]): MemoryNeed {
+  const keptMb = all.reduce((sum, one) => sum + one.instancesMin * one.memoryMb, 0)
+  const [largest] = all
+    .filter(one => one.takesCalls && one.instancesMin === 0)
+    .sort((a, b) => b.memoryMb - a.memoryMb)
+  const parts = [
+    ...(keptMb > 0 ? [`${keptMb} MiB for min-instances`] : []),
+    ...(largest ? [`${largest.memoryMb} MiB for an instance of ${largest.name}`] : []),
+  ]
+  return { memoryMb: keptMb + (largest?.memoryMb ?? 0), parts }
+}
+
 /**
- * The least quota with which everything can run: the kept instances, the processes spread over the
- * nodes, and on one node an instance of any other function, since those can take turns.
+ * The least quota with which everything can run. Every node has room for calls beside its share of
+ * the processes, so that the app responds whichever nodes are lost.
  */
 export function memoryNeedOf(all: readonly Footprint[], nodes: number): MemoryNeed {
-  const largestFirst = all.toSorted((a, b) => b.memoryMb - a.memoryMb)
-  const keptMb = all.reduce((sum, one) => sum + one.instancesMin * one.memoryMb, 0)
   const loadsMb = Array<number>(Math.max(1, nodes)).fill(0)
-  for (const { memoryMb, processes } of largestFirst) {
+  for (const { memoryMb, processes } of all.toSorted((a, b) => b.memoryMb - a.memoryMb)) {
     for (let count = 0; count < processes; count++) {
       const leastMb = Math.min(...loadsMb)
       loadsMb[loadsMb.indexOf(leastMb)] = leastMb + memoryMb
     }
   }
-  const largest = largestFirst.find(one => one.takesCalls && one.instancesMin === 0)
-  const [leastMb, mostMb] = [Math.min(...loadsMb), Math.max(...loadsMb)]
-  const turnMb = largest !== undefined && leastMb + largest.memoryMb > mostMb ? largest.memoryMb : 0
-  const processesMb = turnMb > 0 ? leastMb : mostMb
-  const parts = [
-    keptMb > 0 && `${keptMb} MiB for min-instances`,
-    processesMb > 0 && `${processesMb} MiB for processes`,
-    turnMb > 0 && `${turnMb} MiB for an instance of ${largest?.name}`,
-  ]
-  return { memoryMb: keptMb + processesMb + turnMb, parts: parts.filter(part => part !== false) }
+  const [calls, processesMb] = [callsNeedOf(all), Math.max(...loadsMb)]
+  const parts = [...calls.parts, ...(processesMb > 0 ? [`${processesMb} MiB for processes`] : [])]
+  return { memoryMb: calls.memoryMb + processesMb, parts }
 }

@@ -65,11 +65,29 @@ test(`one round places each process once, or no node has room for it (seed ${see
 })
 
 test('a process goes where the quota of its app has room', () => {
-  const quota = { appId: 'app', memoryMb: 200 }
+  const quota = { appId: 'app', memoryMb: 200, callsMb: 0 }
   const wanted = ['w.1', 'w.2'].map(name => ({ fnId: 'f', name, memoryMb: 128, quota, unfit: [] }))
   const { changes, unplaced } = assignProcesses(wanted, [
     { node: 1, memoryMbAvailable: 9000, quotaRoomMb: { app: 100 }, processes: [] },
     { node: 2, memoryMbAvailable: 1000, processes: [] },
   ])
   expect([changes.map(({ node }) => node), unplaced.length]).toEqual([[2], 1])
+})
+
+test('the process of a lost node does not take the last room for calls', () => {
+  const quota = { appId: 'app', memoryMb: 256, callsMb: 128 }
+  const wanted = [1, 2, 3].map(n => ({
+    fnId: 'f',
+    name: `w.${n}`,
+    memoryMb: 128,
+    quota,
+    unfit: [],
+  }))
+  const hosts = [1, 2].map(node => ({
+    node,
+    memoryMbAvailable: 9000,
+    quotaRoomMb: { app: 128 },
+    processes: [{ fnId: 'f', name: `w.${node}`, state: 'running' }],
+  }))
+  expect(assignProcesses(wanted, hosts)).toEqual({ changes: [], unplaced: wanted.slice(2) })
 })

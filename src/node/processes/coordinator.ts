@@ -6,10 +6,16 @@ import { FndError } from '../../base/errors.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { Warning } from '../../cluster/members/control.ts'
 import { fitsNode } from '../../exec/host-node.ts'
-import { assignProcesses, type Change, type ProcessHost } from '../../lb/process-assignment.ts'
+import {
+  assignProcesses,
+  type Change,
+  type ProcessHost,
+  type ProcessQuota,
+} from '../../lb/process-assignment.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
-import { quotaMbOf } from '../../model/memory-quota.ts'
+import { callsNeedOf, quotaMbOf } from '../../model/memory-quota.ts'
 import { givenCountsOf } from '../../model/process-types.ts'
+import { fnSettings } from '../../model/settings.ts'
 import { type ProcessReport, Supervisor } from './supervisor.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
@@ -118,7 +124,8 @@ export class Coordinator {
     const reports = await this.#reports()
     if (this.#isClosed || !this.#isComplete(reports)) return
     const formations = [...this.#formations.values()]
-    const wanted = formations.flatMap(formation => wantedOf(formation, reports))
+    const quotas = this.#quotas()
+    const wanted = formations.flatMap(one => wantedOf(one, reports, quotas.get(one.route.app.id)))
     const { changes, unplaced } = assignProcesses(wanted, reports)
     const missing = Map.groupBy(unplaced, ({ formation }) => formation)
     this.#warnings = [
@@ -142,6 +149,26 @@ export class Coordinator {
             ),
     )
     await Promise.allSettled(sent)
+  }
+
+  /** By app, for those that have processes. */
+  #quotas(): Map<string, ProcessQuota> {
+    const apps = Array.from(this.#formations.values(), ({ route }) => route.app)
+    const quotaMbs = new Map(apps.map(app => [app.id, quotaMbOf(app)]))
+    if (![...quotaMbs.values()].some(Number.isFinite)) return new Map()
+    const { routes } = this.#deps.cluster.store
+    const limited = [...routes.all()].filter(({ app }) => Number.isFinite(quotaMbs.get(app.id)))
+    const quotas = new Map<string, ProcessQuota>()
+    for (const [appId, own] of Map.groupBy(limited, ({ app }) => app.id)) {
+      const footprints = own.map(({ fn }) => {
+        const types = this.#formations.get(fn.id)?.manifest.processes
+        const instancesMin = fnSettings(fn.annotations).instancesMin ?? 0
+        return { ...fn, instancesMin, takesCalls: types === undefined || 'web' in types }
+      })
+      const callsMb = callsNeedOf(footprints).memoryMb
+      quotas.set(appId, { appId, memoryMb: quotaMbs.get(appId) ?? 0, callsMb })
+    }
+    return quotas
   }
 
   /** False while a silent node may still run processes that would seem to be missing. */
@@ -177,11 +204,9 @@ function usesNode({ route }: Formation): boolean {
   return readSettings(functionSettings.service, route.fn.annotations).runtime === 'node'
 }
 
-function wantedOf(formation: Formation, reports: readonly NodeReport[]) {
+function wantedOf(formation: Formation, reports: readonly NodeReport[], quota?: ProcessQuota) {
   const { route, manifest, counts } = formation
   const { id: fnId, memoryMb } = route.fn
-  const quotaMb = quotaMbOf(route.app)
-  const quota = Number.isFinite(quotaMb) ? { appId: route.app.id, memoryMb: quotaMb } : undefined
   const unfit = (usesNode(formation) ? reports : [])
     .filter(({ nodeVersion }) => !fitsNode(nodeVersion, manifest.engines?.node))
     .map(({ node }) => node)
