@@ -183,15 +183,16 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     return this.request.attempt !== undefined && isService && this.spec.isIsolated !== true
   }
 
-  abandon(): void {
+  abandon(nowMs: number): void {
     this.isAbandoned = true
-    if (!this.#isLeftRunning) this.exchange?.abort('aborted')
+    if (this.#isLeftRunning) this.deadlineMs = Math.min(this.deadlineMs, nowMs)
+    else this.exchange?.abort('aborted')
   }
 
   timeOut(nowMs: number): void {
     this.isOverdue = true
     if (this.#isLeftRunning && nowMs < this.deadlineMs + stopTimeoutMsOf(this.spec)) return
-    this.exchange?.abort('timed-out')
+    this.exchange?.abort(this.isAbandoned ? 'aborted' : 'timed-out')
   }
 
   /** Takes the call back from its instance. False when the function may have begun it. */

@@ -33,13 +33,13 @@ export async function endOf(
   const { exited, recheck } = running.instance
   const exitsWithin = (ms: number) => Promise.race([exited.then(() => true), Bun.sleep(ms)])
   const hasDied = codeOf(outcome) === 'function-died'
-  if (recheck !== undefined && running.spec.isIsolated !== true) {
+  if (recheck !== undefined && call.isOverdue && !hasDied) {
+    const about = { instanceId: running.name, spec: call.spec, callId: call.id }
+    observer.event({ kind: 'overdue', ...about, isCancelled: call.isAbandoned })
+  } else if (recheck !== undefined && running.spec.isIsolated !== true) {
     // A web service that closed the connection itself is done with the call.
-    if (outcome !== 'timed-out') {
-      const hasCrashed = hasDied && (await exitsWithin(exitStatusWaitMs)) === true
-      return hasCrashed && running.brokenCalls > 1 ? { sharedFault: 'crash' } : {}
-    }
-    observer.event({ kind: 'overdue', instanceId: running.name, spec: call.spec, callId: call.id })
+    const hasCrashed = hasDied && (await exitsWithin(exitStatusWaitMs)) === true
+    return hasCrashed && running.brokenCalls > 1 ? { sharedFault: 'crash' } : {}
   }
   if (outcome === 'client-gone') await exitsWithin(abortGraceMs)
   while (!replace(running.id)) await Bun.sleep(pollMs)

@@ -61,8 +61,10 @@ export class InstanceWatch implements InstanceObserver {
       case 'overdue':
         return this.#warn(
           about,
-          `replacing the instance to stop the queued call ${event.callId}, which has exceeded ` +
-            'its time limit; raise --async-timeout if it needs longer',
+          `replacing the instance to stop the queued call ${event.callId}, which ` +
+            (event.isCancelled
+              ? 'was cancelled'
+              : 'has exceeded its time limit; raise --async-timeout if it needs longer'),
         )
       case 'out-of-files':
         return this.#warn(

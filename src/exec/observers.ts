@@ -71,7 +71,7 @@ export type InstanceEvent = {
   | { readonly kind: 'resume-failed'; readonly error: FndError }
   | { readonly kind: 'stopping'; readonly why: string }
   | { readonly kind: 'cut-off'; readonly cutOff: CutOff }
-  | { readonly kind: 'overdue'; readonly callId: string }
+  | { readonly kind: 'overdue'; readonly callId: string; readonly isCancelled: boolean }
   | { readonly kind: 'out-of-files'; readonly limit: number }
   | { readonly kind: 'gone'; readonly reason: string }
 )

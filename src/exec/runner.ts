@@ -239,7 +239,7 @@ export class Runner {
 
   /** The caller disconnected. */
   #abandon(call: ActiveCall): void {
-    call.abandon()
+    call.abandon(this.#now())
     if (!this.#pool.cancel(call, this.#now())) return
     this.#refuse(call, new FndError('client-gone'))
     this.#applyEffects()

@@ -59,7 +59,7 @@ test('the retry waits for a late response, and the service is not restarted', as
 })
 
 test('the next call with the key waits for the response to a cancelled one', async () => {
-  using service = await deploy('cancelled', '--async-timeout 100s')
+  using service = await deploy('cancelled', '--async-timeout 100s --stop-timeout 100')
   service.finished.add('next1')
   const first = await service.start('first', { 'fnd-key': 'k' })
   const before = await service.instance()
@@ -70,6 +70,18 @@ test('the next call with the key waits for the response to a cancelled one', asy
   expect((await waitForResult(fnd, next)).state).toBe('done')
   expect(service.steps.lastIndexOf('first1')).toBeLessThan(service.steps.indexOf('next1'))
   expect(await service.instance()).toBe(before)
+})
+
+test('a cancelled call that hangs is stopped long before its timeout', async () => {
+  using service = await deploy('stuck', '--async-timeout 1h --stop-timeout 1')
+  service.finished.add('next1')
+  const first = await service.start('first', { 'fnd-key': 'k' })
+  const next = await enqueue(`${service.url}?job=next`, '', { 'fnd-key': 'k' })
+  await fetch(first.location, { method: 'DELETE' })
+  expect((await waitForResult(fnd, next)).state).toBe('done')
+  expect(service.steps.lastIndexOf('first1')).toBeLessThan(service.steps.indexOf('next1'))
+  using work = new Workspace(fnd)
+  expect(await work.ok('logs stuck/stuck')).toContain('which was cancelled')
 })
 
 test('a service that does not respond is replaced before the retry', async () => {
