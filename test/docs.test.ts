@@ -34,7 +34,7 @@ describe('docs/errors.md', () => {
 
   test('it lists every error of a call', () => {
     const section =
-      textOf('src/base/errors.ts').split('// Calls.\n')[1]?.split('} as const')[0] ?? ''
+      textOf('src/base/error-table.ts').split('// Calls.\n')[1]?.split('} as const')[0] ?? ''
     const codes = [...section.matchAll(/^ {2}'?([a-z-]+)'?: \{/gm)].map(([, code = '']) => code)
     const listed = new Set(rows.map(([, , code]) => code))
     // No caller receives these: one stops fnd's startup, and the other means the caller is gone.

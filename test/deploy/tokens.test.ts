@@ -79,6 +79,7 @@ test('it replaces the invoke key, and no function sees a token', async () => {
   }
   expect(await received({})).toBe('401')
   expect(await work.ok('call shop/echo', ci())).not.toContain(token)
+  expect(await work.ok('call shop/echo')).not.toContain(node.token)
   const id = (await work.ok('call --async shop/echo', ci())).trim()
   expect(await work.ok(`calls result ${id}`, ci())).not.toContain(token)
   expect(await work.ok('calls', ci())).toContain(id)

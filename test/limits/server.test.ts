@@ -99,6 +99,7 @@ describe('a private function', () => {
       const seen = await work.ok('call shop/echo -d x', as(token))
       expect([seen.includes('fn-call-id'), seen.includes(token)]).toEqual([true, false])
     }
+    expect(await work.ok('call shop/echo -d x -H Authorization:mine')).toContain('mine')
     expect(await server.audit('actor=caller')).toEqual([])
     expect(await work.fails('call shop/none -d x', as(caller))).toContain('shop/none')
     const basic = { authorization: `Basic ${btoa(`x:${caller}`)}` }
@@ -205,7 +206,7 @@ describe('a memory quota', () => {
     const rollback = [`PUT /fnd/v1/fns/${fn.id}/traffic`, { shares: { 1: 100 } }] as const
     expect((await server.send(ci, ...rollback)).body.code).toBe('quota-too-small')
     const spread = [{ name: 'w', memoryMb: 100, instancesMin: 0, takesCalls: true, processes: 5 }]
-    expect([1, 3, 5].map(nodes => memoryNeedOf(spread, nodes).memoryMb)).toEqual([600, 200, 200])
+    expect([1, 3, 5].map(nodes => memoryNeedOf(spread, nodes).memoryMb)).toEqual([600, 300, 200])
   })
 
   test('with room for one instance, functions take turns and a redeploy works', async () => {

@@ -11,6 +11,7 @@ import { readContexts, writeContexts } from '../../config/contexts.ts'
 import type { FndClient } from '../client.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
+import { printable } from '../terminal-text.ts'
 import { tokensTable } from './tokens.ts'
 
 /** Null stands for what only the lost response said. */
@@ -66,8 +67,8 @@ async function rotateSecretsKey(session: Session, { force }: { force?: boolean }
   if (done.unreadable > 0) {
     terminal.note(`warning: gave up ${countOf(done.unreadable, 'value')}; set each again`)
   }
-  for (const id of done.pending_nodes) {
-    terminal.note(`warning: node ${id} did not confirm; it keeps the old key until it catches up`)
+  for (const node of await nodeNames(session.client, done.pending_nodes)) {
+    terminal.note(`warning: ${node} did not confirm; it keeps the old key until it catches up`)
   }
   if (!session.isJson) {
     terminal.note('Earlier backups stay readable. If one leaked, change the secrets themselves.')
@@ -77,6 +78,7 @@ async function rotateSecretsKey(session: Session, { force }: { force?: boolean }
 /** The token is made and saved here first, so that a lost response cannot lose it. */
 async function rotateAdminToken(session: Session, { grace }: { grace?: number }): Promise<void> {
   const { client, terminal } = session
+  if ((grace ?? 0) > 30 * 86_400) throw new CliError('usage', '--grace must be at most 30d')
   // Hex, because a token that begins with a dash could be taken for a flag.
   const token = randomBytes(32).toString('hex')
   const draft = await saveDraft(client.stateDir, token)
@@ -96,12 +98,21 @@ async function rotateAdminToken(session: Session, { grace }: { grace?: number })
   if (done.pending_nodes === null) {
     terminal.note('warning: the response was lost, but the new token works; check fnd status')
   }
-  for (const id of done.pending_nodes ?? []) {
-    terminal.note(
-      `warning: node ${id} did not confirm; it accepts the old token until it catches up`,
-    )
+  for (const node of await nodeNames(renewed, done.pending_nodes ?? [])) {
+    terminal.note(`warning: ${node} did not confirm; it accepts the old token until it catches up`)
   }
   if (!session.isJson) terminal.note(report(done, tokens))
+}
+
+/** The operator may have to stop these machines, and a name such as n3 need not match its id. */
+async function nodeNames(client: FndClient, ids: readonly number[]): Promise<string[]> {
+  if (ids.length === 0) return []
+  const [listed] = await Promise.allSettled([client.json('GET', '/fnd/v1/nodes')])
+  const nodes: { id: number; name: string }[] = Object(listed).value?.items ?? []
+  return ids.map(id => {
+    const name = nodes.find(node => node.id === id)?.name
+    return name === undefined ? `node ${id}` : `node ${id} (${printable(name)})`
+  })
 }
 
 /** `isRefused`: the server said that nothing has changed. */

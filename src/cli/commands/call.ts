@@ -73,7 +73,7 @@ async function call(
 ): Promise<void> {
   // The body comes first, so that a missing file is reported before any request is sent.
   const body = bodyFrom(session, options.data)
-  const callee = await findCallee(session.client, path)
+  const callee = await findCallee(session.client, path, options.header)
   const header = withCallToken(options.header, callee.token)
   const queueHeaders = {
     'Fn-Invoke-Type': options.async && 'detached',
@@ -142,14 +142,21 @@ export async function printResponse(session: Session, response: Response): Promi
 export async function printAccepted(session: Session, response: Response): Promise<void> {
   const accepted = (await response.json()) as { call_id: string }
   const id = accepted.call_id
-  await session.print({ ...accepted, location: response.headers.get('location') }, () => id)
-  if (!session.isJson) session.terminal.note(`queued; wait for it with: fnd calls result ${id}`)
+  const location = response.headers.get('location')
+  await session.print({ ...accepted, location }, () => id)
+  if (session.isJson) return
+  session.terminal.note(`queued; wait for it with: fnd calls result ${id}`)
+  // The role invoke may not read calls.
+  if (session.client.accessToken !== undefined && location !== null) {
+    session.terminal.note(`or, without a token: curl '${location}/response?wait=60'`)
+  }
 }
 
 function hintFor({ status, headers }: Response, callId: string | null): string {
   const retryAfter = headers.get('retry-after')
   if (status === 401)
     return 'pass a token or the invoke key of the app with: -H "Fnd-Invoke-Key: <key>"'
+  if (status === 403) return 'a call needs a token with the role invoke or deploy for this app'
   if (retryAfter !== null) return `try again in ${retryAfter} s`
   // The function did not run, so it has no output.
   if (status === 400 || status === 413) return 'correct the request; see: fnd call --help'
@@ -157,7 +164,11 @@ function hintFor({ status, headers }: Response, callId: string | null): string {
 }
 
 function callFailure(response: Response, callId: string | null, text: string): CliError {
-  const reasons: Record<number, ExitReason> = { 401: 'unauthorized', 404: 'not-found' }
+  const reasons: Record<number, ExitReason> = {
+    401: 'unauthorized',
+    403: 'unauthorized',
+    404: 'not-found',
+  }
   const message = messageOf(text) || response.statusText
   const id = callId === null ? '' : ` (call ${callId})`
   const hint = hintFor(response, callId)

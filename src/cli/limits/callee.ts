@@ -13,7 +13,12 @@ export interface Callee {
   readonly isPaused: boolean
 }
 
-export async function findCallee(client: FndClient, path: string): Promise<Callee> {
+/** For an app with an invoke key, an `Authorization` among the `given` headers may be that key. */
+export async function findCallee(
+  client: FndClient,
+  path: string,
+  given?: Headers,
+): Promise<Callee> {
   if (client.accessToken !== undefined) {
     // Without a leader this fails, and the lookups below say why or read the node's own state.
     const response = await client.send('/fnd/v1/whoami')
@@ -23,13 +28,20 @@ export async function findCallee(client: FndClient, path: string): Promise<Calle
     }
   }
   const { app, fn } = await requireFn(client, path)
-  const ofKey = app.annotations?.[invokeKeySetting] ? client.accessToken : undefined
+  const isPrivate = fn.annotations?.[privateSetting] === true
+  const lacksKey = app.annotations?.[invokeKeySetting] && !given?.has('authorization')
+  const needsToken = isPrivate || (lacksKey && (await hidesTokens(client)))
   return {
     path: `${app.name}/${fn.name}`,
     url: endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`,
-    token: fn.annotations?.[privateSetting] === true ? client.token : ofKey,
+    token: needsToken ? client.token : undefined,
     isPaused: Boolean(fn.annotations?.[pausedSetting]),
   }
+}
+
+/** An older server would pass the admin token on to the function. */
+async function hidesTokens(client: FndClient): Promise<boolean> {
+  return client.accessToken !== undefined || (await client.send('/fnd/v1/whoami')).ok
 }
 
 async function findByEndpoint(client: FndClient, path: string): Promise<Callee> {
@@ -39,10 +51,9 @@ async function findByEndpoint(client: FndClient, path: string): Promise<Callee> 
   return { path, url: found.invoke_url, token: client.accessToken, isPaused: false }
 }
 
-/** Adds the token, unless the user has given a credential. */
+/** Adds the token, unless the user has given a key. `Authorization` may be for the function. */
 export function withCallToken(given: Headers | undefined, token: string | undefined): Headers {
   const headers = new Headers(given)
-  const hasOwn = headers.has('fnd-invoke-key') || headers.has('authorization')
-  if (token !== undefined && !hasOwn) headers.set('fnd-invoke-key', token)
+  if (token !== undefined && !headers.has('fnd-invoke-key')) headers.set('fnd-invoke-key', token)
   return headers
 }

@@ -23,6 +23,7 @@ export function addToken(program: Command, host: Host): void {
       'how long the token is valid, up to 30d (default: 24h)',
       wholeSeconds,
     )
+    .showHelpAfterError('for an access token, run: fnd tokens create')
     .action(
       withSession(host, async (session, options: { ttl?: number }) => {
         const body = options.ttl === undefined ? {} : { ttl_s: options.ttl }

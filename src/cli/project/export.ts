@@ -6,6 +6,7 @@ import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
 import { isExactNumber } from '../../base/json-text.ts'
 import { annotationKeyOf, fieldNameOf, flagSettings } from '../../model/function-settings.ts'
+import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { isScheduleKey, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
 import { parseSetting } from '../../model/setting-texts.ts'
@@ -86,9 +87,11 @@ async function exportApp(
   }
   // app.yaml is written last: without it, `--prune` of an interrupted export removes no function.
   const { name, syslog_url, shape } = app
+  const { [memoryQuotaSetting]: quotaMb, ...annotations } = app.annotations ?? {}
   const maps = {
+    ...(quotaMb !== undefined && { memory_quota: `${quotaMb}MiB` }),
     config: escapeTexts(app.config),
-    annotations: escapeTexts(app.annotations),
+    annotations: escapeTexts(annotations),
   }
   const redis = await client.send(`/fnd/v1/apps/${app.id}/redis`)
   // A server of an older release has no such route.

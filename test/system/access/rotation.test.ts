@@ -69,7 +69,7 @@ test('instances and URLs outlast a rotation, and an absent node follows by the l
   const [urls, oldKey] = [await versions(), keyOf(n1)]
   expect(await work.run('rotate secrets-key')).toMatchObject({
     stdout: 're-encrypted 3 values with a new key\n',
-    stderr: expect.stringContaining('node 3 did not confirm'),
+    stderr: expect.stringMatching(/node 3 \(.+\) did not confirm/),
   })
   expect(await work.json('rotate admin-token')).toMatchObject({ pending_nodes: [3], tokens: [] })
   // This change builds the function's spec anew, from the re-encrypted rows.

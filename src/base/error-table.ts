@@ -1,0 +1,414 @@
+/**
+ * The table of operational errors: code → HTTP status and message. Messages that Fn's clients know
+ * are copied from Fn and must not change. Bugs are not listed: they fail an `assert`, which
+ * terminates the process.
+ */
+
+export interface ErrorRow {
+  readonly status: number
+  readonly message: string
+  /** Seconds for `Retry-After`. Set if the same request may succeed later. */
+  readonly retryAfterS?: number
+  /** Separates the message from a detail, where Fn continues the sentence. Default `: `. */
+  readonly separator?: string
+}
+
+export const errorTable = {
+  // Requests in general.
+  'invalid-json': { status: 400, message: 'Invalid JSON' },
+  'invalid-field': { status: 400, message: 'Invalid field' },
+  'invalid-cursor': { status: 400, message: 'Invalid cursor' },
+  unauthorized: { status: 401, message: 'A valid bearer token is required' },
+  'origin-forbidden': {
+    status: 403,
+    message: 'Web pages from other origins may not use the admin API without a token',
+  },
+  'path-not-found': { status: 404, message: 'Path not found' },
+  'method-not-allowed': { status: 405, message: 'Method not allowed' },
+  'request-too-large': { status: 413, message: 'Content-Length too large for this server' },
+  'headers-too-large': { status: 431, message: 'Request header too large for this server' },
+  internal: { status: 500, message: 'internal server error' },
+  'shutting-down': { status: 503, message: 'Server is shutting down', retryAfterS: 5 },
+  'disk-full': { status: 507, message: 'The data directory is out of space', retryAfterS: 60 },
+  'store-failed': {
+    status: 500,
+    message: 'A write to the data directory failed; the change may or may not have been saved',
+  },
+  'write-overload': { status: 503, message: 'Too many pending changes', retryAfterS: 1 },
+
+  // Access.
+  forbidden: { status: 403, message: 'Forbidden' },
+  'token-invalid': { status: 401, message: 'The token is unknown, expired or revoked' },
+  'token-unconfirmed': {
+    status: 503,
+    message:
+      'This node has lost contact with its cluster, and cannot tell if the token was revoked',
+    retryAfterS: 1,
+  },
+  'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
+  'token-not-found': { status: 404, message: 'There is no token with this name' },
+  'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
+  'rotation-conflict': { status: 409, message: 'Another rotation happened at the same time' },
+  'rotation-incomplete': {
+    status: 503,
+    message: 'The new secrets key is in use, and the leader will finish re-encrypting',
+    retryAfterS: 5,
+  },
+  'secrets-unreadable-here': { status: 409, message: 'This node cannot decrypt', separator: ' ' },
+  'secrets-key-replaced': {
+    status: 409,
+    message:
+      "This node's secrets.key is outdated. Try again; if that fails, copy the file from " +
+      'another node or a backup, and restart fnd',
+  },
+
+  // Nodes.
+  'node-exists': { status: 409, message: 'Another node has this id' },
+  'snapshot-invalid': { status: 400, message: 'Invalid snapshot' },
+  'snapshot-failed': { status: 500, message: 'Failed to take a snapshot of the state' },
+  'backup-invalid': { status: 400, message: 'Invalid backup' },
+  'backup-failed': { status: 500, message: 'Failed to create the backup' },
+  'upgrade-pending': {
+    status: 409,
+    message: 'This change requires a newer fnd on every node',
+  },
+  // Between nodes.
+  'peer-unreachable': {
+    status: 503,
+    message: 'Another node of the cluster cannot be reached',
+    retryAfterS: 1,
+  },
+  'peer-outcome-unknown': {
+    status: 503,
+    message: 'Another node did not respond; the request may or may not have been carried out',
+  },
+  'peer-method-unknown': {
+    status: 501,
+    message: 'Another node runs a version of fnd that does not support this request',
+  },
+  'join-refused': { status: 403, message: 'The cluster refused this node' },
+  'join-unreachable': {
+    status: 503,
+    message: 'Cannot join the cluster, because none of its nodes is reachable',
+    retryAfterS: 1,
+  },
+  'join-not-found': { status: 404, message: 'No node with this fingerprint is waiting to join' },
+  'join-token-not-found': {
+    status: 404,
+    message:
+      'No such join token is listed. It is revoked or expired, or it is an unlisted one, which ' +
+      'can only be revoked with all others',
+  },
+  'join-tokens-too-many': {
+    status: 409,
+    message: 'There can be at most 10000 join tokens; revoke some, or use a shorter --ttl',
+  },
+  'join-overload': { status: 503, message: 'Too many nodes are waiting to join', retryAfterS: 60 },
+
+  // Apps.
+  'app-id-given': { status: 400, message: 'App ID cannot be supplied on create' },
+  'app-name-missing': { status: 400, message: 'Missing Name' },
+  'app-name-long': { status: 400, message: 'App name must be 255 characters or less' },
+  'app-name-invalid': { status: 400, message: 'Invalid app name' },
+  'app-shape-invalid': { status: 400, message: 'Invalid app shape' },
+  'app-syslog-invalid': { status: 400, message: 'invalid syslog url' },
+  'app-exists': { status: 409, message: 'App already exists' },
+  'quota-too-small': { status: 409, message: 'The app does not fit its memory quota' },
+  'app-not-found': { status: 404, message: 'App not found' },
+  'app-id-mismatch': { status: 400, message: 'App ID in path does not match ID in body' },
+  'app-name-immutable': { status: 409, message: 'Could not update - name is immutable' },
+  'registry-invalid': {
+    status: 400,
+    message: 'A registry must be given as host or host:port, as in its image names',
+  },
+  'certificate-not-found': { status: 404, message: 'ACME is not configured for this host name' },
+  'registry-not-found': { status: 404, message: 'The app has no credentials for this registry' },
+  'redis-not-enabled': {
+    status: 404,
+    message: 'Redis is not enabled for this app; `fnd redis enable` enables it',
+  },
+  'redis-unavailable': { status: 503, message: 'Redis is unavailable', retryAfterS: 1 },
+
+  // Functions.
+  'fn-version-not-found': { status: 404, message: 'The function has no such version' },
+  'secret-not-found': { status: 404, message: 'There is no such secret' },
+  'secrets-too-many': {
+    status: 400,
+    message: 'An app or function can have at most 100 secrets, of 380 KiB in total',
+  },
+  'secret-unreadable': { status: 500, message: 'A secret of the function cannot be read' },
+  'fn-id-given': { status: 400, message: 'ID cannot be provided for Fn creation' },
+  'fn-app-id-missing': { status: 400, message: 'Missing AppID on Fn' },
+  'fn-name-missing': { status: 400, message: 'Missing Fn name' },
+  'fn-name-long': { status: 400, message: 'Fn name must be 255 characters or less' },
+  'fn-name-invalid': { status: 400, message: 'name must be a valid string' },
+  'fn-image-missing': { status: 400, message: 'Missing image on Fn' },
+  'fn-timeout-range': {
+    status: 400,
+    message: 'timeout value is out of range, must be between 0 and 300',
+  },
+  'fn-idle-timeout-range': {
+    status: 400,
+    message: 'idle_timeout value is out of range, must be between 0 and 3600',
+  },
+  'fn-memory-range': {
+    status: 400,
+    message: 'memory value is out of range. It should be between 0 and 8192',
+  },
+  'fn-exists': { status: 409, message: 'Fn with specified name already exists' },
+  'fn-not-found': { status: 404, message: 'Fn not found' },
+  'fn-id-mismatch': { status: 400, message: 'Fn ID in path does not match that in body' },
+
+  // Triggers.
+  'trigger-id-given': { status: 400, message: 'ID cannot be provided for Trigger creation' },
+  'trigger-created-at-given': {
+    status: 400,
+    message: 'Trigger Created At Provided for Create',
+  },
+  'trigger-updated-at-given': { status: 400, message: 'Trigger ID Provided for Create' },
+  'trigger-app-id-missing': { status: 400, message: 'Missing App ID on Trigger' },
+  'trigger-name-missing': { status: 400, message: 'Missing name on Trigger' },
+  'trigger-name-long': { status: 400, message: 'Trigger name must be 255 characters or less' },
+  'trigger-name-invalid': { status: 400, message: 'Invalid name for Trigger' },
+  'trigger-fn-id-missing': { status: 400, message: 'Missing Fn ID on Trigger' },
+  'trigger-type-unsupported': { status: 400, message: 'Trigger Type Not Supported' },
+  'trigger-source-missing': { status: 400, message: 'Missing Trigger Source' },
+  'trigger-source-prefix': { status: 400, message: "Missing Trigger Source Prefix '/'" },
+  'trigger-fn-not-owned': {
+    status: 400,
+    message: 'Invalid Fn ID - not owned by specified app',
+  },
+  'trigger-source-exists': {
+    status: 409,
+    message: 'Trigger with the same type and source exists on this app',
+  },
+  'trigger-host-exists': { status: 409, message: 'Another trigger already uses this host' },
+  'trigger-host-reserved': { status: 409, message: "A function cannot use fnd's own host name" },
+  'trigger-exists': { status: 409, message: 'Trigger already exists' },
+  'trigger-not-found': { status: 404, message: 'Trigger not found' },
+  'trigger-id-mismatch': { status: 400, message: 'ID in path does not match ID in body' },
+
+  // API v1 and fnlb.
+  'route-exists': { status: 409, message: 'Route already exists' },
+  'route-not-found': { status: 404, message: 'Route not found' },
+  'route-path-immutable': { status: 409, message: 'Could not update - path is immutable' },
+  'not-acceptable': {
+    status: 406,
+    message: 'unable to respond within acceptable response content types',
+  },
+  'no-healthy-node': { status: 503, message: 'No healthy node could be reached', retryAfterS: 3 },
+
+  // Annotations.
+  'annotation-key-invalid': {
+    status: 400,
+    message:
+      'Invalid annotation key, annotation keys must be non-empty ascii strings excluding whitespace',
+  },
+  'annotation-key-long': {
+    status: 400,
+    message: 'Invalid annotation key length, annotation keys may not be larger than 128 bytes',
+  },
+  'annotation-value-invalid': {
+    status: 400,
+    message:
+      'Invalid annotation value, annotation values may only be non-empty strings, numbers, objects, or arrays',
+  },
+  'annotation-value-long': {
+    status: 400,
+    message:
+      'Invalid annotation value length, annotation values may not be larger than 512 bytes when serialized as JSON',
+  },
+  'annotation-too-many': {
+    status: 400,
+    message:
+      'Invalid annotation change, new key(s) exceed maximum permitted number of annotations keys (100)',
+  },
+
+  // Bundles.
+  'bundle-hash-invalid': { status: 400, message: 'A bundle id must be sha256-<64 hex digits>' },
+  'bundle-hash-mismatch': { status: 400, message: 'The content does not have the given hash' },
+  'bundle-invalid': { status: 400, message: 'Invalid bundle' },
+  'bundle-too-large': { status: 413, message: 'Bundle too large for this server' },
+  'bundle-not-found': { status: 404, message: 'Bundle not found' },
+  'call-not-found': { status: 404, message: 'Call not found' },
+  'too-many-searches': {
+    status: 503,
+    message: 'Too many clients are searching logs',
+    retryAfterS: 10,
+  },
+  'too-many-followers': {
+    status: 503,
+    message: 'Too many clients are following logs',
+    retryAfterS: 10,
+  },
+
+  // The queue.
+  'queue-full': { status: 429, message: 'The queue is full', retryAfterS: 5 },
+  'idempotency-key-reused': {
+    status: 409,
+    message: 'This Idempotency-Key was already used for a different request',
+  },
+  'callback-forbidden': { status: 403, message: 'FND_CALLBACK_HOSTS does not allow this host' },
+  'call-ended': { status: 409, message: 'The call has already finished' },
+  'call-not-ended': { status: 409, message: 'The call has not finished yet', retryAfterS: 1 },
+  'call-without-response': { status: 409, message: 'The call finished without a response' },
+  'body-not-found': { status: 410, message: 'No node has the body of the call' },
+  'schedule-not-found': { status: 404, message: 'Schedule not found' },
+
+  // The cluster.
+  'no-leader': { status: 503, message: 'The cluster currently has no leader', retryAfterS: 1 },
+  'no-quorum': {
+    status: 503,
+    message: 'A majority of the voters cannot be reached',
+    retryAfterS: 5,
+  },
+  'outcome-unknown': {
+    status: 503,
+    message: 'The leader was lost before it responded; the change may or may not have been saved',
+    retryAfterS: 1,
+  },
+  'not-fresh': {
+    status: 503,
+    message: 'This node has not yet applied the changes that the request must see',
+    retryAfterS: 1,
+  },
+  'catching-up': {
+    status: 503,
+    message: 'This node may not have caught up with all functions. Retry, or call another node',
+    retryAfterS: 1,
+  },
+  'node-wiped': {
+    status: 503,
+    message:
+      'This node lost its data and must rejoin its cluster with --join. Run `fnd status` on it for instructions',
+    retryAfterS: 5,
+  },
+  'node-removed': {
+    status: 409,
+    message: 'This node was removed from the cluster; to join again, empty its data directory',
+  },
+  'node-not-found': { status: 404, message: 'No such node' },
+  'node-unreachable': { status: 409, message: 'The node cannot be reached' },
+  'node-behind': { status: 409, message: 'The node has not caught up with the log' },
+  'node-draining': { status: 409, message: 'The node is draining or leaving' },
+  'node-is-voter': { status: 409, message: 'The node is already a voter' },
+  'node-is-learner': { status: 409, message: 'The node is not a voter' },
+  'node-is-leader': { status: 409, message: 'The node is the leader; transfer leadership first' },
+  'last-node': {
+    status: 409,
+    message: 'There is no other node that could take over; to shut down the cluster, stop fnd',
+  },
+  'voters-even': {
+    status: 409,
+    message: 'Two voters tolerate no more failures than one; add a third node',
+  },
+  'no-successor': { status: 409, message: 'No other node is up to date enough to replace it' },
+  'files-copying': {
+    status: 503,
+    message: 'Files are still being copied between the nodes',
+    retryAfterS: 1,
+  },
+  'cluster-busy': {
+    status: 503,
+    message: 'A membership or leadership change is in progress',
+    retryAfterS: 1,
+  },
+  'transfer-failed': {
+    status: 503,
+    message: 'The leadership transfer timed out',
+    retryAfterS: 1,
+  },
+
+  // Calls.
+  'call-key-required': { status: 401, message: 'This app requires an invoke key' },
+  'rate-limited': { status: 429, message: 'Too many requests', retryAfterS: 1 },
+  'call-moved': {
+    status: 503,
+    message: 'The call was withdrawn so that it can run on another node',
+    retryAfterS: 1,
+  },
+  'version-unknown': {
+    status: 503,
+    message: 'The node does not have this version of the function yet',
+    retryAfterS: 1,
+  },
+  'node-lost': {
+    status: 502,
+    message: 'The node running the function was lost; the call may or may not have completed',
+  },
+  'node-too-small': { status: 400, message: 'Requested CPU/Memory cannot be allocated' },
+  busy: { status: 503, message: 'Timed out - server too busy', retryAfterS: 15 },
+  'quota-reached': { status: 503, message: 'The app is at its memory quota', retryAfterS: 15 },
+  'call-timeout': { status: 504, message: 'Timed out' },
+  'function-died': { status: 502, message: 'error receiving function response' },
+  'function-out-of-memory': {
+    status: 502,
+    message:
+      'error receiving function response: out of memory, you may want to raise the memory of the function',
+  },
+  'function-failed': { status: 502, message: 'function failed' },
+  'function-response-invalid': { status: 502, message: 'invalid function response' },
+  'function-body-too-large': { status: 502, message: 'function response body too large' },
+  'function-headers-too-large': { status: 502, message: 'function response header too large' },
+  'init-failed': {
+    status: 502,
+    message:
+      'Container failed to initialize, please ensure you are using the latest fdk and check the logs',
+  },
+  'syslog-unavailable': { status: 500, message: 'Syslog Unavailable' },
+  'isolation-missing': {
+    status: 500,
+    message: 'FND_REQUIRE_ISOLATION is set, and this host cannot isolate functions',
+  },
+  'init-timeout': {
+    status: 504,
+    message:
+      'Container initialization timed out, please ensure you are using the latest fdk / format and check the logs',
+  },
+  'request-body-too-large': { status: 413, message: 'Request content too large' },
+  'docker-unavailable': {
+    status: 503,
+    message: 'The Docker daemon cannot be reached',
+    retryAfterS: 5,
+  },
+  'docker-disk-full': {
+    status: 503,
+    message: 'The Docker daemon is out of space',
+    retryAfterS: 60,
+  },
+  'container-refused': { status: 500, message: 'The Docker daemon refused the container' },
+  'rendezvous-unseen': {
+    status: 502,
+    message:
+      'The Docker daemon cannot see the socket directory; check FND_IOFS_PATH and FND_IOFS_DOCKER_PATH',
+  },
+  'bundle-unreachable': {
+    status: 503,
+    message: 'The bundle is not on this node, and could not be fetched from the others',
+    retryAfterS: 5,
+  },
+  'image-driver-missing': {
+    status: 502,
+    message: 'Failed to pull image',
+    separator: ' ',
+  },
+  // Errors of the registry or the daemon. Their status is kept if the caller can fix the cause.
+  'image-invalid': { status: 400, message: 'Failed to pull image', separator: ' ' },
+  'image-denied': { status: 403, message: 'Failed to pull image', separator: ' ' },
+  'image-not-found': { status: 404, message: 'Failed to pull image', separator: ' ' },
+  'pulls-limited': {
+    status: 429,
+    message: 'Failed to pull image',
+    separator: ' ',
+    retryAfterS: 60,
+  },
+  'pull-failed': { status: 502, message: 'Failed to pull image', separator: ' ' },
+  'pull-timeout': { status: 504, message: 'Image pull timed out', separator: ', ' },
+  'image-has-volume': { status: 400, message: 'image has Volume definition' },
+  'credentials-unreadable': {
+    status: 500,
+    message: 'The credentials of a registry cannot be read',
+  },
+  /** Fn's pseudo status. The caller has disconnected, so the response is never sent. */
+  'client-gone': { status: 444, message: 'Client disconnected before the response' },
+} as const satisfies Record<string, ErrorRow>
