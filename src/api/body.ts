@@ -98,6 +98,9 @@ function configOf(map: JsonObject): JsonObject {
 /** The fields that hold lists of objects, by depth: a project's functions, and their triggers. */
 const objectLists = ['functions', 'triggers']
 
+/** The fields that hold maps of scalars. */
+const mapFields = ['config', 'set', 'shares', 'headers']
+
 function fieldOf(name: string, value: unknown, depth: number): unknown {
   if (name === objectLists[depth] && Array.isArray(value)) {
     return value.map(each => (isPlainObject(each) ? fieldsOf(each, depth + 1) : true))
@@ -105,7 +108,7 @@ function fieldOf(name: string, value: unknown, depth: number): unknown {
   if (Array.isArray(value) && value.every(each => typeof each === 'string')) return value
   if (!isPlainObject(value)) return scalarOf(value)
   if (name === 'annotations') return value
-  return name === 'config' || name === 'set' || name === 'shares' ? configOf(value) : true
+  return mapFields.includes(name) ? configOf(value) : true
 }
 
 /** The first JSON object of the body. */

@@ -35,6 +35,9 @@ import { missingObjectsSchema, treeLimitsSchema } from './fnd/trees.ts'
 import { trialSchema } from './fnd/trials.ts'
 import { trafficBody, versionSchema } from './fnd/versions.ts'
 import { historySchema, topSchema } from './history/wire.ts'
+import { fnMatchesSchema } from './inspection/search.ts'
+import { testRequestBody, testResponseSchema } from './inspection/test-request.ts'
+import { redisUsageSchema, usageSchema } from './inspection/usage.ts'
 import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
 import { json, type SchemaName } from './openapi-parts.ts'
 import { projectBody, projectSchema } from './projects/schema.ts'
@@ -99,6 +102,10 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   SecretList: listOf('Secret'),
   Redis: redisSchema,
   RedisUrl: redisUrlSchema,
+  RedisUsage: redisUsageSchema,
+  FnMatches: fnMatchesSchema,
+  TestResponse: testResponseSchema,
+  Usage: usageSchema,
   Route: routeSchema,
   Scale: scaleSchema,
   History: historySchema,
@@ -128,6 +135,7 @@ const bodyNames = new Map<unknown, SchemaName | object>([
   [projectBody, projectBody],
   [trafficBody, trafficBody],
   [secretsBody, secretsBody],
+  [testRequestBody, testRequestBody],
   [tokenBody, tokenBody],
   [adminRotationBody, adminRotationBody],
   [keyRotationBody, keyRotationBody],

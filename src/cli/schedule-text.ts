@@ -1,5 +1,6 @@
 /** Describes schedules in words, so that a misread expression is noticed when it is set. */
-import { fieldsOf, fromAws, nextStarts, standardCron, type Times } from '../model/cron.ts'
+import { fromAws, nextStarts } from '../model/cron.ts'
+import { meaningOf } from '../model/cron-meaning.ts'
 import {
   isHttpSchedule,
   isScheduleKey,
@@ -16,22 +17,6 @@ const overlapTexts = {
   allow: [],
   skip: ['a start is skipped while an earlier call is unfinished'],
   queue: ['one start waits while an earlier call is unfinished; others are skipped'],
-}
-
-export async function meaningOf(times: Times): Promise<string> {
-  const { default: cronstrue } = await import('cronstrue')
-  // The library lacks some of the parser's spellings, and would take `?` as a sign of AWS's fields.
-  const cron = fieldsOf(standardCron(times).toLowerCase())
-    .join(' ')
-    .replaceAll('?', '*')
-    .replaceAll('#l', 'l')
-  try {
-    const options = { use24HourTimeFormat: true, logicalAndDayFields: cron.includes('+') }
-    const words = cronstrue.toString(cron.replace('+', ''), options)
-    return words.replace(/^At [\d:]+$/, '$&, every day').replace(/^\w/, one => one.toLowerCase())
-  } catch {
-    return `at "${cron}"`
-  }
 }
 
 export function localTime(time: number | string, zone: string): string {

@@ -1,6 +1,8 @@
 /** Wires everything that a node serves over HTTP. A new resource is registered here. */
 
 import { rotationApi } from '../api/access/rotation-routes.ts'
+import { publicBase } from '../api/admin.ts'
+import { withReadConsistency } from '../api/consistency.ts'
 import { sessionsApis } from '../api/console/session-routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
@@ -11,6 +13,9 @@ import { routeApi } from '../api/fnd/route.ts'
 import { scaleApi } from '../api/fnd/scale.ts'
 import { healthApi, type ReadyCheck } from '../api/health.ts'
 import { historyApi } from '../api/history/routes.ts'
+import { searchApi } from '../api/inspection/search.ts'
+import { testRequestApi } from '../api/inspection/test-request.ts'
+import { type UsageApiDeps, usageApi } from '../api/inspection/usage.ts'
 import { endpointsApi } from '../api/limits/endpoints.ts'
 import { hidingPrivateIds } from '../api/limits/private-ids.ts'
 import { quotaUseApi } from '../api/limits/quota-use.ts'
@@ -64,6 +69,7 @@ export interface HandlerDeps {
   readonly monitoring: Monitoring
   readonly redis: RedisNode
   readonly scale: Scale
+  readonly usage: UsageApiDeps['usage']
   readonly processes: Processes
   readonly reports: NodeReports
   readonly readyChecks: () => readonly ReadyCheck[]
@@ -168,6 +174,9 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       rotationApi(deps.access.rotation, guard),
       scaleApi(scale.report),
       routeApi(balancing.route),
+      withReadConsistency(cluster.readBarrier, cluster.state, searchApi({ routes, guard })),
+      usageApi({ routes, guard, usage: deps.usage, redis: deps.redis }),
+      testRequestApi({ gateway, baseOf: request => publicBase(config, request) }),
       platformsApi(queries.gather('node.platform', () => [ownPlatform()])),
     ],
   })

@@ -36,6 +36,7 @@ import { openScale } from './scale.ts'
 import { diskCheck, dockerCheck, membershipCheck } from './status/ready-checks.ts'
 import { makeReports, metricSources } from './status/reports.ts'
 import { openStatus } from './status/status.ts'
+import { openUsage } from './status/usage.ts'
 
 export interface FndNode extends AsyncDisposable {
   /** The node's URL for clients on this machine. */
@@ -170,6 +171,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     monitoring,
     redis,
     scale,
+    usage: openUsage({ cluster, handlers, runner, disk: status.disk, scale }),
     processes,
     reports,
     readyChecks,

@@ -2,6 +2,7 @@
 import type { Guard } from '../api/access/guard.ts'
 import { Acceptor } from '../api/queue/accept.ts'
 import { backlogsApi } from '../api/queue/backlogs.ts'
+import { inputApi } from '../api/queue/input.ts'
 import { resumeApi } from '../api/queue/resume.ts'
 import { batchApi, callApi, callsAdminApi } from '../api/queue/routes.ts'
 import { schedulesApi } from '../api/queue/schedules.ts'
@@ -57,6 +58,7 @@ export function queueApi(deps: QueueApiDeps) {
       callApi(apiDeps),
       batchApi(apiDeps, catchUp),
       callsAdminApi(apiDeps),
+      inputApi({ ...apiDeps, intake, limits: config.limits }),
       backlogsApi(apiDeps),
       schedulesApi(apiDeps),
       resumeApi(apiDeps, cluster.state),

@@ -25,6 +25,8 @@ export interface Scale extends Disposable {
   report(): Promise<ScaleReport>
   /** The last hint, on the leader only, so that a cluster exports it once. */
   stats(): ScaleStats | undefined
+  /** This node's cores, and their utilisation in the last period, if one has ended. */
+  cpu(): { readonly cores: number; readonly busy: number | undefined }
 }
 
 const method = 'node.usage'
@@ -63,6 +65,7 @@ export function openScale(
   return {
     report,
     stats: () => stats,
+    cpu: () => ({ cores: own.cores, busy: history.periods.at(-1)?.cores }),
     [Symbol.dispose]: () => {
       clearInterval(sampleTimer)
       clearInterval(reportTimer)

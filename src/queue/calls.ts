@@ -12,7 +12,14 @@ import type { Feature } from '../store/state/features.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import { type CallFilter, indexFor, needsNodes, rowTestOf, type ShownState } from './call-filter.ts'
 import type { Contents } from './contents.ts'
-import { decodeHead, deliveryLane, fnIdOf, headerPairs, isDelivery } from './envelope.ts'
+import {
+  decodeHead,
+  deliveryLane,
+  type Envelope,
+  fnIdOf,
+  headerPairs,
+  isDelivery,
+} from './envelope.ts'
 import { queueRefusal } from './intake.ts'
 import type { LeaderPort, WorkerPort } from './ports.ts'
 import { unstamped } from './remote.ts'
@@ -113,6 +120,12 @@ export class QueuedCalls {
 
   request({ id }: CallView): Promise<StoredMessage> {
     return this.#open(this.#deps.queue.request(id), new FndError('call-not-found'))
+  }
+
+  envelopeOf({ id }: CallView): Envelope {
+    const request = this.#deps.queue.request(id)
+    if (request === undefined) throw new FndError('call-not-found')
+    return decodeHead(request.head)
   }
 
   response({ id, row, state }: CallView): Promise<StoredMessage> {

@@ -40,6 +40,12 @@ export function versionOf({ routeId }: Envelope, fnId: string): string | undefin
   return routeId?.startsWith(fnId) ? routeId : undefined
 }
 
+/** Corrects the length that a caller declared, for another body. Removes it if that is unknown. */
+export function withBodyLength(lines: string, length: number | undefined): string {
+  const line = length === undefined ? '' : `$1: ${length}\r\n`
+  return lines.replace(/^((?:fn-http-h-)?content-length): .*\r\n/gm, line)
+}
+
 export function headerPairs(head: Uint8Array): [string, string][] {
   const { lines } = decodeHead(head)
   return Array.from(lines.matchAll(/([^:]+): ([^\r]*)\r\n/gy), ([, name = '', value = '']) => [

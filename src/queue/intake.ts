@@ -24,6 +24,8 @@ import { unstamped } from './remote.ts'
 export interface CallOptions {
   readonly dueMs?: number | undefined
   readonly orderKey?: string | undefined
+  /** The key of a stored call, which is known only by its digest. */
+  readonly orderDigest?: string | undefined
   readonly idempotencyKey?: string | undefined
   readonly callback?: string | undefined
 }
@@ -145,7 +147,7 @@ export class Intake {
       id: newId(),
       fnId: fn.id,
       dueMs,
-      orderKey: orderKey === undefined ? '' : digest(orderKey),
+      orderKey: orderKey === undefined ? (options.orderDigest ?? '') : digest(orderKey),
       idempotency:
         key === undefined ? undefined : idempotencyOf(this.#keyDigest(fn, key), lines, request),
       request,

@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
-import { describeSchedule, describeScheduleWrite, meaningOf } from '../../src/cli/schedule-text.ts'
+import { describeSchedule, describeScheduleWrite } from '../../src/cli/schedule-text.ts'
+import { meaningOf } from '../../src/model/cron-meaning.ts'
 
 test.each([
   ['0 7 * * 1-5', 'at 07:00, Monday through Friday'],

@@ -215,7 +215,7 @@ export function callsAdminApi(deps: CallsApiDeps) {
 }
 
 /** Returns the function in which a call is to run again. */
-function redriveTarget(deps: CallsApiDeps, view: CallView, to: string | undefined): string {
+export function redriveTarget(deps: CallsApiDeps, view: CallView, to: string | undefined): string {
   if (to !== undefined) {
     if (view.url !== undefined) throw invalidField('to', 'does not apply to a delivery to a URL')
     return mustRoute(deps, to).fn.id

@@ -1,14 +1,18 @@
 /** Lists, runs, pauses and removes schedules. They are set as annotations of their function. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import { nextStart } from '../../model/cron.ts'
+import { nextStart, nextStarts } from '../../model/cron.ts'
+import { meaningOf } from '../../model/cron-meaning.ts'
 import { policyOf } from '../../model/retry-policy.ts'
 import { type Schedule, schedulePrefix, schedulesOf, withPause } from '../../model/schedule.ts'
 import type { ScheduledStarts } from '../../queue/schedules/scheduled-starts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { fnOf } from '../admin.ts'
+import { type NamePageQuery, namePage, namePageQuery } from '../inspection/name-page.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
+import { optional } from './filter.ts'
 import { type CallsApiDeps, callRouteOptions, mustRoute } from './routes.ts'
+import { callToWire } from './wire.ts'
 
 export interface SchedulesApiDeps extends CallsApiDeps {
   readonly starts: ScheduledStarts
@@ -30,6 +34,39 @@ function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule) {
   }
 }
 
+export type WireScheduleDetails = Awaited<ReturnType<typeof listDetails>>['items'][number]
+
+const lastCallsMax = 5
+
+async function listDetails(deps: SchedulesApiDeps, routes: FnRoute[], query: NamePageQuery) {
+  const all = routes.flatMap(route =>
+    schedulesOf(route.fn.annotations).map(schedule => ({ route, schedule })),
+  )
+  const { count, items: page } = namePage(
+    all,
+    ({ route, schedule }) => `${route.app.name}/${route.fn.name} ${schedule.name}`,
+    query,
+  )
+  const items = []
+  for (const { route, schedule } of page) {
+    // Finding the next starts takes about a millisecond.
+    await Bun.sleep(0)
+    const ids = await deps.starts.latest(route.fn.id, schedule.name, lastCallsMax)
+    items.push({
+      ...scheduleToWire(route, schedule),
+      meaning: await meaningOf(schedule),
+      next_starts: schedule.paused ? [] : nextStarts(schedule, Date.now(), 3).map(timeText),
+      last_calls: (await deps.calls.viewsOf(ids)).map(view => callToWire(deps, view)),
+    })
+  }
+  return { count, items }
+}
+
+const listQuery = t.Object({
+  fn_id: t.Optional(t.String()),
+  details: optional('`true` returns one page, with `meaning`, `next_starts` and `last_calls`'),
+  ...namePageQuery,
+})
 const params = t.Object({ fn_id: t.String(), name: t.String() })
 type Params = typeof params.static
 
@@ -61,15 +98,13 @@ export function schedulesApi(deps: SchedulesApiDeps) {
         const routes = query.fn_id === undefined ? deps.allRoutes() : [mustRoute(deps, query.fn_id)]
         const visit = guard.visitOf(request)
         const shown = [...routes].filter(({ app }) => visit.sees(app.name))
+        if (query.details === 'true') return jsonResponse(await listDetails(deps, shown, query))
         const items = shown.flatMap(route =>
           schedulesOf(route.fn.annotations).map(schedule => scheduleToWire(route, schedule)),
         )
         return jsonResponse({ items })
       },
-      {
-        query: t.Object({ fn_id: t.Optional(t.String()) }),
-        ...callRouteOptions('List schedules and their next run times', 200),
-      },
+      { query: listQuery, ...callRouteOptions('List schedules and their next starts', 200, 400) },
     )
     .post(
       '/fns/:fn_id/schedules/:name/run',

@@ -6,6 +6,7 @@ import { queueHeaderWarnings } from '../input-warnings.ts'
 import { findCallee, withCallToken } from '../limits/callee.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
+import { type RequestOptions, sendTestRequest } from './test-request.ts'
 
 export interface CallOptions {
   readonly data?: string
@@ -24,6 +25,10 @@ function queueOption(flags: string, description: string): Option {
   return new Option(flags, `${description}; implies --async`).implies({ async: true })
 }
 
+function requestOption(flags: string, description: string): Option {
+  return new Option(flags, description).conflicts('async')
+}
+
 export function addCall(program: Command, host: Host): void {
   const command = program
     .command('call')
@@ -36,6 +41,8 @@ export function addCall(program: Command, host: Host): void {
       '--content-type <type>',
       'content type of the body (default: detected from the file name or the data)',
     )
+    .addOption(requestOption('-X, --method <method>', 'HTTP method (default: POST)'))
+    .addOption(requestOption('--path <path>', "path and query, such as a trigger's (default: /)"))
     .option('--async', 'queue the call and print its id')
     .addOption(queueOption('--delay <duration>', 'run the call after a delay, such as 90s'))
     .addOption(queueOption('--key <key>', 'run calls with the same key one at a time, in order'))
@@ -46,6 +53,7 @@ export function addCall(program: Command, host: Host): void {
   addExamples(command, [
     ['fnd call default/hello -d \'{"name":"Ada"}\'', 'send text'],
     ['fnd call default/resize -d @photo.jpg > small.jpg', 'send a file'],
+    ["fnd call shop/site -X GET --path '/cart?id=7'", 'request a route'],
     ['cat big.csv | fnd call default/load', 'stream standard input'],
     ['fnd call --async shop/mail -d @order.json', 'queue the call durably'],
     ['fnd call default/hello --json', 'print status, headers, call id and body'],
@@ -69,10 +77,13 @@ export function headerLine(text: string, before = new Headers()): Headers {
 async function call(
   session: Session,
   path: string,
-  options: CallOptions & QueueOptions,
+  options: CallOptions & QueueOptions & RequestOptions,
 ): Promise<void> {
   // The body comes first, so that a missing file is reported before any request is sent.
   const body = bodyFrom(session, options.data)
+  if ((options.method ?? options.path) !== undefined) {
+    return sendTestRequest(session, path, body, options)
+  }
   const callee = await findCallee(session.client, path, options.header)
   const header = withCallToken(options.header, callee.token)
   const queueHeaders = {

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import type { WireFnMatches } from '../../api/inspection/search.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import type { FndClient } from '../client.ts'
@@ -31,6 +32,7 @@ export function addFns(program: Command, host: Host): void {
     ['fnd fns update shop/pay --memory 256MiB', 'raise the memory limit'],
   ])
   addList(fns, host)
+  addSearch(fns, host)
   addShow(fns, host)
   addUpdate(fns, host)
   addScale(fns, host)
@@ -93,6 +95,26 @@ function addList(fns: Command, host: Host): void {
     ['fnd fns list shop', 'for one app'],
     ['fnd fns list --json', 'for all apps, as JSON'],
   ])
+}
+
+function addSearch(fns: Command, host: Host): void {
+  const command = fns
+    .command('search')
+    .description('find functions whose app/name contains some words, ignoring case')
+    .argument('<words...>', 'parts of the name')
+    .action(
+      withSession(host, async (session, words: string[]) => {
+        const query = new URLSearchParams({ search: words.join(' '), limit: '1000' })
+        const found = await session.client.json('GET', `/fnd/v1/fns/search?${query}`)
+        const { count, items } = found as WireFnMatches
+        const rows = items.map(fn => [fn.function, shortImage(fn.image), fn.updated_at])
+        await session.print(items, () =>
+          count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),
+        )
+        if (count > items.length) session.terminal.note(`${count} match; add a word to see others`)
+      }),
+    )
+  addExamples(command, [['fnd fns search shop mail', 'finds shop/send-mail']])
 }
 
 function addShow(fns: Command, host: Host): void {

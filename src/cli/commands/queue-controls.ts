@@ -1,14 +1,16 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { WireCall } from '../../api/queue/wire.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { countOf } from '../../base/text.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { listBacklogs } from '../backlogs.ts'
+import { bodyFrom } from '../body.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
+import { printAccepted } from './call.ts'
 import {
   addFilterOptions,
   exampleId,
@@ -42,7 +44,7 @@ const changes = {
 const notEnded = new FndError('call-not-ended').message
 
 type Verb = keyof typeof changes
-type ChangeOptions = FilterOptions & { readonly to?: string }
+type ChangeOptions = FilterOptions & { readonly to?: string; readonly data?: string }
 
 export function addQueueControls(calls: Command, host: Host): void {
   for (const verb of Object.keys(changes) as Verb[]) {
@@ -55,7 +57,12 @@ export function addQueueControls(calls: Command, host: Host): void {
           (hasFilter(options) ? changeMatching : changeOne)(session, verb, target, options),
         ),
       )
-    if (verb === 'redrive') command.option('--to <app/fn>', 'run them in this function instead')
+    if (verb === 'redrive') {
+      const input = 'queue a copy of one call with this body: text, @file, or - for standard input'
+      command
+        .option('--to <app/fn>', 'run them in this function instead')
+        .addOption(new Option('-d, --data <text>', input).conflicts(['failed', 'state', 'key']))
+    }
     addExamples(command, [
       [`fnd calls ${verb} ${exampleId}`, 'one call'],
       [`fnd calls ${verb} ${example[0]}`, example[1]],
@@ -98,7 +105,7 @@ async function changeOne(
   session: Session,
   verb: Verb,
   id: string | undefined,
-  { to }: ChangeOptions,
+  { to, data }: ChangeOptions,
 ): Promise<void> {
   const { client } = session
   if (id === undefined) {
@@ -109,6 +116,7 @@ async function changeOne(
     return session.print(await client.json('DELETE', pathOf(id)), () => `cancelled ${id}`)
   }
   const query = to === undefined ? '' : `?to=${await targetIdOf(session, to)}`
+  if (data !== undefined) return replay(session, `${pathOf(id)}/replay${query}`, data)
   const result = await client.json('POST', `${pathOf(id)}/${verb}${query}`).catch(async error => {
     const isUnfinished = error instanceof CliError && error.message === notEnded
     throw isUnfinished ? await unfinishedError(session, id) : error
@@ -116,6 +124,15 @@ async function changeOne(
   const { early } = Object(result) as { early?: number }
   await session.print({ count: 1, early }, () => `${id} ${changes[verb].done}`)
   noteEarly(session, early)
+}
+
+async function replay(session: Session, path: string, data: string): Promise<void> {
+  const response = await session.client.send(path, {
+    method: 'POST',
+    body: bodyFrom(session, data) ?? '',
+  })
+  if (!response.ok) throw await session.client.failure(response)
+  await printAccepted(session, response)
 }
 
 async function unfinishedError({ client }: Session, id: string): Promise<CliError> {

@@ -1,10 +1,11 @@
 import type { Command } from 'commander'
 import type { RedisReport } from '../../api/fnd/redis.ts'
+import type { WireRedisUsage } from '../../api/inspection/usage.ts'
 import { isLoopback } from '../../base/address.ts'
 import { requireApp } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
-import { formatFields } from '../table.ts'
+import { formatFields, formatTable } from '../table.ts'
 
 export type WireRedis = { readonly enabled: false } | ({ readonly enabled: true } & RedisReport)
 
@@ -76,6 +77,27 @@ export function addRedis(program: Command, host: Host): void {
     const state = (await request(session, app, 'GET', '')) as WireRedis
     await session.print(state, () => describe(app, state))
   })
+  const list = redis
+    .command('list')
+    .alias('ls')
+    .description('list the apps that have Redis, the largest first')
+    .action(withSession(host, listUsage))
+  addExamples(list, [['fnd redis list', 'keys, size and connections of each']])
+}
+
+async function listUsage(session: Session): Promise<void> {
+  const usage = (await session.client.json('GET', '/fnd/v1/redis?limit=1000')) as WireRedisUsage
+  const rows = usage.items.map(one => [
+    one.app,
+    String(one.keys ?? '-'),
+    `${mebibytes(one.bytes)} of ${mebibytes(one.bytes_max)}`,
+    String(one.connections),
+  ])
+  const heading = ['APP', 'KEYS', 'SIZE', 'CONNECTIONS']
+  await session.print(usage.items, () =>
+    rows[0] ? formatTable(heading, rows) : 'no app has Redis',
+  )
+  if (usage.count > rows.length) session.terminal.note(`${usage.count} apps have Redis`)
 }
 
 async function request({ client }: Session, app: string, method: string, path: string) {

@@ -1,19 +1,14 @@
 import { type Command, Option } from 'commander'
-import type { WireSchedule } from '../../api/queue/schedules.ts'
+import type { WireSchedule, WireScheduleDetails } from '../../api/queue/schedules.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { parseExact } from '../../base/json-text.ts'
+import { meaningOf } from '../../model/cron-meaning.ts'
 import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
 import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
-import {
-  describeSchedule,
-  localTime,
-  meaningOf,
-  misreadWarnings,
-  upcomingStarts,
-} from '../schedule-text.ts'
+import { describeSchedule, localTime, misreadWarnings, upcomingStarts } from '../schedule-text.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { explainUnknownCommands } from '../unknown-command.ts'
@@ -72,6 +67,10 @@ export function addSchedules(program: Command, host: Host): void {
     .action(withSession(host, list))
   addExamples(listing, [['fnd schedules ls', 'for all functions']])
   const commands = [
+    schedules
+      .command('show')
+      .description('show a schedule in words, with its next starts and last results')
+      .action(withSession(host, show)),
     schedules
       .command('rm')
       .aliases(['remove', 'delete'])
@@ -217,6 +216,22 @@ async function list(session: Session, path: string | undefined): Promise<void> {
     session.terminal.note(warning)
   for (const name of new Set(all.filter(one => one.queue_paused).map(one => one.function)))
     notePause(session, name)
+}
+
+async function show(session: Session, path: string, given: string | undefined): Promise<void> {
+  const schedule = await requireSchedule(session, path, given)
+  const query = `fn_id=${schedule.fn_id}&details=true&limit=1000`
+  const found = await session.client.json('GET', `/fnd/v1/schedules?${query}`)
+  const { items } = found as { items: Partial<WireScheduleDetails>[] }
+  const details = items.find(one => one.name === schedule.name)
+  const rows = (details?.last_calls ?? []).map(call => [
+    call.call_id,
+    call.state,
+    call.created_at,
+    call.attempts.at(-1)?.error ?? '',
+  ])
+  const table = ['', formatTable(['CALL', 'STATE', 'CREATED', 'ERROR'], rows)]
+  await printSchedule(session, { ...schedule, ...details }, rows.length > 0 ? table : [])
 }
 
 function urlOf({ fn_id: fnId, name }: WireSchedule): string {

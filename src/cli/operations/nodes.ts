@@ -7,6 +7,7 @@ import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { printable } from '../terminal-text.ts'
 import type { WireStatus } from './status.ts'
+import { addUsage } from './usage.ts'
 
 export interface WireNode {
   readonly id: number
@@ -50,6 +51,7 @@ export function addNodes(program: Command, host: Host): void {
     ['fnd nodes approve ab12-cd34', 'admit a node that has no join token'],
   ])
   addList(nodes, host)
+  addUsage(nodes, host)
   addRemove(nodes, host)
   const actions = [
     [

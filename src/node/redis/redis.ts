@@ -35,6 +35,10 @@ export class RedisNode implements RedisReports, AsyncDisposable {
     return (await this.#ready()).report(appId)
   }
 
+  async bytesByApp(): Promise<ReadonlyMap<string, number>> {
+    return this.#loading === undefined ? new Map() : (await this.#ready()).bytesByApp()
+  }
+
   async waitForPeers(): Promise<void> {
     await (await this.#ready()).waitForPeers()
   }

@@ -182,6 +182,10 @@ export class RedisService implements AsyncDisposable {
     }
   }
 
+  bytesByApp(): ReadonlyMap<string, number> {
+    return new Map(Array.from(this.#generations.keys(), id => [id, this.#keys.usedBytes(id)]))
+  }
+
   status(): object | undefined {
     if (this.#apps.length === 0) return undefined
     const sum = (of: (appId: string) => number) =>

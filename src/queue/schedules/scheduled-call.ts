@@ -67,7 +67,7 @@ function requestLines(
   return contractLines({ method, url, prefix: '', parameters: '', fields })
 }
 
-function scheduleNameIn({ lines }: Envelope): string | undefined {
+export function scheduleNameIn({ lines }: Envelope): string | undefined {
   return /^(?:fn-http-h-)?fnd-schedule: (.*)\r$/m.exec(lines)?.[1]
 }
 

@@ -10,7 +10,7 @@ import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { QueuedCalls } from '../calls.ts'
 import { decodeHead } from '../envelope.ts'
 import { type Accepted, digest, type Intake } from '../intake.ts'
-import { isStartOf, orderKeyOf, scheduledCall } from './scheduled-call.ts'
+import { isStartOf, orderKeyOf, scheduledCall, scheduleNameIn } from './scheduled-call.ts'
 
 export interface ScheduledStartsDeps {
   readonly queue: QueueReads
@@ -24,6 +24,10 @@ export interface ScheduledStartsDeps {
 
 /** A start is dropped if this many calls of its schedule are unfinished. */
 const unfinishedMax = { skip: 1, queue: 2 }
+
+/** No index finds the calls of a schedule, so this many of its function's are looked at. */
+const scannedMax = 1000
+const scannedPerTurn = 100
 
 /** All methods reject with `FndError`. */
 export class ScheduledStarts {
@@ -78,6 +82,24 @@ export class ScheduledStarts {
       }
     }
     return [...ids]
+  }
+
+  /** The ids of a schedule's latest calls, including those that a user started, newest first. */
+  async latest(fnId: string, name: string, count: number): Promise<string[]> {
+    const { queue } = this.#deps
+    const ids: string[] = []
+    let after: string | undefined = ''
+    for (let scanned = 0; after !== undefined && scanned < scannedMax; scanned += scannedPerTurn) {
+      const page = queue.list(fnId, 'all', scannedPerTurn, after)
+      for (const { id } of page) {
+        const head = queue.request(id)?.head
+        if (head === undefined || scheduleNameIn(decodeHead(head)) !== name) continue
+        if (ids.push(id) === count) return ids
+      }
+      after = page[scannedPerTurn - 1]?.position
+      if (after !== undefined) await Bun.sleep(0)
+    }
+    return ids
   }
 
   /** Cancels the calls of a removed schedule, except those that are running. */

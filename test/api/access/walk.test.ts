@@ -26,6 +26,7 @@ const unrecorded = [
   'DELETE /fnd/v1/join-tokens/unknown',
   'POST /fnd/v1/certificates/shop.example/renew',
   'DELETE /tasks',
+  'POST /fnd/v1/fns/{fn}/test',
 ]
 
 let server: Server
@@ -102,7 +103,7 @@ test.each(samples.map(sample => [sample[0], sample] as const))('%s', async (line
       const added = records.filter(one => one.id > (before?.id ?? 0) && one.action !== 'refused')
       expect(added.length > 0, who).toBe(!unrecorded.includes(line))
       expect(JSON.stringify(added)).not.toContain('SECRET')
-      if (hasApp) expect(added[0]?.app, who).toBe(app)
+      if (hasApp && !unrecorded.includes(line)) expect(added[0]?.app, who).toBe(app)
       if (usesUp(line)) await seed(app)
     }
   }

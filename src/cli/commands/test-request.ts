@@ -1,0 +1,55 @@
+/** `fnd call` with a method or a path, which goes through the admin API. */
+import type { WireTestResponse } from '../../api/inspection/test-request.ts'
+import { CliError } from '../../base/cli-error.ts'
+import { detectContentType } from '../body.ts'
+import { requireFn } from '../objects.ts'
+import type { Session } from '../session.ts'
+
+export interface RequestOptions {
+  readonly method?: string
+  readonly path?: string
+  readonly data?: string
+  readonly contentType?: string
+  readonly header?: Headers
+}
+
+export async function sendTestRequest(
+  session: Session,
+  name: string,
+  given: Bun.BodyInit | undefined,
+  { method, path, data, contentType, header }: RequestOptions,
+): Promise<void> {
+  const { client, terminal } = session
+  const { fn } = await requireFn(client, name)
+  const headers = new Headers(header)
+  const { body, type } = await detectContentType(given, data)
+  const bytes = Buffer.from(await new Response(body).arrayBuffer())
+  if (contentType !== undefined) headers.set('content-type', contentType)
+  if (bytes.length > 0 && !headers.has('content-type')) headers.set('content-type', type)
+  const request = {
+    method,
+    path,
+    headers: Object.fromEntries(headers),
+    body_base64: bytes.toString('base64'),
+  }
+  const result = (await client.json('POST', `/fnd/v1/fns/${fn.id}/test`, request).catch(error => {
+    if (!(error instanceof CliError && error.message.startsWith('Path not found'))) throw error
+    const message = `the server at ${client.url} is too old for --method and --path`
+    throw new CliError('failed', message, {
+      hint: "upgrade it, or use curl with the trigger's URL",
+    })
+  })) as WireTestResponse
+  if (session.isJson) {
+    const pairs = result.headers as [string, string][]
+    await session.print({ ...result, headers: Object.fromEntries(new Headers(pairs)) }, () => '')
+  } else {
+    await terminal.write(result.body ?? Buffer.from(result.body_base64 ?? '', 'base64'))
+    if (terminal.isOutTty && !result.body?.endsWith('\n')) await terminal.write('\n')
+  }
+  if (result.truncated)
+    terminal.note("the body is incomplete; for all of it, use the trigger's URL")
+  if (result.status < 400) return
+  throw new CliError('failed', `the response has the status ${result.status}`, {
+    hint: `see its output with: fnd logs ${result.call_id}`,
+  })
+}

@@ -1,0 +1,47 @@
+import type { Command } from 'commander'
+import type { WireUsage } from '../../api/inspection/usage.ts'
+import { addExamples } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+import { formatTable } from '../table.ts'
+
+export function addUsage(nodes: Command, host: Host): void {
+  const command = nodes
+    .command('usage')
+    .description('show the load of each node, and which functions are warm on it')
+    .option('--search <words>', 'only functions whose app/name contains these words')
+    .action(
+      withSession(host, async (session, { search = '' }: { search?: string }) => {
+        const query = new URLSearchParams({ search, limit: '1000' })
+        const usage = (await session.client.json('GET', `/fnd/v1/usage?${query}`)) as WireUsage
+        await session.print(usage, () => `${loadText(usage)}\n\n${warmText(usage)}`)
+        if (usage.count > usage.items.length) session.terminal.note('there are more; use --search')
+      }),
+    )
+  addExamples(command, [['fnd nodes usage --search shop/', 'where the instances of an app are']])
+}
+
+function loadText({ nodes }: WireUsage): string {
+  const gibibytes = (bytes: number) => (bytes / 2 ** 30).toFixed(1)
+  return formatTable(
+    ['NODE', 'CPU', 'MEMORY', 'DISK FREE', 'RUNNING', 'WAITING'],
+    nodes.map(node => [
+      String(node.id),
+      node.cores_busy === null ? '-' : `${Math.round(node.cores_busy * 100)}% of ${node.cores}`,
+      `${node.memory_mb_used} of ${node.memory_mb} MiB`,
+      `${gibibytes(node.disk_bytes_free)} of ${gibibytes(node.disk_bytes)} GiB`,
+      String(node.calls_running),
+      String(node.calls_waiting),
+    ]),
+  )
+}
+
+function warmText({ nodes, items }: WireUsage): string {
+  if (items.length === 0) return 'no warm functions'
+  return formatTable(
+    ['INSTANCES OF', ...nodes.map(({ id }) => `NODE ${id}`)],
+    items.map(fn => [
+      fn.function,
+      ...nodes.map(({ id }) => String(fn.on.find(({ node }) => node === id)?.instances ?? '-')),
+    ]),
+  )
+}
