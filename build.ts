@@ -22,6 +22,7 @@ import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { BunPlugin } from 'bun'
 import manifest from './package.json' with { type: 'json' }
+import { bundleConsole } from './src/api/console/bundle.ts'
 import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 
 const root = import.meta.dir
@@ -238,6 +239,31 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
   }
 }
 
+/** Embeds the console as files, which take no memory until they are read. */
+async function consolePlugin(): Promise<BunPlugin> {
+  const files = await bundleConsole()
+  const names = [...files.keys()]
+  const contents = `${names.map((name, at) => `import file${at} from 'console:${name}'`).join('\n')}
+    const paths = new Map([${names.map((name, at) => `['${name}', file${at}]`).join()}])
+    export const readConsoleFile = async name =>
+      paths.get(name) && Bun.file(paths.get(name)).bytes()`
+  return {
+    name: 'console',
+    setup(build) {
+      build.onLoad({ filter: /\/src\/api\/console\/files\.ts$/ }, () => ({
+        contents,
+        loader: 'js',
+      }))
+      build.onResolve({ filter: /^console:/ }, ({ path }) => {
+        return { path: `${path.slice('console:'.length)}.gz`, namespace: 'console' }
+      })
+      build.onLoad({ filter: /.*/, namespace: 'console' }, ({ path }) => {
+        return { contents: files.get(path.slice(0, -'.gz'.length)) ?? '', loader: 'file' }
+      })
+    },
+  }
+}
+
 /** Commit of the checkout. */
 function commitOf(): string {
   const given = process.env.FND_COMMIT
@@ -290,7 +316,7 @@ export async function build(options: BuildOptions): Promise<void> {
         ...(commandVersion === undefined ? {} : { FND_COMMAND_VERSION: String(commandVersion) }),
         'process.env.NODE_ENV': JSON.stringify('production'),
       },
-      plugins: isClient ? [programs] : [nativePlugin(target), programs],
+      plugins: isClient ? [programs] : [nativePlugin(target), programs, await consolePlugin()],
       compile: {
         outfile: partial,
         // What lies in the directory where fnd is started must not change what it does.

@@ -35,6 +35,7 @@ const folderOrder = [
   'node',
   'bundler',
   'cli',
+  'console',
   'main.ts',
   'client.ts',
 ]
@@ -86,6 +87,7 @@ const coreHelpers = [
 const entryFiles = [
   'src/main.ts',
   'src/client.ts',
+  'src/console/main.tsx',
   'src/bundler/directory/hash-thread.ts',
   'src/exec/worker/main.ts',
   'src/store/disk/lmdb-addon.ts',
@@ -95,6 +97,9 @@ const entryFiles = [
   'src/redis/replication/thread.ts',
   'build.ts',
 ]
+
+/** What the console, which runs in a browser, may import from the rest of src. */
+const consoleHelpers = ['src/cli/terminal-text.ts']
 
 /** The only readers of the environment. The worker's is part of the function contract. */
 const environmentReaders = [/^src\/config\/config\.ts$/, /^src\/exec\/worker\//]
@@ -111,7 +116,7 @@ function filesOf(...patterns: string[]): string[] {
   return found.filter(path => !path.includes('/fixtures/')).sort()
 }
 
-const sources = filesOf('src/**/*.ts').filter(path => !path.endsWith('.d.ts'))
+const sources = filesOf('src/**/*.{ts,tsx}').filter(path => !path.endsWith('.d.ts'))
 const programs = [...sources, ...filesOf('test/**/*.ts', 'bench/**/*.ts', 'scripts/**', '*.ts')]
 
 function textOf(path: string): string {
@@ -120,7 +125,8 @@ function textOf(path: string): string {
 
 /** Returns the code without comments and types, so that words in comments do not match. */
 function codeOf(path: string): string {
-  return new Bun.Transpiler({ loader: 'ts' }).transformSync(textOf(path))
+  const loader = path.endsWith('.tsx') ? 'tsx' : 'ts'
+  return new Bun.Transpiler({ loader }).transformSync(textOf(path))
 }
 
 function importsOf(path: string): Import[] {
@@ -169,6 +175,14 @@ describe('imports', () => {
     expect(violations).toEqual([])
   })
 
+  test('the console imports only pure helpers from the rest of src', () => {
+    const isOwn = (path: string) => path.startsWith('src/console/')
+    const used = sources.filter(isOwn).flatMap(path => importsOf(path).map(({ from }) => from))
+    const foreign = new Set(used.filter(from => from.startsWith('src/') && !isOwn(from)))
+    expect([...foreign].sort()).toEqual(consoleHelpers.toSorted())
+    expect(consoleHelpers.flatMap(importsOf)).toEqual([])
+  })
+
   test('pure cores import only each other, errors.ts and types', () => {
     const violations = sources.filter(isCore).flatMap(path =>
       importsOf(path)
@@ -208,7 +222,7 @@ describe('files', () => {
     const tools = filesOf('bench/*.ts', 'scripts/*', 'test/raft/conformance/shim.ts')
     const reached = new Set<string>()
     const visit = (path: string) => {
-      if (reached.has(path) || !existsSync(join(root, path)) || !path.endsWith('.ts')) return
+      if (reached.has(path) || !existsSync(join(root, path)) || !/\.tsx?$/.test(path)) return
       reached.add(path)
       for (const { from } of importsOf(path)) visit(from)
     }

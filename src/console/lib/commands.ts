@@ -1,0 +1,109 @@
+/** The command line for each view and action, quoted for a shell. Pure. */
+
+type Value = string | boolean | undefined | readonly string[]
+
+/** Characters that a terminal would act on, or that change how the command looks. */
+const unprintable = /[^\n\P{Cc}]|\p{Bidi_Control}/gu
+
+export function quote(word: string): string {
+  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word
+  if (word.search(unprintable) < 0) return `'${word.replaceAll("'", "'\\''")}'`
+  const escaped = word
+    .replace(/[\\']/g, '\\$&')
+    .replace(unprintable, sign => encodeURIComponent(sign).replaceAll('%', '\\x'))
+  return `$'${escaped}'`
+}
+
+/** Leaves out options that are empty. Words that begin with a dash are kept from being options. */
+function fnd(name: string, given: (string | undefined)[] = [], all: Record<string, Value> = {}) {
+  const options = Object.entries(all).flatMap(([flag, value]) =>
+    [value].flat().flatMap(one => {
+      if (typeof one !== 'string' || one === '') return one ? [`--${flag}`] : []
+      return `--${flag}${/^-./.test(one) ? '=' : ' '}${quote(one)}`
+    }),
+  )
+  const words = given.flatMap(word => word || [])
+  const hasDash = words.some(word => word.startsWith('-'))
+  const quoted = words.map(quote)
+  const rest = hasDash ? [...options, '--', ...quoted] : [...quoted, ...options]
+  return ['fnd', name, ...rest].join(' ')
+}
+
+/** `--data` takes `@name` for a file and `-` for standard input, so such bodies are piped. */
+function withBody(body: string, command: (data: string) => string): string {
+  return /^(@|-$)/.test(body) ? `printf %s ${quote(body)} | ${command('-')}` : command(body)
+}
+
+export interface LogFilter {
+  readonly app?: string | undefined
+  readonly fn?: string | undefined
+  readonly call?: string | undefined
+  readonly since?: string | undefined
+  readonly until?: string | undefined
+  readonly search?: string | undefined
+  readonly stream?: string | undefined
+}
+
+export interface CallFilter {
+  readonly fn?: string | undefined
+  readonly state?: string | undefined
+  readonly key?: string | undefined
+}
+
+export interface TestRequest {
+  readonly method: string
+  readonly path: string
+  /** Lines of `Name: value`. */
+  readonly headers: readonly string[]
+  readonly body: string
+}
+
+function logs({ app, fn, call, since, until, search, stream }: LogFilter, more = {}) {
+  const text = { grep: search, 'ignore-case': Boolean(search), stderr: stream === 'stderr' }
+  return fnd('logs', [call || fn || (app && `${app}/`)], { since, until, ...text, ...more })
+}
+
+export const commands = {
+  status: () => fnd('status'),
+  functions: (search = '') => (search.trim() ? fnd('fns search', [search]) : fnd('fns list')),
+  showFn: (fn: string) => fnd('fns show', [fn]),
+  test: (fn: string, { method, path, headers, body }: TestRequest) =>
+    withBody(body, data => fnd('call', [fn], { method, path, header: headers, data })),
+  rollBack: (fn: string, version: number) => fnd('rollback', [fn, `v${version}`]),
+  traffic: (fn: string, shares: Readonly<Record<string, number>>) =>
+    fnd('traffic', [
+      fn,
+      ...Object.entries(shares).map(([number, share]) => `v${number}=${share}%`),
+    ]),
+  setConfig: (fn: string, key: string, value: string) => fnd('config set', [fn, `${key}=${value}`]),
+  unsetConfig: (fn: string, key: string) => fnd('config unset', [fn, key]),
+  setSecret: (fn: string, name: string) => fnd('secrets set', [fn, name]),
+  unsetSecret: (fn: string, name: string) => fnd('secrets unset', [fn, name]),
+  logs: (filter: LogFilter, follow: boolean) => logs(filter, { follow }),
+  downloadLogs: (filter: LogFilter) => `${logs(filter, { lines: 'all' })} > fnd.log`,
+  calls: ({ fn, state, key }: CallFilter) => fnd('calls list', [fn], { state, key }),
+  call: (verb: 'show' | 'cancel' | 'redrive' | 'drop', id: string) => fnd(`calls ${verb}`, [id]),
+  replay: (id: string, body: string) =>
+    body === ''
+      ? `${fnd('calls redrive', [id])} --data ''`
+      : withBody(body, data => fnd('calls redrive', [id], { data })),
+  changeCalls: (verb: 'cancel' | 'redrive' | 'drop', { fn, state, key }: CallFilter) =>
+    fnd(`calls ${verb}`, [fn], { state, key }),
+  queue: (verb: 'pause' | 'resume', fn: string) => fnd(`calls ${verb}`, [fn]),
+  schedules: () => fnd('schedules list'),
+  schedule: (verb: 'run' | 'pause' | 'resume', fn: string, name: string) =>
+    fnd(`schedules ${verb}`, [fn, name]),
+  nodes: () => fnd('nodes usage'),
+  node: (verb: 'drain' | 'undrain' | 'transfer', id: number) => fnd(`nodes ${verb}`, [String(id)]),
+  joinToken: (ttl: string) => fnd('token', [], { ttl }),
+  join: (token: string, address: string) =>
+    `FND_JOIN_TOKEN=${quote(token)} fnd --join ${quote(address)}`,
+  tokens: () => fnd('tokens list'),
+  createToken: (name: string, options: { role: string; app: string; ttl: string }) =>
+    fnd('tokens create', [name], options),
+  revokeToken: (name: string) => fnd('tokens revoke', [name]),
+  audit: (filter: Record<'actor' | 'app' | 'action', string | undefined>) =>
+    fnd('audit', [], filter),
+  deploy: (file: string, app: string | undefined) => fnd('deploy', [file], { app }),
+  invoke: (fn: string) => fnd('call', [fn]),
+}

@@ -1,0 +1,84 @@
+/** Parses, bounds and colours log lines. Pure. */
+import Anser from 'anser'
+import { plainText } from '../../cli/terminal-text.ts'
+import type { LogLine } from './wire.ts'
+
+export const linesMax = 100_000
+const charactersMax = 50_000_000
+
+export interface Segment {
+  readonly text: string
+  /** A class for one of the terminal's eight colours. */
+  readonly color: string | undefined
+  readonly isMatch: boolean
+}
+
+/** Keeps colours only. Controls of the text's direction could disguise a line, so they show. */
+export function segmentsOf(text: string, search = ''): Segment[] {
+  const safe = plainText(text.replace(/\n$/, ''), true).replace(/\p{Bidi_Control}/gu, '\ufffd')
+  const parts = safe.includes('\x1b')
+    ? Anser.ansiToJson(safe, { use_classes: true, remove_empty: true })
+    : [{ content: safe, fg: '' }]
+  const pattern = new RegExp(`(${search.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')})`, 'i')
+  return parts.flatMap(({ content, fg }) => {
+    const name = /red|green|yellow|blue|magenta|cyan|black/.exec(fg ?? '')?.[0]
+    return (search === '' ? [content] : content.split(pattern))
+      .map((text, at) => ({ text, color: name && `ansi-${name}`, isMatch: at % 2 === 1 }))
+      .filter(segment => segment.text !== '')
+  })
+}
+
+/** Yields the complete lines of each chunk. */
+export async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerator<LogLine[]> {
+  const reader = body.getReader()
+  const decoder = new TextDecoder()
+  let rest = ''
+  try {
+    for (let part = await reader.read(); !part.done; part = await reader.read()) {
+      const lines = (rest + decoder.decode(part.value, { stream: true })).split('\n')
+      rest = lines.pop() ?? ''
+      yield lines.filter(line => line !== '').map(line => JSON.parse(line))
+    }
+  } finally {
+    reader.cancel().catch(() => undefined)
+  }
+}
+
+export function sourceOf({ app, fn }: LogLine): string {
+  return fn ? `${app}/${fn}` : ''
+}
+
+export function fileLine(line: LogLine): string {
+  const { time, node, call_id: call, stream, text } = line
+  const head = [time, node && `node ${node}`, sourceOf(line), call, stream].filter(Boolean)
+  return `${head.join(' ')} ${plainText(text.replace(/\n$/, ''))}\n`
+}
+
+function isAfter(cursor: string, other: string): boolean {
+  const [number = 0, node = 0] = cursor.split('-').map(Number)
+  const [otherNumber = 0, otherNode = 0] = other.split('-').map(Number)
+  return number > otherNumber || (number === otherNumber && node > otherNode)
+}
+
+/** The newest lines. A line's number, `dropped` plus its index, never changes. */
+export class LineBuffer {
+  readonly lines: LogLine[] = []
+  dropped = 0
+  /** The position after which a new stream goes on. */
+  cursor: string | undefined
+  #characters = 0
+
+  add(lines: readonly LogLine[]): void {
+    for (const line of lines) {
+      this.lines.push(line)
+      this.#characters += line.text.length
+      if (line.cursor && isAfter(line.cursor, this.cursor ?? '')) this.cursor = line.cursor
+    }
+    let excess = 0
+    while (this.lines.length - excess > linesMax || this.#characters > charactersMax) {
+      this.#characters -= this.lines[excess++]?.text.length ?? 0
+    }
+    this.lines.splice(0, excess)
+    this.dropped += excess
+  }
+}

@@ -1,0 +1,105 @@
+/** Reads that repeat while the tab is visible. A failure keeps the last data, marked as stale. */
+import { effect, signal } from '@preact/signals'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { type ApiError, errorOf, missingNodesOf, send } from './api.ts'
+import { isSelecting, isVisible } from './page.ts'
+
+export interface Query<T> {
+  readonly data?: T | undefined
+  readonly error?: ApiError | undefined
+  /** The data is that of the previous filter or page. */
+  readonly isOutdated?: boolean
+}
+
+export interface Gap {
+  readonly missing: readonly number[]
+  /** The time of the data, if it could not be refreshed. */
+  readonly staleMs?: number | undefined
+}
+
+/** What the data on the screen lacks, by its reader. */
+export const gaps = signal<ReadonlyMap<object, Gap>>(new Map())
+
+export function reportGap(reader: object, gap?: Gap): void {
+  const next = new Map(gaps.peek())
+  if (gap && (gap.missing.length > 0 || gap.staleMs)) gaps.value = next.set(reader, gap)
+  else if (next.delete(reader)) gaps.value = next
+}
+
+const revision = signal(0)
+
+export function refresh(): void {
+  revision.value += 1
+}
+
+export interface QueryOptions<T> {
+  readonly everyMs?: number
+  /** Shows the previous data while that of a new URL loads. */
+  readonly keepsData?: boolean
+  readonly read?: (response: Response) => Promise<T>
+}
+
+const timeoutMs = 20_000
+
+function poll<T>(target: string, options: QueryOptions<T>, show: (query: Query<T>) => void) {
+  const { everyMs = 5000, read = response => response.json() } = options
+  const reader = {}
+  let last: { data: T; atMs: number; missing: number[] } | undefined
+  const stop = effect(() => {
+    // Reading the revision makes every `refresh` run this again.
+    void revision.value
+    if (!isVisible.value) return undefined
+    const ended = new AbortController()
+    let timer: ReturnType<typeof setTimeout> | undefined
+    const load = async (isPoll: boolean) => {
+      let error: ApiError | undefined
+      try {
+        const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(timeoutMs)])
+        const response = await send(target, { signal })
+        last = { data: await read(response), atMs: Date.now(), missing: missingNodesOf(response) }
+      } catch (cause) {
+        error = errorOf(cause)
+      }
+      if (ended.signal.aborted) return
+      if (error?.status === 404) last = undefined
+      reportGap(reader, last && { missing: last.missing, staleMs: error && last.atMs })
+      if (!isPoll || !isSelecting.peek()) show({ data: last?.data, error })
+      timer = setTimeout(() => void load(true), error ? Math.min(everyMs, 3000) : everyMs)
+    }
+    void load(false)
+    return () => {
+      ended.abort()
+      clearTimeout(timer)
+    }
+  })
+  return () => {
+    stop()
+    reportGap(reader)
+  }
+}
+
+/** Loads nothing while `target` is undefined. */
+export function useQuery<T>(target: string | undefined, options: QueryOptions<T> = {}): Query<T> {
+  const [state, setState] = useState<Query<T> & { target?: string }>({})
+  const focused = useRef<Element | null>(null)
+  useEffect(() => {
+    if (target === undefined) return undefined
+    return poll(target, options, query => {
+      focused.current = document.activeElement
+      setState({ ...query, target })
+    })
+  }, [target, options.everyMs])
+  useLayoutEffect(() => {
+    // A browser takes the focus from a row that moves.
+    const element = focused.current
+    if (element instanceof HTMLElement && document.activeElement === document.body) {
+      element.focus({ preventScroll: true })
+    }
+  }, [state])
+  if (state.target === target) return state
+  return options.keepsData ? { data: state.data, isOutdated: true } : {}
+}
+
+export function mapQuery<T, U>(query: Query<T>, map: (data: T) => U): Query<U> {
+  return { ...query, data: query.data === undefined ? undefined : map(query.data) }
+}

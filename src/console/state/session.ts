@@ -1,0 +1,98 @@
+/** Signing in and out. The token is kept for this tab, and handed to other tabs that ask. */
+import { effect, signal } from '@preact/signals'
+import type { Identity } from '../lib/wire.ts'
+import { errorOf, rejection, request, token, url } from './api.ts'
+import { readLocation } from './location.ts'
+
+export const identity = signal<Identity | undefined>(undefined)
+export const isStarting = signal(true)
+/** Why the last attempt to sign in failed, or the session ended. */
+export const problem = signal('')
+
+/** One origin may have the consoles of several clusters, under different prefixes. */
+const key = `fnd-token ${location.pathname}`
+const channel = new BroadcastChannel(key)
+
+const explanations: Readonly<Record<string, string>> = {
+  'token-unconfirmed':
+    'This node has no contact with a leader, so it cannot confirm this token. ' +
+    'The admin token still works.',
+  unauthorized: 'This token is not valid for this server.',
+}
+
+/** Decides only what is offered. The server checks every request. */
+export function can(role: 'deploy' | 'admin'): boolean {
+  return identity.value?.role === role || identity.value?.role === 'admin'
+}
+
+export async function signIn(given: string | undefined): Promise<void> {
+  if (given !== undefined && !/^[!-~]+$/.test(given)) {
+    problem.value = 'This is not a token. Paste it without spaces or other text.'
+    return
+  }
+  token.value = given
+  try {
+    const found = await request<Identity>('GET', url('whoami'))
+    if (token.peek() !== given) return
+    if (found.role === 'invoke') return forget('This token can only call functions.')
+    if (given !== undefined) sessionStorage.setItem(key, given)
+    rejection.value = undefined
+    identity.value = found
+    problem.value = ''
+  } catch (cause) {
+    const { status, code, message } = errorOf(cause)
+    if (token.peek() !== given || (given === undefined && status === 401)) return
+    if (status === 401) sessionStorage.removeItem(key)
+    problem.value = explanations[code] ?? message
+  }
+}
+
+function forget(reason = ''): void {
+  sessionStorage.removeItem(key)
+  identity.value = undefined
+  token.value = undefined
+  problem.value = reason
+}
+
+export function signOut(): void {
+  channel.postMessage({ ended: token.peek() })
+  // The browser forgets the token even if the server cannot be told.
+  request('DELETE', url('sessions/current')).catch(() => undefined)
+  forget()
+}
+
+async function redeem(code: string): Promise<void> {
+  token.value = undefined
+  identity.value = undefined
+  try {
+    await signIn((await request<{ token: string }>('POST', url('sessions'), { code })).token)
+  } catch (cause) {
+    const { status, message } = errorOf(cause)
+    forget(status === 401 ? 'This link was used or has expired. Run fnd console again.' : message)
+  }
+}
+
+export async function startSession(): Promise<void> {
+  const code = readLocation()
+  addEventListener('hashchange', () => {
+    const code = readLocation()
+    if (code !== undefined) void redeem(code)
+  })
+  effect(() => {
+    if (rejection.value && identity.peek()) forget('Your session has ended. Sign in again.')
+  })
+  let isAsking = false
+  channel.onmessage = ({ data }) => {
+    const own = identity.peek() && token.peek()
+    if (own && data.asks) channel.postMessage({ offered: own })
+    if (own && data.ended === own) forget()
+    if (!isAsking || identity.peek() || typeof data.offered !== 'string') return
+    isAsking = false
+    void signIn(data.offered)
+  }
+  const stored = sessionStorage.getItem(key) ?? undefined
+  await (code === undefined ? signIn(stored) : redeem(code))
+  isAsking = code === undefined && stored === undefined && identity.peek() === undefined
+  if (isAsking) channel.postMessage({ asks: true })
+  isStarting.value = false
+}

@@ -1,0 +1,143 @@
+/** Every action is a dialog. It lives outside the views, so no refresh can close or reset it. */
+import { signal, useSignal } from '@preact/signals'
+import type { ComponentChildren, VNode } from 'preact'
+import { useLayoutEffect, useRef } from 'preact/hooks'
+import { errorOf } from '../state/api.ts'
+import { useCluster } from '../state/cluster.ts'
+import { refresh } from '../state/query.ts'
+import { Button, type Children, Command, Notice } from './basics.tsx'
+import { Icon } from './icon.tsx'
+
+const current = signal<VNode | undefined>(undefined)
+const message = signal('')
+let messageTimer: ReturnType<typeof setTimeout> | undefined
+
+export function openDialog(dialog: VNode | undefined): void {
+  current.value = dialog
+}
+
+function toast(text: string): void {
+  message.value = text
+  clearTimeout(messageTimer)
+  messageTimer = setTimeout(() => {
+    message.value = ''
+  }, 6000)
+}
+
+export function Overlays() {
+  return (
+    <>
+      {current.value}
+      <div class="toasts" role="status">
+        {message.value && (
+          <div class="toast">
+            <Icon name="ok" />
+            {message.value}
+          </div>
+        )}
+      </div>
+    </>
+  )
+}
+
+export interface ActionProps extends Children {
+  title: string
+  /** The text of the button. */
+  verb: string
+  command: string
+  isDestructive?: boolean
+  /** Why the form cannot be sent as it is. */
+  invalid?: string | undefined
+  worksWithoutQuorum?: boolean
+  /** Resolves with a message, or with a result that stays in the dialog. */
+  run: () => Promise<string | VNode>
+}
+
+function useAction(run: ActionProps['run'], close: () => void) {
+  const isBusy = useSignal(false)
+  const error = useSignal('')
+  const result = useSignal<ComponentChildren>(undefined)
+  const submit = async () => {
+    if (isBusy.value) return
+    isBusy.value = true
+    error.value = ''
+    try {
+      const outcome = await run()
+      if (typeof outcome === 'string') {
+        close()
+        toast(outcome)
+      } else result.value = outcome
+    } catch (cause) {
+      const { status, message } = errorOf(cause)
+      error.value = status === 0 ? `${message} The action may have been carried out.` : message
+    }
+    isBusy.value = false
+    refresh()
+  }
+  return { isBusy: isBusy.value, error: error.value, result: result.value, submit }
+}
+
+export function Action(props: ActionProps) {
+  const { title, verb, command, isDestructive, invalid, children } = props
+  const element = useRef<HTMLDialogElement>(null)
+  const close = () => {
+    element.current?.close()
+    openDialog(undefined)
+  }
+  const { isBusy, error, result, submit } = useAction(props.run, close)
+  const { hasQuorum } = useCluster()
+  useLayoutEffect(() => {
+    const dialog = element.current
+    if (!dialog?.open) dialog?.showModal()
+    // Enter must not confirm a destructive action by accident.
+    const button = isDestructive || result ? 'footer button' : 'footer button[type=submit]'
+    dialog
+      ?.querySelector<HTMLElement>(`input:not([readonly]), textarea, select, ${button}`)
+      ?.focus()
+  }, [result])
+  const onSubmit = (event: Event) => {
+    event.preventDefault()
+    if (!invalid) void submit()
+  }
+  const onCancel = (event: Event) => {
+    event.preventDefault()
+    if (!isBusy) close()
+  }
+  return (
+    <dialog ref={element} aria-labelledby="dialog-title" onCancel={onCancel} onClose={close}>
+      <form onSubmit={onSubmit}>
+        <h2 id="dialog-title">{title}</h2>
+        {result ?? children}
+        {!result && (
+          <div class="field">
+            <small>On the command line</small>
+            <Command text={command} />
+          </div>
+        )}
+        {!hasQuorum && !props.worksWithoutQuorum && (
+          <Notice tone="warn">This needs a quorum, and the cluster has none.</Notice>
+        )}
+        {(invalid || error) && <Notice tone="bad">{invalid || error}</Notice>}
+        <footer>
+          <Button onClick={close} disabled={isBusy}>
+            {result ? 'Done' : 'Close'}
+          </Button>
+          {!result && (
+            <Button kind={isDestructive ? 'danger' : 'primary'} disabled={Boolean(invalid)}>
+              {isBusy ? 'Working…' : verb}
+            </Button>
+          )}
+        </footer>
+      </form>
+    </dialog>
+  )
+}
+
+/** Opens an action without fields. `text` names its consequence. */
+export function ask({ text, ...action }: ActionProps & { text: string }): void {
+  openDialog(
+    <Action {...action}>
+      <p>{text}</p>
+    </Action>,
+  )
+}

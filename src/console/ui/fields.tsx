@@ -1,0 +1,122 @@
+/** Inputs of forms, and filters that are bound to the URL. */
+import { type Signal, useSignal } from '@preact/signals'
+import { useEffect, useId, useRef } from 'preact/hooks'
+import type { FnMatch, Page } from '../lib/wire.ts'
+import { url } from '../state/api.ts'
+import { route, setFilter } from '../state/location.ts'
+import { useQuery } from '../state/query.ts'
+import { Icon } from './icon.tsx'
+
+interface FieldProps {
+  label: string
+  value: Signal<string>
+  hint?: string
+  placeholder?: string
+  rows?: number
+  options?: Readonly<Record<string, string>>
+  isSecret?: boolean
+  required?: boolean
+  readOnly?: boolean
+  pattern?: string
+}
+
+export function Field({ label, value, hint, rows, options, isSecret, ...rest }: FieldProps) {
+  const id = useId()
+  const shared = {
+    id,
+    value: value.value,
+    'aria-describedby': hint && `${id}-hint`,
+    onInput: (event: { currentTarget: { value: string } }) => {
+      value.value = event.currentTarget.value
+    },
+  }
+  const text = { ...shared, ...rest, spellcheck: false, autocomplete: 'off' }
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {options ? (
+        <select {...shared}>
+          <Options of={options} />
+        </select>
+      ) : rows ? (
+        <textarea {...text} rows={rows} class={isSecret ? 'masked' : undefined} />
+      ) : isSecret ? (
+        <input {...text} type="password" />
+      ) : (
+        <input {...text} type="text" autocapitalize="off" />
+      )}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  )
+}
+
+export function Options({ of }: { of: Readonly<Record<string, string>> }) {
+  return Object.entries(of).map(([value, text]) => (
+    <option key={value} value={value}>
+      {text}
+    </option>
+  ))
+}
+
+interface FilterProps {
+  param: string
+  label: string
+  /** Applies while typing. Other filters need a whole name, and apply on Enter or on leaving. */
+  isSearch?: boolean
+  suggests?: 'app' | 'function'
+}
+
+export function Filter({ param, label, isSearch, suggests }: FilterProps) {
+  const applied = route.value.params[param] ?? ''
+  const draft = useSignal(applied)
+  const isFocused = useSignal(false)
+  const timer = useRef<ReturnType<typeof setTimeout> | undefined>(undefined)
+  const id = useId()
+  useEffect(() => {
+    draft.value = applied
+    return () => clearTimeout(timer.current)
+  }, [applied])
+  const search =
+    suggests && isFocused.value ? url('fns/search', { search: draft.value }) : undefined
+  const found = useQuery<Page<FnMatch>>(search, { keepsData: true, everyMs: 60_000 }).data?.items
+  const names = new Set(
+    found?.map(fn => fn.function.replace(suggests === 'app' ? /\/.*/ : /$/, '')),
+  )
+  const apply = () => {
+    clearTimeout(timer.current)
+    const value = isSearch ? draft.value : draft.value.trim()
+    if (value !== applied) setFilter({ [param]: value })
+  }
+  return (
+    <div class={isSearch ? 'filter search' : 'filter'}>
+      {isSearch && <Icon name="search" />}
+      <input
+        type="search"
+        aria-label={label}
+        placeholder={label}
+        spellcheck={false}
+        autocomplete="off"
+        autocapitalize="off"
+        list={id}
+        value={draft.value}
+        onFocus={() => {
+          isFocused.value = true
+        }}
+        onBlur={() => {
+          isFocused.value = false
+        }}
+        onChange={apply}
+        onInput={event => {
+          draft.value = event.currentTarget.value
+          clearTimeout(timer.current)
+          if (isSearch || draft.value === '') timer.current = setTimeout(apply, 150)
+        }}
+      />
+      <datalist id={id}>
+        {[...names].map(name => (
+          <option key={name} value={name} />
+        ))}
+      </datalist>
+    </div>
+  )
+}

@@ -1,0 +1,153 @@
+import { commands } from '../../lib/commands.ts'
+import { bytes, count, counted, none } from '../../lib/format.ts'
+import type { Certificate, List, Page, RedisUsage, Usage, WarmFn } from '../../lib/wire.ts'
+import { url } from '../../state/api.ts'
+import { useCluster } from '../../state/cluster.ts'
+import { route } from '../../state/location.ts'
+import { type Query, useQuery } from '../../state/query.ts'
+import { can, identity } from '../../state/session.ts'
+import { Button, FnLink, Meter, State, Time } from '../../ui/basics.tsx'
+import { openDialog } from '../../ui/dialog.tsx'
+import { Filter } from '../../ui/fields.tsx'
+import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
+import { type Column, currentOffset, Pager, Table } from '../../ui/table.tsx'
+import { AddNode, Nodes } from './nodes.tsx'
+
+const size = 20
+
+export function Cluster() {
+  const { search } = route.value.params
+  const target = url('usage', { search, offset: currentOffset(), limit: size })
+  const usage = useQuery<Usage>(target, { keepsData: true })
+  const add = can('admin') && (
+    <Button icon="plus" onClick={() => openDialog(<AddNode />)}>
+      Add node
+    </Button>
+  )
+  return (
+    <View title="Cluster" command={commands.nodes()} actions={add}>
+      <Nodes loads={usage.data?.nodes ?? []} />
+      <div class="columns">
+        <WarmMap usage={usage} />
+        <div class="stack">
+          <Redis />
+          {!identity.value?.app && <Certificates />}
+        </div>
+      </div>
+    </View>
+  )
+}
+
+function WarmMap({ usage }: { usage: Query<Usage> }) {
+  const { nodes, nodeName } = useCluster()
+  const columnOf = ({ id }: { id: number }): Column<WarmFn> => ({
+    title: nodeName(id),
+    kind: 'center',
+    cell({ on }) {
+      const here = on.find(({ node }) => node === id)
+      const isKnown = usage.data?.nodes.some(node => node.id === id)
+      const title = here && `${counted(here.instances, 'instance')}, ${here.busy} busy`
+      return (
+        <span class={`tile ${here ? (here.busy ? 'busy' : 'warm') : ''}`} title={title}>
+          {here?.instances ?? (isKnown ? <span class="unseen">0</span> : '?')}
+        </span>
+      )
+    },
+  })
+  return (
+    <Card
+      title="Warm functions"
+      note="Instances by node"
+      actions={<Filter param="search" label="Search" isSearch />}
+    >
+      <Loaded query={usage}>
+        {({ items, count }) => (
+          <>
+            <Table
+              rows={items}
+              keyOf={fn => fn.fn_id}
+              columns={[
+                { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
+                ...(nodes.data?.items ?? []).map(columnOf),
+              ]}
+              empty={<Empty title="No warm functions">A call starts an instance.</Empty>}
+            />
+            <Pager total={count} size={size} />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+const redisColumns: Column<RedisUsage>[] = [
+  { title: 'App', cell: ({ app }) => <span class="name">{app}</span> },
+  {
+    title: 'Size',
+    cell: one => (
+      <Meter share={one.bytes / one.bytes_max}>
+        {bytes(one.bytes)} of {bytes(one.bytes_max)}
+      </Meter>
+    ),
+  },
+  { title: 'Keys', kind: 'number', cell: ({ keys }) => (keys === null ? none : count(keys)) },
+  { title: 'Connections', kind: 'number', cell: one => count(one.connections) },
+]
+
+function Redis() {
+  const query = useQuery<Page<RedisUsage>>(url('redis', { limit: size }), { everyMs: 10_000 })
+  const total = query.data?.count ?? 0
+  const empty = (
+    <Empty title="No app has Redis">
+      <code>fnd redis enable</code> gives an app its own.
+    </Empty>
+  )
+  return (
+    <Card title="Redis" note={total > size && `The largest ${size} of ${count(total)} apps`}>
+      <Loaded query={query}>
+        {({ items }) => (
+          <Table rows={items} keyOf={one => one.app} columns={redisColumns} empty={empty} />
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+function stateOf({ error, expires_at: at }: Certificate): string {
+  if (at && Date.parse(at) < Date.now()) return 'expired'
+  return error ? 'failing' : at ? 'active' : 'pending'
+}
+
+const certificateColumns: Column<Certificate>[] = [
+  {
+    title: 'Names',
+    kind: 'wrap',
+    cell: ({ names, source, error }) => (
+      <div class="lines">
+        {names.join(', ')}
+        <small>{error ?? (source === 'acme' ? 'Renewed by ACME' : 'From a file')}</small>
+      </div>
+    ),
+  },
+  { title: 'State', cell: one => <State of={stateOf(one)} /> },
+  { title: 'Expires', kind: 'number', cell: one => <Time at={one.expires_at} /> },
+]
+
+function Certificates() {
+  const query = useQuery<List<Certificate>>(url('certificates'), { everyMs: 30_000 })
+  const empty = <Empty title="No certificates">This node does not terminate TLS.</Empty>
+  return (
+    <Card title="Certificates">
+      <Loaded query={query}>
+        {({ items }) => (
+          <Table
+            rows={items}
+            keyOf={one => items.indexOf(one)}
+            columns={certificateColumns}
+            empty={empty}
+          />
+        )}
+      </Loaded>
+    </Card>
+  )
+}

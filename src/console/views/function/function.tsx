@@ -1,0 +1,150 @@
+import { commands } from '../../lib/commands.ts'
+import { bytes, counted, none, webUrl } from '../../lib/format.ts'
+import { href } from '../../lib/route.ts'
+import type { Fn, FnMatch, List, Trigger } from '../../lib/wire.ts'
+import { url } from '../../state/api.ts'
+import { useCluster, useFnNamed } from '../../state/cluster.ts'
+import { route } from '../../state/location.ts'
+import { type Query, useQuery } from '../../state/query.ts'
+import { can } from '../../state/session.ts'
+import { Badge, Copy } from '../../ui/basics.tsx'
+import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
+import { LogCard } from '../../ui/message.tsx'
+import { Table } from '../../ui/table.tsx'
+import { RangeChoice, TrafficCharts } from '../charts.tsx'
+import { Settings } from './settings.tsx'
+import { Test } from './test.tsx'
+import { Versions } from './versions.tsx'
+
+export function FunctionView({ name }: { name: string }) {
+  const found = useFnNamed(name)
+  const link = (view: string, text: string) => (
+    <a class="button" href={href([view], { fn: name })}>
+      {text}
+    </a>
+  )
+  return (
+    <View
+      title={name}
+      parent={{ title: 'Functions', href: href(['functions']) }}
+      command={commands.showFn(name)}
+      actions={
+        <>
+          {link('logs', 'Logs')}
+          {link('queue', 'Queue')}
+        </>
+      }
+    >
+      <Loaded query={found}>{fn => <Tabs key={fn.fn_id} fn={fn} />}</Loaded>
+    </View>
+  )
+}
+
+function Tabs({ fn }: { fn: FnMatch }) {
+  const { fn_id, app_id } = fn
+  const details = useQuery<Fn>(url(`fns/${fn_id}`))
+  const triggers = useQuery<List<Trigger>>(url('/v2/triggers', { app_id, fn_id, per_page: 100 }))
+  const tabs = {
+    activity: 'Activity',
+    versions: 'Versions',
+    settings: 'Settings',
+    ...(can('deploy') && { test: 'Test' }),
+  }
+  const tab = Object.keys(tabs).find(one => one === route.value.params.tab) ?? 'activity'
+  return (
+    <div class="stack">
+      <div class="tab-bar">
+        <Choice kind="tabs" label="Function" param="tab" value={tab} options={tabs} />
+        {tab === 'activity' && <RangeChoice />}
+      </div>
+      {tab === 'activity' && (
+        <>
+          <TrafficCharts fnId={fn_id} />
+          <div class="columns split">
+            <Addresses details={details} triggers={triggers} />
+            <Instances details={details} />
+          </div>
+          <LogCard title="Recent output" lines={10} fnId={fn_id} name={fn.function} />
+        </>
+      )}
+      {tab === 'versions' && <Versions fn={fn} />}
+      {tab === 'settings' && (
+        <Loaded query={details}>{data => <Settings fn={fn} details={data} />}</Loaded>
+      )}
+      {tab === 'test' && (
+        <Loaded query={triggers}>{({ items }) => <Test fn={fn} trigger={items[0]} />}</Loaded>
+      )}
+    </div>
+  )
+}
+
+function addressesOf({ annotations }: Trigger) {
+  const endpoint = String(annotations['fnproject.io/trigger/httpEndpoint'])
+  const { protocol, port } = URL.parse(endpoint) ?? {}
+  const hosts = [annotations['fnd.io/host'] ?? annotations['fnd.io/default-host'] ?? []].flat()
+  const atHosts = hosts.map(host =>
+    String(host).replace(/^([^/]*)(.*?)(\/\*)?$/, `${protocol}//$1${port && `:${port}`}$2`),
+  )
+  const methods = [annotations['fnd.io/methods'] ?? 'ANY'].flat().join(' ')
+  return [...atHosts, endpoint].map(text => ({ methods, text, isPage: !text.includes('*') }))
+}
+
+function Addresses({ details, triggers }: { details: Query<Fn>; triggers: Query<List<Trigger>> }) {
+  const invoke = details.data?.annotations['fnproject.io/fn/invokeEndpoint']
+  const byId = invoke ? [{ methods: 'POST', text: String(invoke), isPage: false }] : []
+  return (
+    <Card title="Addresses">
+      <Loaded query={triggers}>
+        {({ items }) => (
+          <ul class="list">
+            {[...items.flatMap(addressesOf), ...byId].map(({ methods, text, isPage }) => (
+              <li key={methods + text}>
+                <Badge>{methods}</Badge>
+                <code class="grow">
+                  {isPage && webUrl(text) ? (
+                    <a href={text} target="_blank" rel="noopener noreferrer">
+                      {text}
+                    </a>
+                  ) : (
+                    text
+                  )}
+                </code>
+                <Copy text={text} what="address" />
+              </li>
+            ))}
+          </ul>
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+function Instances({ details }: { details: Query<Fn> }) {
+  const { nodeName } = useCluster()
+  const { busy = 0, waiting = 0 } = details.data ?? {}
+  const memory = (all: Fn['instances']) => {
+    const sum = all.reduce((total, one) => total + (one.memory_bytes ?? 0), 0)
+    return sum === 0 ? none : bytes(sum)
+  }
+  return (
+    <Card
+      title="Instances"
+      note={details.data && `${busy} busy, ${counted(waiting, 'call')} waiting`}
+    >
+      <Loaded query={details}>
+        {({ instances }) => (
+          <Table
+            rows={[...Map.groupBy(instances, one => one.node)]}
+            keyOf={([node]) => node}
+            columns={[
+              { title: 'Node', cell: ([node]) => nodeName(node) },
+              { title: 'Instances', kind: 'number', cell: ([, all]) => all.length },
+              { title: 'Memory', kind: 'number', cell: ([, all]) => memory(all) },
+            ]}
+            empty={<Empty title="No instances">The next call starts one.</Empty>}
+          />
+        )}
+      </Loaded>
+    </Card>
+  )
+}

@@ -1,0 +1,113 @@
+import { useSignal } from '@preact/signals'
+import { commands, type TestRequest } from '../../lib/commands.ts'
+import { duration } from '../../lib/format.ts'
+import { href } from '../../lib/route.ts'
+import type { FnMatch, TestResponse, Trigger } from '../../lib/wire.ts'
+import { ApiError, errorOf, request, url } from '../../state/api.ts'
+import type { Query } from '../../state/query.ts'
+import { Button, Command, HttpStatus, Notice } from '../../ui/basics.tsx'
+import { Field } from '../../ui/fields.tsx'
+import { Card, Empty, Loaded } from '../../ui/layout.tsx'
+import { LogCard, ResponseText } from '../../ui/message.tsx'
+
+const methods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE', 'HEAD', 'OPTIONS']
+const phases: Record<string, string> = { queue: 'Wait', start: 'Start', run: 'Run', way: 'Network' }
+
+async function sendTest(fn: FnMatch, { headers: lines, ...rest }: TestRequest) {
+  const headers = new Headers()
+  for (const line of lines) {
+    const [, name = '', value = ''] = /^([^:]+):(.*)$/.exec(line) ?? []
+    try {
+      headers.append(name, value)
+    } catch {
+      throw new ApiError(400, 'invalid-field', `"${line}" is not a header. Write Name: value.`)
+    }
+  }
+  const body = { ...rest, headers: Object.fromEntries(headers) }
+  return request<TestResponse>('POST', url(`fns/${fn.fn_id}/test`), body)
+}
+
+export function Test({ fn, trigger }: { fn: FnMatch; trigger: Trigger | undefined }) {
+  const method = useSignal('GET')
+  const path = useSignal(trigger?.source.replace(/\*$/, '') ?? '/')
+  const headers = useSignal('')
+  const body = useSignal('')
+  const result = useSignal<Query<TestResponse> | undefined>(undefined)
+  const test = {
+    method: method.value,
+    path: path.value,
+    headers: headers.value.split('\n').flatMap(line => line.trim() || []),
+    body: body.value,
+  }
+  const { data, error } = result.value ?? {}
+  const isBusy = result.value !== undefined && !data && !error
+  const submit = async (event: Event) => {
+    event.preventDefault()
+    if (isBusy) return
+    result.value = {}
+    result.value = await sendTest(fn, test).then(
+      data => ({ data }),
+      cause => ({ error: errorOf(cause) }),
+    )
+  }
+  const options = Object.fromEntries(methods.map(one => [one, one]))
+  return (
+    <div class="columns">
+      <Card title="Request" note="A real call, with its effects">
+        <form class="form" onSubmit={event => void submit(event)}>
+          <div class="request-line">
+            <Field label="Method" value={method} options={options} />
+            <Field label="Path" value={path} required />
+          </div>
+          <Field label="Headers" value={headers} rows={2} placeholder="Name: value" />
+          <Field label="Body" value={body} rows={7} />
+          <Command text={commands.test(fn.function, test)} />
+          {error && <Notice tone="bad">{error.message}</Notice>}
+          <Button kind="primary" icon="play">
+            {isBusy ? 'Sending…' : 'Send'}
+          </Button>
+        </form>
+      </Card>
+      <div class="stack">
+        <Card title="Response" actions={data && <HttpStatus status={data.status} />}>
+          {data || isBusy ? (
+            <Loaded query={{ data }}>{response => <Result response={response} />}</Loaded>
+          ) : (
+            <Empty icon="play" title="No response yet">
+              Send a request to see its response, timing and log.
+            </Empty>
+          )}
+        </Card>
+        {data?.call_id && <LogCard title="Log" lines={200} callId={data.call_id} />}
+      </div>
+    </div>
+  )
+}
+
+function Result({ response }: { response: TestResponse }) {
+  const header = (name: string) => response.headers.find(([own]) => own === name)?.[1] ?? ''
+  const timing = [...header('server-timing').matchAll(/\b(queue|start|run|way);dur=([\d.]+)/g)]
+  const figures = [
+    ['Total', duration(response.duration_ms)],
+    ...timing.map(([, name = '', ms]) => [phases[name], duration(Number(ms))]),
+    ...(response.route ? [['Node', response.route.split(';')[0]]] : []),
+  ]
+  return (
+    <>
+      <dl class="figures">
+        {figures.map(([name, value], at) => (
+          <div key={at}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+      <ResponseText of={response} />
+      {header('location').includes(`/calls/${response.call_id}.`) && (
+        <p class="aside">
+          <a href={href(['queue', response.call_id ?? ''])}>Open the queued call</a>
+        </p>
+      )}
+    </>
+  )
+}

@@ -1,0 +1,144 @@
+import { useSignal } from '@preact/signals'
+import { commands } from '../../lib/commands.ts'
+import { none, shortImage } from '../../lib/format.ts'
+import type { FnMatch, List, Version } from '../../lib/wire.ts'
+import { request, url } from '../../state/api.ts'
+import { useQuery } from '../../state/query.ts'
+import { can } from '../../state/session.ts'
+import { Badge, Bar, Button, Time } from '../../ui/basics.tsx'
+import { Action, ask, openDialog } from '../../ui/dialog.tsx'
+import { Card, Empty, Loaded } from '../../ui/layout.tsx'
+import { type Column, Table } from '../../ui/table.tsx'
+
+function setShares(fn: FnMatch, shares: Record<string, number>) {
+  return request('PUT', url(`fns/${fn.fn_id}/traffic`), { shares })
+}
+
+function MakeCurrent({ fn, version, current }: { fn: FnMatch; version: number; current: number }) {
+  const isBack = version < current
+  const verb = isBack ? 'Roll back' : 'Promote'
+  const name = `${verb} ${isBack ? 'to ' : ''}v${version}`
+  const shares = { [version]: 100 }
+  const onClick = () =>
+    ask({
+      title: `${name}?`,
+      verb,
+      isDestructive: true,
+      text:
+        `All calls of ${fn.function} go to v${version}, with the code, config and limits that it ` +
+        `had. Any traffic split ends, and v${current} gets no more calls.`,
+      command: isBack
+        ? commands.rollBack(fn.function, version)
+        : commands.traffic(fn.function, shares),
+      run: () => setShares(fn, shares).then(() => `v${version} now gets all calls`),
+    })
+  return (
+    <Button label={name} onClick={onClick}>
+      {verb}
+    </Button>
+  )
+}
+
+function columnsOf(fn: FnMatch, current: number): (Column<Version> | false)[] {
+  return [
+    {
+      title: 'Version',
+      cell: one => (
+        <span class="row">
+          <strong>v{one.version}</strong> {one.current && <Badge tone="info">Current</Badge>}
+        </span>
+      ),
+    },
+    {
+      title: 'Traffic',
+      cell: ({ percent }) => (
+        <span class="row">
+          <Bar share={percent / 100} /> <span class={percent ? '' : 'muted'}>{percent}%</span>
+        </span>
+      ),
+    },
+    { title: 'Author', cell: one => one.author ?? none },
+    {
+      title: 'Commit',
+      cell: one => <code>{one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? none}</code>,
+    },
+    {
+      title: 'Code',
+      kind: 'minor',
+      cell: one => <code class="clip">{shortImage(one.image)}</code>,
+    },
+    { title: 'Deployed', cell: one => <Time at={one.created_at} /> },
+    can('deploy') && {
+      title: 'Actions',
+      kind: 'actions',
+      cell: one => !one.current && <MakeCurrent fn={fn} version={one.version} current={current} />,
+    },
+  ]
+}
+
+export function Versions({ fn }: { fn: FnMatch }) {
+  const query = useQuery<List<Version>>(url(`fns/${fn.fn_id}/versions`))
+  const versions = query.data?.items ?? []
+  const current = versions.find(one => one.current)?.version ?? 0
+  const shift = () => openDialog(<Shift fn={fn} versions={versions} current={current} />)
+  return (
+    <Card
+      title="Versions"
+      actions={can('deploy') && versions[1] && <Button onClick={shift}>Shift traffic</Button>}
+    >
+      <Loaded query={query}>
+        {() => (
+          <Table
+            rows={versions}
+            keyOf={one => one.version}
+            columns={columnsOf(fn, current)}
+            empty={<Empty title="No versions" />}
+          />
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+function Shift(props: { fn: FnMatch; versions: readonly Version[]; current: number }) {
+  const { fn, versions, current } = props
+  const others = versions.filter(one => !one.current)
+  const texts = useSignal(Object.fromEntries(others.map(one => [one.version, String(one.percent)])))
+  const given = Object.entries(texts.value)
+    .map(([version, text]) => [version, Number(text)] as const)
+    .filter(([, share]) => share > 0)
+  const rest = given.reduce((left, [, share]) => left - share, 100)
+  const shares = given.length === 0 ? { [current]: 100 } : Object.fromEntries(given)
+  return (
+    <Action
+      title={`Shift the traffic of ${fn.function}`}
+      verb="Shift traffic"
+      command={commands.traffic(fn.function, shares)}
+      invalid={rest < 0 ? `The shares add up to ${100 - rest}%.` : undefined}
+      run={() => setShares(fn, shares).then(() => 'The traffic is shifted')}
+    >
+      <p>The current version gets the rest. A version with 100% becomes current.</p>
+      {versions.map(({ version }) => (
+        <div key={version} class="share">
+          <strong>v{version}</strong>
+          <Bar share={Math.max(0, version === current ? rest : (shares[version] ?? 0)) / 100} />
+          {version === current ? (
+            <output>{Math.max(0, rest)}</output>
+          ) : (
+            <input
+              type="number"
+              min={0}
+              max={100}
+              aria-label={`Percent for v${version}`}
+              value={texts.value[version]}
+              onInput={event => {
+                texts.value = { ...texts.value, [version]: event.currentTarget.value }
+              }}
+            />
+          )}
+          %
+        </div>
+      ))}
+    </Action>
+  )
+}

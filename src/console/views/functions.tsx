@@ -1,0 +1,79 @@
+import { commands } from '../lib/commands.ts'
+import { count, counted, duration, none, percent, shortImage } from '../lib/format.ts'
+import { problemOf } from '../lib/problems.ts'
+import type { FnMatch, Page, RankedFn } from '../lib/wire.ts'
+import { url } from '../state/api.ts'
+import { route } from '../state/location.ts'
+import { useQuery } from '../state/query.ts'
+import { FnLink, State, Time } from '../ui/basics.tsx'
+import { Filter } from '../ui/fields.tsx'
+import { Empty, Loaded, View } from '../ui/layout.tsx'
+import { type Column, currentOffset, Pager, Table } from '../ui/table.tsx'
+import { FirstFunction } from './overview.tsx'
+
+const size = 50
+
+function columnsOf(top: Page<RankedFn> | undefined): Column<FnMatch>[] {
+  const ranked = new Map(top?.items.map(fn => [fn.fn_id, fn]))
+  const figure = (show: (fn: RankedFn) => string) => (fn: FnMatch) => {
+    const found = ranked.get(fn.fn_id)
+    return found?.calls ? show(found) : <span class="muted">{none}</span>
+  }
+  const state = (fn: FnMatch) => {
+    const found = ranked.get(fn.fn_id)
+    // The ranking is cut after the worst functions, so one that it lacks may be active.
+    if (!found && top?.count !== top?.items.length) return none
+    return top && <State of={(found && problemOf(found)) ?? (found?.calls ? 'active' : 'idle')} />
+  }
+  return [
+    { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
+    { title: 'State', cell: state },
+    { title: 'Calls', kind: 'number', cell: figure(fn => count(fn.calls)) },
+    { title: 'Errors', kind: 'number', cell: figure(fn => percent(fn.errors, fn.calls)) },
+    { title: 'p95', kind: 'number', cell: figure(fn => duration(fn.p95_ms)) },
+    { title: 'Memory', kind: 'number minor', cell: fn => `${count(fn.memory)} MiB` },
+    {
+      title: 'Code',
+      kind: 'number minor',
+      cell: fn => <code class="clip">{shortImage(fn.image)}</code>,
+    },
+    { title: 'Updated', kind: 'number minor', cell: fn => <Time at={fn.updated_at} /> },
+  ]
+}
+
+export function Functions() {
+  const { search } = route.value.params
+  const target = url('fns/search', { search, offset: currentOffset(), limit: size })
+  const page = useQuery<Page<FnMatch>>(target, { keepsData: true })
+  const top = useQuery<Page<RankedFn>>(url('top', { window: '15m', limit: 1000 }))
+  const isEmpty = page.data?.count === 0 && !search && !page.isOutdated
+  return (
+    <View title="Functions" command={commands.functions(search)}>
+      {isEmpty ? (
+        <FirstFunction />
+      ) : (
+        <section class="card" aria-label="Functions">
+          <header>
+            <Filter param="search" label="Search functions" isSearch />
+            <span class="muted end">
+              {page.data && `${counted(page.data.count, 'function')} · figures of the last 15 min`}
+            </span>
+          </header>
+          <Loaded query={page}>
+            {({ items, count }) => (
+              <>
+                <Table
+                  rows={items}
+                  keyOf={fn => fn.fn_id}
+                  columns={columnsOf(top.data)}
+                  empty={<Empty icon="search" title="No function matches" />}
+                />
+                <Pager total={count} size={size} />
+              </>
+            )}
+          </Loaded>
+        </section>
+      )}
+    </View>
+  )
+}

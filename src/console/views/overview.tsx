@@ -1,0 +1,204 @@
+import { commands } from '../lib/commands.ts'
+import { count, counted, duration, percent, sentence } from '../lib/format.ts'
+import { problemOf } from '../lib/problems.ts'
+import { href } from '../lib/route.ts'
+import type { FnMatch, Page, RankedFn, Scale, Status } from '../lib/wire.ts'
+import { url } from '../state/api.ts'
+import { useCluster } from '../state/cluster.ts'
+import { type Query, useQuery } from '../state/query.ts'
+import { identity } from '../state/session.ts'
+import { Badge, Bar, Command, FnLink, State, toneOf } from '../ui/basics.tsx'
+import { Icon } from '../ui/icon.tsx'
+import { Card, Empty, Loaded, View } from '../ui/layout.tsx'
+import { Table } from '../ui/table.tsx'
+import { RangeChoice, TrafficCharts } from './charts.tsx'
+
+const shownMax = 8
+
+export function Overview() {
+  const { status } = useCluster()
+  const total = useQuery<Page<FnMatch>>(url('fns/search', { limit: 1 })).data?.count
+  const top = useQuery<Page<RankedFn>>(url('top', { window: '15m', limit: 1000 }))
+  return (
+    <View title="Overview" command={commands.status()} actions={total !== 0 && <RangeChoice />}>
+      <Loaded query={status}>{data => <Health status={data} functions={total} />}</Loaded>
+      {total === 0 ? (
+        <FirstFunction />
+      ) : (
+        <>
+          <TrafficCharts />
+          <div class="columns split">
+            <div class="stack">
+              <Attention top={top} />
+              <Capacity />
+            </div>
+            <Busiest top={top} />
+          </div>
+        </>
+      )}
+    </View>
+  )
+}
+
+function Health({ status, functions }: { status: Status; functions: number | undefined }) {
+  const { health, warnings, voters, voters_alive: alive, leader_name: leader } = status.cluster
+  const titles: Record<string, string> = {
+    healthy: 'The cluster is healthy',
+    degraded: `The cluster works, with ${counted(warnings.length, 'warning')}`,
+    'no-quorum': 'The cluster has no quorum',
+  }
+  const facts = [
+    `${alive} of ${counted(voters.length, 'voter')} up`,
+    leader === null ? 'No leader' : `Leader ${leader}`,
+    ...(functions === undefined ? [] : [counted(functions, 'function')]),
+  ]
+  return (
+    <section class={`card health ${toneOf(health)}`} aria-label="Health">
+      <header>
+        <Icon name={health === 'healthy' ? 'ok' : 'warning'} />
+        <h2 class="grow">{titles[health] ?? health}</h2>
+        <span class="muted">{facts.join(' · ')}</span>
+      </header>
+      {warnings.map(({ code, message, hint }, at) => (
+        <div key={at} class="warning">
+          <div class="grow">
+            <p>{sentence(message)}</p>
+            <Remedy hint={hint} />
+          </div>
+          <Badge>{code}</Badge>
+        </div>
+      ))}
+    </section>
+  )
+}
+
+function Remedy({ hint }: { hint: string }) {
+  const [, text = hint, command] = /^(.*: )(fnd [^;(]*)$/.exec(hint) ?? []
+  return (
+    <p class="muted">
+      {sentence(text)}
+      {command && <code>{command}</code>}
+    </p>
+  )
+}
+
+function Reason({ fn }: { fn: RankedFn }) {
+  const { errors, calls, last_error: last, queue_depth: depth, queue_failed: failed } = fn
+  const queue = (state: string, text: string) => (
+    <a href={href(['queue'], { fn: fn.function, state })}>{text}</a>
+  )
+  return (
+    <div class="lines">
+      {errors > 0 && (
+        <a href={href(['logs'], { fn: fn.function, since: '15m' })}>
+          {percent(errors, calls)} of {counted(calls, 'call')} failed{last && `, last with ${last}`}
+        </a>
+      )}
+      {depth > 0 &&
+        queue('unfinished', `${count(depth)} queued, oldest ${duration(fn.queue_oldest_ms)}`)}
+      {failed > 0 && queue('failed', `${counted(failed, 'failed call')} in the queue`)}
+    </div>
+  )
+}
+
+function Attention({ top }: { top: Query<Page<RankedFn>> }) {
+  const all = top.data?.items.filter(fn => problemOf(fn) || fn.queue_failed > 0) ?? []
+  const note =
+    all.length > shownMax ? `The worst ${shownMax} of ${count(all.length)}, last` : 'Last'
+  return (
+    <Card title="Needs attention" note={`${note} 15 minutes`}>
+      <Loaded query={top}>
+        {() => (
+          <Table
+            rows={all.slice(0, shownMax)}
+            keyOf={fn => fn.fn_id}
+            columns={[
+              { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
+              { title: 'State', cell: fn => <State of={problemOf(fn) ?? 'failed'} /> },
+              { title: 'Why', kind: 'wrap', cell: fn => <Reason fn={fn} /> },
+            ]}
+            empty={
+              <Empty icon="ok" title="Nothing needs attention">
+                No function is failing, and no queue is behind.
+              </Empty>
+            }
+          />
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+function Busiest({ top }: { top: Query<Page<RankedFn>> }) {
+  const called = top.data?.items.filter(fn => fn.calls > 0) ?? []
+  const fns = called.sort((a, b) => b.calls - a.calls).slice(0, 10)
+  return (
+    <Card title="Busiest" note="Calls, last 15 minutes">
+      <Loaded query={top}>
+        {() =>
+          fns.length === 0 ? (
+            <Empty title="No calls" />
+          ) : (
+            <ul class="ranking">
+              {fns.map(fn => (
+                <li key={fn.fn_id}>
+                  <FnLink name={fn.function} />
+                  <Bar share={fn.calls / (fns[0]?.calls ?? 1)} />
+                  <span>{count(fn.calls)}</span>
+                </li>
+              ))}
+            </ul>
+          )
+        }
+      </Loaded>
+    </Card>
+  )
+}
+
+function Capacity() {
+  const scale = useQuery<Scale>(url('scale'), { everyMs: 10_000 })
+  return (
+    <Card title="Scaling">
+      <Loaded query={scale}>
+        {({ hint, nodes, reasons }) => (
+          <div class="padded">
+            <strong>
+              {hint === 'steady' ? 'Keep' : `Scale ${hint} to`} {counted(nodes, 'node')}
+            </strong>
+            {reasons.map(({ code, message }) => (
+              <p key={code} class="muted">
+                {sentence(message)}
+              </p>
+            ))}
+          </div>
+        )}
+      </Loaded>
+    </Card>
+  )
+}
+
+export function FirstFunction() {
+  const app = identity.value?.app ?? undefined
+  const steps = {
+    'Write a function': `echo 'export default () => "Hello!"' > hello.ts`,
+    'Deploy it': commands.deploy('hello.ts', app),
+    'Call it': commands.invoke(`${app ?? 'default'}/hello`),
+  }
+  return (
+    <section class="card welcome" aria-label="First function">
+      <h2>Deploy your first function</h2>
+      <p class="muted">
+        It appears here with its traffic and logs. Away from the server, begin with{' '}
+        <code>fnd login</code>.
+      </p>
+      <ol>
+        {Object.entries(steps).map(([title, command]) => (
+          <li key={title}>
+            <strong>{title}</strong>
+            <Command text={command} />
+          </li>
+        ))}
+      </ol>
+    </section>
+  )
+}

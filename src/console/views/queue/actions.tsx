@@ -1,0 +1,152 @@
+/** The actions on one call, on all that match, and on a function's queue. */
+import { useSignal } from '@preact/signals'
+import { type CallFilter, commands } from '../../lib/commands.ts'
+import { counted } from '../../lib/format.ts'
+import { href, type Params } from '../../lib/route.ts'
+import type { Call } from '../../lib/wire.ts'
+import { errorOf, request, url } from '../../state/api.ts'
+import { route } from '../../state/location.ts'
+import { Button } from '../../ui/basics.tsx'
+import { Action, ask } from '../../ui/dialog.tsx'
+import { Field } from '../../ui/fields.tsx'
+
+const changes = {
+  redrive: {
+    verb: 'Redrive',
+    done: 'Queued again',
+    effect: 'The function runs again with the same input, so its effects may be repeated.',
+  },
+  cancel: {
+    verb: 'Cancel',
+    done: 'Cancelled',
+    effect: 'Running attempts are aborted, and no more start. A cancelled call can be redriven.',
+  },
+  drop: {
+    verb: 'Delete',
+    done: 'Deleted',
+    effect: 'Input, attempts and response are deleted for good. No redrive is possible then.',
+  },
+} as const
+
+export type Change = keyof typeof changes
+
+export function changesFor(state: string): Change[] {
+  if (['waiting', 'delayed', 'running', 'unfinished'].includes(state)) return ['cancel']
+  return ['done', 'failed', 'cancelled'].includes(state) ? ['drop', 'redrive'] : []
+}
+
+export function CallButton({ change, call }: { change: Change; call: Call }) {
+  const { verb, done, effect } = changes[change]
+  const id = call.call_id
+  const onClick = () =>
+    ask({
+      title: `${verb} this call of ${call.function ?? call.fn_id}?`,
+      verb: `${verb} call`,
+      text: effect,
+      isDestructive: change !== 'redrive',
+      command: commands.call(change, id),
+      async run() {
+        if (change === 'cancel') await request('DELETE', url(`calls/${id}`))
+        else await request('POST', url(`calls/${id}/${change}`))
+        if (change === 'drop') location.hash = href(['queue'], route.value.params)
+        return `${done}: 1 call`
+      },
+    })
+  return (
+    <Button kind={change === 'redrive' ? 'primary' : undefined} onClick={onClick}>
+      {verb}
+    </Button>
+  )
+}
+
+interface BulkProps {
+  change: Change
+  filter: CallFilter
+  /** The filter as the API takes it. */
+  params: Params
+}
+
+export function BulkButton({ change, filter, params }: BulkProps) {
+  const { verb, done, effect } = changes[change]
+  const key = filter.key ? ` with the key ${filter.key}` : ''
+  const scope = `all ${filter.state} calls of ${filter.fn ?? 'all functions'}${key}`
+  const onClick = () =>
+    ask({
+      title: `${verb} ${scope}?`,
+      verb: `${verb} all`,
+      text: `This applies to every call that matches, also on other pages. ${effect}`,
+      isDestructive: true,
+      command: commands.changeCalls(change, filter),
+      async run() {
+        const target = url(`matching-calls/${change}`, params)
+        const { count, skipped } = await request<Record<string, number>>('POST', target)
+        const left = skipped ? `. Left ${counted(skipped, 'call')} of deleted functions` : ''
+        return `${done}: ${counted(count ?? 0, 'call')}${left}`
+      },
+    })
+  return <Button onClick={onClick}>{verb} all</Button>
+}
+
+export function PauseButton(props: { fnId: string; name: string; isPaused: boolean }) {
+  const { fnId, name, isPaused } = props
+  const verb = isPaused ? 'Resume' : 'Pause'
+  const onClick = () =>
+    ask({
+      title: `${verb} the queue of ${name}?`,
+      verb,
+      text: isPaused
+        ? 'Its waiting calls start again.'
+        : 'No queued call starts until you resume it. Running ones finish, and new ones wait.',
+      command: commands.queue(isPaused ? 'resume' : 'pause', name),
+      async run() {
+        const annotations = { 'fnd.io/paused': isPaused ? '' : true }
+        await request('PUT', url(`/v2/fns/${fnId}`), { annotations })
+        return `${verb}d the queue of ${name}`
+      },
+    })
+  return (
+    <Button label={`${verb} the queue of ${name}`} onClick={onClick}>
+      {verb}
+    </Button>
+  )
+}
+
+export function Replay({ call, input }: { call: Call; input: string }) {
+  const id = call.call_id
+  const body = useSignal(input)
+  const drops = useSignal(false)
+  const run = async () => {
+    const copy = await request<Call>('POST', url(`calls/${id}/replay`), body.value)
+    let message = 'Queued a new call with the edited input'
+    if (drops.value) {
+      // The copy is queued, so the dialog must not invite a second one.
+      await request('POST', url(`calls/${id}/drop`)).catch(cause => {
+        message += `, but the original was not deleted: ${errorOf(cause).message}`
+      })
+    }
+    location.hash = href(['queue', copy.call_id], route.value.params)
+    return message
+  }
+  const drop = drops.value ? ` && ${commands.call('drop', id)}` : ''
+  return (
+    <Action
+      title="Redrive with edited input"
+      verb="Queue new call"
+      command={commands.replay(id, body.value) + drop}
+      run={run}
+    >
+      <p>This queues a new call with the same method, path, headers and key.</p>
+      <Field label="Input" value={body} rows={8} />
+      <label class="check">
+        <input
+          type="checkbox"
+          checked={drops.value}
+          onChange={event => {
+            drops.value = event.currentTarget.checked
+          }}
+        />
+        Delete the original call for good
+      </label>
+    </Action>
+  )
+}

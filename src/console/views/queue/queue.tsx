@@ -1,0 +1,204 @@
+import { commands } from '../../lib/commands.ts'
+import { compact, count, duration, none } from '../../lib/format.ts'
+import { href } from '../../lib/route.ts'
+import type { Backlog, Call, History, List, Page, RankedFn } from '../../lib/wire.ts'
+import { url } from '../../state/api.ts'
+import { useFnNamed } from '../../state/cluster.ts'
+import { hrefWith, route } from '../../state/location.ts'
+import { type Query, useQuery } from '../../state/query.ts'
+import { can } from '../../state/session.ts'
+import { Badge, State, Time } from '../../ui/basics.tsx'
+import { Chart } from '../../ui/chart.tsx'
+import { Filter } from '../../ui/fields.tsx'
+import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
+import { type Column, CursorPager, currentOffset, Pager, Table } from '../../ui/table.tsx'
+import { RangeChoice, useHistory, useSeries } from '../charts.tsx'
+import { BulkButton, changesFor, PauseButton } from './actions.tsx'
+
+const backlogsMax = 5
+const states = {
+  all: 'All',
+  failed: 'Failed',
+  unfinished: 'Unfinished',
+  waiting: 'Waiting',
+  delayed: 'Delayed',
+  running: 'Running',
+  done: 'Done',
+  cancelled: 'Cancelled',
+}
+
+export function Queue() {
+  const { fn, state, key } = route.value.params
+  const queues = useQuery<List<Backlog>>(url('queues'))
+  const top = useQuery<Page<RankedFn>>(url('top', { window: '1m', limit: 1000 }))
+  const found = useFnNamed(fn)
+  // A deleted function keeps its calls under its name.
+  const rows = (queues.data?.items ?? []).filter(one => !fn || (one.function ?? one.fn_id) === fn)
+  const ids = new Set([found.data?.fn_id ?? [], ...rows.map(one => one.fn_id)].flat())
+  const fnIds = fn ? [...ids].sort().join() || undefined : ''
+  const history = useHistory(found.data?.fn_id)
+  const ages = new Map(top.data?.items.map(one => [one.fn_id, one.queue_oldest_ms]))
+  return (
+    <View title="Queue" command={commands.calls({ fn, state, key })} actions={<RangeChoice />}>
+      <div class="columns split reverse">
+        <Loaded query={history}>
+          {data => <Depth history={data} rows={queues.data && rows} ages={ages} />}
+        </Loaded>
+        <Card title="Queues" actions={fn && <a href={hrefWith({ fn: '' })}>All functions</a>}>
+          <Loaded query={queues}>{() => <Backlogs rows={rows} ages={ages} />}</Loaded>
+        </Card>
+      </div>
+      <Calls fnIds={{ data: fnIds, error: found.error }} />
+    </View>
+  )
+}
+
+type Ages = ReadonlyMap<string, number>
+
+function Depth({
+  history,
+  rows,
+  ages,
+}: {
+  history: History
+  rows?: Backlog[] | undefined
+  ages: Ages
+}) {
+  const { of, counts } = useSeries(history)
+  const oldestMs = Math.max(0, ...(rows ?? []).map(one => ages.get(one.fn_id) ?? 0))
+  return (
+    <Chart
+      {...counts}
+      title="Depth"
+      headline={rows ? compact(rows.reduce((sum, one) => sum + one.unfinished, 0)) : none}
+      note={oldestMs > 0 ? `unfinished, oldest ${duration(oldestMs)}` : 'unfinished now'}
+      series={[of('Peak', 'chart', 'queue_depth'), of('Failures', 'chart-bad', 'queue_failures')]}
+    />
+  )
+}
+
+function Backlogs({ rows, ages }: { rows: Backlog[]; ages: Ages }) {
+  const nameOf = (one: Backlog) => one.function ?? one.fn_id
+  const sorted = rows.toSorted(
+    (a, b) =>
+      Math.sign(b.failed) - Math.sign(a.failed) ||
+      Math.sign(b.unfinished) - Math.sign(a.unfinished) ||
+      nameOf(a).localeCompare(nameOf(b)),
+  )
+  const link = (one: Backlog, state: 'unfinished' | 'failed') =>
+    one[state] === 0 ? (
+      <span class="muted">0</span>
+    ) : (
+      <a class={state} href={hrefWith({ fn: nameOf(one), state, cursor: '', offset: '' })}>
+        {count(one[state])}
+      </a>
+    )
+  const columns: (Column<Backlog> | false)[] = [
+    {
+      title: 'Function',
+      cell: one => (
+        <span class="row">
+          <a class="name" href={hrefWith({ fn: nameOf(one), cursor: '', offset: '' })}>
+            {nameOf(one)}
+          </a>
+          {one.paused && <Badge tone="warn">Paused</Badge>}
+          {one.deleted && <Badge>Deleted</Badge>}
+        </span>
+      ),
+    },
+    { title: 'Unfinished', kind: 'number', cell: one => link(one, 'unfinished') },
+    { title: 'Oldest', kind: 'number', cell: one => duration(ages.get(one.fn_id) || null) },
+    { title: 'Failed', kind: 'number', cell: one => link(one, 'failed') },
+    can('deploy') && {
+      title: 'Actions',
+      kind: 'actions',
+      cell: one =>
+        !one.deleted && <PauseButton fnId={one.fn_id} name={nameOf(one)} isPaused={one.paused} />,
+    },
+  ]
+  const offset = currentOffset()
+  return (
+    <>
+      <Table
+        rows={sorted.slice(offset, offset + backlogsMax)}
+        keyOf={one => one.fn_id}
+        columns={columns}
+        empty={<Empty title="No function has queued calls" />}
+      />
+      <Pager total={rows.length} size={backlogsMax} />
+    </>
+  )
+}
+
+const columns: Column<Call>[] = [
+  {
+    title: 'Call',
+    cell: ({ call_id: id }) => (
+      <a href={href(['queue', id], route.value.params)}>
+        <code>{id}</code>
+      </a>
+    ),
+  },
+  { title: 'State', cell: call => <State of={call.state} /> },
+  { title: 'Function', cell: call => <span class="name">{call.function ?? call.fn_id}</span> },
+  { title: 'Attempts', kind: 'number minor', cell: call => call.attempts.length },
+  {
+    title: 'Last error',
+    kind: 'wrap',
+    cell: call => call.state !== 'done' && call.attempts.at(-1)?.error?.slice(0, 200),
+  },
+  { title: 'Queued', kind: 'number', cell: call => <Time at={call.created_at} /> },
+]
+
+function openCall(event: SubmitEvent): void {
+  event.preventDefault()
+  const id = String(new FormData(event.target as HTMLFormElement).get('id')).trim()
+  if (id !== '') location.hash = href(['queue', id], route.value.params)
+}
+
+/** `fnIds` is `''` for all functions. Until it is known, nothing is listed or offered. */
+function Calls({ fnIds }: { fnIds: Query<string> }) {
+  const { fn, state = 'all', key, cursor } = route.value.params
+  const params = fnIds.data === undefined ? undefined : { fn_id: fnIds.data, state, key }
+  const target = params && url('calls', { ...params, cursor, per_page: 25 })
+  const page = useQuery<List<Call>>(target, { everyMs: 3000 })
+  const hasMatches = Boolean(page.data?.items.length || page.data?.next_cursor)
+  return (
+    <section class="card" aria-label="Calls">
+      <header>
+        <Choice kind="segments" label="State" param="state" value={state} options={states} />
+        <span class="grow" />
+        {params &&
+          hasMatches &&
+          can('deploy') &&
+          changesFor(state).map(change => (
+            <BulkButton key={change} {...{ change, params }} filter={{ fn, state, key }} />
+          ))}
+      </header>
+      <header>
+        <Filter param="fn" label="Function" suggests="function" />
+        <Filter param="key" label="Key" />
+        <form class="filter end" onSubmit={openCall}>
+          <input name="id" aria-label="Open call by id" placeholder="Open call by id" />
+        </form>
+      </header>
+      <Loaded query={params ? page : { error: fnIds.error }}>
+        {({ items, next_cursor: next }) => (
+          <>
+            <Table
+              rows={items}
+              keyOf={call => call.call_id}
+              columns={columns}
+              empty={
+                <Empty icon="queue" title={next ? 'No recent call matches' : 'No calls match'}>
+                  {next ? 'Older ones may.' : 'Asynchronous and scheduled calls appear here.'}
+                </Empty>
+              }
+            />
+            <CursorPager next={next} />
+          </>
+        )}
+      </Loaded>
+    </section>
+  )
+}
