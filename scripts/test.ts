@@ -23,7 +23,7 @@ const testTimeoutMs = 120_000
 /** These tests keep the cores busy and depend on Raft's timeouts, so they run one at a time. */
 const exclusiveFolder = 'test/system/chaos/'
 /** Folders with long files start first, so that no job is left running alone at the end. */
-const slowFolders = /^test\/(cluster-e2e|deploy|docs|e2e|system\/(cluster|service))\b/
+const slowFolders = /^test\/(cluster-e2e|deploy|docs|e2e|system\/(cluster|console|service))\b/
 
 interface Outcome {
   readonly name: string

@@ -56,8 +56,6 @@ function forget(reason = ''): void {
 
 export function signOut(): void {
   channel.postMessage({ ended: token.peek() })
-  // The browser forgets the token even if the server cannot be told.
-  request('DELETE', url('sessions/current')).catch(() => undefined)
   forget()
 }
 
