@@ -12,6 +12,6 @@ FROM ${BASE}
 COPY --from=executable /fnd /usr/local/bin/fnd
 ENV FND_DATA=/var/lib/fnd
 VOLUME /var/lib/fnd
-EXPOSE 8080 8081
+EXPOSE 8080 8081 18080
 ENTRYPOINT ["/usr/local/bin/fnd"]
 CMD ["serve"]
