@@ -8,10 +8,19 @@ import type { WireRedisUsage, WireUsage } from '../../src/api/inspection/usage.t
 import type { WireBacklog } from '../../src/api/queue/backlogs.ts'
 import type { WirePreview } from '../../src/api/queue/input.ts'
 import type { WireScheduleDetails } from '../../src/api/queue/schedules.ts'
+import type { WireProcessType } from '../../src/cli/commands/processes.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
 import { commands } from '../../src/console/lib/commands.ts'
-import { bytes, duration, indentJson, percent, webUrl } from '../../src/console/lib/format.ts'
+import { type Entry, overriderOf } from '../../src/console/lib/environment.ts'
+import {
+  bytes,
+  duration,
+  indentJson,
+  isBrokenJson,
+  percent,
+  webUrl,
+} from '../../src/console/lib/format.ts'
 import { LineBuffer, linesMax, segmentsOf } from '../../src/console/lib/log-lines.ts'
 import { problemOf } from '../../src/console/lib/problems.ts'
 import { fnHref, parseRoute } from '../../src/console/lib/route.ts'
@@ -22,6 +31,7 @@ export const readable = (
   ...sent: [
     ...[WireAuditRecord, WireAccessToken, WireHistory, WireTop, WireFnMatches, WireTestResponse],
     ...[WireRedisUsage, WireUsage, WireBacklog, WirePreview, WireScheduleDetails],
+    WireProcessType,
   ]
 ): [
   ...[
@@ -33,6 +43,7 @@ export const readable = (
   ],
   ...[wire.TestResponse, wire.Page<wire.RedisUsage>, wire.Usage, wire.Backlog, wire.Preview],
   wire.Schedule,
+  wire.ProcessType,
 ] => sent
 
 const terminal = new Terminal()
@@ -94,6 +105,28 @@ test('the commands without text parse, and a body is never taken for a file', as
   expect(await parse(commands.joinToken('24h'))).toEqual(['86400'])
   expect(await parse(commands.replay('ID', ''))).toEqual(['ID', ''])
   expect(commands.replay('ID', '@a')).toBe('printf %s @a | fnd calls redrive ID --data -')
+})
+
+test("secrets override variables, and a function's values those of its app", () => {
+  const all = (['variable', 'secret'] as const).flatMap(kind =>
+    (['app', 'function'] as const).map((owner): Entry => ({ kind, owner, name: 'A', value: '' })),
+  )
+  const overriders = (entries: Entry[]) => entries.map(one => overriderOf(one, entries))
+  expect(overriders(all)).toEqual([...Array(3).fill('a secret of the function'), undefined])
+  expect(overriders(all.slice(1, 3))).toEqual(['a secret of the app', undefined])
+  expect(overriders(all.slice(0, 2))).toEqual(['a variable of the function', undefined])
+  expect(overriderOf({ kind: 'variable', owner: 'app', name: 'B' }, all)).toBeUndefined()
+})
+
+test('only input of a JSON type must be JSON', () => {
+  const types = [
+    'Application/JSON; charset=utf-8',
+    'application/ld+json',
+    'application/jsonl',
+    null,
+  ]
+  expect(types.map(type => isBrokenJson(type, '{'))).toEqual([true, true, false, false])
+  expect(isBrokenJson('application/json', '{}')).toBe(false)
 })
 
 test('a route keeps any name and filter', () => {

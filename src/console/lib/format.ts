@@ -77,6 +77,17 @@ export function webUrl(text: string): string | undefined {
   return /^https?:\/\//i.test(text) ? URL.parse(text)?.href : undefined
 }
 
+/** Whether `text` fails to be the JSON that its content type promises. */
+export function isBrokenJson(contentType: string | null, text: string): boolean {
+  if (!/^application\/([^;]+\+)?json\s*(;|$)/i.test(contentType ?? '')) return false
+  try {
+    JSON.parse(text)
+    return false
+  } catch {
+    return true
+  }
+}
+
 const depthMax = 32
 
 /** Indents JSON by its tokens, since parsing would round long numbers. Other text is unchanged. */

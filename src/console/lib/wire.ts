@@ -139,6 +139,20 @@ export interface Fn {
   instances: { id: string; node: number; memory_bytes: number | null }[]
   busy: number
   waiting: number
+  process_types?: readonly ProcessType[]
+}
+
+export interface ProcessType {
+  type: string
+  command: string
+  count: number
+  processes: readonly {
+    name: string
+    node: number
+    state: string
+    restarts: number
+    last_exit: string | null
+  }[]
 }
 
 export interface Trigger {

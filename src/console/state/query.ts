@@ -81,20 +81,22 @@ function poll<T>(target: string, options: QueryOptions<T>, show: (query: Query<T
 /** Loads nothing while `target` is undefined. */
 export function useQuery<T>(target: string | undefined, options: QueryOptions<T> = {}): Query<T> {
   const [state, setState] = useState<Query<T> & { target?: string }>({})
-  const focused = useRef<Element | null>(null)
+  const focused = useRef<readonly (Element | null | undefined)[]>([])
   useEffect(() => {
     if (target === undefined) return undefined
     return poll(target, options, query => {
-      focused.current = document.activeElement
+      const element = document.activeElement
+      focused.current = [element, element?.closest('.card'), element?.closest('main')]
       setState({ ...query, target })
     })
   }, [target, options.everyMs])
   useLayoutEffect(() => {
-    // A browser takes the focus from a row that moves.
-    const element = focused.current
-    if (element instanceof HTMLElement && document.activeElement === document.body) {
-      element.focus({ preventScroll: true })
-    }
+    // A browser takes the focus from a row that moves. If the row is gone, its card gets it.
+    const element = focused.current.find(one => one?.isConnected)
+    const { activeElement, body } = document
+    if (!(element instanceof HTMLElement) || element === body || activeElement !== body) return
+    if (element.matches('.card')) element.tabIndex = -1
+    element.focus({ preventScroll: true })
   }, [state])
   if (state.target === target) return state
   return options.keepsData ? { data: state.data, isOutdated: true } : {}

@@ -43,6 +43,7 @@ const tones: Readonly<Record<string, Tone>> = {
   ...{ done: 'good', up: 'good', active: 'good', healthy: 'good', running: 'info' },
   ...{ failed: 'bad', failing: 'bad', down: 'bad', expired: 'bad', 'no-quorum': 'bad' },
   ...{ paused: 'warn', behind: 'warn', slow: 'warn', draining: 'warn', degraded: 'warn' },
+  backoff: 'bad',
 }
 
 export function toneOf(state: string): Tone {

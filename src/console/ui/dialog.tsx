@@ -81,8 +81,14 @@ export function Action(props: ActionProps) {
   const { title, verb, command, isDestructive, invalid, children } = props
   const element = useRef<HTMLDialogElement>(null)
   const close = () => {
-    element.current?.close()
+    // The close event comes late, when the next dialog may be open.
+    if (element.current === null) return
+    element.current.close()
     openDialog(undefined)
+    // The button that opened it may be gone.
+    if (!document.activeElement?.closest('.shell')) {
+      document.querySelector('main')?.focus({ preventScroll: true })
+    }
   }
   const { isBusy, error, result, submit } = useAction(props.run, close)
   const { hasQuorum } = useCluster()

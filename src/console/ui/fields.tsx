@@ -1,6 +1,6 @@
 /** Inputs of forms, and filters that are bound to the URL. */
 import { type Signal, useSignal } from '@preact/signals'
-import { useEffect, useId, useRef } from 'preact/hooks'
+import { useId, useLayoutEffect, useRef } from 'preact/hooks'
 import type { FnMatch, Page } from '../lib/wire.ts'
 import { url } from '../state/api.ts'
 import { route, setFilter } from '../state/location.ts'
@@ -10,7 +10,7 @@ import { Icon } from './icon.tsx'
 interface FieldProps {
   label: string
   value: Signal<string>
-  hint?: string
+  hint?: string | undefined
   placeholder?: string
   rows?: number
   options?: Readonly<Record<string, string>>
@@ -64,15 +64,18 @@ interface FilterProps {
   /** Applies while typing. Other filters need a whole name, and apply on Enter or on leaving. */
   isSearch?: boolean
   suggests?: 'app' | 'function'
+  /** Called on Enter and Down, once the filter is applied. */
+  onDone?: () => void
 }
 
-export function Filter({ param, label, isSearch, suggests }: FilterProps) {
+export function Filter({ param, label, isSearch, suggests, onDone }: FilterProps) {
   const applied = route.value.params[param] ?? ''
   const draft = useSignal(applied)
   const isFocused = useSignal(false)
   const timer = useRef<ReturnType<typeof setTimeout> | undefined>(undefined)
   const id = useId()
-  useEffect(() => {
+  // An effect that ran after the next key would undo that key.
+  useLayoutEffect(() => {
     draft.value = applied
     return () => clearTimeout(timer.current)
   }, [applied])
@@ -86,6 +89,12 @@ export function Filter({ param, label, isSearch, suggests }: FilterProps) {
     clearTimeout(timer.current)
     const value = isSearch ? draft.value : draft.value.trim()
     if (value !== applied) setFilter({ [param]: value })
+  }
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (!onDone || event.isComposing || !['Enter', 'ArrowDown'].includes(event.key)) return
+    event.preventDefault()
+    apply()
+    onDone()
   }
   return (
     <div class={isSearch ? 'filter search' : 'filter'}>
@@ -106,6 +115,7 @@ export function Filter({ param, label, isSearch, suggests }: FilterProps) {
           isFocused.value = false
         }}
         onChange={apply}
+        onKeyDown={onKeyDown}
         onInput={event => {
           draft.value = event.currentTarget.value
           clearTimeout(timer.current)

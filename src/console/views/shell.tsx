@@ -1,5 +1,5 @@
 /** The frame around the views: navigation, the cluster's health, and warnings about the data. */
-import { useEffect, useErrorBoundary, useRef } from 'preact/hooks'
+import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from 'preact/hooks'
 import { capitalised, localTime } from '../lib/format.ts'
 import { href } from '../lib/route.ts'
 import type { ClusterNode, List, Status } from '../lib/wire.ts'
@@ -66,7 +66,7 @@ export function Shell() {
   const main = useRef<HTMLElement>(null)
   const place = route.value.path.join('/')
   const firstPlace = useRef<string | undefined>(place)
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (place === firstPlace.current) return
     firstPlace.current = undefined
     openDialog(undefined)

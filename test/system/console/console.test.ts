@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 
 import { connect, createServer } from 'node:net'
 import type { Browser } from 'playwright-core'
 import { cli, type LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { startNginx } from '../clients/nginx.ts'
@@ -35,7 +36,9 @@ let failed: string
 let readToken: string
 
 beforeAll(async () => {
-  ;[cluster, browser] = await Promise.all([startCluster(['n1', 'n2', 'n3']), startBrowser()])
+  // One after the other, so that `afterAll` knows the first if the second fails.
+  browser = await startBrowser()
+  cluster = await startCluster(['n1', 'n2', 'n3'])
   node = cluster.node(0)
   const link = (await cli(node, 'console', '--no-open')).stdout.trim()
   base = link.replace(/#.*/, '')
@@ -43,8 +46,7 @@ beforeAll(async () => {
 })
 afterEach(() => expect(tab.problems.splice(0)).toEqual([]))
 afterAll(async () => {
-  await browser?.close()
-  await cluster?.[Symbol.asyncDispose]()
+  await Promise.all([browser?.close(), cluster?.[Symbol.asyncDispose]()])
 })
 
 const finished = (id: string) => node.api('GET', `/fnd/v1/calls/${id}?wait=60`)
@@ -60,6 +62,7 @@ test('a link signs in, and an empty server explains the first deploy', async () 
   expect(await tab.violations('light')).toEqual([])
   const settings = { 'schedule.daily': { cron: '0 7 1 1 *' } }
   pay = await node.deploy('pay', { source: source(1) }, { app: 'shop', settings })
+  await tab.revisit()
   await tab.sees('1 function', tab.card('Health'))
 })
 
@@ -95,18 +98,33 @@ test('config, secrets and a test request', async () => {
   await tab.go('/functions/shop/pay?tab=settings')
   const variable = { Name: 'NOTE', Value: 'a b' }
   await tab.act('Set variable', "fnd config set shop/pay 'NOTE=a b'", 'Set NOTE', variable)
-  await tab.act('Edit NOTE', 'fnd config set shop/pay NOTE=', 'Set NOTE', { Value: '' })
+  await tab.act('Edit variable NOTE', 'fnd config set shop/pay NOTE=', 'Set NOTE', { Value: '' })
   expect((await node.api('GET', `/v2/fns/${pay.id}`)).config).toEqual({ NOTE: '' })
-  await tab.act('Remove NOTE', 'fnd config unset shop/pay NOTE', 'No variables')
+  await tab.act('Remove variable NOTE', 'fnd config unset shop/pay NOTE', 'No variables')
   const secret = { Name: 'KEY', Value: 'hush' }
   await tab.act('Set secret', 'fnd secrets set shop/pay KEY', 'Set KEY', secret)
+  await tab.button('Remove secret KEY').waitFor()
+  const shared = { Name: 'KEY', Value: 'open', 'Applies to': 'app' }
+  const says = ['All functions of shop restart', 'since a secret of the function overrides KEY']
+  await tab.act('Set variable', 'fnd config set shop KEY=open', 'Set KEY, but', shared, says)
+  await tab.sees('Overridden by a secret of the function', tab.card('Config'))
+  expect((await node.api('GET', `/v2/apps/${pay.appId}`)).config).toEqual({ KEY: 'open' })
+  await tab.act('Set secret', 'fnd secrets set shop KEY', 'Set KEY, but', shared)
+  await tab.sees('From the app', tab.card('Secrets'))
+  await tab.act('Remove secret KEY of the app', 'fnd secrets unset shop KEY', 'Removed KEY')
+  await tab.act('Remove variable KEY of the app', 'fnd config unset shop KEY', 'No variables')
+  await tab.hasFocus(tab.card('Config'))
   await tab.go('/functions/shop/pay?tab=test')
   await tab.page.getByLabel('Method').selectOption('PUT')
   await tab.page.getByLabel('Body').fill('ping')
+  await tab.page.getByRole('link', { name: 'Settings' }).click()
+  await tab.card('Config').waitFor()
+  await tab.page.goBack()
   await tab.sees('fnd call shop/pay --method PUT --path /pay --data ping')
   await tab.button('Send').click()
   await tab.sees('v1 PUT hush ping', tab.card('Response'))
   await tab.sees('Run', tab.card('Response'))
+  await tab.revisit()
   await tab.sees('got ping', tab.card('Log'))
   await tab.go('/functions/shop/pay')
   await tab.sees(/^n\d$/, tab.card('Instances'))
@@ -114,7 +132,7 @@ test('config, secrets and a test request', async () => {
   expect(await address.getAttribute('href')).toBe(pay.url)
   expect(await address.getAttribute('rel')).toBe('noopener noreferrer')
   await tab.go('/functions/shop/pay?tab=settings')
-  await tab.act('Remove KEY', 'fnd secrets unset shop/pay KEY', 'No secrets')
+  await tab.act('Remove secret KEY', 'fnd secrets unset shop/pay KEY', 'No secrets')
 })
 
 test('a rollback and a traffic split', async () => {
@@ -127,7 +145,28 @@ test('a rollback and a traffic split', async () => {
   await tab.sees('Current', tab.row('v1'))
   const share = { 'Percent for v2': '30' }
   await tab.act('Shift traffic', 'fnd traffic shop/pay v2=30%', '70%', share)
+  await tab.go('/functions/shop/pay')
+  await tab.sees('Traffic is split: 30% to v2, 70% to v1 (current)')
+  expect(await tab.violations('light')).toEqual([])
+  await tab.page.getByRole('link', { name: 'See the versions' }).click()
+  await tab.act('End canary', 'fnd rollback shop/pay v1', 'v1 now gets all calls', {}, ['are kept'])
+  await tab.sees('100%', tab.row('v1'))
   await tab.act('Promote v2', 'fnd traffic shop/pay v2=100%', 'v2 now gets all calls')
+})
+
+test("a service's crashing process is shown", async () => {
+  using work = new Workspace(node, { 'jobs/Procfile': 'worker: exit 3' })
+  await work.ok('deploy jobs --app site --name jobs --no-check')
+  const [{ fn_id: id }] = (await node.api('GET', '/fnd/v1/fns/search?name=site/jobs')).items
+  await until(async () => {
+    const { process_types: types } = await node.api('GET', `/fnd/v1/fns/${id}`)
+    return types?.[0]?.processes[0]?.restarts > 0
+  }, 'the worker has exited')
+  await tab.go('/functions/site/jobs')
+  await tab.sees('worker: 0 of 1 running', tab.card('Processes'))
+  await tab.sees(/^worker\.1exit 3Backoffn\d[1-9]\d*\D.*3/, tab.card('Processes'))
+  await tab.go('/')
+  await node.api('DELETE', `/v2/fns/${id}`)
 })
 
 test('a failing job is found, and redriven as it is and with edited input', async () => {
@@ -142,7 +181,8 @@ test('a failing job is found, and redriven as it is and with edited input', asyn
   await tab.sees('401', tab.card('Attempts'))
   await tab.sees('got bad card', tab.card('Log'))
   const command = `fnd calls redrive ${failed} --data 'a good card'`
-  await tab.act('Edit input', command, 'Queued a new call', { Input: 'a good card' })
+  const says = ['This is not valid JSON', 'Otherwise it stays failed']
+  await tab.act('Edit input', command, 'The original stays failed', { Input: 'a good card' }, says)
   await tab.sees('a good card', tab.card('Response'))
   await node.api('PUT', `/v2/fns/${pay.id}`, { config: { FIXED: 'yes' } })
   await cluster.waitUntilConverged()
@@ -219,6 +259,15 @@ test('logs follow all nodes, filter, pause and download', async () => {
   await tab.button('Follow').click()
   await tab.sees('got tail two')
   expect(await tab.page.locator('.line').count()).toBe(2)
+  const search = tab.page.getByLabel('Search text')
+  for (const [text, key] of [
+    ['TAIL TWO', 'Enter'],
+    ['TAIL', 'ArrowDown'],
+  ] as const) {
+    await search.fill(text)
+    await search.press(key)
+    await tab.hasFocus(tab.page.getByRole('listbox'))
+  }
   const downloading = tab.page.waitForEvent('download')
   const command = 'fnd logs shop/ --grep TAIL --ignore-case --lines all > fnd.log'
   await tab.act('Download', command, 'Downloaded 2 lines')
@@ -241,6 +290,7 @@ test('tokens are created and revoked, and the audit log shows it', async () => {
   await tab.page.getByLabel('Actor').fill('nobody')
   await tab.page.keyboard.press('Enter')
   await tab.sees('No records match')
+  await guest.revisit()
   await guest.sees('Your session has ended')
 })
 
@@ -299,6 +349,9 @@ test('every view is accessible in both themes, and fits a phone', async () => {
     await tab.go(view)
     expect(await tab.page.evaluate('document.documentElement.scrollWidth'), view).toBe(360)
   }
+  await tab.go('/logs?fn=shop/pay')
+  // biome-ignore lint/performance/useDomNodeTextContent: only the visible text counts.
+  expect(await tab.page.locator('.line .source').last().innerText()).toBe('pay')
   await tab.page.setViewportSize({ width: 1280, height: 720 })
 })
 
@@ -306,7 +359,8 @@ test('the keyboard is enough, and a refresh keeps the form and the focus', async
   const { keyboard } = tab.page
   await tab.go('/')
   await keyboard.press('/')
-  await tab.page.getByLabel('Search functions').waitFor()
+  // The row must be there first, or its absence would not show that the search is done.
+  await tab.row(oddName).waitFor()
   await keyboard.press('/')
   await keyboard.type('shop pay')
   await tab.row(oddName).waitFor({ state: 'detached' })
@@ -321,7 +375,7 @@ test('the keyboard is enough, and a refresh keeps the form and the focus', async
   await keyboard.type('_DONE')
   await tab.sees('fnd config set shop/pay HALF_DONE=')
   await keyboard.press('Escape')
-  await tab.button('Set variable').and(tab.page.locator(':focus')).waitFor()
+  await tab.hasFocus(tab.button('Set variable'))
 })
 
 test('100,000 log lines keep the document small', async () => {
@@ -348,6 +402,11 @@ test('nodes are drained and made leader, and the join command is shown', async (
   await tab.sees('shop', tab.card('Redis'))
   await tab.sees('No certificates')
   await tab.sees(/free$/, tab.row('n3'))
+  expect(await tab.card('Nodes').locator('[data-title=Id]').allTextContents()).toEqual([
+    '1',
+    '2',
+    '3',
+  ])
   await tab.act('Drain: n3', 'fnd nodes drain 3', 'n3 is draining')
   await tab.act('Undrain: n3', 'fnd nodes undrain 3', 'n3 accepts calls again')
   const { leader_id: leader } = await node.api('GET', '/fnd/v1/nodes')
@@ -394,17 +453,28 @@ test('a killed node is named, with its warning and remedy', async () => {
 
 test('without a quorum it loads and says what works, and stale data is marked', async () => {
   await cluster.node(1).stop('SIGKILL')
+  const health = async () => (await node.api('GET', '/fnd/v1/status')).cluster.health
+  await until(async () => (await health()) === 'no-quorum', 'the quorum is lost')
+  await tab.revisit()
   await tab.sees('No quorum: 1 of 3')
   await using fresh = await Tab.open(browser, `${base}#/functions/shop/pay?tab=settings`)
-  const whoami = { headers: { authorization: `Bearer ${readToken}` } }
-  await until(async () => (await fetch(`${node.url}/fnd/v1/whoami`, whoami)).status === 503)
+  const headers = { authorization: `Bearer ${readToken}`, 'fnd-consistency': 'local' }
+  const whoami = async () => (await fetch(`${node.url}/fnd/v1/whoami`, { headers })).text()
+  await until(async () => (await whoami()).includes('token-unconfirmed'), 'the token is refused')
   await fresh.signIn(readToken)
   await fresh.sees('The admin token still works')
   await fresh.signIn(node.token)
   await fresh.sees('ARRIVED')
+  // `go` returns only when no card is loading.
+  for (const view of views()) {
+    await fresh.go(view)
+  }
+  await fresh.go('/cluster')
+  await fresh.sees('This needs a quorum', fresh.card('Redis'))
   await fresh.go('/schedules')
   await fresh.sees('This needs a quorum')
   await tab.page.route('**/v1/**', route => route.fulfill({ status: 503 }))
+  await tab.revisit()
   await tab.sees('Some data is stale')
   await tab.sees('The cluster has no quorum')
 })

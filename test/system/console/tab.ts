@@ -39,9 +39,26 @@ export class Tab {
   /** Resolves when the view has its data. */
   async go(hash: string): Promise<void> {
     await this.page.locator('.shell').waitFor()
-    await this.page.evaluate(`location.hash = ${JSON.stringify(hash)}
-      new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))`)
+    // Animation frames may stall, and `evaluate` has no timeout.
+    await this.page.evaluate(`new Promise(done => {
+      const before = location.href
+      location.hash = ${JSON.stringify(hash)}
+      if (location.href === before) done()
+      else addEventListener('hashchange', () => setTimeout(done), { once: true })
+    })`)
     await this.page.locator('[aria-busy=true]').first().waitFor({ state: 'detached' })
+  }
+
+  /** Leaves the tab and returns, which loads its data now instead of at the next interval. */
+  async revisit(): Promise<void> {
+    await this.page.evaluate(`for (const value of [true, false]) {
+      Object.defineProperty(document, 'hidden', { value, configurable: true })
+      document.dispatchEvent(new Event('visibilitychange'))
+    }`)
+  }
+
+  hasFocus(element: Locator): Promise<void> {
+    return element.and(this.page.locator(':focus')).waitFor()
   }
 
   button(name: string): Locator {
@@ -60,13 +77,22 @@ export class Tab {
     return within.getByText(text).first().waitFor()
   }
 
-  /** Opens an action, fills it in, checks its command, confirms it, and waits for `result`. */
-  async act(button: string, command: string, result: string, fields: Record<string, string> = {}) {
+  /** Opens an action, fills it in, checks what it says, confirms it, and waits for `result`. */
+  async act(
+    button: string,
+    command: string,
+    result: string,
+    fields: Record<string, string> = {},
+    says: readonly string[] = [],
+  ) {
     const dialog = this.page.getByRole('dialog')
     await this.button(button).click()
     for (const [label, value] of Object.entries(fields)) {
-      await dialog.getByLabel(label, { exact: true }).fill(value)
+      const field = dialog.getByLabel(label, { exact: true })
+      const isSelect = await field.evaluate(element => element.tagName === 'SELECT')
+      await (isSelect ? field.selectOption(value) : field.fill(value))
     }
+    for (const text of says) await this.sees(text, dialog)
     await this.sees(command, dialog.locator('.command'))
     expect(await dialog.locator('.command code').textContent()).toBe(command)
     await dialog.locator('button[type=submit]').click()

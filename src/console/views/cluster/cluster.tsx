@@ -1,7 +1,7 @@
 import { commands } from '../../lib/commands.ts'
 import { bytes, count, counted, none } from '../../lib/format.ts'
 import type { Certificate, List, Page, RedisUsage, Usage, WarmFn } from '../../lib/wire.ts'
-import { url } from '../../state/api.ts'
+import { ApiError, url } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
@@ -94,8 +94,13 @@ const redisColumns: Column<RedisUsage>[] = [
   { title: 'Connections', kind: 'number', cell: one => count(one.connections) },
 ]
 
+const noQuorum = new ApiError(503, 'no-leader', 'Only a leader can count the keys.')
+
 function Redis() {
-  const query = useQuery<Page<RedisUsage>>(url('redis', { limit: size }), { everyMs: 10_000 })
+  // Without a quorum, the request would wait for a leader to count the keys.
+  const { hasQuorum } = useCluster()
+  const target = hasQuorum ? url('redis', { limit: size }) : undefined
+  const query = useQuery<Page<RedisUsage>>(target, { everyMs: 10_000 })
   const total = query.data?.count ?? 0
   const empty = (
     <Empty title="No app has Redis">
@@ -104,7 +109,7 @@ function Redis() {
   )
   return (
     <Card title="Redis" note={total > size && `The largest ${size} of ${count(total)} apps`}>
-      <Loaded query={query}>
+      <Loaded query={hasQuorum ? query : { error: noQuorum }}>
         {({ items }) => (
           <Table rows={items} keyOf={one => one.app} columns={redisColumns} empty={empty} />
         )}

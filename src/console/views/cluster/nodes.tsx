@@ -98,6 +98,7 @@ const columns = (): (Column<Row> | false)[] => [
       </div>
     ),
   },
+  { title: 'Id', cell: node => node.id },
   {
     title: 'State',
     cell: ({ health, state, problem }) => (

@@ -12,9 +12,10 @@ import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
 import { RangeChoice, TrafficCharts } from '../charts.tsx'
+import { Processes } from './processes.tsx'
 import { Settings } from './settings.tsx'
 import { Test } from './test.tsx'
-import { Versions } from './versions.tsx'
+import { SplitNotice, Versions } from './versions.tsx'
 
 export function FunctionView({ name }: { name: string }) {
   const found = useFnNamed(name)
@@ -59,7 +60,9 @@ function Tabs({ fn }: { fn: FnMatch }) {
       </div>
       {tab === 'activity' && (
         <>
+          <SplitNotice fn={fn} />
           <TrafficCharts fnId={fn_id} />
+          <Processes types={details.data?.process_types ?? []} />
           <div class="columns split">
             <Addresses details={details} triggers={triggers} />
             <Instances details={details} />
@@ -132,7 +135,7 @@ function Instances({ details }: { details: Query<Fn> }) {
       note={details.data && `${busy} busy, ${counted(waiting, 'call')} waiting`}
     >
       <Loaded query={details}>
-        {({ instances }) => (
+        {({ instances, process_types: types }) => (
           <Table
             rows={[...Map.groupBy(instances, one => one.node)]}
             keyOf={([node]) => node}
@@ -141,7 +144,11 @@ function Instances({ details }: { details: Query<Fn> }) {
               { title: 'Instances', kind: 'number', cell: ([, all]) => all.length },
               { title: 'Memory', kind: 'number', cell: ([, all]) => memory(all) },
             ]}
-            empty={<Empty title="No instances">The next call starts one.</Empty>}
+            empty={
+              <Empty title="No instances">
+                {types?.length ? 'Only a web process has them.' : 'The next call starts one.'}
+              </Empty>
+            }
           />
         )}
       </Loaded>

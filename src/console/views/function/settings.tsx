@@ -1,36 +1,59 @@
 import { useSignal } from '@preact/signals'
 import type { ComponentChildren } from 'preact'
 import { commands } from '../../lib/commands.ts'
+import { type Entry, type Kind, type Owner, overriderOf, sorted } from '../../lib/environment.ts'
 import { capitalised, count, shortImage } from '../../lib/format.ts'
 import type { App, Fn, FnMatch, List, Secret } from '../../lib/wire.ts'
 import { request, url } from '../../state/api.ts'
-import { useQuery } from '../../state/query.ts'
+import { type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
-import { Badge, Button, Facts, Time } from '../../ui/basics.tsx'
+import { Badge, Button, Facts, Notice, Time } from '../../ui/basics.tsx'
 import { Action, ask, openDialog } from '../../ui/dialog.tsx'
 import { Field } from '../../ui/fields.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 
-/** A variable or a secret. `value` is a secret's time. */
-interface Entry {
-  readonly name: string
-  readonly value: string
-  readonly isOfApp: boolean
+/** What a change to the function or its app addresses, and what it affects. */
+function targetOf(fn: FnMatch, owner: Owner) {
+  if (owner === 'function') {
+    const effect = 'Running instances are replaced.'
+    return { name: fn.function, title: fn.function, path: `fns/${fn.fn_id}`, effect }
+  }
+  const [name = ''] = fn.function.split('/')
+  const effect = `All functions of ${name} restart: their running instances are replaced.`
+  return { name, title: `the app ${name}`, path: `apps/${fn.app_id}`, effect }
 }
 
-type Kind = 'variable' | 'secret'
-const replaces = 'Running instances are replaced.'
-
-export function Settings({ fn, details }: { fn: FnMatch; details: Fn }) {
+function useEntries(fn: FnMatch, details: Fn): Query<Entry[]> {
   const app = useQuery<App>(url(`/v2/apps/${fn.app_id}`))
   const own = useQuery<List<Secret>>(url(`fns/${fn.fn_id}/secrets`))
   const shared = useQuery<List<Secret>>(url(`apps/${fn.app_id}/secrets`))
-  const times = (list?: List<Secret>) =>
-    Object.fromEntries(list?.items.map(one => [one.name, one.updated_at]) ?? [])
+  if (!app.data || !own.data || !shared.data) {
+    return { error: app.error ?? own.error ?? shared.error }
+  }
+  const variables = (owner: Owner, config: Fn['config']) =>
+    Object.entries(config ?? {}).map(
+      ([name, value]): Entry => ({ kind: 'variable', owner, name, value }),
+    )
+  const secrets = (owner: Owner, { items }: List<Secret>) =>
+    items.map(({ name, updated_at: value }): Entry => ({ kind: 'secret', owner, name, value }))
+  return {
+    data: sorted([
+      ...variables('app', app.data.config),
+      ...variables('function', details.config),
+      ...secrets('app', shared.data),
+      ...secrets('function', own.data),
+    ]),
+  }
+}
+
+export function Settings({ fn, details }: { fn: FnMatch; details: Fn }) {
+  const query = useEntries(fn, details)
+  const { data: all } = query
   const add = (kind: Kind) =>
+    all &&
     can('deploy') && (
-      <Button icon="plus" onClick={() => openDialog(<Edit fn={fn} kind={kind} />)}>
+      <Button icon="plus" onClick={() => openDialog(<Edit {...{ fn, kind, all }} />)}>
         Set {kind}
       </Button>
     )
@@ -38,18 +61,10 @@ export function Settings({ fn, details }: { fn: FnMatch; details: Fn }) {
     <div class="columns split">
       <div class="stack">
         <Card title="Config" actions={add('variable')}>
-          <Loaded query={app}>
-            {({ config }) => (
-              <Entries fn={fn} kind="variable" rows={merge(details.config ?? {}, config ?? {})} />
-            )}
-          </Loaded>
+          <Loaded query={query}>{all => <Entries fn={fn} kind="variable" all={all} />}</Loaded>
         </Card>
         <Card title="Secrets" note="Values cannot be read" actions={add('secret')}>
-          <Loaded query={own.data ? shared : own}>
-            {() => (
-              <Entries fn={fn} kind="secret" rows={merge(times(own.data), times(shared.data))} />
-            )}
-          </Loaded>
+          <Loaded query={query}>{all => <Entries fn={fn} kind="secret" all={all} />}</Loaded>
         </Card>
       </div>
       <Card title="Settings">
@@ -57,12 +72,6 @@ export function Settings({ fn, details }: { fn: FnMatch; details: Fn }) {
       </Card>
     </div>
   )
-}
-
-function merge(own: Record<string, string>, ofApp: Record<string, string>): Entry[] {
-  return Object.entries({ ...ofApp, ...own })
-    .map(([name, value]) => ({ name, value, isOfApp: !Object.hasOwn(own, name) }))
-    .sort((a, b) => a.name.localeCompare(b.name))
 }
 
 function factsOf(fn: FnMatch, details: Fn): [string, ComponentChildren][] {
@@ -84,73 +93,103 @@ function factsOf(fn: FnMatch, details: Fn): [string, ComponentChildren][] {
   ]
 }
 
-function remove(fn: FnMatch, kind: Kind, name: string): void {
+function remove(fn: FnMatch, { kind, owner, name }: Entry): void {
   const isSecret = kind === 'secret'
+  const target = targetOf(fn, owner)
   ask({
-    title: `Remove ${name}?`,
+    title: `Remove ${name} from ${target.title}?`,
     verb: 'Remove',
     isDestructive: true,
-    text: `${fn.function} loses this ${kind}, and its value is deleted. ${replaces}`,
-    command: (isSecret ? commands.unsetSecret : commands.unsetConfig)(fn.function, name),
+    text: `The value of this ${kind} is deleted. ${target.effect}`,
+    command: (isSecret ? commands.unsetSecret : commands.unsetConfig)(target.name, name),
     async run() {
-      if (isSecret) await request('PUT', url(`fns/${fn.fn_id}/secrets`), { unset: [name] })
-      else await request('PUT', url(`/v2/fns/${fn.fn_id}`), { config: { [name]: '' } })
+      if (isSecret) await request('PUT', url(`${target.path}/secrets`), { unset: [name] })
+      else await request('PUT', url(`/v2/${target.path}`), { config: { [name]: '' } })
       return `Removed ${name}`
     },
   })
 }
 
-function Entries({ fn, kind, rows }: { fn: FnMatch; kind: Kind; rows: Entry[] }) {
-  const buttons = (entry: Entry) => (
-    <>
-      <Button
-        kind="quiet"
-        label={`Edit ${entry.name}`}
-        onClick={() => openDialog(<Edit fn={fn} kind={kind} entry={entry} />)}
-      >
-        Edit
-      </Button>
-      <Button
-        kind="quiet"
-        label={`Remove ${entry.name}`}
-        onClick={() => remove(fn, kind, entry.name)}
-      >
-        Remove
-      </Button>
-    </>
-  )
-  const columns: Column<Entry>[] = [
-    { title: 'Name', cell: ({ name }) => <code class="name">{name}</code> },
-    kind === 'secret'
-      ? { title: 'Set', kind: 'wrap', cell: ({ value }) => <Time at={value} /> }
-      : { title: 'Value', kind: 'wrap', cell: ({ value }) => <code>{value.slice(0, 500)}</code> },
-    {
-      title: 'Actions',
-      kind: 'actions',
-      cell: one => (one.isOfApp ? <Badge>From the app</Badge> : can('deploy') && buttons(one)),
-    },
-  ]
-  const empty = <Empty title={`No ${kind}s`} />
-  return <Table rows={rows} keyOf={one => one.name} columns={columns} empty={empty} />
+interface EntriesProps {
+  fn: FnMatch
+  kind: Kind
+  /** Entries of both kinds, since a secret overrides a variable. */
+  all: readonly Entry[]
 }
 
-function Edit({ fn, kind, entry }: { fn: FnMatch; kind: Kind; entry?: Entry }) {
+function Entries({ fn, kind, all }: EntriesProps) {
+  const buttons = (entry: Entry) => {
+    const label = `${kind} ${entry.name}${entry.owner === 'app' ? ' of the app' : ''}`
+    const edit = () => openDialog(<Edit {...{ fn, kind, all, entry }} />)
+    return (
+      <>
+        <Button kind="quiet" label={`Edit ${label}`} onClick={edit}>
+          Edit
+        </Button>
+        <Button kind="quiet" label={`Remove ${label}`} onClick={() => remove(fn, entry)}>
+          Remove
+        </Button>
+      </>
+    )
+  }
+  const value = (entry: Entry) => {
+    const overrider = overriderOf(entry, all)
+    return (
+      <div class="lines">
+        {kind === 'secret' ? <Time at={entry.value} /> : <code>{entry.value.slice(0, 500)}</code>}
+        {overrider && (
+          <small>
+            <Badge tone="warn">Overridden</Badge> by {overrider}
+          </small>
+        )}
+      </div>
+    )
+  }
+  const columns: (Column<Entry> | false)[] = [
+    {
+      title: 'Name',
+      cell: ({ name, owner }) => (
+        <div class="lines">
+          <code class="name">{name}</code>
+          {owner === 'app' && <small>From the app</small>}
+        </div>
+      ),
+    },
+    { title: kind === 'secret' ? 'Set' : 'Value', kind: 'wrap', cell: value },
+    can('deploy') && { title: 'Actions', kind: 'actions', cell: buttons },
+  ]
+  return (
+    <Table
+      rows={all.filter(one => one.kind === kind)}
+      keyOf={one => `${one.owner} ${one.name}`}
+      columns={columns}
+      empty={<Empty title={`No ${kind}s`} />}
+    />
+  )
+}
+
+function Edit({ fn, kind, all, entry }: EntriesProps & { entry?: Entry }) {
   const isSecret = kind === 'secret'
   const name = useSignal(entry?.name ?? '')
   const value = useSignal(isSecret ? '' : (entry?.value ?? ''))
+  const choice = useSignal<string>(entry?.owner ?? 'function')
+  const owner = choice.value === 'app' ? 'app' : 'function'
+  const target = targetOf(fn, owner)
+  const overrider = overriderOf({ kind, owner, name: name.value }, all)
   const run = async () => {
     const set = { [name.value]: value.value }
     const config = value.value === '' ? { empty_config: [name.value] } : { config: set }
-    if (isSecret) await request('PUT', url(`fns/${fn.fn_id}/secrets`), { set })
-    else await request('PUT', url(`/v2/fns/${fn.fn_id}`), config)
-    return `Set ${name.value}`
+    if (isSecret) await request('PUT', url(`${target.path}/secrets`), { set })
+    else await request('PUT', url(`/v2/${target.path}`), config)
+    return `Set ${name.value}${overrider ? `, but ${overrider} overrides it` : ''}`
   }
   const shown = name.value || 'NAME'
   const command = isSecret
-    ? commands.setSecret(fn.function, shown)
-    : commands.setConfig(fn.function, shown, value.value)
+    ? commands.setSecret(target.name, shown)
+    : commands.setConfig(target.name, shown, value.value)
+  const owners = { function: 'This function', app: `All functions of ${targetOf(fn, 'app').title}` }
   return (
-    <Action title={`Set a ${kind} of ${fn.function}`} verb="Save" command={command} run={run}>
+    <Action title={`Set a ${kind} of ${target.title}`} verb="Save" command={command} run={run}>
       <Field label="Name" value={name} readOnly={entry !== undefined} required />
       <Field
         label="Value"
@@ -158,8 +197,18 @@ function Edit({ fn, kind, entry }: { fn: FnMatch; kind: Kind; entry?: Entry }) {
         rows={3}
         isSecret={isSecret}
         required={isSecret}
-        hint={isSecret ? `It is encrypted, and cannot be read back. ${replaces}` : replaces}
+        hint={isSecret ? 'It is encrypted, and cannot be read back.' : undefined}
       />
+      {entry ? (
+        <p>{target.effect}</p>
+      ) : (
+        <Field label="Applies to" value={choice} options={owners} hint={target.effect} />
+      )}
+      {overrider && (
+        <Notice tone="warn">
+          {fn.function} will not get this value, since {overrider} overrides {name.value}.
+        </Notice>
+      )}
     </Action>
   )
 }

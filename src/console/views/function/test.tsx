@@ -1,10 +1,11 @@
-import { useSignal } from '@preact/signals'
+import { signal } from '@preact/signals'
 import { commands, type TestRequest } from '../../lib/commands.ts'
 import { duration } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
 import type { FnMatch, TestResponse, Trigger } from '../../lib/wire.ts'
 import { ApiError, errorOf, request, url } from '../../state/api.ts'
 import type { Query } from '../../state/query.ts'
+import { identity } from '../../state/session.ts'
 import { Button, Command, HttpStatus, Notice } from '../../ui/basics.tsx'
 import { Field } from '../../ui/fields.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
@@ -27,12 +28,24 @@ async function sendTest(fn: FnMatch, { headers: lines, ...rest }: TestRequest) {
   return request<TestResponse>('POST', url(`fns/${fn.fn_id}/test`), body)
 }
 
+function newDraft(fn: FnMatch, trigger: Trigger | undefined) {
+  return {
+    fnId: fn.fn_id,
+    author: identity.peek(),
+    method: signal('GET'),
+    path: signal(trigger?.source.replace(/\*$/, '') ?? '/'),
+    headers: signal(''),
+    body: signal(''),
+    result: signal<Query<TestResponse> | undefined>(undefined),
+  }
+}
+
+/** The last request outlives its view. It may hold credentials, so it stays out of the URL. */
+let draft: ReturnType<typeof newDraft> | undefined
+
 export function Test({ fn, trigger }: { fn: FnMatch; trigger: Trigger | undefined }) {
-  const method = useSignal('GET')
-  const path = useSignal(trigger?.source.replace(/\*$/, '') ?? '/')
-  const headers = useSignal('')
-  const body = useSignal('')
-  const result = useSignal<Query<TestResponse> | undefined>(undefined)
+  if (draft?.fnId !== fn.fn_id || draft.author !== identity.peek()) draft = newDraft(fn, trigger)
+  const { method, path, headers, body, result } = draft
   const test = {
     method: method.value,
     path: path.value,

@@ -1,11 +1,12 @@
 import { useSignal } from '@preact/signals'
 import { commands } from '../../lib/commands.ts'
 import { none, shortImage } from '../../lib/format.ts'
+import { fnHref } from '../../lib/route.ts'
 import type { FnMatch, List, Version } from '../../lib/wire.ts'
 import { request, url } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
-import { Badge, Bar, Button, Time } from '../../ui/basics.tsx'
+import { Badge, Bar, Button, Notice, Time } from '../../ui/basics.tsx'
 import { Action, ask, openDialog } from '../../ui/dialog.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
@@ -36,6 +37,37 @@ function MakeCurrent({ fn, version, current }: { fn: FnMatch; version: number; c
     <Button label={name} onClick={onClick}>
       {verb}
     </Button>
+  )
+}
+
+/** Gives all calls back to the current version. A canary is a newer version with a share. */
+function EndSplit({ fn, current, isCanary }: { fn: FnMatch; current: number; isCanary: boolean }) {
+  const verb = isCanary ? 'End canary' : 'End split'
+  const shares = { [current]: 100 }
+  const onClick = () =>
+    ask({
+      title: `End the ${isCanary ? 'canary' : 'traffic split'} of ${fn.function}?`,
+      verb,
+      text: `All calls go to the current version, v${current}. The others are kept, without a share.`,
+      command: isCanary
+        ? commands.rollBack(fn.function, current)
+        : commands.traffic(fn.function, shares),
+      run: () => setShares(fn, shares).then(() => `v${current} now gets all calls`),
+    })
+  return <Button onClick={onClick}>{verb}</Button>
+}
+
+export function SplitNotice({ fn }: { fn: FnMatch }) {
+  const versions = useQuery<List<Version>>(url(`fns/${fn.fn_id}/versions`)).data?.items ?? []
+  if (!versions.some(one => !one.current && one.percent > 0)) return null
+  const shares = versions
+    .filter(one => one.percent > 0)
+    .map(one => `${one.percent}% to v${one.version}${one.current ? ' (current)' : ''}`)
+  return (
+    <Notice tone="info" title="Traffic is split:">
+      {shares.join(', ')}. The charts count all versions together.{' '}
+      <a href={fnHref(fn.function, { tab: 'versions' })}>See the versions</a>
+    </Notice>
   )
 }
 
@@ -71,7 +103,13 @@ function columnsOf(fn: FnMatch, current: number): (Column<Version> | false)[] {
     can('deploy') && {
       title: 'Actions',
       kind: 'actions',
-      cell: one => !one.current && <MakeCurrent fn={fn} version={one.version} current={current} />,
+      cell: ({ version, percent }) =>
+        version !== current && (
+          <>
+            {percent > 0 && <EndSplit fn={fn} current={current} isCanary={version > current} />}
+            <MakeCurrent fn={fn} version={version} current={current} />
+          </>
+        ),
     },
   ]
 }

@@ -1,7 +1,7 @@
 /** A list of log lines that has only the visible ones in the document. */
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { localTime } from '../../lib/format.ts'
-import { type LineBuffer, sourceOf } from '../../lib/log-lines.ts'
+import type { LineBuffer } from '../../lib/log-lines.ts'
 import type { LogLine } from '../../lib/wire.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { Button } from '../../ui/basics.tsx'
@@ -135,10 +135,14 @@ function Line({ line, number, node, isSelected, search }: LineProps) {
     >
       <span class="muted">
         <span class="minor">{time.slice(5, 11)}</span>
-        {time.slice(11)}
+        {time.slice(11, 19)}
+        <span class="detail">{time.slice(19)}</span>
       </span>
       <span class="node muted minor">{node}</span>
-      <span class="source muted">{sourceOf(line)}</span>
+      <span class="source muted">
+        {line.fn && <span class="detail">{line.app}/</span>}
+        {line.fn}
+      </span>
       <span class="text">
         <LogText text={line.text.slice(0, 500)} search={search} />
       </span>

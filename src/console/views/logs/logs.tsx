@@ -1,3 +1,4 @@
+import { useLayoutEffect, useState } from 'preact/hooks'
 import { commands, type LogFilter } from '../../lib/commands.ts'
 import { count, counted, localTime } from '../../lib/format.ts'
 import { fileLine, linesMax, readLines, sourceOf } from '../../lib/log-lines.ts'
@@ -55,6 +56,21 @@ async function download(params: Params): Promise<string> {
   return `Downloaded ${counted(total, 'line')}${cut}${missing.join('')}`
 }
 
+/** Returns a function that moves the focus from the search to its lines, once they are loaded. */
+function useMoveToLines(isReady: boolean): () => void {
+  const [from, setFrom] = useState<{ field: HTMLInputElement; text: string } | undefined>(undefined)
+  useLayoutEffect(() => {
+    if (from === undefined || !isReady) return
+    const isUnchanged = document.activeElement === from.field && from.field.value === from.text
+    if (isUnchanged) document.querySelector<HTMLElement>('.log-lines')?.focus()
+    setFrom(undefined)
+  }, [from, isReady])
+  return () => {
+    const field = document.activeElement
+    if (field instanceof HTMLInputElement) setFrom({ field, text: field.value })
+  }
+}
+
 export function Logs() {
   const { params } = route.value
   const { data: search, error } = useSearch(params)
@@ -89,11 +105,12 @@ export function Logs() {
   const { lines, dropped } = stream.buffer
   const selected = params.line ? lines.findLastIndex(line => line.cursor === params.line) : -1
   const isReady = stream.isLoaded || lines.length > 0
+  const moveToLines = useMoveToLines(isReady)
   const onSelect = (line?: LogLine) => setFilter({ line: line?.cursor })
   return (
     <View title="Logs" command={commands.logs(params, isLive)} actions={actions}>
       <section class="card logs" aria-label="Logs">
-        <Filters />
+        <Filters onSearched={moveToLines} />
         <Loaded query={{ data: isReady ? stream.buffer : undefined, error: error ?? stream.error }}>
           {buffer =>
             lines.length === 0 ? (
@@ -131,7 +148,7 @@ const periods = {
   custom: 'Between…',
 }
 
-function Filters() {
+function Filters({ onSearched }: { onSearched: () => void }) {
   const { since = '', until, stream } = route.value.params
   const isCustom = until !== undefined || !Object.hasOwn(periods, since)
   const choose = (period: string) => {
@@ -140,7 +157,7 @@ function Filters() {
   }
   return (
     <header>
-      <Filter param="search" label="Search text" isSearch />
+      <Filter param="search" label="Search text" isSearch onDone={onSearched} />
       <Filter param="app" label="App" suggests="app" />
       <Filter param="fn" label="Function" suggests="function" />
       <Filter param="call" label="Call id" />

@@ -1,12 +1,12 @@
 /** The actions on one call, on all that match, and on a function's queue. */
 import { useSignal } from '@preact/signals'
 import { type CallFilter, commands } from '../../lib/commands.ts'
-import { counted } from '../../lib/format.ts'
+import { counted, isBrokenJson } from '../../lib/format.ts'
 import { href, type Params } from '../../lib/route.ts'
 import type { Call } from '../../lib/wire.ts'
 import { errorOf, request, url } from '../../state/api.ts'
 import { route } from '../../state/location.ts'
-import { Button } from '../../ui/basics.tsx'
+import { Button, Notice } from '../../ui/basics.tsx'
 import { Action, ask } from '../../ui/dialog.tsx'
 import { Field } from '../../ui/fields.tsx'
 
@@ -111,7 +111,7 @@ export function PauseButton(props: { fnId: string; name: string; isPaused: boole
   )
 }
 
-export function Replay({ call, input }: { call: Call; input: string }) {
+export function Replay({ call, input, type }: { call: Call; input: string; type: string | null }) {
   const id = call.call_id
   const body = useSignal(input)
   const drops = useSignal(false)
@@ -123,7 +123,7 @@ export function Replay({ call, input }: { call: Call; input: string }) {
       await request('POST', url(`calls/${id}/drop`)).catch(cause => {
         message += `, but the original was not deleted: ${errorOf(cause).message}`
       })
-    }
+    } else message += `. The original stays ${call.state}`
     location.hash = href(['queue', copy.call_id], route.value.params)
     return message
   }
@@ -137,16 +137,27 @@ export function Replay({ call, input }: { call: Call; input: string }) {
     >
       <p>This queues a new call with the same method, path, headers and key.</p>
       <Field label="Input" value={body} rows={8} />
-      <label class="check">
-        <input
-          type="checkbox"
-          checked={drops.value}
-          onChange={event => {
-            drops.value = event.currentTarget.checked
-          }}
-        />
-        Delete the original call for good
-      </label>
+      {isBrokenJson(type, body.value) && (
+        <Notice tone="warn">This is not valid JSON, but it is sent as {type}.</Notice>
+      )}
+      <div class="field">
+        <label class="check">
+          <input
+            type="checkbox"
+            aria-describedby="original-hint"
+            checked={drops.value}
+            onChange={event => {
+              drops.value = event.currentTarget.checked
+            }}
+          />
+          Delete the original call{call.state !== 'done' && ' (recommended)'}
+        </label>
+        <small id="original-hint">
+          {drops.value
+            ? changes.drop.effect
+            : `Otherwise it stays ${call.state}, and someone may redrive it and repeat the work.`}
+        </small>
+      </div>
     </Action>
   )
 }

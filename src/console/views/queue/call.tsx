@@ -21,12 +21,14 @@ export function CallView({ id }: { id: string }) {
   const target =
     call && can('deploy') ? url(`${path}/preview`, { at: call.ended_at ?? '' }) : undefined
   const preview = useQuery<Preview>(target, { everyMs: 600_000, keepsData: true })
-  const { body, truncated } = preview.data?.request ?? {}
+  const { body, truncated, content_type: type = null } = preview.data?.request ?? {}
   const isEditable = call?.ended_at && !call.delivery_to && body !== undefined && !truncated
   const actions = call && can('deploy') && (
     <>
       {isEditable && (
-        <Button onClick={() => openDialog(<Replay call={call} input={body} />)}>Edit input</Button>
+        <Button onClick={() => openDialog(<Replay call={call} input={body} type={type} />)}>
+          Edit input
+        </Button>
       )}
       {changesFor(call.state).map(change => (
         <CallButton key={change} change={change} call={call} />
