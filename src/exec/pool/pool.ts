@@ -300,10 +300,8 @@ export class Pool<C extends object> {
     }
     this.#waiting.fill(instance, nowMs)
     this.#inventory.updateEvictable(fleet)
-    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) {
-      this.#inventory.stopUnused(fleet)
-      this.#scaler.retryDeferred(nowMs)
-    } else if (this.#scaler.hasDeferred) this.#scaler.retryDeferred(nowMs)
+    if (fleet.waiting === 0 && this.#inventory.isClosing(fleet)) this.#stopUnused(fleet, nowMs)
+    else if (this.#scaler.hasDeferred) this.#scaler.retryDeferred(nowMs)
     if (instance.running === 0) this.#scaler.retryAtQuota(fleet.demand.appId, nowMs)
   }
 

@@ -152,6 +152,8 @@ export class World {
     if (verdict === 'unfit') instance.state = 'doomed'
     if (instance.calls.length === 0) this.markIdle(instance)
     this.pool.release(instance.id, 1 + (pick % 60), verdict, this.nowMs)
+    // At the quota, it may make way for another function once its other calls have finished.
+    if (this.pool.isSurplus(instance.id)) instance.state = 'doomed'
     this.settle()
   }
 

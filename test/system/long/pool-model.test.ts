@@ -49,6 +49,16 @@ for (const seed of seeds) {
   })
 }
 
+/** The start that a retired function no longer needs leaves its quota to another at once. */
+const foundAtQuota = [
+  ...['ready one 0', 'acquire many 0', 'acquire many 0', 'acquire one 0', 'ready one 0'],
+  ...['ready one 0', 'keep one 189', 'unfit one 0', 'acquire one 0', 'acquire one 0'],
+  ...['retire one 0', 'acquire many 0', 'keep one 9'],
+].map((line): Step => {
+  const [what, key = '', pick] = line.split(' ')
+  return { what: what as StepKind, key, pick: Number(pick) }
+})
+
 test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%d)', seed => {
   const quotas = fc.constantFrom(30, 50, 60, 90)
   fc.assert(
@@ -57,6 +67,6 @@ test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%
       for (const each of steps) world.do(each)
       world.finish()
     }),
-    { seed, numRuns: 300 },
+    { seed, numRuns: 300, examples: [[90, foundAtQuota]] },
   )
 })
