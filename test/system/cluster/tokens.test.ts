@@ -70,7 +70,8 @@ test('every request of a token for one app works through a follower', async () =
     const { status, text } = await send(sample, token, 'shop')
     const who = `${line}: ${status} ${text.slice(0, 300)}`
     expect(status < 300 ? 200 : status, who).toBe(failures[line] ?? 200)
-    const isChange = !/^(GET|HEAD)/.test(line) && !access.startsWith('invoke')
+    const isCall = access.startsWith('invoke') || line.endsWith('/test')
+    const isChange = !/^(GET|HEAD)/.test(line) && !isCall
     expect((await newestId()) !== before, who).toBe(isChange)
     if (usesUp(line)) await seed('shop')
   }

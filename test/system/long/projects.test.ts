@@ -36,7 +36,10 @@ test('the project of docs/deploying.md: diff, atomic deploy, redeploy and stage'
   const before = await index()
   await work.ok('deploy')
   expect(await work.ok('deploy --prune')).toStartWith('shop: no changes')
-  expect(await index()).toBe(before + 1)
+  // The whole project is one entry. Each upload and trial start has one for its audit record.
+  const { items } = await fnd.api('GET', '/fnd/v1/audit')
+  const steps = items.filter(({ action }: { action: string }) => /upload|trial/.test(action))
+  expect(await index()).toBe(before + steps.length + 1)
   expect(await work.get('/t/shop/orders/7/pay', post)).toBe('pay EUR 256')
   expect(await work.get('/t/shop/orders/7/pay')).toBe('404')
   expect(await work.get('/t/shop/cart/items')).toBe('/items')

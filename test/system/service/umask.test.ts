@@ -66,6 +66,7 @@ test('every umask gives the same modes, private data and running functions', asy
 test.each(['go-rwx', 'g-w,o-rwx'])('directories that lost %s are repaired at start', async lost => {
   await using fnd = await Fnd.start()
   await deployBoth(fnd)
+  await expectBothRun(fnd)
   await fnd.stop()
   const before = modesOf(fnd)
   find(fnd, '-type', 'd', '-exec', 'chmod', lost, '{}', '+')
