@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path'
 import type { Backups } from '../../api/fnd/backup.ts'
+import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
@@ -27,6 +28,7 @@ import { throwIfSuperseded } from '../../cluster/recovery/markers.ts'
 import { SnapshotTransfer } from '../../cluster/snapshot-transfer.ts'
 import type { Config } from '../../config/config.ts'
 import type { Slices } from '../../exec/process/slices.ts'
+import { DamageReports } from '../../health/damage.ts'
 import { Problems } from '../../health/problems.ts'
 import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import type { Node } from '../../model/objects.ts'
@@ -68,6 +70,7 @@ export interface ClusterNode extends AsyncDisposable {
   readonly readBarrier: ReadConsistency
   /** Any part of the node registers here what `fnd status` should report. */
   readonly problems: Problems
+  readonly damage: DamageReports
   readonly replicator: ReplicatedBundles
   readonly bodies: ReplicatedBodies
   readonly files: FilesNode
@@ -95,6 +98,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const { electionTimeoutMs, name } = config.cluster
   const stopRequest = Promise.withResolvers<StartError | undefined>()
   const drains: (() => Promise<void>)[] = []
+  const damage = new DamageReports(log, systemClock)
   await using opening = new AsyncDisposableStack()
 
   // The store, and the checks that this data directory may still take part in the cluster.
@@ -125,6 +129,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const problems = new Problems()
   problems.add(() => wipe.warnings())
   problems.add(() => keys.warnings())
+  problems.add(() => damage.warnings())
 
   // Peer events use `joins` and `members`, so nothing may be awaited until those exist.
   const events: PeerEvents = {
@@ -277,6 +282,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     members,
     readBarrier,
     problems,
+    damage,
     replicator,
     bodies,
     files,
