@@ -2,6 +2,7 @@
 
 import type { Clock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
+import { asFndError } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { ExchangeLimits } from '../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from './active-call.ts'
@@ -112,8 +113,7 @@ export class Lifecycle {
       await this.#prepare(running, driver)
       return await driver.start(spec, name, starting.signal)
     } catch (cause) {
-      if (cause instanceof FndError) return cause
-      throw cause
+      return asFndError(cause, { operation: 'instance start', app: spec.appName, fn: spec.fnName })
     }
   }
 

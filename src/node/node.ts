@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto'
 import type { ReadyCheck } from '../api/health.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import { onFault } from '../base/faults.ts'
 import { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
@@ -11,6 +12,7 @@ import type { Config } from '../config/config.ts'
 import { announceServer } from '../config/local-servers.ts'
 import { Slices } from '../exec/process/slices.ts'
 import { Callers } from '../gateway/forwarded.ts'
+import { FaultLog } from '../health/fault-log.ts'
 import { clientAddress } from '../http/server/request.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
@@ -61,6 +63,9 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   // Parts are disposed of in reverse order: at shutdown, or as soon as a later one fails to open.
   await using opening = new AsyncDisposableStack()
   const metrics = new Metrics({ clock: systemClock, version, commit })
+  const faults = new FaultLog(log, systemClock)
+  opening.use(onFault((cause, unit) => faults.record(cause, unit)))
+  metrics.add(faults.series)
   const peerCalls = new PeerCalls()
   const { handlers } = peerCalls
   const slices = opening.use(new Slices())
@@ -77,6 +82,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     }),
   )
   const { store } = cluster
+  cluster.problems.add(() => faults.warnings())
   const ids = newIdSource()
 
   const tls =

@@ -308,7 +308,7 @@ export class ProcessDriver implements Driver {
   }
 
   async #startProcess(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<SandboxedProcess> {
-    checkEnv(spec.env)
+    checkEnv({ ...bundle.manifest.env, ...spec.env })
     try {
       const root = this.#isNamespaced ? '/fn' : bundle.dir
       const sandboxed =
@@ -453,9 +453,10 @@ export class ProcessDriver implements Driver {
 }
 
 function checkEnv(env: Env): void {
-  if (Object.entries(env).some(pair => pair.join('').includes('\0'))) {
-    throw new FndError('init-failed', { detail: 'a config value contains a NUL byte' })
-  }
+  const name = Object.entries(env).find(pair => pair.join('').includes('\0'))?.[0]
+  if (name === undefined) return
+  const detail = `a config value contains a NUL byte: ${JSON.stringify(name)}`
+  throw new FndError('init-failed', { detail })
 }
 
 /** Under the data directory, unless its path is too long for a socket. */
