@@ -13,6 +13,10 @@ const monitoringPath = /^\/(?:metrics|stats)$/
 /** `calls` is the main listener when there is an admin listener. */
 export type Side = 'calls' | 'admin' | 'console'
 
+export function isCallPath(path: string): boolean {
+  return callPath.test(path)
+}
+
 export function serves(side: Side, path: string): boolean {
   if (healthPath.test(path)) return true
   if (side === 'calls') return callPath.test(path) || signedCallPath.test(path)

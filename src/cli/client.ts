@@ -4,6 +4,7 @@ import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { commitHeader, tokenPrefix } from '../model/access.ts'
 import type { LocalServers } from './machine.ts'
+import { lacksMark, notFndError, probePath, versionOfProbe, versionShownBy } from './provenance.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
 
 export interface Request {
@@ -11,7 +12,7 @@ export interface Request {
   readonly body?: Bun.BodyInit
   readonly headers?: Headers | Record<string, string>
   readonly signal?: AbortSignal
-  /** Omits the admin token, which a function must never see. */
+  /** A call of a function. It omits the admin token, and any response is accepted. */
   readonly isPublic?: boolean
 }
 
@@ -38,6 +39,8 @@ export class FndClient {
   readonly #token: string | undefined
   /** The name of the context, until it has been announced. */
   #unannounced: string | undefined
+  /** The server's cluster version, once it is known to be fnd. */
+  #version: number | undefined
 
   constructor(given: ClientConfig, servers?: LocalServers, events?: ClientEvents) {
     const { context, ...located } = servers?.locate(given) ?? given
@@ -76,8 +79,34 @@ export class FndClient {
     return this.#config.stateDir
   }
 
-  /** Returns the raw response, whatever its status. `target` is a path or a full URL. */
+  /**
+   * Returns the raw response, whatever its status. `target` is a path or a full URL. Throws
+   * `CliError` if something other than fnd reports a success, or that an object is missing.
+   */
   async send(target: string, request: Request = {}): Promise<Response> {
+    if (request.isPublic === true) return await this.#fetch(target, request)
+    // A change is checked first, because it may hold a secret or end the server.
+    if (isChange(request)) this.#version ??= await this.#identify(request)
+    const response = await this.#fetch(target, request)
+    const shown = versionShownBy(response)
+    this.#version = shown ?? this.#version
+    const isBelieved = response.ok || response.status === 404 || response.headers.has('fn-call-id')
+    if (shown !== undefined || !isBelieved) return response
+    this.#version ??= await this.#identify(request)
+    if (lacksMark(response, this.#version)) throw notFndError(this.url, response)
+    return response
+  }
+
+  async #identify({ signal }: Request): Promise<number> {
+    const response = await this.#fetch(probePath, signal === undefined ? {} : { signal })
+    const version = await versionOfProbe(response)
+    if (version !== undefined) return version
+    const isRefusal = response.status > 400 && response.status !== 404
+    if (isRefusal && !response.headers.has('fn-call-id')) throw await this.failure(response)
+    throw notFndError(this.url, response)
+  }
+
+  async #fetch(target: string, request: Request): Promise<Response> {
     const headers = new Headers(request.headers)
     if (request.isPublic !== true && this.commit) headers.set(commitHeader, this.commit)
     const url = target.startsWith('/') ? `${this.url}${target}` : target
@@ -86,7 +115,7 @@ export class FndClient {
     if (request.isPublic !== true && token !== undefined) {
       headers.set('authorization', `Bearer ${token}`)
     }
-    if (this.#unannounced !== undefined && !/^(GET|HEAD)$/.test(request.method ?? 'GET')) {
+    if (this.#unannounced !== undefined && isChange(request)) {
       this.#events?.changing(this.#unannounced)
       this.#unannounced = undefined
     }
@@ -234,6 +263,10 @@ export class FndClient {
         : `that is the server of the context ${context.name}; see: fnd context`
     return new CliError('unreachable', `cannot reach a server at ${this.url}`, { hint, cause })
   }
+}
+
+function isChange({ method = 'GET' }: Request): boolean {
+  return method !== 'GET' && method !== 'HEAD'
 }
 
 /** Fn's messages about invalid names do not state the rules. A project puts the function first. */

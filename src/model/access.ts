@@ -20,3 +20,6 @@ export function joinTokenKeyOf(token: string): { readonly id: string; readonly s
   const sha256 = Bun.CryptoHasher.hash('sha256', token.trim(), 'hex')
   return { id: sha256.slice(0, 12), sha256 }
 }
+
+/** Marks the responses of fnd's own routes, so that a client can tell them from any others. */
+export const clusterVersionHeader = 'fnd-cluster-version'

@@ -2,6 +2,7 @@
 import type { AnyElysia } from 'elysia'
 import { withCors } from '../api/cors.ts'
 import { ownHosts } from '../api/own-hosts.ts'
+import { isCallPath } from '../api/sides.ts'
 import { withHostCatchUp } from '../api/unknown-host.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
@@ -11,8 +12,9 @@ import { type GatewayDeps, invokeFastPath } from '../gateway/invoke.ts'
 import { triggerFastPath } from '../gateway/triggers.ts'
 import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
+import { clusterVersionHeader } from '../model/access.ts'
 import type { Store } from '../store/replica.ts'
-import { adminHandler, mainRouter } from './admin/handlers.ts'
+import { adminHandler, type Fetch, mainRouter } from './admin/handlers.ts'
 import type { AdminPorts, AdminSide } from './admin/ports.ts'
 
 export interface DispatchDeps {
@@ -27,24 +29,34 @@ export interface DispatchDeps {
 export type Handlers = Readonly<Record<'main' | AdminSide, Handler>>
 
 export function makeDispatcher(deps: DispatchDeps): Handlers {
-  const { config, api, gateway, adminPorts } = deps
+  const { config, api, gateway, store, adminPorts } = deps
   const { isOwnHost, isOwnRoute } = ownRouteTests(deps)
   const host = hostFastPath(gateway, { isOwnHost, isOwnRoute })
   const { catchUp, explain } = gateway
   const router = withHostCatchUp(
     { catchUp, host, isOwnHost, isAdmin: explain.isAllowed },
-    mainRouter(config, adminPorts, api.fetch),
+    withMark(store, mainRouter(config, adminPorts, api.fetch)),
   )
   const rest = withCors(
     config.cors,
     withFastPaths(invokeFastPath(gateway), triggerFastPath(gateway), router),
   )
-  const route: Handler = request => api.fetch(request.toWeb())
+  const marked = withMark(store, api.fetch)
+  const route: Handler = request => marked(request.toWeb())
   return {
     main: request => host(request) ?? rest(request),
     admin: adminHandler('admin', config, adminPorts, withCors(config.cors, route)),
     console: adminHandler('console', config, adminPorts, route),
   }
+}
+
+function withMark({ state }: Store, router: Fetch): Fetch {
+  const respond = async (request: Request): Promise<Response> => {
+    const response = await router(request)
+    response.headers.set(clusterVersionHeader, String(state.clusterVersion()))
+    return response
+  }
+  return request => (isCallPath(pathOf(request.url)) ? router(request) : respond(request))
 }
 
 /**

@@ -52,7 +52,11 @@ export function startFixtureServer(): FixtureServer {
     port: 0,
     hostname: '127.0.0.1',
     idleTimeout: 0,
-    fetch: request => respond(request, fixture, ends),
+    fetch: async request => {
+      const response = await respond(request, fixture, ends)
+      response.headers.set('fnd-cluster-version', '7')
+      return response
+    },
   })
   const fixture: FixtureServer = {
     url: `http://127.0.0.1:${bunServer.port}`,

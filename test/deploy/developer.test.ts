@@ -47,12 +47,13 @@ test('login stores a verified token, which commands then use', async () => {
 
 test("a scoped token's role is shown, and the token follows no redirect elsewhere", async () => {
   const seen: (string | null)[] = []
+  const headers = { 'fnd-cluster-version': '7' }
   using other = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
     fetch(request) {
       seen.push(request.headers.get('authorization'))
-      return Response.json({ items: [] })
+      return Response.json({ items: [] }, { headers })
     },
   })
   using server = Bun.serve({
@@ -60,7 +61,7 @@ test("a scoped token's role is shown, and the token follows no redirect elsewher
     port: 0,
     fetch: ({ url }) =>
       url.endsWith('/whoami')
-        ? Response.json({ name: 'ci', role: 'deploy', app: 'shop', expires_at: null })
+        ? Response.json({ name: 'ci', role: 'deploy', app: 'shop', expires_at: null }, { headers })
         : Response.redirect(other.url.href, 307),
   })
   using work = new Workspace(node)

@@ -8,7 +8,7 @@ import { type Handler, toRawResponse } from '../../http/server/response.ts'
 import { pathOf } from '../../http/url.ts'
 import { type AdminPorts, type AdminSide, consolePath } from './ports.ts'
 
-type Fetch = (request: Request) => Response | Promise<Response>
+export type Fetch = (request: Request) => Response | Promise<Response>
 
 const entrances = ['/', '/fnd/console', consolePath]
 
