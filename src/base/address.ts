@@ -47,3 +47,12 @@ export function isHostPort(text: string): boolean {
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host)
 }
+
+/** Formats an address that was bound, and says what a wildcard means. */
+export function describeListen(address: Address): string {
+  return formatAddress(address) + (isEveryAddress(address.host) ? ' (all addresses)' : '')
+}
+
+export function isEveryAddress(host: string): boolean {
+  return host === '0.0.0.0' || /^[0:]*:[0:]*$/.test(host)
+}

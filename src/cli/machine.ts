@@ -4,10 +4,10 @@
  */
 import type { Command } from 'commander'
 import { CliError } from '../base/cli-error.ts'
+import { nearNames } from '../base/near.ts'
 import type { ClientConfig } from '../config/config.ts'
 import type { Check } from '../health/checks.ts'
 import type { LocalTrust } from '../tls/local-trust.ts'
-import { nearNames } from './near.ts'
 
 const onServer = 'run it on a Linux machine; to use a server from here, run: fnd login <url>'
 const instead =

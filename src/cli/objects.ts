@@ -1,8 +1,8 @@
 /** Looks up apps, functions and triggers by name, in the JSON form of the API. */
 
 import { CliError } from '../base/cli-error.ts'
+import { nearNames } from '../base/near.ts'
 import type { FndClient } from './client.ts'
-import { nearNames } from './near.ts'
 
 export interface WireApp {
   readonly id: string

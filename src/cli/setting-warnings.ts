@@ -1,11 +1,11 @@
 /** Warns of the settings in a write that the server accepts, but that will do nothing. */
 import { CliError } from '../base/cli-error.ts'
+import { nearNames } from '../base/near.ts'
 import type { BundleContent } from '../bundler/bundle.ts'
 import { annotationKeyOf, functionSettings } from '../model/function-settings.ts'
 import { type FnFacts, ineffectiveSettings } from '../model/setting-effects.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { FndClient } from './client.ts'
-import { nearNames } from './near.ts'
 import { findApp, listFns } from './objects.ts'
 import type { WireAnnotations } from './schedule-text.ts'
 import type { Session } from './session.ts'

@@ -1,7 +1,7 @@
 /** Reports a mistyped subcommand, which the default `list` would take as its argument. */
 import type { Command } from 'commander'
 import { CliError } from '../base/cli-error.ts'
-import { nearNames } from './near.ts'
+import { nearNames } from '../base/near.ts'
 
 /** `synonyms` maps the words of other tools to subcommands. */
 export function explainUnknownCommands(

@@ -12,13 +12,14 @@ import { readAudit } from './audit.ts'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts'
 import { type DockerConfig, readDocker } from './docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './http.ts'
-import { type LegacyConfig, readLegacy, withIronVariables } from './legacy.ts'
+import { ignoredVariables, type LegacyConfig, readLegacy, withIronVariables } from './legacy.ts'
 import { type LogsConfig, readLogs } from './logs.ts'
 import { type QueueConfig, readQueue } from './queue.ts'
 import { type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
 import { readAcme, readCaCertificates, readTls, type TlsConfig, type TlsFlags } from './tls.ts'
 import { readTracing, type TracingConfig } from './tracing.ts'
+import { unknownVariables } from './unknown-variables.ts'
 import { homeFrom, userDir } from './user-dirs.ts'
 import { readVirtualIp, type VirtualIpConfig, type VirtualIpFlags } from './virtual-ip.ts'
 
@@ -51,6 +52,8 @@ export interface Config {
   /** Undefined if no spans are exported. */
   readonly tracing: TracingConfig | undefined
   readonly legacy: LegacyConfig
+  /** One for each variable that is set and has no effect. */
+  readonly warnings: readonly string[]
 }
 
 /** Zero means "no limit" only where a comment says so. */
@@ -162,7 +165,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     )
   }
   const publicUrl = readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined)
-  const config: Config = {
+  const config: Omit<Config, 'warnings'> = {
     host: listen?.host ?? '0.0.0.0',
     port: listen?.port ?? 8080,
     tls,
@@ -182,13 +185,16 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     redis,
     exec: readExec(read),
     tracing: readTracing(read),
-    legacy: readLegacy(read, env),
+    legacy: readLegacy(read),
     docker: readDocker(read, homeFrom(env)),
     cluster,
     virtualIp: readVirtualIp(read, flags, env, { host: listen?.host ?? '::', cluster }),
   }
-  if (read.errors.length > 0) return { ok: false, errors: read.errors }
-  return { ok: true, config: Object.freeze(config) }
+  const unknown = unknownVariables(env, read.names)
+  // A misspelt variable may be the cause of an error.
+  if (read.errors.length > 0) return { ok: false, errors: [...read.errors, ...unknown] }
+  const warnings = [...unknown, ...ignoredVariables(env)]
+  return { ok: true, config: Object.freeze({ ...config, warnings }) }
 }
 
 function readDomain(read: Reader): string {

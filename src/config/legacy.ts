@@ -9,8 +9,6 @@ export interface LegacyConfig {
   /** The key of the JWTs that authorise requests to `/v1`; `''` for none. */
   readonly jwtKey: string
   readonly hasMetricLines: boolean
-  /** One for each variable that is set and has no effect. */
-  readonly warnings: readonly string[]
 }
 
 /** Why a variable has no effect → the variables. */
@@ -45,21 +43,25 @@ export function readJwtKey(env: Env): { key: string; errors: readonly string[] }
   return { key: read.text(jwtKeyNames, ''), errors: read.errors }
 }
 
-export function readLegacy(read: Reader, env: Env): LegacyConfig {
+export function readLegacy(read: Reader): LegacyConfig {
   const jwtKey = read.text(jwtKeyNames, '')
   const dialect = read.text(['FND_V1_DIALECT'], jwtKey === '' ? 'auto' : 'iron')
   const isFixed = dialect === 'fn' || dialect === 'iron'
   if (!isFixed && dialect !== 'auto') {
     read.errors.push(`FND_V1_DIALECT: "${dialect}" is not one of auto, fn, iron`)
   }
-  const warnings = Object.entries(ignored).flatMap(([why, names]) =>
+  const hasMetricLines = read.flag(['FND_LOG_METRICS'])
+  return { dialect: isFixed ? dialect : undefined, jwtKey, hasMetricLines }
+}
+
+/** Returns a warning for each variable of Fn or IronFunctions that is set and has no effect. */
+export function ignoredVariables(env: Env): string[] {
+  return Object.entries(ignored).flatMap(([why, names]) =>
     names
       .split(' ')
       .filter(name => env[name] || env[`${name}_FILE`])
       .map(name => `${name} has no effect: ${why}`),
   )
-  const hasMetricLines = read.flag(['FND_LOG_METRICS'])
-  return { dialect: isFixed ? dialect : undefined, jwtKey, hasMetricLines, warnings }
 }
 
 /** Other programs use these names too, so a value that IronFunctions would reject is ignored. */

@@ -40,6 +40,8 @@ function lookup(env: Env, names: readonly string[], errors: string[]): string | 
 
 export class Reader {
   readonly errors: string[] = []
+  /** The variables that were looked up. */
+  readonly names = new Set<string>()
   readonly #env: Env
 
   constructor(env: Env) {
@@ -47,7 +49,12 @@ export class Reader {
   }
 
   text(names: readonly string[], fallback: string): string {
-    return lookup(this.#env, names, this.errors) ?? fallback
+    return this.#lookup(names) ?? fallback
+  }
+
+  #lookup(names: readonly string[]): string | undefined {
+    for (const name of names) this.names.add(name)
+    return lookup(this.#env, names, this.errors)
   }
 
   count(names: readonly string[], fallback: number, range: Range = {}): number {
@@ -73,7 +80,7 @@ export class Reader {
     parse: (text: string) => number | undefined,
     expected: string,
   ): number {
-    const text = lookup(this.#env, names, this.errors)
+    const text = this.#lookup(names)
     if (text === undefined) return fallback
     const value = parse(text) ?? Number.NaN
     if (Number.isSafeInteger(value) && value >= min && value <= max) return value
@@ -83,7 +90,7 @@ export class Reader {
 
   /** Reads a duration such as `1h30m`, where a plain number means seconds. */
   durationMs(names: readonly string[], fallbackMs: number): number {
-    const text = lookup(this.#env, names, this.errors)
+    const text = this.#lookup(names)
     if (text === undefined) return fallbackMs
     const valueMs = parseDuration(text)
     if (valueMs === undefined) {

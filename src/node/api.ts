@@ -150,7 +150,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         authorizer,
         links,
         clock: systemClock,
-        locate: request => adminPorts.locate(request),
+        locate: request => adminPorts.locate(request, true),
       }),
       healthApi({ version, commit, readyChecks }),
       metricsApi(metrics, hidingPrivateIds({ routes, authorizer, signer: secrets })),

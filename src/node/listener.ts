@@ -9,6 +9,7 @@ import type { Config } from '../config/config.ts'
 import { listenHttp, type ServerOptions } from '../http/server/server.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
 import type { AccessLog } from './access-log/access-log.ts'
+import type { OpenAddresses } from './addresses.ts'
 import type { AdminPorts } from './admin/ports.ts'
 import type { Handlers } from './dispatch.ts'
 import { type Listener, type OpenPort, openPort } from './port.ts'
@@ -23,6 +24,7 @@ export interface ListenerDeps {
   readonly tls: NodeTls | undefined
   readonly handlers: Handlers
   readonly adminPorts: AdminPorts
+  readonly addresses: OpenAddresses
   readonly accessLog?: AccessLog | undefined
   readonly listen: Listen | undefined
   readonly isShedding: ServerOptions['isShedding']
@@ -43,9 +45,16 @@ export async function openListener(deps: ListenerDeps): Promise<Listener> {
     isProxy: config.proxies.hasProtocol ? config.proxies.isTrusted : undefined,
     onError: err => log.error({ err }, 'request failed'),
   }
-  const open: OpenPort = port =>
-    openPort({ ...port, handle: deps.accessLog?.around(port.handle) ?? port.handle }, listen)
-  const main = await (tls === undefined ? open(options) : tls.listen(options, open))
+  const open: OpenPort = async (name, port) => {
+    const handle = deps.accessLog?.around(port.handle) ?? port.handle
+    // A socket that systemd holds could not be bound again on more addresses.
+    const isMovable = name === 'console' && config.admin.console === 'on-demand'
+    const listener = await openPort({ ...port, handle }, isMovable ? listenHttp : listen)
+    const isCallsOnly = name === 'main' && config.admin.listen !== undefined
+    deps.addresses.set(isCallsOnly ? 'calls' : name, { host: port.hostname, port: listener.port })
+    return listener
+  }
+  const main = await (tls === undefined ? open('main', options) : tls.listen(options, open))
   const stop = async (isForced?: boolean) => {
     await Promise.all([main.stop(isForced), adminPorts.stop(isForced)])
   }
@@ -53,7 +62,7 @@ export async function openListener(deps: ListenerDeps): Promise<Listener> {
     await adminPorts.start(main.port, (side, { host, port }) => {
       // A certificate does not name loopback.
       const secure = tls !== undefined && !isLoopback(host) && { tls: tls.terminator }
-      return open({ ...options, hostname: host, port, handle: handlers[side], ...secure })
+      return open(side, { ...options, hostname: host, port, handle: handlers[side], ...secure })
     })
   } catch (error) {
     await stop(true)

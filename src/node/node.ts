@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { ReadyCheck } from '../api/health.ts'
+import { isEveryAddress } from '../base/address.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { onFault } from '../base/faults.ts'
@@ -17,6 +18,7 @@ import { clientAddress } from '../http/server/request.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { openAccessLog } from './access-log/open.ts'
+import { OpenAddresses } from './addresses.ts'
 import { AdminPorts } from './admin/ports.ts'
 import { makeHandlers } from './api.ts'
 import { openBalancer, PeerCalls } from './balancer.ts'
@@ -84,6 +86,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const { store } = cluster
   cluster.problems.add(() => faults.warnings())
   const ids = newIdSource()
+  const addresses = new OpenAddresses(log)
+  addresses.set('peers', { host: config.cluster.peerListen.host, port: cluster.peers.port })
 
   const tls =
     config.tls &&
@@ -91,7 +95,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const accessLog = opening.use(await openAccessLog(config, metrics, log))
   // Opened before the instances, which use it until they have exited.
   const redis = opening.use(
-    new RedisNode({ config, log, cluster, peerCalls, metrics, tls: tls?.terminator }),
+    new RedisNode({ config, log, cluster, peerCalls, metrics, addresses, tls: tls?.terminator }),
   )
   // Closed after the last call has ended, so that it is saved and exported.
   const monitoring = opening.use(await openMonitoring({ config, log, cluster, handlers, metrics }))
@@ -147,7 +151,17 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   // The queue and the processes may be starting instances, and wait for those when they close.
   opening.defer(() => listening.resolve(undefined))
   const status = opening.use(openStatus({ config, log, cluster, handlers, exec, queue, metrics }))
-  const reports = makeReports({ config, store, exec, status, virtualIp, queries, redis, processes })
+  const reports = makeReports({
+    config,
+    store,
+    exec,
+    status,
+    virtualIp,
+    queries,
+    redis,
+    processes,
+    addresses,
+  })
   metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
   lifecycle.addReadyCheck(() => cluster.wipe.readyChecks())
   lifecycle.addReadyCheck(() => membershipCheck(store))
@@ -158,7 +172,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const callers = callersOf(config)
   const { recorder } = monitoring.history
   const rateLimits = opening.use(openRateLimits({ cluster, peerCalls, callers, recorder, metrics }))
-  const adminPorts = new AdminPorts(config, log)
+  const adminPorts = new AdminPorts(config, log, addresses)
   const served = makeHandlers({
     config,
     log,
@@ -190,6 +204,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     tls,
     handlers: { ...served, main: virtualIp.around(balancing.webSockets.around(served.main)) },
     adminPorts,
+    addresses,
     accessLog,
     listen,
     isShedding: virtualIp.isHandingOver,
@@ -221,9 +236,12 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       cluster: store.identity.clusterId,
       peers: cluster.address,
     },
-    `fnd listens on ${url}${adminUrl ? `, and for admin requests on ${adminUrl}` : ''}`,
+    `fnd listens on ${whereText(url, config.host)}` +
+      (adminUrl
+        ? `, and for admin requests on ${whereText(adminUrl, config.admin.listen?.host)}`
+        : ''),
   )
-  for (const warning of config.legacy.warnings) log.warn(warning)
+  for (const warning of config.warnings) log.warn(warning)
   if (config.isAuthOff) {
     log.warn('authentication is off: any local process, functions included, can use the admin API')
   }
@@ -252,6 +270,10 @@ function exitWith(log: Logger, message: string): (error: Error) => void {
     log.fatal({ err: error }, message)
     process.exit(1)
   }
+}
+
+function whereText(localUrl: string, host = ''): string {
+  return isEveryAddress(host) ? `${localUrl} and all other addresses of this machine` : localUrl
 }
 
 function callersOf({ proxies, publicUrl, tls }: Config): Callers {

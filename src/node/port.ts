@@ -2,13 +2,14 @@
 import { formatAddress } from '../base/address.ts'
 import { StartError } from '../base/errors.ts'
 import type { HttpServer, listenHttp, ServerOptions } from '../http/server/server.ts'
+import type { ListenerName } from './addresses.ts'
 
 export interface Listener extends HttpServer {
   /** The node's URL for clients on this machine. */
   readonly url: string
 }
 
-export type OpenPort = (options: ServerOptions) => Promise<Listener>
+export type OpenPort = (name: ListenerName, options: ServerOptions) => Promise<Listener>
 
 export async function openPort(options: ServerOptions, listen: typeof listenHttp) {
   const server = await listen(options).catch(cause => {

@@ -61,7 +61,7 @@ export async function openTls({ config, tls, cluster, metrics, log }: TlsDeps): 
   const listen: NodeTls['listen'] = async (options, open) => {
     await reload()
     const secureHandle = tls.acme ? withChallenges(certificates, options.handle) : options.handle
-    const listener = await open({ ...options, handle: secureHandle, tls: terminator })
+    const listener = await open('main', { ...options, handle: secureHandle, tls: terminator })
     const port = URL.parse(config.publicUrl)?.port ?? String(listener.port)
     const handle = (request: HttpRequest) => {
       const token = tls.acme && challengeUrl.exec(request.url)?.[1]
@@ -132,7 +132,7 @@ function watchCertificates(
 async function openRedirect(tls: TlsConfig, open: OpenPort, options: ServerOptions) {
   if (tls.redirectListen === undefined) return undefined
   const { host: hostname, port } = tls.redirectListen
-  return await open({ ...options, hostname, port, idleMs: 10_000 }).catch(cause => {
+  return await open('redirect', { ...options, hostname, port, idleMs: 10_000 }).catch(cause => {
     if (cause.code !== 'EADDRINUSE') throw cause
     throw new StartError(`--redirect-listen: port ${port} is in use; free it or choose another`, {
       cause,

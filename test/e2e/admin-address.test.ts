@@ -37,7 +37,7 @@ test('a browser at / is led to a port that opens then, and other clients get JSO
     const body = await (await visit(shared.url, { accept })).json()
     expect(body).toEqual({ goto: '/fnd/docs', hello: 'world!' })
   }
-  expect(shared.logText()).not.toContain('the console listens')
+  expect(shared.logText()).not.toContain('for the console')
   const location = (await visit(shared.url)).headers.get('location') ?? ''
   expect(location).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/fnd\/console\/$/)
   expect(new URL(location).origin).not.toBe(shared.url)

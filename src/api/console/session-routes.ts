@@ -12,6 +12,8 @@ import type { Links } from './links.ts'
 export interface ConsoleAddress {
   /** Ends with a slash. */
   readonly url: string
+  /** The address that the console's own port is bound to. */
+  readonly listen?: string
   /** Why a browser may not reach that URL. */
   readonly warning?: string
 }
@@ -32,6 +34,7 @@ export const linkSchema = t.Object(
   {
     url: t.String({ description: 'Secret: it signs one browser in.' }),
     expires_at: t.Nullable(t.String({ description: 'Null with `--no-auth`.' })),
+    listen: t.Optional(t.String({ description: "Where the console's own port listens." })),
     warning: t.Optional(t.String({ description: 'Why a browser may not reach the URL.' })),
   },
   { description: 'A one-time link to the console.' },
@@ -80,14 +83,18 @@ export function sessionsApis(deps: SessionsDeps): AnyElysia[] {
 
 async function link(deps: SessionsDeps, request: Request): Promise<Response> {
   const { guard, authorizer, links, clock } = deps
-  const { url, warning } = await deps.locate(request)
+  const { url, ...where } = await deps.locate(request)
   const { identity } = guard.visitOf(request)
   // A session must not be able to prolong itself.
   const expiresMs = Math.min(clock.nowMs() + sessionLifeMs, identity.expiresMs ?? Infinity)
   const token = authorizer.sessionOf(identity, expiresMs)
-  if (token === undefined) return secret({ url, expires_at: null, warning })
+  if (token === undefined) return secret({ url, expires_at: null, ...where })
   const made = links.create({ token, expiresMs })
-  return secret({ url: `${url}#login=${made.code}`, expires_at: timeText(made.expiresMs), warning })
+  return secret({
+    url: `${url}#login=${made.code}`,
+    expires_at: timeText(made.expiresMs),
+    ...where,
+  })
 }
 
 function secret(body: object): Response {

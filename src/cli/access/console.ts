@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import type { Command } from 'commander'
+import { describeListen, isLoopback, parseListen } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
@@ -8,6 +9,7 @@ import { printable } from '../terminal-text.ts'
 interface Link {
   readonly url: string
   readonly expires_at: string | null
+  readonly listen?: string
   readonly warning?: string
 }
 
@@ -36,6 +38,10 @@ async function openConsole(session: Session, options: { readonly open: boolean }
   await session.print(link, () => url)
   if (session.isJson) return
   if (link.warning !== undefined) terminal.note(`warning: ${printable(link.warning)}`)
+  const bound = parseListen(link.listen ?? '')
+  if (bound !== undefined && !isLoopback(bound.host)) {
+    terminal.note(`the console and the admin API listen on ${printable(describeListen(bound))}`)
+  }
   const opener = options.open ? openerOf(process.platform, host.env) : undefined
   if (opener !== undefined && (await launch([...opener, url]))) return
   const life = link.expires_at === null ? '' : '; it works once, within 5 minutes'

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { nearNames } from '../../base/near.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
-import { nearNames } from '../near.ts'
 import { requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples, keyValue } from '../options.ts'
 import { canariesOf, noteRollout, versionsOf } from '../rollout.ts'

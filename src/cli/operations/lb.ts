@@ -105,6 +105,7 @@ async function balance(host: Host, flags: Flags): Promise<void> {
     import('../../compat/fnlb/server.ts'),
   ])
   const log = await makeLogger(read.config.log)
+  for (const warning of read.config.warnings) log.warn(warning)
   const lb = await startLb(options, log)
   onHangUp(host, () => log.info('ignored SIGHUP: there is nothing to reload'))
   stopOnSignals(lb, signal => log.info({ signal }, 'stopping; a second signal stops immediately'))

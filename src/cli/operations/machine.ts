@@ -30,6 +30,7 @@ export async function checkMachine(session: Session): Promise<Check[]> {
   const { config } = read
   return [
     ...general,
+    ...config.warnings.map((note): Check => ({ name: 'settings', status: 'warn', note })),
     ...(await orFailure('disk', async () => checkDataDir(config.dataDir))),
     ...(await Promise.all((config.tls?.files ?? []).map(checkCertificate))).flat(),
     ...(await orFailure('function', () => checkFunction(session, config))),

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { nearNames } from '../../base/near.ts'
 import type { FndClient } from '../client.ts'
-import { nearNames } from '../near.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'

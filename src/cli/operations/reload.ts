@@ -20,6 +20,7 @@ export function makeReload(flags: ConfigFlags, env: Env, file: string | undefine
     const read = readConfig(flags, { ...env, ...edits })
     if (!read.ok) return log.error(`cannot reload the settings: ${read.errors.join('; ')}`)
     log.level = read.config.log.level
+    for (const warning of read.config.warnings) log.warn(warning)
     const settings = changed.filter(name => !/LOG_LEVEL(_FILE)?$/.test(name))
     if (settings.length > 0) log.warn({ settings }, 'changed settings apply only after a restart')
   }

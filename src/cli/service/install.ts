@@ -54,7 +54,7 @@ export async function installService(
   }
   const before = currentSettings(command)
   const after = withSettings(before, givenSettings(command, session.host.env))
-  const dataDir = checkSettings(parseSettings(after))
+  const dataDir = checkSettings(parseSettings(after), note)
   const dataDirBefore = dataDirOf(parseSettings(before))
   if (existsSync(join(dataDirBefore, 'store')) && !existsSync(join(dataDir, 'store'))) {
     note(`warning: the node starts empty in ${dataDir}; its former data stays in ${dataDirBefore}`)
@@ -132,9 +132,10 @@ function dataDirOf(settings: Settings): string {
 }
 
 /** Throws if the service could not start with these settings. Returns the data directory. */
-function checkSettings(given: Settings): string {
+function checkSettings(given: Settings, note: Note): string {
   const settings = withAbsolutePaths(given, servicePaths.stateDir)
   const read = readConfig({}, settings)
+  for (const warning of read.ok ? read.config.warnings : []) note(`warning: ${warning}`)
   const errors = read.ok ? [] : [...read.errors]
   if (settings.FND_DATA === '') errors.push('--data: must not be empty')
   for (const { name, path } of pathsIn(settings)) {

@@ -5,6 +5,7 @@ import { Authorizer } from '../../api/auth.ts'
 import { errorResponseTo } from '../../api/errors.ts'
 import { makeNoRoute } from '../../api/not-found.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
+import { describeListen, formatAddress } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { keepAliveMsDefault, requestHeaderBytesDefault } from '../../config/config.ts'
@@ -66,7 +67,8 @@ export async function startLb(
   })
   log.info(
     { url: publicServer.url, management: (managementServer ?? publicServer).url },
-    `fnd lb listens on ${publicServer.url}`,
+    `fnd lb listens on ${publicServer.where}` +
+      (managementServer ? `, and for /1/lb on ${managementServer.where}` : ', also for /1/lb'),
   )
   const closed = Promise.withResolvers<void>()
   const stop = async () => {
@@ -96,7 +98,8 @@ async function serve({ host, port }: Listen, log: Logger, handle: Handler) {
       { cause },
     )
   })
-  return { server, url: `http://${host.includes(':') ? `[${host}]` : host}:${server.port}` }
+  const bound = { host, port: server.port }
+  return { server, url: `http://${formatAddress(bound)}`, where: `http://${describeListen(bound)}` }
 }
 
 function makeManagementHandler(token: string | undefined, nodes: BalancedNodes): Handler {

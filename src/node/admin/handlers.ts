@@ -29,7 +29,7 @@ export function mainRouter({ admin }: Config, ports: AdminPorts, router: Fetch):
 async function leadToConsole(ports: AdminPorts, router: Fetch, request: Request) {
   if (!entrances.includes(pathOf(request.url))) return await router(request)
   try {
-    const { url, warning } = await ports.locate(request)
+    const { url, warning } = await ports.locate(request, false)
     if (warning === undefined) return redirect(url)
     const headers = { 'content-type': 'text/plain; charset=utf-8', 'cache-control': 'no-store' }
     return new Response(`This is fnd. It cannot lead you to its console: ${warning}.\n`, {

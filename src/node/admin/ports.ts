@@ -3,14 +3,15 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ConsoleAddress } from '../../api/console/session-routes.ts'
 import type { Side } from '../../api/sides.ts'
-import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
+import { type Address, formatAddress, isEveryAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { writePrivateFile } from '../../base/fsync.ts'
 import type { Logger } from '../../base/log.ts'
 import { consolePortFor } from '../../config/admin.ts'
 import type { Config } from '../../config/config.ts'
-import { callsBaseOf, type HttpRequest } from '../../http/server/request.ts'
+import { callsBaseOf, clientAddress, type HttpRequest } from '../../http/server/request.ts'
 import { baseOf } from '../../http/url.ts'
+import type { OpenAddresses } from '../addresses.ts'
 import type { Listener } from '../port.ts'
 
 export type AdminSide = Exclude<Side, 'calls'>
@@ -19,20 +20,27 @@ export type OpenSide = (side: AdminSide, address: Address) => Promise<Listener>
 export const consolePath = '/fnd/console/'
 /** Names the port that opened on demand, so that open tabs and bookmarks survive a restart. */
 const portFile = 'console.port'
+const loopback = '127.0.0.1'
+
+type ConsoleListener = Listener & Address
 
 export class AdminPorts {
   readonly #config: Config
   readonly #log: Logger
+  readonly #addresses: OpenAddresses
   readonly #listeners: Listener[] = []
   #open: OpenSide | undefined
-  #console: Promise<Listener> | undefined
+  #console: ConsoleListener | undefined
+  /** Settles when the console's port is neither opening nor moving. */
+  #changing: Promise<unknown> = Promise.resolve()
   #mainPort: number
   /** The admin listener's URL for clients on this machine. */
   adminUrl: string | undefined
 
-  constructor(config: Config, log: Logger) {
+  constructor(config: Config, log: Logger, addresses: OpenAddresses) {
     this.#config = config
     this.#log = log
+    this.#addresses = addresses
     this.#mainPort = config.port
   }
 
@@ -45,16 +53,19 @@ export class AdminPorts {
       this.adminUrl = (await this.#openFixed('--admin-listen', 'admin', listen)).url
     }
     if (typeof console === 'object') {
-      this.#console = this.#openFixed('FND_CONSOLE_LISTEN', 'console', console)
-      await this.#console
-    } else if (console === 'on-demand' && (consoleUrl || this.#rememberedPort())) {
-      await this.#consoleListener().catch(err => this.#log.warn({ err }, 'cannot open the console'))
+      const listener = await this.#openFixed('FND_CONSOLE_LISTEN', 'console', console)
+      this.#console = { ...listener, host: console.host }
+    } else if (console === 'on-demand') {
+      const host = consoleUrl === '' ? this.#remembered()?.host : this.#config.host
+      await this.#consoleListener(host).catch(err =>
+        this.#log.warn({ err }, 'cannot open the console'),
+      )
     }
   }
 
   async stop(isForced?: boolean): Promise<void> {
     this.#open = undefined
-    await Promise.allSettled([this.#console])
+    await this.#changing
     await Promise.all(this.#listeners.map(listener => listener.stop(isForced)))
   }
 
@@ -65,32 +76,40 @@ export class AdminPorts {
   }
 
   /** Opens the console's port if necessary. Rejects with `FndError` if the console is off. */
-  async locate(request: HttpRequest): Promise<ConsoleAddress> {
-    const { admin, host, tls } = this.#config
+  async locate(request: HttpRequest, hasToken: boolean): Promise<ConsoleAddress> {
+    const { admin, tls } = this.#config
     if (admin.console === 'off') {
       const message = 'The console is turned off on this node by FND_CONSOLE_LISTEN=off'
       throw new FndError('path-not-found', { message })
     }
     const isOnOwnPort = callsBaseOf(request) !== undefined || admin.console === 'admin'
-    const listener = isOnOwnPort ? undefined : await this.#consoleListener()
+    const listener = isOnOwnPort
+      ? undefined
+      : await this.#consoleListener(this.#hostAllowedFor(request, hasToken))
     if (admin.consoleUrl !== '') return { url: admin.consoleUrl + consolePath }
-    if (listener === undefined) return { url: baseOf(request) + consolePath }
-    const address = { host: Object(admin.console).host ?? host, port: listener.port }
-    const url = this.#baseAt(request, address, listener.url.startsWith('https')) + consolePath
+    if (isOnOwnPort) return { url: baseOf(request) + consolePath }
+    if (listener === undefined) {
+      const warning =
+        'its port opens only for someone who has a token; run `fnd console`, or set ' +
+        'FND_CONSOLE_LISTEN, and FND_CONSOLE_URL if a proxy is in front of it'
+      return { url: '', warning }
+    }
+    const url = this.#baseAt(request, listener, listener.url.startsWith('https')) + consolePath
+    const listen = formatAddress(listener)
     const { port } = new URL(request.url)
     const isProxied = ['forwarded', 'x-forwarded-for'].some(name => request.headers.has(name))
-    if (!isProxied && Number(port || (tls ? 443 : 80)) === this.#mainPort) return { url }
+    if (!isProxied && Number(port || (tls ? 443 : 80)) === this.#mainPort) return { url, listen }
     const warning =
       `the console is on port ${listener.port} of the server, but this request came through a ` +
       'proxy, a tunnel or a port mapping; forward that port too, and name it in FND_CONSOLE_URL'
-    return { url, warning }
+    return { url, listen, warning }
   }
 
   /** The client's own name for this machine is the best one, if it reaches the address. */
   #baseAt(request: HttpRequest, { host, port }: Address, isTls: boolean): string {
-    const used = new URL(request.url).hostname.replace(/^\[|\]$/g, '')
-    const isWildcard = host === '0.0.0.0' || host === '::'
-    const name = isWildcard || isLoopback(host) === isLoopback(used) ? used : host
+    const used = hostnameOf(request)
+    const isReached = isLoopback(host) ? used === 'localhost' : !isLoopback(used)
+    const name = isEveryAddress(host) || isReached ? used : host
     return new URL(`${isTls ? 'https' : 'http'}://${formatAddress({ host: name, port })}`).origin
   }
 
@@ -109,24 +128,42 @@ export class AdminPorts {
     })
   }
 
-  #consoleListener(): Promise<Listener> {
-    this.#console ??= this.#openOnDemand().catch(error => {
-      this.#console = undefined
-      throw error
-    })
-    return this.#console
+  /** Without a token, only a visitor on this machine opens a port, and only on loopback. */
+  #hostAllowedFor(request: HttpRequest, hasToken: boolean): string | undefined {
+    const { host, admin } = this.#config
+    if (hasToken || isLoopback(host) || admin.consoleUrl !== '') return host
+    const isLocal = isLoopback(clientAddress(request)) && isLoopback(hostnameOf(request))
+    return isLocal && isEveryAddress(host) ? loopback : undefined
   }
 
-  async #openOnDemand(): Promise<Listener> {
-    const { host, port: mainPort, dataDir } = this.#config
-    const ports = [consolePortFor(mainPort), this.#rememberedPort() ?? 0].filter(one => one > 0)
-    const listener = await this.#openFirstFree(host, [...ports, 0])
-    const { port } = listener
-    this.#log.info({ port }, `the console listens on ${listener.url}${consolePath}`)
-    await writePrivateFile(join(dataDir, portFile), `${port}\n`).catch(err =>
+  /** Opens the port on `host`, or moves it there from loopback. Undefined if it stays closed. */
+  #consoleListener(host: string | undefined): Promise<ConsoleListener | undefined> {
+    const next = this.#changing.then(async () => {
+      const isMovable = this.#config.admin.console === 'on-demand' && this.#isLoopbackOnly()
+      if (this.#console !== undefined && !isMovable) return this.#console
+      if (host === undefined) return undefined
+      if (this.#console?.host !== host) await this.#openOnDemand(host)
+      return this.#console
+    })
+    this.#changing = next.catch(() => undefined)
+    return next
+  }
+
+  #isLoopbackOnly(): boolean {
+    return this.#console?.host === loopback && isEveryAddress(this.#config.host)
+  }
+
+  async #openOnDemand(host: string): Promise<void> {
+    const { port: mainPort, dataDir } = this.#config
+    await this.#console?.stop(true)
+    this.#console = undefined
+    this.#addresses.set('console', undefined)
+    const ports = [consolePortFor(mainPort), this.#remembered()?.port ?? 0].filter(one => one > 0)
+    this.#console = { ...(await this.#openFirstFree(host, [...ports, 0])), host }
+    const text = `${this.#console.port}${this.#isLoopbackOnly() ? ' loopback' : ''}\n`
+    await writePrivateFile(join(dataDir, portFile), text).catch(err =>
       this.#log.warn({ err }, "cannot save the console's port; it closes at the next restart"),
     )
-    return listener
   }
 
   #openFirstFree(host: string, [port = 0, ...rest]: readonly number[]): Promise<Listener> {
@@ -136,13 +173,21 @@ export class AdminPorts {
     })
   }
 
-  #rememberedPort(): number | undefined {
+  #remembered(): Address | undefined {
+    const { dataDir, host } = this.#config
     try {
-      const port = Number(readFileSync(join(this.#config.dataDir, portFile), 'utf8'))
-      return Number.isInteger(port) && port > 0 && port <= 65_535 ? port : undefined
+      const [digits, where] = readFileSync(join(dataDir, portFile), 'utf8').trim().split(' ')
+      const port = Number(digits)
+      if (!(Number.isInteger(port) && port > 0 && port <= 65_535)) return undefined
+      if (where === undefined || isLoopback(host)) return { host, port }
+      return isEveryAddress(host) ? { host: loopback, port } : undefined
     } catch (cause) {
       if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
       throw cause
     }
   }
+}
+
+function hostnameOf({ url }: HttpRequest): string {
+  return new URL(url).hostname.replace(/^\[|\]$/g, '')
 }

@@ -24,6 +24,7 @@ import {
 } from '../../redis/server/ports.ts'
 import { type ClientsQuery, clientsMethod, RedisServer } from '../../redis/server/server.ts'
 import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/redis.ts'
+import type { OpenAddresses } from '../addresses.ts'
 import type { PeerCalls } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import { sealedRedisPassword } from '../secrets.ts'
@@ -35,6 +36,7 @@ export interface RedisNodeDeps {
   readonly cluster: ClusterNode
   readonly peerCalls: PeerCalls
   readonly metrics: Metrics
+  readonly addresses: OpenAddresses
   /** The certificates of the HTTP listener also serve Redis on an address other than loopback. */
   readonly tls: TlsTerminator | undefined
 }
@@ -215,6 +217,7 @@ export class RedisService implements AsyncDisposable {
     if (this.#apps.length === 0 || this.#isClosed) {
       for (const port of [this.#plainPort, this.#tlsPort]) port?.[Symbol.dispose]()
       this.#plainPort = this.#tlsPort = this.#portError = undefined
+      this.#reportPorts()
       return server.closeAll()
     }
     const { listen } = config.redis
@@ -233,6 +236,12 @@ export class RedisService implements AsyncDisposable {
       if (this.#portError === undefined) log.error({ err }, 'failed to open the Redis port')
       this.#portError = `cannot listen on ${listen ? formatAddress(listen) : 'loopback'}: ${err.code}`
     }
+    this.#reportPorts()
+  }
+
+  #reportPorts(): void {
+    this.#deps.addresses.set('redis', this.#plainPort)
+    this.#deps.addresses.set('redis-tls', this.#tlsPort)
   }
 
   #requirePlainPort(): Port {

@@ -1,15 +1,20 @@
 /** The checks that only `fnd doctor` shows. `host-problems.ts` has those shared with the status. */
-import { formatAddress, isLoopback } from '../../base/address.ts'
+import { describeListen, isLoopback } from '../../base/address.ts'
 import type { Config } from '../../config/config.ts'
 import type { DockerRuntime } from '../../exec/docker/open.ts'
 import type { Isolation, IsolationMeasure } from '../../exec/driver.ts'
 import type { Runner } from '../../exec/runner.ts'
 import type { Check } from '../../health/checks.ts'
+import type { OpenAddresses } from '../addresses.ts'
 import type { ExecNode } from '../exec.ts'
 
 const memoryMbMin = 256
 
-export function doctorChecks(config: Config, { driver, docker, runner }: ExecNode): Check[] {
+export function doctorChecks(
+  config: Config,
+  { driver, docker, runner }: ExecNode,
+  addresses: OpenAddresses,
+): Check[] {
   const isolation = driver.isolation()
   const containers = docker.engine.state.kind === 'up' ? docker.driver.isolation().measures : []
   return [
@@ -22,7 +27,11 @@ export function doctorChecks(config: Config, { driver, docker, runner }: ExecNod
           hint: 'start fnd without --no-auth',
         }
       : { name: 'admin token', status: 'ok', note: 'required' },
-    adminAddressCheck(config),
+    adminAddressCheck(config, addresses),
+    ...addresses.list().map(({ address, use }): Check => {
+      return { name: `address for ${use}`, status: 'ok', note: describeListen(address) }
+    }),
+    ...config.warnings.map((note): Check => ({ name: 'settings', status: 'warn', note })),
     daemonCheck(docker),
     isolation.level === 'process'
       ? { name: 'isolation', status: 'warn', note: 'level process', hint: driver.isolationHint() }
@@ -73,11 +82,18 @@ function measureCheck(group: string, { name, enforced, note }: IsolationMeasure)
   return { name: `${group}: ${name}`, status: enforced ? 'ok' : 'warn', note }
 }
 
-function adminAddressCheck({ admin, host, port, publicUrl, proxies }: Config): Check {
+function adminAddressCheck(config: Config, addresses: OpenAddresses): Check {
+  const { host, publicUrl, proxies } = config
   const name = 'admin address'
-  if (admin.listen !== undefined) {
-    return { name, status: 'ok', note: `${formatAddress(admin.listen)}, apart from calls` }
+  const [apart, console] = [addresses.get('admin'), addresses.get('console')]
+  if (console && !isLoopback(console.host) && isLoopback((apart ?? config).host)) {
+    const note = `the console's address, ${describeListen(console)}, also serves the admin API`
+    return { name, status: 'warn', note, hint: 'set FND_CONSOLE_LISTEN to a private address' }
   }
+  if (apart !== undefined) {
+    return { name, status: 'ok', note: `${describeListen(apart)}, apart from calls` }
+  }
+  const port = addresses.get('main')?.port
   const isProxied = publicUrl !== '' || proxies.isTrusted !== undefined
   if (isLoopback(host) && !isProxied) return { name, status: 'ok', note: 'on loopback' }
   return {

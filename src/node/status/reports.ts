@@ -8,6 +8,7 @@ import type { FnSpec, Isolation } from '../../exec/driver.ts'
 import type { DiskSpace } from '../../health/disk.ts'
 import type { MetricSources, RaftPeerStats, RaftStats } from '../../metrics/sources.ts'
 import type { Store } from '../../store/replica.ts'
+import type { OpenAddresses } from '../addresses.ts'
 import type { BalancerNode } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import type { ClusterQueries } from '../cluster/queries.ts'
@@ -28,6 +29,7 @@ export interface ReportDeps {
   readonly queries: ClusterQueries
   readonly processes: Processes
   readonly redis: RedisNode
+  readonly addresses: OpenAddresses
 }
 
 const mib = 1024 * 1024
@@ -39,7 +41,7 @@ export function makeReports(deps: ReportDeps): NodeReports {
     status: () => describeNode(deps),
     cluster: status.cluster,
     doctor: async () => ({
-      checks: [...(await status.checkHost()), ...doctorChecks(config, exec)],
+      checks: [...(await status.checkHost()), ...doctorChecks(config, exec, deps.addresses)],
     }),
   }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { editDistance, nearNames } from '../../src/cli/near.ts'
+import { editDistance, nearNames } from '../../src/base/near.ts'
 import { formatTable } from '../../src/cli/table.ts'
 
 test('distance counts insertions, deletions, replacements and swaps', () => {
