@@ -199,3 +199,50 @@ test("a stage replaces a number in a schedule's body, where null is a value", ()
   const { fns } = staged(`{ functions: { mail: { schedules: { day: ${day} } } } }`)
   expect(JSON.stringify(fns.mail?.annotations)).toContain('"body":{"n":2.50,"m":null}')
 })
+
+const project = (text: string) => load({ 'app.yaml': `name: a\n${text}` })
+const listed = 'functions:\n  f:\n    code: f.ts\n'
+
+test.each([
+  `private: true\n${listed}`,
+  `${listed}    Private: true`,
+  `${listed}    privat: yes`,
+  `${listed}    is_private: true`,
+  `${listed}    public: false`,
+  `${listed}    visibility: private`,
+  `${listed}    fnd.io/private: true`,
+  `${listed}    rate-limit: 10/s`,
+  `${listed}    jwtKey: secret`,
+  `${listed}    netwrok: none`,
+  `${listed}    excludes: [keys]`,
+  `${listed}    methods: [GET]`,
+  `${listed}    memory_quota: 1GiB`,
+  `${listed}    config:\n      A: b\n      private: true`,
+  `${listed}    annotations:\n      private: true`,
+  `${listed}    annotation:\n      fnd.io/private: true`,
+  `${listed}    triggers:\n      - source: /f\n        private: true`,
+  `${listed}    triggers:\n      - source: /f\n        method: GET`,
+  `${listed}    stages:\n      prod:\n        PRIVATE: true`,
+  `${listed}stages:\n  prod:\n    private: true`,
+  `${listed}invoke_key: 0123456789abcdef`,
+  `defaults:\n  private: true\n${listed}`,
+  `x-closed: &closed\n  private: true\n${listed}    settings: *closed`,
+])('a protective setting that would have no effect is refused: %j', text => {
+  expect(() => project(text)).toThrow(/app\.yaml:\d+: \S+ (would be ignored|does not make)/)
+})
+
+test.each([
+  `private: false\n${listed}`,
+  `include: [a]\n${listed}    public: true`,
+  `${listed}    config:\n      PRIVATE: true\n      private: "true"\n      network: main`,
+  `${listed}    deploy:\n      network: default\n      private_key: k`,
+  `${listed}    schedules:\n      s: { cron: '@daily', body: { private: true } }`,
+  'functions:\n  private:\n    code: f.ts',
+])('other fields that resemble one are accepted: %j', text => {
+  expect(project(text).project.fns).toHaveLength(1)
+})
+
+test('a protective setting may come from an anchor in an unknown field', () => {
+  const { fns } = project(`x-closed: &closed\n  private: true\n${listed}    <<: *closed`)
+  expect(fns.f?.annotations).toEqual({ 'fnd.io/private': true })
+})

@@ -8,6 +8,7 @@ import { functionSettings } from '../../model/function-settings.ts'
 import { hostSetting, shareHostSetting } from '../../model/hosts.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { patternError } from '../../model/patterns.ts'
+import { annotationOf, protectionAskedBy, protectiveAnnotationOf } from '../../model/protective.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedule.ts'
 import {
   digestSetting,
@@ -16,6 +17,7 @@ import {
   longSettings,
   routeSetting,
   settingError,
+  settingPrefix,
   settingsConflict,
   storedInvokeKey,
 } from '../../model/settings.ts'
@@ -130,6 +132,26 @@ function checkAnnotation(kind: Kind, key: string, text: string): void {
   }
 }
 
+function checkPrefix(key: string): void {
+  const name = key.startsWith(settingPrefix) ? undefined : protectiveAnnotationOf(key)
+  if (name === undefined) return
+  const message = `The annotation ${key.slice(0, 128)} would protect nothing; write ${annotationOf(name)}`
+  throw new FndError('invalid-field', { field: 'annotations', message })
+}
+
+/** Unknown fields are ignored, as in Fn, unless they are meant to protect something. */
+export function checkStrayFields(input: object, isKnown?: (field: string) => boolean): void {
+  for (const [field, value] of Object.entries(input)) {
+    const name = protectionAskedBy(
+      field,
+      value instanceof Object ? 'a structure' : String(value ?? ''),
+    )
+    if (name === undefined || name === 'exclude' || isKnown?.(field)) continue
+    const message = `${field.slice(0, 64)} is not a field, and would protect nothing; set the annotation ${annotationOf(name)}`
+    throw new FndError('invalid-field', { field: field.slice(0, 64), message })
+  }
+}
+
 /** Replaces an invoke key by its hash. */
 function hashInvokeKey(annotations: Annotations): Annotations {
   const text = annotations[invokeKeySetting]
@@ -153,6 +175,7 @@ function validateAnnotations(
     }
     // Fn's tools send back what they read, and an older release may have accepted this schedule.
     if (isScheduleKey(key) && text === old[key]) continue
+    if (!Object.hasOwn(old, key)) checkPrefix(key)
     checkAnnotation(kind, key, text)
     merged.set(key, text)
   }
@@ -207,6 +230,7 @@ function checkSyslogUrl(url: string): void {
 }
 
 export function newApp(input: AppInput, stamp: Stamp): App {
+  checkStrayFields(input)
   const { name = '', syslog_url: syslogUrl = '', shape = '' } = input
   refuseIf(!isUnset(input.id), 'app-id-given', 'id')
   refuseIf(name === '', 'app-name-missing', 'name')
@@ -231,6 +255,7 @@ export function checkSameId(input: CommonInput, id: string, kind: Kind): void {
 }
 
 export function appPatch(input: AppInput, old: App): AppPatch {
+  checkStrayFields(input)
   refuseIf(!isUnset(input.name) && input.name !== old.name, 'app-name-immutable', 'name')
   if (input.syslog_url !== undefined) checkSyslogUrl(input.syslog_url)
   return {
@@ -268,6 +293,7 @@ function checkFnNumbers({ memory, timeout, idleTimeout, isRoute }: FnNumbers): v
 
 /** Validates everything except the app, which the caller looks up and copies `shape` from. */
 export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
+  checkStrayFields(input)
   const { name = '', image = '', app_id: appId = '' } = input
   refuseIf(!isUnset(input.id), 'fn-id-given', 'id')
   refuseIf(appId === '', 'fn-app-id-missing', 'app_id')
@@ -296,6 +322,7 @@ export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
 }
 
 export function fnPatch(input: FnInput, old: Fn): FnPatch {
+  checkStrayFields(input)
   checkFnNumbers({
     memory: input.memory || old.memoryMb,
     timeout: input.timeout || old.timeoutS,
@@ -341,6 +368,7 @@ const isTimeGiven = (text: string | undefined): boolean =>
   text !== undefined && parseTime(text) !== 'absent'
 
 export function newTrigger(input: TriggerInput, stamp: Stamp): Trigger {
+  checkStrayFields(input)
   const { name = '', app_id: appId = '', fn_id: fnId = '', type = '', source = '' } = input
   refuseIf(!isUnset(input.id), 'trigger-id-given', 'id')
   refuseIf(isTimeGiven(input.created_at), 'trigger-created-at-given', 'created_at')
@@ -365,6 +393,7 @@ export function newTrigger(input: TriggerInput, stamp: Stamp): Trigger {
 }
 
 export function triggerPatch(input: TriggerInput, old: Trigger): TriggerPatch {
+  checkStrayFields(input)
   if (input.name) checkName(input.name, 'trigger')
   // Fn's tools send back what they read, and sources stored by older versions may be invalid.
   if (input.source && input.source !== old.source) checkSource(input.source)

@@ -1,10 +1,11 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
-import { isMap, isScalar, isSeq } from 'yaml'
+import { isAlias, isMap, isScalar, isSeq } from 'yaml'
 import { parseExact, stringifyExact } from '../../base/json-text.ts'
+import { nearNames } from '../../base/near.ts'
 import { isApiField, type Setting, type StoredValue } from '../../model/function-settings.ts'
+import { placeOf, protectionAskedBy } from '../../model/protective.ts'
 import { expectedSyntax, parseSetting } from '../../model/setting-texts.ts'
 import { readTextFile } from '../env-file.ts'
-import { nearNames } from '../../base/near.ts'
 import { Removal } from './stages.ts'
 import { hasForeignVariable, hasVariable } from './variables.ts'
 import { YamlFile } from './yaml-file.ts'
@@ -16,6 +17,8 @@ interface YamlValue {
   readonly field: string
   /** Set where the value is merged over inherited ones, so that `null` removes. */
   readonly isStage?: boolean
+  /** The node was reached through an alias. */
+  readonly isAlias?: boolean
 }
 
 export type Reader<T> = (yaml: YamlValue) => T
@@ -35,7 +38,7 @@ function warn({ file, node, field }: YamlValue, text: string): void {
 
 function child(yaml: YamlValue, key: string, node: unknown): YamlValue {
   const field = yaml.field === '' ? key : `${yaml.field}.${key}`
-  return { ...yaml, node: yaml.file.resolve(node), field }
+  return { ...yaml, node: yaml.file.resolve(node), field, isAlias: isAlias(node) }
 }
 
 function isEmpty({ node }: YamlValue): boolean {
@@ -199,6 +202,34 @@ function removalOf(yaml: YamlValue, key?: string): Removal | undefined {
   return removal(key === 'triggers' ? [] : undefined)
 }
 
+/** Fails if an unknown field, or one within it, is meant to protect something. */
+function refuseProtective(key: string, yaml: YamlValue, isNested = false): void {
+  // An anchor's value is read where its aliases are.
+  if (!yaml.isAlias && yaml.file.isAliased(yaml.node)) return
+  const value = isScalar(yaml.node) || isEmpty(yaml) ? verbatim(yaml) : 'a structure'
+  const name = protectionAskedBy(key, value, isNested ? 0 : undefined)
+  // The sections of other tools use these words too.
+  const isForeign = isNested && ['network', 'exclude', 'methods'].includes(name ?? '')
+  if (name !== undefined && !isForeign) {
+    const example = name === 'private' ? 'private: true' : name
+    fail(yaml, `would be ignored, and protect nothing; write ${example} ${placeOf(name)}`)
+  }
+  if (isMap(yaml.node)) for (const [inner, one] of entries(yaml)) refuseProtective(inner, one, true)
+  if (isSeq(yaml.node)) for (const one of items(yaml)) refuseProtective('', one, true)
+}
+
+/** Reads a map whose keys are the user's. `private: true` in it is probably indented too far. */
+export function ownMap<T>(value: Reader<T>): Reader<Record<string, T>> {
+  return yaml => {
+    const [, stray] = entries(yaml).find(([key]) => key === 'private') ?? []
+    if (stray !== undefined && isScalar(stray.node) && stray.node.value === true) {
+      const fix = 'write private: true directly in the function, or quote "true" to keep it here'
+      fail(stray, `does not make a function private; ${fix}`)
+    }
+    return map(value)(yaml)
+  }
+}
+
 /** What other tools call a field. */
 const synonyms = new Map([
   ['timezone', 'zone'],
@@ -213,7 +244,8 @@ type Values<R extends Readers> = { readonly [K in keyof R]: ReturnType<R[K]> }
 
 /**
  * Reads a map with known fields. An unknown field is only a warning, because Fn's tools write some
- * that fnd does not use. The field `main` is required, and a scalar is shorthand for it.
+ * that fnd does not use, unless it is meant to protect something. The field `main` is required,
+ * and a scalar is shorthand for it.
  */
 export function fields<R extends Readers, Main extends keyof R & string = never>(
   readers: R,
@@ -228,6 +260,7 @@ export function fields<R extends Readers, Main extends keyof R & string = never>
       if (removal === undefined && isEmpty(one)) continue
       if (Object.hasOwn(readers, key)) values[key] = removal ?? readers[key]?.(one)
       else {
+        refuseProtective(key, one)
         const [near] = nearNames(synonyms.get(key.toLowerCase()) ?? key, Object.keys(readers))
         warn(one, `is ignored${near ? `; did you mean ${near}?` : ''}`)
       }

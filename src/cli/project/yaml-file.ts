@@ -75,6 +75,12 @@ export class YamlFile {
     return isAlias(node) ? this.#targets.get(node) : node
   }
 
+  isAliased(node: unknown): boolean {
+    return (
+      isNode(node) && node.anchor !== undefined && this.#targets.values().some(one => one === node)
+    )
+  }
+
   /** `at` is a node or an offset. */
   where(at: unknown): string {
     return `${this.path}:${this.#lines.linePos(offsetOf(at)).line}`

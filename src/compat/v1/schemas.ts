@@ -4,6 +4,7 @@ import { TypeCompiler } from 'elysia/type-system'
 import { isPlainObject } from '../../api/body.ts'
 import { parseTime } from '../../api/objects/json.ts'
 import * as wire from '../../api/objects/schemas.ts'
+import { checkStrayFields } from '../../api/objects/validate.ts'
 import { FndError } from '../../base/errors.ts'
 
 const common = {
@@ -64,6 +65,7 @@ export class Envelope<S extends TSchema> {
       ['created_at', 'updated_at'].find(name => parseTime(`${fields[name] ?? ''}`) === undefined)
     if (field !== undefined) throw new FndError('invalid-json', { field })
     const known = Object.entries(fields).filter(([name]) => name in this.#schema.properties)
+    checkStrayFields(fields, name => name in this.#schema.properties)
     return Object.fromEntries(known)
   }
 }
