@@ -1,12 +1,12 @@
 /**
- * Maps errors to responses. An `FndError` gets the status of its code, an unexpected error becomes
- * a masked 500 that is logged once, and a failed assertion exits the process.
+ * Maps errors to responses. An `FndError` gets the status of its code, and any other error is
+ * reported as a bug and becomes a masked 500.
  */
 
 import { NotFoundError, ParseError, ValidationError } from 'elysia'
-import { AssertionError, FndError, withTrueBounds } from '../base/errors.ts'
+import { FndError, withTrueBounds } from '../base/errors.ts'
+import { reportFault, type Unit } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
-import type { Logger } from '../base/log.ts'
 import { errorResponse } from '../http/error-response.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { pathOf } from '../http/url.ts'
@@ -47,24 +47,17 @@ function inOwnWords(error: FndError): FndError {
 }
 
 export interface UnexpectedErrorDeps {
-  readonly log: Logger
   readonly ids: IdSource
-  /** Exits the process. Called with a failed assertion, before its 500 is sent. */
-  readonly onBug: (error: AssertionError) => void
 }
 
-/** Returns a function that logs an unexpected error and builds its masked response. */
+/** Returns a function that reports an unexpected error and builds its masked response. */
 export function makeUnexpectedErrorHandler(
   deps: UnexpectedErrorDeps,
-): (error: unknown, request: HttpRequest) => Response {
-  return (error, request) => {
-    if (error instanceof AssertionError) deps.onBug(error)
+): (error: unknown, request: HttpRequest, unit?: Unit) => Response {
+  return (error, request, unit = { operation: 'request' }) => {
     const requestId = deps.ids.next()
-    deps.log.error(
-      { err: error, requestId, method: request.method, path: pathOf(request.url) },
-      'request failed',
-    )
-    return errorResponseTo(request, new FndError('internal'), requestId)
+    const details = { requestId, method: request.method, path: pathOf(request.url) }
+    return errorResponseTo(request, reportFault(error, { ...unit, details }), requestId)
   }
 }
 

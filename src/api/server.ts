@@ -6,7 +6,6 @@
  */
 
 import { type AnyElysia, Elysia } from 'elysia'
-import type { AssertionError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import { commandVersionGiven } from '../base/version.ts'
 import type { ClusterControl } from '../cluster/members/control.ts'
@@ -58,8 +57,6 @@ export interface ApiDeps extends AdminDeps {
   readonly runReleases: RunReleases
   /** fnd's version, for the OpenAPI document. */
   readonly version: string
-  /** Called with a failed assertion. Must exit the process. */
-  readonly onBug: (error: AssertionError) => void
   readonly counterOf: CounterOf
   /** API v1's views of apps and routes, and its responses to unknown paths. */
   readonly v1: {
@@ -73,9 +70,7 @@ export interface ApiDeps extends AdminDeps {
 
 export function makeApi(deps: ApiDeps): AnyElysia {
   const mapError = makeErrorMapper({
-    log: deps.log,
     ids: deps.ids,
-    onBug: deps.onBug,
     noRoute: request => noRoute(request),
   })
   let document: object | undefined

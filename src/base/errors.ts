@@ -85,12 +85,12 @@ export class StartError extends Error {
   override readonly name = 'StartError'
 }
 
-/** Thrown by a failed assertion. It means a bug in fnd, so nothing may catch it and continue. */
+/** Thrown by a failed assertion. It means a bug in fnd, to be reported (faults.ts). */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError'
 }
 
-/** `invariant` states what must hold. If it does not, the process must exit. */
+/** `invariant` states what must hold. If it does not, the current work fails. */
 export function assert(condition: unknown, invariant: string): asserts condition {
   if (!condition) throw new AssertionError(`broken invariant: ${invariant}`)
 }

@@ -21,10 +21,15 @@ export type FaultListener = (cause: unknown, unit: Unit) => void
 
 const events: EventEmitter = process
 const faultEvent = 'fnd:fault'
+const fatalEvent = 'fnd:fatal'
 
 export function onFault(listener: FaultListener): Disposable {
   events.on(faultEvent, listener)
   return { [Symbol.dispose]: () => void events.off(faultEvent, listener) }
+}
+
+export function hasFaultListener(): boolean {
+  return events.listenerCount(faultEvent) > 0
 }
 
 /** Reports a bug, and returns the error with which to fail the unit. The caller cleans up. */
@@ -45,6 +50,56 @@ export function contain(unit: Unit, run: () => unknown): void {
     if (result instanceof Promise) result.catch(cause => reportFault(cause, unit))
   } catch (cause) {
     reportFault(cause, unit)
+  }
+}
+
+/** Wraps a callback that is handed to code which must not see its errors. */
+export function contained<Args extends readonly unknown[]>(
+  unit: Unit,
+  run: (...args: Args) => void,
+): (...args: Args) => void {
+  return (...args) => {
+    try {
+      run(...args)
+    } catch (cause) {
+      reportFault(cause, unit)
+    }
+  }
+}
+
+/** Calls each listener, so that one that fails neither skips the others nor fails the caller. */
+export function notifyAll<Args extends readonly unknown[]>(
+  listeners: Iterable<(...args: Args) => unknown>,
+  unit: Unit,
+  ...args: Args
+): void {
+  for (const listener of listeners) {
+    try {
+      listener(...args)
+    } catch (cause) {
+      reportFault(cause, unit)
+    }
+  }
+}
+
+export function onFatalFault(listener: (cause: unknown) => void): Disposable {
+  events.on(fatalEvent, listener)
+  return { [Symbol.dispose]: () => void events.off(fatalEvent, listener) }
+}
+
+/**
+ * Wraps a callback through which the event loop enters Raft or storage. A throw leaves their state
+ * unknown, so it stops the node.
+ */
+export function critical<Args extends readonly unknown[]>(
+  run: (...args: Args) => void,
+): (...args: Args) => void {
+  return (...args) => {
+    try {
+      run(...args)
+    } catch (cause) {
+      if (!events.emit(fatalEvent, cause)) throw cause
+    }
   }
 }
 

@@ -12,3 +12,8 @@ export function startThread(url: string, options?: WorkerOptions): Worker {
   probes.dispose()
   return new Worker(url, options)
 }
+
+/** Whether `startThread` may succeed later, when descriptors are free again. */
+export function isOutOfFiles(cause: unknown): boolean {
+  return ['EMFILE', 'ENFILE'].includes(Object(cause).code)
+}

@@ -8,6 +8,7 @@ import type { Series } from '../metrics/series.ts'
 interface RecentFault {
   readonly unit: Unit
   count: number
+  bugs: number
   lastMs: number
   loggedCount: number
   quietUntilMs: number
@@ -40,7 +41,10 @@ export class FaultLog {
     const recent = this.#recentOf(unit, nowMs)
     recent.count += 1
     recent.lastMs = nowMs
-    // Details identify one event, such as a log entry, that the operator must be able to find.
+    // A full disk or a reset connection is no bug, and has a warning of its own if it lasts.
+    const isBug = Object(cause).syscall === undefined
+    if (isBug) recent.bugs += 1
+    // The operator must be able to find every log entry that was rejected.
     if (nowMs < recent.quietUntilMs && details?.index === undefined) return
     const count = recent.count - recent.loggedCount
     recent.loggedCount = recent.count
@@ -48,16 +52,17 @@ export class FaultLog {
     recent.quietMs = Math.min(2 * recent.quietMs, quietMsMax)
     this.#log.error(
       { err: cause, operation, app, fn, ...details, count },
-      `${describe(unit)} failed because of a bug in fnd; other work continues`,
+      `${describe(unit)} failed${isBug ? ' because of a bug in fnd; other work continues' : ''}`,
     )
   }
 
   /** The error's text is left out: it may hold data that a reader of the status may not see. */
   warnings(): Warning[] {
     this.#forgetOld(this.#clock.monotonicMs())
-    return Array.from(this.#recent.values(), ({ unit, count }) => ({
+    const withBugs = [...this.#recent.values()].filter(({ bugs }) => bugs > 0)
+    return withBugs.map(({ unit, bugs }) => ({
       code: 'internal-error',
-      message: `${describe(unit)} failed ${times(count)} because of a bug in fnd`,
+      message: `${describe(unit)} failed ${times(bugs)} because of a bug in fnd`,
       hint:
         'search the log of that node for "bug in fnd", and report it; if it repeats, undo the ' +
         'change that caused it',
@@ -67,7 +72,7 @@ export class FaultLog {
   readonly series: Series = {
     name: 'fnd_internal_errors_total',
     type: 'counter',
-    help: 'Bugs in fnd that failed one request, call or task, by operation',
+    help: 'Unexpected errors that failed one request, call or task, by operation',
     samples: () =>
       Array.from(this.#totals, ([operation, value]) => ({ labels: { operation }, value })),
   }
@@ -80,6 +85,7 @@ export class FaultLog {
     const recent = this.#recent.get(key) ?? {
       unit: hasOwn ? { operation, app } : { operation },
       count: 0,
+      bugs: 0,
       lastMs: nowMs,
       loggedCount: 0,
       quietUntilMs: nowMs,

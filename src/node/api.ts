@@ -22,7 +22,6 @@ import { quotaUseApi } from '../api/limits/quota-use.ts'
 import { metricsApi } from '../api/metrics.ts'
 import { makeApi } from '../api/server.ts'
 import { systemClock } from '../base/clock.ts'
-import type { AssertionError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
@@ -75,12 +74,11 @@ export interface HandlerDeps {
   readonly readyChecks: () => readonly ReadyCheck[]
   /** Undefined without TLS. */
   readonly certificates: Certificates | undefined
-  readonly onBug: (error: AssertionError) => void
 }
 
 export function makeHandlers(deps: HandlerDeps): Handlers {
   const { config, log, ids, metrics, cluster, exec, balancing, catchUp, callers, rateLimits } = deps
-  const { queue, queries, scale, reports, readyChecks, certificates, onBug } = deps
+  const { queue, queries, scale, reports, readyChecks, certificates } = deps
   const { authorizer, guard, tokens, links } = deps.access
   const { adminPorts } = deps
   const { store, secrets } = cluster
@@ -108,7 +106,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     callers,
     newCallId: () => ids.next(),
     counterOf,
-    unexpected: makeUnexpectedErrorHandler({ log, ids, onBug }),
+    unexpected: makeUnexpectedErrorHandler({ ids }),
   }
   const api = makeApi({
     config,
@@ -130,7 +128,6 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     tokens,
     version,
     counterOf,
-    onBug,
     v1: v1Admin(config),
     extra: [
       invokeApi(gateway),

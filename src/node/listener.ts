@@ -4,6 +4,7 @@
  */
 
 import { isLoopback } from '../base/address.ts'
+import { reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { listenHttp, type ServerOptions } from '../http/server/server.ts'
@@ -43,7 +44,7 @@ export async function openListener(deps: ListenerDeps): Promise<Listener> {
     isShedding,
     onBadProxyHeader: warnOfProxyHeaders(log),
     isProxy: config.proxies.hasProtocol ? config.proxies.isTrusted : undefined,
-    onError: err => log.error({ err }, 'request failed'),
+    onError: cause => void reportFault(cause, { operation: 'HTTP connection' }),
   }
   const open: OpenPort = async (name, port) => {
     const handle = deps.accessLog?.around(port.handle) ?? port.handle

@@ -5,7 +5,7 @@ import type { ReadyCheck } from '../api/health.ts'
 import { isEveryAddress } from '../base/address.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
-import { onFault } from '../base/faults.ts'
+import { onFatalFault, onFault } from '../base/faults.ts'
 import { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
@@ -28,6 +28,7 @@ import { type ClusterNode, openCluster } from './cluster/cluster.ts'
 import { openClusterQueries } from './cluster/queries.ts'
 import { VirtualIp } from './cluster/virtual-ip.ts'
 import { openExec } from './exec.ts'
+import { exitAfterFatalError } from './fatal.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { type Listen, openListener } from './listener.ts'
 import { openMonitoring } from './monitoring/monitoring.ts'
@@ -67,6 +68,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const metrics = new Metrics({ clock: systemClock, version, commit })
   const faults = new FaultLog(log, systemClock)
   opening.use(onFault((cause, unit) => faults.record(cause, unit)))
+  const onFatal = (cause: unknown) => exitAfterFatalError(log, cause)
+  opening.use(onFatalFault(onFatal))
   metrics.add(faults.series)
   const peerCalls = new PeerCalls()
   const { handlers } = peerCalls
@@ -79,7 +82,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       recorder: metrics.raft,
       slices,
       handlers,
-      onFatal: exitWith(log, 'fatal error; fnd is exiting'),
+      onFatal,
       onTakesCalls: (nodeId, isReady) => peerCalls.takesCalls(nodeId, isReady),
     }),
   )
@@ -196,7 +199,6 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     reports,
     readyChecks,
     certificates: tls?.certificates,
-    onBug: exitWith(log, 'assertion failed, which is a bug in fnd; fnd is exiting'),
   })
   const server = await openListener({
     config,
@@ -262,13 +264,6 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     isOnlyNode: () => isOnlyNode,
     reloadCertificates: async () => tls?.reload(),
     [Symbol.asyncDispose]: stop,
-  }
-}
-
-function exitWith(log: Logger, message: string): (error: Error) => void {
-  return error => {
-    log.fatal({ err: error }, message)
-    process.exit(1)
   }
 }
 

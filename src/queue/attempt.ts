@@ -1,6 +1,7 @@
 /** One attempt on this node: it calls the function or posts a delivery, and stores the response. */
 
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
+import { reportFault } from '../base/faults.ts'
 import type { ActiveCall, CallRequest, FinishedCall } from '../exec/active-call.ts'
 import type { CallEnd } from '../exec/call-end.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
@@ -179,7 +180,7 @@ export class Attempt implements CallRequest {
   }
 
   fail(error: Error): void {
-    if (error instanceof AssertionError) throw error
+    if (error instanceof AssertionError) reportFault(error, { operation: 'queued call' })
     const isTransient =
       this.startedMs === 0 && error instanceof FndError && transientRefusals.has(error.code)
     if (isTransient && !routineRefusals.includes(error.code)) this.#deps.onBlocked(this, error)

@@ -13,7 +13,9 @@
  *
  * It uses callbacks rather than promises, so that the simulation can run it (test/sim).
  */
+
 import { assert, FndError } from '../base/errors.ts'
+import { contained, critical, notifyAll, reportFault } from '../base/faults.ts'
 import { Applier } from './applier.ts'
 import { LogCache } from './cache.ts'
 import { LogCompactor } from './compaction.ts'
@@ -34,6 +36,7 @@ import { Writer } from './writer.ts'
 const readysPerTurn = 16
 /** A turn yields to the event loop after this long. */
 const turnMsMax = 5
+const listening = { operation: 'reacting to a change of the Raft state' }
 
 export class Member {
   readonly #options: MemberOptions
@@ -154,25 +157,25 @@ export class Member {
 
   /** Calls `done` with the result once the entry is committed and applied locally. */
   propose(bytes: Uint8Array, done: ProposalDone): void {
-    this.#submit(bytes, undefined, done)
+    this.#submit(bytes, undefined, contained(listening, done))
   }
 
   /** Proposes a configuration change; calls `done` once it is applied locally. */
   proposeConf(change: ConfChange, done: ProposalDone): void {
-    this.#submit(new Uint8Array(), change, done)
+    this.#submit(new Uint8Array(), change, contained(listening, done))
   }
 
   /** Calls `done(true)` once the local state includes every write acknowledged before this call. */
   read(done: ReadDone): void {
     if (this.#state !== 'open') return done(false)
-    this.#reads.add(done)
+    this.#reads.add(contained(listening, done))
     this.#turnSoon()
   }
 
   /** Calls `done(true)` once `index` is applied locally, or `done(false)` if the member stops. */
   whenApplied(index: number, done: ReadDone): void {
     if (!this.#isRunning()) return done(false)
-    this.#reads.waitFor(index, this.#options.machine.appliedIndex, done)
+    this.#reads.waitFor(index, this.#options.machine.appliedIndex, contained(listening, done))
   }
 
   /** Sends the commit index without delay, because a read on another member waits for it. */
@@ -183,13 +186,13 @@ export class Member {
   /** Begins a leadership transfer. The outcome shows in `status`. */
   transfer(to: NodeId): void {
     if (!this.#isRunning()) return
-    this.#core.transferLeader(to)
+    critical(() => this.#core.transferLeader(to))()
     this.#turnSoon()
   }
 
   /** The transport lost its connection to this peer. */
   unreachable(peer: NodeId): void {
-    if (this.#isRunning()) this.#core.reportUnreachable(peer)
+    if (this.#isRunning()) critical(() => this.#core.reportUnreachable(peer))()
   }
 
   status(): CoreStatus {
@@ -399,7 +402,7 @@ export class Member {
         this.#compactor.release(peer)
     }
     this.#compactor.maybeFlush()
-    for (const listener of this.#listeners) listener()
+    notifyAll(this.#listeners, listening)
     this.#ticker.arm()
   }
 
@@ -413,17 +416,23 @@ export class Member {
   #sendSnapshot(network: Network, message: Message): void {
     const peer = message.to
     this.#compactor.hold(peer, message.snapshot?.index ?? 0)
-    network.sendSnapshot(message, isOk => {
+    const finish = critical((isOk: boolean) => {
       if (!this.#isRunning()) return
       if (!isOk) this.#compactor.release(peer)
       this.#core.reportSnapshot(peer, isOk)
       this.#turnSoon()
     })
+    try {
+      network.sendSnapshot(message, finish)
+    } catch (cause) {
+      reportFault(cause, { operation: 'sending a snapshot' })
+      this.#options.scheduler.soon(() => finish(false))
+    }
   }
 
   #notifySoftState(): void {
     if (!this.#leadership.update(this.#core, this.#isOnlyVoter())) return
-    for (const listener of this.#listeners) listener()
+    notifyAll(this.#listeners, listening)
   }
 
   // Time.

@@ -2,6 +2,7 @@
  * Driver events for metrics and logs. They are called on the write path, so every method must
  * return at once, allocate nothing, and not throw.
  */
+import { contained } from '../base/faults.ts'
 import type { NodeId, ProposalRefusal, Role } from './core/types.ts'
 
 /** The outcome of a proposal submitted on this node. */
@@ -65,48 +66,13 @@ export const noObserver: DriverObserver = {
   diskFull: noop,
 }
 
-/** An observer that calls `first`, then `second`. */
+/** An observer that calls `first`, then `second`. Their bugs do not reach Raft. */
 export function combineObservers(first: DriverObserver, second: DriverObserver): DriverObserver {
-  return {
-    fsync(ms) {
-      first.fsync(ms)
-      second.fsync(ms)
-    },
-    applied(count, ms) {
-      first.applied(count, ms)
-      second.applied(count, ms)
-    },
-    proposed(count) {
-      first.proposed(count)
-      second.proposed(count)
-    },
-    proposal(outcome, count) {
-      first.proposal(outcome, count)
-      second.proposal(outcome, count)
-    },
-    heartbeatGap(ms) {
-      first.heartbeatGap(ms)
-      second.heartbeatGap(ms)
-    },
-    stall(ms) {
-      first.stall(ms)
-      second.stall(ms)
-    },
-    snapshot(event, peer, bytes, ms) {
-      first.snapshot(event, peer, bytes, ms)
-      second.snapshot(event, peer, bytes, ms)
-    },
-    leaderChanged(role, lead, term) {
-      first.leaderChanged(role, lead, term)
-      second.leaderChanged(role, lead, term)
-    },
-    electionTimeout(term) {
-      first.electionTimeout(term)
-      second.electionTimeout(term)
-    },
-    diskFull() {
-      first.diskFull()
-      second.diskFull()
-    },
-  }
+  const both = (name: keyof DriverObserver) =>
+    contained({ operation: 'observing Raft' }, (...args: unknown[]) => {
+      Reflect.apply(first[name], first, args)
+      Reflect.apply(second[name], second, args)
+    })
+  const names = Object.keys(noObserver) as (keyof DriverObserver)[]
+  return { ...noObserver, ...Object.fromEntries(names.map(name => [name, both(name)])) }
 }

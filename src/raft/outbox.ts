@@ -1,3 +1,4 @@
+import { contained } from '../base/faults.ts'
 import type { Message, NodeId } from './core/types.ts'
 import type { MemberOptions } from './member-options.ts'
 import type { Network } from './ports.ts'
@@ -23,6 +24,10 @@ export class Outbox {
   readonly #deps: OutboxDeps
   readonly #holdMs: number
   readonly #held = new Map<NodeId, HeldMessage>()
+  /** A message that meets a bug in the transport is lost, as on any network. */
+  readonly #send = contained({ operation: 'sending to peers' }, (due: readonly Message[]) =>
+    this.#deps.network.send(due),
+  )
   #cancel: (() => void) | undefined
   /** When heartbeats were last sent, 0 for never. */
   #lastHeartbeatMs = 0
@@ -54,7 +59,7 @@ export class Outbox {
       else due.push(message)
     }
     if (hasHeartbeat) this.#recordHeartbeat()
-    if (due.length > 0) this.#deps.network.send(due)
+    if (due.length > 0) this.#send(due)
     return snapshots
   }
 
@@ -70,7 +75,7 @@ export class Outbox {
       this.#held.delete(to)
       due.push(message)
     }
-    if (due.length > 0) this.#deps.network.send(due)
+    if (due.length > 0) this.#send(due)
   }
 
   /** Restarts the measurement of heartbeat gaps, for a new term. */

@@ -87,8 +87,8 @@ export interface StateMachine {
    * Applies consecutive committed entries; returns one opaque result for each, in order. Entries
    * that are empty or `conf*` have the result undefined. Throws `FndError` when nothing was applied
    * and the same call may succeed later: `write-overload` if another writer holds the lock, usually
-   * for milliseconds, or `disk-full`. Any other exception is a disk error or a bug, and the process
-   * must exit.
+   * for milliseconds, or `disk-full`. An entry that meets a bug is undone, and has a result that
+   * says so. After any other exception the process must exit.
    */
   apply(entries: readonly CommittedEntry[]): readonly unknown[]
   /**

@@ -1,3 +1,4 @@
+import { critical } from '../base/faults.ts'
 import type { Scheduler } from './ports.ts'
 
 /** The event loop's own turns and timers. */
@@ -8,4 +9,11 @@ export const systemScheduler: Scheduler = {
     const timer = setTimeout(run, delayMs)
     return () => clearTimeout(timer)
   },
+}
+
+/** The same for Raft and storage, where a throw stops the node. */
+export const criticalScheduler: Scheduler = {
+  monotonicMs: systemScheduler.monotonicMs,
+  soon: run => systemScheduler.soon(critical(run)),
+  after: (delayMs, run) => systemScheduler.after(delayMs, critical(run)),
 }

@@ -1,4 +1,5 @@
 /** Makes a `Ready` durable: writes it to the log, then installs its snapshot if it has one. */
+import { critical } from '../base/faults.ts'
 import type { LogCache } from './cache.ts'
 import type { LogCompactor } from './compaction.ts'
 import type { Entry, HardState, Ready } from './core/types.ts'
@@ -65,13 +66,16 @@ export class Writer {
     cache.reset()
     compactor.reset(snapshot.index)
     const startedMs = scheduler.monotonicMs()
-    machine.install(snapshot.data, error => {
-      if (this.#isClosed) return
-      const event = error === undefined ? 'installed' : 'install-failed'
-      observer.snapshot(event, 0, 0, scheduler.monotonicMs() - startedMs)
-      if (error === undefined) this.#finish(ready, late)
-      else this.#options.onFail(error)
-    })
+    machine.install(
+      snapshot.data,
+      critical((error: Error | undefined) => {
+        if (this.#isClosed) return
+        const event = error === undefined ? 'installed' : 'install-failed'
+        observer.snapshot(event, 0, 0, scheduler.monotonicMs() - startedMs)
+        if (error === undefined) this.#finish(ready, late)
+        else this.#options.onFail(error)
+      }),
+    )
   }
 
   #finish(ready: Ready, late: readonly Entry[]): void {

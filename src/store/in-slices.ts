@@ -1,3 +1,5 @@
+import { critical } from '../base/faults.ts'
+
 /** How long one slice may block the event loop. */
 const sliceMs = 4
 
@@ -7,5 +9,5 @@ export function runInSlices(steps: Iterator<unknown, void>, done: () => void): v
   while (performance.now() < untilMs) {
     if (steps.next().done === true) return done()
   }
-  setImmediate(() => runInSlices(steps, done))
+  setImmediate(critical(() => runInSlices(steps, done)))
 }

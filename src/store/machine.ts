@@ -3,10 +3,13 @@
  * applied index and skips older entries, so that one may lag on disk. A start replays the others up
  * to the state's index (`catchUp`), and from then on they are never behind.
  */
+
 import { createHash } from 'node:crypto'
 import { StartError } from '../base/errors.ts'
+import { contain, notifyAll } from '../base/faults.ts'
 import type { ConfState } from '../raft/core/types.ts'
 import type { CommittedEntry, LogStore, StateMachine } from '../raft/ports.ts'
+import { rejected } from './rejection.ts'
 import type { Outcome } from './state/applied.ts'
 
 /** The state, as `StateDb`. It is the primary because it stores the Raft configuration. */
@@ -29,11 +32,15 @@ export interface Secondary {
   readonly install: StateMachine['install']
 }
 
+const listening = { operation: 'reacting to a change' }
 const readBytesMax = 1024 * 1024
 
 export class Machines implements StateMachine {
   readonly #state: PrimaryMachine
   readonly #others: readonly Secondary[]
+  readonly #onRejected: (() => void)[] = []
+  /** Set during `apply`. */
+  #deferred: (() => void)[] | undefined
 
   constructor(state: PrimaryMachine, others: readonly Secondary[]) {
     this.#state = state
@@ -63,12 +70,37 @@ export class Machines implements StateMachine {
   apply(entries: readonly CommittedEntry[]): readonly unknown[] {
     // Checked first, since entries that the state has applied are not offered again.
     for (const { db } of this.#others) db.checkCapacity(entries)
-    const results: unknown[] = [...this.#state.apply(entries)]
-    for (const { db } of this.#others) {
-      const own = db.apply(entries)
-      for (let at = 0; at < own.length; at++) results[at] ??= own[at]
+    const deferred: (() => void)[] = []
+    this.#deferred = deferred
+    let results: unknown[]
+    try {
+      results = [...this.#state.apply(entries)]
+      for (const { db } of this.#others) {
+        const own = db.apply(entries)
+        for (let at = 0; at < own.length; at++) {
+          if (own[at] !== undefined) results[at] = own[at]
+        }
+      }
+    } finally {
+      this.#deferred = undefined
     }
+    notifyAll(deferred, listening)
+    if (results.includes(rejected)) notifyAll(this.#onRejected, listening)
     return results
+  }
+
+  /**
+   * Runs a listener once all machines have applied the current batch, and before any proposer
+   * hears of it. Its errors are reported, and do not count as errors of the entry.
+   */
+  readonly afterApply = (run: () => void): void => {
+    if (this.#deferred === undefined) contain(listening, run)
+    else this.#deferred.push(run)
+  }
+
+  /** Subscribes to entries that threw, after which members may differ if only some threw. */
+  onRejected(listener: () => void): void {
+    this.#onRejected.push(listener)
   }
 
   /** Only the state is settled: after a crash the others are replayed from the log. */

@@ -6,6 +6,7 @@
  * <data>/bodies/     long bodies of calls         <data>/store/queue.mdb LMDB: calls
  *                                                 <data>/store/redis.mdb LMDB: Redis rows
  */
+
 import { randomInt, randomUUID } from 'node:crypto'
 import { join, resolve } from 'node:path'
 import { makeDir } from '../base/fsync.ts'
@@ -16,13 +17,12 @@ import { Group } from '../raft/group.ts'
 import type { MemberLimits } from '../raft/member-options.ts'
 import { type DriverObserver, noObserver } from '../raft/observer.ts'
 import type { Identity, Network } from '../raft/ports.ts'
-import { systemScheduler } from '../raft/scheduler.ts'
+import { criticalScheduler } from '../raft/scheduler.ts'
 import { Bundles } from './bundles/bundles.ts'
 import { isDeletion } from './deletions.ts'
 import { DataLock } from './disk/lock.ts'
 import { repairModes } from './disk/modes.ts'
 import { DiskThread } from './disk/thread-client.ts'
-import { runInSlices } from './in-slices.ts'
 import { JournaledLog } from './log/log.ts'
 import { Machines } from './machine.ts'
 import { Bodies } from './queue/bodies.ts'
@@ -33,7 +33,7 @@ import { resumeMachines } from './snapshot/recover.ts'
 import { checkNoUnfinishedRestore } from './snapshot/restore.ts'
 import { Snapshots } from './snapshot/snapshots.ts'
 import { Staging } from './snapshot/staging.ts'
-import type { Change, Outcome } from './state/applied.ts'
+import type { Outcome } from './state/applied.ts'
 import { encodeCommand } from './state/codec.ts'
 import { StateDb } from './state/db.ts'
 import { queriesOf } from './state/kinds.ts'
@@ -41,6 +41,7 @@ import { functionsOfBundle, imagesSql, referencedBundles } from './state/referen
 import { RouteTable } from './state/routes.ts'
 import type { LocalState } from './state/state.ts'
 import { VersionRoutes } from './state/version-routes.ts'
+import { subscribeViews } from './state/views.ts'
 
 export interface StoreOptions {
   readonly dataDir: string
@@ -144,7 +145,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const member = new Member({
     log,
     machine,
-    scheduler: systemScheduler,
+    scheduler: criticalScheduler,
     observer: options.observer ?? noObserver,
     random: n => randomInt(n),
     onFatal: options.onFatal,
@@ -152,12 +153,14 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   })
   const group = new Group(member)
   opening.defer(() => group.close())
+  const { afterApply } = machine
+  redis.db.afterApply = afterApply
   const clusterVersion = () => db.clusterVersion
   const fileBytes = () => queue.bytes
   const bodies = new Bodies(join(dataDir, 'bodies'), hash => queue.hasFile(hash))
-  const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies })
+  const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies, afterApply })
   const bundles = opening.use(new Bundles(join(dataDir, 'bundles')))
-  const views = viewsOf(db, group)
+  const views = viewsOf(db, group, machine)
   const resources = opening.move()
   return {
     identity: log.identity,
@@ -179,10 +182,10 @@ export async function openStore(options: StoreOptions): Promise<Store> {
 }
 
 /** Builds the interfaces through which the rest of fnd reads rows and subscribes to changes. */
-function viewsOf(db: StateDb, group: Group) {
+function viewsOf(db: StateDb, group: Group, machine: Machines) {
   const routes = new RouteTable(db.rows)
   const state = localState(db, routes, group)
-  const onTable = subscribeViews(db, routes)
+  const onTable = subscribeViews(db, routes, machine)
   const versions = new VersionRoutes(routes, state)
   onTable('versions', () => versions.readShares())
   return {
@@ -230,28 +233,6 @@ function startMember(
       resolve()
     })
   })
-}
-
-/** Keeps the route table and watchers of tables up to date, also after a snapshot. */
-function subscribeViews(db: StateDb, routes: RouteTable): Store['onTable'] {
-  const watchers: { readonly table: string; readonly listener: () => void }[] = []
-  db.onChanges(changes => {
-    routes.update(changes)
-    for (const { table, listener } of watchers) {
-      if (changes.some(change => tableOf(change) === table)) listener()
-    }
-  })
-  db.onReset(done => {
-    runInSlices(routes.reset(db.rows), () => {
-      for (const { listener } of watchers) listener()
-      done()
-    })
-  })
-  return (table, listener) => void watchers.push({ table, listener })
-}
-
-function tableOf(change: Change): string {
-  return change.kind === 'table' ? change.id : `${change.kind}s`
 }
 
 /** The first node of a new cluster. */

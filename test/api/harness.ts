@@ -14,7 +14,7 @@ import type { Backups } from '../../src/api/fnd/backup.ts'
 import type { Images } from '../../src/api/fnd/images.ts'
 import { type ApiDeps, makeApi } from '../../src/api/server.ts'
 import { systemClock } from '../../src/base/clock.ts'
-import { type AssertionError, FndError } from '../../src/base/errors.ts'
+import { FndError } from '../../src/base/errors.ts'
 import { IdSource } from '../../src/base/ids.ts'
 import type { ClusterControl } from '../../src/cluster/members/control.ts'
 import { type Config, readConfig } from '../../src/config/config.ts'
@@ -46,7 +46,6 @@ export interface Harness extends AsyncDisposable {
   readonly metrics: Metrics
   readonly store: LoneStore
   readonly config: Config
-  readonly bugs: AssertionError[]
   readonly logLines: string[]
   call(method: string, path: string, body?: unknown, options?: CallOptions): Promise<ApiResponse>
 }
@@ -102,7 +101,6 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     },
   })
   const metrics = new Metrics({ clock: systemClock, version: '0.0.0-test', commit: 'none' })
-  const bugs: AssertionError[] = []
   const logLines: string[] = []
   const status = () => store.status()
   const lone = loneCluster({ config: read.config, version: '0.0.0-test', status })
@@ -160,7 +158,6 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     tokens,
     version: '0.0.0-test',
     counterOf: (method, path) => metrics.route(method, path),
-    onBug: error => void bugs.push(error),
     extra: [...(options.extra ?? [openRoutes()]), ...(options.extraAdmin ?? [])],
   })
   return {
@@ -169,7 +166,6 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     metrics,
     store,
     config: read.config,
-    bugs,
     logLines,
     call: async (method, path, body, callOptions = {}) => {
       const headers: Record<string, string> = { host: 'fnd.test:8080', ...callOptions.headers }

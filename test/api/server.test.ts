@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Elysia } from 'elysia'
 import { AssertionError, FndError } from '../../src/base/errors.ts'
+import { collectFaults } from '../faults.ts'
 import { type Harness, openApi, openRoutes } from './harness.ts'
 
 const faults = new Elysia()
@@ -160,21 +161,19 @@ describe('the admin token', () => {
 })
 
 describe('errors', () => {
-  test('an unexpected error is masked, logged once, and found by its request id', async () => {
-    api.logLines.length = 0
+  test('an unexpected error is masked, reported once, and found by its request id', async () => {
+    using faults = collectFaults()
     const response = await api.call('GET', '/fault/unknown?secret=1')
     expect([response.status, response.body.message]).toEqual([500, 'internal server error'])
     expect(response.text).not.toContain('secret')
-    expect(api.logLines).toHaveLength(1)
-    const line = JSON.parse(api.logLines[0] ?? '')
-    expect(line).toMatchObject({ requestId: response.body.requestId, path: '/fault/unknown' })
-    expect(line.err.message).toBe('secret of the inside')
-    expect(api.bugs).toHaveLength(0)
+    const details = { requestId: response.body.requestId, method: 'GET', path: '/fault/unknown' }
+    expect(faults.all).toEqual([{ operation: 'request', details, message: 'secret of the inside' }])
   })
 
-  test('a failed assertion exits the process', async () => {
+  test('a failed assertion fails only its request', async () => {
+    using faults = collectFaults()
     expect((await api.call('GET', '/fault/bug')).status).toBe(500)
-    expect(api.bugs.map(bug => bug.message)).toEqual(['broken invariant: of a test'])
+    expect(faults.all.map(bug => bug.message)).toEqual(['broken invariant: of a test'])
   })
 
   test('a retryable error has Retry-After', async () => {

@@ -1,6 +1,7 @@
 import { isatty } from 'node:tty'
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { hasFaultListener, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Config, type ConfigFlags, readConfig } from '../../config/config.ts'
 import { readService, type ServiceConfig } from '../../config/service.ts'
@@ -143,7 +144,7 @@ export async function openNode(
     import('../../node/node.ts'),
   ])
   const logger = await makeLogger(config.log)
-  exitOnUncaughtErrors(logger)
+  handleUncaughtErrors(logger)
   try {
     return { node: await startNode(config, logger, options.listen), logger }
   } catch (error) {
@@ -156,16 +157,17 @@ export async function openNode(
 }
 
 /**
- * While the main module awaits, Bun prints an uncaught error and continues. The interrupted work
- * would stay half done, and calls would wait for it forever.
+ * The last resort for a bug that no unit of work caught. Raft and storage catch their own, so it
+ * is not theirs. Before the node listens for faults and after it has stopped, the process exits.
  */
-function exitOnUncaughtErrors(logger: Logger): void {
-  const exit = (error: unknown): void => {
+function handleUncaughtErrors(logger: Logger): void {
+  const handle = (error: unknown): void => {
+    if (hasFaultListener()) return void reportFault(error, { operation: 'background work' })
     logger.fatal({ err: error }, 'uncaught error (a bug in fnd); exiting')
     process.exit(1)
   }
-  process.on('uncaughtException', exit)
-  process.on('unhandledRejection', exit)
+  process.on('uncaughtException', handle)
+  process.on('unhandledRejection', handle)
 }
 
 /** The first signal stops gracefully, the second immediately. */

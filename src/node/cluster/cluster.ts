@@ -7,6 +7,7 @@ import { resolve } from 'node:path'
 import type { Backups } from '../../api/fnd/backup.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import type { ReplicatedBundles } from '../../cluster/files/bundles.ts'
@@ -155,7 +156,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     takesCalls: onTakesCalls,
     protocolError: (node, what) =>
       log.error({ node, what }, 'protocol error from peer; connection closed'),
-    bug: error => onFatal(error as Error),
+    bug: error => void reportFault(error, { operation: 'request from a peer' }),
   }
   const peers = listenToPeers({ config, store, ca, handlers, events, port, ownAddress })
   opening.defer(() => peers.close())

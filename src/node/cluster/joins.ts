@@ -1,5 +1,7 @@
 /** Wires the server that admits joining nodes. */
+
 import { FndError } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ClusterCa } from '../../cluster/join/ca.ts'
 import { JoinServer } from '../../cluster/join/server.ts'
@@ -80,9 +82,7 @@ export function makeJoins(deps: {
         { fingerprint, name, remoteAddress },
         `a node is waiting to join; to admit it, run: fnd nodes approve ${fingerprint}`,
       ),
-    onBug: error => {
-      throw error
-    },
+    onBug: error => void reportFault(error, { operation: 'joining a node' }),
   })
 }
 

@@ -5,9 +5,11 @@
  * of its pages and the synchronous write of the meta page; test/store/log/disk.test.ts watches the
  * system calls.
  */
+
 import { dirname } from 'node:path'
 import type { Key, RangeOptions, RootDatabase, Transaction } from 'lmdb'
 import { FndError } from '../../base/errors.ts'
+import { critical } from '../../base/faults.ts'
 import { freeBytesOf } from '../log/free-space.ts'
 import { commitError, isFullDisk, withCorruptionHint } from './lmdb-file.ts'
 
@@ -59,16 +61,14 @@ export class LmdbRecords<K extends Key> {
   write(change: RecordBatch<K>, done: (error: FndError | undefined) => void): void {
     const isFull = !this.#isFailed && freeBytesOf(this.#dir) < this.#bytesOf(change)
     if (this.#isFailed || isFull) {
-      return void setImmediate(() => done(new FndError(isFull ? 'disk-full' : 'store-failed')))
+      return void setImmediate(critical(done), new FndError(isFull ? 'disk-full' : 'store-failed'))
     }
-    void this.#write(change).then(error => {
-      // Called outside the promise, so that an exception in `done` crashes like any other bug.
-      queueMicrotask(() => {
-        this.#readSnapshot?.done()
-        this.#readSnapshot = undefined
-        done(error)
-      })
+    const finish = critical((error: FndError | undefined) => {
+      this.#readSnapshot?.done()
+      this.#readSnapshot = undefined
+      done(error)
     })
+    this.#write(change).then(finish, cause => finish(new FndError('store-failed', { cause })))
   }
 
   async close(): Promise<void> {

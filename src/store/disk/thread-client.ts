@@ -1,5 +1,7 @@
 /** The event loop's client for the disk thread (thread.ts). */
 
+import { critical } from '../../base/faults.ts'
+import { isOutOfFiles, startThread } from '../../base/thread.ts'
 import type { DiskRequest, DiskResponse } from './tasks.ts'
 import { diskThreadUrl } from './thread-source.ts'
 
@@ -12,10 +14,13 @@ export interface DiskWork {
 
 /** An idle thread is stopped after this time, to save its memory. */
 const idleMs = 5000
+const retryMs = 100
 
 export class DiskThread implements DiskWork, Disposable {
   #thread: Worker | undefined
   readonly #waiting: DiskDone[] = []
+  readonly #unsent: DiskRequest[] = []
+  #retryTimer: Timer | undefined
   #idleTimer: Timer | undefined
   #isPinned = false
 
@@ -26,8 +31,24 @@ export class DiskThread implements DiskWork, Disposable {
     if (request.kind === 'swap') this.#isPinned = true
     if (request.kind === 'release') this.#isPinned = false
     this.#waiting.push(done)
-    this.#thread ??= this.#start()
-    this.#thread.postMessage(request)
+    this.#unsent.push(request)
+    this.#send()
+  }
+
+  /** Without free file descriptors no thread can start, and the requests wait for one. */
+  #send(): void {
+    clearTimeout(this.#retryTimer)
+    try {
+      this.#thread ??= this.#start()
+    } catch (cause) {
+      if (!isOutOfFiles(cause)) throw cause
+      this.#retryTimer = setTimeout(
+        critical(() => this.#send()),
+        retryMs,
+      )
+      return
+    }
+    for (const request of this.#unsent.splice(0)) this.#thread.postMessage(request)
   }
 
   run(request: DiskRequest): Promise<DiskResponse> {
@@ -35,13 +56,15 @@ export class DiskThread implements DiskWork, Disposable {
   }
 
   #start(): Worker {
-    const thread = new Worker(diskThreadUrl())
-    thread.onmessage = (event: MessageEvent<DiskResponse>) => this.#handleResponse(event.data)
+    const thread = startThread(diskThreadUrl())
+    thread.onmessage = critical((event: MessageEvent<DiskResponse>) =>
+      this.#handleResponse(event.data),
+    )
     // The thread catches the errors of its tasks, so this means that the thread itself broke.
-    thread.onerror = ({ message }) => {
+    thread.onerror = critical(({ message }: ErrorEvent) => {
       this.#stop()
       for (const done of this.#waiting.splice(0)) done({ ok: false, code: undefined, message })
-    }
+    })
     return thread
   }
 
@@ -61,6 +84,8 @@ export class DiskThread implements DiskWork, Disposable {
   }
 
   [Symbol.dispose](): void {
+    clearTimeout(this.#retryTimer)
+    this.#unsent.length = 0
     this.#stop()
     const response = { ok: false, code: undefined, message: 'the store is being closed' } as const
     for (const done of this.#waiting.splice(0)) done(response)

@@ -1,4 +1,5 @@
 /** The journal's two files: preallocated, and written synchronously. */
+
 import { ptr } from 'bun:ffi'
 import {
   closeSync,
@@ -13,6 +14,7 @@ import {
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
+import { critical } from '../../base/faults.ts'
 import { fsyncDir, writeAll } from '../../base/fsync.ts'
 import { sectorBytes } from './journal-sectors.ts'
 import type { JournalFiles, WriteCallback } from './ports.ts'
@@ -64,11 +66,18 @@ export class SyncedJournalFiles implements JournalFiles {
 
   write(file: 0 | 1, sectors: Uint8Array, at: number, done: WriteCallback): void {
     const fd = this.#fds[file] as number
-    write(fd, sectors, 0, sectors.length, at, (error, written) => {
-      if (error !== null) done(error)
-      else if (written < sectors.length) done(new Error(`EIO: wrote ${written} bytes`))
-      else done(undefined)
-    })
+    write(
+      fd,
+      sectors,
+      0,
+      sectors.length,
+      at,
+      critical((error: Error | null, written: number) => {
+        if (error !== null) done(error)
+        else if (written < sectors.length) done(new Error(`EIO: wrote ${written} bytes`))
+        else done(undefined)
+      }),
+    )
   }
 
   flush(): void {

@@ -7,9 +7,11 @@
  * Entries that are not checkpointed are also kept in memory, so the journal is read only at start.
  * Each checkpoint stores the number of its last journal write, so that none is replayed twice.
  */
+
 import { assert, FndError, StartError } from '../../base/errors.ts'
 import type { Entry, HardState } from '../../raft/core/types.ts'
 import type { Identity, LogStore, LogWrite, Scheduler } from '../../raft/ports.ts'
+import { criticalScheduler } from '../../raft/scheduler.ts'
 import { FreeSpace, freeBytesOf } from './free-space.ts'
 import { mayFollow } from './hard-state.ts'
 import { Journal, journalBytes } from './journal.ts'
@@ -84,7 +86,7 @@ export class JournaledLog implements LogStore {
     try {
       await ensureJournal(tree, dir, fileBytes)
       files = new SyncedJournalFiles(dir, fileBytes)
-      const scheduler = eventLoop
+      const scheduler = criticalScheduler
       const freeBytes = () => freeBytesOf(dir)
       const log = new JournaledLog({ tree, files, freeBytesMin, isDeletion, freeBytes, scheduler })
       const error = await new Promise<FndError | undefined>(done => log.checkpoint(done))
@@ -390,9 +392,4 @@ async function ensureJournal(tree: LogTree, dir: string, fileBytes: number): Pro
   const write = { entries: [], hardState: tree.hardState, dropThrough: 0 }
   const error = await new Promise<FndError | undefined>(done => tree.write(write, 0, done))
   if (error !== undefined) throw error
-}
-
-const eventLoop: JournaledLogDeps['scheduler'] = {
-  monotonicMs: () => performance.now(),
-  soon: run => void setImmediate(run),
 }

@@ -1,9 +1,11 @@
 /** The queue as a second state machine of the log. Changes are written in the background. */
+
 import { assert, FndError, StartError } from '../../base/errors.ts'
 import type { CommittedEntry, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
 import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
-import { applyToQueue } from './apply.ts'
+import { commandName, type rejected, retryOrReject } from '../rejection.ts'
+import { applyToQueue, type QueueApplyResult } from './apply.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
 import { encodeWithChecksum, verifyChecksum } from './checksum.ts'
 import type { QueueChanges, QueueResult } from './commands.ts'
@@ -24,6 +26,8 @@ interface LogPosition {
   /** Running hash over every entry of the queue and its result. */
   readonly hash: bigint
 }
+
+type EntryResult = QueueResult | typeof rejected | undefined
 
 const positionWriter = new ByteWriter()
 const positionKey = 'm'
@@ -86,9 +90,9 @@ export class QueueDb {
   }
 
   /** An entry at or below the applied index is skipped; its result is undefined. */
-  apply(entries: readonly CommittedEntry[]): readonly (QueueResult | undefined)[] {
+  apply(entries: readonly CommittedEntry[]): readonly EntryResult[] {
     const [old, fresh] = splitAt(entries, this.#writeBack.at.index)
-    const results: (QueueResult | undefined)[] = old.map(() => undefined)
+    const results: EntryResult[] = old.map(() => undefined)
     for (const entry of fresh) {
       assert(entry.index === this.#writeBack.at.index + 1, 'entries are applied without gaps')
       results.push(this.#applyOne(entry))
@@ -127,17 +131,31 @@ export class QueueDb {
     this.#onChanges?.({ offered: new Map(), endedIds: [], isReset: true })
   }
 
-  #applyOne({ index, kind, bytes }: CommittedEntry): QueueResult | undefined {
+  #applyOne({ index, kind, bytes }: CommittedEntry): EntryResult {
     if (kind !== 'normal' || !isQueueEntry(bytes)) {
       this.#writeBack.at = { index, hash: this.#writeBack.at.hash }
       return undefined
     }
-    const { result, changes } = applyToQueue(this.#rows, decodeEntry(bytes))
+    const applied = this.#applyOrReject(index, bytes)
+    const result = 'changes' in applied ? applied.result : applied
     const text = `${index} ${JSON.stringify(result)}`
     const hash = Bun.hash.xxHash64(text, Bun.hash.xxHash64(bytes, this.#writeBack.at.hash))
     this.#writeBack.at = { index, hash }
-    this.#onChanges?.(changes)
+    if ('changes' in applied) this.#onChanges?.(applied.changes)
     return result
+  }
+
+  #applyOrReject(index: number, bytes: Uint8Array): QueueApplyResult | typeof rejected {
+    const rows = this.#rows
+    const apply = () => applyToQueue(rows, decodeEntry(bytes))
+    try {
+      return apply()
+    } catch (cause) {
+      const command = commandName(() => decodeEntry(bytes), 'queue.')
+      return retryOrReject(cause, { index, command, apply, undo: () => rows.undo() })
+    } finally {
+      rows.keep()
+    }
   }
 
   #load(): void {

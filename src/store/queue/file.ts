@@ -1,5 +1,5 @@
 /** The queue's file, `<data>/store/queue.mdb`. */
-import { systemScheduler } from '../../raft/scheduler.ts'
+import { criticalScheduler } from '../../raft/scheduler.ts'
 import { MachineFile, type MachineFileOptions } from '../disk/machine-file.ts'
 import { QueueDb } from './db.ts'
 import { LmdbQueue } from './lmdb.ts'
@@ -14,7 +14,7 @@ export class QueueFile extends MachineFile {
     this.db = new QueueDb({
       limits: staggeredLimits(),
       records: this.#open(),
-      scheduler: systemScheduler,
+      scheduler: criticalScheduler,
     })
   }
 

@@ -1,7 +1,9 @@
 /** The durable queue's interface for the rest of fnd: reads (reads.ts) and proposals. */
 
 import { FndError } from '../../base/errors.ts'
+import { notifyAll } from '../../base/faults.ts'
 import type { Group } from '../../raft/group.ts'
+import { rejected, rejectedDetail } from '../rejection.ts'
 import { auditVersion, isAudit } from '../state/kinds/audit.ts'
 import { preview } from './apply.ts'
 import type { Bodies } from './bodies.ts'
@@ -24,7 +26,11 @@ export interface QueueDeps {
   readonly clusterVersion: () => number
   readonly fileBytes: () => number
   readonly bodies: Bodies
+  /** See `Machines.afterApply`. Without it, listeners are called at once. */
+  readonly afterApply?: (run: () => void) => void
 }
+
+const listening = { operation: 'reacting to a change of the queue' }
 
 /** Ids and digests are parts of keys. */
 const keyPattern = /^[!-~]{1,128}$/
@@ -36,9 +42,8 @@ export class Queue extends QueueReads {
   constructor(deps: QueueDeps) {
     super(deps.db)
     this.#deps = deps
-    deps.db.onChanges(changes => {
-      for (const listener of this.#listeners) listener(changes)
-    })
+    const { afterApply = run => run() } = deps
+    deps.db.onChanges(changes => afterApply(() => notifyAll(this.#listeners, listening, changes)))
   }
 
   /** Bodies too long for a command. They must be stored on a majority before it is proposed. */
@@ -75,6 +80,7 @@ export class Queue extends QueueReads {
     }
     validateCommand(command)
     const { index, result } = await group.propose(encodeEntry(command))
+    if (result === rejected) throw new FndError('internal', { detail: rejectedDetail(index) })
     // The state machine of such entries is `QueueDb`.
     return { index, result: result as QueueResult }
   }

@@ -20,7 +20,7 @@ import {
 
 interface Cell {
   /** Undefined marks a deleted row (a tombstone). */
-  row: unknown
+  readonly row: unknown
   /** No lower layer has such a row. */
   readonly isNew: boolean
 }
@@ -40,23 +40,32 @@ class Layer {
   readonly sorted = new Map<string, SortedKeys>()
   bytes = 0
 
-  set(table: Table<unknown>, key: string, row: unknown, isNew: boolean): void {
+  /** Returns the cell that it replaces. */
+  set(table: Table<unknown>, key: string, row: unknown, isNew: boolean): Cell | undefined {
     const fullKey = table.prefix + key
     const cell = this.cells.get(fullKey)
     this.bytes += cellBytes + contentBytesOf(row)
     if (cell !== undefined) {
-      cell.row = row
       if (row === undefined && cell.isNew) this.#drop(table, fullKey)
-      return
+      else this.cells.set(fullKey, { row, isNew: cell.isNew })
+      return cell
     }
     this.cells.set(fullKey, { row, isNew })
-    if (unsorted.has(table)) return
+    if (unsorted.has(table)) return undefined
     let keys = this.sorted.get(table.prefix)
     if (keys === undefined) {
       keys = new SortedKeys()
       this.sorted.set(table.prefix, keys)
     }
     keys.add(fullKey)
+    return undefined
+  }
+
+  /** Puts back a cell as it was; undefined if there was none. */
+  restore(table: Table<unknown>, key: string, cell: Cell | undefined): void {
+    const fullKey = table.prefix + key
+    if (this.cells.has(fullKey)) this.#drop(table, fullKey)
+    if (cell !== undefined) this.set(table, key, cell.row, cell.isNew)
   }
 
   #drop(table: Table<unknown>, fullKey: string): void {
@@ -71,6 +80,7 @@ export class WriteBackCache implements QueueRows {
   #frozen: Layer | undefined
   /** Keys that are known not to exist. */
   readonly #absent = new Set<string>()
+  readonly #undoLog: { table: Table<unknown>; key: string; before: Cell | undefined }[] = []
 
   constructor(records: QueueRecords) {
     this.#records = records
@@ -99,11 +109,29 @@ export class WriteBackCache implements QueueRows {
 
   put<Row>(table: Table<Row>, key: string, row: Row): void {
     const isNew = this.#absent.delete(table.prefix + key) || table.isInsertOnly
-    this.#active.set(table, key, row, isNew)
+    this.#set(table, key, row, isNew)
   }
 
   remove(table: Table<unknown>, key: string): void {
-    this.#active.set(table, key, undefined, false)
+    this.#set(table, key, undefined, false)
+  }
+
+  #set(table: Table<unknown>, key: string, row: unknown, isNew: boolean): void {
+    const before = this.#active.set(table, key, row, isNew)
+    this.#undoLog.push({ table, key, before })
+  }
+
+  /** Makes the changes so far final. */
+  keep(): void {
+    this.#undoLog.length = 0
+  }
+
+  /** Takes back the changes since the last `keep`. */
+  undo(): void {
+    for (const { table, key, before } of this.#undoLog.splice(0).reverse()) {
+      this.#active.restore(table, key, before)
+    }
+    this.#absent.clear()
   }
 
   keys(table: Table<unknown>, start: string, from: string, max: number): readonly string[] {
@@ -133,6 +161,7 @@ export class WriteBackCache implements QueueRows {
     assert(this.#frozen === undefined, 'one layer at a time is written')
     this.#frozen = this.#active
     this.#active = new Layer()
+    this.keep()
     return this.frozen()
   }
 

@@ -2,11 +2,14 @@
  * Redis rows as a third state machine of the log. It only puts and deletes rows, which the leader's
  * executor has computed. Until the first Redis entry it has no records, and only follows the index.
  */
+
 import { assert, type FndError, StartError } from '../../base/errors.ts'
+import { notifyAll } from '../../base/faults.ts'
 import type { CommittedEntry, LogStore, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
 import type { Bytes } from '../../redis/types.ts'
 import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
+import { type rejected, retryOrReject } from '../rejection.ts'
 import { field, Reader, uint } from './codec.ts'
 import {
   decodeRedisEntry,
@@ -50,7 +53,7 @@ export interface RedisPosition {
   readonly hash: bigint
 }
 
-/** Receives each entry that takes effect, during `apply`, and `reset` after a snapshot install. */
+/** Receives each entry that takes effect, in that turn, and `reset` after a snapshot install. */
 export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => void
 
 /** Sorts before all other rows. */
@@ -61,6 +64,8 @@ const rowsPerPage = 5
 const initial: RedisPosition = { index: 0, epoch: 0, leader: 0, sequence: 0, nowMs: 0, hash: 0n }
 
 export class RedisDb {
+  /** See `Machines.afterApply`. Until it is replaced, listeners are called at once. */
+  afterApply = (run: () => void): void => run()
   readonly #create: () => RedisRecords
   readonly #writeBack: WriteBack<RedisPosition>
   #records: RedisRecords | undefined
@@ -193,11 +198,17 @@ export class RedisDb {
     this.#frozen = new Map()
     this.#durable = decodePosition(records?.get(positionKey))
     this.#writeBack.reset(this.#durable)
-    for (const listener of this.#listeners) listener({ type: 'reset' })
+    this.#notify({ type: 'reset' })
+  }
+
+  #notify(event: Parameters<RedisListener>[0]): void {
+    this.afterApply(() => notifyAll(this.#listeners, listening, event))
   }
 
   #applyOne({ index, bytes }: CommittedEntry): boolean {
-    const entry = decodeRedisEntry(bytes)
+    const decoded = decodeOrReject(index, bytes)
+    if (!('entry' in decoded)) return false
+    const { entry, changes } = decoded
     const at = this.position
     const hash = Bun.hash.xxHash64(bytes, at.hash)
     if (entry.type === 'begin') {
@@ -205,11 +216,11 @@ export class RedisDb {
     } else {
       // It was computed from rows that another epoch or a missing turn has made obsolete.
       if (entry.epoch !== at.epoch || entry.sequence !== at.sequence + 1) return false
-      forEachEffect(entry.effects, (key, value) => this.#active.set(key, value))
+      for (const [key, value] of changes) this.#active.set(key, value)
       this.#activeBytes += bytes.length
       this.#writeBack.at = { ...at, sequence: entry.sequence, nowMs: entry.nowMs, hash }
     }
-    for (const listener of this.#listeners) listener(entry)
+    this.#notify(entry)
     return true
   }
 
@@ -221,6 +232,28 @@ export class RedisDb {
       this.#activeBytes = 0
     }
     this.#records.write(this.#frozen, done)
+  }
+}
+
+const listening = { operation: 'reacting to a change of Redis keys' }
+
+interface DecodedEntry {
+  readonly entry: RedisEntry
+  readonly changes: readonly (readonly [Bytes, Bytes | undefined])[]
+}
+
+/** Reads all of an entry before any row changes, so that there is nothing to undo. */
+function decodeOrReject(index: number, bytes: Uint8Array): DecodedEntry | typeof rejected {
+  const apply = (): DecodedEntry => {
+    const entry = decodeRedisEntry(bytes)
+    const changes: [Bytes, Bytes | undefined][] = []
+    if (entry.type === 'turn') forEachEffect(entry.effects, (...change) => changes.push(change))
+    return { entry, changes }
+  }
+  try {
+    return apply()
+  } catch (cause) {
+    return retryOrReject(cause, { index, command: 'redis', apply, undo: () => undefined })
   }
 }
 

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDirSync } from '../../base/fsync.ts'
-import { systemScheduler } from '../../raft/scheduler.ts'
+import { criticalScheduler } from '../../raft/scheduler.ts'
 import { MachineFile, type MachineFileOptions } from '../disk/machine-file.ts'
 import { freeBytesOf } from '../log/free-space.ts'
 import { RedisDb } from './db.ts'
@@ -20,7 +20,7 @@ export class RedisFile extends MachineFile {
     this.db = new RedisDb({
       records: this.#openIfExists(),
       create: () => this.#create(),
-      scheduler: systemScheduler,
+      scheduler: criticalScheduler,
       // Small, since LMDB keeps the memory of its largest transaction, about a page for each key.
       // Staggered across nodes, so that a majority never stalls at once.
       limits: { rowsMax: 1024 + Math.floor(Math.random() * 768), entriesMax: 4000 },

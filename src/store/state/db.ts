@@ -9,21 +9,21 @@
  * after `flush`. Slow operations (checkpoints, file swaps) run in a thread, so that no heartbeat
  * waits for them.
  */
+
 import { Database, type Statement } from 'bun:sqlite'
 import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { assert, FndError, StartError } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import type { ConfState } from '../../raft/core/types.ts'
 import type { CommittedEntry, StateMachine } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
 import { DiskThread, type DiskWork } from '../disk/thread-client.ts'
-import { auditOfEntry, isQueueEntry } from '../queue/entry.ts'
-import { isRedisBegin, isRedisEntry } from '../redis/entry.ts'
+import { applyOperation, isDeterministic, rejected } from '../rejection.ts'
 import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Change, Outcome } from './applied.ts'
-import { apply } from './apply.ts'
-import { checkCommandVersion, commandVersion, decodeCommand } from './codec.ts'
-import { addRecord } from './kinds/audit.ts'
+import { checkCommandVersion, commandVersion } from './codec.ts'
+import { type BatchResult, EntryApplier, hasRedisId, type LogPosition } from './entries.ts'
 import type { Row, SqlValue, Tx } from './rows.ts'
 import { decodeConfState, encodeConfState, firstConfState, prepareSchema } from './schema.ts'
 import { Wal } from './wal.ts'
@@ -42,9 +42,6 @@ const restoreTimeoutMs = 1000
  */
 const spillPages = 16_384
 
-/** Marks, in SQLite's header, a state that has Redis rows beside it. */
-const hasRedisId = 1
-
 /** Receives the changes of one batch, in the turn in which it is applied. */
 export type ChangesListener = (changes: readonly Change[]) => void
 
@@ -55,20 +52,12 @@ export interface StateDbOptions {
   readonly stagedDir?: string
 }
 
-/** The state's position in the log. */
-interface LogPosition {
-  readonly index: number
-  readonly term: number
-  /** The hash over every entry and its result. */
-  readonly hash: Uint8Array
-  readonly confState: ConfState
-}
-
 export class StateDb implements StateMachine, Disposable {
   readonly #path: string
   readonly #stagedDir: string
   readonly #statements = new Map<string, Statement<Row, SqlValue[]>>()
   readonly #tx: Tx
+  readonly #entries: EntryApplier
   readonly #rows: Pick<Tx, 'get' | 'all'>
   readonly #thread: DiskWork
   readonly #ownThread: DiskThread | undefined
@@ -101,6 +90,7 @@ export class StateDb implements StateMachine, Disposable {
         this.#statement(sql).run(...values)
       },
     }
+    this.#entries = new EntryApplier(this.#tx, sql => void this.#db.run(sql))
     this.#rows = {
       get: (sql, ...values) => this.#read(() => this.#tx.get(sql, ...values)),
       all: (sql, ...values) => this.#read(() => this.#tx.all(sql, ...values)),
@@ -167,9 +157,9 @@ export class StateDb implements StateMachine, Disposable {
     let applied: BatchResult
     try {
       this.#begin()
-      applied = this.#applyAll(fresh)
+      applied = this.#entries.apply(this.#at, fresh)
     } catch (cause) {
-      throw this.#restore() ?? mapSqliteError(cause)
+      applied = this.#applyAfterError(fresh, cause)
     }
     this.#at = applied.at
     for (const entry of fresh) this.#unsettled.push(entry)
@@ -299,36 +289,18 @@ export class StateDb implements StateMachine, Disposable {
     if (this.#wal?.isWritingHeader === true) throw new FndError('write-overload')
   }
 
-  /** Runs in the open transaction, and changes only rows. */
-  #applyAll(entries: readonly CommittedEntry[]): BatchResult {
-    let { index, term, hash, confState } = this.#at
-    const outcomes: (Outcome | undefined)[] = []
-    const changes: Change[] = []
-    let hasClusterCommand = false
-    for (const entry of entries) {
-      index += 1
-      assert(entry.index === index, 'entries are applied without gaps')
-      if (isConf(entry)) confState = entry.confState
-      term = entry.term
-      // The other machines have hashes of their own. Only an audit record of theirs is a row here.
-      if (entry.kind === 'normal' && (isQueueEntry(entry.bytes) || isRedisEntry(entry.bytes))) {
-        if (isRedisBegin(entry.bytes)) this.#db.run(`PRAGMA application_id = ${hasRedisId}`)
-        const audit = auditOfEntry(entry.bytes)
-        if (audit !== undefined) {
-          addRecord(this.#tx, audit)
-          hash = nextHash(hash, entry, undefined)
-        }
-        outcomes.push(undefined)
-        continue
-      }
-      const command = hasCommand(entry) ? decodeCommand(entry.bytes) : undefined
-      if (command !== undefined && /^(node|cluster)\./.test(command.type)) hasClusterCommand = true
-      const applied = command === undefined ? noCommandResult : apply(this.#tx, command)
-      hash = nextHash(hash, entry, applied.outcome)
-      outcomes.push(applied.outcome)
-      for (const change of applied.changes) changes.push(change)
+  /** Repeats a batch in which an entry threw, so that only such entries are undone. */
+  #applyAfterError(entries: readonly CommittedEntry[], first: unknown): BatchResult {
+    const fatal = this.#restore()
+    if (fatal !== undefined || !isDeterministic(first)) throw fatal ?? mapSqliteError(first)
+    try {
+      this.#begin()
+      const applied = this.#entries.applyEach(this.#at, entries)
+      if (!applied.outcomes.includes(rejected)) reportFault(first, { operation: applyOperation })
+      return applied
+    } catch (cause) {
+      throw this.#restore() ?? mapSqliteError(cause)
     }
-    return { at: { index, term, hash, confState }, outcomes, changes, hasClusterCommand }
   }
 
   /** Commits the transaction. After an error the entries stay applied but unsettled. */
@@ -383,7 +355,7 @@ export class StateDb implements StateMachine, Disposable {
     this.#db.run(`PRAGMA busy_timeout = ${restoreTimeoutMs}`)
     this.#tx.run('BEGIN IMMEDIATE')
     this.#db.run('PRAGMA busy_timeout = 0')
-    this.#at = this.#applyAll(this.#unsettled).at
+    this.#at = this.#entries.apply(this.#at, this.#unsettled).at
     assert(Buffer.compare(hash, this.#at.hash) === 0, 'applying is deterministic')
   }
 
@@ -449,46 +421,10 @@ export class StateDb implements StateMachine, Disposable {
   }
 }
 
-interface BatchResult {
-  readonly at: LogPosition
-  readonly outcomes: readonly (Outcome | undefined)[]
-  readonly changes: readonly Change[]
-  readonly hasClusterCommand: boolean
-}
-
-const noCommandResult = { outcome: undefined, changes: [] }
-
 /** Maps an error of SQLite to the one that `apply` and `settle` throw. */
 function mapSqliteError(cause: unknown): Error {
   const { code } = cause as { code?: string }
   if (code === 'SQLITE_FULL') return new FndError('disk-full', { cause })
   if (code?.startsWith('SQLITE_BUSY')) return new FndError('write-overload', { cause })
   return cause as Error
-}
-
-function isConf(entry: CommittedEntry): entry is CommittedEntry & { confState: ConfState } {
-  if (entry.kind !== 'conf' && entry.kind !== 'conf-v2') return false
-  assert(entry.confState !== undefined, 'a configuration entry carries its resulting configuration')
-  return true
-}
-
-/** The empty entry that starts a leader's term has no command. */
-function hasCommand(entry: CommittedEntry): boolean {
-  return !isConf(entry) && entry.bytes.length > 0
-}
-
-/** Reused for every entry. */
-const indexBytes = new Uint8Array(8)
-const indexView = new DataView(indexBytes.buffer)
-const hasher = new Bun.CryptoHasher('sha256')
-
-function nextHash(
-  previous: Uint8Array,
-  entry: CommittedEntry,
-  outcome: Outcome | undefined,
-): Uint8Array {
-  indexView.setUint32(0, Math.floor(entry.index / 2 ** 32))
-  indexView.setUint32(4, entry.index)
-  const result = isConf(entry) ? encodeConfState(entry.confState) : JSON.stringify(outcome ?? null)
-  return hasher.update(previous).update(indexBytes).update(entry.bytes).update(result).digest()
 }

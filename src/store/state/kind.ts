@@ -21,7 +21,7 @@ export interface Kind {
 export interface Rule<C> {
   /** The cluster version from which the command may be proposed. */
   readonly since: number
-  /** Checked before a forwarded command is appended; `apply` must not throw on a valid shape. */
+  /** Checked before a forwarded command is appended; if `apply` throws, it is rejected. */
   readonly shape: Shape
   /**
    * Deterministic: no clock, no randomness, no unordered SELECT. Finds every conflict before its

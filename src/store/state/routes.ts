@@ -1,4 +1,5 @@
 import { assert } from '../../base/errors.ts'
+import { notifyAll, reportFault } from '../../base/faults.ts'
 import { pathOf } from '../../http/url.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { type AddressClash, Addresses, type FoundTrigger } from './addresses.ts'
@@ -114,11 +115,27 @@ export class RouteTable implements Routes {
   update(changes: readonly Change[]): void {
     const routeChanges: RouteChange[] = []
     for (const change of changes) {
-      if (change.kind === 'app') this.#updateApp(change.id, change.row, routeChanges)
-      else if (change.kind === 'fn') this.#updateFn(change.id, change.row, routeChanges)
-      else if (change.kind === 'trigger') this.#updateTrigger(change.id, change.row)
+      try {
+        if (change.kind === 'app') this.#updateApp(change.id, change.row, routeChanges)
+        else if (change.kind === 'fn') this.#updateFn(change.id, change.row, routeChanges)
+        else if (change.kind === 'trigger') this.#updateTrigger(change.id, change.row)
+      } catch (cause) {
+        this.#report(cause, change.id, Object(change.row).appId)
+      }
     }
-    for (const change of routeChanges) for (const listener of this.#listeners) listener(change)
+    for (const change of routeChanges) this.#notify(change)
+  }
+
+  #notify(change: RouteChange): void {
+    const route = change.after ?? change.before
+    const operation = 'reacting to a change of a function'
+    notifyAll(this.#listeners, { operation, app: route?.app.name, fn: route?.fn.name }, change)
+  }
+
+  /** A row that cannot be routed is left out, so that the others are served. */
+  #report(cause: unknown, id: unknown, appId: unknown): void {
+    const app = this.#apps.get(String(appId ?? id))?.name
+    reportFault(cause, { operation: 'updating routes', app, details: { id } })
   }
 
   /**
@@ -150,7 +167,7 @@ export class RouteTable implements Routes {
     }
     this.#replaceWith(fresh)
     for (const change of routeChanges) {
-      for (const listener of this.#listeners) listener(change)
+      this.#notify(change)
       yield
     }
   }
@@ -165,16 +182,20 @@ export class RouteTable implements Routes {
   }
 
   *#load(rows: Pick<Tx, 'all'>): Generator<undefined, void> {
-    for (const page of pages(rows, 'apps')) {
-      for (const row of page) this.#putApp(appFrom(row))
-      yield
-    }
-    for (const page of pages(rows, 'fns')) {
-      for (const row of page) this.#putFn(fnFrom(row))
-      yield
-    }
-    for (const page of pages(rows, 'triggers')) {
-      for (const row of page) this.#putTrigger(triggerFrom(row))
+    yield* this.#loadTable(pages(rows, 'apps'), row => this.#putApp(appFrom(row)))
+    yield* this.#loadTable(pages(rows, 'fns'), row => this.#putFn(fnFrom(row)))
+    yield* this.#loadTable(pages(rows, 'triggers'), row => this.#putTrigger(triggerFrom(row)))
+  }
+
+  *#loadTable(table: Iterable<readonly Row[]>, put: (row: Row) => void): Generator<undefined> {
+    for (const page of table) {
+      for (const row of page) {
+        try {
+          put(row)
+        } catch (cause) {
+          this.#report(cause, row.id, row.app_id)
+        }
+      }
       yield
     }
   }

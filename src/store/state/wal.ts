@@ -2,7 +2,9 @@
  * Syncs and checkpoints the state's WAL without blocking the event loop. SQLite's automatic
  * checkpoints (`wal_autocheckpoint`) would run inside a commit, with two fsyncs.
  */
+
 import { closeSync, fstatSync, fsync, openSync } from 'node:fs'
+import { critical } from '../../base/faults.ts'
 import type { DiskWork } from '../disk/thread-client.ts'
 
 /** A checkpoint starts whenever the WAL has grown by this much: 1000 pages, as in SQLite. */
@@ -53,11 +55,14 @@ export class Wal {
    */
   sync(done: (error: Error | undefined) => void): void {
     this.#syncs += 1
-    fsync(this.#fd, error => {
-      this.#syncs -= 1
-      if (this.#isClosed && this.#syncs === 0) closeSync(this.#fd)
-      done(error ?? this.#fatalError)
-    })
+    fsync(
+      this.#fd,
+      critical((error: Error | null) => {
+        this.#syncs -= 1
+        if (this.#isClosed && this.#syncs === 0) closeSync(this.#fd)
+        done(error ?? this.#fatalError)
+      }),
+    )
   }
 
   /** Call after each commit. */

@@ -79,7 +79,6 @@ async function statusOf(request: Request): Promise<number> {
 
 function expectServed(status: number): void {
   expect(status).toBeLessThan(500)
-  expect(api.bugs).toEqual([])
   expect(api.logLines).toEqual([])
 }
 

@@ -1,0 +1,62 @@
+/** Keeps the route table and the watchers of tables up to date, also after a snapshot. */
+import { reportFault } from '../../base/faults.ts'
+import { runInSlices } from '../in-slices.ts'
+import type { Machines } from '../machine.ts'
+import type { Change } from './applied.ts'
+import type { StateDb } from './db.ts'
+import type { RouteTable } from './routes.ts'
+
+const retryMsMin = 50
+const retryMsMax = 30_000
+
+/** Returns the function with which to watch a table. */
+export function subscribeViews(
+  db: StateDb,
+  routes: RouteTable,
+  machine: Pick<Machines, 'afterApply'>,
+): (table: string, listener: () => void) => void {
+  const watchers: TableWatcher[] = []
+  db.onChanges(changes => {
+    if (changes.length === 0) return
+    machine.afterApply(() => routes.update(changes))
+    for (const watcher of watchers) {
+      if (changes.some(change => tableOf(change) === watcher.table)) machine.afterApply(watcher.run)
+    }
+  })
+  db.onReset(done => {
+    runInSlices(routes.reset(db.rows), () => {
+      for (const watcher of watchers) watcher.run()
+      done()
+    })
+  })
+  return (table, listener) => void watchers.push(new TableWatcher(table, listener))
+}
+
+/** A listener that fails is called again, or it would keep, for example, a revoked token. */
+class TableWatcher {
+  readonly table: string
+  readonly #listener: () => void
+  #retry: Timer | undefined
+  #retryMs = retryMsMin
+
+  constructor(table: string, listener: () => void) {
+    this.table = table
+    this.#listener = listener
+  }
+
+  readonly run = (): void => {
+    clearTimeout(this.#retry)
+    try {
+      this.#listener()
+      this.#retryMs = retryMsMin
+    } catch (cause) {
+      reportFault(cause, { operation: `reacting to a change of ${this.table}` })
+      this.#retry = setTimeout(this.run, this.#retryMs).unref()
+      this.#retryMs = Math.min(2 * this.#retryMs, retryMsMax)
+    }
+  }
+}
+
+function tableOf(change: Change): string {
+  return change.kind === 'table' ? change.id : `${change.kind}s`
+}
