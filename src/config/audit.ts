@@ -1,5 +1,5 @@
 /** Retention of the audit log. The values of the node that receives a change apply. */
-import type { Retention } from '../store/state/kinds/audit.ts'
+import type { Retention } from '../store/state/kinds/audit-retention.ts'
 import type { Reader } from './reader.ts'
 
 export function readAudit(read: Reader): Retention {

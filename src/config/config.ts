@@ -6,7 +6,7 @@
 import { resolve } from 'node:path'
 import { isLoopback, parseListen } from '../base/address.ts'
 import { isHostName } from '../model/hosts.ts'
-import type { Retention } from '../store/state/kinds/audit.ts'
+import type { Retention } from '../store/state/kinds/audit-retention.ts'
 import { type AdminConfig, type AdminFlags, readAdmin } from './admin.ts'
 import { readAudit } from './audit.ts'
 import { type ClusterConfig, type ClusterFlags, readCluster } from './cluster.ts'

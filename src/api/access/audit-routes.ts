@@ -1,7 +1,8 @@
 /** Lists the audit log. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import { type AuditPage, dayMs } from '../../store/state/kinds/audit.ts'
+import type { AuditPage } from '../../store/state/kinds/audit.ts'
+import { dayMs } from '../../store/state/kinds/audit-retention.ts'
 import type { AdminDeps } from '../admin.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import { pageFrom } from '../objects/page.ts'

@@ -9,12 +9,19 @@ import type { PeerHandlers, Peers } from '../../cluster/link/types.ts'
 
 /** Enough to copy a link from a terminal on the server. */
 const linkLifeMs = 5 * 60_000
-const linksMax = 1000
+/** For each token, so that none can displace the links of another. */
+const linksMax = 100
 const method = 'console.redeem'
 
 export interface SignIn {
   readonly token: string
   readonly expiresMs: number
+}
+
+interface PendingLink {
+  readonly signIn: SignIn
+  readonly actor: string
+  readonly untilMs: number
 }
 
 export interface LinksDeps {
@@ -26,7 +33,7 @@ export interface LinksDeps {
 export class Links {
   readonly #deps: LinksDeps
   /** Oldest first. */
-  readonly #pending = new Map<string, { readonly signIn: SignIn; readonly untilMs: number }>()
+  readonly #pending = new Map<string, PendingLink>()
   readonly handlers: NonNullable<PeerHandlers['calls']> = {
     [method]: async ({ head }) => ({ head: this.#take(String(head)) ?? null }),
   }
@@ -35,15 +42,17 @@ export class Links {
     this.#deps = deps
   }
 
-  create(signIn: SignIn): { readonly code: string; readonly expiresMs: number } {
+  create(signIn: SignIn, actor: string): { readonly code: string; readonly expiresMs: number } {
     const { nodeId, clock } = this.#deps
-    for (const [code, { untilMs }] of this.#pending) {
-      if (untilMs > clock.nowMs() && this.#pending.size < linksMax) break
-      this.#pending.delete(code)
+    const own: string[] = []
+    for (const [code, link] of this.#pending) {
+      if (link.untilMs <= clock.nowMs()) this.#pending.delete(code)
+      else if (link.actor === actor) own.push(code)
     }
+    if (own.length >= linksMax) this.#pending.delete(own[0] ?? '')
     const code = `${nodeId}-${randomBytes(24).toString('hex')}`
     const untilMs = clock.nowMs() + linkLifeMs
-    this.#pending.set(code, { signIn, untilMs })
+    this.#pending.set(code, { signIn, actor, untilMs })
     return { code, expiresMs: untilMs }
   }
 

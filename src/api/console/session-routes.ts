@@ -89,7 +89,7 @@ async function link(deps: SessionsDeps, request: Request): Promise<Response> {
   const expiresMs = Math.min(clock.nowMs() + sessionLifeMs, identity.expiresMs ?? Infinity)
   const token = authorizer.sessionOf(identity, expiresMs)
   if (token === undefined) return secret({ url, expires_at: null, ...where })
-  const made = links.create({ token, expiresMs })
+  const made = links.create({ token, expiresMs }, identity.name)
   return secret({
     url: `${url}#login=${made.code}`,
     expires_at: timeText(made.expiresMs),

@@ -4,7 +4,8 @@ import { encodeCommand } from '../../../src/store/state/codec.ts'
 import { mayBeCommand } from '../../../src/store/state/command-shape.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
-import { type Audit, dayMs } from '../../../src/store/state/kinds/audit.ts'
+import type { Audit } from '../../../src/store/state/kinds/audit.ts'
+import { dayMs } from '../../../src/store/state/kinds/audit-retention.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { aFn, anApp, aToken } from '../sample.ts'
 
@@ -53,6 +54,38 @@ test('retention drops records by count and by age', () => {
   expect([log.seqs().length, log.seqs().at(-1)]).toEqual([100, 51])
   add(dayMs + 149)
   expect(log.seqs()).toEqual([151, 150, 149])
+})
+
+test('from version 7 on, an actor displaces only its own records of the same weight', () => {
+  using log = open()
+  const add = (count: number, actor: string, action: string, atMs = 1) => {
+    const audit = anAudit({ actor, action, atMs })
+    for (let i = 0; i < count; i++) log.apply({ type: 'audit.record', audit })
+  }
+  const counts = () => {
+    const { records } = log.state.auditPage(everything, 1e9, 1000)
+    const groups = Map.groupBy(records, ({ actor, action }) => `${actor} ${action}`)
+    return Object.fromEntries(Array.from(groups, ([name, all]) => [name, all.length]))
+  }
+  add(100, 'admin', 'app.create')
+  add(20, 'viewer', 'session.create')
+  expect(counts()).toEqual({ 'admin app.create': 80, 'viewer session.create': 20 })
+
+  log.apply({ type: 'cluster.version', version: 7 })
+  add(300, 'viewer', 'session.create')
+  add(300, 'ci', 'fn.deploy')
+  add(300, 'ci', 'refused')
+  const others = { 'viewer session.create': 10, 'ci fn.deploy': 100, 'ci refused': 10 }
+  expect(counts()).toEqual({ 'admin app.create': 80, ...others })
+  add(21, 'admin', 'app.create')
+  expect(counts()).toEqual({ 'admin app.create': 100, ...others })
+  expect(log.seqs().at(-1)).toBe(22)
+
+  add(3, 'ci', 'fn.deploy', dayMs + 2)
+  expect(counts()).toEqual({ 'ci fn.deploy': 3 })
+  expect(log.db.rows.all('SELECT actor, records FROM audit_counts')).toEqual([
+    { actor: 'ci', records: 3 },
+  ])
 })
 
 test("a queue entry carries its record and the leader's time into the state and its hash", () => {

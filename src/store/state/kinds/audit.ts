@@ -2,6 +2,7 @@
 import * as is from '../checks.ts'
 import { done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { countsTable, dropOldRecords, type Retention } from './audit-retention.ts'
 
 export interface AuditRecord {
   readonly atMs: number
@@ -14,11 +15,6 @@ export interface AuditRecord {
   readonly app: string
   readonly object: string
   readonly summary: string
-}
-
-export interface Retention {
-  readonly recordsMax: number
-  readonly daysMax: number
 }
 
 /** The retention is part of the entry, so that all replicas drop the same records. */
@@ -47,9 +43,6 @@ export interface AuditPage {
 }
 
 export const auditVersion = 6
-export const dayMs = 86_400_000
-/** Records that one entry drops. Changing it needs a new command version. */
-const droppedMax = 100
 /** Records that one page examines. There is no index, because each would slow every change. */
 const scannedMax = 10_000
 
@@ -73,7 +66,7 @@ CREATE TABLE IF NOT EXISTS audit (
   seq INTEGER PRIMARY KEY, at_ms INTEGER NOT NULL, actor TEXT NOT NULL, address TEXT NOT NULL,
   node_id INTEGER NOT NULL, action TEXT NOT NULL, app TEXT NOT NULL, object TEXT NOT NULL,
   summary TEXT NOT NULL
-) STRICT;`
+) STRICT;${countsTable}`
 
 /** Carries the record of an action that has no command of its own. */
 const rules: Rules<{ readonly type: 'audit.record' }> = {
@@ -85,7 +78,8 @@ const queries = (rows: Rows) => ({
   auditPage(filter: AuditFilter, before: number, limit: number): AuditPage {
     const bound = (end: 'min' | 'max') => Number(rows.get(`SELECT ${end}(seq) n FROM audit`)?.n)
     const to = Math.min(before - 1, bound('max'))
-    const from = to - scannedMax + 1
+    const oldest = 'SELECT seq FROM audit WHERE seq <= ? ORDER BY seq DESC LIMIT 1 OFFSET ?'
+    const from = Number(rows.get(oldest, to, scannedMax - 1)?.seq ?? 0)
     const { actor, app, object, action, sinceMs, untilMs } = filter
     const sql = `SELECT * FROM audit WHERE seq BETWEEN ?1 AND ?2 AND at_ms >= ?3 AND at_ms < ?4
       AND ?5 IN ('', actor) AND ?6 IN ('', app) AND ?9 IN ('', object)
@@ -109,15 +103,7 @@ export function addRecord(tx: Tx, record: Audit): void {
     nodeId,
     ...texts,
   )
-  const seqMax = Number(added?.seq) - record.recordsMax
-  const oldestMs = atMs - record.daysMax * dayMs
-  const first = tx.get('SELECT seq, at_ms FROM audit ORDER BY seq LIMIT 1')
-  const firstSeq = Number(first?.seq)
-  const endSeq = firstSeq + droppedMax
-  if (Number(first?.at_ms) < oldestMs) {
-    tx.run('DELETE FROM audit WHERE seq < ? AND at_ms < ?', endSeq, oldestMs)
-  }
-  if (firstSeq <= seqMax) tx.run('DELETE FROM audit WHERE seq <= ?', Math.min(seqMax, endSeq - 1))
+  dropOldRecords(tx, { ...record, actor: actor.toWellFormed(), seq: Number(added?.seq) })
 }
 
 function recordFrom(row: Row): AuditPage['records'][number] {
