@@ -107,9 +107,13 @@ function describeOther(state: Reads, names: Names, step: Command): Description {
     case 'bundle.upload':
       return { app: step.app, object: step.hash, summary: '' }
     case 'token.create': {
-      const { app, name, role, expiresMs } = step.token
+      const { app, name, role, hosts, expiresMs } = step.token
       const until = expiresMs === 0 ? '' : `, expires ${new Date(expiresMs).toISOString()}`
-      return { app, object: name, summary: `role ${role}${until}` }
+      return {
+        app,
+        object: name,
+        summary: `role ${role}${until}${hosts ? `, hosts ${hosts.join(' ')}` : ''}`,
+      }
     }
     case 'token.delete': {
       const app = state.tokens().find(({ name }) => name === step.name)?.app ?? ''

@@ -2,6 +2,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { type Role, roles } from '../../model/access.ts'
+import { hostAddresses } from '../../model/hosts.ts'
 import type { StoredToken } from '../../store/state/kinds/tokens.ts'
 import { type AdminDeps, deletedResponse, stampFrom } from '../admin.ts'
 import type { ReadBarrier } from '../consistency.ts'
@@ -22,6 +23,10 @@ export interface TokensApiDeps extends AdminDeps {
 const ttlSMax = 3650 * 86_400
 const time = (description: string) => t.Nullable(t.String({ description }))
 
+const hosts = t.Optional(
+  t.Array(t.String(), { description: 'Host names and wildcards that it may give to its app.' }),
+)
+
 const rights = {
   name: t.String(),
   role: t.String({ description: roles.join(', ') }),
@@ -34,6 +39,7 @@ export const identitySchema = t.Object(rights, { description: 'What a token may 
 export const accessTokenSchema = t.Object(
   {
     ...rights,
+    hosts,
     created_at: t.String(),
     created_by: t.String(),
     last_used_at: time('Accurate to a minute. Null if it was never used.'),
@@ -50,6 +56,7 @@ export const accessTokenBody = wireObject(
     name: t.String({ description: 'Up to 64 letters, digits, `_`, `-`, `.` and `@`.' }),
     role: rights.role,
     app: t.Optional(t.String({ description: 'Limits it to this app, which need not exist yet.' })),
+    hosts,
     ttl_s: t.Optional(t.Number({ description: 'Lifetime in seconds. Default: unlimited.' })),
   },
   'The token to create.',
@@ -142,6 +149,7 @@ async function create(deps: TokensApiDeps, request: Request, body: typeof access
     sha256: hashOfToken(text),
     role: validate(body),
     app: body.app === undefined ? '' : newApp({ name: body.app }, { id, nowMs }).name,
+    ...hostsOf(body),
     createdBy: visit.identity.name,
     createdMs: nowMs,
     expiresMs: ttlS === undefined ? 0 : nowMs + ttlS * 1000,
@@ -160,7 +168,10 @@ function validate(body: typeof accessTokenBody.static): Role {
   // A misspelt `app` or `ttl_s` would give the token more rights than were meant.
   const unknown = Object.keys(body).find(key => !Object.hasOwn(accessTokenBody.properties, key))
   if (unknown !== undefined) {
-    throw invalidField(unknown.slice(0, 64), 'is not a known field; use name, role, app and ttl_s')
+    throw invalidField(
+      unknown.slice(0, 64),
+      'is not a known field; use name, role, app, hosts and ttl_s',
+    )
   }
   if (!/^[A-Za-z\d][\w.@-]{0,63}$/.test(name)) {
     const rule = 'must be up to 64 letters, digits, _, -, . and @, and begin with a letter or digit'
@@ -176,6 +187,16 @@ function validate(body: typeof accessTokenBody.static): Role {
     throw invalidField('ttl_s', 'must be whole seconds, from one second to ten years')
   }
   return role
+}
+
+function hostsOf({ hosts, app, role }: typeof accessTokenBody.static): Pick<StoredToken, 'hosts'> {
+  if (hosts === undefined) return {}
+  if (app === undefined || role !== 'deploy') {
+    throw invalidField('hosts', 'are for a token that has the role deploy and is limited to an app')
+  }
+  const error = hosts.some(host => host.includes('/')) ? 'must have no path' : hostAddresses(hosts)
+  if (error !== undefined) throw invalidField('hosts', error)
+  return { hosts }
 }
 
 async function warningFor({ config, reports }: TokensApiDeps, role: Role) {
@@ -198,6 +219,7 @@ function tokenToWire(token: StoredToken): WireAccessToken {
     name: token.name,
     role: token.role,
     app: token.app || null,
+    ...(token.hosts && { hosts: [...token.hosts] }),
     expires_at: timeOrNull(token.expiresMs),
     created_at: timeText(token.createdMs),
     created_by: token.createdBy,

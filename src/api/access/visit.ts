@@ -9,6 +9,7 @@ import type { State } from '../../store/state/state.ts'
 import type { Identity } from '../auth.ts'
 import { checkFitsQuota, type QuotaDeps, withoutQuota } from '../limits/quota-check.ts'
 import type { Auditor } from './auditor.ts'
+import { withWholeHosts } from './host-reach.ts'
 import { whyAdminOnly, whyForeignCode, whyOutside } from './reach.ts'
 import {
   notFoundCodes,
@@ -112,7 +113,8 @@ export class Visit {
   async propose(given: Command): Promise<Outcome> {
     const { state } = this.#deps
     this.check(given)
-    const command = this.has('admin') ? given : withoutQuota(given)
+    const limited = this.has('admin') ? given : withoutQuota(given)
+    const command = this.app === undefined ? limited : withWholeHosts(state, limited)
     const audit = this.audit(describeCommand(state, command))
     const outcome = await state.propose(audit === undefined ? command : { ...command, audit })
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)

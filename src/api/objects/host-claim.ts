@@ -16,6 +16,7 @@ import {
 import type { Trigger } from '../../model/objects.ts'
 import type { HostClash } from '../../store/state/addresses.ts'
 import type { Reads } from '../../store/state/state.ts'
+import { whyHostNotGranted } from '../access/host-reach.ts'
 import type { Visit } from '../access/visit.ts'
 import { type OwnAddresses, ownHosts } from '../own-hosts.ts'
 
@@ -49,9 +50,7 @@ function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host)
     throw new FndError('trigger-host-reserved', { detail })
   }
 
-  if (visit.app !== undefined && touchesOtherApp(deps, visit.app, trigger, name)) {
-    throw visit.refuseOutside(`the host ${name} overlaps with the host names of another app`)
-  }
+  if (visit.app !== undefined) checkScope(deps, visit.app, trigger, name)
 
   // A name that nobody uses yet belongs to the app whose wildcard covers it.
   const users = stored.length > 0 ? stored : state.triggersAtHost(wildcardOf(name))
@@ -66,6 +65,20 @@ function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host)
     'would share its cookies and browser storage. If that is intended, add --share-host, or ' +
     `share_host: true in the project file, or the annotation ${shareHostSetting}`
   throw new FndError('trigger-host-exists', { message })
+}
+
+function checkScope(deps: HostClaimDeps, app: string, trigger: Trigger, name: string): void {
+  const { state, config, visit } = deps
+  const reason = touchesOtherApp(deps, app, trigger, name)
+    ? `the host ${name} overlaps with the host names of another app`
+    : whyHostNotGranted(state, {
+        name,
+        app: { id: trigger.appId, name: app },
+        granted: visit.identity.token?.hosts ?? [],
+        requested: new URL(visit.parts.request.url).hostname.replace(/\.$/, ''),
+        domain: config.domain,
+      })
+  if (reason !== undefined) throw visit.refuseOutside(reason)
 }
 
 /** Whether another app has the name, one that it covers or is covered by, or may get it later. */

@@ -1,13 +1,14 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { WireAccessToken } from '../../api/access/token-routes.ts'
 import { roles } from '../../model/access.ts'
-import { addExamples, wholeSeconds } from '../options.ts'
+import { addExamples, joinValues, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 interface CreateOptions {
   readonly role: string
   readonly app?: string
+  readonly host?: string
   readonly ttl?: number
 }
 
@@ -26,6 +27,11 @@ export function addTokens(program: Command, host: Host): void {
     .argument('<name>', 'its name in the audit log')
     .addOption(role)
     .option('--app <app>', 'limit it to this app, which need not exist yet (default: all apps)')
+    .option(
+      '--host <name>',
+      'let it give this new host name or *.domain to its app; repeatable',
+      joinValues,
+    )
     .option(
       '--ttl <duration>',
       'how long it is valid, such as 90d (default: until revoked)',
@@ -64,7 +70,8 @@ function lifetime(text: string): number {
 
 /** Only the token goes to standard output, for `token=$(fnd tokens create …)`. */
 async function createToken(session: Session, name: string, options: CreateOptions): Promise<void> {
-  const body = { name, role: options.role, app: options.app, ttl_s: options.ttl }
+  const hosts = options.host?.toLowerCase().split(',')
+  const body = { name, role: options.role, app: options.app, hosts, ttl_s: options.ttl }
   const created = (await session.client.json('POST', path, body)) as WireAccessToken
   await session.print(created, () => created.token ?? '')
   const { terminal } = session
@@ -85,7 +92,7 @@ export function tokensTable(items: readonly WireAccessToken[]): string {
   const rows = items.map(one => [
     one.name,
     one.role,
-    one.app ?? '(all)',
+    (one.app ?? '(all)') + (one.hosts ? ` (${one.hosts.join(', ')})` : ''),
     time(one.last_used_at),
     time(one.expires_at) + (isExpired(one) ? ' (expired)' : ''),
     one.created_by,

@@ -2,6 +2,7 @@ import { FndError, StartError } from '../../base/errors.ts'
 import { commandVersionGiven } from '../../base/version.ts'
 import type { Command } from './commands.ts'
 import { auditVersion } from './kinds/audit.ts'
+import { tokenHostsSince } from './kinds/tokens.ts'
 import { ruleOf } from './kinds.ts'
 
 /**
@@ -25,6 +26,7 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
  * Infinite for an unknown kind, which a node of a later version may have forwarded.
  */
 export function versionNeeded(command: Command): number {
+  if (command.type === 'token.create' && command.token.hosts) return tokenHostsSince
   if (command.audit !== undefined) return Math.max(auditVersion, versionOfKind(command.type))
   if ('patch' in command && 'emptyConfig' in command.patch) return 4
   return versionOfKind(command.type)

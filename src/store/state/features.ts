@@ -10,6 +10,7 @@ import { isExtendedSchedule, isScheduleKey, schedulePrefix } from '../../model/s
 import { settingPrefix } from '../../model/settings.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
 import type { AppPatch, Command, FnPatch, TriggerPatch } from './commands.ts'
+import { tokenHostsSince } from './kinds/tokens.ts'
 import type { Reads } from './state.ts'
 
 export interface Feature {
@@ -128,8 +129,10 @@ type Objects = Pick<Reads, ObjectKind>
 /** Unchanged values do not count, because Fn's tools send back what they read. */
 export function featuresOf(command: Command, objects: Objects): Feature[] {
   const name = commandNames[command.type] ?? `the command ${command.type}`
+  const hasHosts = command.type === 'token.create' && command.token.hosts !== undefined
   return [
     { name, since: versionOfKind(command.type) },
+    ...(hasHosts ? [{ name: 'host names of a token', since: tokenHostsSince }] : []),
     ...writesOf(command, objects).flatMap(featuresOfWrite),
   ]
 }

@@ -82,7 +82,7 @@ describe('a token for one app', () => {
     ['next.blog.apps.example', 403],
     ['*.blog.apps.example', 403],
     ['api.shop.apps.example', 200],
-    ['shop.example', 200],
+    ['shop.example', 403],
   ])('asks for the host %s and gets %d', async (host, status) => {
     const response = await deploy({ host, share_host: true })
     expect(response.status).toBe(status)

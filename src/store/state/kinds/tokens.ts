@@ -14,6 +14,8 @@ export interface Token {
   readonly role: Role
   /** The name of its app, which need not exist; `''` for all apps. */
   readonly app: string
+  /** Host names and wildcards that it may give to its app. Absent if there are none. */
+  readonly hosts?: readonly string[]
   readonly createdBy: string
   readonly createdMs: number
   /** 0 for never. */
@@ -33,12 +35,16 @@ type TokenCommand =
 // These constants decide what applying a command does: changing them needs a new command version.
 const since = 6
 const tokensMax = 1000
+export const tokenHostsSince = 7
 
 const tables = `
 CREATE TABLE IF NOT EXISTS tokens (
   id TEXT PRIMARY KEY NOT NULL, name TEXT NOT NULL UNIQUE, sha256 TEXT NOT NULL,
   role TEXT NOT NULL, app TEXT NOT NULL, created_by TEXT NOT NULL, created_ms INTEGER NOT NULL,
   expires_ms INTEGER NOT NULL, used_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS token_hosts (
+  id TEXT PRIMARY KEY NOT NULL REFERENCES tokens (id) ON DELETE CASCADE, hosts TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;`
 
 const changed = done([{ kind: 'table', id: 'tokens' }])
@@ -53,6 +59,7 @@ const rules: Rules<TokenCommand> = {
         sha256: is.text,
         role: is.text,
         app: is.text,
+        hosts: is.optional(is.list(is.text)),
         createdBy: is.text,
         createdMs: is.count,
         expiresMs: is.count,
@@ -80,7 +87,8 @@ const rules: Rules<TokenCommand> = {
 }
 
 const queries = (rows: Rows) => ({
-  tokens: () => rows.all('SELECT * FROM tokens ORDER BY name').map(tokenFrom),
+  tokens: () =>
+    rows.all('SELECT * FROM tokens LEFT JOIN token_hosts USING (id) ORDER BY name').map(tokenFrom),
   isTokenValid: (id: string, atMs: number) => isTokenValid(rows, id, atMs),
 })
 
@@ -103,6 +111,7 @@ function createToken(tx: Tx, token: Token): Applied {
   }
   const sql = 'INSERT INTO tokens VALUES (?, ?, ?, ?, ?, ?, ?, ?, 0)'
   tx.run(sql, id, name, sha256, role, app, createdBy, createdMs, expiresMs)
+  if (token.hosts) tx.run('INSERT INTO token_hosts VALUES (?, ?)', id, JSON.stringify(token.hosts))
   return changed
 }
 
@@ -114,6 +123,7 @@ function tokenFrom(row: Row): StoredToken {
     // A role that this version does not know permits nothing.
     role: text(row, 'role') as Role,
     app: text(row, 'app'),
+    ...(row.hosts !== null && { hosts: JSON.parse(text(row, 'hosts')) }),
     createdBy: text(row, 'created_by'),
     createdMs: number(row, 'created_ms'),
     expiresMs: number(row, 'expires_ms'),

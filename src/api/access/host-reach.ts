@@ -1,0 +1,61 @@
+/**
+ * The host names that a token for one app may use. fnd cannot know every name by which clients
+ * reach it, so such a token gets no name that someone with wider rights has not chosen for it.
+ */
+import {
+  defaultHostSetting,
+  defaultHostsOf,
+  hostSetting,
+  redirectWwwSetting,
+  wildcardOf,
+} from '../../model/hosts.ts'
+import type { Command } from '../../store/state/commands.ts'
+import type { Reads } from '../../store/state/state.ts'
+
+export interface NewHost {
+  /** A host name or a wildcard. */
+  readonly name: string
+  readonly app: { readonly id: string; readonly name: string }
+  /** The token's host names. */
+  readonly granted: readonly string[]
+  /** The host name by which the request came. */
+  readonly requested: string
+  /** The domain of default host names. */
+  readonly domain: string
+}
+
+/** Why the token may not give the name to its app; undefined if it may. */
+export function whyHostNotGranted(state: Reads, host: NewHost): string | undefined {
+  const { name, app, granted, requested, domain } = host
+  if (name === requested || name === wildcardOf(requested)) {
+    return `the host ${name} would receive the requests for ${requested}, a name of this server`
+  }
+  const defaults = defaultHostsOf(app.name, '', domain).map(wildcardOf)
+  const isAllowed = (one: string) =>
+    granted.includes(one) ||
+    defaults.includes(one) ||
+    state.triggersAtHost(one).some(({ appId }) => appId === app.id)
+  if (isAllowed(name) || isAllowed(wildcardOf(name))) return undefined
+  return (
+    `the app does not have the host ${name} yet. Deploy that name once with a token for all ` +
+    `apps, or create the app's token with --host '${name}'`
+  )
+}
+
+const hostKeys = [hostSetting, defaultHostSetting, redirectWwwSetting]
+
+/**
+ * Makes an update of one host annotation write all of them. Otherwise two concurrent updates, each
+ * of them allowed, could together give the trigger a name that neither was checked for.
+ */
+export function withWholeHosts<C extends Command>(state: Reads, command: C): C {
+  if (command.type === 'batch') {
+    return { ...command, commands: command.commands.map(step => withWholeHosts(state, step)) }
+  }
+  if (command.type !== 'trigger.update') return command
+  const { annotations = {} } = command.patch
+  if (!hostKeys.some(key => key in annotations)) return command
+  const old = state.trigger(command.id)?.annotations
+  const checked = Object.fromEntries(hostKeys.map(key => [key, old?.[key] ?? '""']))
+  return { ...command, patch: { ...command.patch, annotations: { ...checked, ...annotations } } }
+}
