@@ -167,6 +167,7 @@ test('docs/isolation.md names every measure that the doctor names', () => {
     hasMemoryGroup: true,
     hasSeccomp: true,
     hasPidsGroup: true,
+    cpu: { fndWeight: 'higher', hasLimits: true },
     limits: { pidsMax: 1, openFilesMax: 1, tmpBytesMax: 1 },
     refusals: { namespaces: '', cgroups: '' },
     network: 'host',

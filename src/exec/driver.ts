@@ -16,6 +16,8 @@ export interface FnSpec {
   readonly appName: string
   readonly image: string
   readonly memoryMb: number
+  /** The CPU limit of an instance, in thousandths of a core. */
+  readonly milliCpus?: number | undefined
   readonly timeoutMs: number
   readonly idleTimeoutMs: number
   /** Time between SIGTERM and SIGKILL; absent: the default. */
@@ -40,7 +42,7 @@ export interface FnSpec {
   readonly format: Format
   /** Decides where the older formats of Fn and IronFunctions differ. */
   readonly dialect: 'fn' | 'iron'
-  readonly route?: Pick<RouteSettings, 'path' | 'milliCpus' | 'tmpMb'>
+  readonly route?: Pick<RouteSettings, 'path' | 'tmpMb'>
   readonly service?: ServiceSettings
   /** The versions that fit, if it needs the host's Node. */
   readonly nodeRange?: string

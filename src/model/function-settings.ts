@@ -18,6 +18,7 @@ import {
   integer,
   mebibytes,
   methodNames,
+  milliCores,
   millisecondsOrNever,
   oneOf,
   processCounts,
@@ -101,6 +102,14 @@ const instance = {
     defaultText: 'no limit',
     help: 'maximum number of instances; further calls wait',
     restarts: false,
+  },
+  milliCpus: {
+    name: 'cpus',
+    type: milliCores(milliCpusMax),
+    defaultText: 'no limit',
+    help: 'CPU limit of an instance, in cores, such as 0.5',
+    note: 'The annotation is in thousandths: 500. See [CPU](isolation.md#cpu).',
+    restarts: true,
   },
   stopTimeoutS: {
     name: 'stop-timeout',
@@ -384,13 +393,6 @@ const route = {
     type: string('key', 'a string of at most 4096 characters', text => text.length <= 4096),
     help: 'every call needs a JWT signed with this key',
     restarts: false,
-    isAnnotationOnly: true,
-  },
-  milliCpus: {
-    name: 'cpus',
-    type: integer(1, milliCpusMax),
-    help: 'CPU limit of a container, in thousandths of a core',
-    restarts: true,
     isAnnotationOnly: true,
   },
   tmpMb: {

@@ -49,6 +49,7 @@ const rules: Readonly<Record<SettingRow['name'], Rule>> = {
   },
   'min-instances': always,
   'max-instances': always,
+  cpus: always,
   'stop-timeout': always,
   sticky: always,
   network: always,
@@ -98,7 +99,6 @@ const rules: Readonly<Record<SettingRow['name'], Rule>> = {
   route: always,
   headers: always,
   'jwt-key': always,
-  cpus: forImages,
   'tmpfs-size': forImages,
   // Every route of IronFunctions has it, whatever its format.
   'max-concurrency': always,

@@ -51,6 +51,26 @@ export function mebibytes(min: number, max: number): SettingType<number> {
   }
 }
 
+/** `100m` and `0.1` are both 100. NaN if it is neither. */
+export function parseMilliCores(text: string): number {
+  const millis = /^\s*(\d+)m\s*$/.exec(text)?.[1]
+  return millis === undefined ? Math.round(Number(text) * 1000) : Number(millis)
+}
+
+/** A number of cores that is stored in thousandths. */
+export function milliCores(max: number): SettingType<number> {
+  return {
+    ...integer(1, max),
+    placeholder: 'cores',
+    range: `0.001 to ${max / 1000}`,
+    syntax: `a number of cores from 0.001 to ${max / 1000}, such as 0.5 or 500m`,
+    parse: text => {
+      const value = parseMilliCores(text)
+      return value >= 1 && value <= max ? value : undefined
+    },
+  }
+}
+
 /** A duration that is stored as a number of seconds. */
 export function seconds(min: number, max: number): SettingType<number> {
   return {

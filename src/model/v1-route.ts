@@ -3,6 +3,7 @@
 import type { AppInput, FnInput } from '../api/objects/validate.ts'
 import { FndError } from '../base/errors.ts'
 import { milliCpusMax } from './function-settings.ts'
+import { parseMilliCores } from './setting-types.ts'
 import type { Dialect, RouteHeaders } from './settings.ts'
 
 /** A route as clients write it. Zero and `''` mean "not given", as in Go. */
@@ -66,10 +67,8 @@ function withoutEmpty<T extends object>(fields: T) {
   return Object.fromEntries(entries) as { [K in keyof T]?: NonNullable<T[K]> }
 }
 
-/** `100m` and `0.1` are both 100. */
 function milliCpusOf(text: string): number {
-  const millis = /^\s*(\d+)m\s*$/.exec(text)?.[1]
-  const value = millis === undefined ? Math.round(Number(text) * 1000) : Number(millis)
+  const value = parseMilliCores(text)
   if (value >= 0 && value <= milliCpusMax) return value
   throw new FndError('invalid-field', {
     field: 'cpus',

@@ -104,6 +104,11 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
           { detail },
           'the host allows no overlay; web services run in copies of their files',
         ),
+      onNotDelegated: detail =>
+        log.warn(
+          { detail },
+          'memory limits are polled and apps have no CPU weights; add Delegate=yes to the unit',
+        ),
       onSparesGivenUp: detail =>
         log.warn({ detail }, 'spare workers cannot start; cold starts will take longer'),
     }),

@@ -268,7 +268,7 @@ export function cgroupsOf(dataDir: string): string[] {
   const found: string[] = []
   const visit = (dir: string, depth: number): void => {
     for (const entry of foldersOf(dir)) {
-      if (entry === name) found.push(join(dir, entry))
+      if (entry.startsWith(name)) found.push(join(dir, entry))
       else if (depth > 0) visit(join(dir, entry), depth - 1)
     }
   }

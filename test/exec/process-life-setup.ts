@@ -15,6 +15,13 @@ afterEach(() => {
 
 export function cgroupsOf(dataDir: string): string[] {
   const hash = new Bun.CryptoHasher('sha256').update(dataDir).digest('hex').slice(0, 12)
-  const { stdout } = Bun.spawnSync(['find', '/sys/fs/cgroup', '-type', 'd', '-name', `fnd-${hash}`])
+  const { stdout } = Bun.spawnSync([
+    'find',
+    '/sys/fs/cgroup',
+    '-type',
+    'd',
+    '-name',
+    `fnd-${hash}*`,
+  ])
   return stdout.toString().split('\n').filter(Boolean)
 }

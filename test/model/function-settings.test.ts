@@ -104,6 +104,18 @@ const samples: Readonly<Record<string, Samples>> = {
   concurrency: counts(1, 1000),
   'min-instances': counts(0, 1000),
   'max-instances': counts(1, 1000),
+  cpus: {
+    valid: [
+      ['0.5', 500],
+      ['250m', 250],
+      ['2', 2000],
+    ],
+    invalid: [
+      ['-1', -1000],
+      ['1025', 1_025_000],
+      ['half', 'half'],
+    ],
+  },
   'stop-timeout': { valid: [...numbers(600, 1), ['1m', 60]], invalid: numbers(0, 601) },
   sticky: { valid: [['true', true]], invalid: texts('maybe') },
   network: words('none', 'host'),
@@ -207,6 +219,10 @@ test('settings that work, are removed or were idle before get no warning', () =>
   expect(warningsOf('function', ['--async-status=200'], ['--async'])).toEqual([])
   expect(warningsOf('function', ['--disk='], ['--disk=5'])).toEqual([])
   expect(warningsOf('function', ['--attempts=2'], ['--disk=5'])).toEqual([])
+})
+
+test("a CPU limit of 0 in Fn's files means no limit", () => {
+  expect(viaYaml(functionSettings.instance.milliCpus, '0')).toEqual(create({}))
 })
 
 test('every setting with a flag has samples', () => {

@@ -8,6 +8,7 @@ function checkOf(name: string, facts: Partial<IsolationFacts>) {
     hasMemoryGroup: true,
     hasSeccomp: true,
     hasPidsGroup: true,
+    cpu: { fndWeight: 'higher', hasLimits: true },
     limits: {} as IsolationFacts['limits'],
     refusals: { namespaces: 'EPERM', cgroups: 'EROFS (read-only file system)' },
     network: 'host',
@@ -21,6 +22,14 @@ test('a missing memory cgroup is a warning that names the fallback, the cause an
   const check = checkOf('memory', { hasMemoryGroup: false })
   expect(check?.status).toBe('warn')
   expect(check?.note).toMatch(/polls memory use instead.*\(EROFS \(read-only file system\)\)$/)
+  expect(check?.hint).toContain('Delegate=yes')
+})
+
+test('missing CPU weights are a warning with the cause and a remedy', () => {
+  expect(checkOf('cpu', {})?.status).toBe('ok')
+  const check = checkOf('cpu', { cpu: { refusal: 'the cgroup has no cpu controller' } })
+  expect(check?.status).toBe('warn')
+  expect(check?.note).toEndWith('--cpus has no effect (the cgroup has no cpu controller)')
   expect(check?.hint).toContain('Delegate=yes')
 })
 

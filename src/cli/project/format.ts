@@ -1,4 +1,5 @@
 /** The fields of func.yaml and app.yaml. */
+
 import {
   fieldNameOf,
   flagSettings,
@@ -8,6 +9,7 @@ import {
 } from '../../model/function-settings.ts'
 import { parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
 import { overlapPolicies, schedulePlatforms } from '../../model/schedule.ts'
+import { parseMilliCores } from '../../model/setting-types.ts'
 import {
   annotation,
   fail,
@@ -73,6 +75,10 @@ const settings = Object.fromEntries(
   flagSettings.map(row => [fieldNameOf(row), setting(row)]),
 ) as SettingReaders
 
+/** In Fn's files, 0 means that no limit is given. */
+const cpus: Reader<number | undefined> = yaml =>
+  text(yaml) !== '' && parseMilliCores(text(yaml)) === 0 ? undefined : settings.cpus(yaml)
+
 const func = {
   // Fn.
   schema_version: text,
@@ -91,7 +97,6 @@ const func = {
   path: text,
   type: oneOf('sync', 'async', ''),
   headers: ownMap(list(text)),
-  cpus: text,
   tmpfs_size: setting(functionSettings.route.tmpMb),
   max_concurrency: whole,
   jwt_key: template,
@@ -112,6 +117,7 @@ const func = {
   ...hosts,
   schedules: map(schedule),
   ...settings,
+  cpus,
   processes: pairs(settings.processes),
   async_methods: (yaml => list(settings.async_methods)(yaml).join()) as Reader<string>,
   // Fn's language, or the setting of a web service.

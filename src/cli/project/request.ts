@@ -31,7 +31,7 @@ export function appRequest({ name, file = '', fields, isWhole }: Project, variab
 /** Builds a function's fields, except its code. `flags` override the file. */
 export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
   const { file, fields, route } = fn
-  const { path, host, share_host, redirect_www, expects, jwt_key = '', ...rest } = fields
+  const { path, host, share_host, redirect_www, expects, cpus, jwt_key = '', ...rest } = fields
   const given = { ...rest, jwt_key: expandVariables(file, jwt_key, variables) }
   const base = route
     ? fnFieldsOf({ ...given, path: route.path }, route.dialect)

@@ -104,6 +104,7 @@ function taskOf({ app, fn }: FnRoute, id: string, { head, body }: Content): obje
     appName: app.name,
     fnName: fn.name,
     memoryMb: fn.memoryMb,
+    milliCpus: fnSettings(fn.annotations).milliCpus,
     route: routeSettings(fn.annotations),
   } as const
   return {

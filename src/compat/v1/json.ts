@@ -28,7 +28,8 @@ export function typeOf(fn: Fn): 'sync' | 'async' {
 
 export function routeToV1(route: Route, dialect: Dialect): object {
   const { app, fn, trigger } = route
-  const { headers, jwtKey, hotInstancesMax, milliCpus, tmpMb } = routeSettings(fn.annotations)
+  const { headers, jwtKey, hotInstancesMax, tmpMb } = routeSettings(fn.annotations)
+  const { milliCpus } = fnSettings(fn.annotations)
   const common = {
     app_name: app.name,
     path: pathOfRoute(route),

@@ -4,6 +4,7 @@
  */
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
+import { cpuPeriodUs, cpuQuotaUs } from '../cpu-quota.ts'
 import type { FnSpec } from '../driver.ts'
 import { openFilesMaxFor } from '../open-files.ts'
 import type { EngineFacts } from './engine.ts'
@@ -114,7 +115,7 @@ function iofsMount({ iofsSource, daemon }: ContainerPlan): HostConfig {
 function hostConfig(plan: ContainerPlan): HostConfig {
   const { spec, config, limits } = plan
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
-  const { milliCpus, tmpMb } = spec.route ?? {}
+  const { milliCpus, route: { tmpMb } = {} } = spec
   const tmpBytes = tmpMb ? tmpMb * mib : limits.tmpBytesMax
   const ulimit = (Name: string, value: number) => ({ Name, Soft: value, Hard: value })
   return {
@@ -125,8 +126,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
-    // The kernel accepts no quota below a millisecond.
-    ...(milliCpus && { CpuPeriod: 100_000, CpuQuota: Math.max(1000, milliCpus * 100) }),
+    ...(milliCpus && { CpuPeriod: cpuPeriodUs, CpuQuota: cpuQuotaUs(milliCpus) }),
     PidsLimit: limits.pidsMax,
     Ulimits: [
       ulimit('nofile', openFilesMaxFor(spec.concurrency, limits.openFilesMax)),

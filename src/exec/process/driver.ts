@@ -19,7 +19,7 @@ import { removeTree } from '../remove-tree.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { CommandOptions, Services } from '../service/services.ts'
 import type { WorkerJob } from '../worker/main.ts'
-import { type Cgroup, openCgroups } from './cgroup.ts'
+import type { Cgroup } from './cgroup.ts'
 import { Reaper } from './child.ts'
 import {
   type Env,
@@ -34,6 +34,7 @@ import {
 import { isolationOf } from './isolation.ts'
 import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
+import { openCgroups } from './open-cgroups.ts'
 import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
 import { waitUntilReady } from './ready.ts'
 import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
@@ -79,11 +80,13 @@ export interface ProcessDriverOptions {
   readonly onSparesGivenUp: (detail: string) => void
   /** Called once if the host allows web services no overlay. */
   readonly onOverlayRefused?: (detail: string) => void
+  /** Called if fnd's systemd unit forbids it to create cgroups. */
+  readonly onNotDelegated?: (detail: string) => void
   /** Confines less than the host allows; for tests and for `fnd run`. */
   readonly levelMax?: 'namespaces' | 'process'
 }
 
-interface WorkerOptions extends Pick<ProcessSpec, 'concurrency'> {
+interface WorkerOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner'>> {
   readonly flags?: readonly string[]
   readonly env?: Env | undefined
 }
@@ -134,7 +137,7 @@ export class ProcessDriver implements Driver {
       throw new FndError('isolation-missing', { detail: refusal })
     }
     writeRuntimeCommands(sandboxOptions.binDir, sandbox.fndPath)
-    const groups = openCgroups(name)
+    const groups = openCgroups(name, options.onNotDelegated)
     const uids = new UidRange(hash.readUInt16BE(0) & 0xfff)
     await groups.cgroups?.sweep()
     if (sandbox.level === 'namespaces') killAll(pidsWithUid(uids.first, uids.count))
@@ -268,6 +271,8 @@ export class ProcessDriver implements Driver {
       hasMemoryGroup: cgroups?.hasMemory === true,
       hasSeccomp: existsSync('/proc/sys/kernel/seccomp/actions_avail'),
       hasPidsGroup: cgroups?.hasPids === true,
+      cpu: cgroups?.cpu ?? { refusal: this.#refusals.cgroups },
+      milliCpus: spec?.milliCpus,
       limits: { ...limits, openFilesMax: openFilesMaxOn(this.#host, spec?.concurrency) },
       refusals: this.#refusals,
       network: spec?.network ?? 'host',
@@ -342,10 +347,10 @@ export class ProcessDriver implements Driver {
     const needsMoreFiles = openFilesMaxOn(this.#host, concurrency) > this.#host.limits.openFilesMax
     const canUseSpare =
       network === 'host' && tsconfig === undefined && atStart === undefined && !needsMoreFiles
-    const spare = canUseSpare ? this.#claimSpare(bundle.dir, memoryBytesMax) : undefined
+    const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
-    const options = { flags, env: atStart, concurrency }
+    const options = { flags, env: atStart, concurrency, owner: spec }
     const sandboxed = spare ?? this.#startWorker(bundle.dir, network, memoryBytesMax, options)
     const job: WorkerJob = {
       env: { ...env, FN_LISTENER: sandboxed.listener },
@@ -359,12 +364,13 @@ export class ProcessDriver implements Driver {
   }
 
   /** Claims a spare and attaches the bundle. Undefined if there is none, or it just exited. */
-  #claimSpare(fnDir: string, memoryBytesMax: number): SandboxedProcess | undefined {
+  #claimSpare(spec: FnSpec, fnDir: string): SandboxedProcess | undefined {
     const spare = this.#spares.claim()
     if (spare === undefined) return undefined
     try {
-      spare.limitMemory(memoryBytesMax)
+      spare.limitMemory(spec.memoryMb * mib)
       spare.attach(fnDir)
+      spare.assignTo(spec)
       return spare
     } catch (cause) {
       if (!isSystemError(cause)) throw cause
@@ -377,7 +383,7 @@ export class ProcessDriver implements Driver {
     fnDir: string | undefined,
     network: 'host' | 'none',
     memoryBytesMax: number | undefined,
-    { flags = [], env, concurrency }: WorkerOptions = {},
+    { flags = [], env, concurrency, owner }: WorkerOptions = {},
   ): SandboxedProcess {
     const { fndPath, workerPath } = this.#host.sandbox
     const { requestHeadBytesMax = runtimeHeadBytes } = this.#options
@@ -391,6 +397,7 @@ export class ProcessDriver implements Driver {
       fnDir,
       network,
       memoryBytesMax,
+      owner,
       concurrency,
       hasStdin: true,
     })
@@ -401,7 +408,7 @@ export class ProcessDriver implements Driver {
     if (this.#closing !== undefined) throw new FndError('shutting-down')
     const name = this.#newName()
     const { cgroups, limits } = this.#host
-    const creating = cgroups?.create(name, spec.pidsMax ?? limits.pidsMax)
+    const creating = cgroups?.create(name, spec.pidsMax ?? limits.pidsMax, spec.owner?.appId)
     this.#pending.add(creating)
     let cgroup: Cgroup | undefined
     try {
@@ -428,6 +435,7 @@ export class ProcessDriver implements Driver {
       fnDir: bundle.dir,
       network: spec.network,
       memoryBytesMax: spec.memoryMb * mib,
+      owner: spec,
       concurrency: spec.concurrency,
       hasStdin: false,
       needsInit: true,

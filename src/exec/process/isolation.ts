@@ -1,4 +1,5 @@
 import type { Isolation, IsolationMeasure } from '../driver.ts'
+import type { CpuSharing } from './cgroup.ts'
 import type { ChildLimits } from './sandbox.ts'
 
 export interface IsolationFacts {
@@ -6,6 +7,9 @@ export interface IsolationFacts {
   readonly hasMemoryGroup: boolean
   readonly hasSeccomp: boolean
   readonly hasPidsGroup: boolean
+  readonly cpu: CpuSharing
+  /** The function's `--cpus`. */
+  readonly milliCpus?: number | undefined
   readonly limits: ChildLimits
   readonly refusals: { readonly namespaces: string; readonly cgroups: string }
   readonly network: 'host' | 'none'
@@ -42,6 +46,7 @@ export function isolationOf(facts: IsolationFacts): Isolation {
           ? 'by the kernel, in a cgroup'
           : `polled every 100 ms, so a short burst can exceed the limit (${refusals.cgroups})`,
       ),
+      cpuMeasure(facts),
       measure('open-files', true, `at most ${limits.openFilesMax} descriptors`),
       measure('no-new-privileges', true, 'setuid programs give no privileges'),
       measure(
@@ -59,4 +64,19 @@ export function isolationOf(facts: IsolationFacts): Isolation {
       ),
     ],
   }
+}
+
+function cpuMeasure({ cpu, milliCpus }: IsolationFacts): IsolationMeasure {
+  const name = 'cpu'
+  if ('refusal' in cpu) {
+    const effect = 'a busy app can slow down other apps and fnd, and --cpus has no effect'
+    return { name, enforced: false, note: `${effect} (${cpu.refusal})` }
+  }
+  const weights = `apps have equal weights; fnd's is ${cpu.fndWeight}`
+  if (!cpu.hasLimits) {
+    const note = `${weights}; --cpus has no effect, because the kernel has no CPU quotas`
+    return { name, enforced: milliCpus === undefined, note }
+  }
+  const limit = milliCpus === undefined ? '' : `; at most ${milliCpus / 1000} cores`
+  return { name, enforced: true, note: weights + limit }
 }

@@ -2,11 +2,12 @@
  * A sandboxed process and its host resources: uid, cgroup, socket directory and descriptors. They
  * are released exactly once, when the process has exited for whatever reason.
  */
-import { closeSync, fchownSync, mkdirSync, writeSync } from 'node:fs'
+import { closeSync, fchownSync, mkdirSync, openSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../../base/errors.ts'
 import { waitAtMost } from '../../base/wait.ts'
-import type { Exit } from '../driver.ts'
+import { cpuQuotaUs } from '../cpu-quota.ts'
+import type { Exit, FnSpec } from '../driver.ts'
 import { openListenerDir } from '../listener.ts'
 import { openFilesMaxFor } from '../open-files.ts'
 import { removeTree } from '../remove-tree.ts'
@@ -40,6 +41,9 @@ export interface ProcessHost {
   readonly socketsDir: string
 }
 
+/** Decides its share of the CPU. */
+export type Owner = Pick<FnSpec, 'appId' | 'milliCpus'>
+
 export interface ProcessSpec {
   /** Unique among the running processes. Short, because it is part of a socket's path. */
   readonly name: string
@@ -52,6 +56,8 @@ export interface ProcessSpec {
   readonly network: 'host' | 'none'
   /** Undefined for a spare worker, whose function is not known yet. */
   readonly memoryBytesMax: number | undefined
+  /** Also undefined for a spare worker. */
+  readonly owner: Owner | undefined
   /** Whether it is a worker, which receives its job on stdin and shares `tickets`. */
   readonly hasStdin: boolean
   /** Whether it may listen on ports, which are then remapped to avoid collisions. */
@@ -86,6 +92,9 @@ export class SandboxedProcess {
   #cgroup: Cgroup | undefined
   /** Settles when the process is in its cgroup. */
   readonly #joined: Promise<void>
+  /** Settles when it is also below its app's cgroup, and has its CPU limit. */
+  #placed: Promise<void>
+  #hasCpuLimit = false
   readonly #uid: number
   readonly #socketsDir: string | undefined
   readonly #descriptors = new Set<number>()
@@ -118,16 +127,21 @@ export class SandboxedProcess {
     try {
       if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
       if (spec.memoryBytesMax !== undefined) this.limitMemory(spec.memoryBytesMax)
-      const { child, stdinFd } = this.#spawn(spec)
+      const { child, stdinFd } =
+        cgroup?.spawnInside(procsFiles => this.#spawn(spec, procsFiles)) ?? this.#spawn(spec, [])
       this.child = child
       this.#stdinFd = stdinFd
     } catch (cause) {
       void this.#releaseHost()
       throw cause
     }
-    this.#joined = cgroup === undefined ? this.#join() : Promise.resolve()
+    this.#joined = this.#killOnFailure(async () => {
+      if (cgroup === undefined) await this.#join(spec.owner)
+      this.#limitCpu(spec.owner)
+    })
+    this.#placed = this.#joined
     this.released = this.child.exited.then(async exit => {
-      await this.#joined
+      await this.#placed
       const kills = this.outOfMemoryKills()
       while (performance.now() < this.#graceUntilMs && this.#signalGroup(0)) await Bun.sleep(10)
       await this.#release()
@@ -146,7 +160,7 @@ export class SandboxedProcess {
     }
   }
 
-  #spawn(spec: ProcessSpec): { child: Child; stdinFd: number } {
+  #spawn(spec: ProcessSpec, procsFiles: readonly string[]): { child: Child; stdinFd: number } {
     const { sandbox, limits, reaper } = this.#host
     const openFilesMax = openFilesMaxOn(this.#host, spec.concurrency)
     const opened: number[] = []
@@ -166,8 +180,11 @@ export class SandboxedProcess {
         // So that the process can open /dev/stdout again by its path.
         for (const { writeFd } of [stdout, stderr]) fchownSync(writeFd, this.#uid, this.#uid)
       }
-      const cgroupFds = this.#cgroup?.openJoinFds() ?? []
-      opened.push(...cgroupFds)
+      const cgroupFds = procsFiles.map(path => {
+        const fd = openSync(path, 'w')
+        opened.push(fd)
+        return fd
+      })
       const { pid, initPid } = sandbox.spawn({
         ...spec,
         env: { ...spec.env, FN_LISTENER: this.listener },
@@ -205,16 +222,48 @@ export class SandboxedProcess {
     }
   }
 
-  async #join(): Promise<void> {
+  async #join(owner: Owner | undefined): Promise<void> {
+    const { cgroups, limits } = this.#host
+    const cgroup = await cgroups?.create(this.name, limits.pidsMax, owner?.appId)
+    this.#cgroup = cgroup
+    if (this.#memoryBytesMax !== undefined) cgroup?.limitMemory(this.#memoryBytesMax)
+    await cgroup?.join(this.child.pid)
+  }
+
+  /** Nothing runs without its limits. Waiters see the process exit. */
+  async #killOnFailure(limit: () => Promise<void>): Promise<void> {
     try {
-      const cgroup = await this.#host.cgroups?.create(this.name, this.#host.limits.pidsMax)
-      this.#cgroup = cgroup
-      if (this.#memoryBytesMax !== undefined) cgroup?.limitMemory(this.#memoryBytesMax)
-      await cgroup?.join(this.child.pid)
+      await limit()
     } catch (cause) {
       if (!isSystemError(cause)) throw cause
-      // Nothing runs without its limits. Waiters see the process exit.
       this.kill()
+    }
+  }
+
+  /** Gives a spare to an app. The move takes as long as its whole start, so that does not wait. */
+  assignTo(owner: Owner): void {
+    this.#placed = this.#killOnFailure(async () => {
+      await this.#joined
+      await this.#cgroup?.moveToApp(owner.appId)
+      this.#limitCpu(owner)
+    })
+  }
+
+  #limitCpu(owner: Owner | undefined): void {
+    const milliCpus = owner?.milliCpus
+    if (milliCpus === undefined) return
+    this.#cgroup?.limitCpu(cpuQuotaUs(milliCpus))
+    this.#hasCpuLimit = true
+  }
+
+  /** Even a killed process needs CPU time, to free its memory. */
+  #liftCpuLimit(): void {
+    if (!this.#hasCpuLimit) return
+    this.#hasCpuLimit = false
+    try {
+      this.#cgroup?.limitCpu(undefined)
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
     }
   }
 
@@ -306,6 +355,7 @@ export class SandboxedProcess {
   kill(): void {
     if (this.#host.sandbox.level === 'process') killAll(sessionPids(this.child.pid))
     this.child.kill('SIGKILL')
+    this.#liftCpuLimit()
   }
 
   async stop(graceMs: number): Promise<void> {
@@ -357,6 +407,7 @@ export class SandboxedProcess {
   }
 
   async #release(): Promise<void> {
+    this.#liftCpuLimit()
     if (this.#initPid !== undefined) await this.#killInit(this.#initPid)
     this.#killRest()
     await waitAtMost(this.child.drained, drainMsMax)

@@ -181,6 +181,7 @@ export class Services {
         fnDir: undefined,
         network: spec.network,
         memoryBytesMax: spec.memoryMb * mib,
+        owner: spec,
         pidsMax: pidsMax * pidsFactor,
         concurrency: spec.concurrency,
         hasStdin: false,

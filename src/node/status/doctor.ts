@@ -54,11 +54,10 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
         note:
           'fnd cannot create a memory cgroup, so it polls memory use instead and kills an ' +
           `instance that is over its limit; a short burst can exceed the limit (${cause})`,
-        hint:
-          'give fnd a writable cgroup with the memory controller: set Delegate=yes in its ' +
-          'systemd unit, or mount /sys/fs/cgroup read-write in its container',
+        hint: cgroupHint('memory'),
       }
     }
+    if (measure.name === 'cpu' && !measure.enforced) return { ...check, hint: cgroupHint('cpu') }
     if (measure.name === 'network' && !measure.enforced) {
       const optOut = 'set the annotation fnd.io/network to "none" on functions that need no network'
       return {
@@ -76,6 +75,13 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
     }
     return check
   })
+}
+
+function cgroupHint(controller: string): string {
+  return (
+    `give fnd a writable cgroup with the ${controller} controller: set Delegate=yes in its ` +
+    'systemd unit, or mount /sys/fs/cgroup read-write in its container'
+  )
 }
 
 function measureCheck(group: string, { name, enforced, note }: IsolationMeasure): Check {

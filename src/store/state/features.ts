@@ -181,7 +181,17 @@ function featuresOfWrite(write: Write): Feature[] {
   if (changedValue(write, 'syslogUrl')?.includes('?format=')) {
     features.push({ name: 'a format in syslog_url', since: 5 })
   }
+  if (limitsCpuOfProcess(write)) {
+    features.push({ name: 'a CPU limit for a function that is not an image', since: 7 })
+  }
   return [...features, ...settingFeatures(kind, fields.annotations ?? {}, old?.annotations ?? {})]
+}
+
+/** An older fnd accepts the setting, but limits only containers. */
+function limitsCpuOfProcess({ fields, old }: Write): boolean {
+  const [now, before] = [fields, old].map(one => one?.annotations?.[`${settingPrefix}cpus`])
+  const isBundle = (fields.image ?? old?.image)?.startsWith('bundle:') === true
+  return isBundle && Number(now) > 0 && now !== before
 }
 
 function changedValue({ fields, old }: Write, field: 'source' | 'syslogUrl' | 'image') {

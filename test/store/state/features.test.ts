@@ -103,3 +103,15 @@ test('a list of hosts and a wildcard need a newer version than one host', () => 
   }
   expect(['a.example', '*.a.example', ['a.example']].map(versionOf)).toEqual([5, 6, 6])
 })
+
+test('a CPU limit needs a newer version for a bundle than for an image', () => {
+  const limit = (image: string, text: string): Command => ({
+    type: 'fn.update',
+    id: 'F',
+    atMs: 1,
+    patch: { image, annotations: { 'fnd.io/cpus': text } },
+  })
+  expect(newer(limit('nginx', '500'))).toEqual(['the setting fnd.io/cpus: 5'])
+  expect(newer(limit('bundle:a', '500'))).toContainEqual(expect.stringMatching(/CPU limit.*: 7$/))
+  expect(newer(limit('bundle:a', '""'))).toEqual([])
+})

@@ -17,7 +17,7 @@ const reservedNames: ReadonlySet<string> = new Set([
 type Env = Record<string, string>
 type EnvSpec = Pick<
   FnSpec,
-  'env' | 'format' | 'dialect' | 'fnName' | 'appName' | 'memoryMb' | 'route'
+  'env' | 'format' | 'dialect' | 'fnName' | 'appName' | 'memoryMb' | 'milliCpus' | 'route'
 >
 
 /**
@@ -27,7 +27,8 @@ type EnvSpec = Pick<
 export function containerEnv(spec: EnvSpec): Env {
   const env = spec.dialect === 'iron' ? toUpperCaseNames(spec.env) : { ...spec.env }
   if (spec.format === 'http-stream') return env
-  const { path: route = `/${spec.fnName}`, milliCpus, tmpMb = 0 } = spec.route ?? {}
+  const { path: route = `/${spec.fnName}`, tmpMb = 0 } = spec.route ?? {}
+  const { milliCpus } = spec
   if (spec.dialect === 'iron') {
     return {
       APP_NAME: spec.appName,
