@@ -65,6 +65,38 @@ test('a write catches up before it reports an object as missing', async () => {
   expect(await ask('DELETE', `/v2/apps/${app}`)).toEqual([204])
 })
 
+test('a node catches up before it gives out a host name', async () => {
+  const readBarrier = new FreshFixture()
+  await using api = await openApi({ readBarrier })
+  await api.store.state.propose({ type: 'cluster.version', version: 6 })
+  const deploy = (app: string, fields = {}) =>
+    api.call('POST', '/fnd/v1/deploys', {
+      app,
+      name: 'f',
+      image: 'i',
+      has_trigger: true,
+      ...fields,
+    })
+  const { fn, trigger } = (await deploy('late')).body
+  const created = { name: 't', source: '/t', type: 'http', app_id: fn.app_id, fn_id: fn.id }
+  const claims = [
+    (host: string) => deploy('late', { host }),
+    (host: string) =>
+      api.call('POST', '/v2/triggers', { ...created, annotations: { 'fnd.io/host': host } }),
+    (host: string) =>
+      api.call('PUT', `/v2/triggers/${trigger.id}`, { annotations: { 'fnd.io/host': host } }),
+  ]
+  for (const [at, claim] of claims.entries()) {
+    const host = `host${at}.example`
+    // Another node has acknowledged this deploy, and this one learns of it by catching up.
+    readBarrier.linearize = async () => {
+      readBarrier.linearize = async () => undefined
+      await deploy(`early${at}`, { host })
+    }
+    expect((await claim(host)).body.code).toBe('trigger-host-exists')
+  }
+})
+
 test('responses to reads and writes have the applied index', async () => {
   const readBarrier = new FreshFixture()
   await using api = await openApi({ readBarrier })

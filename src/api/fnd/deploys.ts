@@ -129,6 +129,8 @@ export function deploysApi(deps: DeployDeps) {
     '/fnd/v1/deploys',
     async ({ body, request }) => {
       await fetchBundles(deps, [body])
+      // The plan depends on the triggers that exist, which applying it does not check again.
+      if (body.has_trigger === true) await deps.readBarrier.linearize()
       const own = withVisit(deps, request)
       const { triggerId, ...plan } = await proposePlan(own, () => planOf(own, body))
       const now = { fn: state.fn(plan.wanted.id), trigger: state.trigger(triggerId ?? ''), ...plan }

@@ -2,7 +2,6 @@ import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { decodePath, idFrom } from '../../http/url.ts'
 import type { Trigger } from '../../model/objects.ts'
-import type { TriggerPatch } from '../../store/state/commands.ts'
 import type { Page } from '../../store/state/rows.ts'
 import type { Reads } from '../../store/state/state.ts'
 import {
@@ -14,6 +13,7 @@ import {
   type WithVisit,
   withVisit,
 } from '../admin.ts'
+import type { ReadBarrier } from '../consistency.ts'
 import { jsonResponse, triggerToWire } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import * as wire from '../objects/schemas.ts'
@@ -126,15 +126,24 @@ function wholePage(state: Reads, filter: TriggerFilter, page: Page): readonly Tr
   return [...triggers, ...sameName.filter(({ id }) => id > last.id)]
 }
 
-function validatePatch(
-  deps: WithVisit<AdminDeps>,
-  old: Trigger,
-  input: TriggerInput,
-): TriggerPatch {
+type Deps = AdminDeps & { readonly readBarrier: ReadBarrier }
+
+async function create(deps: WithVisit<Deps>, input: TriggerInput): Promise<Trigger> {
+  const trigger = newTrigger(input, stampFrom(deps))
+  // Applying the change does not check host names and patterns again.
+  await deps.readBarrier.linearize()
+  checkAddress(deps, trigger)
+  return triggerOf(await deps.visit.propose({ type: 'trigger.create', trigger }))
+}
+
+async function update(deps: WithVisit<Deps>, id: string, input: TriggerInput): Promise<Trigger> {
+  if (input.source || input.annotations) await deps.readBarrier.linearize()
+  const old = mustFind(deps.state, id)
   const patch = triggerPatch(input, old)
   const annotations = mergedTexts(old.annotations, patch.annotations)
   checkAddress(deps, { ...old, ...patch, annotations })
-  return patch
+  const atMs = deps.clock.nowMs()
+  return triggerOf(await deps.visit.propose({ type: 'trigger.update', id, atMs, patch }))
 }
 
 function filterOf({ fn_id: fnId, name }: Readonly<Record<string, string>>) {
@@ -147,7 +156,7 @@ function mustFind(state: Reads, id: string): Trigger {
   return trigger
 }
 
-export function triggersApi(deps: AdminDeps) {
+export function triggersApi(deps: Deps) {
   const { state } = deps
 
   const toWireWithUrl = (trigger: Trigger, request: Request): object => {
@@ -173,12 +182,8 @@ export function triggersApi(deps: AdminDeps) {
     .post(
       '/v2/triggers',
       async ({ body, request }) => {
-        const trigger = newTrigger(body, stampFrom(deps))
-        checkAddress(withVisit(deps, request), trigger)
-        const outcome = await deps.guard
-          .visitOf(request)
-          .propose({ type: 'trigger.create', trigger })
-        return jsonResponse(toWireWithUrl(triggerOf(outcome), request))
+        const trigger = await create(withVisit(deps, request), body)
+        return jsonResponse(toWireWithUrl(trigger, request))
       },
       createRoute,
     )
@@ -193,12 +198,8 @@ export function triggersApi(deps: AdminDeps) {
       async ({ params, body, request }) => {
         const id = idFrom(params.trigger_id)
         checkSameId(body, id, 'trigger')
-        const patch = validatePatch(withVisit(deps, request), mustFind(state, id), body)
-        const atMs = deps.clock.nowMs()
-        const outcome = await deps.guard
-          .visitOf(request)
-          .propose({ type: 'trigger.update', id, atMs, patch })
-        return jsonResponse(triggerToWire(triggerOf(outcome), undefined))
+        const trigger = await update(withVisit(deps, request), id, body)
+        return jsonResponse(triggerToWire(trigger, undefined))
       },
       updateRoute,
     )
