@@ -1,6 +1,6 @@
 /**
- * `npm run soak -- --hours H` runs the simulation and the parsers' random tests with new seeds on
- * all cores; `--only simulation` or `--only parsers` selects one. The simulation's failing seeds
+ * `npm run soak -- --hours H` runs the simulation, the parsers' random tests and the admin API's
+ * model test with new seeds on all cores; `--only` selects one. The simulation's failing seeds
  * are appended to test/sim/seeds.txt, so that every later test run replays them. It prints seeds
  * and steps per hour, and exits with 1 if a seed failed. SIGINT and SIGTERM stop it early, together
  * with its child processes.
@@ -13,8 +13,11 @@ import { parseArgs } from 'node:util'
 const root = join(import.meta.dir, '..')
 const seedsPath = join(root, 'test/sim/seeds.txt')
 const seedsPerProcess = 200
-const parserTests = ['./test/http/differential.test.ts', './test/properties.test.ts']
-const parserRounds = 10
+const randomTests = {
+  parsers: ['test/http/differential.test.ts', 'test/properties.test.ts'],
+  admin: ['test/cluster-e2e/admin-model.test.ts'],
+}
+const testRounds = 10
 
 const { values } = parseArgs({
   options: {
@@ -25,24 +28,27 @@ const { values } = parseArgs({
   },
 })
 
-if (![undefined, 'simulation', 'parsers'].includes(values.only)) {
-  console.error('--only must be simulation or parsers')
+if (![undefined, 'simulation', ...Object.keys(randomTests)].includes(values.only)) {
+  console.error('--only must be simulation, parsers or admin')
   process.exit(2)
 }
+
+const isChosen = (name: string) => (values.only ?? name) === name
+if (isChosen('admin')) await Bun.$`${process.execPath} build.ts`.cwd(root)
 
 const startedMs = performance.now()
 const endMs = startedMs + Number(values.hours) * 3_600_000
 let next = Number(values.from ?? Math.floor(Math.random() * 2 ** 32))
 let seeds = 0
 let steps = 0
-let parserRuns = 0
+let testRuns = 0
 const failed: string[] = []
 const shutdown = new AbortController()
 
 function report(): void {
   const hours = (performance.now() - startedMs) / 3_600_000
   console.log(
-    `${seeds} seeds, ${steps} steps, ${parserRuns} parser runs, ${failed.length} failed; ` +
+    `${seeds} seeds, ${steps} steps, ${testRuns} test runs, ${failed.length} failed; ` +
       `${(seeds / hours).toFixed(0)} seeds/h, ${(steps / hours / 1e6).toFixed(0)}M steps/h`,
   )
 }
@@ -52,26 +58,29 @@ async function runWorker(): Promise<void> {
   while (performance.now() < endMs) {
     const from = next
     next += seedsPerProcess
-    if (values.only !== 'parsers') await simulate(from)
-    if (values.only !== 'simulation') await testParsers(from)
+    if (isChosen('simulation')) await simulate(from)
+    for (const [name, files] of Object.entries(randomTests)) {
+      if (isChosen(name)) await runTests(files, from)
+    }
     report()
   }
 }
 
-async function testParsers(seed: number): Promise<void> {
-  const env = { FND_SEED: `${seed}`, FND_ROUNDS: `${parserRounds}` }
-  const child = Bun.spawn([process.execPath, 'test', '--timeout=600000', ...parserTests], {
+async function runTests(files: readonly string[], seed: number): Promise<void> {
+  const env = { FND_SEED: `${seed}`, FND_ROUNDS: `${testRounds}` }
+  const paths = files.map(file => `./${file}`)
+  const child = Bun.spawn([process.execPath, 'test', '--timeout=600000', ...paths], {
     cwd: root,
     env: { ...process.env, ...env },
     stdio: ['ignore', 'ignore', 'pipe'],
     signal: shutdown.signal,
   })
   const [output, code] = await Promise.all([child.stderr.text(), child.exited])
-  parserRuns += 1
+  testRuns += 1
   if (code === 0) return
   console.log(output)
-  const replay = `FND_SEED=${seed} FND_ROUNDS=${parserRounds} npm test -- differential properties`
-  failed.push(`a parser failed; replay it with: ${replay}`)
+  const replay = `FND_SEED=${seed} FND_ROUNDS=${testRounds} npm test -- ${files.join(' ')}`
+  failed.push(`a random test failed; replay it with: ${replay}`)
 }
 
 async function simulate(from: number): Promise<void> {
