@@ -17,6 +17,9 @@ export interface RedisConfig {
   readonly pipelineDepth: number
   /** Replies and messages that one client has not read. */
   readonly backlogBytes: number
+  /** The input, output and subscriptions of one app's connections to this node, and of all. */
+  readonly appBufferBytes: number
+  readonly nodeBufferBytes: number
 }
 
 const mib = 2 ** 20
@@ -27,6 +30,9 @@ export function readRedis(read: Reader): RedisConfig {
   if (text !== '' && listen === undefined) {
     read.errors.push(`FND_REDIS_LISTEN: "${text}" is not host:port, for example 127.0.0.1:6379`)
   }
+  const backlogBytes = read.size(['FND_REDIS_MAX_BACKLOG'], 32 * mib, { min: 1024 })
+  const appDefault = Math.max(256 * mib, 4 * backlogBytes)
+  const appBufferBytes = read.size(['FND_REDIS_MAX_APP_BUFFERS'], appDefault, { min: mib })
   return {
     listen,
     appBytes: read.size(['FND_REDIS_MAX_BYTES'], 1024 * mib, { min: 1024 }),
@@ -38,6 +44,8 @@ export function readRedis(read: Reader): RedisConfig {
     }),
     connections: read.count(['FND_REDIS_MAX_CONNECTIONS'], 10_000, { min: 1 }),
     pipelineDepth: read.count(['FND_REDIS_MAX_PIPELINE'], 50_000, { min: 1 }),
-    backlogBytes: read.size(['FND_REDIS_MAX_BACKLOG'], 32 * mib, { min: 1024 }),
+    backlogBytes,
+    appBufferBytes,
+    nodeBufferBytes: read.size(['FND_REDIS_MAX_NODE_BUFFERS'], 2 * appBufferBytes, { min: mib }),
   }
 }

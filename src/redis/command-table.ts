@@ -78,6 +78,12 @@ export function fitsArity(arity: number, words: number): boolean {
   return arity < 0 ? words >= -arity : words === arity
 }
 
+/** Whether the command may wait for a key. `name` is in lower case. */
+export function isBlocking(name: string, args: Args): boolean {
+  if (!commandTable.get(name)?.flags.includes('blocking')) return false
+  return !name.startsWith('xread') || args.some(arg => /^block$/i.test(arg))
+}
+
 /** The error for an unknown command or a wrong number of arguments. */
 export function checkCommand(args: Args): Reply | undefined {
   const name = args[0] ?? ''

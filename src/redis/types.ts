@@ -11,12 +11,16 @@ export type Request = { readonly command: Args } | { readonly transaction: reado
 
 export type Protocol = 2 | 3
 
+/** Reports a bug. The caller fails the work that met it. */
+export type OnFault = (cause: unknown, operation: string, appId?: string) => void
+
 /** The leader as one client connection sees it. It holds the connection's watches and waiter. */
 export interface Session {
   /**
    * Runs the requests in order, and resolves with one encoded reply for each once they are
-   * committed. Only one call may be pending. Rejects if the outcome cannot be known, and the
-   * connection must then be closed.
+   * committed. It stops early after long replies; the requests without a reply have then not run.
+   * Only one call may be pending. Rejects if the outcome cannot be known, and the connection must
+   * then be closed.
    */
   execute(requests: readonly Request[], protocol: Protocol): Promise<Bytes[]>
   close(): void

@@ -6,12 +6,12 @@ import { FndError } from '../../src/base/errors.ts'
 import type { Member } from '../../src/raft/driver.ts'
 import type { ExecutorThread, ThreadEvents } from '../../src/redis/replication/epoch.ts'
 import { type EpochStart, Executor } from '../../src/redis/replication/executor.ts'
-import type { Channel } from '../../src/redis/replication/messages.ts'
+import { type Channel, pauseVersion } from '../../src/redis/replication/messages.ts'
 import { RedisReplica } from '../../src/redis/replication/replica.ts'
 import type { Bytes } from '../../src/redis/types.ts'
 import { catchUp, type Secondary } from '../../src/store/machine.ts'
 import { RedisDb, type RedisRecords, type RowChanges } from '../../src/store/redis/db.ts'
-import { noBatch, redisVersion } from '../../src/store/redis/entry.ts'
+import { noBatch } from '../../src/store/redis/entry.ts'
 import type { Process } from './clock.ts'
 import type { SimLog } from './log.ts'
 import type { SimNet } from './net.ts'
@@ -110,10 +110,15 @@ export class SimRedis implements RedisRecords {
       limits,
       turnBytes: prng.pick([1, 200, 500_000]),
       apps: () => apps,
-      clusterVersion: () => redisVersion,
+      clusterVersion: () => pauseVersion,
       isDiskFull: () => !log.hasRoom(),
       startThread: (start, events) => this.#startThread(start, events),
-      onThreadDied: () => world.count('fault: Redis thread died'),
+      whenRoom: (_appId, run) => void process.after(prng.exponential(5), run),
+      onFault: cause => {
+        if (!/: a fault$|stopped the executor$/.test(String(cause)))
+          world.fail(`${(cause as Error).stack}`)
+        world.count('fault: Redis thread died')
+      },
       newStream: () => world.moment(),
       publish: (_appId, { message }) => this.published.push(message),
       connectToPeer: (nodeId, back) => this.#connect(nodeId, back),
@@ -167,7 +172,7 @@ export class SimRedis implements RedisRecords {
       onRun: (stream, batch) => {
         if (batch > 0) running = { stream, batch }
       },
-      onError: error => world.fail(`a command failed: ${(error as Error).stack}`),
+      onFault: error => world.fail(`a command failed: ${(error as Error).stack}`),
     })
     return {
       post: input => {

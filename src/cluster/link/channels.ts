@@ -4,17 +4,19 @@
  */
 import type { NodeId } from '../../raft/core/types.ts'
 import { dial, type LocalNode } from './connection.ts'
-import { frameKinds, makeFrame } from './frames.ts'
+import { frameHeadBytes, frameKinds, writeFrameHeader } from './frames.ts'
 import type { Link } from './transport.ts'
 
-/** One direction of a connection. */
+/** One direction of a connection. A message has one character for each byte (Latin-1). */
 export interface ByteChannel {
-  send(message: Uint8Array): void
+  send(message: string): void
   close(): void
 }
 
 /** The limits of requests and replies keep messages far below this. */
 const frameBytesMax = 1024 ** 3
+/** A longer message is copied and written over several turns of the event loop. */
+const pieceBytes = 512 * 1024
 
 export class Channels {
   /** Serves an inbound connection: takes its sending end, and returns the receiving end. */
@@ -30,13 +32,16 @@ export class Channels {
 
   /** Messages wait until the connection is open. If it fails, `back` is closed in a later turn. */
   connect(nodeId: NodeId, back: ByteChannel): ByteChannel {
-    const waiting: Uint8Array[] = []
+    const waiting: string[] = []
     let open: ByteChannel | undefined
     let isClosed = false
     const onReady = (link: Link) => {
       if (isClosed) return link.destroy()
-      open = senderOf(link)
-      this.#attach(link, nodeId, back)
+      const sender = new Sender(link)
+      open = sender
+      this.#attach(link, nodeId, sender, back)
+      // A part of a long message shows that the leader is alive, as the response to a ping does.
+      link.end.chunkRead = () => back.send('')
       for (const message of waiting.splice(0)) open.send(message)
     }
     const address = this.#addressOf(nodeId) ?? ''
@@ -53,8 +58,9 @@ export class Channels {
   }
 
   serve(link: Link, from: NodeId): void {
-    if (this.accept === undefined) link.destroy()
-    else this.#attach(link, from, this.accept(senderOf(link)))
+    if (this.accept === undefined) return link.destroy()
+    const sender = new Sender(link)
+    this.#attach(link, from, sender, this.accept(sender))
   }
 
   /** Closes the connections to and from a peer. */
@@ -62,12 +68,15 @@ export class Channels {
     for (const [link, peer] of [...this.#links]) if (peer === nodeId) link.destroy()
   }
 
-  #attach(link: Link, peer: NodeId, receiver: ByteChannel): void {
+  #attach(link: Link, peer: NodeId, sender: Sender, receiver: ByteChannel): void {
     this.#links.set(link, peer)
     link.reader.sizeMax = frameBytesMax
     link.end = {
       frame: (kind, payload) =>
-        kind === frameKinds.messages ? receiver.send(payload) : link.reject('an unexpected frame'),
+        kind === frameKinds.messages
+          ? receiver.send(payload.toString('latin1'))
+          : link.reject('an unexpected frame'),
+      drained: () => sender.writeNext(),
       closed: () => {
         this.#links.delete(link)
         receiver.close()
@@ -76,9 +85,56 @@ export class Channels {
   }
 }
 
-function senderOf(link: Link): ByteChannel {
-  return {
-    send: message => void link.write(makeFrame(frameKinds.messages, message)),
-    close: () => link.destroy(),
+class Sender implements ByteChannel {
+  readonly #link: Link
+  readonly #unsent: string[] = []
+  /** The bytes of the first unsent message that have been written. */
+  #offset = 0
+  #isScheduled = false
+
+  constructor(link: Link) {
+    this.#link = link
+  }
+
+  send(message: string): void {
+    if (this.#link.isOpen && this.#unsent.push(message) === 1) this.writeNext()
+  }
+
+  close(): void {
+    this.#link.destroy()
+  }
+
+  writeNext(): void {
+    const link = this.#link
+    for (let bytes = 0; this.#unsent.length > 0 && link.isOpen && link.pendingBytes === 0; ) {
+      if (bytes >= pieceBytes) return this.#writeSoon()
+      const piece = this.#takePiece()
+      bytes += piece.length
+      link.write(piece)
+    }
+  }
+
+  #takePiece(): Buffer {
+    const message = this.#unsent[0] ?? ''
+    const headBytes = this.#offset === 0 ? frameHeadBytes : 0
+    const text = message.slice(this.#offset, this.#offset + pieceBytes)
+    const piece = Buffer.allocUnsafeSlow(headBytes + text.length)
+    if (headBytes > 0) writeFrameHeader(piece, frameKinds.messages, message.length)
+    piece.write(text, headBytes, 'latin1')
+    this.#offset += text.length
+    if (this.#offset === message.length) {
+      this.#unsent.shift()
+      this.#offset = 0
+    }
+    return piece
+  }
+
+  #writeSoon(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    setImmediate(() => {
+      this.#isScheduled = false
+      this.writeNext()
+    })
   }
 }

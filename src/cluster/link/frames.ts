@@ -45,9 +45,13 @@ const knownKinds: ReadonlySet<number> = new Set(Object.values(frameKinds))
 /** Frame size limit until the peer is identified. */
 export const helloBytesMax = 64 * 1024
 
-/** Fills the first `frameHeadBytes` of `frame`, whose rest is the payload. */
-export function writeFrameHeader(frame: Uint8Array, kind: FrameKind): Uint8Array {
-  const size = frame.length - frameHeadBytes + 1
+/** Fills the first `frameHeadBytes` of `frame`, whose rest is the payload or its start. */
+export function writeFrameHeader(
+  frame: Uint8Array,
+  kind: FrameKind,
+  payloadBytes = frame.length - frameHeadBytes,
+): Uint8Array {
+  const size = payloadBytes + 1
   frame[0] = size & 255
   frame[1] = (size >>> 8) & 255
   frame[2] = (size >>> 16) & 255

@@ -44,6 +44,16 @@ export function registerRedisMetrics(
     'Replies and messages that clients of this node have not read',
     byApp(id => [...server.localClients(id)].reduce((sum, one) => sum + one.backlogBytes, 0)),
   )
+  add(
+    'fnd_redis_buffer_bytes',
+    'Memory that the connections to this node hold',
+    byApp(id => server.buffers.of(id).bytes),
+  )
+  add(
+    'fnd_redis_dropped_total',
+    'Messages dropped because too many waited between two nodes',
+    () => [{ value: server.pubsub.droppedMessages }],
+  )
   add('fnd_redis_commands_total', 'Commands that this node received', () => [
     { value: server.commands },
   ])

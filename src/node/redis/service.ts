@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { RedisReport } from '../../api/fnd/redis.ts'
 import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
+import { asFndError, contain, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { Warning } from '../../cluster/members/control.ts'
@@ -13,16 +14,17 @@ import type { TlsTerminator } from '../../http/server/tls.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { fnSettings } from '../../model/settings.ts'
+import { openRedis } from '../../redis/open.ts'
 import { type BatchHead, pubSubMethod } from '../../redis/pubsub/peer-stream.ts'
-import { PubSub } from '../../redis/pubsub/pubsub.ts'
-import { openRedisKeys } from '../../redis/replication/open.ts'
+import type { PubSub } from '../../redis/pubsub/pubsub.ts'
+import type { RedisKeys } from '../../redis/replication/open.ts'
 import {
   openPlainPort,
   openRememberedPort,
   openTlsPort,
   type Port,
 } from '../../redis/server/ports.ts'
-import { type ClientsQuery, clientsMethod, RedisServer } from '../../redis/server/server.ts'
+import { type ClientsQuery, clientsMethod, type RedisServer } from '../../redis/server/server.ts'
 import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/redis.ts'
 import type { OpenAddresses } from '../addresses.ts'
 import type { PeerCalls } from '../balancer.ts'
@@ -47,7 +49,7 @@ const peersMsMax = 3000
 export class RedisService implements AsyncDisposable {
   readonly #deps: RedisNodeDeps
   readonly #pubsub: PubSub
-  readonly #keys: ReturnType<typeof openRedisKeys>
+  readonly #keys: RedisKeys
   readonly #server: RedisServer
   #apps: readonly RedisApp[]
   #generations: ReadonlyMap<string, string>
@@ -62,35 +64,36 @@ export class RedisService implements AsyncDisposable {
     this.#deps = deps
     const { config, log, cluster, peerCalls, metrics } = deps
     const { store, peers, readBarrier } = cluster
-    const pubsub = new PubSub(peers)
-    this.#pubsub = pubsub
+    const nameOf = (appId = '') => store.routes.appById(appId)?.name
     this.#apps = store.state.redisApps()
     this.#generations = generationsOf(this.#apps)
-    this.#keys = openRedisKeys({
+    const { keys, pubsub, server } = openRedis({
+      config: config.redis,
       store,
       peers,
-      log,
-      limits: config.redis,
       apps: () => this.#generations,
-      publish: (...message) => void pubsub.publish(...message),
-      countSubscribers: (...channel) => pubsub.countSubscribers(...channel),
-    })
-    this.#server = new RedisServer({
-      config: config.redis,
-      nodeId: store.identity.nodeId,
-      peers,
-      pubsub,
-      keys: this.#keys,
       catchUp: () => readBarrier.linearize().catch(ignoreOperational),
-      onError: err => log.error({ err }, 'closed a Redis connection after an error'),
+      onEvicted: (appId, connections, reason) =>
+        log.warn(
+          { app: nameOf(appId), connections, reason },
+          'closed Redis connections that held too much memory',
+        ),
+      onFault: (cause, operation, appId) =>
+        void reportFault(cause, { operation, app: nameOf(appId) }),
     })
-    peerCalls.onChange(() => this.#isClosed || pubsub.probe())
+    this.#keys = keys
+    this.#pubsub = pubsub
+    this.#server = server
+    const unit = { operation: 'Redis pub/sub' }
+    peerCalls.onChange(() => contain(unit, () => this.#isClosed || pubsub.probe()))
     peerCalls.handlers.register({
       calls: {
-        [pubSubMethod]: async ({ from, head }, body) =>
-          pubsub.receive(from, head as BatchHead, body),
+        [pubSubMethod]: ({ from, head }, body) =>
+          Promise.try(() => pubsub.receive(from, head as BatchHead, body)).catch(cause => {
+            throw asFndError(cause, unit)
+          }),
         [clientsMethod]: async ({ head }) => {
-          const lines = this.#server.findLocalClients(head as ClientsQuery)
+          const lines = await this.#server.findLocalClients(head as ClientsQuery)
           return { head: {}, body: Buffer.from(JSON.stringify(lines)) }
         },
         [catchUpMethod]: async ({ head }) => {
@@ -121,7 +124,9 @@ export class RedisService implements AsyncDisposable {
 
   /** Opens the ports while an app uses Redis, and closes them otherwise. Retries what failed. */
   updatePorts(): Promise<void> {
-    this.#updating = this.#updating.then(() => this.#updatePorts())
+    this.#updating = this.#updating
+      .then(() => this.#updatePorts())
+      .catch(cause => void reportFault(cause, { operation: 'Redis listener' }))
     return this.#updating
   }
 

@@ -1,5 +1,5 @@
 import { fitsArity } from '../command-table.ts'
-import { CommandError, fail } from '../data/failure.ts'
+import { Abort, CommandError, fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { type Budget, type Engine, type Script, sha1 } from '../lua/engine.ts'
 import type { ScriptEngines } from '../lua/engines.ts'
@@ -10,6 +10,8 @@ import { definitionOf, needsSpace, outOfMemory, runCommand, withoutBlocking } fr
 
 /** Scripts may take 100 ns for each step that is allowed, and at least this long. */
 const leastTimeMs = 5000
+/** Scripts may exceed the app's limit by this factor, so that a full job queue can be emptied. */
+const overdraftFactor = 1.1
 
 /** The scripting commands of one request. A script's text is a row, beside one that marks it. */
 export class Scripts {
@@ -88,7 +90,8 @@ export class Scripts {
     if (keyCount > words.length - 3) fail("Number of keys can't be greater than number of args")
     if (keyCount < 0) fail("Number of keys can't be negative")
     if (sha !== undefined && !this.exists(sha)) failMissing()
-    return this.engines.use(db.context.appId, engine => {
+    const bytesBefore = db.context.usedBytes()
+    const reply = this.engines.use(db.context.appId, engine => {
       const script = sha ? this.recall(engine, sha) : this.compile(engine, words[1], false)
       const invocation = {
         keys: words.slice(3, 3 + keyCount),
@@ -98,6 +101,10 @@ export class Scripts {
       }
       return engine.run(script, invocation, this.budget)
     })
+    const { appBytes } = db.context.limits
+    const bytesMax = Math.max(bytesBefore, appBytes * overdraftFactor)
+    if (bytesBefore >= appBytes && db.context.usedBytes() > bytesMax) throw new Abort(outOfMemory)
+    return reply
   }
 
   private flush(words: Words): Reply {

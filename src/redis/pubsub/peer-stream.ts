@@ -6,6 +6,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { Bytes } from '../types.ts'
+import { MessageBacklog } from './backlog.ts'
 
 export const pubSubMethod = 'redis.pubsub'
 
@@ -14,6 +15,8 @@ export interface BatchHead {
   readonly isReset?: boolean
   /** The sender lacks the receiver's counts. */
   readonly wantsReset?: boolean
+  /** In a response: the apps whose messages the node cannot deliver as fast as they arrive. */
+  readonly busyApps?: readonly string[]
 }
 
 export interface PeerStreamDeps {
@@ -23,18 +26,18 @@ export interface PeerStreamDeps {
   readonly localCounts: () => Bytes
   readonly applyRecords: (body: Uint8Array) => void
   readonly forgetCounts: () => void
+  readonly busyApps: () => readonly string[]
+  readonly onFault: (cause: unknown) => void
 }
 
 interface Batch {
   text: Bytes
+  /** The size of its messages, by app. */
+  readonly bytesByApp: Map<string, number>
   readonly sent: PromiseWithResolvers<void>
 }
 
 const batchBytesMax = 512 * 1024
-/** Above this, publishers wait. */
-const queuedBatchesMax = 8
-/** Scripts cannot wait, so above this their messages are dropped. */
-const keptBatchesMax = 128
 /** A node that is silent loses its connection sooner, which also fails the call. */
 const timeoutMs = 10_000
 
@@ -48,15 +51,18 @@ export class PeerStream {
   /** The batches that have not been started. */
   readonly #queue: Batch[] = []
   #last: Batch | undefined
+  readonly #backlog = new MessageBacklog()
+  #busyApps: readonly string[] = []
   readonly #deps: PeerStreamDeps
 
   constructor(deps: PeerStreamDeps) {
     this.#deps = deps
   }
 
-  /** Publishers and readers of counts must wait for `flushed`. */
-  get isBehind(): boolean {
-    return !this.isDown && (!this.hasCounts || this.#queue.length > queuedBatchesMax)
+  /** Whether the app's publishers and readers of counts must wait. */
+  isBehind(appId: string): boolean {
+    if (this.isDown) return false
+    return !this.hasCounts || this.#backlog.isBusy(appId) || this.#busyApps.includes(appId)
   }
 
   /** Resolves when the peer has applied all that was written, or is down. */
@@ -68,8 +74,13 @@ export class PeerStream {
     if (!this.isDown) this.#append(record)
   }
 
-  writeMessage(record: Bytes): void {
-    if (this.#queue.length < keptBatchesMax) this.write(record)
+  /** Returns false if too much is queued, and the message is dropped. */
+  writeMessage(appId: string, record: Bytes): boolean {
+    if (this.isDown) return true
+    if (!this.#backlog.add(appId, record.length)) return false
+    const { bytesByApp } = this.#append(record)
+    bytesByApp.set(appId, (bytesByApp.get(appId) ?? 0) + record.length)
+    return true
   }
 
   /** Finds out whether the peer responds, and exchanges counts if either side lacks them. */
@@ -83,7 +94,7 @@ export class PeerStream {
     else this.#deps.applyRecords(body)
     if (this.isDown) this.probe()
     this.isDown = false
-    const head: BatchHead = { wantsReset: !this.hasCounts }
+    const head: BatchHead = { wantsReset: !this.hasCounts, busyApps: this.#deps.busyApps() }
     return { head, body: Buffer.from(wantsReset ? this.#deps.localCounts() : '', 'latin1') }
   }
 
@@ -93,16 +104,22 @@ export class PeerStream {
     this.#deps.applyRecords(body)
   }
 
-  #append(record: Bytes): void {
-    const open = this.#queue.at(-1)
-    if (open !== undefined && open.text.length < batchBytesMax) open.text += record
-    else {
-      this.#last = { text: record, sent: Promise.withResolvers() }
-      this.#queue.push(this.#last)
+  #append(record: Bytes): Batch {
+    let batch = this.#queue.at(-1)
+    if (batch === undefined || batch.text.length >= batchBytesMax) {
+      batch = { text: '', bytesByApp: new Map(), sent: Promise.withResolvers() }
+      this.#last = batch
+      this.#queue.push(batch)
     }
-    if (this.#isSending) return
+    batch.text += record
+    if (!this.#isSending) setImmediate(() => void this.#sendAll())
     this.#isSending = true
-    setImmediate(() => void this.#sendAll())
+    return batch
+  }
+
+  #finish({ bytesByApp, sent }: Batch): void {
+    for (const [appId, bytes] of bytesByApp) this.#backlog.remove(appId, bytes)
+    sent.resolve()
   }
 
   async #sendAll(): Promise<void> {
@@ -111,14 +128,14 @@ export class PeerStream {
         await this.#send(batch.text)
         while (this.#mustReset) await this.#send('')
       } catch (error) {
-        if (!(error instanceof FndError)) throw error
+        if (!(error instanceof FndError)) this.#deps.onFault(error)
         this.isDown = true
         this.hasCounts = false
         this.#mustReset = true
         this.#deps.forgetCounts()
-        for (const dropped of this.#queue.splice(0)) dropped.sent.resolve()
+        for (const dropped of this.#queue.splice(0)) this.#finish(dropped)
       }
-      batch.sent.resolve()
+      this.#finish(batch)
     }
     this.#last = undefined
     this.#isSending = false
@@ -131,6 +148,7 @@ export class PeerStream {
     const body = Buffer.from(head.isReset ? records + localCounts() : records, 'latin1')
     const response = await peers.call(nodeId, pubSubMethod, head, { body, timeoutMs })
     this.isDown = false
+    this.#busyApps = (response.head as BatchHead).busyApps ?? []
     // Changes were not queued while the peer was down, so it needs the counts once more.
     this.#mustReset = wasDown || (response.head as BatchHead).wantsReset === true
     if (head.wantsReset && !this.hasCounts) this.#reset(response.body)

@@ -2,26 +2,48 @@
  * Pub/sub for the whole cluster, without the log. Every node knows how many subscribers each topic
  * has on each other node, and sends a message only to the nodes that have some.
  */
+import { every } from '../../base/faults.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import { encodeReply } from '../reply.ts'
 import { RequestParser } from '../server/parser.ts'
-import type { Bytes } from '../types.ts'
+import type { TimeShare, Work } from '../time-share.ts'
+import type { Bytes, OnFault } from '../types.ts'
+import { MessageBacklog } from './backlog.ts'
 import { type BatchHead, PeerStream } from './peer-stream.ts'
 import { deliverLocally, type Subscriber, type Topic, type TopicKind, Topics } from './topics.ts'
 
 const probeEveryMs = 1000
+/** How often a peer that is busy with an app's messages is asked whether it still is. */
+const busyProbeMs = 5
+/** The executor waits for counts, so they do not wait for the other work of their app. */
+const countingQueue = 'executor'
+/** What a message from a peer takes in memory beside its text. */
+const messageOverhead = 64
 const noLimits = { argumentBytes: Infinity, requestBytes: Infinity }
+
+type PeerMessage = readonly [type: string, appId: string, channel: Bytes, payload: Bytes]
 
 export class PubSub implements Disposable {
   readonly #peers: Pick<Peers, 'call' | 'states'>
   readonly #apps = new Map<string, Topics>()
   readonly #streams = new Map<number, PeerStream>()
-  readonly #timer: Timer
+  readonly #share: TimeShare
+  readonly #onFault: OnFault
+  /** Messages from peers that have not been delivered. */
+  readonly #inbox = new MessageBacklog()
+  /** By app: what its publishers wait for. */
+  readonly #waits = new Map<string, Promise<void>>()
+  readonly #timer: Disposable
   publishedMessages = 0
+  droppedMessages = 0
 
-  constructor(peers: Pick<Peers, 'call' | 'states'>) {
+  constructor(peers: Pick<Peers, 'call' | 'states'>, share: TimeShare, onFault: OnFault) {
     this.#peers = peers
-    this.#timer = setInterval(() => this.probe(), probeEveryMs).unref()
+    this.#share = share
+    this.#onFault = onFault
+    const timer = every('Redis pub/sub', probeEveryMs, () => this.probe())
+    timer.unref()
+    this.#timer = timer
     this.probe()
   }
 
@@ -53,30 +75,49 @@ export class PubSub implements Disposable {
     await Promise.all(this.#streams.values().map(stream => stream.flushed()))
   }
 
-  /** Whether a peer's counts are still unknown, or too much is queued for it. */
-  get isBehind(): boolean {
-    for (const stream of this.#streams.values()) if (stream.isBehind) return true
-    return false
+  /**
+   * Undefined unless a peer's counts are still unknown, or too many of the app's messages wait for
+   * a peer. Otherwise it resolves when that is worth checking again.
+   */
+  waitForPeers(appId: string): Promise<void> | undefined {
+    for (const stream of this.#streams.values()) {
+      if (!stream.isBehind(appId)) continue
+      const wait =
+        this.#waits.get(appId) ?? waitFor(stream).finally(() => this.#waits.delete(appId))
+      this.#waits.set(appId, wait)
+      return wait
+    }
+    return undefined
   }
 
-  countSubscribers(appId: string, channel: Bytes, isSharded: boolean): number {
-    const topics = this.topicsOf(appId).matching(channel, isSharded)
-    return topics.reduce((sum, topic) => sum + topic.count, 0)
+  countSubscribers(appId: string, channel: Bytes, isSharded: boolean): number | Promise<number> {
+    const topics = this.topicsOf(appId)
+    const found =
+      topics.exactly(channel, isSharded) ??
+      this.#share.perform(countingQueue, topics.matching(channel))
+    const sum = (all: Topic[]) => all.reduce((count, topic) => count + topic.count, 0)
+    return found instanceof Promise ? found.then(sum) : sum(found)
   }
 
   /** Returns the number of subscribers in the cluster. */
-  publish(appId: string, channel: Bytes, message: Bytes, isSharded: boolean): number {
+  *publish(appId: string, channel: Bytes, message: Bytes, isSharded: boolean): Work<number> {
     this.publishedMessages += 1
+    const topics = this.topicsOf(appId)
     const nodes: number[] = []
     let count = 0
-    for (const topic of this.topicsOf(appId).matching(channel, isSharded)) {
+    let isFirst = true
+    for (const topic of topics.exactly(channel, isSharded) ?? (yield* topics.matching(channel))) {
+      if (!isFirst) yield
+      isFirst = false
       count += topic.count
-      deliverLocally(topic, channel, message)
       for (const node of topic.remote.keys()) if (!nodes.includes(node)) nodes.push(node)
+      if (topic.local.size > 0) yield* deliverLocally(topic, channel, message)
     }
     if (nodes.length === 0) return count
     const record = encodeReply([isSharded ? 'spublish' : 'publish', appId, channel, message], 2)
-    for (const node of nodes) this.#streams.get(node)?.writeMessage(record)
+    for (const node of nodes) {
+      if (this.#streams.get(node)?.writeMessage(appId, record) === false) this.droppedMessages += 1
+    }
     return count
   }
 
@@ -100,7 +141,7 @@ export class PubSub implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
   }
 
   #streamTo(nodeId: number): PeerStream {
@@ -112,6 +153,8 @@ export class PubSub implements Disposable {
       localCounts: () => this.#localCounts(),
       applyRecords: body => this.#applyRecords(nodeId, body),
       forgetCounts: () => this.#forgetCounts(nodeId),
+      busyApps: () => this.#inbox.busyApps,
+      onFault: cause => this.#onFault(cause, 'Redis pub/sub'),
     })
     this.#streams.set(nodeId, stream)
     stream.probe()
@@ -129,18 +172,39 @@ export class PubSub implements Disposable {
   #applyRecords(from: number, body: Uint8Array): void {
     const parser = new RequestParser(noLimits)
     parser.feed(Buffer.from(body.buffer, body.byteOffset, body.length).toString('latin1'))
+    const messages: PeerMessage[] = []
     for (let record = parser.next(); Array.isArray(record); record = parser.next()) {
-      const [type, appId, name, value] = record as [string, string, Bytes, Bytes]
-      const topics = this.topicsOf(appId)
-      if (type === 'publish' || type === 'spublish') {
-        for (const topic of topics.matching(name, type === 'spublish')) {
-          deliverLocally(topic, name, value)
-        }
-      } else {
-        topics.update(type as TopicKind, name, ({ remote }) =>
+      const [type, appId, name, value] = record as unknown as PeerMessage
+      if (type === 'publish' || type === 'spublish') messages.push([type, appId, name, value])
+      else {
+        this.topicsOf(appId).update(type as TopicKind, name, ({ remote }) =>
           value === '0' ? remote.delete(from) : remote.set(from, Number(value)),
         )
       }
+    }
+    for (const [appId, own] of Map.groupBy(messages, message => message[1])) {
+      const bytes = own.reduce(
+        (sum, one) => sum + one[2].length + one[3].length + messageOverhead,
+        0,
+      )
+      if (!this.#inbox.add(appId, bytes)) this.droppedMessages += own.length
+      else this.#share.start(appId, 'Redis pub/sub', this.#deliver(appId, own, bytes))
+    }
+  }
+
+  *#deliver(appId: string, messages: readonly PeerMessage[], bytes: number): Work<void> {
+    try {
+      const topics = this.topicsOf(appId)
+      for (const [type, , channel, payload] of messages) {
+        const found =
+          topics.exactly(channel, type === 'spublish') ?? (yield* topics.matching(channel))
+        for (const topic of found) {
+          if (topic.local.size > 0) yield* deliverLocally(topic, channel, payload)
+          yield
+        }
+      }
+    } finally {
+      this.#inbox.remove(appId, bytes)
     }
   }
 
@@ -151,6 +215,14 @@ export class PubSub implements Disposable {
       }
     }
   }
+}
+
+async function waitFor(stream: PeerStream): Promise<void> {
+  if (stream.flushed() === undefined) {
+    await Bun.sleep(busyProbeMs)
+    stream.probe()
+  }
+  await stream.flushed()
 }
 
 function countRecord(appId: string, { kind, name, local }: Topic): Bytes {

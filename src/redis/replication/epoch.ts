@@ -7,9 +7,9 @@ import type { Scheduler } from '../../raft/ports.ts'
 import { field, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
-import type { Bytes, ExecutionLimits } from '../types.ts'
+import type { Bytes, ExecutionLimits, OnFault } from '../types.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
-import { type Channel, encodeOperation, type StreamHello } from './messages.ts'
+import { type Channel, encodeOperation, pauseVersion, type StreamHello } from './messages.ts'
 import type { Apps } from './spaces.ts'
 
 export interface ExecutorThread {
@@ -34,11 +34,14 @@ export interface EpochDeps {
   readonly apps: () => Apps
   readonly isDiskFull: () => boolean
   readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
-  readonly onThreadDied: (reason: string) => void
+  readonly clusterVersion: () => number
+  readonly onFault: OnFault
 }
 
 /** A turn that takes this long has escaped the limits of commands. */
 const stuckMs = 30_000
+/** The event loop copies messages to the thread in parts of about this size. */
+const inputBytesMax = 2 * 2 ** 20
 
 export class Epoch {
   readonly number: number
@@ -50,7 +53,7 @@ export class Epoch {
   readonly #unconfirmed: TurnOutput[] = []
   /** Confirmed answers that wait for an entry, in order. */
   readonly #held: TurnOutput[] = []
-  #messages = ''
+  readonly #messages: Bytes[] = []
   #hasNewApps = true
   #isDue = true
   #isBusy = false
@@ -61,7 +64,7 @@ export class Epoch {
   /** Wakes the idle thread, or gives up on the busy one. */
   #cancelTimer: (() => void) | undefined
 
-  /** Must be created while the epoch has no entries besides its `begin`. */
+  /** Must be created while the epoch has only its `begin` entry. `appsChanged` starts it. */
   constructor(deps: EpochDeps, onEnd: (failed: BatchName) => void) {
     const { db, limits, turnBytes } = deps
     const { epoch, nowMs } = db.position
@@ -70,9 +73,11 @@ export class Epoch {
     this.#onEnd = onEnd
     this.#thread = deps.startThread(
       { epoch, nowMs, effects: db.unwrittenEffects(), limits, turnBytes },
-      { output: output => this.#handleOutput(output), died: reason => this.#handleDeath(reason) },
+      {
+        output: output => this.#contain(() => this.#handleOutput(output)),
+        died: reason => this.#handleDeath(reason),
+      },
     )
-    this.#pump()
   }
 
   appsChanged(): void {
@@ -110,38 +115,62 @@ export class Epoch {
     if (this.#isOver) return
     this.#isOver = true
     this.#cancelTimer?.()
-    const running = this.#thread.stop()
-    const channels = [...this.#channels.values()]
-    this.#channels.clear()
-    for (const channel of channels) channel.close()
+    let running = noBatch
+    try {
+      running = this.#thread.stop()
+      const channels = [...this.#channels.values()]
+      this.#channels.clear()
+      for (const channel of channels) channel.close()
+    } catch (cause) {
+      this.#deps.onFault(cause, 'Redis replication')
+    }
     this.#onEnd(isThreadDead ? running : noBatch)
   }
 
   #enqueue(stream: number, operations: Bytes): void {
-    this.#messages += uint(stream) + field(operations)
+    this.#messages.push(uint(stream) + field(operations))
     this.#wake()
+  }
+
+  /** After a bug the epoch ends. To clients that is a pause, like a change of leader. */
+  #contain(run: () => void): void {
+    try {
+      run()
+    } catch (cause) {
+      this.#deps.onFault(cause, 'Redis replication')
+      this.end()
+    }
   }
 
   readonly #wake = (): void => {
     this.#isDue = true
-    this.#pump()
+    this.#pumpSafely()
   }
+
+  readonly #pumpSafely = (): void => this.#contain(() => this.#pump())
 
   /** One turn runs at a time, so that what arrives meanwhile shares the next. */
   #pump(): void {
     if (!this.#isDue || this.#isBusy || this.#isCommitting || this.#isOver) return
-    const { db, apps, isDiskFull } = this.#deps
+    const { db, apps, isDiskFull, clusterVersion } = this.#deps
     const durable = db.durablePosition
+    let messages = ''
+    let count = 0
+    while (count < this.#messages.length && messages.length < inputBytesMax) {
+      messages += this.#messages[count++]
+    }
+    this.#messages.splice(0, count)
     this.#isBusy = true
-    this.#isDue = false
+    this.#isDue = this.#messages.length > 0
     this.#setTimer(stuckMs, this.#handleStuck)
     this.#thread.post({
-      messages: this.#messages,
+      messages,
+      isPartial: this.#isDue,
+      mayPause: clusterVersion() >= pauseVersion,
       apps: this.#hasNewApps ? apps() : undefined,
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
       isDiskFull: isDiskFull(),
     })
-    this.#messages = ''
     this.#hasNewApps = false
   }
 
@@ -165,14 +194,16 @@ export class Epoch {
   #propose({ entry, parcels }: TurnOutput): void {
     const { member, scheduler } = this.#deps
     this.#isCommitting = true
-    member.propose(toBuffer(entry), (_error, applied) => {
-      if (applied?.result !== true) return this.end()
-      this.#isCommitting = false
-      this.#release()
-      this.#send(parcels)
-      // The clients that were just answered can join the next turn if their sockets are read first.
-      scheduler.soon(() => scheduler.soon(() => this.#pump()))
-    })
+    member.propose(toBuffer(entry), (_error, applied) =>
+      this.#contain(() => {
+        if (applied?.result !== true) return this.end()
+        this.#isCommitting = false
+        this.#release()
+        this.#send(parcels)
+        // Clients that were just answered can join the next turn if their sockets are read first.
+        scheduler.soon(() => scheduler.soon(this.#pumpSafely))
+      }),
+    )
   }
 
   /** One read runs at a time, and confirms the turns that ended before it began. */
@@ -181,13 +212,15 @@ export class Epoch {
     const { member, db } = this.#deps
     const turns = this.#unconfirmed.splice(0)
     this.#isConfirming = true
-    member.read(isConfirmed => {
-      if (!isConfirmed || db.position.epoch !== this.number) return this.end()
-      this.#isConfirming = false
-      for (const turn of turns) this.#held.push(turn)
-      this.#release()
-      this.#confirm()
-    })
+    member.read(isConfirmed =>
+      this.#contain(() => {
+        if (!isConfirmed || db.position.epoch !== this.number) return this.end()
+        this.#isConfirming = false
+        for (const turn of turns) this.#held.push(turn)
+        this.#release()
+        this.#confirm()
+      }),
+    )
   }
 
   #release(): void {
@@ -205,7 +238,7 @@ export class Epoch {
 
   #handleDeath(reason: string): void {
     if (this.#isOver) return
-    this.#deps.onThreadDied(reason)
+    this.#deps.onFault(new Error(`the thread stopped: ${reason}`), 'Redis executor')
     this.end(true)
   }
 }

@@ -8,7 +8,8 @@ import { encodeRedisEntry, type Parcel } from '../../store/redis/entry.ts'
 import { execute, expireIfDue, type Outcome, sweep } from '../execute.ts'
 import { ScriptEngines } from '../lua/engines.ts'
 import { encodeReply, nullArray } from '../reply.ts'
-import type { Args, Bytes, ExecutionLimits, Request } from '../types.ts'
+import type { Args, Bytes, ExecutionLimits, OnFault, Request } from '../types.ts'
+import { type AppQueue, AppQueues } from './app-queues.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
 import { Interests, type Waiter } from './interests.ts'
 import {
@@ -17,10 +18,12 @@ import {
   fenceId,
   type Operation,
   type Publication,
+  pauseId,
   readOperation,
 } from './messages.ts'
 import { Overlay, type StoredRows } from './overlay.ts'
 import { type Apps, Spaces } from './spaces.ts'
+import { Sweeper } from './sweeper.ts'
 
 export interface ExecutorPorts extends ContextPorts {
   readonly stored: StoredRows
@@ -29,7 +32,7 @@ export interface ExecutorPorts extends ContextPorts {
   /** Names the batch that is about to run, so that it is known if it stops the thread. */
   onRun(stream: number, batch: number): void
   /** A command failed unexpectedly. It had no effects. */
-  onError(error: unknown): void
+  readonly onFault: OnFault
 }
 
 export interface EpochStart {
@@ -46,6 +49,10 @@ export interface EpochStart {
 export interface TurnInput {
   /** Pairs of a stream and a field with its operations. */
   readonly messages: Bytes
+  /** More messages follow at once. No command runs, since another app's may be among them. */
+  readonly isPartial: boolean
+  /** Whether all nodes understand `pauseId`. */
+  readonly mayPause: boolean
   /** Given in the first turn, and after a change. */
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */
@@ -70,7 +77,6 @@ const requestBytesMax = 6 * mib
 const replyBytesMax = 64 * mib
 const watchedKeysMax = 100_000
 const turnMsMax = 5
-const sweepEveryMs = 250
 const sweepRows = 250
 
 const okReply = '+OK\r\n'
@@ -98,15 +104,20 @@ export class Executor {
   readonly #ports: ExecutorPorts
   readonly #overlay: Overlay
   readonly #spaces: Spaces
-  readonly #interests = new Interests()
+  readonly #queues = new AppQueues()
+  readonly #interests = new Interests(appId => this.#queues.activate(appId))
+  readonly #sweeper = new Sweeper({
+    appIds: () => this.#spaces.byApp.keys(),
+    sweepAbandoned: () => this.#spaces.sweep(sweepRows),
+    sweepApp: appId => this.#sweepApp(appId),
+  })
   readonly #engines = new ScriptEngines()
   readonly #startMs: number
-  #queue: (readonly [stream: number, Operation])[] = []
   #limits: ExecutionLimits
   #nowMs: number
-  #sweepAtMs = 0
-  /** The apps that the current round of the sweep has yet to finish. */
-  #unswept: string[] = []
+  #mayPause = false
+  /** When the running work must yield, on the monotonic clock. */
+  #deadlineMs = 0
   /** The answers of this turn by stream, for the entry and for the connections. */
   #logged = new Map<number, Bytes>()
   #direct = new Map<number, Bytes>()
@@ -127,17 +138,9 @@ export class Executor {
     const ports = this.#ports
     this.#accept(input)
     const startedMs = ports.monotonicMs()
-    if (startedMs >= this.#sweepAtMs) this.#sweep(startedMs)
-    this.#serveWaiters()
-    let count = 0
-    for (const [stream, operation] of this.#queue) {
-      if (this.#isFull || (count > 0 && ports.monotonicMs() - startedMs > turnMsMax)) break
-      count += 1
-      if (operation.type === 'batch') this.#runBatch(stream, operation)
-      else this.#interests.leave(stream, 'session' in operation ? operation.session : undefined)
-      if (operation.type === 'fence') this.#answer(stream, undefined, newProgress([], true))
-    }
-    this.#queue = this.#queue.slice(count)
+    this.#deadlineMs = startedMs + turnMsMax
+    if (startedMs >= this.#sweeper.dueMs) this.#sweeper.run(startedMs, this.#mustYield)
+    if (!input.isPartial) this.#serveApps()
     ports.onRun(0, 0)
     const endedMs = ports.monotonicMs()
     for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs)) {
@@ -146,7 +149,8 @@ export class Executor {
     return this.#finishTurn(input.isDiskFull, endedMs)
   }
 
-  #accept({ messages, apps, durableSequence, isDiskFull }: TurnInput): void {
+  #accept({ messages, apps, durableSequence, isDiskFull, mayPause }: TurnInput): void {
+    this.#mayPause = mayPause
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
     this.#limits = isDiskFull ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
@@ -157,9 +161,51 @@ export class Executor {
     for (const reader = new Reader(messages); reader.hasMore; ) {
       const stream = reader.uint()
       const operations = new Reader(reader.field())
-      while (operations.hasMore) this.#queue.push([stream, readOperation(operations)])
+      while (operations.hasMore) this.#receive(stream, readOperation(operations))
     }
   }
+
+  #receive(stream: number, operation: Operation): void {
+    const queues = this.#queues
+    if (operation.type === 'batch') queues.activate(operation.appId).add(stream, operation)
+    else if (operation.type === 'resume') {
+      queues.activate(operation.appId).resume(stream)
+      this.#interests.unpark(operation.appId)
+    } else if (operation.type === 'leave') {
+      for (const app of queues.all) if (app.leave(stream, operation.session)) return
+      this.#interests.leave(stream, operation.session)
+    } else {
+      for (const app of queues.all) app.endStream(stream)
+      this.#interests.leave(stream)
+      if (operation.type === 'fence') this.#answer(stream, undefined, newProgress([], true))
+    }
+  }
+
+  #serveApps(): void {
+    const startedMs = this.#ports.monotonicMs()
+    // A batch that has begun gets more time, because its node must send the rest again.
+    this.#deadlineMs = startedMs + 2 * turnMsMax
+    let nowMs = startedMs
+    for (let count = 0; !this.#isFull && nowMs - startedMs <= turnMsMax; count++) {
+      const app = this.#queues.next(this.#interests.hasReady)
+      // Answers leave at the end of the turn, so a slow app starts a turn of its own.
+      if (app === undefined || (count > 0 && app.lastMs > turnMsMax)) return
+      this.#serve(app)
+      const beforeMs = nowMs
+      nowMs = this.#ports.monotonicMs()
+      this.#queues.charge(app, nowMs - beforeMs)
+    }
+  }
+
+  #serve(app: AppQueue): void {
+    if (this.#interests.hasReady(app.appId)) return this.#serveWaiters(app.appId)
+    const queued = app.take()
+    if (queued === undefined) return
+    this.#runBatch(queued.stream, queued.batch)
+    if (queued.hasLeft) this.#interests.leave(queued.stream, queued.batch.session)
+  }
+
+  readonly #mustYield = (): boolean => this.#isFull || this.#ports.monotonicMs() > this.#deadlineMs
 
   get #isFull(): boolean {
     return this.#overlay.effectBytes + this.#replyBytes >= this.#start.turnBytes
@@ -186,12 +232,12 @@ export class Executor {
     this.#direct = new Map()
     this.#replyBytes = 0
     this.#isTimeLogged = false
-    const hasWork = this.#queue.length > 0 || this.#interests.hasReady
-    const wakeAtMs = hasWork ? nowMs : Math.min(this.#sweepAtMs, this.#interests.nextDeadlineMs)
+    const hasWork = this.#queues.next(this.#interests.hasReady) !== undefined
+    const wakeAtMs = hasWork ? nowMs : Math.min(this.#sweeper.dueMs, this.#interests.nextDeadlineMs)
     return { entry, sequence: overlay.sequence, parcels, wakeInMs: Math.max(0, wakeAtMs - nowMs) }
   }
 
-  /** Runs requests until one blocks or the turn is full. The client's node sends the rest again. */
+  /** Runs requests until one blocks or the turn is over. The client's node sends the rest again. */
   #runBatch(stream: number, batch: Batch): void {
     const interests = this.#interests
     // The watch was with another leader or stream, and may have missed a change.
@@ -209,10 +255,11 @@ export class Executor {
         interests.addWaiter({ stream, batch, block, sinceMs })
         const isSame = 'command' in request && request.command === block.retry
         if (!isSame) this.#answer(stream, batch, progress, block.retry)
-        return this.#serveWaiters()
+        return this.#serveWaiters(batch.appId)
       }
-      this.#serveWaiters()
-      if (outcome === undefined || 'block' in outcome || this.#isFull) break
+      this.#serveWaiters(batch.appId)
+      if (outcome === undefined || 'block' in outcome) break
+      if (interests.hasReady(batch.appId) || this.#mustYield()) break
     }
     this.#answer(stream, batch, progress)
   }
@@ -221,7 +268,7 @@ export class Executor {
   #runRequest(stream: number, batch: Batch, request: Request, progress: Progress) {
     const { mark } = this.#overlay
     this.#ports.onRun(stream, batch.id)
-    const { outcome, publications } = this.#attempt(batch.appId, context =>
+    const { outcome, publications } = this.#attempt(batch.appId, 'Redis command', context =>
       this.#dispatch(context, stream, batch, request),
     )
     if ('block' in outcome) return outcome
@@ -270,7 +317,7 @@ export class Executor {
   }
 
   /** Runs `work` on the app's rows. It has either all its effects, or none and an error reply. */
-  #attempt(appId: string, work: (context: RequestContext) => Outcome) {
+  #attempt(appId: string, operation: string, work: (context: RequestContext) => Outcome) {
     const overlay = this.#overlay
     const rows = this.#spaces.byApp.get(appId)
     if (rows === undefined) return { outcome: { reply: errors.disabled }, publications: [] }
@@ -288,7 +335,7 @@ export class Executor {
         return result
       })
     } catch (error) {
-      if (!(error instanceof Refusal)) this.#ports.onError(error)
+      if (!(error instanceof Refusal)) this.#ports.onFault(error, operation, appId)
       outcome = { reply: error instanceof Refusal ? error.message : errors.internal }
     }
     this.#spaces.touch(rows)
@@ -310,22 +357,30 @@ export class Executor {
     return this.#nowMs
   }
 
-  /** Retries the waiters whose keys have changed. What a full turn leaves is first in the next. */
-  #serveWaiters(): void {
-    if (!this.#interests.hasReady) return
+  /** Retries the waiters whose keys have changed. What is left precedes the app's next batch. */
+  #serveWaiters(appId: string): void {
+    const interests = this.#interests
     /** Workers of one queue send the same command, and fare alike until something changes. */
     let blocked: Waiter | undefined
-    while (!this.#isFull) {
-      const waiter = this.#interests.takeReady()
+    while (interests.hasReady(appId) && !this.#mustYield()) {
+      const waiter = interests.takeReady(appId)
       if (waiter === undefined) return
       if (blocked !== undefined && isSameWait(blocked, waiter)) continue
       blocked = this.#retry(waiter) ? undefined : waiter
     }
   }
 
-  /** Returns whether the waiter was served. */
+  /** Returns false if the waiter's command still blocks. */
   #retry(waiter: Waiter): boolean {
     const { stream, batch, block } = waiter
+    // Every reader of a stream gets a copy of an entry, and none loses anything by waiting.
+    if (
+      this.#queues.activate(batch.appId).isPaused(stream) &&
+      /^xread$/i.test(block.retry[0] ?? '')
+    ) {
+      this.#interests.park(waiter)
+      return true
+    }
     const progress = newProgress([])
     const outcome = this.#runRequest(stream, batch, { command: block.retry }, progress)
     if (outcome === undefined || 'block' in outcome) return false
@@ -348,24 +403,24 @@ export class Executor {
     const answers = hasEffects ? this.#logged : this.#direct
     const answer = encodeAnswer({ id, isWatching, replies, publications, retry })
     answers.set(stream, (answers.get(stream) ?? '') + answer)
+    if (batch === undefined || !this.#mayPause) return
+    if (!this.#queues.activate(batch.appId).countReply(stream, answer.length)) return
+    const pause = encodeAnswer({
+      ...newProgress([]),
+      id: pauseId,
+      isWatching,
+      retry: [batch.appId],
+    })
+    answers.set(stream, answers.get(stream) + pause)
   }
 
-  /** Removes a slice of expired keys or abandoned rows. A round visits every app. */
-  #sweep(nowMs: number): void {
-    if (this.#unswept.length === 0) this.#unswept = [...this.#spaces.byApp.keys()]
-    let hasMore = this.#spaces.sweep(sweepRows)
-    for (const appId of this.#unswept.splice(0)) {
-      let isUnfinished = this.#isFull
-      if (!isUnfinished) {
-        this.#attempt(appId, context => {
-          isUnfinished = sweep(context, sweepRows)
-          return { reply: '' }
-        })
-      }
-      hasMore ||= isUnfinished
-      if (isUnfinished && this.#isFull) this.#unswept.push(appId)
-    }
-    this.#sweepAtMs = nowMs + (hasMore ? 1 : sweepEveryMs)
+  #sweepApp(appId: string): boolean | undefined {
+    let hasMore: boolean | undefined
+    this.#attempt(appId, 'Redis expiry', context => {
+      hasMore = sweep(context, sweepRows)
+      return { reply: '' }
+    })
+    return hasMore
   }
 }
 

@@ -25,6 +25,10 @@ class Table<Outer, Inner, Value> {
     return this.#groups.size === 0
   }
 
+  has(outer: Outer): boolean {
+    return this.#groups.has(outer)
+  }
+
   get(outer: Outer, inner: Inner): Value | undefined {
     return this.#groups.get(outer)?.get(inner)
   }
@@ -51,14 +55,19 @@ export class Interests {
   /** By app and key. */
   readonly #byKey = new Table<string, Bytes, Set<Watch | Waiter>>()
   readonly #deadlines = new Map<Waiter, number>()
-  /** Waiters whose keys have changed, in the order in which they are served. */
-  readonly #ready = new Set<Waiter>()
+  /** By app: the waiters whose keys have changed, in the order in which they are served. */
+  readonly #ready = new Table<string, Waiter, true>()
+  /** By app: ready waiters whose node has no room for their reply. */
+  readonly #parked = new Table<string, Waiter, true>()
+  readonly #onReady: (appId: string) => void
   /** No waiter's deadline is earlier. */
   nextDeadlineMs = Number.POSITIVE_INFINITY
 
-  get hasReady(): boolean {
-    return this.#ready.size > 0
+  constructor(onReady: (appId: string) => void) {
+    this.#onReady = onReady
   }
+
+  readonly hasReady = (appId: string): boolean => this.#ready.has(appId)
 
   watchOf(stream: number, session: number): Watch | undefined {
     return this.#watches.get(stream, session)
@@ -97,7 +106,8 @@ export class Interests {
     this.#waiters.delete(waiter.stream, waiter.batch.session)
     this.#unlink(waiter.batch.appId, waiter.block.keys, waiter)
     this.#deadlines.delete(waiter)
-    this.#ready.delete(waiter)
+    this.#ready.delete(waiter.batch.appId, waiter)
+    this.#parked.delete(waiter.batch.appId, waiter)
   }
 
   /** Forgets a session, or all sessions of a stream. */
@@ -124,14 +134,25 @@ export class Interests {
         else waiters.push(interest)
       }
       // After a leader change, waiters register again in any order.
-      for (const waiter of waiters.sort((a, b) => a.sinceMs - b.sinceMs)) this.#ready.add(waiter)
+      for (const waiter of waiters.sort((a, b) => a.sinceMs - b.sinceMs)) this.#setReady(waiter)
     }
   }
 
-  takeReady(): Waiter | undefined {
-    const [waiter] = this.#ready
-    if (waiter !== undefined) this.#ready.delete(waiter)
+  takeReady(appId: string): Waiter | undefined {
+    const [waiter] = this.#ready.group(appId).keys()
+    if (waiter !== undefined) this.#ready.delete(appId, waiter)
     return waiter
+  }
+
+  park(waiter: Waiter): void {
+    this.#parked.set(waiter.batch.appId, waiter, true)
+  }
+
+  unpark(appId: string): void {
+    for (const waiter of this.#parked.group(appId).keys()) {
+      this.#parked.delete(appId, waiter)
+      this.#setReady(waiter)
+    }
   }
 
   /** Removes and returns the waiters whose time is up. */
@@ -145,6 +166,11 @@ export class Interests {
     }
     for (const waiter of overdue) this.removeWaiter(waiter)
     return overdue
+  }
+
+  #setReady(waiter: Waiter): void {
+    this.#ready.set(waiter.batch.appId, waiter, true)
+    this.#onReady(waiter.batch.appId)
   }
 
   #link(appId: string, key: Bytes, interest: Watch | Waiter): void {

@@ -9,7 +9,6 @@ import { hasSpacesKey } from './spaces.ts'
 export interface LeaderDeps extends EpochDeps {
   readonly nodeId: number
   readonly member: Pick<Member, 'propose' | 'read' | 'role' | 'onChange'>
-  readonly clusterVersion: () => number
 }
 
 /** The delay before the next epoch doubles while epochs end soon after they begin. */
@@ -53,7 +52,11 @@ export class Leader {
       send: message => {
         if (hasHello) return stream?.send(message)
         hasHello = true
-        stream = this.#epoch?.open(decodeHello(message), back)
+        try {
+          stream = this.#epoch?.open(decodeHello(message), back)
+        } catch (cause) {
+          this.#deps.onFault(cause, 'Redis replication')
+        }
         if (stream === undefined) back.close()
       },
       close: () => stream?.close(),
@@ -74,9 +77,15 @@ export class Leader {
   }
 
   #reconcile(): void {
-    if (!this.#isWanted) return this.#epoch?.end()
-    if (this.#epoch === undefined) this.#begin()
-    else if (this.#epoch.number !== this.#deps.db.position.epoch) this.#epoch.end()
+    try {
+      if (!this.#isWanted) this.#epoch?.end()
+      else if (this.#epoch === undefined) this.#begin()
+      else if (this.#epoch.number !== this.#deps.db.position.epoch) this.#epoch.end()
+    } catch (cause) {
+      this.#isBeginning = false
+      this.#deps.onFault(cause, 'Redis replication')
+      this.#retryLater()
+    }
   }
 
   /** Once the entry is applied, so is everything before it, and older epochs can add nothing. */
@@ -88,17 +97,27 @@ export class Leader {
     const entry = encodeRedisEntry({ type: 'begin', leader: nodeId, failed: this.#failed })
     member.propose(toBuffer(entry), (_error, applied) => {
       this.#isBeginning = false
-      if (applied?.index !== db.position.epoch || !this.#isWanted) return this.#retryLater()
-      this.#epoch = new Epoch(this.#deps, failed => {
-        this.#epoch = undefined
-        this.#failed = failed
-        this.#retryLater()
-      })
+      try {
+        if (applied?.index === db.position.epoch && this.#isWanted) return this.#startEpoch()
+      } catch (cause) {
+        this.#deps.onFault(cause, 'Redis executor')
+      }
+      this.#retryLater()
     })
   }
 
+  #startEpoch(): void {
+    this.#epoch = new Epoch(this.#deps, failed => {
+      this.#epoch = undefined
+      this.#failed = failed
+      this.#retryLater()
+    })
+    this.#epoch.appsChanged()
+  }
+
   #retryLater(): void {
-    if (!this.#isWanted) return
+    if (this.#isClosed || this.#deps.member.role !== 'leader') return
+    this.#cancelRetry?.()
     const { scheduler } = this.#deps
     const wasBrief = scheduler.monotonicMs() - this.#begunMs < retryMs.max
     this.#retryMs = wasBrief ? Math.min(2 * this.#retryMs, retryMs.max) : retryMs.min

@@ -35,6 +35,8 @@ export interface Batch {
 export type Operation =
   | Batch
   | { readonly type: 'leave'; readonly session: number }
+  /** The response to `pauseId`: the node has room for more of the app's replies. */
+  | { readonly type: 'resume'; readonly appId: string }
   /** Ends the stream's sessions. The leader adds these itself. */
   | { readonly type: 'end' | 'fence' }
 
@@ -45,7 +47,7 @@ export interface Publication {
 }
 
 export interface Answer {
-  /** The batch's id, or `fenceId`. */
+  /** The batch's id, `fenceId` or `pauseId`. */
   readonly id: number
   readonly isWatching: boolean
   /** Replies to the first requests; the node sends the rest again. Empty if the batch blocks. */
@@ -58,7 +60,14 @@ export interface Answer {
 /** The answer with this id says that nothing more of its stream will run. */
 export const fenceId = 0
 
-const operationTypes = ['batch', 'leave', 'end', 'fence'] as const
+/**
+ * The answer with this id says that the stream's batches of one app wait for a `resume`. Its
+ * `retry` holds the app's id. Nodes know it from command version `pauseVersion` on.
+ */
+export const pauseId = 2 ** 52
+export const pauseVersion = 7
+
+const operationTypes = ['batch', 'leave', 'end', 'fence', 'resume'] as const
 
 function flag(isSet: boolean): Bytes {
   return isSet ? '\x01' : '\0'
@@ -76,6 +85,7 @@ export function decodeHello(message: Bytes): StreamHello {
 export function encodeOperation(operation: Operation): Bytes {
   const type = uint(operationTypes.indexOf(operation.type))
   if (operation.type === 'leave') return type + uint(operation.session)
+  if (operation.type === 'resume') return type + field(operation.appId)
   if (operation.type !== 'batch') return type
   const { session, id, appId, protocol, wasWatching, waitedMs, requests } = operation
   const head = uint(session) + uint(id) + field(appId) + uint(protocol) + flag(wasWatching)
@@ -86,6 +96,7 @@ export function readOperation(reader: Reader): Operation {
   const type = operationTypes[reader.uint()]
   if (type === undefined) throw new RangeError('unknown Redis operation')
   if (type === 'leave') return { type, session: reader.uint() }
+  if (type === 'resume') return { type, appId: reader.field() }
   if (type !== 'batch') return { type }
   return {
     type,

@@ -1,29 +1,25 @@
 /** Wires the replication of Redis keys to the store, the peers and the executor's thread. */
 import { randomInt } from 'node:crypto'
 import { assert, FndError } from '../../base/errors.ts'
-import type { Logger } from '../../base/log.ts'
-import type { ByteChannel } from '../../cluster/link/channels.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'
 import { systemScheduler } from '../../raft/scheduler.ts'
-import { fromBuffer, toBuffer } from '../../store/redis/codec.ts'
 import type { Store } from '../../store/replica.ts'
 import type { Bytes, ExecutionLimits, Session } from '../types.ts'
-import type { Channel } from './messages.ts'
 import { RedisReplica } from './replica.ts'
-import type { Sessions } from './sessions.ts'
+import type { Sessions, SessionsDeps } from './sessions.ts'
 import { type Apps, spaceKey, usedBytesIn } from './spaces.ts'
-import { startExecutorThread } from './thread-client.ts'
+import { startExecutorThread, type ThreadOptions } from './thread-client.ts'
 
-export interface RedisKeysDeps {
+export interface RedisKeysDeps
+  extends Pick<SessionsDeps, 'whenRoom' | 'onFault'>,
+    Pick<ThreadOptions, 'countSubscribers'> {
   readonly store: Store
   readonly peers: Pick<ClusterPeers, 'channels'>
-  readonly log: Logger
   readonly limits: ExecutionLimits
   /** Rows of any other app or generation are removed. */
   readonly apps: () => Apps
   /** Delivers a message of a script or transaction, on the client's node, after the commit. */
   readonly publish: (appId: string, channel: Bytes, message: Bytes, isSharded: boolean) => void
-  readonly countSubscribers: (appId: string, channel: Bytes, isSharded: boolean) => number
 }
 
 export interface RedisKeys extends AsyncDisposable {
@@ -35,10 +31,9 @@ export interface RedisKeys extends AsyncDisposable {
 }
 
 export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
-  const { store, peers, log, apps, countSubscribers } = deps
+  const { store, peers, apps, countSubscribers, whenRoom, onFault } = deps
   const { db, path } = store.redis
   const { appBytes, valueBytes, scriptSteps, scriptMemoryBytes } = deps.limits
-  const onError = (stack: string) => log.error({ stack }, 'a Redis command failed')
   let threadsClosed: Promise<unknown> = Promise.resolve()
   const replica = new RedisReplica({
     nodeId: store.identity.nodeId,
@@ -51,17 +46,18 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     clusterVersion: () => store.state.clusterVersion(),
     isDiskFull: () => !store.hasRoom(),
     startThread: (start, events) => {
-      const thread = startExecutorThread({ path, countSubscribers, onError }, start, events)
+      const thread = startExecutorThread({ path, countSubscribers, onFault }, start, events)
       threadsClosed = threadsClosed.then(() => thread.closed)
       return thread
     },
-    onThreadDied: reason => log.error({ reason }, 'the Redis thread stopped; starting another'),
+    whenRoom,
+    onFault,
     newStream: () => randomInt(1, 2 ** 48),
     publish: (appId, { channel, message, isSharded }) =>
       deps.publish(appId, channel, message, isSharded),
-    connectToPeer: (nodeId, back) => ofStrings(peers.channels.connect(nodeId, ofBytes(back))),
+    connectToPeer: (nodeId, back) => peers.channels.connect(nodeId, back),
   })
-  peers.channels.accept = back => ofBytes(replica.leader.accept(ofStrings(back)))
+  peers.channels.accept = back => replica.leader.accept(back)
   return {
     session: appId => openSession(replica.sessions, appId),
     appsChanged: () => replica.leader.appsChanged(),
@@ -87,12 +83,4 @@ function openSession(sessions: Sessions, appId: string): Session {
       }),
     close: () => sessions.leave(state),
   }
-}
-
-function ofStrings(channel: ByteChannel): Channel {
-  return { send: message => channel.send(toBuffer(message)), close: () => channel.close() }
-}
-
-function ofBytes(channel: Channel): ByteChannel {
-  return { send: message => channel.send(fromBuffer(message)), close: () => channel.close() }
 }

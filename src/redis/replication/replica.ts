@@ -4,7 +4,9 @@ import { Leader, type LeaderDeps } from './leader.ts'
 import type { Channel } from './messages.ts'
 import { Sessions, type SessionsDeps } from './sessions.ts'
 
-export interface ReplicaDeps extends LeaderDeps, Pick<SessionsDeps, 'newStream' | 'publish'> {
+export interface ReplicaDeps
+  extends LeaderDeps,
+    Pick<SessionsDeps, 'newStream' | 'publish' | 'whenRoom'> {
   readonly member: LeaderDeps['member'] & Pick<Member, 'lead' | 'isDiskFull' | 'sendCommitIndex'>
   readonly connectToPeer: (nodeId: number, back: Channel) => Channel
 }

@@ -6,14 +6,17 @@
 import type { Scheduler } from '../../raft/ports.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import type { RedisDb, RedisListener } from '../../store/redis/db.ts'
-import type { Bytes, Protocol, Request } from '../types.ts'
+import { isBlocking } from '../command-table.ts'
+import type { Bytes, OnFault, Protocol, Request } from '../types.ts'
 import {
   type Answer,
   type Channel,
   encodeHello,
   encodeOperation,
   fenceId,
+  type Operation,
   type Publication,
+  pauseId,
   readAnswer,
 } from './messages.ts'
 
@@ -27,6 +30,9 @@ export interface SessionsDeps {
   /** Whether this node has a leader, and can apply its entries. */
   readonly isFollowing: () => boolean
   readonly publish: (appId: string, publication: Publication) => void
+  /** Calls `run` once this node has room for more of the app's replies. */
+  readonly whenRoom: (appId: string, run: () => void) => void
+  readonly onFault: OnFault
 }
 
 /** `replies` is undefined if the outcome cannot be known. */
@@ -51,6 +57,9 @@ interface Call {
   count: number
   /** When the first unanswered request was first sent. */
   sentMs: number | undefined
+  /** The number of streams that ended without an answer to that request. */
+  losses: number
+  replyBytes: number
 }
 
 const tickMs = 100
@@ -60,9 +69,16 @@ const reconnectTicks = 30
 const giveUpTicks = 100
 const batchRequestsMax = 1024
 const batchBytesMax = 1024 * 1024
+/** An app's further batches wait for the next turn of the event loop. */
+const flushBytesMax = 512 * 1024
+/** A call ends early with this much, so that its connection can wait for the client to read. */
+const replyBytesMax = 1024 * 1024
+/** A request may itself be what ends its streams, for example by the size of its reply. */
+const lossesMax = 5
 
 const noLeaderReply =
   '-CLUSTERDOWN no leader for 10 s, so the command did not run; see fnd status\r\n'
+const lostReply = `-CLUSTERDOWN the command lost its leader ${lossesMax} times and changed nothing; see fnd status\r\n`
 const failedReply =
   "-ERR the command stopped the executor and changed nothing; see the leader's log\r\n"
 
@@ -109,6 +125,8 @@ export class Sessions {
       id: 0,
       count: 0,
       sentMs: undefined,
+      losses: 0,
+      replyBytes: 0,
     }
     this.#enqueue(session.call)
     this.#cancelTick ??= this.#deps.scheduler.after(tickMs, this.#tick)
@@ -119,11 +137,10 @@ export class Sessions {
     const { call } = session
     if (call === undefined && !session.isWatching) return
     if (call !== undefined) {
-      if (call.sentMs === undefined) this.#flush()
+      if (call.sentMs === undefined) this.#contain(() => this.#flush([call]))
       this.#finish(call, undefined)
     }
-    if (!this.#isFencing)
-      this.#channel?.send(encodeOperation({ type: 'leave', session: session.id }))
+    this.#send({ type: 'leave', session: session.id })
   }
 
   close(): void {
@@ -131,6 +148,20 @@ export class Sessions {
     this.#cancelTick?.()
     this.#disconnect()
     for (const call of [...this.#sent.values(), ...this.#unsent]) this.#finish(call, undefined)
+  }
+
+  /** After a bug the connection to the leader is dropped, so that clients see only a pause. */
+  #contain(run: () => void): void {
+    try {
+      run()
+    } catch (cause) {
+      this.#deps.onFault(cause, 'Redis replication')
+      this.#handleLoss()
+    }
+  }
+
+  #send(operation: Operation): void {
+    if (!this.#isFencing) this.#contain(() => this.#channel?.send(encodeOperation(operation)))
   }
 
   #enqueue(call: Call): void {
@@ -143,25 +174,41 @@ export class Sessions {
     this.#isFlushDue = true
     this.#deps.scheduler.soon(() => {
       this.#isFlushDue = false
-      this.#flush()
+      this.#contain(() => this.#flush())
     })
   }
 
-  /** Sends the batches of all sessions as one message. */
-  #flush(): void {
+  /** Sends the batches of many sessions as one message. */
+  #flush(calls: Iterable<Call> = this.#unsent): void {
     if (this.#isFencing || this.#unsent.size === 0) return
     const channel = this.#connect()
     if (channel === undefined) return
     const nowMs = this.#deps.scheduler.monotonicMs()
+    const bytesByApp = new Map<string, number>()
     let message = ''
-    for (const call of this.#unsent) {
-      const { session, protocol } = call
+    for (const call of calls) {
+      const { appId } = call.session
+      const bytes = bytesByApp.get(appId) ?? 0
+      if (bytes >= flushBytesMax) continue
+      const batch = this.#startBatch(call, nowMs)
+      bytesByApp.set(appId, bytes + batch.length)
+      message += batch
+    }
+    if (this.#unsent.size > 0) this.#flushSoon()
+    channel.send(message)
+  }
+
+  /** Returns the call's next batch, encoded. */
+  #startBatch(call: Call, nowMs: number): Bytes {
+    const { session, protocol } = call
+    try {
       const requests = nextBatch(call)
       call.id = ++this.#lastId
       call.count = requests.length
       call.sentMs ??= nowMs
+      this.#unsent.delete(call)
       this.#sent.set(call.id, call)
-      message += encodeOperation({
+      return encodeOperation({
         type: 'batch',
         session: session.id,
         id: call.id,
@@ -171,9 +218,16 @@ export class Sessions {
         waitedMs: Math.floor(nowMs - call.sentMs),
         requests,
       })
+    } catch (cause) {
+      this.#fail(call, cause)
+      return ''
     }
-    this.#unsent = new Set()
-    channel.send(message)
+  }
+
+  #fail(call: Call, cause: unknown): void {
+    this.#deps.onFault(cause, 'Redis command', call.session.appId)
+    this.#finish(call, undefined)
+    this.#send({ type: 'leave', session: call.session.id })
   }
 
   #connect(): Channel | undefined {
@@ -211,6 +265,10 @@ export class Sessions {
     this.#stream = this.#deps.newStream()
     this.#isFencing = false
     this.#isBackingOff = false
+    for (const call of this.#sent.values()) {
+      // A blocked command outlives any number of leaders.
+      if (!mayBlock(call) && ++call.losses >= lossesMax) this.#refuse(call, lostReply)
+    }
     this.#unsent = new Set([...this.#sent.values(), ...this.#unsent])
     this.#sent.clear()
     if (this.#unsent.size > 0) this.#flushSoon()
@@ -225,21 +283,53 @@ export class Sessions {
     }
     if (entry.type === 'reset') {
       // The snapshot hides the entries that may have held the answers.
-      for (const call of [...this.#sent.values()]) this.#finish(call, undefined)
+      this.#abandonSent()
     } else if (entry.failed.stream === this.#stream) {
       const call = this.#sent.get(entry.failed.batch)
-      if (call !== undefined) this.#refuse(call, failedReply)
+      if (call !== undefined) {
+        const cause = new Error('the command stopped the executor')
+        this.#deps.onFault(cause, 'Redis command', call.session.appId)
+        this.#refuse(call, failedReply)
+      }
     }
     this.#restart()
   }
 
+  #abandonSent(): void {
+    for (const call of [...this.#sent.values()]) this.#finish(call, undefined)
+  }
+
   #receive(answers: Bytes): void {
-    if (this.#silentTicks > 0 && this.#deps.isFollowing()) this.#silentTicks = 0
-    for (const reader = new Reader(answers); reader.hasMore; ) {
-      const answer = readAnswer(reader)
-      if (answer.id === fenceId) return this.#restart()
-      const call = this.#sent.get(answer.id)
-      if (call !== undefined) this.#handleAnswer(call, answer)
+    try {
+      if (this.#silentTicks > 0 && this.#deps.isFollowing()) this.#silentTicks = 0
+      for (const reader = new Reader(answers); reader.hasMore; ) {
+        const answer = readAnswer(reader)
+        if (answer.id === fenceId) return this.#restart()
+        if (answer.id === pauseId) this.#resumeLater(answer.retry[0] ?? '')
+        else this.#deliver(answer)
+      }
+    } catch (cause) {
+      // The answers that were lost may have been the only record of a batch's effects.
+      this.#deps.onFault(cause, 'Redis replication')
+      this.#abandonSent()
+      this.#restart()
+    }
+  }
+
+  #resumeLater(appId: string): void {
+    const stream = this.#stream
+    this.#deps.whenRoom(appId, () => {
+      if (stream === this.#stream) this.#send({ type: 'resume', appId })
+    })
+  }
+
+  #deliver(answer: Answer): void {
+    const call = this.#sent.get(answer.id)
+    if (call === undefined) return
+    try {
+      this.#handleAnswer(call, answer)
+    } catch (cause) {
+      this.#fail(call, cause)
     }
   }
 
@@ -250,13 +340,19 @@ export class Sessions {
     }
     call.session.isWatching = isWatching
     for (const publication of publications) this.#deps.publish(call.session.appId, publication)
-    for (const reply of replies) call.replies.push(reply)
-    if (call.replies.length === call.requests.length) return this.#finish(call, call.replies)
+    for (const reply of replies) {
+      call.replies.push(reply)
+      call.replyBytes += reply.length
+    }
+    if (call.replies.length === call.requests.length || call.replyBytes >= replyBytesMax) {
+      return this.#finish(call, call.replies)
+    }
     this.#sent.delete(call.id)
     // The next batch is not much longer than what the leader took, or long pipelines of blocking
     // commands would be sent over and over.
     call.count = replies.length
     call.sentMs = undefined
+    call.losses = 0
     this.#enqueue(call)
   }
 
@@ -281,6 +377,10 @@ export class Sessions {
       return
     }
     this.#cancelTick = this.#deps.scheduler.after(tickMs, this.#tick)
+    this.#contain(() => this.#checkLeader())
+  }
+
+  #checkLeader(): void {
     this.#ticks += 1
     const silentTicks = ++this.#silentTicks
     if (silentTicks >= giveUpTicks) this.#giveUp()
@@ -295,6 +395,12 @@ export class Sessions {
     for (const call of [...this.#unsent].filter(isOverdue)) this.#refuse(call, noLeaderReply)
     for (const { session } of [...this.#sent.values()].filter(isOverdue)) this.leave(session)
   }
+}
+
+function mayBlock({ requests, replies }: Call): boolean {
+  const request = requests[replies.length]
+  if (request === undefined || !('command' in request)) return false
+  return isBlocking(request.command[0]?.toLowerCase() ?? '', request.command)
 }
 
 function nextBatch({ requests, replies, count }: Call): readonly Request[] {

@@ -13,10 +13,11 @@ export interface ThreadStart {
 }
 
 export const noCount = -1
+export const failedCount = -2
 
 export type ToThread = ThreadStart | TurnInput | 'stop'
 
 export type FromThread =
   | TurnOutput
-  | { readonly error: string }
+  | { readonly stack: string; readonly operation: string; readonly appId: string | undefined }
   | { readonly subscribersOf: readonly [appId: string, channel: Bytes, isSharded: boolean] }

@@ -1,7 +1,14 @@
 /** The thread in which the leader executes Redis commands, for one epoch. */
 import { LmdbRedis } from '../../store/redis/lmdb.ts'
+import { Abort } from '../data/failure.ts'
 import { Executor } from './executor.ts'
-import { type FromThread, noCount, type ThreadStart, type ToThread } from './thread-messages.ts'
+import {
+  type FromThread,
+  failedCount,
+  noCount,
+  type ThreadStart,
+  type ToThread,
+} from './thread-messages.ts'
 
 declare const self: Worker
 
@@ -23,13 +30,16 @@ function start({ path, epoch, running, count }: ThreadStart): Executor {
       running[0] = stream
       running[1] = batch
     },
-    onError: error => post({ error: (error as Error).stack ?? String(error) }),
+    onFault: (cause, operation, appId) =>
+      post({ stack: (cause instanceof Error && cause.stack) || String(cause), operation, appId }),
     // Subscribers are known to the event loop, and a script needs their number at once.
     countSubscribers: (...subscribersOf) => {
       Atomics.store(count, 0, noCount)
       post({ subscribersOf })
       Atomics.wait(count, 0, noCount)
-      return Atomics.load(count, 0)
+      const result = Atomics.load(count, 0)
+      if (result !== failedCount) return result
+      throw new Abort("ERR the command failed and changed nothing; see the leader's log")
     },
   })
 }

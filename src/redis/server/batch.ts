@@ -15,33 +15,33 @@ export class Batch {
   readonly requests: Request[] = []
   /** For each request, the replies that this node gave after it. */
   readonly #following: Bytes[] = []
-  /** Indexes of the requests that the client did not send, and gets no reply for. */
-  readonly #silent: number[] = []
-  #bytes = 0
+  /** For each request, whether the client did not send it, and gets no reply for it. */
+  readonly #isSilent: boolean[] = []
+  bytes = 0
 
   isFull(depth: number): boolean {
-    return this.requests.length >= Math.min(depth, requestsMax) || this.#bytes >= bytesMax
+    return this.requests.length >= Math.min(depth, requestsMax) || this.bytes >= bytesMax
   }
 
   add(request: Request, bytes: number, isSilent = false): void {
-    if (isSilent) this.#silent.push(this.requests.length)
+    this.#isSilent.push(isSilent)
     this.requests.push(request)
     this.#following.push('')
-    this.#bytes += bytes
+    this.bytes += bytes
   }
 
   addReply(reply: Bytes): void {
     this.#following[this.#following.length - 1] += reply
-    this.#bytes += reply.length
+    this.bytes += reply.length
   }
 
-  /** Merges the leader's replies with this node's, in the order of the commands. */
-  join(replies: readonly Bytes[]): Bytes {
-    let text = ''
+  /** Removes the requests that have replies, and merges those with this node's, in order. */
+  takeReplies(replies: readonly Bytes[], add: (text: Bytes) => void): void {
     for (let at = 0; at < replies.length; at++) {
-      if (!this.#silent.includes(at)) text += replies[at]
-      text += this.#following[at]
+      if (!this.#isSilent[at]) add(replies[at] ?? '')
+      add(this.#following[at] ?? '')
     }
-    return text
+    for (const list of [this.requests, this.#following, this.#isSilent])
+      list.splice(0, replies.length)
   }
 }

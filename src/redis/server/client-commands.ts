@@ -7,7 +7,6 @@ import {
   type ClientFilter,
   type LocalCommand,
   type LocalCommands,
-  subscriptionCount,
   syntaxError,
   withSubcommands,
 } from './client.ts'
@@ -59,7 +58,7 @@ async function hello(client: Client, [, version, ...options]: Args): Promise<Rep
 export function describeClient(client: Client): string {
   const { subscriptions, library, queuedCount } = client
   const secondsSince = (ms: number) => Math.floor((performance.now() - ms) / 1000)
-  const isSubscriber = subscriptionCount(client) > 0
+  const isSubscriber = client.subscriptions.size > 0
   const flags = [isSubscriber && 'P', queuedCount >= 0 && 'x', client.isBlocked && 'b']
   const fields = {
     id: client.id,
@@ -88,7 +87,7 @@ export function describeClient(client: Client): string {
 }
 
 export function matchesFilter(client: Client, filter: ClientFilter): boolean {
-  const type = subscriptionCount(client) > 0 ? 'pubsub' : 'normal'
+  const type = client.subscriptions.size > 0 ? 'pubsub' : 'normal'
   return (
     client.id !== filter.exceptId &&
     (filter.ids?.includes(client.id) ?? true) &&
@@ -184,7 +183,7 @@ export const clientCommands: LocalCommands = {
     flags: ['subscribed'],
     run(client, [, message, extra]) {
       if (extra !== undefined) return arityError('ping')
-      if (client.protocol === 2 && subscriptionCount(client) > 0) return ['pong', message ?? '']
+      if (client.protocol === 2 && client.subscriptions.size > 0) return ['pong', message ?? '']
       return message ?? status('PONG')
     },
   },

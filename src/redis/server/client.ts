@@ -2,9 +2,11 @@
 import type { RedisConfig } from '../../config/redis.ts'
 import { fitsArity } from '../command-table.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
-import type { Subscriber, TopicKind } from '../pubsub/topics.ts'
 import { error, type Reply } from '../reply.ts'
-import type { Args, Bytes, Protocol, Session } from '../types.ts'
+import type { TimeShare } from '../time-share.ts'
+import type { Args, Bytes, OnFault, Protocol, Session } from '../types.ts'
+import type { Buffers } from './buffers.ts'
+import type { Subscriptions } from './subscriptions.ts'
 
 export const limitNames = [
   'bytes',
@@ -14,6 +16,8 @@ export const limitNames = [
   'connections',
   'pipeline',
   'backlog',
+  'buffers',
+  'subscriptions',
 ] as const
 export type LimitName = (typeof limitNames)[number]
 
@@ -28,6 +32,8 @@ export interface ClientFilter {
 export interface ServerContext {
   readonly config: RedisConfig
   readonly pubsub: PubSub
+  readonly share: TimeShare
+  readonly buffers: Buffers
   readonly port: number
   session(appId: string): Session
   usedBytes(appId: string): number
@@ -41,10 +47,10 @@ export interface ServerContext {
   findClients(appId: string, filter: ClientFilter, isKill: boolean): Promise<string[]>
   countLimit(limit: LimitName): void
   countCommand(): void
-  onError(cause: unknown): void
+  readonly onFault: OnFault
 }
 
-export interface Client extends Subscriber {
+export interface Client {
   readonly server: ServerContext
   readonly id: number
   readonly address: string
@@ -54,7 +60,7 @@ export interface Client extends Subscriber {
   protocol: Protocol
   name: Bytes
   readonly library: { name: Bytes; version: Bytes }
-  readonly subscriptions: Readonly<Record<TopicKind, Set<Bytes>>>
+  readonly subscriptions: Subscriptions
   readonly lastCommand: string
   readonly lastCommandMs: number
   readonly isBlocked: boolean
@@ -104,8 +110,4 @@ export function withSubcommands(name: string, table: LocalCommands): LocalComman
       return fits ? command.run(client, args.slice(2)) : arityError(`${name}|${key}`)
     },
   }
-}
-
-export function subscriptionCount({ subscriptions }: Client): number {
-  return subscriptions.channel.size + subscriptions.pattern.size + subscriptions.shard.size
 }

@@ -4,50 +4,45 @@
  */
 import { FndError } from '../../base/errors.ts'
 import type { Receiver, Transport } from '../../http/server/transport.ts'
-import { checkCommand, commandTable, fitsArity } from '../command-table.ts'
-import { topicKinds } from '../pubsub/topics.ts'
-import { encodeReply, error, ok, push, type Reply, status } from '../reply.ts'
+import { checkCommand, commandTable, fitsArity, isBlocking } from '../command-table.ts'
+import type { Message } from '../pubsub/topics.ts'
+import { encodeReply, error, ok, type Reply, status } from '../reply.ts'
 import type { Args, Bytes, Protocol, Session } from '../types.ts'
 import { Batch, sizeOf } from './batch.ts'
+import type { AppBuffers, Holder } from './buffers.ts'
 import {
   arityError,
   type Client,
   type LimitName,
   type LocalCommand,
   type ServerContext,
-  subscriptionCount,
 } from './client.ts'
-import { Output } from './output.ts'
+import { Output, type OutputOwner } from './output.ts'
 import { type ParseFailure, type ParserLimits, RequestParser } from './parser.ts'
 import { localCommands, transactionArities } from './server-commands.ts'
-
-interface Transaction {
-  readonly commands: Args[]
-  bytes: number
-  /** A command was refused, so `EXEC` will run none. */
-  isAborted: boolean
-}
+import { Subscriptions } from './subscriptions.ts'
+import { isForLeader, runMixedTransaction, type Transaction, WatchedKeys } from './transactions.ts'
 
 const anonymousLimits: ParserLimits = { argumentBytes: 2048, requestBytes: 4096 }
 /** Reading pauses when this much input waits behind a running command. */
 const unreadBytesMax = 1024 * 1024
-/** A long pipeline of commands that need no leader gives up the event loop after this many. */
-const commandsPerTurn = 4096
+/** The same while the app's buffers are crowded. A blocked client must still be seen to leave. */
+const crowdedBytesMax = 16 * 1024
+/** For commands that this node answers, which take each argument in one step. */
+const localArgumentsMax = 100_001
 const queued = status('QUEUED')
 const unqueuedCommands = new Set([...transactionArities.keys(), 'quit', 'reset'])
 const limitInError = /^-OOM |FND_REDIS_MAX_(VALUE|SCRIPT_STEPS|SCRIPT_MEMORY)/
 
-export class Connection implements Client, Receiver {
+export class Connection implements Client, Receiver, Holder, OutputOwner {
   readonly server: ServerContext
   readonly id: number
   readonly address: string
   readonly openedMs = performance.now()
   readonly library = { name: '', version: '' }
-  readonly subscriptions = {
-    channel: new Set<Bytes>(),
-    pattern: new Set<Bytes>(),
-    shard: new Set<Bytes>(),
-  }
+  subscriptions: Subscriptions
+  /** As charged to the app's buffers. */
+  inputBytes = 0
   appId = ''
   protocol: Protocol = 2
   name = ''
@@ -60,12 +55,19 @@ export class Connection implements Client, Receiver {
   readonly #parser = new RequestParser(anonymousLimits)
   readonly #limits: ParserLimits
   #session: Session | undefined
+  /** Those of the app that the connection last authenticated for. */
+  #buffers: AppBuffers
   #batch: Batch | undefined
+  /** The size of the commands that are running. */
+  #runningBytes = 0
   /** A command that waits for the batch before it. */
   #held: Args | ParseFailure | undefined
   #transaction: Transaction | undefined
-  #isWatching = false
+  readonly #watched = new WatchedKeys()
   #isBusy = false
+  /** A task that continues the connection waits for its slice. */
+  #isDue = false
+  #isBacklogged = false
   #hasEnded = false
 
   constructor(server: ServerContext, transport: Transport, id: number, address: string) {
@@ -73,8 +75,11 @@ export class Connection implements Client, Receiver {
     this.id = id
     this.address = address
     this.#transport = transport
-    this.#output = new Output(transport, () => this.#advance())
+    this.subscriptions = new Subscriptions(server.pubsub, this)
+    this.#buffers = server.buffers.of('')
+    this.#output = new Output(transport, server.share, this.#buffers, this)
     this.#limits = { argumentBytes: server.config.valueBytes, requestBytes: 16 * 2 ** 20 }
+    this.#buffers.holders.add(this)
     transport.receiver = this
   }
 
@@ -86,30 +91,62 @@ export class Connection implements Client, Receiver {
     return this.#output.bytes
   }
 
+  get stalledMs(): number {
+    return this.#output.stalledMs
+  }
+
   data(bytes: Buffer): void {
-    this.lastCommandMs = performance.now()
-    this.#parser.feed(bytes.toString('latin1'))
-    this.#advance()
+    if (this.isClosed) return
+    try {
+      this.lastCommandMs = performance.now()
+      this.#parser.feed(bytes.toString('latin1'))
+      this.#wake()
+      if (this.#isDue) this.#regulateInput(false)
+    } catch (cause) {
+      this.fail(cause)
+    }
   }
 
   /** What was sent is still answered, but a client that may have left must not take an element. */
   ended(): void {
     this.#hasEnded = true
     if (this.isBlocked) this.close()
-    else this.#advance()
+    else this.#wake()
+  }
+
+  drained(): void {
+    if (this.#isBacklogged) this.#wake()
+    this.#buffers.settle()
   }
 
   closed(): void {
-    if (this.isClosed) return
-    this.isClosed = true
-    this.server.logOut(this)
+    this.#contain(() => this.#logOut())
+    this.#contain(() => this.#output.release())
+    this.#buffers.holders.delete(this)
   }
 
   close(last?: Reply): void {
     if (this.isClosed) return
-    if (last !== undefined) this.#output.add(encodeReply(last, this.protocol))
-    this.closed()
-    this.#output.end()
+    this.#contain(() => {
+      if (last !== undefined) this.#output.add(encodeReply(last, this.protocol))
+      this.#logOut()
+      this.#output.end()
+    })
+  }
+
+  evict(reason: string): void {
+    this.server.countLimit('buffers')
+    // Otherwise the client would take the error for the reply to a command that may have run.
+    if (!this.#isBusy && this.#output.bytes === 0) {
+      this.close(error(`ERR the connection was closed because ${reason}`))
+    } else this.#destroy()
+  }
+
+  /** An error reply would claim that the command had no effect, which is not known. */
+  readonly fail = (cause: unknown): void => {
+    if (cause instanceof FndError) return this.close()
+    this.server.onFault(cause, 'Redis connection', this.#buffers.appId || undefined)
+    this.#destroy()
   }
 
   reply(reply: Reply): void {
@@ -118,44 +155,85 @@ export class Connection implements Client, Receiver {
     else this.#batch.addReply(text)
   }
 
-  deliver(items: readonly Bytes[]): void {
+  deliver(message: Message): void {
     const output = this.#output
     const { backlogBytes } = this.server.config
-    if (output.bytes > backlogBytes) output.flush()
-    if (output.bytes > backlogBytes) {
-      this.server.countLimit('backlog')
-      output.discard()
-      const advice = 'read faster, or raise FND_REDIS_MAX_BACKLOG'
-      return this.close(error(`ERR over ${backlogBytes} bytes of messages are unread; ${advice}`))
+    try {
+      if (output.bytes > backlogBytes) output.flush()
+      if (output.bytes > backlogBytes) {
+        this.server.countLimit('backlog')
+        output.truncate()
+        const advice = 'read faster, or raise FND_REDIS_MAX_BACKLOG'
+        return this.close(error(`ERR over ${backlogBytes} bytes of messages are unread; ${advice}`))
+      }
+      output.addShared(message.encode(this.protocol))
+      output.flushSoon()
+      this.#buffers.settle()
+    } catch (cause) {
+      this.fail(cause)
     }
-    output.add(encodeReply(push(items), this.protocol))
-    output.flushSoon()
   }
 
   resetState(): void {
-    for (const kind of topicKinds) {
-      for (const name of this.subscriptions[kind]) {
-        this.server.pubsub.setSubscribed(this.appId, kind, name, this, false)
-      }
-      this.subscriptions[kind].clear()
-    }
-    this.#session?.close()
+    const { appId, subscriptions, server } = this
+    const session = this.#session
     this.#session = undefined
     this.#transaction = undefined
-    this.#isWatching = false
+    this.#watched.clear()
+    if (subscriptions.size > 0) {
+      this.subscriptions = new Subscriptions(server.pubsub, this)
+      const report = (cause: unknown) => server.onFault(cause, 'Redis pub/sub', appId)
+      server.share.start(appId, 'Redis pub/sub', subscriptions.end(appId, report))
+    }
+    session?.close()
+  }
+
+  #contain(run: () => void): void {
+    try {
+      run()
+    } catch (cause) {
+      this.server.onFault(cause, 'Redis connection', this.#buffers.appId || undefined)
+      this.#transport.destroy()
+    }
+  }
+
+  #destroy(): void {
+    this.closed()
+    this.#transport.destroy()
+  }
+
+  #logOut(): void {
+    if (this.isClosed) return
+    this.isClosed = true
+    this.#batch = this.#held = undefined
+    this.#chargeInput(0)
+    this.server.logOut(this)
+    this.#parser.clear()
+  }
+
+  #wake(): void {
+    if (this.#isDue || this.isClosed) return
+    this.#isDue = true
+    this.server.share.run(this.appId, this.#step)
+  }
+
+  readonly #step = (): void => {
+    this.#isDue = false
+    try {
+      this.#advance()
+    } catch (cause) {
+      this.fail(cause)
+    }
   }
 
   /** Runs commands until one must be waited for, the input ends, or the client reads too little. */
   #advance(): void {
-    const { backlogBytes, pipelineDepth } = this.server.config
+    const { config, share } = this.server
     let needsInput = false
-    for (let count = 0; !this.#isBusy && !this.isClosed; count++) {
-      if (this.#output.bytes > backlogBytes) this.#output.flush()
-      if (this.#output.bytes > backlogBytes || this.#batch?.isFull(pipelineDepth)) break
-      if (count >= commandsPerTurn && this.#batch === undefined) {
-        this.#await(new Promise(resolve => setImmediate(resolve)))
-        break
-      }
+    while (!this.#isBusy && !this.isClosed) {
+      if (this.#output.bytes > config.backlogBytes) this.#output.flush()
+      this.#isBacklogged = this.#output.bytes > config.backlogBytes
+      if (this.#isBacklogged || this.#batch?.isFull(config.pipelineDepth)) break
       this.#parser.limits = this.appId === '' ? anonymousLimits : this.#limits
       const next = this.#held ?? this.#parser.next()
       needsInput = next === undefined
@@ -164,14 +242,46 @@ export class Connection implements Client, Receiver {
         ? undefined
         : next
       if (this.#held !== undefined) break
+      // A batch fills quickly, and the connection then waits for the leader anyway.
+      if (this.#batch === undefined && share.isOver) {
+        this.#wake()
+        break
+      }
     }
     if (this.isClosed) return
-    if (this.#batch !== undefined) this.#sendBatch()
+    if (!this.#isBacklogged && !this.#isBusy) this.#sendBatch()
     this.#output.flush()
-    if (needsInput && this.#hasEnded && !this.#isBusy) return this.close()
-    const unreadMax = this.appId === '' ? anonymousLimits.requestBytes : unreadBytesMax
+    if (needsInput && this.#hasEnded && !this.#isBusy) this.close()
+    else this.#regulateInput(needsInput)
+  }
+
+  /** Stops reading while too much input waits, and accounts for what the connection holds. */
+  #regulateInput(needsInput: boolean): void {
+    if (this.isClosed) return
+    if (this.appId !== this.#buffers.appId && this.appId !== '') this.#moveBuffers()
+    const readAhead = this.#buffers.isCrowded ? crowdedBytesMax : unreadBytesMax
+    const unreadMax = this.appId === '' ? anonymousLimits.requestBytes : readAhead
     if (!needsInput && this.#parser.unreadBytes > unreadMax) this.#transport.pause()
     else this.#transport.resume()
+    const held = this.#held === undefined || 'failure' in this.#held ? 0 : sizeOf(this.#held)
+    const commands = held + (this.#batch?.bytes ?? 0) + (this.#transaction?.bytes ?? 0)
+    const kept = this.#runningBytes + this.#watched.bytes + this.subscriptions.bytes
+    this.#chargeInput(this.#parser.heldBytes + commands + kept)
+    this.#buffers.settle()
+  }
+
+  #chargeInput(bytes: number): void {
+    this.#buffers.chargeInput(bytes - this.inputBytes)
+    this.inputBytes = bytes
+  }
+
+  #moveBuffers(): void {
+    const buffers = this.server.buffers.of(this.appId)
+    this.#chargeInput(0)
+    this.#output.moveTo(buffers)
+    this.#buffers.holders.delete(this)
+    this.#buffers = buffers
+    buffers.holders.add(this)
   }
 
   /** Returns false if the batch must be answered first. */
@@ -210,10 +320,13 @@ export class Connection implements Client, Receiver {
       this.#runLocally(local, args)
     } else if (transactionArities.has(name)) {
       if (!this.#controlTransaction(name, args)) return false
-    } else if (mayBlock(name, args)) {
+    } else if (isBlocking(name, args)) {
       if (this.#batch !== undefined) return false
       this.#runBlocking(args)
-    } else this.#addToBatch(args)
+    } else {
+      if (name === 'unwatch') this.#watched.clear()
+      this.#addToBatch(args)
+    }
     this.lastCommand = name
     this.server.countCommand()
     return true
@@ -226,10 +339,13 @@ export class Connection implements Client, Receiver {
     const arity = local?.arity ?? transactionArities.get(name) ?? commandTable.get(name)?.arity
     if (arity === undefined) return checkCommand(args)
     if (!fitsArity(arity, args.length)) return arityError(name)
+    if (local !== undefined && args.length > localArgumentsMax) {
+      return error(`ERR '${name}' can have at most ${localArgumentsMax - 1} arguments; split it`)
+    }
     if (this.#transaction !== undefined && local?.flags?.includes('no-multi')) {
       return error('ERR Command not allowed inside a transaction')
     }
-    if (this.protocol === 3 || subscriptionCount(this) === 0) return undefined
+    if (this.protocol === 3 || this.subscriptions.size === 0) return undefined
     if (local?.flags?.includes('subscribed')) return undefined
     const allowed = '(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET'
     return error(`ERR Can't execute '${name}': only ${allowed} are allowed in this context`)
@@ -244,6 +360,7 @@ export class Connection implements Client, Receiver {
         this.#output.isHeld = false
         if (reply !== undefined) this.reply(reply)
       }),
+      sizeOf(args),
     )
   }
 
@@ -277,7 +394,7 @@ export class Connection implements Client, Receiver {
     const transaction = this.#transaction
     if (transaction === undefined) {
       if (name === 'watch') {
-        this.#isWatching = true
+        this.#watched.add(args.slice(1))
         this.#addToBatch(args)
       } else if (name === 'multi') {
         this.#transaction = { commands: [], bytes: 0, isAborted: false }
@@ -293,32 +410,24 @@ export class Connection implements Client, Receiver {
 
   #endTransaction({ commands, bytes, isAborted }: Transaction, isExec: boolean): boolean {
     if (!isExec || isAborted) {
-      if (this.#isWatching) this.#addToBatch(['unwatch'], true)
+      if (this.#watched.bytes > 0) this.#addToBatch(['unwatch'], true)
       this.reply(isExec ? error('EXECABORT Transaction discarded because of previous errors.') : ok)
     } else if (commands.every(isForLeader)) {
       this.#batch ??= new Batch()
       this.#batch.add({ transaction: commands }, bytes)
-    } else if (this.#batch === undefined) this.#await(this.#runMixedTransaction(commands))
+    } else if (this.#batch === undefined) this.#await(this.#runMixedTransaction(commands), bytes)
     else return false
     this.#transaction = undefined
-    this.#isWatching = false
+    this.#watched.clear()
     return true
   }
 
-  /** The leader echoes a marker in place of a command such as `INFO`, which then runs here. */
   async #runMixedTransaction(commands: readonly Args[]): Promise<void> {
-    const marker = crypto.randomUUID()
-    const transaction = commands.map(args => (isForLeader(args) ? args : ['echo', marker]))
-    const local = commands.filter(args => !isForLeader(args))
     this.#session ??= this.server.session(this.appId)
-    const [reply = ''] = await this.#session.execute([{ transaction }], this.protocol)
-    let [text = '', ...rest] = reply.split(encodeReply(marker, 2))
-    for (const [at, part] of rest.entries()) {
-      if (this.isClosed) return
-      const args = local[at] ?? []
-      const own = await localCommands.get(args[0]?.toLowerCase() ?? '')?.run(this, args)
-      text += encodeReply(own ?? null, this.protocol) + part
-    }
+    const text = await runMixedTransaction(this, this.#session, commands, bytes => {
+      this.#runningBytes += bytes
+      this.#regulateInput(false)
+    })
     this.#output.add(text)
   }
 
@@ -326,13 +435,19 @@ export class Connection implements Client, Receiver {
     const batch = this.#batch
     if (batch === undefined) return
     this.#batch = undefined
-    this.#isBusy = true
     this.#session ??= this.server.session(this.appId)
+    this.#isBusy = true
+    this.#runningBytes = batch.bytes
     this.#session.execute(batch.requests, this.protocol).then(replies => {
-      for (const reply of replies) if (reply[0] === '-') this.#countLimitIn(reply)
-      this.#output.add(batch.join(replies))
-      this.#resume()
-    }, this.#fail)
+      try {
+        for (const reply of replies) if (reply[0] === '-') this.#countLimitIn(reply)
+        batch.takeReplies(replies, text => this.#output.add(text))
+        if (batch.requests.length > 0) this.#batch = batch
+        this.#resumeInTurn()
+      } catch (cause) {
+        this.fail(cause)
+      }
+    }, this.fail)
   }
 
   #countLimitIn(reply: Bytes): void {
@@ -340,30 +455,19 @@ export class Connection implements Client, Receiver {
     if (match !== null) this.server.countLimit((match[1]?.toLowerCase() ?? 'bytes') as LimitName)
   }
 
-  #await(work: Promise<unknown>): void {
+  #await(work: Promise<unknown>, bytes: number): void {
     this.#isBusy = true
-    work.then(this.#resume, this.#fail)
+    this.#runningBytes = bytes
+    work.then(this.#resumeInTurn).catch(this.fail)
   }
+
+  /** The messages that a script has published are earlier tasks, which later ones must not pass. */
+  readonly #resumeInTurn = (): void => this.server.share.run(this.appId, this.#resume)
 
   readonly #resume = (): void => {
     this.#isBusy = false
     this.isBlocked = false
-    this.#advance()
+    this.#runningBytes = 0
+    if (!this.#isDue) this.#step()
   }
-
-  /** An error reply would claim that the command had no effect, which is not known. */
-  readonly #fail = (cause: unknown): void => {
-    if (!this.isClosed && !(cause instanceof FndError)) this.server.onError(cause)
-    this.close()
-  }
-}
-
-function mayBlock(name: string, args: Args): boolean {
-  if (!commandTable.get(name)?.flags.includes('blocking')) return false
-  return !name.startsWith('xread') || args.some(arg => /^block$/i.test(arg))
-}
-
-function isForLeader([name = '']: Args): boolean {
-  // The leader's `INFO` has only the keyspace.
-  return commandTable.has(name.toLowerCase()) && name.toLowerCase() !== 'info'
 }

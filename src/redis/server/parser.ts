@@ -37,6 +37,19 @@ export class RequestParser {
     return this.#text.length - this.#at
   }
 
+  /** The unread bytes, and those of the request that is not complete. */
+  get heldBytes(): number {
+    if (this.#argsLeft === 0 || this.#args === undefined) return this.unreadBytes
+    return this.unreadBytes + this.#requestBytes - Math.max(0, this.#bulkBytes)
+  }
+
+  /** Drops the input of a connection that is closed. */
+  clear(): void {
+    this.#text = ''
+    this.#at = 0
+    this.#args = undefined
+  }
+
   feed(text: Bytes): void {
     this.#text = this.unreadBytes === 0 ? text : this.#text.slice(this.#at) + text
     this.#at = 0

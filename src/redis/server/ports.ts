@@ -26,7 +26,7 @@ export function openPlainPort(server: RedisServer, { host, port }: Address): Por
       return handlers.open?.(opened)
     },
     error: (failed, error) => {
-      server.onError(error)
+      server.onFault(error, 'Redis connection')
       failed.terminate()
     },
   }
@@ -72,7 +72,7 @@ export async function openTlsPort(
     tls.secure(plain, handshakeMsMax, socket => server.accept(new StreamTransport(socket), address))
   })
   await once(listener.listen({ host, port }), 'listening')
-  listener.on('error', server.onError)
+  listener.on('error', error => server.onFault(error, 'Redis listener'))
   const bound = listener.address() as AddressInfo
   return { host, port: bound.port, [Symbol.dispose]: () => void listener.close() }
 }

@@ -1,13 +1,17 @@
-import { matchesGlob } from '../glob.ts'
-import { channelBytesMax, patternBytesMax, type TopicKind } from '../pubsub/topics.ts'
+import {
+  channelBytesMax,
+  patternBytesMax,
+  subscriptionBytes,
+  type TopicKind,
+} from '../pubsub/topics.ts'
 import { error, push, type Reply } from '../reply.ts'
+import type { Work } from '../time-share.ts'
 import type { Args } from '../types.ts'
 import {
   arityError,
   type Client,
   type LocalCommand,
   type LocalCommands,
-  subscriptionCount,
   withSubcommands,
 } from './client.ts'
 
@@ -21,20 +25,35 @@ function checkNames(kind: TopicKind, names: Args): Reply | undefined {
   return error(`ERR a ${noun} can have at most ${max} bytes`)
 }
 
+function checkRoom({ server, appId, subscriptions }: Client, names: Args): Reply | undefined {
+  const bytesMax = Math.floor(server.config.appBufferBytes / 4)
+  const bytes = names.reduce((sum, name) => sum + subscriptionBytes(name), 0)
+  const isTooMany = subscriptions.size + names.length > subscriptionsMax
+  if (!isTooMany && server.pubsub.topicsOf(appId).localBytes + bytes <= bytesMax) return undefined
+  server.countLimit('subscriptions')
+  return error(
+    isTooMany
+      ? `ERR a connection can have at most ${subscriptionsMax} subscriptions`
+      : `ERR the app's subscriptions on this node would exceed ${bytesMax} bytes; unsubscribe, or raise FND_REDIS_MAX_APP_BUFFERS`,
+  )
+}
+
 /** Confirms each name. The confirmations are sent once all nodes count the subscriber. */
 async function setSubscribed(client: Client, kind: TopicKind, names: Args, isOn: boolean) {
   const { subscriptions, server, appId } = client
-  const own = subscriptions[kind]
   const type = `${prefixes[kind]}${isOn ? '' : 'un'}subscribe`
   const count = () =>
-    kind === 'shard' ? own.size : subscriptions.channel.size + subscriptions.pattern.size
+    kind === 'shard' ? subscriptions.shard.size : subscriptions.size - subscriptions.shard.size
   if (names.length === 0) return push([type, null, count()])
-  for (const name of names) {
-    if (own.has(name) !== isOn) server.pubsub.setSubscribed(appId, kind, name, client, isOn)
-    if (isOn) own.add(name)
-    else own.delete(name)
-    client.reply(push([type, name, count()]))
+  function* confirmEach(): Work<void> {
+    for (const name of names) {
+      if (subscriptions.hasEnded) return
+      subscriptions.set(appId, kind, name, isOn)
+      client.reply(push([type, name, count()]))
+      yield
+    }
   }
+  await server.share.perform(appId, confirmEach())
   await server.pubsub.flushed()
   return undefined
 }
@@ -44,9 +63,9 @@ function subscribe(kind: TopicKind): LocalCommand {
     arity: -2,
     flags: ['subscribed', 'no-multi'],
     run: (client, [, ...names]) =>
-      subscriptionCount(client) + names.length > subscriptionsMax
-        ? error(`ERR a connection can have at most ${subscriptionsMax} subscriptions`)
-        : (checkNames(kind, names) ?? setSubscribed(client, kind, names, true)),
+      checkNames(kind, names) ??
+      checkRoom(client, names) ??
+      setSubscribed(client, kind, names, true),
   }
 }
 
@@ -64,29 +83,32 @@ function unsubscribe(kind: TopicKind): LocalCommand {
   }
 }
 
+type Step = (client: Client, args: Args) => Reply | Promise<Reply>
+
 /** A command that needs the counts of all nodes, and room in the queues to them. */
-function whenCurrent(arity: number, run: (client: Client, args: Args) => Reply): LocalCommand {
-  return {
-    arity,
-    run(client, args) {
-      const { pubsub } = client.server
-      if (!pubsub.isBehind) return run(client, args)
-      return pubsub.flushed().then(() => (client.isClosed ? undefined : run(client, args)))
-    },
+function whenCurrent(arity: number, step: Step): LocalCommand {
+  const run: LocalCommand['run'] = (client, args) => {
+    const { server, appId } = client
+    const wait = server.pubsub.waitForPeers(appId)
+    if (wait === undefined) return step(client, args)
+    return wait.then(() =>
+      server.share.call(appId, () => (client.isClosed ? undefined : run(client, args))),
+    )
   }
+  return { arity, run }
 }
 
 function publish(isSharded: boolean): LocalCommand {
   return whenCurrent(3, ({ server, appId }, [, channel = '', message = '']) =>
-    server.pubsub.publish(appId, channel, message, isSharded),
+    server.share.perform(appId, server.pubsub.publish(appId, channel, message, isSharded)),
   )
 }
 
 function listChannels(kind: TopicKind, name: string): LocalCommand {
   return whenCurrent(-2, ({ server, appId }, args) => {
     if (args.length > 1) return arityError(`pubsub|${name}`)
-    const names = [...server.pubsub.topicsOf(appId)[kind].keys()]
-    return checkNames('pattern', args) ?? names.filter(one => matchesGlob(args[0] ?? '*', one))
+    const work = server.pubsub.topicsOf(appId).list(kind, args[0] ?? '*')
+    return checkNames('pattern', args) ?? server.share.perform(appId, work)
   })
 }
 

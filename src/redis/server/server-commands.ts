@@ -116,7 +116,12 @@ function allCommands(): Map<string, CommandInfo> {
   return new Map<string, CommandInfo>([...local, ...commandTable])
 }
 
+/** Far more than there are. */
+const namesMax = 1000
+const tooManyNames = error(`ERR at most ${namesMax} commands can be described at once`)
+
 function describeCommands(names: Args): Reply {
+  if (names.length > namesMax) return tooManyNames
   const all = allCommands()
   return (names.length === 0 ? [...all.keys()] : names).map(name => {
     const found = all.get(name.toLowerCase())
@@ -134,6 +139,7 @@ const commandSubcommands = withSubcommands('command', {
   docs: {
     arity: -2,
     run(_, names) {
+      if (names.length > namesMax) return tooManyNames
       const all = allCommands()
       const found =
         names.length === 0 ? [...all.values()] : names.map(n => all.get(n.toLowerCase()))

@@ -6,7 +6,9 @@ import type { RedisConfig } from '../../config/redis.ts'
 import type { Transport } from '../../http/server/transport.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import { error, type Reply } from '../reply.ts'
-import type { Bytes, Session } from '../types.ts'
+import type { TimeShare, Work } from '../time-share.ts'
+import type { Bytes, OnFault, Session } from '../types.ts'
+import { Buffers, type BuffersDeps } from './buffers.ts'
 import {
   type Client,
   type ClientFilter,
@@ -30,10 +32,12 @@ export interface RedisServerDeps {
   readonly nodeId: number
   readonly peers: Pick<Peers, 'call' | 'states'>
   readonly pubsub: PubSub
+  readonly share: TimeShare
   readonly keys: { session(appId: string): Session; usedBytes(appId: string): number }
   /** Applies the changes that other nodes have acknowledged, if it can. Never rejects. */
   readonly catchUp: () => Promise<void>
-  readonly onError: (cause: unknown) => void
+  readonly onEvicted: BuffersDeps['onEvicted']
+  readonly onFault: OnFault
 }
 
 const loginMsMax = 30_000
@@ -43,7 +47,9 @@ const noClients: ReadonlySet<Client> = new Set()
 export class RedisServer implements ServerContext {
   readonly config: RedisConfig
   readonly pubsub: PubSub
-  readonly onError: (cause: unknown) => void
+  readonly share: TimeShare
+  readonly buffers: Buffers
+  readonly onFault: OnFault
   readonly limitHits = new Map<LimitName, number>(limitNames.map(name => [name, 0]))
   commands = 0
   port = 0
@@ -59,7 +65,9 @@ export class RedisServer implements ServerContext {
     this.#deps = deps
     this.config = deps.config
     this.pubsub = deps.pubsub
-    this.onError = deps.onError
+    this.share = deps.share
+    this.buffers = new Buffers({ ...deps, limits: deps.config })
+    this.onFault = deps.onFault
   }
 
   /** Sets the password of each app, and closes the connections that used any other. */
@@ -74,7 +82,12 @@ export class RedisServer implements ServerContext {
   accept(transport: Transport, address: string): void {
     // With the node in the high bits, ids are unique in the cluster.
     const id = this.#deps.nodeId * 2 ** 32 + (++this.#accepted % 2 ** 32)
-    this.#awaitLogin(new Connection(this, transport, id, address))
+    try {
+      this.#awaitLogin(new Connection(this, transport, id, address))
+    } catch (cause) {
+      this.onFault(cause, 'Redis connection')
+      transport.destroy()
+    }
   }
 
   async logIn(client: Client, password: Bytes): Promise<Reply | undefined> {
@@ -135,14 +148,28 @@ export class RedisServer implements ServerContext {
     const { responses } = await broadcast(this.#deps.peers, request, ({ body }): string[] =>
       JSON.parse(Buffer.from(body).toString()),
     )
-    return [...this.findLocalClients(head), ...responses.flatMap(({ value }) => value)]
+    return [...(await this.findLocalClients(head)), ...responses.flatMap(({ value }) => value)]
   }
 
-  findLocalClients({ appId, filter, isKill }: ClientsQuery): string[] {
-    const found = [...this.localClients(appId)].filter(client => matchesFilter(client, filter))
-    // A client that kills itself gets the reply first.
-    if (isKill) for (const client of found) setImmediate(() => client.close())
-    return found.map(describeClient)
+  findLocalClients(query: ClientsQuery): string[] | Promise<string[]> {
+    return this.share.perform(query.appId, this.#describeClients(query))
+  }
+
+  *#describeClients({ appId, filter, isKill }: ClientsQuery): Work<string[]> {
+    const lines: string[] = []
+    for (const client of [...this.localClients(appId)]) {
+      if (!matchesFilter(client, filter)) continue
+      lines.push(describeClient(client))
+      // A client that kills itself gets the reply first.
+      if (isKill) setImmediate(() => this.share.run(appId, () => client.close()))
+      yield
+    }
+    return lines
+  }
+
+  /** Calls `run` once the app's clients have room for more replies than those received so far. */
+  whenRoom(appId: string, run: () => void): void {
+    this.share.runLater(appId, () => this.buffers.of(appId).whenRoom(run))
   }
 
   countLimit(limit: LimitName): void {
@@ -168,12 +195,12 @@ export class RedisServer implements ServerContext {
   }
 
   #forget(client: Client): void {
-    client.resetState()
     clearTimeout(this.#anonymous.get(client))
     this.#anonymous.delete(client)
     const siblings = this.#clients.get(client.appId)
     siblings?.delete(client)
     if (siblings?.size === 0) this.#clients.delete(client.appId)
+    client.resetState()
   }
 }
 

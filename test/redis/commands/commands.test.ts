@@ -232,6 +232,17 @@ describe('limits', () => {
     expect(redis.run('set k v')).toBe('+OK')
   })
 
+  test.each(['', '#!lua flags=allow-oom\n'])('a script %j stops growing a full app', flags => {
+    const redis = new MemoryRedis({ appBytes: 100_000 })
+    const script = `${flags}redis.call('del', KEYS[1]) return redis.call('set', KEYS[2], ARGV[1])`
+    const move = (from: string, to: string) =>
+      redis.run('eval', script, '2', from, to, 'x'.repeat(1000))
+    const replies = Array.from({ length: 150 }, (_, at) => move('none', `k${at + 100}`))
+    expect(replies.at(-1)).toMatch(/^-OOM/)
+    expect(redis.usedBytes()).toBeWithin(108_000, 110_001)
+    expect(move('k100', 'k999')).toBe('+OK')
+  })
+
   test('no command makes a value above the limit', () => {
     const redis = new MemoryRedis({ valueBytes: 100 })
     expect(redis.run('set k', 'x'.repeat(100))).toBe('+OK')

@@ -2,7 +2,6 @@
 import { expect, setDefaultTimeout, spyOn, test } from 'bun:test'
 import { copyFileSync, existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import pino from 'pino'
 import type { Channels } from '../../../src/cluster/link/channels.ts'
 import { openRedisKeys } from '../../../src/redis/replication/open.ts'
 import { hasSpacesKey } from '../../../src/redis/replication/spaces.ts'
@@ -38,11 +37,13 @@ async function openNode(dataDir: string, apps = new Map([['a', '1']])) {
   const store = await openQueueing(dataDir)
   const disk = { hasRoom: true }
   const published: string[] = []
+  const faults: unknown[] = []
   const hooks = { onCount: () => {} }
   const keys = openRedisKeys({
     store: { ...store, hasRoom: () => disk.hasRoom },
     peers: { channels: {} as Channels },
-    log: pino({ level: 'silent' }),
+    whenRoom: (_appId, run) => void setImmediate(run),
+    onFault: (_cause, operation, appId) => faults.push([operation, appId]),
     limits,
     apps: () => apps,
     publish: (_appId, _channel, message) => published.push(message),
@@ -54,15 +55,18 @@ async function openNode(dataDir: string, apps = new Map([['a', '1']])) {
   /** An array is a transaction. */
   const connect = (appId = 'a') => {
     const session = keys.session(appId)
-    const run = (...requests: (string | string[])[]) =>
-      session.execute(
-        requests.map(one =>
-          typeof one === 'string'
-            ? { command: one.split(' ') }
-            : { transaction: one.map(command => command.split(' ')) },
-        ),
-        2,
+    const run = async (...given: (string | string[])[]) => {
+      const requests = given.map(one =>
+        typeof one === 'string'
+          ? { command: one.split(' ') }
+          : { transaction: one.map(command => command.split(' ')) },
       )
+      const replies: string[] = []
+      while (replies.length < requests.length) {
+        replies.push(...(await session.execute(requests.slice(replies.length), 2)))
+      }
+      return replies
+    }
     return { run, close: () => session.close() }
   }
   const dispose = async () => {
@@ -70,7 +74,18 @@ async function openNode(dataDir: string, apps = new Map([['a', '1']])) {
     await store[Symbol.asyncDispose]()
   }
   const { run } = connect()
-  return { store, keys, apps, disk, hooks, published, connect, run, [Symbol.asyncDispose]: dispose }
+  return {
+    store,
+    keys,
+    apps,
+    disk,
+    hooks,
+    published,
+    faults,
+    connect,
+    run,
+    [Symbol.asyncDispose]: dispose,
+  }
 }
 
 test('waiters, watches, messages and bounds', async () => {
@@ -158,6 +173,10 @@ test('a runaway script leaves the event loop free, and a dead thread is replaced
     thread.terminate()
     expect(await runaway).toEqual([expect.stringContaining('stopped the executor')])
     expect([await other, node.published]).toEqual([[':2\r\n'], []])
+    expect(node.faults).toEqual([
+      ['Redis executor', undefined],
+      ['Redis command', 'a'],
+    ])
   } finally {
     posts.mockRestore()
   }

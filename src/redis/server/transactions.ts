@@ -1,0 +1,70 @@
+/** A connection's part of transactions: queued commands, watched keys, and `INFO` among them. */
+import { commandTable } from '../command-table.ts'
+import { encodeReply } from '../reply.ts'
+import type { Args, Bytes, Session } from '../types.ts'
+import type { Client } from './client.ts'
+import { localCommands } from './server-commands.ts'
+
+export interface Transaction {
+  readonly commands: Args[]
+  bytes: number
+  /** A command was refused, so `EXEC` will run none. */
+  isAborted: boolean
+}
+
+/** About what a watched key takes in memory beside its name. */
+const watchOverhead = 256
+/** The leader refuses more. */
+const watchedKeysMax = 100_000
+
+/** The leader keeps the watches. The keys are listed here too, so that they count for the app. */
+export class WatchedKeys {
+  bytes = 0
+  readonly #keys = new Set<Bytes>()
+
+  add(keys: Args): void {
+    for (const key of keys.slice(0, watchedKeysMax)) {
+      if (!this.#keys.has(key)) this.bytes += key.length + watchOverhead
+      this.#keys.add(key)
+    }
+  }
+
+  clear(): void {
+    if (this.bytes > 0) this.#keys.clear()
+    this.bytes = 0
+  }
+}
+
+export function isForLeader([name = '']: Args): boolean {
+  // The leader's `INFO` has only the keyspace.
+  return commandTable.has(name.toLowerCase()) && name.toLowerCase() !== 'info'
+}
+
+/**
+ * Returns the encoded reply. The leader echoes a marker in place of a command such as `INFO`, which
+ * then runs here. `hold` is told of each further part of the reply.
+ */
+export async function runMixedTransaction(
+  client: Client,
+  session: Session,
+  commands: readonly Args[],
+  hold: (bytes: number) => void,
+): Promise<Bytes> {
+  const marker = crypto.randomUUID()
+  const transaction = commands.map(args => (isForLeader(args) ? args : ['echo', marker]))
+  const local = commands.filter(args => !isForLeader(args))
+  const [reply = ''] = await session.execute([{ transaction }], client.protocol)
+  hold(reply.length)
+  let [text = '', ...rest] = reply.split(encodeReply(marker, 2))
+  for (const [at, part] of rest.entries()) {
+    const args = local[at] ?? []
+    const command = localCommands.get(args[0]?.toLowerCase() ?? '')
+    const run = () => (client.isClosed ? undefined : command?.run(client, args))
+    const own = await client.server.share.call(client.appId, run)
+    if (client.isClosed) break
+    const encoded = encodeReply(own ?? null, client.protocol)
+    hold(encoded.length)
+    text += encoded + part
+  }
+  return text
+}
