@@ -41,6 +41,7 @@ export interface ContainerPlan {
    * every root may set. It counts the processes of a user on the host, so it limits no container.
    */
   readonly userProcessesMax: number | undefined
+  readonly cpuShares?: number | undefined
 }
 
 const mib = 1024 * 1024
@@ -127,6 +128,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
     ...(milliCpus && { CpuPeriod: cpuPeriodUs, CpuQuota: cpuQuotaUs(milliCpus) }),
+    ...(plan.cpuShares && { CpuShares: plan.cpuShares }),
     PidsLimit: limits.pidsMax,
     Ulimits: [
       ulimit('nofile', openFilesMaxFor(spec.concurrency, limits.openFilesMax)),

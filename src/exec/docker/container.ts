@@ -179,6 +179,20 @@ export class Container {
     this.#isPaused = false
   }
 
+  get isActive(): boolean {
+    return !this.#isPaused && this.#exit === undefined
+  }
+
+  async setCpuShares(shares: number): Promise<void> {
+    if (this.#removing !== undefined) return
+    try {
+      await this.#request(handle => handle.update({ CpuShares: shares }), pauseTimeoutMs)
+    } catch (cause) {
+      // It has exited meanwhile, or the daemon is down or has no such request.
+      if (!isOperational(cause)) throw cause
+    }
+  }
+
   async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {
     try {
       await this.#request(act, pauseTimeoutMs)

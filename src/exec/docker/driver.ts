@@ -170,9 +170,10 @@ export class DockerDriver implements Driver {
   }
 
   isolation(spec?: FnSpec): Isolation {
-    const { config, limits } = this.#options
+    const { config, limits, engine } = this.#options
     const hasSmallIofs = canUseTmpfs(this.#areMountsShared())
-    return containerIsolation({ config, limits, hasSmallIofs, spec })
+    const hasCpuWeights = engine.lastFacts?.hasCpuWeights ?? true
+    return containerIsolation({ config, limits, hasSmallIofs, hasCpuWeights, spec })
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -37,6 +37,7 @@ export interface EngineFacts {
   readonly areUidsMapped: boolean
   readonly hasSelinux: boolean
   readonly isPodman: boolean
+  readonly hasCpuWeights: boolean
 }
 
 export interface EngineOptions {
@@ -53,6 +54,8 @@ const probeDownMs = 1000
 const probeUpMs = 5000
 
 export class Engine {
+  /** Undefined until `facts` has succeeded once. */
+  lastFacts: EngineFacts | undefined
   readonly #options: EngineOptions
   readonly #host: DockerHost | undefined
   #state: EngineState = { kind: 'unknown' }
@@ -151,9 +154,20 @@ export class Engine {
     return this.#facts
   }
 
+  /** Sets `lastFacts`, if the daemon responds. */
+  async refreshFacts(): Promise<void> {
+    if (this.#state.kind !== 'up') return
+    try {
+      await this.facts()
+    } catch (cause) {
+      if (!(cause instanceof FndError || cause instanceof DockerError)) throw cause
+    }
+  }
+
   async #fetchFacts(): Promise<EngineFacts> {
     try {
-      return await this.request(docker => fetchFacts(docker))
+      this.lastFacts = await this.request(docker => fetchFacts(docker))
+      return this.lastFacts
     } catch (cause) {
       this.#facts = undefined
       throw cause
@@ -302,11 +316,14 @@ async function fetchFacts(docker: Docker): Promise<EngineFacts> {
   const [info, version] = await Promise.all([docker.info(), docker.version()])
   const security: readonly string[] = info.SecurityOptions ?? []
   const components: readonly { readonly Name?: string }[] = version.Components ?? []
+  const isPodman = components.some(({ Name = '' }) => /podman/i.test(Name))
   return {
     version: version.Version,
     areUidsMapped: security.some(option => /rootless|name=userns/.test(option)),
     hasSelinux: security.includes('name=selinux'),
-    isPodman: components.some(({ Name = '' }) => /podman/i.test(Name)),
+    isPodman,
+    // Not every podman can update a container through this API.
+    hasCpuWeights: info.CPUShares === true && !isPodman,
   }
 }
 

@@ -8,6 +8,7 @@ export interface ContainerFacts {
   readonly limits: ContainerLimits
   /** Whether the socket directory is a size-limited tmpfs. */
   readonly hasSmallIofs: boolean
+  readonly hasCpuWeights: boolean
   readonly spec: FnSpec | undefined
 }
 
@@ -44,6 +45,13 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
       measure('pids', true, 'sees and signals only its own processes'),
       measure('process-count', true, `at most ${limits.pidsMax} processes and threads`),
       measure('memory', true, 'by the kernel, in a cgroup'),
+      measure(
+        'cpu',
+        facts.hasCpuWeights,
+        facts.hasCpuWeights
+          ? "apps have about equal weights, divided among each app's containers"
+          : 'a busy app can slow down others, because the daemon offers no CPU weights',
+      ),
       measure(
         'open-files',
         true,

@@ -9,6 +9,7 @@ import { type ContainerLimits, createOptions, instanceLabel, nodeLabel } from '.
 import { DockerError, type Engine } from './engine.ts'
 import { type Network, Networks } from './networks.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
+import { ContainerWeights, type Weight } from './weights.ts'
 
 export interface LauncherOptions {
   /** Distinguishes this node's containers from those of other nodes on the same daemon. */
@@ -40,6 +41,7 @@ export class ContainerLauncher {
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
   readonly #launches = new Set<Promise<unknown>>()
+  readonly #weights = new ContainerWeights()
   #isClosed = false
 
   constructor(options: LauncherOptions) {
@@ -78,9 +80,11 @@ export class ContainerLauncher {
     const { spec, instanceId, containerId, image, env, iofsSource, stdout } = request
     this.#containers.set(containerId, undefined)
     let container: Container | undefined
+    let weight: Weight | undefined
     try {
       this.#throwIfClosed()
       const daemon = await engine.facts()
+      if (daemon.hasCpuWeights) weight = this.#weights.add(spec.appId)
       const options = createOptions({
         spec,
         containerId,
@@ -92,6 +96,7 @@ export class ContainerLauncher {
         iofsSource,
         network: network.mode,
         daemon,
+        cpuShares: weight?.shares,
         userProcessesMax: daemon.isPodman
           ? Math.min(processesHardMax(), userProcessesMax)
           : undefined,
@@ -99,12 +104,13 @@ export class ContainerLauncher {
       const { id } = await engine.request(docker => docker.createContainer(options))
       container = new Container({ engine, instanceId, id, output, stdout })
       this.#containers.set(containerId, container)
-      void container.removed.then(() => this.#forget(containerId, network))
+      void container.removed.then(() => this.#forget(containerId, network, weight))
       this.#throwIfClosed()
       await container.start()
+      weight?.attach(container)
       return container
     } catch (cause) {
-      if (container === undefined) this.#forget(containerId, network)
+      if (container === undefined) this.#forget(containerId, network, weight)
       else await container.remove()
       throw cause
     }
@@ -114,8 +120,9 @@ export class ContainerLauncher {
     if (this.#isClosed) throw new FndError('shutting-down')
   }
 
-  #forget(containerId: string, network: Network): void {
+  #forget(containerId: string, network: Network, weight: Weight | undefined): void {
     this.#containers.delete(containerId)
+    weight?.release()
     network.release()
   }
 

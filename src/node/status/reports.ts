@@ -40,9 +40,10 @@ export function makeReports(deps: ReportDeps): NodeReports {
     describeFn: fnId => describeFn(deps, fnId),
     status: () => describeNode(deps),
     cluster: status.cluster,
-    doctor: async () => ({
-      checks: [...(await status.checkHost()), ...doctorChecks(config, exec, deps.addresses)],
-    }),
+    async doctor() {
+      const [host] = await Promise.all([status.checkHost(), exec.docker.engine.refreshFacts()])
+      return { checks: [...host, ...doctorChecks(config, exec, deps.addresses)] }
+    },
   }
 }
 

@@ -6,6 +6,7 @@ import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container-spe
 import type { DockerRuntime } from '../../../src/exec/docker/open.ts'
 import type { FnSpec, Instance } from '../../../src/exec/driver.ts'
 import { Collector, call, noSignal, specOf } from '../../contract/driver.ts'
+import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
 import { openDockerDriver } from './docker-driver.ts'
 import { makeImages } from './images.ts'
@@ -94,6 +95,20 @@ describe('container options', () => {
     })
     expect(about.Mounts).toMatchObject([{ Type: 'bind', Destination: '/tmp/iofs', RW: true }])
     expect(Config.OpenStdin).toBe(false)
+  })
+
+  test("divide an app's CPU weight among its containers", async () => {
+    const parts = await driverWith()
+    const first = await startContainer(parts)
+    const second = await startContainer(parts)
+    const other = await startContainer(parts, undefined, { appId: 'app-2', milliCpus: 500 })
+    const sharesOf = async ({ about }: typeof first) =>
+      (await daemon.docker.getContainer(about.Id).inspect()).HostConfig.CpuShares
+    await until(async () => (await sharesOf(first)) === 512, 'the first has half of the weight')
+    expect([await sharesOf(second), await sharesOf(other)]).toEqual([512, 1024])
+    expect(other.about.HostConfig.CpuQuota).toBe(50_000)
+    await second.instance.stop(0)
+    await until(async () => (await sharesOf(first)) === 1024, 'it has all of the weight again')
   })
 
   test('change with their variables', async () => {
