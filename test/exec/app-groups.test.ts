@@ -32,7 +32,7 @@ test('an instance may start at any moment of the removal of the previous one', a
 
 test('a group that cannot be prepared is removed, and the next start tries again', async () => {
   const failures = [new Error('refused')]
-  const groups = new AppGroups(`${dir}/`, () => {
+  const groups = new AppGroups(`${dir}/`, async () => {
     for (const failure of failures.splice(0)) throw failure
   })
   await expect(groups.add('i1', 'A')).rejects.toThrow('refused')

@@ -29,12 +29,12 @@ interface AppGroup {
 
 export class AppGroups {
   readonly #prefix: string
-  readonly #prepare: ((dir: string) => void) | undefined
+  readonly #prepare: ((dir: string) => Promise<void>) | undefined
   readonly #groups = new Map<string, AppGroup>()
   #count = 0
 
   /** The paths of the apps' groups begin with `prefix`. */
-  constructor(prefix: string, prepare?: (dir: string) => void) {
+  constructor(prefix: string, prepare?: (dir: string) => Promise<void>) {
     this.#prefix = prefix
     this.#prepare = prepare
   }

@@ -3,6 +3,7 @@
  * itself is in `main`, and an instance in `NAME-APP/INSTANCE`.
  */
 import { existsSync, mkdirSync, readFileSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { cpuPeriodUs } from '../cpu-quota.ts'
 import { AppGroups, type Leaf, type Weights, withTopWeight } from './app-groups.ts'
@@ -43,8 +44,9 @@ export function openV2(group: OwnGroup, name: string): Cgroups {
     ? enableCpu(own)
     : { refusal: 'the cgroup has no cpu controller' }
   const hasCpu = !('refusal' in cpu)
+  // This write waits for any move of a process that is under way, so it runs on a pool thread.
   const apps = new AppGroups(join(own, `${name}-`), dir =>
-    write(dir, 'cgroup.subtree_control', hasCpu ? '+cpu +memory +pids' : '+memory +pids'),
+    writeFile(join(dir, 'cgroup.subtree_control'), `${hasCpu ? '+cpu ' : ''}+memory +pids`),
   )
   return {
     hasMemory: true,
