@@ -31,7 +31,7 @@ test("an app's weight is divided among its active containers", async () => {
   expect(other.updates).toBe(0)
 })
 
-test('a round makes few updates, the most needed first, and the rounds come to an end', async () => {
+test('a round makes few updates, the most needed first, and rounds settle', async () => {
   using weights = new ContainerWeights()
   const all = Array.from({ length: 64 }, () => start(weights, 'A'))
   const updates = () => all.reduce((sum, one) => sum + one.updates, 0)
