@@ -65,6 +65,7 @@ export const errorTable = {
   // Nodes.
   'node-exists': { status: 409, message: 'Another node has this id' },
   'snapshot-invalid': { status: 400, message: 'Invalid snapshot' },
+  'data-damaged': { status: 503, message: 'Stored data is damaged' },
   'snapshot-failed': { status: 500, message: 'Failed to take a snapshot of the state' },
   'backup-invalid': { status: 400, message: 'Invalid backup' },
   'backup-failed': { status: 500, message: 'Failed to create the backup' },

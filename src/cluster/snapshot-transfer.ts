@@ -108,23 +108,7 @@ export class SnapshotTransfer {
           const offer = { name, bytes: countOf(head, 'bytes') }
           const term = countOf(head, 'term')
           const snapshot = await staging.receive(offer, countOf(head, 'offset'), body)
-          receive([
-            {
-              type: 'MsgSnap',
-              from,
-              to: nodeId,
-              term,
-              logTerm: 0,
-              index: 0,
-              commit: 0,
-              entries: [],
-              reject: false,
-              rejectHint: 0,
-              snapshot,
-              context: 0,
-              isTransfer: false,
-            },
-          ])
+          receive([snapshotMessage(from, nodeId, term, snapshot)])
           return {}
         },
       },
@@ -134,5 +118,29 @@ export class SnapshotTransfer {
 
   close(): void {
     this.#isClosed = true
+  }
+}
+
+/** The message with which Raft learns of a snapshot that has been staged. */
+export function snapshotMessage(
+  from: NodeId,
+  to: NodeId,
+  term: number,
+  snapshot: Snapshot,
+): Message {
+  return {
+    type: 'MsgSnap',
+    from,
+    to,
+    term,
+    logTerm: 0,
+    index: 0,
+    commit: 0,
+    entries: [],
+    reject: false,
+    rejectHint: 0,
+    snapshot,
+    context: 0,
+    isTransfer: false,
   }
 }

@@ -49,6 +49,7 @@ export class NodeCatchUp implements CatchUp {
 
   async confirm(): Promise<void> {
     this.#cluster.wipe.throwIfWiped()
+    this.#cluster.store.quarantine.throwIfRoutesAreDamaged()
     if (this.isSingle) return
     try {
       if (await within(holdMsMax, this.#readSoon())) return

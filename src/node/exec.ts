@@ -132,6 +132,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     }),
   )
   const reveal = async (spec: FnSpec) => {
+    store.quarantine.throwIfDamaged(spec.appId, spec.fnId)
     const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
     const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
     return deps.redis.connect(addSecrets({ ...spec, env }, secrets))

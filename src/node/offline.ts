@@ -2,6 +2,7 @@
  * Operations on a data directory that no server has open: inspect, recover and restore. All throw
  * `StartError` if the directory is in use or damaged.
  */
+
 import { randomUUID } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,6 +13,8 @@ import { unmarkSuperseded, whySuperseded } from '../cluster/recovery/markers.ts'
 import { makeProof } from '../cluster/recovery/proof.ts'
 import { schedulesOf } from '../model/schedule.ts'
 import { Bundles } from '../store/bundles/bundles.ts'
+import { RepairNotes } from '../store/damage/notes.ts'
+import { dropDamage, findDamage } from '../store/damage/salvage.ts'
 import { DataLock } from '../store/disk/lock.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { JournaledLog } from '../store/log/log.ts'
@@ -46,6 +49,8 @@ export interface DataSummary {
   readonly lastTerm: number
   /** Another node of this cluster has already been recovered. */
   readonly isSuperseded: boolean
+  /** Names of the damaged items, which a recovery drops. */
+  readonly damaged: readonly string[]
 }
 
 export interface Restored {
@@ -89,6 +94,7 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
       lastIndex,
       lastTerm: log.term(lastIndex) ?? 0,
       isSuperseded: whySuperseded(dataDir) !== undefined,
+      damaged: findDamage(storeDir).map(({ name }) => name),
     }
   } finally {
     await log.close()
@@ -103,6 +109,7 @@ export async function recoverData(dataDir: string): Promise<Restored> {
   usePrivateUmask()
   const storeDir = mustHoldData(dataDir)
   using _lock = new DataLock(dataDir)
+  await dropDamage(storeDir)
   const clusterId = randomUUID()
   const { identity, index } = await recoverStore({
     storeDir,
@@ -115,6 +122,7 @@ export async function recoverData(dataDir: string): Promise<Restored> {
     },
   })
   await unmarkSuperseded(dataDir)
+  await new RepairNotes(dataDir).clear()
   // Removes the old cluster's certificates; the next start creates a new CA. This comes last: the
   // new log does not start with the old certificates, so an interrupted recovery is detected.
   await removeClusterFiles(dataDir)

@@ -39,6 +39,8 @@ const turnMsMax = 5
 const listening = { operation: 'reacting to a change of the Raft state' }
 
 export class Member {
+  /** While set, the log takes no new entries, so that a repair can catch up with it. */
+  isPaused = false
   readonly #options: MemberOptions
   readonly #limits: MemberLimits
   readonly #core: RaftCore
@@ -264,6 +266,7 @@ export class Member {
     if (this.#state !== 'open') return 'shutting-down'
     if (this.#core.role !== 'leader') return 'no-leader'
     if (this.#isDiskFull) return 'disk-full'
+    if (this.isPaused) return 'write-overload'
     if (bytes > this.#limits.entryBytesMax) return new FndError('request-too-large')
     return this.#proposals.hasCapacity(bytes, this.#limits) ? undefined : 'write-overload'
   }
@@ -307,7 +310,8 @@ export class Member {
     // Proposals reach the leader as validated RPCs (cluster/forward.ts), never as `MsgProp`.
     if (type === 'MsgProp') return
     // A member that cannot write must not be elected, nor pile up responses that it cannot send.
-    if (this.#isDiskFull && (type === 'MsgTimeoutNow' || type === 'MsgApp')) return
+    if ((this.#isDiskFull || this.isPaused) && (type === 'MsgTimeoutNow' || type === 'MsgApp'))
+      return
     this.#core.step(message)
     if (isFromLeader && message.from === this.#core.lead) this.#leadership.recordContact()
   }

@@ -12,9 +12,13 @@ import type { CommittedEntry, LogStore, StateMachine } from '../raft/ports.ts'
 import { rejected } from './rejection.ts'
 import type { Outcome } from './state/applied.ts'
 
+/** Like `StateMachine.install`. `isForced` also replaces a machine that is not behind. */
+type Install = (data: string, done: (error: Error | undefined) => void, isForced?: boolean) => void
+
 /** The state, as `StateDb`. It is the primary because it stores the Raft configuration. */
 export interface PrimaryMachine extends StateMachine {
   readonly stateHash: string
+  install: Install
   apply(entries: readonly CommittedEntry[]): readonly (Outcome | undefined)[]
 }
 
@@ -29,7 +33,7 @@ export interface SecondaryMachine extends Pick<StateMachine, 'appliedIndex' | 'a
 export interface Secondary {
   readonly db: SecondaryMachine
   /** Installs the machine's section of a snapshot. */
-  readonly install: StateMachine['install']
+  readonly install: Install
 }
 
 const listening = { operation: 'reacting to a change' }
@@ -118,11 +122,11 @@ export class Machines implements StateMachine {
   }
 
   /** The state is installed last, so that its index shows whether all are done. */
-  install(data: string, done: (error: Error | undefined) => void): void {
+  install(data: string, done: (error: Error | undefined) => void, isForced = false): void {
     const next = (at: number): void => {
       const other = this.#others[at]
-      if (other === undefined) return this.#state.install(data, done)
-      other.install(data, error => (error === undefined ? next(at + 1) : done(error)))
+      if (other === undefined) return this.#state.install(data, done, isForced)
+      other.install(data, error => (error === undefined ? next(at + 1) : done(error)), isForced)
     }
     next(0)
   }

@@ -19,23 +19,25 @@ import { type DriverObserver, noObserver } from '../raft/observer.ts'
 import type { Identity, Network } from '../raft/ports.ts'
 import { criticalScheduler } from '../raft/scheduler.ts'
 import { Bundles } from './bundles/bundles.ts'
+import { CheckedMachine } from './damage/checked-machine.ts'
+import type { Quarantine } from './damage/quarantine.ts'
+import { Scrubber } from './damage/scrub.ts'
 import { isDeletion } from './deletions.ts'
 import { DataLock } from './disk/lock.ts'
 import { repairModes } from './disk/modes.ts'
 import { DiskThread } from './disk/thread-client.ts'
 import { JournaledLog } from './log/log.ts'
-import { Machines } from './machine.ts'
+import type { Machines } from './machine.ts'
+import { type OpenMachines, openMachines } from './open-machines.ts'
 import { Bodies } from './queue/bodies.ts'
-import { QueueFile } from './queue/file.ts'
 import { Queue } from './queue/queue.ts'
-import { RedisFile } from './redis/file.ts'
-import { resumeMachines } from './snapshot/recover.ts'
+import type { RedisFile } from './redis/file.ts'
 import { checkNoUnfinishedRestore } from './snapshot/restore.ts'
 import { Snapshots } from './snapshot/snapshots.ts'
 import { Staging } from './snapshot/staging.ts'
 import type { Outcome } from './state/applied.ts'
 import { encodeCommand } from './state/codec.ts'
-import { StateDb } from './state/db.ts'
+import type { StateDb } from './state/db.ts'
 import { queriesOf } from './state/kinds.ts'
 import { functionsOfBundle, imagesSql, referencedBundles } from './state/references.ts'
 import { RouteTable } from './state/routes.ts'
@@ -90,6 +92,9 @@ export interface Store extends AsyncDisposable {
   functionsOfBundle(hash: string): readonly string[]
   /** The state machines; only the member applies entries to them. */
   readonly machine: Machines
+  readonly checked: CheckedMachine
+  readonly scrubber: Scrubber
+  readonly quarantine: Quarantine
   readonly member: Member
   readonly group: Group
   readonly snapshots: Snapshots
@@ -133,18 +138,16 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const database = join(storeDir, 'state.db')
   const stagedDir = join(storeDir, 'staged')
   const thread = opening.use(new DiskThread())
-  const queue = opening.use(new QueueFile({ dir: storeDir, stagedDir, thread }))
-  const redis = opening.use(new RedisFile({ dir: storeDir, stagedDir, thread }))
   const staging = new Staging({ dir: stagedDir, keep: log.installing, freeBytesMin, thread })
-  const db = opening.use(new StateDb(database, { stagedDir, thread }))
-  const machine = new Machines(db, [queue, redis])
-  await resumeMachines(log, machine, { db, queue, redis })
-  const dir = join(storeDir, 'snapshots')
-  const settle = () => db.settle()
-  const snapshots = new Snapshots({ database, settle, queue, redis, dir, freeBytesMin, thread })
+  const machines = opening.use(await openMachines({ dataDir, log, thread }))
+  const { db, queue, redis, machine, quarantine } = machines
+  const scrubber = new Scrubber({ database, db, files: [queue, redis], quarantine, thread })
+  opening.defer(() => scrubber.suspend())
+  const checked = new CheckedMachine(machine, scrubber)
+  const snapshots = snapshotsOf(storeDir, machines, { scrubber, freeBytesMin, thread })
   const member = new Member({
     log,
-    machine,
+    machine: checked,
     scheduler: criticalScheduler,
     observer: options.observer ?? noObserver,
     random: n => randomInt(n),
@@ -160,7 +163,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const bodies = new Bodies(join(dataDir, 'bodies'), hash => queue.hasFile(hash))
   const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies, afterApply })
   const bundles = opening.use(new Bundles(join(dataDir, 'bundles')))
-  const views = viewsOf(db, group, machine)
+  const views = viewsOf(machines, group)
   const resources = opening.move()
   return {
     identity: log.identity,
@@ -170,6 +173,9 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     hasRoom: () => log.hasRoom(),
     bundles,
     machine,
+    checked,
+    scrubber,
+    quarantine,
     member,
     group,
     snapshots,
@@ -181,10 +187,20 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   }
 }
 
+function snapshotsOf(
+  storeDir: string,
+  { db, queue, redis }: OpenMachines,
+  { scrubber, ...options }: { scrubber: Scrubber; freeBytesMin: number; thread: DiskThread },
+): Snapshots {
+  const [database, dir] = [join(storeDir, 'state.db'), join(storeDir, 'snapshots')]
+  const [settle, verify] = [() => db.settle(), () => scrubber.verify()]
+  return new Snapshots({ ...options, database, dir, settle, verify, queue, redis })
+}
+
 /** Builds the interfaces through which the rest of fnd reads rows and subscribes to changes. */
-function viewsOf(db: StateDb, group: Group, machine: Machines) {
-  const routes = new RouteTable(db.rows)
-  const state = localState(db, routes, group)
+function viewsOf({ db, machine, quarantine }: OpenMachines, group: Group) {
+  const routes = new RouteTable(quarantine.blank(db.rows))
+  const state = localState(db, routes, group, quarantine)
   const onTable = subscribeViews(db, routes, machine)
   const versions = new VersionRoutes(routes, state)
   onTable('versions', () => versions.readShares())
@@ -247,11 +263,22 @@ export const noNetwork: Network = {
 }
 
 /** Lookups by id are served from memory, because a query takes SQLite's locks. */
-function localState(db: StateDb, routes: RouteTable, group: Group): LocalState {
+function localState(
+  db: StateDb,
+  routes: RouteTable,
+  group: Group,
+  quarantine: Quarantine,
+): LocalState {
   return {
-    ...queriesOf(db.rows),
-    app: id => routes.appById(id),
-    fn: id => routes.fnById(id)?.fn,
+    ...queriesOf(quarantine.guard(db.rows)),
+    app(id) {
+      quarantine.throwIfDamaged(id)
+      return routes.appById(id)
+    },
+    fn(id) {
+      quarantine.throwIfDamaged('', id)
+      return routes.fnById(id)?.fn
+    },
     trigger: id => routes.triggerById(id),
     addressClash: (trigger, ignoredIds) => routes.addressClash(trigger, ignoredIds),
     triggersAtHost: name => routes.triggersAtHost(name),

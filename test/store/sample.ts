@@ -181,6 +181,7 @@ const login = { appId: 'a', host: 'h', username: 'u', sealed: 's', updatedMs: 1 
 const maps = { config: { a: '1' }, annotations: { k: '1' } }
 const limits = { memoryMb: 1, timeoutS: 1, idleTimeoutS: 1 }
 const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kind }> } = {
+  'state.check': { type: 'state.check' },
   'queue.resume': { type: 'queue.resume' },
   'app.create': { type: 'app.create', app: anApp('a', { config: { a: '1' } }) },
   'app.update': { type: 'app.update', id: 'a', atMs: 5, patch: { ...maps, syslogUrl: '' } },

@@ -9,6 +9,10 @@ import { warnOfMissing } from './restore.ts'
 /** The word that an operator types to accept the possible loss. */
 const confirmation = 'recover'
 
+const damageText =
+  'Recovery drops all damaged data, with what depends on it. A damaged app loses only its config ' +
+  'if its annotations can be read; check those and its invoke keys. These items are damaged:'
+
 export function addRecover(program: Command, host: Host): void {
   const command = program
     .command('recover')
@@ -46,11 +50,12 @@ function warningText(found: DataSummary, dataDir: string): string {
     `Its log ends at entry ${found.lastIndex} of term ${found.lastTerm}, and is applied up to ` +
       `entry ${found.appliedIndex}.`,
     others.length === 0
-      ? 'It is the only voter, so it needs no recovery: just start it.'
+      ? `It is the only voter${found.damaged.length > 0 ? '.' : ', so it needs no recovery: just start it.'}`
       : `The voters are nodes ${found.voters.join(', ')}.`,
     ...(found.isSuperseded
       ? ['Another node of this cluster was recovered already. Continue only if it is lost too.']
       : []),
+    ...(found.damaged.length > 0 ? [damageText, ...found.damaged.map(name => `- ${name}`)] : []),
     '',
     'Recovery makes this node the only member of a new cluster:',
     '- changes that other nodes acknowledged but this node lacks are lost permanently;',

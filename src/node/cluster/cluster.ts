@@ -46,6 +46,7 @@ import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
 import { listenToPeers } from './peers.ts'
 import { openFence } from './recovery.ts'
+import { RowGuard } from './rows.ts'
 import { UpgradeGate } from './upgrade-gate.ts'
 
 export interface ClusterNodeDeps {
@@ -103,7 +104,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   await using opening = new AsyncDisposableStack()
 
   // The store, and the checks that this data directory may still take part in the cluster.
-  const { store, entry } = await openMember({ config, log, recorder, slices, onFatal })
+  const { store, entry } = await openMember({ config, log, recorder, slices, damage, onFatal })
   opening.use(store)
   const { member } = store
   const { clusterId, nodeId } = store.identity
@@ -264,6 +265,21 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     openFence({ config, log, store, ca, peers, handlers, onExpelled: stopRequest.resolve }),
   )
   problems.add(() => fence.problems())
+  const rows = opening.use(
+    new RowGuard({
+      dataDir,
+      store,
+      peers,
+      handlers,
+      log,
+      onFatal,
+      reports: damage,
+      propose: forward,
+      transfer: to => members.transfer(to),
+      whenApplied: index => readBarrier.atLeast(index),
+    }),
+  )
+  problems.add(() => rows.warnings())
   await store.start({
     send: messages => peers.send(messages),
     sendSnapshot: (message, done) => snapshots.send(message, done),

@@ -1,4 +1,5 @@
 /** Opens this node's store as a Raft member. On the first start, it founds or joins a cluster. */
+
 import { join } from 'node:path'
 import { adoptAdminToken } from '../../api/auth.ts'
 import { formatAddress } from '../../base/address.ts'
@@ -15,10 +16,12 @@ import { rowVersion } from '../../cluster/members/build.ts'
 import { RaftLogger } from '../../cluster/raft-logger.ts'
 import type { Config } from '../../config/config.ts'
 import type { Slices } from '../../exec/process/slices.ts'
+import type { DamageReports } from '../../health/damage.ts'
 import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import { combineObservers, noObserver } from '../../raft/observer.ts'
-import { openStore, type Store } from '../../store/replica.ts'
+import type { Store, StoreOptions } from '../../store/replica.ts'
 import { commandVersion } from '../../store/state/codec.ts'
+import { openOrRepair } from './start-repair.ts'
 
 /** The shortest election timeout and the heartbeat interval, in ticks. */
 const electionTick = 20
@@ -33,11 +36,12 @@ export async function openMember(deps: {
   readonly log: Logger
   readonly recorder: RaftRecorder
   readonly slices: Slices
+  readonly damage: DamageReports
   readonly onFatal: (error: Error) => void
 }): Promise<{ readonly store: Store; readonly entry: BootstrapResult | undefined }> {
   const { config, log, recorder, slices, onFatal } = deps
   let entry: BootstrapResult | undefined
-  const store = await openStore({
+  const options: StoreOptions = {
     dataDir: config.dataDir,
     onFatal,
     observer: combineObservers(makeRaftObserver(config, recorder, log), {
@@ -61,7 +65,8 @@ export async function openMember(deps: {
       if (entry.joined !== undefined) await storeClusterSecrets(dataDir, entry.joined)
       return entry.identity
     },
-  })
+  }
+  const store = await openOrRepair(options, { config, log, reports: deps.damage })
   await removeUuidFile(config.dataDir)
   return { store, entry }
 }

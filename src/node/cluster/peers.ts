@@ -11,7 +11,7 @@ import { commandVersion } from '../../store/state/codec.ts'
 
 export function listenToPeers(deps: {
   readonly config: Config
-  readonly store: Store
+  readonly store: Pick<Store, 'identity'>
   readonly ca: ClusterCa
   readonly handlers: PeerHandlers
   readonly events: PeerEvents

@@ -3,6 +3,7 @@
  * most one log entry, with the changed rows and the answers to the batches that changed them. It
  * does no I/O of its own; a node runs it in a thread (thread.ts).
  */
+import { isDamageError } from '../../store/damage/damage.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import { encodeRedisEntry, type Parcel } from '../../store/redis/entry.ts'
 import { execute, expireIfDue, type Outcome, sweep } from '../execute.ts'
@@ -335,8 +336,12 @@ export class Executor {
         return result
       })
     } catch (error) {
-      if (!(error instanceof Refusal)) this.#ports.onFault(error, operation, appId)
-      outcome = { reply: error instanceof Refusal ? error.message : errors.internal }
+      if (isDamageError(error)) outcome = { reply: `-ERR ${error.message}\r\n` }
+      else if (error instanceof Refusal) outcome = { reply: error.message }
+      else {
+        this.#ports.onFault(error, operation, appId)
+        outcome = { reply: errors.internal }
+      }
     }
     this.#spaces.touch(rows)
     this.#isTimeLogged ||= context.isTimeLogged

@@ -44,6 +44,11 @@ export class Leader {
     this.#deps.scheduler.soon(() => this.#reconcile())
   }
 
+  /** A repair has replaced the file that the executor reads. Another epoch follows. */
+  endEpoch(): void {
+    this.#epoch?.end()
+  }
+
   /** Serves a connection from a node, which may be this one. Returns the receiving end. */
   accept(back: Channel): Channel {
     let stream: Channel | undefined

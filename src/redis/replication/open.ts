@@ -33,6 +33,7 @@ export interface RedisKeys extends AsyncDisposable {
 export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
   const { store, peers, apps, countSubscribers, whenRoom, onFault } = deps
   const { db, path } = store.redis
+  const trust = store.redis.trust.flags
   const { appBytes, valueBytes, scriptSteps, scriptMemoryBytes } = deps.limits
   let threadsClosed: Promise<unknown> = Promise.resolve()
   const replica = new RedisReplica({
@@ -46,7 +47,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     clusterVersion: () => store.state.clusterVersion(),
     isDiskFull: () => !store.hasRoom(),
     startThread: (start, events) => {
-      const thread = startExecutorThread({ path, countSubscribers, onFault }, start, events)
+      const thread = startExecutorThread({ path, trust, countSubscribers, onFault }, start, events)
       threadsClosed = threadsClosed.then(() => thread.closed)
       return thread
     },

@@ -20,6 +20,7 @@ export class RedisReplica {
     const { nodeId, member, db } = deps
     this.leader = new Leader(deps)
     this.#unsubscribe = db.subscribe(entry => {
+      if (entry.type === 'reset') this.leader.endEpoch()
       if (entry.type !== 'turn' || !this.leader.isRunning) return
       const own = this.sessions.stream
       // Other nodes answer their clients only once they know of the commit.

@@ -8,6 +8,7 @@ import { executorThreadUrl } from './thread-source.ts'
 
 export interface ThreadOptions {
   readonly path: string
+  readonly trust: Int32Array
   /** The thread waits for the result. */
   readonly countSubscribers: (
     appId: string,
@@ -60,7 +61,7 @@ export function startExecutorThread(
     events.died('it exited')
   })
   try {
-    post({ path: options.path, epoch, running, count })
+    post({ path: options.path, trust: options.trust, epoch, running, count })
   } catch (cause) {
     isClosed = true
     thread.terminate()

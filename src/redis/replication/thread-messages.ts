@@ -5,6 +5,8 @@ import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
 export interface ThreadStart {
   /** The LMDB file. */
   readonly path: string
+  /** Shared memory: the flags of its `FileTrust`. */
+  readonly trust: Int32Array
   readonly epoch: EpochStart
   /** Shared memory: the stream and id of the running batch. */
   readonly running: Float64Array

@@ -1,4 +1,5 @@
 /** The thread in which the leader executes Redis commands, for one epoch. */
+import { FileTrust } from '../../store/disk/verified-reads.ts'
 import { LmdbRedis } from '../../store/redis/lmdb.ts'
 import { Abort } from '../data/failure.ts'
 import { Executor } from './executor.ts'
@@ -19,8 +20,8 @@ function post(message: FromThread): void {
   self.postMessage(message)
 }
 
-function start({ path, epoch, running, count }: ThreadStart): Executor {
-  stored = new LmdbRedis(path, true)
+function start({ path, trust, epoch, running, count }: ThreadStart): Executor {
+  stored = new LmdbRedis(path, true, { trust: new FileTrust(trust) })
   return new Executor(epoch, {
     stored,
     wallMs: Date.now,

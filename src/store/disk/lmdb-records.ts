@@ -54,6 +54,12 @@ export class LmdbRecords<K extends Key> {
     return withCorruptionHint(() => this.#root.get(key, transaction && { transaction }))
   }
 
+  /** Keeps LMDB from reusing the pages of the current rows, and of later ones. */
+  holdPages(): Disposable {
+    const transaction = this.#root.useReadTransaction()
+    return { [Symbol.dispose]: () => transaction.done() }
+  }
+
   keysIn(range: RangeOptions): K[] {
     return withCorruptionHint(() => [...this.#root.getKeys(range)])
   }

@@ -2,12 +2,16 @@
  * Manages the LMDB file of a state machine, `<data>/store/<section>.mdb`: copies it into snapshots,
  * and replaces it from received ones.
  */
+
 import { renameSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { fsyncDirSync } from '../../base/fsync.ts'
+import { newScan, type Scan } from '../damage/scan.ts'
 import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Section } from '../snapshot/sections.ts'
+import { addRowHash, hashOfKey } from './checksums.ts'
 import type { DiskWork } from './thread-client.ts'
+import { FileTrust, type RowChecks } from './verified-reads.ts'
 import type { FlushCallback } from './write-back.ts'
 
 export interface MachineFileOptions {
@@ -16,6 +20,8 @@ export interface MachineFileOptions {
   /** The directory of the staged snapshots that `install` names. */
   readonly stagedDir: string
   readonly thread: DiskWork
+  /** Whether checksums may cover keys, which older releases would take for damage. */
+  readonly mayCoverKeys?: () => boolean
 }
 
 interface FileMachine {
@@ -26,9 +32,18 @@ interface FileMachine {
   whenDurable(done: (error: Error | undefined) => void): void
   rebase(index: number): void
   detach(): void
+  /** The CRC-32 of each row that may differ on disk; undefined if it is deleted, or no data. */
+  unwrittenRows(): ReadonlyMap<string, number | undefined>
+}
+
+/** The rows as of one moment. Until it is disposed of, LMDB does not reuse their pages. */
+export interface RowsView extends Disposable {
+  readonly file: MachineFile
+  scan: Scan
 }
 
 interface OpenFile {
+  holdPages(): Disposable
   copyTo(path: string): Promise<void>
   close(): Promise<void>
 }
@@ -36,6 +51,7 @@ interface OpenFile {
 export abstract class MachineFile implements AsyncDisposable {
   abstract readonly db: FileMachine
   readonly path: string
+  readonly trust = new FileTrust()
   protected records: OpenFile | undefined
   readonly #section: Section
   readonly #options: MachineFileOptions
@@ -44,14 +60,34 @@ export abstract class MachineFile implements AsyncDisposable {
     this.#section = section
     this.#options = options
     this.path = join(options.dir, `${section}.mdb`)
+    this.trust.isVerified = this.bytes === 0
   }
 
   /** Attaches `db` to the file after it was replaced or removed. */
   protected abstract reopen(): void
 
+  protected get checks(): RowChecks {
+    return { trust: this.trust, mayCoverKeys: this.#options.mayCoverKeys }
+  }
+
   /** Size of the file. */
   get bytes(): number {
     return statSync(this.path, { throwIfNoEntry: false })?.size ?? 0
+  }
+
+  /** Everything applied so far; undefined if there is no file. */
+  view(): RowsView | undefined {
+    if (this.records === undefined) return undefined
+    using held = new DisposableStack()
+    held.use(this.records.holdPages())
+    const unwritten = this.db.unwrittenRows()
+    const skipped = new Set(unwritten.keys())
+    const scan = newScan(this.#section, this.path, skipped)
+    for (const [key, crc] of unwritten) {
+      if (crc !== undefined) scan.hash = addRowHash(scan.hash, hashOfKey(key), crc)
+    }
+    const pages = held.move()
+    return { file: this, scan, [Symbol.dispose]: () => pages.dispose() }
   }
 
   /** Resolves once everything applied is durable. */
@@ -73,10 +109,14 @@ export abstract class MachineFile implements AsyncDisposable {
   }
 
   /** Like `StateMachine.install`, for this machine's section of a snapshot. */
-  readonly install = (data: string, done: (error: Error | undefined) => void): void => {
+  readonly install = (
+    data: string,
+    done: (error: Error | undefined) => void,
+    isForced = false,
+  ): void => {
     const { index } = snapshotNameFrom(data)
     // The log was replaced, so rows that are only in memory could not be replayed.
-    if (this.db.appliedIndex >= index) return this.db.whenDurable(done)
+    if (this.db.appliedIndex >= index && !isForced) return this.db.whenDurable(done)
     const snapshot = join(this.#options.stagedDir, data)
     const target = `${this.path}.new`
     const request = { kind: 'part', snapshot, section: this.#section, target } as const

@@ -2,14 +2,19 @@
  * Operations on whole databases: copies, checks, checkpoints and swaps. They block on the disk, so
  * a server runs them in a worker thread (thread.ts).
  */
+
 import { Database } from 'bun:sqlite'
 import { closeSync, openSync } from 'node:fs'
 import { fsyncFile } from '../../base/fsync.ts'
 import { hashFile } from '../../base/hash-file.ts'
 import { runTreeTask, type TreeRequest, type TreeResult } from '../bundles/trees/tasks.ts'
+import { continueScan, type Scan } from '../damage/scan.ts'
+import { checkState, type StateDamage } from '../damage/state-check.ts'
 import { findSnapshotProblem, swapIn } from '../snapshot/file.ts'
 import { appendSections, cutSections, extractSection, type Section } from '../snapshot/sections.ts'
 import { imagesSql, referencedBundles } from '../state/references.ts'
+import { prepareSchema } from '../state/schema.ts'
+import { addSums } from '../state/sums.ts'
 
 export type DiskRequest =
   /** `copy` must not exist. */
@@ -35,6 +40,10 @@ export type DiskRequest =
     }
   /** Frees the file that a `swap` replaced, once all other connections are closed. */
   | { readonly kind: 'release' }
+  /** Verifies the rows, pages and indexes of the state. */
+  | { readonly kind: 'check-state'; readonly database: string }
+  /** Verifies the next part of an LMDB file. */
+  | { readonly kind: 'scan'; readonly scan: Scan; readonly partBytes: number }
   | TreeRequest
 
 export type DiskResponse =
@@ -48,6 +57,8 @@ interface FileInfo {
   /** Hashes of the bundles that the functions in a copy refer to. */
   readonly bundles: readonly string[]
   readonly tree?: TreeResult
+  readonly scan?: Scan
+  readonly stateDamage?: readonly StateDamage[]
 }
 
 const noFileInfo: FileInfo = { bytes: 0, sha256: '', bundles: [] }
@@ -80,6 +91,10 @@ function runTask(request: DiskRequest): FileInfo | undefined {
       return { ...noFileInfo, ...hashFile(request.path) }
     case 'tree':
       return { ...noFileInfo, tree: runTreeTask(request) }
+    case 'check-state':
+      return { ...noFileInfo, stateDamage: checkState(request.database, 'all') }
+    case 'scan':
+      return { ...noFileInfo, scan: continueScan(request.scan, request.partBytes) }
     case 'checkpoint':
       return checkpoint(request.database)
     case 'swap':
@@ -169,4 +184,7 @@ function swap({ database, staged }: DiskRequest & { kind: 'swap' }): undefined {
   newDatabase = new Database(database, { readwrite: true, create: false })
   newDatabase.run('PRAGMA journal_mode = WAL')
   beginWal(newDatabase)
+  // Opening the state would do both, but on the event loop.
+  prepareSchema(newDatabase, database)
+  addSums(newDatabase)
 }

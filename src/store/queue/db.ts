@@ -3,11 +3,12 @@
 import { assert, FndError, StartError } from '../../base/errors.ts'
 import type { CommittedEntry, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
+import { isDamageError } from '../damage/damage.ts'
 import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
 import { commandName, type rejected, retryOrReject } from '../rejection.ts'
 import { applyToQueue, type QueueApplyResult } from './apply.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
-import { encodeWithChecksum, verifyChecksum } from './checksum.ts'
+import { encodeWithChecksum, withoutChecksum } from './checksum.ts'
 import type { QueueChanges, QueueResult } from './commands.ts'
 import { decodeEntry, isQueueEntry } from './entry.ts'
 import type { QueueRecords } from './ports.ts'
@@ -27,7 +28,10 @@ interface LogPosition {
   readonly hash: bigint
 }
 
-type EntryResult = QueueResult | typeof rejected | undefined
+type EntryResult = QueueResult | typeof rejected | typeof metDamage | undefined
+
+/** The result of an entry that needs a damaged row. Members with intact rows have applied it. */
+export const metDamage = Object.freeze({ ok: false, code: 'data-damaged' } as const)
 
 const positionWriter = new ByteWriter()
 const positionKey = 'm'
@@ -41,6 +45,8 @@ function busy(): never {
 }
 
 export class QueueDb {
+  /** False during the replay at a start, whose entries may have been acknowledged. */
+  mayRefuseEntries = false
   readonly #writeBack: WriteBack<LogPosition>
   #records: QueueRecords
   #rows: WriteBackCache
@@ -83,6 +89,10 @@ export class QueueDb {
   /** Sets the only listener. It is called after each entry, during `apply`, and by `attach`. */
   onChanges(listener: (changes: QueueChanges) => void): void {
     this.#onChanges = listener
+  }
+
+  unwrittenRows(): ReadonlyMap<string, number | undefined> {
+    return this.#rows.checksums().set(positionKey, undefined)
   }
 
   checkCapacity(): void {
@@ -145,12 +155,19 @@ export class QueueDb {
     return result
   }
 
-  #applyOrReject(index: number, bytes: Uint8Array): QueueApplyResult | typeof rejected {
+  #applyOrReject(
+    index: number,
+    bytes: Uint8Array,
+  ): QueueApplyResult | typeof rejected | typeof metDamage {
     const rows = this.#rows
     const apply = () => applyToQueue(rows, decodeEntry(bytes))
     try {
       return apply()
     } catch (cause) {
+      if (this.mayRefuseEntries && isDamageError(cause)) {
+        rows.undo()
+        return metDamage
+      }
       const command = commandName(() => decodeEntry(bytes), 'queue.')
       return retryOrReject(cause, { index, command, apply, undo: () => rows.undo() })
     } finally {
@@ -161,7 +178,7 @@ export class QueueDb {
   #load(): void {
     const bytes = this.#records.get(positionKey)
     if (bytes === undefined) return this.#writeBack.reset(initialPosition)
-    const reader = new ByteReader(verifyChecksum(bytes, positionKey))
+    const reader = new ByteReader(withoutChecksum(bytes))
     const version = reader.u8()
     if (version > formatVersion) {
       throw new StartError(

@@ -35,7 +35,7 @@ export class QueueFile extends MachineFile {
   }
 
   #open(): LmdbQueue {
-    const records = LmdbQueue.open(this.path)
+    const records = LmdbQueue.open(this.path, this.checks)
     this.records = records
     return records
   }

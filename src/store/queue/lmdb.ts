@@ -2,29 +2,54 @@
 
 import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
+import type { FndError } from '../../base/errors.ts'
+import { addKeyToChecksum } from '../disk/checksums.ts'
 import { openEnvironment } from '../disk/lmdb-file.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
+import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads.ts'
 import { freeBytesOf } from '../log/free-space.ts'
-import type { QueueRecords } from './ports.ts'
+import type { QueueRecords, RecordWrite } from './ports.ts'
 
 /** In the worst case each record dirties its own page. */
 const pageBytes = 4096
 
 export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
   readonly #root: RootDatabase<Uint8Array, string>
+  readonly #checks: RowChecks
+  readonly #reads: VerifiedReads
 
   /** Opens or creates the file in an existing directory. Throws `StartError`. */
-  static open(path: string): LmdbQueue {
-    return new LmdbQueue(openEnvironment<string>(path, freeBytesOf(dirname(path))), path)
+  static open(path: string, checks: RowChecks = { trust: new FileTrust() }): LmdbQueue {
+    return new LmdbQueue(openEnvironment<string>(path, freeBytesOf(dirname(path))), path, checks)
   }
 
-  private constructor(root: RootDatabase<Uint8Array, string>, path: string) {
+  private constructor(root: RootDatabase<Uint8Array, string>, path: string, checks: RowChecks) {
     super({ root, path, slackOf: () => pageBytes })
     this.#root = root
+    this.#checks = checks
+    this.#reads = new VerifiedReads(root, 'queue', checks.trust)
+  }
+
+  override get(key: string): Uint8Array | undefined {
+    return this.#reads.get(key, this.#read)
+  }
+
+  readonly #read = (key: string): Uint8Array | undefined => super.get(key)
+
+  override write(change: RecordWrite, done: (error: FndError | undefined) => void): void {
+    if (this.#checks.mayCoverKeys?.() === true) {
+      for (const [key, record] of change.put) addKeyToChecksum(key, record)
+    }
+    super.write(change, done)
   }
 
   keys(from: string, start: string, max: number): readonly string[] {
-    const keys = this.keysIn({ start: from, limit: max })
+    let keys: string[]
+    try {
+      keys = this.keysIn({ start: from, limit: max }).map(String)
+    } catch (cause) {
+      throw this.#reads.explain(cause)
+    }
     const end = keys.findIndex(key => !key.startsWith(start))
     return end < 0 ? keys : keys.slice(0, end)
   }

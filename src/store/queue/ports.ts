@@ -3,7 +3,7 @@ import type { FndError } from '../../base/errors.ts'
 
 /** A transactional key-value store with ASCII keys: LMDB (lmdb.ts). */
 export interface QueueRecords {
-  /** Throws `StartError` when it cannot be read. */
+  /** Verifies the checksum. Throws `FndError` `data-damaged`. */
   get(key: string): Uint8Array | undefined
   /** Up to `max` keys with the prefix `start`, ascending from `from`. */
   keys(from: string, start: string, max: number): readonly string[]

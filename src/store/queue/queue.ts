@@ -3,6 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { notifyAll } from '../../base/faults.ts'
 import type { Group } from '../../raft/group.ts'
+import { refusalOf } from '../damage/damage.ts'
 import { rejected, rejectedDetail } from '../rejection.ts'
 import { auditVersion, isAudit } from '../state/kinds/audit.ts'
 import { preview } from './apply.ts'
@@ -15,7 +16,7 @@ import type {
   QueueCommand,
   QueueResult,
 } from './commands.ts'
-import type { QueueDb } from './db.ts'
+import { metDamage, type QueueDb } from './db.ts'
 import { callsMax, encodeEntry, moveVersion, queueVersion } from './entry.ts'
 import { QueueReads } from './reads.ts'
 
@@ -81,6 +82,7 @@ export class Queue extends QueueReads {
     validateCommand(command)
     const { index, result } = await group.propose(encodeEntry(command))
     if (result === rejected) throw new FndError('internal', { detail: rejectedDetail(index) })
+    if (result === metDamage) throw refusalOf({ name: 'a row of queue.mdb' })
     // The state machine of such entries is `QueueDb`.
     return { index, result: result as QueueResult }
   }

@@ -33,7 +33,7 @@ import {
 } from './rows.ts'
 
 /** Approximate size of a call's metadata. */
-const callBytes = 512
+export const callBytes = 512
 /** Each command may remove at least this many expired rows. */
 const sweptMin = 32
 /** Twice the calls of the largest command, so that eviction keeps ahead of them. */

@@ -3,10 +3,12 @@
  * and replaced by a new one while it is written. A short-lived row is never written, and reads see
  * all layers merged.
  */
+
 import { assert } from '../../base/errors.ts'
 import { SortedKeys } from '../../base/sorted-keys.ts'
+import { crcOfValue } from '../disk/checksums.ts'
 import { ByteWriter } from './bytes.ts'
-import { encodeWithChecksum, verifyChecksum } from './checksum.ts'
+import { encodeWithChecksum, withoutChecksum } from './checksum.ts'
 import type { QueueRecords, RecordWrite } from './ports.ts'
 import {
   calls,
@@ -101,7 +103,7 @@ export class WriteBackCache implements QueueRows {
     const cell = this.#active.cells.get(fullKey) ?? this.#frozen?.cells.get(fullKey)
     if (cell !== undefined) return cell.row as Row | undefined
     const bytes = this.#records.get(fullKey)
-    if (bytes !== undefined) return table.decode(verifyChecksum(bytes, fullKey))
+    if (bytes !== undefined) return table.decode(withoutChecksum(bytes))
     if (this.#absent.size > absentMax) this.#absent.clear()
     this.#absent.add(fullKey)
     return undefined
@@ -171,13 +173,18 @@ export class WriteBackCache implements QueueRows {
     const put: [string, Uint8Array][] = []
     for (const [key, { row }] of this.#frozen?.cells ?? []) {
       if (row === undefined) removed.push(key)
-      else
-        put.push([
-          key,
-          encodeWithChecksum(writer, to => byPrefix.get(key[0] as string)?.encode(row, to)),
-        ])
+      else put.push([key, encodeRow(key, row)])
     }
     return { removed, put }
+  }
+
+  /** The CRC-32 of each row in memory; undefined if it is deleted. */
+  checksums(): Map<string, number | undefined> {
+    const checksums = new Map<string, number | undefined>()
+    for (const [key, { row }] of [...(this.#frozen?.cells ?? []), ...this.#active.cells]) {
+      checksums.set(key, row === undefined ? undefined : crcOfValue(encodeRow(key, row)))
+    }
+    return checksums
   }
 
   /** Drops the frozen layer, which is now durable. */
@@ -214,6 +221,10 @@ class StoredKeyCursor {
       this.#isAtEnd = this.#keys.length < this.#count
     }
   }
+}
+
+function encodeRow(key: string, row: unknown): Uint8Array {
+  return encodeWithChecksum(writer, to => byPrefix.get(key[0] as string)?.encode(row, to))
 }
 
 function contentBytesOf(row: unknown): number {

@@ -10,7 +10,7 @@ import { splitAt } from '../../raft/split.ts'
 import type { Bytes } from '../../redis/types.ts'
 import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
 import { type rejected, retryOrReject } from '../rejection.ts'
-import { field, Reader, uint } from './codec.ts'
+import { field, Reader, toBuffer, uint } from './codec.ts'
 import {
   decodeRedisEntry,
   encodeEffect,
@@ -24,7 +24,7 @@ export type RowChanges = ReadonlyMap<Bytes, Bytes | undefined>
 
 /** The rows on disk: LMDB (lmdb.ts), or the simulation's. */
 export interface RedisRecords {
-  /** Throws `StartError` if the row is damaged. */
+  /** Throws `FndError` `data-damaged`. */
   get(key: Bytes): Bytes | undefined
   /** Whether the file has so few pages that the rows of one write share them. */
   readonly isSmall?: boolean
@@ -131,6 +131,14 @@ export class RedisDb {
       for (const [key, value] of layer) effects += encodeEffect(key, value)
     }
     return effects
+  }
+
+  unwrittenRows(): ReadonlyMap<Bytes, number | undefined> {
+    const checksums = new Map<Bytes, number | undefined>()
+    for (const [key, value] of [...this.#frozen, ...this.#active]) {
+      checksums.set(key, value === undefined ? undefined : Bun.hash.crc32(toBuffer(value)))
+    }
+    return checksums.set(positionKey, undefined)
   }
 
   /** Returns an unsubscriber. */

@@ -48,7 +48,7 @@ export class RedisFile extends MachineFile {
   }
 
   #open(): LmdbRedis {
-    const records = new LmdbRedis(this.path)
+    const records = new LmdbRedis(this.path, false, this.checks)
     this.records = records
     return records
   }

@@ -1,19 +1,20 @@
 /** Redis rows in an LMDB environment of their own. Each value follows its checksum. */
+
 import { statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
-import { type FndError, StartError } from '../../base/errors.ts'
+import type { FndError } from '../../base/errors.ts'
 import type { Bytes } from '../../redis/types.ts'
+import { checksumBytes, hashOfKey } from '../disk/checksums.ts'
 import { openEnvironment } from '../disk/lmdb-file.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
+import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads.ts'
 import { freeBytesOf } from '../log/free-space.ts'
-import { recoveryHint } from '../log/records.ts'
 import { fromBuffer } from './codec.ts'
 import type { RedisRecords, RowChanges } from './db.ts'
 
 /** In the worst case each row dirties its own page. */
 const pageBytes = 4096
-const checksumBytes = 4
 const smallFileBytes = 16 * 2 ** 20
 
 /** An internal method of `Buffer` that works on any `Uint8Array`. */
@@ -22,7 +23,7 @@ const { latin1Write } = Buffer.prototype as unknown as {
 }
 
 /** Stores keys as their bytes. lmdb retries with a new buffer after a `RangeError`. */
-const keyEncoder = {
+export const keyEncoder = {
   writeKey(key: Bytes, target: Uint8Array, start: number): number {
     if (start + key.length > target.length) throw new RangeError('the key does not fit')
     return start + latin1Write.call(target, key, start, key.length)
@@ -34,23 +35,38 @@ export class LmdbRedis implements RedisRecords {
   readonly #root: RootDatabase<Uint8Array, Bytes>
   readonly #records: LmdbRecords<Bytes>
   readonly #path: string
+  readonly #checks: RowChecks
+  readonly #reads: VerifiedReads
   /** As of the start of the last write. */
   isSmall = false
 
   /** Opens the file; one thread may write, and create it. Throws `StartError`. */
-  constructor(path: string, readOnly = false) {
+  constructor(path: string, readOnly = false, checks: RowChecks = { trust: new FileTrust() }) {
     this.#path = path
     this.#root = openEnvironment(path, freeBytesOf(dirname(path)), { keyEncoder, readOnly })
     this.#records = new LmdbRecords({ root: this.#root, path, slackOf: () => pageBytes })
+    this.#checks = checks
+    this.#reads = new VerifiedReads(this.#root, 'redis', checks.trust)
   }
 
   get(key: Bytes): Bytes | undefined {
-    const record = this.#root.getBinaryFast(key)
-    return record === undefined ? undefined : decodeValue(record)
+    const record = this.#reads.get(key, this.#read)
+    return record && fromBuffer(record, checksumBytes, record.length)
+  }
+
+  readonly #read = (key: Bytes): Buffer | undefined => this.#root.getBinaryFast(key)
+
+  holdPages(): Disposable {
+    return this.#records.holdPages()
   }
 
   /** The keys with `start <= key < end`. */
   keys(start: Bytes, end: Bytes, isReverse: boolean): Iterable<Bytes> {
+    if (!this.#checks.trust.isVerified) {
+      const from = isReverse ? end : start
+      const keys = this.#root.getKeys({ start: from, end: undefined as never, reverse: isReverse })
+      return this.#reads.range(keys, from, key => key >= start && key < end)
+    }
     return this.#root.getKeys(
       isReverse
         ? { start: end, end: start, reverse: true, exclusiveStart: true, inclusiveEnd: true }
@@ -71,6 +87,7 @@ export class LmdbRedis implements RedisRecords {
     const buffer = Buffer.allocUnsafeSlow(bytes)
     const removed: Bytes[] = []
     const put: [Bytes, Uint8Array][] = []
+    const coversKeys = this.#checks.mayCoverKeys?.() === true
     let at = 0
     for (const [key, value] of changes) {
       if (value === undefined) {
@@ -79,7 +96,8 @@ export class LmdbRedis implements RedisRecords {
       }
       const start = at + checksumBytes
       const end = start + buffer.write(value, start, 'latin1')
-      buffer.writeUInt32LE(Bun.hash.crc32(viewOf(buffer, start, end)), at)
+      const crc = Bun.hash.crc32(viewOf(buffer, start, end))
+      buffer.writeInt32LE(crc ^ (coversKeys ? hashOfKey(key) : 0), at)
       put.push([key, viewOf(buffer, at, end)])
       at = end
     }
@@ -99,14 +117,4 @@ export class LmdbRedis implements RedisRecords {
 /** Cheaper than `subarray`, which makes a `Buffer`. */
 function viewOf({ buffer, byteOffset }: Buffer, start: number, end: number): Uint8Array {
   return new Uint8Array(buffer, byteOffset + start, end - start)
-}
-
-/** `record` is lmdb's shared buffer, of which only `length` bytes belong to the record. */
-function decodeValue(record: Buffer): Bytes {
-  const { length } = record
-  const isIntact =
-    length >= checksumBytes &&
-    record.readUInt32LE(0) === Bun.hash.crc32(viewOf(record, checksumBytes, length))
-  if (!isIntact) throw new StartError(`A row of redis.mdb is damaged. ${recoveryHint}`)
-  return fromBuffer(record, checksumBytes, length)
 }

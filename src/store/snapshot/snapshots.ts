@@ -35,6 +35,8 @@ export interface SnapshotsOptions {
   readonly database: string
   /** Commits the state machine's open transaction, since a copy sees only committed data. */
   readonly settle: () => void
+  /** Rejects if the rows are damaged, so that no copy of them is made. */
+  readonly verify?: () => Promise<void>
   /** Without these, snapshots hold only the state. */
   readonly queue?: SectionSource
   readonly redis?: SectionSource
@@ -51,7 +53,7 @@ type DiskSuccess = DiskResponse & { readonly ok: true }
 export class Snapshots {
   readonly #database: string
   readonly #settle: () => void
-  readonly #sources: Pick<SnapshotsOptions, Section>
+  readonly #sources: Pick<SnapshotsOptions, Section | 'verify'>
   readonly #dir: string
   readonly #freeBytesMin: number
   readonly #thread: DiskThread
@@ -72,7 +74,7 @@ export class Snapshots {
 
   /**
    * Takes a snapshot of everything that was applied before the call, and perhaps more. Rejects with
-   * `FndError` `disk-full` or `snapshot-failed`.
+   * `FndError` `data-damaged`, `disk-full` or `snapshot-failed`.
    */
   take(): Promise<TakenSnapshot> {
     const taken = this.#last.then(
@@ -87,6 +89,7 @@ export class Snapshots {
     const path = join(this.#dir, `${randomBytes(8).toString('hex')}.db`)
     const remove = () => rm(path, { force: true })
     this.#checkFreeSpace()
+    await this.#sources.verify?.()
     this.#settle()
     try {
       const state = await this.#runOnThread({

@@ -53,6 +53,12 @@ export class Staging {
     return sizeOf(join(this.#dir, name)) ?? sizeOf(join(this.#dir, name + partSuffix)) ?? 0
   }
 
+  /** Makes the next transfer of this snapshot begin at its first byte. */
+  async discardPart(name: string): Promise<void> {
+    snapshotNameFrom(name)
+    if (!this.#isReceiving) await rm(join(this.#dir, name + partSuffix), { force: true })
+  }
+
   /**
    * Stores the snapshot's frames from `fromOffset` on, which must equal `receivedBytes`. Resolves
    * once it is durable and ready to install. Rejects with `FndError`: `snapshot-invalid`,

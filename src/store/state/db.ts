@@ -26,6 +26,7 @@ import { checkCommandVersion, commandVersion } from './codec.ts'
 import { type BatchResult, EntryApplier, hasRedisId, type LogPosition } from './entries.ts'
 import type { Row, SqlValue, Tx } from './rows.ts'
 import { decodeConfState, encodeConfState, firstConfState, prepareSchema } from './schema.ts'
+import { trackSums } from './sums.ts'
 import { Wal } from './wal.ts'
 
 /**
@@ -191,10 +192,10 @@ export class StateDb implements StateMachine, Disposable {
    * call can be repeated. Passes a `StartError` to `done` if the snapshot is corrupt, or is neither
    * staged nor installed.
    */
-  install(data: string, done: (error: Error | undefined) => void): void {
+  install(data: string, done: (error: Error | undefined) => void, isForced = false): void {
     const { index } = snapshotNameFrom(data)
     const staged = join(this.#stagedDir, data)
-    if (this.#at.index >= index) {
+    if (this.#at.index >= index && !isForced) {
       void rm(staged, { force: true }).then(() => done(undefined), done)
       return
     }
@@ -387,6 +388,7 @@ export class StateDb implements StateMachine, Disposable {
       db.run('PRAGMA foreign_keys = ON')
       db.run(`PRAGMA cache_spill = ${spillPages}`)
       prepareSchema(db, this.#path)
+      trackSums(db)
       db.run('PRAGMA busy_timeout = 0')
       this.#wal = this.#path === ':memory:' ? undefined : new Wal(this.#path, this.#thread)
       return db

@@ -1,10 +1,12 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
+
 import type { Kind, Rule } from './kind.ts'
 import { adminToken } from './kinds/admin-token.ts'
 import { apps } from './kinds/apps.ts'
 import { audit } from './kinds/audit.ts'
 import { authors } from './kinds/authors.ts'
 import { certificates } from './kinds/certificates.ts'
+import { comparison } from './kinds/comparison.ts'
 import { deletedFns } from './kinds/deleted-fns.ts'
 import { fns } from './kinds/fns.ts'
 import { joinTokens } from './kinds/join-tokens.ts'
@@ -41,6 +43,7 @@ const kinds = [
   adminToken,
   secretsKey,
   joinTokens,
+  comparison,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

@@ -177,6 +177,8 @@ class Model {
       case 'secrets-key.reseal':
       case 'secrets-key.complete':
         throw new Error(`${given.type} is tested in keys.test.ts`)
+      case 'state.check':
+        throw new Error(`${given.type} is tested in test/store/damage`)
       case 'queue.resume':
         throw new Error(`${given.type} is tested in drill.test.ts`)
       case 'batch': {

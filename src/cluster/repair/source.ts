@@ -1,0 +1,91 @@
+/** Gives a snapshot to a member that repairs itself, and fetches one. */
+import { FndError } from '../../base/errors.ts'
+import type { NodeId, Snapshot } from '../../raft/core/types.ts'
+import { framesOf } from '../../store/snapshot/frames.ts'
+import type { TakenSnapshot } from '../../store/snapshot/snapshots.ts'
+import type { Staging } from '../../store/snapshot/staging.ts'
+import { broadcast } from '../broadcast.ts'
+import { countOf, discard, fieldOf, withStallTimeout } from '../files/stream.ts'
+import type { PeerHandlers, Peers } from '../link/types.ts'
+
+export interface SourceDeps {
+  /** Whether nothing is known against this node's rows. */
+  readonly isIntact: () => boolean
+  readonly whenApplied: (index: number) => Promise<void>
+  readonly take: () => Promise<TakenSnapshot>
+  /** The term in which this node leads, or 0. */
+  readonly leaderTerm: () => number
+}
+
+export interface FetchedSnapshot {
+  readonly snapshot: Snapshot
+  /** The term in which the sender led once it had taken the snapshot, or 0. */
+  readonly leaderTerm: number
+}
+
+export interface SnapshotRequest {
+  readonly from: NodeId
+  readonly index: number
+  readonly closing: AbortSignal
+}
+
+const intactMethod = 'state.is-intact'
+const snapshotMethod = 'state.snapshot'
+const stallMs = 30_000
+
+export function sourceHandlers(deps: SourceDeps): Pick<PeerHandlers, 'calls' | 'downloads'> {
+  return {
+    calls: { [intactMethod]: async () => ({ head: deps.isIntact() }) },
+    downloads: {
+      [snapshotMethod]: async ({ head }) => {
+        await deps.whenApplied(countOf(head, 'index'))
+        if (!deps.isIntact()) throw new FndError('data-damaged')
+        const file = await deps.take()
+        const { name, bytes } = file
+        return { head: { name, bytes, leaderTerm: deps.leaderTerm() }, body: framesOnce(file) }
+      },
+    },
+  }
+}
+
+/** Removes the file also if the body is dropped unread, which a generator would not notice. */
+function framesOnce(file: TakenSnapshot): AsyncIterable<Uint8Array> {
+  const frames = framesOf(file.path, 0)
+  const finish = async (): Promise<IteratorResult<Uint8Array>> => {
+    await frames.return()
+    await file[Symbol.asyncDispose]()
+    return { done: true, value: undefined }
+  }
+  const next = async (): Promise<IteratorResult<Uint8Array>> => {
+    const step = await frames.next().catch(async cause => {
+      await finish()
+      throw cause
+    })
+    return step.done === true ? finish() : step
+  }
+  return { [Symbol.asyncIterator]: () => ({ next, return: finish }) }
+}
+
+/** The reachable members that can give a snapshot. */
+export async function findIntactPeers(peers: Pick<Peers, 'call' | 'states'>): Promise<NodeId[]> {
+  const { responses } = await broadcast(peers, { method: intactMethod, head: {} }, r => r.head)
+  return responses.filter(({ value }) => value === true).map(({ node }) => node)
+}
+
+/** Stages a snapshot of `index` or later. Rejects with `FndError`. */
+export async function fetchSnapshot(
+  peers: Pick<Peers, 'download'>,
+  staging: Pick<Staging, 'receive' | 'discardPart'>,
+  { from, index, closing }: SnapshotRequest,
+): Promise<FetchedSnapshot> {
+  const { head, body } = await peers.download(from, snapshotMethod, { index })
+  try {
+    const offer = { name: String(fieldOf(head, 'name')), bytes: countOf(head, 'bytes') }
+    // An earlier attempt may have left a part of the same snapshot.
+    await staging.discardPart(offer.name)
+    const snapshot = await staging.receive(offer, 0, withStallTimeout(body, stallMs, closing))
+    return { snapshot, leaderTerm: countOf(head, 'leaderTerm') }
+  } finally {
+    discard(body)
+  }
+}

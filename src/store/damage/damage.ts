@@ -1,0 +1,53 @@
+/** Damage to the rows of the state machines (docs/decisions/0025-damage.md). */
+import { FndError, StartError } from '../../base/errors.ts'
+
+export const machineFiles = { state: 'state.db', queue: 'queue.mdb', redis: 'redis.mdb' } as const
+export type MachineName = keyof typeof machineFiles
+
+export interface Damage {
+  readonly machine: MachineName
+  /** Names the item for the operator. */
+  readonly name: string
+  readonly reason: string
+  /** Whether `fnd recover` can drop it and keep the rest. */
+  readonly isDroppable: boolean
+}
+
+/** The most damaged rows that are reported by name. */
+export const namedMax = 20
+
+/** Damage to the structure of a file, rather than to one row. */
+export function fileDamage(machine: MachineName, reason: string): Damage {
+  return { machine, name: machineFiles[machine], reason, isDroppable: false }
+}
+
+export function rowDamage(machine: MachineName, key: string, reason: string): Damage {
+  const name = `row ${printable(key)} of ${machineFiles[machine]}`
+  // The short keys are the position and the totals of a Redis app (docs/redis-storage.md).
+  const isNeeded = machine === 'queue' ? key === 'm' : key.length <= 3 || key.startsWith('\0')
+  return { machine, name, reason, isDroppable: !isNeeded }
+}
+
+/** The error for work that needs the damaged item. */
+export function refusalOf({ name }: Pick<Damage, 'name'>): FndError {
+  return new FndError('data-damaged', { detail: `${name}; see fnd status` })
+}
+
+export function isDamageError(error: unknown): error is FndError {
+  return error instanceof FndError && error.code === 'data-damaged'
+}
+
+/** The log is usable but the state machines are not, so a peer's snapshot can replace them. */
+export class DamagedStateError extends StartError {}
+
+/** What the operator of a node without an intact peer can do. */
+export function remedyOf({ isDroppable }: Pick<Damage, 'isDroppable'>, dataDir: string): string {
+  const restore = 'restore a backup with `fnd restore`'
+  if (!isDroppable) return restore
+  return `stop fnd and run \`fnd recover --data ${dataDir}\`, which drops it, or ${restore}`
+}
+
+function printable(key: string): string {
+  const hex = (char: string) => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`
+  return key.slice(0, 120).replace(/[^ -~]/g, hex)
+}

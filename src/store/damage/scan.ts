@@ -1,0 +1,91 @@
+/** Verifies and hashes the rows of queue.mdb or redis.mdb, a part at a time, in the disk thread. */
+import { closeSync, openSync } from 'node:fs'
+import { addRowHash, crcOfValue, hashOfKey, keyHashIn } from '../disk/checksums.ts'
+import { DamagedPage, readPage, readTree, type Subtree, type Tree } from '../disk/lmdb-pages.ts'
+import { type Damage, fileDamage, namedMax, rowDamage } from './damage.ts'
+
+export interface Scan {
+  readonly machine: 'queue' | 'redis'
+  readonly path: string
+  tree: Tree
+  /** Rows that stay out of the hash. */
+  readonly skipped: ReadonlySet<string>
+  /** The pages to read, the next one last. Empty when the scan is complete. */
+  readonly pending: Subtree[]
+  readonly damage: Damage[]
+  rowCount: number
+  hash: number
+}
+
+/** Begins a scan of the rows that are committed now. */
+export function newScan(
+  machine: Scan['machine'],
+  path: string,
+  skipped: ReadonlySet<string>,
+): Scan {
+  const tree: Tree = { pageBytes: 0, lastPage: 0, rowCount: 0, root: undefined }
+  const scan: Scan = { machine, path, tree, skipped, pending: [], damage: [], rowCount: 0, hash: 0 }
+  return withFile(scan, file => {
+    scan.tree = readTree(file)
+    if (scan.tree.root !== undefined) scan.pending.push(scan.tree.root)
+  })
+}
+
+/** Reads about `bytesMax` more. `onRow` receives the intact rows. */
+export function continueScan(
+  scan: Scan,
+  bytesMax: number,
+  onRow?: (key: string, record: Buffer) => void,
+): Scan {
+  return withFile(scan, file => {
+    for (let bytes = 0; bytes < bytesMax; ) {
+      const subtree = scan.pending.pop()
+      if (subtree === undefined) break
+      bytes += scanPage(scan, file, subtree, onRow)
+    }
+    if (scan.pending.length === 0 && scan.rowCount !== scan.tree.rowCount) {
+      throw new DamagedPage(`it has ${scan.rowCount} of its ${scan.tree.rowCount} rows`)
+    }
+  })
+}
+
+function withFile(scan: Scan, read: (file: number) => void): Scan {
+  using opened = new DisposableStack()
+  try {
+    read(opened.adopt(openSync(scan.path, 'r'), closeSync))
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException
+    if (!(cause instanceof DamagedPage) && code !== 'EIO' && code !== 'ENOENT') throw cause
+    scan.damage.unshift(fileDamage(scan.machine, (cause as Error).message))
+    scan.pending.length = 0
+  }
+  return scan
+}
+
+function scanPage(
+  scan: Scan,
+  file: number,
+  subtree: Subtree,
+  onRow: ((key: string, record: Buffer) => void) | undefined,
+): number {
+  const { machine, tree, skipped, damage } = scan
+  const report = (key: string, reason: string) => {
+    if (damage.length < namedMax) damage.push(rowDamage(machine, key, reason))
+  }
+  let bytes = 0
+  let previous: string | undefined
+  const children = readPage(file, tree, subtree, (key, record) => {
+    scan.rowCount += 1
+    bytes += record.length
+    const [crc, keyHash] = [crcOfValue(record), hashOfKey(key)]
+    const found = keyHashIn(record, crc)
+    if (found !== 0 && found !== keyHash) return report(key, 'it does not match its checksum')
+    const isAfter = previous === undefined ? key >= subtree.low : key > previous
+    if (!isAfter || key >= (subtree.high ?? '\u0100')) report(key, 'it is out of order')
+    previous = key
+    onRow?.(key, record)
+    if (!skipped.has(key)) scan.hash = addRowHash(scan.hash, keyHash, crc)
+  })
+  scan.pending.push(...children.reverse())
+  return Math.max(bytes, tree.pageBytes)
+}

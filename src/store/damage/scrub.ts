@@ -1,0 +1,162 @@
+/**
+ * Reads all rows of the three state machines in the disk thread, to find damage and to hash them.
+ * The hash is that of the moment at which the scrub began.
+ */
+import { FndError } from '../../base/errors.ts'
+import type { MachineFile, RowsView } from '../disk/machine-file.ts'
+import type { DiskRequest, DiskResponse } from '../disk/tasks.ts'
+import type { DiskThread } from '../disk/thread-client.ts'
+import type { StateDb } from '../state/db.ts'
+import { hashOfRows } from '../state/sums.ts'
+import { type Damage, refusalOf } from './damage.ts'
+import type { Quarantine } from './quarantine.ts'
+
+export interface ScrubResult {
+  readonly index: number
+  /** Equal on all members at the same index, unless something is damaged. */
+  readonly hash: string
+  readonly damage: readonly Damage[]
+}
+
+export interface ScrubDeps {
+  readonly database: string
+  readonly db: StateDb
+  readonly files: readonly MachineFile[]
+  readonly quarantine: Quarantine
+  readonly thread: DiskThread
+}
+
+const partBytes = 4 * 1024 * 1024
+/** With this pause after each part, a scrub reads at most 128 MiB a second. */
+const pauseMs = 32
+/** LMDB reuses no pages during a scan. One under which its file grows by this much is given up. */
+const growthBytesMax = 256 * 1024 * 1024
+
+export class Scrubber {
+  readonly #deps: ScrubDeps
+  readonly #views = new Set<RowsView>()
+  #damage: readonly Damage[]
+  /** Counts the times that the files were replaced. */
+  #generation = 0
+  #running = 0
+  #explainedRefusals = 0
+  #isSuspended = false
+  #divergence: Damage | undefined
+
+  constructor(deps: ScrubDeps) {
+    this.#deps = deps
+    this.#damage = deps.quarantine.damage
+  }
+
+  /** As of the last scrub, or of the start. */
+  get damage(): readonly Damage[] {
+    return this.#divergence === undefined ? this.#damage : [...this.#damage, this.#divergence]
+  }
+
+  get runningCount(): number {
+    return this.#running
+  }
+
+  /** Whether a read has met damage that no scrub has reported. */
+  get hasNewDamage(): boolean {
+    return this.#damage.length === 0 && this.#refusals > this.#explainedRefusals
+  }
+
+  get #refusals(): number {
+    return this.#deps.files.reduce((sum, file) => sum + file.trust.refusals, 0)
+  }
+
+  /** Rejects with `FndError` `data-damaged` unless all rows are intact. */
+  async verify(): Promise<void> {
+    if (this.damage.length === 0) await this.run(false)
+    const [damage] = this.damage
+    if (damage !== undefined) throw refusalOf(damage)
+  }
+
+  /** Resolves with undefined if it was given up. Rejects with `FndError`. */
+  async run(isPaced = true): Promise<ScrubResult | undefined> {
+    const { database, db, files, quarantine } = this.#deps
+    if (this.#isSuspended) return undefined
+    const generation = this.#generation
+    const { appliedIndex: index } = db
+    const hashes = [hashOfRows(db.rows)]
+    using held = new DisposableStack()
+    const views = files.flatMap(file => held.use(file.view()) ?? [])
+    for (const view of views) this.#views.add(view)
+    const refusals = this.#refusals
+    this.#running += 1
+    held.defer(() => {
+      this.#running -= 1
+      for (const view of views) this.#views.delete(view)
+    })
+    const { stateDamage = [] } = await this.#submit({ kind: 'check-state', database })
+    const damage: Damage[] = [...stateDamage]
+    for (const view of views) {
+      if (!(await this.#scan(view, isPaced, generation))) return undefined
+      view[Symbol.dispose]()
+      damage.push(...view.scan.damage)
+      // A machine that was never used may have no file.
+      if (view.scan.hash !== 0) hashes.push(`${view.scan.machine}.${view.scan.hash}`)
+    }
+    if (generation !== this.#generation) return undefined
+    for (const { file, scan } of views) {
+      file.trust.isVerified = scan.damage.length === 0
+    }
+    quarantine.damage = stateDamage
+    this.#damage = damage
+    this.#explainedRefusals = refusals
+    return { index, hash: hashes.join(' '), damage }
+  }
+
+  /** Gives up the running scrubs, because the files are about to be replaced or closed. */
+  suspend(): void {
+    this.#isSuspended = true
+    this.#generation += 1
+    for (const view of this.#views) view[Symbol.dispose]()
+  }
+
+  resume(): void {
+    this.#isSuspended = false
+  }
+
+  /** Records that a majority of the members had other rows at that index. */
+  markDiverged(index: number): void {
+    const reason = `at log entry ${index} it differed from that of most members`
+    this.#divergence ??= {
+      machine: 'state',
+      name: 'the replicated data',
+      reason,
+      isDroppable: true,
+    }
+  }
+
+  /** Forgets the damage of files that were replaced. */
+  reset(): void {
+    this.#damage = []
+    this.#explainedRefusals = this.#refusals
+    this.#divergence = undefined
+    this.#deps.quarantine.damage = []
+  }
+
+  async #scan(view: RowsView, isPaced: boolean, generation: number): Promise<boolean> {
+    const { file } = view
+    const bytesMax = file.bytes + growthBytesMax
+    while (view.scan.pending.length > 0) {
+      if (generation !== this.#generation || file.bytes > bytesMax) return false
+      const response = await this.#deps.thread.run({ kind: 'scan', scan: view.scan, partBytes })
+      if (generation !== this.#generation) return false
+      view.scan = successOf(response).scan ?? view.scan
+      if (isPaced && view.scan.pending.length > 0) await Bun.sleep(pauseMs)
+    }
+    return true
+  }
+
+  async #submit(request: DiskRequest) {
+    return successOf(await this.#deps.thread.run(request))
+  }
+}
+
+function successOf(response: DiskResponse): DiskResponse & { readonly ok: true } {
+  if (response.ok) return response
+  throw new FndError('snapshot-failed', { message: `Cannot verify the rows: ${response.message}` })
+}

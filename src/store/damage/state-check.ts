@@ -1,0 +1,79 @@
+/** Verifies state.db, and names what is damaged. */
+import { Database } from 'bun:sqlite'
+import type { Row } from '../state/rows.ts'
+import { type DamagedRow, findDamagedRows } from '../state/sums.ts'
+import { type Damage, fileDamage } from './damage.ts'
+
+export interface StateDamage extends Damage {
+  /** Absent if the structure of the file is damaged. */
+  readonly source?: DamagedRow
+}
+
+/** Without a row of another table, the node would lose its keys, its identity or Redis data. */
+const droppableTables: ReadonlySet<string> = new Set([
+  'acme_accounts',
+  'apps',
+  'audit',
+  'audit_counts',
+  'certificates',
+  'deleted_fns',
+  'fns',
+  'join_tokens',
+  'registries',
+  'secrets',
+  'token_hosts',
+  'tokens',
+  'triggers',
+  'uploads',
+  'version_authors',
+  'versions',
+])
+
+/**
+ * `start` leaves out the pages, the indexes and the audit log, which take long and do not decide
+ * how calls are served.
+ */
+export function checkState(path: string, extent: 'start' | 'all'): StateDamage[] {
+  try {
+    using db = new Database(path, { readonly: true })
+    db.run('PRAGMA busy_timeout = 5000; BEGIN')
+    const rows = findDamagedRows(db, extent === 'start' ? 'audit' : '')
+    if (rows.length > 0 || extent === 'start') return rows.map(row => describe(db, row))
+    const [[result] = []] = db.query('PRAGMA integrity_check(1)').values()
+    if (result === 'ok') return []
+    // All rows are intact, so the file can be written anew from them.
+    return [{ ...fileDamage('state', String(result).replaceAll('\n', ' ')), isDroppable: true }]
+  } catch (cause) {
+    const { code = '', message } = cause as Error & { code?: string }
+    if (!/^SQLITE_(CORRUPT|NOTADB|IOERR_READ)/.test(code)) throw cause
+    return [fileDamage('state', message)]
+  }
+}
+
+function describe(db: Database, source: DamagedRow): StateDamage {
+  const { table, key, row } = source
+  const owner = row && ownerName(db, table, row)
+  const place = `row ${key} of the table ${table} in state.db`
+  return {
+    machine: 'state',
+    name: owner === undefined ? place : `${owner} (${place})`,
+    reason: row === undefined ? 'it is lost' : 'it does not match its checksum',
+    isDroppable: droppableTables.has(table),
+    source,
+  }
+}
+
+function ownerName(db: Database, table: string, row: Row): string | undefined {
+  const { appId, fnId } = ownerOf(table, row)
+  const sql = `SELECT 'function ' || apps.name || '/' || fns.name AS name FROM fns
+    JOIN apps ON apps.id = app_id WHERE fns.id = ?
+    UNION ALL SELECT 'app ' || name FROM apps WHERE id = ?`
+  return db.query<{ name: string }, string[]>(sql).get(fnId, appId)?.name
+}
+
+/** The function that a row belongs to, or else its app. Either id may be `''`. */
+export function ownerOf(table: string, row: Row): { appId: string; fnId: string } {
+  const fnId = String((table === 'fns' ? row.id : row.fn_id) ?? '')
+  const appId = String((table === 'apps' ? row.id : row.app_id) ?? '')
+  return { appId: fnId === '' ? appId : '', fnId }
+}

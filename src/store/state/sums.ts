@@ -1,0 +1,161 @@
+/**
+ * A checksum for every row of every table, in the table `row_sums`. Temporary triggers keep it up
+ * to date, so that the file stays usable for releases without checksums.
+ *
+ * The row whose `tbl` is empty says for which columns and applied index the checksums hold. If an
+ * older release has applied entries since, or the columns have changed, they are computed anew.
+ */
+import type { Database } from 'bun:sqlite'
+import type { Row, Rows, SqlValue } from './rows.ts'
+
+export interface DamagedRow {
+  readonly table: string
+  /** The values of the primary key, as a JSON array. */
+  readonly key: string
+  readonly keyColumns: readonly string[]
+  /** Undefined if the row is lost. */
+  readonly row: Row | undefined
+}
+
+interface Table {
+  readonly name: string
+  /** By name, because a migrated table may have them in another order than a new one. */
+  readonly columns: readonly string[]
+  readonly keyColumns: readonly string[]
+}
+
+const sumsTable = `CREATE TABLE IF NOT EXISTS row_sums (
+  tbl TEXT NOT NULL, key TEXT NOT NULL, sum INTEGER NOT NULL, PRIMARY KEY (tbl, key)
+) STRICT, WITHOUT ROWID`
+
+/** Keeps the checksums up to date for the writes of this connection. */
+export function trackSums(db: Database): void {
+  const tables = tablesOf(db)
+  defineFunctions(db)
+  // Otherwise REPLACE would delete rows without running triggers.
+  db.run('PRAGMA recursive_triggers = ON; PRAGMA temp_store = MEMORY')
+  if (!hasSums(db, tables)) computeSums(db, tables)
+  db.run(`${tables.map(triggersOf).join('')}
+    CREATE TEMP TRIGGER sums_index AFTER UPDATE ON meta BEGIN
+      UPDATE row_sums SET sum = new.applied_index WHERE tbl = '';
+    END`)
+}
+
+/** Adds checksums to a snapshot of an older release. */
+export function addSums(db: Database): void {
+  const tables = tablesOf(db)
+  defineFunctions(db)
+  if (!hasSums(db, tables)) computeSums(db, tables)
+}
+
+/** Run it in a transaction if another connection may write. */
+export function findDamagedRows(db: Database, skippedTable = ''): DamagedRow[] {
+  const tables = tablesOf(db)
+  if (!hasSums(db, tables)) return []
+  defineFunctions(db)
+  return tables.filter(({ name }) => name !== skippedTable).flatMap(one => damagedRowsOf(db, one))
+}
+
+/** The hash of the replicated rows. Those of `meta` change only when the state is settled. */
+export function hashOfRows(rows: Rows): string {
+  const sql = `SELECT (SELECT sum(sum) FROM row_sums WHERE tbl NOT IN ('', 'meta')) AS sum,
+    cluster_version, next_node_id FROM meta`
+  return Object.values(rows.get(sql) ?? {}).join('.')
+}
+
+function damagedRowsOf(db: Database, table: Table): DamagedRow[] {
+  const { name, keyColumns } = table
+  const [key, sum] = [keyOf(table, 't'), sumOf(table, 't')]
+  const rows = `"${name}" t NOT INDEXED`
+  const sums = `row_sums s WHERE s.tbl = '${name}'`
+  // Equal totals are enough for intact rows, and cost no lookup for each.
+  const [totals] = all(
+    db,
+    `SELECT (SELECT sum(${sum}) FROM ${rows}) IS (SELECT sum(sum) FROM ${sums}) AS ok`,
+  )
+  if (totals?.ok === 1) return []
+  const changed = all(
+    db,
+    `SELECT * FROM ${rows} WHERE ${sum} IS NOT (SELECT s.sum FROM ${sums} AND s.key = ${key})`,
+  )
+  const lost = all(db, `SELECT key FROM ${sums} AND key NOT IN (SELECT ${key} FROM ${rows})`)
+  const keyOfRow = (row: Row) => JSON.stringify(keyColumns.map(column => row[column]))
+  return [
+    ...changed.map(row => ({ table: name, keyColumns, key: keyOfRow(row), row })),
+    ...lost.map(row => ({ table: name, keyColumns, key: String(row.key), row: undefined })),
+  ]
+}
+
+function defineFunctions(db: Database): void {
+  const options = { varargs: true, deterministic: true }
+  db.function('row_key', options, (...values: SqlValue[]) => JSON.stringify(values))
+  db.function('row_sum', options, (...values: SqlValue[]) =>
+    Bun.hash.xxHash32(JSON.stringify(values)),
+  )
+}
+
+/** An update adds a difference, so that a damaged row does not get a valid checksum by it. */
+function triggersOf(table: Table): string {
+  const { name } = table
+  const ofOld = `tbl = '${name}' AND key = ${keyOf(table, 'old')}`
+  const on = (event: string, statement: string) =>
+    `CREATE TEMP TRIGGER "sums_${event}_${name}" AFTER ${event} ON "${name}" BEGIN ${statement}; END;`
+  const sum = `(sum - ${sumOf(table, 'old')} + ${sumOf(table, 'new')}) & 0xffffffff`
+  return (
+    on(
+      'INSERT',
+      `REPLACE INTO row_sums VALUES ('${name}', ${keyOf(table, 'new')}, ${sumOf(table, 'new')})`,
+    ) +
+    on('UPDATE', `UPDATE row_sums SET key = ${keyOf(table, 'new')}, sum = ${sum} WHERE ${ofOld}`) +
+    on('DELETE', `DELETE FROM row_sums WHERE ${ofOld}`)
+  )
+}
+
+function hasSums(db: Database, tables: readonly Table[]): boolean {
+  if (all(db, "SELECT 1 FROM sqlite_schema WHERE name = 'row_sums'").length === 0) return false
+  const sql = `SELECT 1 FROM row_sums WHERE tbl = '' AND key = '${layoutOf(tables)}'
+    AND sum >= (SELECT applied_index FROM meta)`
+  return all(db, sql).length > 0
+}
+
+function computeSums(db: Database, tables: readonly Table[]): void {
+  db.transaction(() => {
+    db.run(`${sumsTable}; DELETE FROM row_sums`)
+    for (const table of tables) {
+      const values = `'${table.name}', ${keyOf(table, 't')}, ${sumOf(table, 't')}`
+      db.run(`REPLACE INTO row_sums SELECT ${values} FROM "${table.name}" t`)
+    }
+    db.run(`INSERT INTO row_sums SELECT '', '${layoutOf(tables)}', applied_index FROM meta`)
+  })()
+}
+
+function layoutOf(tables: readonly Table[]): number {
+  return Bun.hash.xxHash32(JSON.stringify(tables))
+}
+
+function keyOf({ keyColumns }: Table, row: string): string {
+  return `row_key(${keyColumns.map(column => `${row}."${column}"`).join()})`
+}
+
+function sumOf({ name, columns }: Table, row: string): string {
+  return `row_sum('${name}', ${columns.map(column => `${row}."${column}"`).join()})`
+}
+
+function tablesOf(db: Database): Table[] {
+  const sql = `SELECT t.name AS tbl, c.name, c.pk FROM sqlite_schema t, pragma_table_info(t.name) c
+    WHERE t.type = 'table' AND t.name <> 'row_sums' AND t.name NOT GLOB 'sqlite_*' ORDER BY 1, 2`
+  const names = (rows: readonly Row[]) => rows.map(row => String(row.name))
+  return Array.from(
+    Map.groupBy(all(db, sql), row => String(row.tbl)),
+    ([name, rows]) => ({
+      name,
+      columns: names(rows),
+      keyColumns: names(rows.some(row => row.pk !== 0) ? rows.filter(row => row.pk !== 0) : rows),
+    }),
+  )
+}
+
+function all(db: Database, sql: string): Row[] {
+  using statement = db.prepare<Row, []>(sql)
+  return statement.all()
+}

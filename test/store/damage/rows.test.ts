@@ -1,0 +1,254 @@
+/** Damaged rows in the real files of one node: found, refused, and dropped by a recovery. */
+import { Database } from 'bun:sqlite'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { recoverData } from '../../../src/node/offline.ts'
+import { FileTrust } from '../../../src/store/disk/verified-reads.ts'
+import { toBuffer } from '../../../src/store/redis/codec.ts'
+import { encodeEffect, encodeRedisEntry, noBatch } from '../../../src/store/redis/entry.ts'
+import { LmdbRedis } from '../../../src/store/redis/lmdb.ts'
+import type { Store } from '../../../src/store/replica.ts'
+import { checkCommand } from '../../../src/store/state/kinds/comparison.ts'
+import { aCall, anEnd, limits, openQueueing } from '../queue/calls.ts'
+import { aFn, allCommands, anApp, aToken, aTrigger, temporaryDir } from '../sample.ts'
+import { flip } from './flip.ts'
+
+setDefaultTimeout(120_000)
+
+const damaged = expect.objectContaining({ code: 'data-damaged' })
+const page = { after: '', limit: 10 }
+const redisKey = (at: number) => `\x01key-${String(at).padStart(4, '0')}`
+
+async function putRedisRows(store: Store, rows: readonly [string, string | undefined][]) {
+  const begin = encodeRedisEntry({ type: 'begin', leader: 1, failed: noBatch })
+  const { index: epoch } = await store.group.propose(toBuffer(begin))
+  const effects = rows.map(([key, value]) => encodeEffect(key, value)).join('')
+  const turn = { epoch, sequence: 1, nowMs: 1, isDeletion: false, effects, parcels: [] }
+  await store.group.propose(toBuffer(encodeRedisEntry({ type: 'turn', ...turn })))
+}
+
+async function fill(dataDir: string): Promise<void> {
+  await using store = await openQueueing(dataDir)
+  const { state, queue } = store
+  await state.proposeLocally({ type: 'app.create', app: anApp('a', { config: { A: 'APP-1' } }) })
+  for (const id of ['f', 'g']) {
+    const fn = aFn(id, 'a', { config: { V: `CONFIG-${id}` } })
+    await state.proposeLocally({ type: 'fn.create', fn })
+    await state.proposeLocally({
+      type: 'trigger.create',
+      trigger: aTrigger(id, 'a', id, { source: `/${id}` }),
+    })
+  }
+  await state.proposeLocally({ type: 'token.create', token: { ...aToken, name: 'TOKEN-1' } })
+  const calls = ['one', 'two', 'three', 'done', 'failed'].map((id, at) =>
+    aCall(id, { orderKey: at < 3 ? 'order' : '' }),
+  )
+  await queue.propose({ type: 'keep', atMs: 1, limits, calls })
+  const ends = [anEnd('done'), anEnd('failed', { outcome: 'failed' })]
+  await queue.propose({ type: 'end', atMs: 2, limits, ends })
+  const rows = Array.from({ length: 2000 }, (_, at): [string, string] => [
+    redisKey(at),
+    `value-${at}.`,
+  ])
+  await putRedisRows(store, [
+    ...rows,
+    ['\x01long', 'long-value'.padEnd(20_000, '.')],
+    ['\0sa', '\x01\x01'],
+  ])
+}
+
+async function namesOfDamage(store: Store): Promise<string[]> {
+  return ((await store.scrubber.run())?.damage ?? []).map(({ name }) => name)
+}
+
+function runSql(dataDir: string, sql: string): void {
+  using db = new Database(join(dataDir, 'store/state.db'))
+  db.run(sql)
+}
+
+test('no command leaves a row without its checksum', async () => {
+  using dir = temporaryDir()
+  await using store = await openQueueing(dir.path)
+  for (const command of [...allCommands, ...allCommands]) {
+    if (command.type.startsWith('cluster.')) continue
+    await store.state.proposeLocally(command)
+    store.machine.settle()
+    expect([command.type, await namesOfDamage(store)]).toEqual([command.type, []])
+  }
+})
+
+test('the hash depends on the rows at the check, and not on which are on disk', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  await using store = await openQueueing(dir.path)
+  const hash = async () => (await store.scrubber.run())?.hash
+  const hashes = [await hash()]
+  for (const change of [
+    () => store.state.proposeLocally({ type: 'fn.delete', id: 'g' }),
+    () => store.queue.propose({ type: 'drop', atMs: 3, ids: ['done'] }),
+    () =>
+      putRedisRows(store, [
+        [redisKey(1), undefined],
+        [redisKey(2), 'other'],
+      ]),
+  ]) {
+    await change()
+    const inMemory = await hash()
+    await new Promise(resolve => store.machine.flush(resolve))
+    expect(await hash()).toBe(inMemory as string)
+    hashes.push(inMemory)
+  }
+  expect(new Set(hashes).size).toBe(4)
+
+  const atCheck = Promise.withResolvers<string | undefined>()
+  store.checked.onCheck = () => atCheck.resolve(hash())
+  const [, later] = await Promise.all([
+    store.state.proposeLocally(checkCommand),
+    store.state.proposeLocally({ type: 'fn.delete', id: 'f' }),
+  ])
+  expect([await atCheck.promise, later.outcome.ok]).toEqual([hashes.at(-1), true])
+})
+
+test('damaged and lost rows of the state are refused, until a recovery drops them', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  flip(dir.path, 'state.db', 'CONFIG-f')
+  runSql(
+    dir.path,
+    "UPDATE tokens SET role = 'admin', app = 'x'; DELETE FROM triggers WHERE id = 'g'",
+  )
+  {
+    await using store = await openQueueing(dir.path)
+    const { state, quarantine } = store
+    expect(store.scrubber.damage.map(({ name }) => name)).toEqual([
+      'function app-a/fn-f (row ["f"] of the table fns in state.db)',
+      `row ["${aToken.id}"] of the table tokens in state.db`,
+      'row ["g"] of the table triggers in state.db',
+    ])
+    expect(() => quarantine.throwIfDamaged('a', 'f')).toThrow(damaged)
+    expect(() => state.fns({ appId: 'a' }, page)).toThrow(damaged)
+    expect([state.fn('g')?.config, state.tokens()]).toEqual([{ V: 'CONFIG-g' }, []])
+    await expect(store.snapshots.take()).rejects.toThrow(damaged)
+    // An update must not make the rest of the row count as intact.
+    await state.proposeLocally({ type: 'fn.update', id: 'f', atMs: 2, patch: { memoryMb: 64 } })
+    store.machine.settle()
+    expect(await namesOfDamage(store)).toHaveLength(3)
+  }
+  flip(dir.path, 'state.db', 'APP-1')
+  await recoverData(dir.path)
+  await using store = await openQueueing(dir.path)
+  expect(await namesOfDamage(store)).toEqual([])
+  expect(store.state.fns({ appId: 'a' }, page).map(({ id }) => id)).toEqual(['g'])
+  expect([store.state.app('a')?.config, store.state.trigger('f')]).toEqual([{}, undefined])
+})
+
+test('a node does not start with a damaged row that it cannot do without', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  runSql(dir.path, 'UPDATE meta SET next_node_id = 9')
+  await expect(openQueueing(dir.path)).rejects.toThrow(/table meta in state.db.*fnd restore/)
+  await expect(recoverData(dir.path)).rejects.toThrow(/table meta in state.db.*fnd restore/)
+})
+
+test('rows that a release without checksums has changed are not damaged', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  runSql(dir.path, "UPDATE row_sums SET sum = sum - 1 WHERE tbl = ''; UPDATE fns SET timeout_s = 1")
+  await using store = await openQueueing(dir.path)
+  expect([await namesOfDamage(store), store.state.fn('f')?.timeoutS]).toEqual([[], 1])
+})
+
+test('a damaged call is refused, and a recovery rebuilds the indexes without it', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  flip(dir.path, 'queue.mdb', 'body of one')
+  flip(dir.path, 'queue.mdb', 'answer to done')
+  {
+    await using store = await openQueueing(dir.path)
+    const { queue } = store
+    expect(() => queue.request('one')).toThrow(damaged)
+    expect(store.scrubber.hasNewDamage).toBe(true)
+    expect(await namesOfDamage(store)).toEqual(['row adone of queue.mdb', 'row qone of queue.mdb'])
+    await expect(queue.propose({ type: 'drop', atMs: 3, ids: ['done'] })).rejects.toThrow(damaged)
+    await queue.propose({ type: 'keep', atMs: 4, limits, calls: [aCall('new')] })
+  }
+  await recoverData(dir.path)
+  await using store = await openQueueing(dir.path)
+  const { queue } = store
+  expect(await namesOfDamage(store)).toEqual([])
+  expect(queue.due('f', 9, 9).map(({ id }) => id)).toEqual(['two', 'new'])
+  expect(queue.totals).toMatchObject({ waiting: 3, failed: 1, done: 1 })
+  await queue.propose({
+    type: 'end',
+    atMs: 5,
+    limits,
+    ends: ['two', 'three', 'new'].map(id => anEnd(id)),
+  })
+  await queue.propose({ type: 'sweep', atMs: 1e9 })
+  expect(queue.totals).toMatchObject({ waiting: 0, failed: 0, done: 0, bytes: 0, doneBytes: 0 })
+  expect([...queue.callIds(), ...queue.functions()]).toEqual([])
+})
+
+test('a damaged Redis key neither vanishes nor hides another', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  const path = join(dir.path, 'store/redis.mdb')
+  const good = readFileSync(path)
+  for (let at = 100; at < 2000; at += 47) {
+    writeFileSync(path, good)
+    flip(dir.path, 'redis.mdb', redisKey(at), 1 << (at % 7))
+    const rows = new LmdbRedis(path, true, { trust: new FileTrust() })
+    const isWrong = (near: number): boolean => {
+      try {
+        return rows.get(redisKey(near)) !== `value-${near}.`
+      } catch (error) {
+        return (error as { code?: string }).code !== 'data-damaged'
+      }
+    }
+    expect(Array.from({ length: 2000 }, (_, near) => near).filter(isWrong)).toEqual([])
+    expect([rows.get(redisKey(0)), rows.get('\x01absent')]).toEqual(['value-0.', undefined])
+    await rows.close()
+  }
+  for (const at of [1000, 1004, 1009]) {
+    writeFileSync(path, good)
+    flip(dir.path, 'redis.mdb', redisKey(at), at === 1000 ? 16 : 64)
+    const rows = new LmdbRedis(path, true)
+    const read = (from: number, isReverse: boolean) =>
+      Array.from(rows.keys(redisKey(from), `${redisKey(from + 9)}\0`, isReverse), key =>
+        rows.get(key),
+      )
+    for (const isReverse of [false, true]) {
+      expect(() => read(1000, isReverse)).toThrow(damaged)
+      expect(read(10, isReverse)).toHaveLength(10)
+    }
+    await rows.close()
+  }
+})
+
+test('the scrub finds damaged Redis rows, which a recovery drops, and lost pages', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  flip(dir.path, 'redis.mdb', 'value-7.')
+  flip(dir.path, 'redis.mdb', 'long-value')
+  flip(dir.path, 'redis.mdb', redisKey(20))
+  {
+    await using store = await openQueueing(dir.path)
+    const keys = ['key-0007', 'key-0028', 'long']
+    expect(await namesOfDamage(store)).toEqual(keys.map(key => `row \\x01${key} of redis.mdb`))
+  }
+  await recoverData(dir.path)
+  {
+    await using store = await openQueueing(dir.path)
+    expect(await namesOfDamage(store)).toEqual([])
+    const values = [7, 20, 28].map(at => store.redis.db.get(redisKey(at)))
+    expect(values).toEqual([undefined, undefined, 'value-28.'])
+  }
+  const path = join(dir.path, 'store/redis.mdb')
+  const bytes = readFileSync(path)
+  const start = bytes.indexOf('value-1000.') & ~4095
+  writeFileSync(path, bytes.fill(0, start, start + 4096))
+  await using store = await openQueueing(dir.path)
+  expect(await namesOfDamage(store)).toEqual(['redis.mdb'])
+  expect(() => store.redis.db.get(redisKey(1000))).toThrow(damaged)
+})
