@@ -219,7 +219,12 @@ describe('imports', () => {
 describe('files', () => {
   test('every file is reachable from an entry point or a test', () => {
     const tests = programs.filter(path => path.endsWith('.test.ts'))
-    const tools = filesOf('bench/*.ts', 'scripts/*', 'test/raft/conformance/shim.ts')
+    const tools = filesOf(
+      'bench/*.ts',
+      'scripts/*',
+      'test/raft/conformance/shim.ts',
+      'test/system/injection/preload.ts',
+    )
     const reached = new Set<string>()
     const visit = (path: string) => {
       if (reached.has(path) || !existsSync(join(root, path)) || !/\.tsx?$/.test(path)) return

@@ -29,6 +29,11 @@ export const errorTable = {
   'headers-too-large': { status: 431, message: 'Request header too large for this server' },
   internal: { status: 500, message: 'internal server error' },
   'shutting-down': { status: 503, message: 'Server is shutting down', retryAfterS: 5 },
+  'safe-mode': {
+    status: 503,
+    message: 'The node is in safe mode and starts no instances; see fnd status',
+    retryAfterS: 30,
+  },
   'disk-full': { status: 507, message: 'The data directory is out of space', retryAfterS: 60 },
   'store-failed': {
     status: 500,

@@ -17,6 +17,15 @@ export interface Unit {
   readonly details?: Readonly<Record<string, unknown>>
 }
 
+export interface NamedRoute {
+  readonly app?: { readonly name: string }
+  readonly fn?: { readonly name: string }
+}
+
+export function unitOfRoute(operation: string, route: NamedRoute | undefined): Unit {
+  return { operation, app: route?.app?.name, fn: route?.fn?.name }
+}
+
 export type FaultListener = (cause: unknown, unit: Unit) => void
 
 const events: EventEmitter = process
@@ -106,12 +115,8 @@ export function critical<Args extends readonly unknown[]>(
 /** The first failure does not delay the next run. Each further one doubles the pause up to this. */
 const backoffMsMax = 60_000
 
-/** Runs a periodic task until it is disposed of. A task that keeps failing runs less often. */
-export function every(
-  operation: string,
-  intervalMs: number,
-  run: () => unknown,
-): Disposable & { unref(): void } {
+/** Like `setInterval`, for a task of the server. A task that keeps failing runs less often. */
+export function every(operation: string, intervalMs: number, run: () => unknown): NodeJS.Timeout {
   let failures = 0
   let runsToSkip = 0
   const fail = (cause: unknown): void => {
@@ -122,7 +127,7 @@ export function every(
   const succeed = (): void => {
     failures = 0
   }
-  const timer = setInterval(() => {
+  return setInterval(() => {
     if (runsToSkip > 0) {
       runsToSkip -= 1
       return
@@ -135,5 +140,4 @@ export function every(
       fail(cause)
     }
   }, intervalMs)
-  return { [Symbol.dispose]: () => clearInterval(timer), unref: () => void timer.unref() }
 }

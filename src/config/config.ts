@@ -33,6 +33,8 @@ export interface Config {
   readonly stateDir: string
   /** `--no-auth`: the admin API needs no token. Allowed on loopback only. */
   readonly isAuthOff: boolean
+  /** `auto`: after repeated crashes. */
+  readonly safeMode: (typeof safeModes)[number]
   /** The base URL in derived annotations; `''` means the scheme and Host of the request. */
   readonly publicUrl: string
   /** The domain under which web services get their default host names. */
@@ -173,6 +175,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
     stateDir: userDir('state', env),
     isAuthOff,
+    safeMode: readSafeMode(read),
     publicUrl,
     domain: readDomain(read),
     log: { level, format: formats[format as keyof typeof formats] ?? 'auto' },
@@ -195,6 +198,15 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   if (read.errors.length > 0) return { ok: false, errors: [...read.errors, ...unknown] }
   const warnings = [...unknown, ...ignoredVariables(env)]
   return { ok: true, config: Object.freeze({ ...config, warnings }) }
+}
+
+const safeModes = ['auto', 'on', 'off'] as const
+
+function readSafeMode(read: Reader): Config['safeMode'] {
+  const text = read.text(['FND_SAFE_MODE'], 'auto')
+  const mode = safeModes.find(one => one === text.toLowerCase())
+  if (mode === undefined) read.errors.push(`FND_SAFE_MODE: "${text}" is not auto, on or off`)
+  return mode ?? 'auto'
 }
 
 function readDomain(read: Reader): string {

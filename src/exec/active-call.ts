@@ -1,4 +1,4 @@
-import type { FndError } from '../base/errors.ts'
+import { assert, type FndError } from '../base/errors.ts'
 import type { Exchange, Exchanger, ExchangeSink, FnResponse } from '../http/client/exchange.ts'
 import type { ExchangeFailure } from '../http/client/exchange-error.ts'
 import { hintLines } from '../http/headers.ts'
@@ -88,6 +88,9 @@ export interface RunningInstance {
   readyMs: number
   /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
+  isStopping: boolean
+  /** From the request to pause until it runs again. */
+  isPaused: boolean
   /** Calls whose connections it closed without a complete response. */
   brokenCalls: number
   /** A call timed out while the event loop was blocked and the instance had other calls too. */
@@ -132,6 +135,12 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   status = 0
   /** Replaces the request's trace context. An observer sets it when the call is placed. */
   trace: TraceHeaders | undefined
+  /** The instance on which it holds a slot; 0 for none. `running` follows when it starts. */
+  slot: InstanceId = 0
+  /** Its request has taken the response or the error. */
+  isAnswered = false
+  /** It met a bug, and is ignored from then on. */
+  isDropped = false
   running: RunningInstance | null = null
   /** 0 until it is done. */
   outcome: CallOutcome = 0
@@ -193,6 +202,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     this.isOverdue = true
     if (this.#isLeftRunning && nowMs < this.deadlineMs + stopTimeoutMsOf(this.spec)) return
     this.exchange?.abort(this.isAbandoned ? 'aborted' : 'timed-out')
+    assert(this.position < 0 || this.running === null, 'an aborted exchange frees its slot')
   }
 
   /** Takes the call back from its instance. False when the function may have begun it. */
@@ -202,6 +212,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     this.requeue()
     this.wasRecalled = true
     this.running = null
+    this.slot = 0
     this.deadlineMs = Number.POSITIVE_INFINITY
     this.exchange?.abort('aborted')
     return true

@@ -2,13 +2,13 @@
 
 import type { Clock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
-import { asFndError } from '../base/faults.ts'
+import { asFndError, contain, reportFault, type Unit } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { ExchangeLimits } from '../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from './active-call.ts'
 import type { Driver, FnSpec, Instance } from './driver.ts'
 import type { InstanceEventBody, InstanceObserver } from './observers.ts'
-import type { InstanceId, Pool } from './pool/pool.ts'
+import type { Effect, InstanceId, Pool } from './pool/pool.ts'
 import { Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
@@ -18,6 +18,17 @@ export interface LifecycleOptions extends ExchangeLimits {
   readonly instances: InstanceObserver
 }
 
+export interface LifecycleOwner {
+  /** Runs an operation of the pool, and then its effects. Does not throw. */
+  changePool(change: () => void, spec?: FnSpec): void
+  /** Reports a bug, and has the pool rebuilt. */
+  repairAfter(cause: unknown, unit: Unit): void
+}
+
+export function unitOf(operation: string, spec: FnSpec | undefined): Unit {
+  return { operation, app: spec?.appName, fn: spec?.fnName }
+}
+
 /** A start that is not prepared after this time counts as fetching. */
 const fetchingFromMs = 250
 
@@ -25,15 +36,25 @@ export class Lifecycle {
   readonly running = new Map<InstanceId, RunningInstance>()
   readonly #options: LifecycleOptions
   readonly #pool: Pool<ActiveCall>
-  readonly #applyEffects: () => void
+  readonly #owner: LifecycleOwner
   readonly #pauses = new Pauses()
   readonly stops = new Stops()
 
-  /** `applyEffects` is called whenever the pool may have new effects. */
-  constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, applyEffects: () => void) {
+  constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, owner: LifecycleOwner) {
     this.#options = options
     this.#pool = pool
-    this.#applyEffects = applyEffects
+    this.#owner = owner
+  }
+
+  /** Carries out a decision of the pool. `spec` is the current one of the effect's key. */
+  apply(effect: Extract<Effect<ActiveCall>, { key: string }>, spec: FnSpec | undefined): void {
+    const { instance: id } = effect
+    const done = Promise.try(() => {
+      if (effect.do === 'start') return this.start(id, spec)
+      return effect.do === 'stop' ? this.stop(id, effect.why, spec) : this[effect.do](id)
+    })
+    // The pool counts on a report that will not come now, and must be repaired.
+    done.catch(cause => this.#owner.repairAfter(cause, unitOf(`instance ${effect.do}`, spec)))
   }
 
   async start(id: InstanceId, spec: FnSpec | undefined): Promise<void> {
@@ -48,6 +69,8 @@ export class Lifecycle {
       startedMs: this.#now(),
       readyMs: 0,
       isUnfit: false,
+      isStopping: false,
+      isPaused: false,
       brokenCalls: 0,
       hasBlockedSeveral: false,
     }
@@ -55,30 +78,27 @@ export class Lifecycle {
     this.#emit(running, { kind: 'starting' })
     const started = await this.#startWithDriver(running)
     const nowMs = this.#now()
+    const isAborted = running.starting.signal.aborted
     if (started instanceof FndError) {
       this.running.delete(id)
       this.#emit(running, { kind: 'start-failed', error: started })
-      if (running.starting.signal.aborted) this.#pool.gone(id, nowMs)
-      else this.#pool.failed(id, started.code, started.detail, nowMs)
-    } else {
-      running.instance = started
-      running.readyMs = nowMs
-      const { headBytesMax, bodyBytesMax } = this.#options
-      running.client = started.connect({ headBytesMax, bodyBytesMax })
-      this.#emit(running, { kind: 'ready', pid: started.pid, startMs: nowMs - running.startedMs })
-      void this.#watch(running, started)
-      if (running.starting.signal.aborted) void this.stop(id, 'draining')
-      else this.#pool.ready(id, nowMs, canPause(started))
+      return this.#owner.changePool(() => {
+        if (isAborted) this.#pool.gone(id, nowMs)
+        else this.#pool.failed(id, started.code, started.detail, nowMs)
+      }, spec)
     }
-    this.#applyEffects()
+    running.instance = started
+    running.readyMs = nowMs
+    this.#emit(running, { kind: 'ready', pid: started.pid, startMs: nowMs - running.startedMs })
+    void this.#watch(running, started)
+    if (isAborted) void this.stop(id, 'draining')
+    else this.#owner.changePool(() => this.#pool.ready(id, nowMs, canPause(started)), spec)
   }
 
   /** A pull may take minutes, so a slow one stops counting against the limit of parallel starts. */
   async #prepare({ id, spec }: RunningInstance, driver: Driver): Promise<void> {
-    const fetching = (isFetching: boolean) => {
-      this.#pool.fetching(id, isFetching, this.#now())
-      this.#applyEffects()
-    }
+    const fetching = (isFetching: boolean) =>
+      this.#owner.changePool(() => this.#pool.fetching(id, isFetching, this.#now()), spec)
     let isLong = false
     const timer = setTimeout(() => {
       isLong = true
@@ -93,6 +113,16 @@ export class Lifecycle {
     if (isLong) fetching(false)
   }
 
+  /** The ready instances of a spec, for display. */
+  instancesOf(key: string): { id: string; pid: number; memoryBytes: number | undefined }[] {
+    const found = []
+    for (const { name, spec, instance } of this.running.values()) {
+      if (spec.key !== key || instance === null) continue
+      found.push({ id: name, pid: instance.pid, memoryBytes: instance.memoryBytes() })
+    }
+    return found
+  }
+
   /** Describes the fetch that a timed-out call was waiting for, if there is one. */
   describeFetch(spec: FnSpec): string | undefined {
     return this.#options.drivers
@@ -102,58 +132,76 @@ export class Lifecycle {
 
   async #startWithDriver(running: RunningInstance): Promise<Instance | FndError> {
     const { spec, name, starting } = running
-    const driver = this.#options.drivers.find(candidate => candidate.takes(spec.image))
-    if (driver === undefined) {
-      return new FndError('image-driver-missing', {
-        detail: `'${spec.image}': no driver on this node runs such images`,
-      })
-    }
+    const { drivers, headBytesMax, bodyBytesMax } = this.#options
+    let instance: Instance | undefined
     try {
+      const driver = drivers.find(candidate => candidate.takes(spec.image))
+      if (driver === undefined) {
+        return new FndError('image-driver-missing', {
+          detail: `'${spec.image}': no driver on this node runs such images`,
+        })
+      }
       await this.stops.makeWayFor(spec, this.#pool.memoryMbFree)
       await this.#prepare(running, driver)
-      return await driver.start(spec, name, starting.signal)
+      instance = await driver.start(spec, name, starting.signal)
+      running.client = instance.connect({ headBytesMax, bodyBytesMax })
+      return instance
     } catch (cause) {
-      return asFndError(cause, { operation: 'instance start', app: spec.appName, fn: spec.fnName })
+      if (instance !== undefined) await kill(instance, spec)
+      return asFndError(cause, unitOf('instance start', spec))
     }
   }
 
   /** Waits for an instance to exit, for whatever reason. */
   async #watch(running: RunningInstance, instance: Instance): Promise<void> {
-    const exit = await instance.exited
-    running.client?.close()
-    this.running.delete(running.id)
-    this.#pauses.forget(running.id)
-    const reason = exit.outOfMemory ? 'out of memory' : (exit.signal ?? `exit code ${exit.code}`)
+    const { id, spec } = running
+    let reason = 'internal error'
+    try {
+      const exit = await instance.exited
+      reason = exit.outOfMemory ? 'out of memory' : (exit.signal ?? `exit code ${exit.code}`)
+    } catch (cause) {
+      reportFault(cause, unitOf('instance stop', spec))
+    }
+    contain(unitOf('instance stop', spec), () => running.client?.close())
+    this.running.delete(id)
+    this.#pauses.forget(id)
     this.#emit(running, { kind: 'gone', reason })
-    this.#pool.gone(running.id, this.#now())
-    this.#applyEffects()
+    this.#owner.changePool(() => this.#pool.gone(id, this.#now()), spec)
   }
 
   /** `spec` is the function's current one, if its limits may have changed since the start. */
   async stop(id: InstanceId, why: string, spec?: FnSpec): Promise<void> {
     const running = this.running.get(id)
     if (running === undefined) return
+    running.isStopping = true
     this.#emit(running, { kind: 'stopping', why })
-    if (running.instance === null) return running.starting.abort()
-    await this.stops.stop({
-      running,
-      instance: running.instance,
-      spec: spec ?? running.spec,
-      settled: this.#pauses.settled(id),
-      onCutOff: cutOff => this.#emit(running, { kind: 'cut-off', cutOff }),
-    })
+    const { instance } = running
+    if (instance === null) return running.starting.abort()
+    try {
+      await this.stops.stop({
+        running,
+        instance,
+        spec: spec ?? running.spec,
+        settled: this.#pauses.settled(id),
+        onCutOff: cutOff => this.#emit(running, { kind: 'cut-off', cutOff }),
+      })
+    } catch (cause) {
+      reportFault(cause, unitOf('instance stop', running.spec))
+      await kill(instance, running.spec)
+    }
   }
 
   async pause(id: InstanceId): Promise<void> {
     const running = this.running.get(id)
     // The instance may have exited since the pool decided; the pool already knows that.
     if (running === undefined || running.instance === null) return
+    running.isPaused = true
     const result = await this.#pauses.pause(id, running.instance)
     if (!this.running.has(id)) return
     if (!(result instanceof FndError)) return this.#emit(running, { kind: 'paused' })
     this.#emit(running, { kind: 'pause-failed', error: result })
-    this.#pool.pauseFailed(id, this.#now())
-    this.#applyEffects()
+    running.isPaused = false
+    this.#owner.changePool(() => this.#pool.pauseFailed(id, this.#now()), running.spec)
   }
 
   async resume(id: InstanceId): Promise<void> {
@@ -162,13 +210,13 @@ export class Lifecycle {
     const result = await this.#pauses.resume(id, running.instance)
     if (result === 'not-paused' || !this.running.has(id)) return
     if (result === 'done') {
+      running.isPaused = false
       this.#emit(running, { kind: 'resumed' })
-      this.#pool.resumed(id, this.#now())
+      this.#owner.changePool(() => this.#pool.resumed(id, this.#now()), running.spec)
     } else {
       this.#emit(running, { kind: 'resume-failed', error: result })
-      this.#pool.resumeFailed(id, this.#now())
+      this.#owner.changePool(() => this.#pool.resumeFailed(id, this.#now()), running.spec)
     }
-    this.#applyEffects()
   }
 
   #emit(running: RunningInstance, event: InstanceEventBody): void {
@@ -180,10 +228,18 @@ export class Lifecycle {
   }
 }
 
+async function kill(instance: Instance, spec: FnSpec): Promise<void> {
+  try {
+    await instance.stop(0)
+  } catch (cause) {
+    reportFault(cause, unitOf('instance stop', spec))
+  }
+}
+
 /** `not-paused`: the preceding pause failed, which was reported to its caller. */
 type PauseResult = 'done' | 'not-paused' | FndError
 
-function canPause(instance: Instance): boolean {
+export function canPause(instance: Instance): boolean {
   return instance.pause !== undefined && instance.resume !== undefined
 }
 
@@ -233,7 +289,6 @@ async function resultOf(attempt: Promise<void>): Promise<PauseResult> {
     await attempt
     return 'done'
   } catch (cause) {
-    if (cause instanceof FndError) return cause
-    throw cause
+    return asFndError(cause, { operation: 'pausing an instance' })
   }
 }

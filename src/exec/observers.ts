@@ -1,5 +1,7 @@
 /** The runner's observers of calls and instances. */
+
 import type { ErrorCode, FndError } from '../base/errors.ts'
+import { contained } from '../base/faults.ts'
 import type { ActiveCall } from './active-call.ts'
 import type { CallOutcome } from './call.ts'
 import type { FnSpec } from './driver.ts'
@@ -38,6 +40,28 @@ export function bothObservers(first: CallObserver, second: CallObserver): CallOb
     released(call, outcome) {
       first.released(call, outcome)
       second.released(call, outcome)
+    },
+  }
+}
+
+/** A bug in an observer, such as a metric or a log, must not fail the call that it observes. */
+export function containedObservers(
+  calls: CallObserver,
+  instances: InstanceObserver,
+): { calls: CallObserver; instances: InstanceObserver } {
+  const unit = { operation: 'observing calls' }
+  return {
+    calls: {
+      queued: contained(unit, spec => calls.queued(spec)),
+      placed: contained(unit, call => calls.placed(call)),
+      recalled: contained(unit, call => calls.recalled?.(call)),
+      refused: contained(unit, (call, code) => calls.refused(call, code)),
+      released: contained(unit, (call, outcome) => calls.released(call, outcome)),
+    },
+    instances: {
+      begin: contained(unit, (id, fnId, callId) => instances.begin(id, fnId, callId)),
+      end: contained(unit, (id, callId) => instances.end(id, callId)),
+      event: contained(unit, event => instances.event(event)),
     },
   }
 }

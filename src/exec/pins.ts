@@ -88,6 +88,11 @@ export class Pins {
     if (this.#acquire(pinned, next, 1, nowMs) === 'assigned') pinned.waiting.delete(next)
   }
 
+  /** The runner places the waiting calls again. */
+  forgetWaiting(): void {
+    for (const { waiting } of this.#byName.values()) waiting.clear()
+  }
+
   isHeld({ name }: RunningInstance): boolean {
     return (this.#byName.get(name)?.heldUntilMs ?? 0) > 0
   }

@@ -2,8 +2,12 @@
  * Applies the pool's decisions: starts and stops instances, and takes each call through
  * queued → placed → running → done. The call path allocates one `ActiveCall` and one exchange,
  * sets no timer and touches no disk; one periodic sweep enforces all deadlines.
+ *
+ * A bug fails the call at hand, if there is one, and the pool is then rebuilt (pool-repair.ts).
  */
+
 import { assert, type ErrorCode, FndError } from '../base/errors.ts'
+import { reportFault, type Unit } from '../base/faults.ts'
 import { waitAtMost } from '../base/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
@@ -12,14 +16,17 @@ import { type CallEnd, endOf, exitStatusWaitMs } from './call-end.ts'
 import { CallList } from './call-list.ts'
 import { DeadlineFormatter } from './deadline-header.ts'
 import type { FnSpec } from './driver.ts'
+import { dropCall } from './drop-call.ts'
+import { InstanceChecks } from './instance-checks.ts'
 import { IsolatedSpecs } from './isolated.ts'
-import { Lifecycle, type LifecycleOptions } from './lifecycle.ts'
-import type { CallObserver } from './observers.ts'
-import { OpenFilesWatch } from './open-files.ts'
+import { Lifecycle, type LifecycleOptions, unitOf } from './lifecycle.ts'
+import { type CallObserver, containedObservers } from './observers.ts'
 import { Pins, pollTimeoutMs } from './pins.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './pool/pool.ts'
+import { PoolRepair } from './pool-repair.ts'
+import { Reservations } from './reservations.ts'
 import { errorOfResponse } from './response-error.ts'
 import { lastGraceMsMax, shortGraceMs } from './stops.ts'
 
@@ -32,12 +39,6 @@ export interface RunnerOptions extends LifecycleOptions {
 
 /** Only calls older than this are worth the cost of listening for their caller's disconnect. */
 const watchedFromMs = 100
-/** Sweeps between checks for saturation: ten ticks of the kernel's clock, and `settleMs`. */
-const coresEvery = 2
-/** Sweeps between samples of the CPU time of instances: twenty ticks of the kernel's clock. */
-const sharesEvery = 4
-/** Sweeps between searches for instances that are out of files. */
-const filesEvery = 20
 
 export class Runner {
   readonly #options: RunnerOptions
@@ -51,26 +52,48 @@ export class Runner {
   /** Calls that wait for a slot or hold one. */
   readonly #calls = new CallList()
   readonly #deadlines = new DeadlineFormatter()
-  readonly #openFiles: OpenFilesWatch
+  readonly #reservations: Reservations
+  readonly #checks: InstanceChecks
+  readonly #repair: PoolRepair
   readonly #sweep: ReturnType<typeof setInterval>
   #isDraining = false
   #isApplyScheduled = false
-  #sweeps = 0
   #onDrained: (() => void) | null = null
 
-  constructor(options: RunnerOptions) {
+  constructor(given: RunnerOptions) {
+    const observers = containedObservers(given.calls, given.instances)
+    const options = { ...given, ...observers }
     this.#options = options
-    this.#pool = new Pool<ActiveCall>(options.pool)
-    this.#lifecycle = new Lifecycle(options, this.#pool, () => this.#applyEffects())
+    const pool = new Pool<ActiveCall>(options.pool)
+    this.#pool = pool
+    const lifecycle = new Lifecycle(options, pool, this)
+    this.#lifecycle = lifecycle
+    this.#reservations = new Reservations(pool, change =>
+      this.changePool(() => change(this.#now())),
+    )
+    const { running } = lifecycle
+    const calls = () => this.#calls.copy()
+    const placeAgain = (call: ActiveCall) => this.#guard(call, () => this.#placeAgain(call))
     this.#pins = new Pins({
-      pool: this.#pool,
+      pool,
       limits: options.pool,
-      isRunning: ({ id }) => this.#lifecycle.running.has(id),
+      isRunning: ({ id }) => running.has(id),
       isRetired: ({ spec }) => this.#retired.has(spec.key),
-      place: call => this.#placeAgain(call, this.#now()),
-      refuse: (call, code) => this.#refuse(call, new FndError(code)),
+      place: placeAgain,
+      refuse: (call, code) => this.#guard(call, () => this.#refuse(call, new FndError(code))),
     })
-    this.#openFiles = new OpenFilesWatch(options.instances)
+    const { isSaturated } = options
+    this.#checks = new InstanceChecks({ pool, running, isSaturated, observers, calls, placeAgain })
+    this.#repair = new PoolRepair({
+      pool,
+      lifecycle,
+      pins: this.#pins,
+      specs: this.#specs,
+      retired: this.#retired,
+      reservations: this.#reservations,
+      calls,
+      placeAgain,
+    })
     this.#sweep = setInterval(() => this.#onSweep(), sweepMs)
   }
 
@@ -84,9 +107,7 @@ export class Runner {
 
   /** Starts instances for calls that are expected soon. Poll it until it returns true. */
   prewarm(key: string, slots: number): boolean {
-    const isWarm = this.#pool.prewarm(key, slots, this.#now())
-    this.#applyEffects()
-    return isWarm
+    return this.changePool(() => this.#pool.prewarm(key, slots, this.#now())) === true
   }
 
   loadOf(key: string): FnLoad | undefined {
@@ -103,12 +124,7 @@ export class Runner {
 
   /** Sets memory aside for a process, within the quota of `appId`; undefined if it does not fit. */
   reserve(memoryMb: number, appId?: string): Disposable | undefined {
-    const change = (mb: number) => {
-      const fits = this.#pool.reserve(mb, this.#now(), appId)
-      this.#applyEffects()
-      return fits
-    }
-    return change(memoryMb) ? { [Symbol.dispose]: () => void change(-memoryMb) } : undefined
+    return this.changePool(() => this.#reservations.add({ memoryMb, appId }, this.#now()))
   }
 
   get limits(): PoolLimits {
@@ -127,14 +143,8 @@ export class Runner {
     return [...this.#specs.values()]
   }
 
-  /** The ready instances of a spec, for display. */
-  instancesOf(key: string): { id: string; pid: number; memoryBytes: number | undefined }[] {
-    const found = []
-    for (const { name, spec, instance } of this.#lifecycle.running.values()) {
-      if (spec.key !== key || instance === null) continue
-      found.push({ id: name, pid: instance.pid, memoryBytes: instance.memoryBytes() })
-    }
-    return found
+  instancesOf(key: string): ReturnType<Lifecycle['instancesOf']> {
+    return this.#lifecycle.instancesOf(key)
   }
 
   /** Registers a spec and starts its `instancesMin`, or applies new limits to a known key. */
@@ -144,16 +154,14 @@ export class Runner {
     if (isKnown && !this.#retired.has(spec.key)) return
     this.#retired.delete(spec.key)
     this.#specs.set(spec.key, spec)
-    this.#pool.define(spec, this.#now())
-    this.#applyEffects()
+    this.changePool(() => this.#pool.define(spec, this.#now()), spec)
   }
 
   /** The function changed or was deleted: its instances stop as they become idle. */
   retire(key: string): void {
     if (!this.#specs.has(key)) return
-    this.#pool.retire(key, this.#now())
     this.#retired.add(key)
-    this.#applyEffects()
+    this.changePool(() => this.#pool.retire(key, this.#now()), this.#specs.get(key))
   }
 
   /**
@@ -162,25 +170,25 @@ export class Runner {
    */
   call(spec: FnSpec, request: CallRequest): void {
     const call = this.#createCall(request.isIsolated ? this.#isolated.define(spec) : spec, request)
-    if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
-    this.#place(call, call.arrivedMs)
-    this.#applyEffectsSoon()
+    try {
+      if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
+      this.#place(call, call.arrivedMs)
+      this.#applyEffectsSoon()
+    } catch (cause) {
+      this.#drop(call, cause)
+    }
   }
 
   /** Fails a call before it is placed, and counts it like any other. */
   refuse(spec: FnSpec, request: CallRequest, error: FndError): void {
-    this.#refuse(this.#createCall(spec, request), error)
+    const call = this.#createCall(spec, request)
+    this.#guard(call, () => this.#refuse(call, error))
   }
 
   #createCall(spec: FnSpec, request: CallRequest): ActiveCall {
     this.#options.calls.queued(spec)
-    return new ActiveCall(
-      this,
-      request.callId ?? this.#options.ids.next(),
-      spec,
-      request,
-      this.#now(),
-    )
+    const id = request.callId ?? this.#options.ids.next()
+    return new ActiveCall(this, id, spec, request, this.#now())
   }
 
   #place(call: ActiveCall, nowMs: number): void {
@@ -199,28 +207,39 @@ export class Runner {
     else if (!call.wasRecalled) call.request.onQueued?.(call)
   }
 
-  #placeAgain(call: ActiveCall, nowMs: number): void {
+  #placeAgain(call: ActiveCall): void {
     this.#calls.delete(call)
-    this.#place(call, nowMs)
+    call.slot = 0
+    this.#place(call, this.#now())
   }
 
   /** Withdraws a waiting call. False if it already has a slot or has finished. */
   withdraw(call: ActiveCall): boolean {
     // If no other node takes the call, its caller gets this error.
     const detail = call.request.attempt ? undefined : this.#pool.quotaShortageOf(call.spec.key)
-    if (call.wasRecalled || !this.#pool.cancel(call, this.#now())) return false
-    this.#refuse(call, new FndError(detail ? 'quota-reached' : 'call-moved', { detail }))
-    this.#applyEffectsSoon()
-    return true
+    if (call.wasRecalled) return false
+    return this.#cancel(
+      call,
+      () => new FndError(detail ? 'quota-reached' : 'call-moved', { detail }),
+    )
+  }
+
+  /** Fails a call if it still waits in the pool, and returns whether it did. */
+  #cancel(call: ActiveCall, errorOf: () => FndError): boolean {
+    const isCancelled = this.#guard(call, () => {
+      if (!this.#pool.cancel(call, this.#now())) return false
+      this.#refuse(call, errorOf())
+      this.#applyEffectsSoon()
+      return true
+    })
+    return isCancelled ?? true
   }
 
   /** Resolves when the code of a failed call has stopped, which may take its instance's exit. */
   endOf(call: ActiveCall): Promise<CallEnd> {
-    return endOf(call, this.#options.instances, id => {
-      const isReplaced = this.#pool.replace(id, this.#now() >= call.deadlineMs, this.#now())
-      this.#applyEffectsSoon()
-      return isReplaced
-    })
+    const replace = (id: InstanceId) =>
+      this.#pool.replace(id, this.#now() >= call.deadlineMs, this.#now())
+    return endOf(call, this.#options.instances, id => this.changePool(() => replace(id)) === true)
   }
 
   /** Fails a call that has no slot. */
@@ -235,23 +254,23 @@ export class Runner {
   #fail(call: ActiveCall, error: FndError): void {
     call.respondedMs = this.#now()
     call.request.onFailure(call, error)
+    call.isAnswered = true
   }
 
   /** The caller disconnected. */
   #abandon(call: ActiveCall): void {
     call.abandon(this.#now())
-    if (!this.#pool.cancel(call, this.#now())) return
-    this.#refuse(call, new FndError('client-gone'))
-    this.#applyEffects()
+    this.#cancel(call, () => new FndError('client-gone'))
   }
 
   #assign(call: ActiveCall, id: InstanceId, nowMs: number): void {
+    call.slot = id
     if (call.request.confirm === undefined || call.wasRecalled) this.#start(call, id, nowMs)
     else this.#startConfirmed(call, id)
   }
 
   #startConfirmed(call: ActiveCall, id: InstanceId): void {
-    call.request.confirm?.(() => this.#start(call, id, this.#now()))
+    call.request.confirm?.(() => this.#guard(call, () => this.#start(call, id, this.#now())))
   }
 
   /** Sends a call to the instance that has a slot for it. */
@@ -260,7 +279,7 @@ export class Runner {
     const client = running?.client
     if (running === undefined || client === null || client === undefined || client.isClosed) {
       // The instance exited since the pool decided. Nothing was sent, so the call may go elsewhere.
-      this.#placeAgain(call, nowMs)
+      this.#placeAgain(call)
       return this.#applyEffectsSoon()
     }
     if (!call.wasRecalled && call.request.tryStart?.(call) === false) {
@@ -285,6 +304,16 @@ export class Runner {
 
   /** The response head arrived. Any status but 200 is a failure, and its body is discarded. */
   onResponse(call: ActiveCall, response: FnResponse): void {
+    if (call.isDropped) return
+    try {
+      this.#respond(call, response)
+      call.isAnswered = true
+    } catch (cause) {
+      this.#drop(call, cause)
+    }
+  }
+
+  #respond(call: ActiveCall, response: FnResponse): void {
     if (response.status !== 200) return this.#fail(call, errorOfResponse(call.spec, response))
     if (call.webSocket === 'open' && call.running) this.#pool.countWebSocket(call.running.id, 1)
     call.respondedMs = this.#now()
@@ -295,13 +324,24 @@ export class Runner {
 
   /** Fails a call that got no response head. Why an instance died is known only after its exit. */
   async #failWithoutResponse(call: ActiveCall, code: ErrorCode): Promise<void> {
-    if (code !== 'function-died') return this.#fail(call, new FndError(code))
-    const exit = await Promise.race([call.running?.instance?.exited, Bun.sleep(exitStatusWaitMs)])
-    this.#fail(call, new FndError(exit?.outOfMemory ? 'function-out-of-memory' : code))
+    const exited = call.running?.instance?.exited.catch(() => undefined)
+    const hasDied = code === 'function-died'
+    const exit = hasDied ? await Promise.race([exited, Bun.sleep(exitStatusWaitMs)]) : undefined
+    const error = new FndError(exit?.outOfMemory ? 'function-out-of-memory' : code)
+    this.#guard(call, () => this.#fail(call, error))
   }
 
   /** Frees the slot of a call whose exchange has completed or failed. */
   release(call: ActiveCall, outcome: CallOutcome): void {
+    if (call.isDropped) return
+    try {
+      this.#release(call, outcome)
+    } catch (cause) {
+      this.#drop(call, cause)
+    }
+  }
+
+  #release(call: ActiveCall, outcome: CallOutcome): void {
     const { running } = call
     assert(running !== null, 'only a placed call has a slot to give back')
     this.#calls.delete(call)
@@ -345,68 +385,72 @@ export class Runner {
   }
 
   #applyEffects(): void {
-    for (const effect of this.#pool.takeEffects()) this.#applyEffect(effect)
+    try {
+      for (const effect of this.#pool.takeEffects()) {
+        if ('call' in effect) this.#guard(effect.call, () => this.#applyToCall(effect))
+        else this.#lifecycle.apply(effect, this.#specs.get(effect.key))
+      }
+    } catch (cause) {
+      this.repairAfter(cause, unitOf('placing instances', undefined))
+    }
   }
 
-  #applyEffect(effect: Effect<ActiveCall>): void {
-    switch (effect.do) {
-      case 'assign':
-        return this.#assign(effect.call, effect.instance, this.#now())
-      case 'fail': {
-        const { code, call } = effect
-        const detail =
-          effect.detail ?? (code === 'busy' ? this.#lifecycle.describeFetch(call.spec) : undefined)
-        const error = new FndError(code, detail === undefined ? {} : { detail })
-        return this.#refuse(effect.call, error)
-      }
-      case 'start':
-        void this.#lifecycle.start(effect.instance, this.#specs.get(effect.key))
-        return
-      case 'stop':
-        void this.#lifecycle.stop(effect.instance, effect.why, this.#specs.get(effect.key))
-        return
-      case 'pause':
-        void this.#lifecycle.pause(effect.instance)
-        return
-      case 'resume':
-        void this.#lifecycle.resume(effect.instance)
-        return
+  #applyToCall(effect: Extract<Effect<ActiveCall>, { call: ActiveCall }>): void {
+    if (effect.do === 'assign') return this.#assign(effect.call, effect.instance, this.#now())
+    const { code, call } = effect
+    const detail =
+      effect.detail ?? (code === 'busy' ? this.#lifecycle.describeFetch(call.spec) : undefined)
+    this.#refuse(call, new FndError(code, { detail }))
+  }
+
+  /** Runs an operation of the pool, and then its effects. Undefined after a bug. */
+  changePool<T>(change: () => T, spec?: FnSpec): T | undefined {
+    try {
+      return change()
+    } catch (cause) {
+      return void this.repairAfter(cause, unitOf('placing instances', spec))
+    } finally {
+      this.#applyEffects()
     }
+  }
+
+  /** Runs a step of one call. Undefined after a bug. */
+  #guard<T>(call: ActiveCall, step: () => T): T | undefined {
+    try {
+      return call.isDropped ? undefined : step()
+    } catch (cause) {
+      return void this.#drop(call, cause)
+    }
+  }
+
+  #drop(call: ActiveCall, cause: unknown): void {
+    const error = this.repairAfter(cause, unitOf('call', call.spec))
+    dropCall(call, error, { ...this.#options, list: this.#calls })
+    if (this.#isDraining) this.#checkDrained()
+  }
+
+  repairAfter(cause: unknown, unit: Unit): FndError {
+    this.#repair.request()
+    return reportFault(cause, unit)
   }
 
   #onSweep(): void {
     const nowMs = this.#now()
+    this.changePool(() => this.#repair.runIfDue(nowMs))
     for (const call of this.#calls.copy()) {
-      if (call.deadlineMs <= nowMs || this.#blocksStop(call)) call.timeOut(nowMs)
-      if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
+      this.#guard(call, () => {
+        assert(call.running === null || call.exchange !== null, 'a finished call frees its slot')
+        if (call.deadlineMs <= nowMs || this.#blocksStop(call)) call.timeOut(nowMs)
+        if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
+      })
     }
-    this.#pins.sweep(nowMs, this.#isDraining)
-    this.#isolated.sweep()
-    this.#sweeps += 1
-    if (this.#sweeps % coresEvery === 0) this.#pool.isSaturated = this.#options.isSaturated()
-    if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
-    if (this.#sweeps % filesEvery === 0) this.#openFiles.check(this.#calls.copy(), nowMs)
-    this.#recallFromBlocked(nowMs)
-    this.#pool.tick(nowMs)
-    this.#applyEffects()
+    this.changePool(() => this.#pins.sweep(nowMs, this.#isDraining))
+    this.changePool(() => this.#isolated.sweep())
+    this.changePool(() => this.#checks.sweep(nowMs))
+    this.changePool(() => this.#pool.tick(nowMs))
     for (const key of this.#retired) {
       if (this.#pool.has(key)) continue
       if (this.#retired.delete(key)) this.#specs.delete(key)
-    }
-  }
-
-  /** Places again, oldest first, the calls that an instance with a blocked loop has not begun. */
-  #recallFromBlocked(nowMs: number): void {
-    const threadOf = (id: InstanceId) => this.#lifecycle.running.get(id)?.instance?.mainThread?.()
-    if (!this.#pool.findBlocked(threadOf, nowMs)) return
-    for (const call of this.#calls.copy().sort((a, b) => a.arrivedMs - b.arrivedMs)) {
-      const { running } = call
-      if (running === null || !this.#pool.mayRecall(running.id, nowMs - call.arrivedMs)) continue
-      if (call.request.pin?.instance === running.name || !call.recall()) continue
-      this.#pool.recalled(running.id, nowMs)
-      this.#options.instances.end(running.name, call.id)
-      this.#options.calls.recalled?.(call)
-      this.#placeAgain(call, nowMs)
     }
   }
 
@@ -422,20 +466,15 @@ export class Runner {
     for (const call of this.#calls.copy()) if (call.webSocket === 'open') call.deadlineMs = 0
   }
 
-  #measure(nowMs: number): void {
-    const cpuMsOf = new Map<InstanceId, number | undefined>()
-    for (const id of this.#pool.toMeasure()) {
-      cpuMsOf.set(id, this.#lifecycle.running.get(id)?.instance?.cpuMs?.())
-    }
-    if (cpuMsOf.size > 0) this.#pool.observe(cpuMsOf, nowMs)
-  }
-
   /** Only older calls are watched; short ones finish before a disconnect would matter. */
   #watchCaller(call: ActiveCall): void {
     call.isWatched = true
     const { signal } = call.request.caller
     if (signal.aborted) this.#abandon(call)
-    else signal.addEventListener('abort', () => this.#abandon(call), { once: true })
+    else {
+      const abandon = () => this.#guard(call, () => this.#abandon(call))
+      signal.addEventListener('abort', abandon, { once: true })
+    }
   }
 
   /**
@@ -445,17 +484,14 @@ export class Runner {
   async drain(timeoutMs: number): Promise<void> {
     const untilMs = this.#now() + timeoutMs
     this.#isDraining = true
-    this.#pool.drain(this.#now())
-    this.#applyEffects()
+    this.changePool(() => this.#pool.drain(this.#now()))
     const drained = new Promise<void>(resolve => {
       this.#onDrained = resolve
     })
     this.#checkDrained()
     await waitAtMost(drained, timeoutMs)
     clearInterval(this.#sweep)
-    for (const call of this.#calls.copy()) {
-      if (this.#pool.cancel(call, this.#now())) this.#refuse(call, new FndError('shutting-down'))
-    }
+    for (const call of this.#calls.copy()) this.#cancel(call, () => new FndError('shutting-down'))
     const stopped = Promise.all(
       [...this.#lifecycle.running.values()].map(({ id, spec }) =>
         this.#lifecycle.stop(id, 'draining', this.#specs.get(spec.key)),

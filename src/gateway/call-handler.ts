@@ -1,11 +1,12 @@
 /** Turns a client's request into a call, and the function's response into the client's. */
 
 import { FndError } from '../base/errors.ts'
+import { type NamedRoute, type Unit, unitOfRoute } from '../base/faults.ts'
 import type { CallRequest, FinishedCall } from '../exec/active-call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { errorResponse } from '../http/error-response.ts'
 import { asReceived, type HttpRequest, holdConnection } from '../http/server/request.ts'
-import { type AnyResponse, toWebResponse } from '../http/server/response.ts'
+import { type AnyResponse, cancel, toWebResponse } from '../http/server/response.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
 import { refusalCorsHeaders } from './browsers.ts'
@@ -120,7 +121,7 @@ export interface CallRouteDeps<Route> {
   /** Makes an id for a request that is refused before it becomes a call. */
   readonly newCallId: () => string
   /** Logs an unexpected error and makes its response. */
-  readonly unexpected: (error: unknown, request: HttpRequest) => Response
+  readonly unexpected: (error: unknown, request: HttpRequest, unit: Unit) => Response
   readonly catchUp?: CatchUp
   readonly explain?: {
     readonly isAllowed: (request: HttpRequest) => boolean
@@ -262,6 +263,7 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
         this.#addRouteHeader(call, this.#callRoute.respond(call, fnResponse, this.caller.method)),
       )
     } catch (error) {
+      cancel(fnResponse.body)
       this.#fail(error)
     }
   }
@@ -274,24 +276,29 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
   }
 
   onFailure(call: FinishedCall, error: FndError): void {
-    const isTooLarge = this.#incoming.isTooLarge()
-    const own = isTooLarge ? new FndError('request-body-too-large') : error
-    if (this.#plan !== undefined) this.#deps.onFailure?.(this.#plan.route, call, own)
-    this.#finish(this.#addRouteHeader(call, callErrorResponse(own, callHeaders(call))))
+    try {
+      const isTooLarge = this.#incoming.isTooLarge()
+      const own = isTooLarge ? new FndError('request-body-too-large') : error
+      if (this.#plan !== undefined) this.#deps.onFailure?.(this.#plan.route, call, own)
+      this.#finish(this.#addRouteHeader(call, callErrorResponse(own, callHeaders(call))))
+    } catch (cause) {
+      this.#fail(cause)
+    }
   }
 
   #finish(response: AnyResponse): void {
     const { status } = response
     // Fn's metrics blame a function's failure or timeout on the user.
     const blame = status === 502 || status === 504 ? 'user' : undefined
-    this.#counter.response(status, performance.now() - this.#startedMs, blame)
-    holdConnection(this.caller, false)
     this.#resolve(response)
+    holdConnection(this.caller, false)
+    this.#counter.response(status, performance.now() - this.#startedMs, blame)
   }
 
   #fail(error: unknown): void {
     if (!(error instanceof FndError)) {
-      return this.#finish(this.#deps.unexpected(error, this.caller))
+      const unit = unitOfRoute('call', this.#plan?.route as NamedRoute | undefined)
+      return this.#finish(this.#deps.unexpected(error, this.caller, unit))
     }
     const own = rejectedCallHeaders(this.#deps.newCallId())
     this.#finish(callErrorResponse(error, [...own, ...refusalCorsHeaders(this.caller, error)]))

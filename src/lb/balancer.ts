@@ -4,6 +4,7 @@
  */
 
 import { FndError } from '../base/errors.ts'
+import { contain, unitOfRoute } from '../base/faults.ts'
 import type { ActiveCall, CallRequest } from '../exec/active-call.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
@@ -190,12 +191,18 @@ export class Balancer implements Placer {
   tick(): void {
     const nowMs = this.nowMs()
     for (const call of [...this.#placed]) {
-      const ageMs = nowMs - call.arrivedMs
-      if (!call.isWatched && ageMs >= watchedFromMs) this.#watch(call)
-      if (!call.isWaiting) continue
-      if (call.isOverdue) call.recall()
-      else if (ageMs >= movedFromMs) this.#moveIfBetter(call, nowMs)
+      // A call that cannot be moved still runs where it is.
+      contain(unitOfRoute('moving a waiting call', call.route), () => this.#check(call, nowMs))
     }
+  }
+
+  #check(call: PlacedCall, nowMs: number): void {
+    if (call.respondedMs > 0) return void this.#placed.delete(call)
+    const ageMs = nowMs - call.arrivedMs
+    if (!call.isWatched && ageMs >= watchedFromMs) this.#watch(call)
+    if (!call.isWaiting) return
+    if (call.isOverdue) call.recall()
+    else if (ageMs >= movedFromMs) this.#moveIfBetter(call, nowMs)
   }
 
   #watch(call: PlacedCall): void {
@@ -297,8 +304,8 @@ export class Balancer implements Placer {
 
   send(call: PlacedCall, to: number): ForwardedRequest | undefined {
     const { loads, invoke } = this.#deps
-    loads.onSent(to, routeId(call.route))
     this.#outgoing += 1
+    loads.onSent(to, routeId(call.route))
     return invoke(to, call)
   }
 

@@ -4,6 +4,7 @@
  */
 
 import { type ErrorCode, FndError } from '../base/errors.ts'
+import { contain, reportFault, type Unit, unitOfRoute } from '../base/faults.ts'
 import type { ActiveCall, Caller, CallRequest, FinishedCall } from '../exec/active-call.ts'
 import type { Phases } from '../exec/call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
@@ -52,6 +53,7 @@ export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'busy',
   'quota-reached',
   'shutting-down',
+  'safe-mode',
   'call-moved',
   'version-unknown',
   'node-too-small',
@@ -62,7 +64,7 @@ export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'docker-disk-full',
 ] satisfies ErrorCode[])
 
-const overloads: readonly ErrorCode[] = ['busy', 'quota-reached', 'node-too-small']
+const overloads: readonly ErrorCode[] = ['busy', 'quota-reached', 'node-too-small', 'safe-mode']
 
 const refusals: { readonly [Code in ErrorCode]?: CallRefusal } = {
   'shutting-down': 'draining',
@@ -97,6 +99,10 @@ export class PlacedCall implements CallRequest, FinishedCall {
   #isCallerGone = false
   #hasStartedLocally = false
   #isOver = false
+  /** Its request has taken the response or the error. */
+  #isAnswered = false
+  /** No attempt on another node is counted. */
+  #isSettled = true
   #sent: ForwardedRequest | undefined
   #local: ActiveCall | undefined
   #next: Decision | undefined
@@ -158,6 +164,26 @@ export class PlacedCall implements CallRequest, FinishedCall {
 
   /** Sends the call to the next node, or fails it with the previous node's error. */
   place(lastError?: FndError): void {
+    try {
+      this.#place(lastError)
+    } catch (cause) {
+      this.drop(cause)
+    }
+  }
+
+  /** Ends the call after a bug, at whatever step it was. */
+  drop(cause: unknown): void {
+    const error = reportFault(cause, this.#unit)
+    contain(this.#unit, () => this.#fail(error))
+    contain(this.#unit, () => this.#sent?.cancel())
+    this.#settle()
+  }
+
+  get #unit(): Unit {
+    return unitOfRoute('call', this.route)
+  }
+
+  #place(lastError?: FndError): void {
     const placer = this.#placer
     this.isWaiting = false
     for (;;) {
@@ -168,6 +194,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
       this.at = decision.to
       this.#placedMs = placer.nowMs()
       if (decision.to === placer.selfId) return placer.runLocally(this)
+      this.#isSettled = false
       this.#sent = placer.send(this, decision.to)
       if (this.#sent !== undefined) return
       this.#settle()
@@ -207,22 +234,27 @@ export class PlacedCall implements CallRequest, FinishedCall {
   }
 
   #settle(): void {
-    this.#placer.onAttemptFinished(this, this.at, this.#free)
+    const { at } = this
+    const free = this.#free
+    if (!this.#isSettled) contain(this.#unit, () => this.#placer.onAttemptFinished(this, at, free))
+    this.#isSettled = true
     this.#free = undefined
     this.#sent = undefined
     this.#local = undefined
   }
 
   #finish(): void {
+    if (this.#isOver) return
     this.#isOver = true
     this.respondedMs = this.#placer.nowMs()
-    this.#placer.onCallFinished(this)
+    contain(this.#unit, () => this.#placer.onCallFinished(this))
   }
 
   #fail(error: FndError): void {
-    if (this.#isOver) return
+    if (this.#isAnswered) return
     this.#finish()
     this.request.onFailure(this, error)
+    this.#isAnswered = true
   }
 
   /** Handles an error that came before the call started. */
@@ -259,6 +291,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
     this.#settle()
     this.#finish()
     this.request.onResponse(this, response)
+    this.#isAnswered = true
   }
 
   onFailure(call: FinishedCall, error: FndError): void {
@@ -300,11 +333,12 @@ export class PlacedCall implements CallRequest, FinishedCall {
     this.#finish()
     const { headers, length } = parsed
     this.request.onResponse(this, { status: 200, headers, length, body })
+    this.#isAnswered = true
   }
 
   onPeerFinished(error: FndError | undefined, hasBegun: boolean): void {
     this.#settle()
-    if (this.#isOver || error === undefined) return
+    if (this.#isAnswered || error === undefined) return
     if (!hasBegun) return this.#onRefused(error)
     const isLost = error.code === 'peer-outcome-unknown' || error.code === 'peer-unreachable'
     this.#fail(isLost ? new FndError('node-lost', { detail: error.detail ?? '' }) : error)

@@ -2,6 +2,7 @@
 
 import type { RouteReport } from '../api/fnd/route.ts'
 import { FndError } from '../base/errors.ts'
+import { every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { PeerStatus } from '../cluster/link/peers.ts'
@@ -81,7 +82,7 @@ const reportsSince = 4
 const pinsSince = 6
 
 export function openBalancer(
-  { store, peers }: ClusterNode,
+  { store, safeMode, peers }: ClusterNode,
   peerCalls: PeerCalls,
   deps: BalancerNodeDeps,
 ): BalancerNode {
@@ -154,9 +155,11 @@ export function openBalancer(
     const rows = store.state.nodes()
     // A draining node stays a target until its own load report says that it accepts no calls.
     loads.setNodes(rows.map(({ id, state }) => ({ id, takesCalls: state !== 'replaced' })))
-    draining.setRequested(rows.find(({ id }) => id === selfId)?.state === 'draining')
+    const isDrained = rows.find(({ id }) => id === selfId)?.state === 'draining'
+    draining.setRequested(isDrained || safeMode.isOn)
   }
   store.onNodes(syncNodes)
+  safeMode.onEnd(syncNodes)
   peerCalls.onChange((nodeId, isReady) => {
     if (isReady) loads.onReconnected(nodeId)
     else loads.onLost(nodeId, nowMs())
@@ -164,12 +167,12 @@ export function openBalancer(
   })
   balancer.isAlone = peerCalls.ready.size === 0
   syncNodes()
-  const pollTimer = setInterval(() => balancer.tick(), balancerTickMs)
-  const reportTimer = setInterval(() => {
+  const pollTimer = every('moving waiting calls', balancerTickMs, () => balancer.tick())
+  const reportTimer = every('exchanging load reports', loadExchangeTickMs, () => {
     if (balancer.isAlone) return
     exchange.tick()
     balancer.isCrowded = loads.isLocalCrowded(nowMs())
-  }, loadExchangeTickMs)
+  })
   store.bundles.onStored(() => balancer.forgetSizes())
   const nameOf = (id: number) => ({ id, name: store.state.node(id)?.name ?? `node ${id}` })
   const webSockets = new WebSockets(balancer)

@@ -133,6 +133,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   )
   const reveal = async (spec: FnSpec) => {
     store.quarantine.throwIfDamaged(spec.appId, spec.fnId)
+    cluster.safeMode.throwIfOn()
     const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
     const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
     return deps.redis.connect(addSecrets({ ...spec, env }, secrets))
@@ -220,7 +221,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       return starting
     },
     loadFunctions() {
-      for (const route of store.routes.all()) updateRoute(route.fn.id, route)
+      store.routes.replay(({ fnId, after }) => updateRoute(fnId, after))
     },
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }

@@ -5,7 +5,7 @@ import type { ReadyCheck } from '../api/health.ts'
 import { isEveryAddress } from '../base/address.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
-import { onFatalFault, onFault } from '../base/faults.ts'
+import { every, onFatalFault, onFault } from '../base/faults.ts'
 import { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
@@ -167,6 +167,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   })
   metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
   lifecycle.addReadyCheck(() => cluster.wipe.readyChecks())
+  lifecycle.addReadyCheck(() => cluster.safeMode.readyChecks())
   lifecycle.addReadyCheck(() => membershipCheck(store))
   lifecycle.addReadyCheck(() => diskCheck(status.disk))
   lifecycle.addReadyCheck(() => dockerCheck(exec))
@@ -221,9 +222,11 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const record = { url, adminUrl, dataDir: config.dataDir, pid: process.pid }
   opening.defer(announceServer(config.stateDir, record))
   exec.loadFunctions()
-  const collector = setInterval(() => {
-    if (!lifecycle.isStopping) void collectBundles(cluster, log)
-  }, collectEveryMs)
+  const collector = every(
+    'removing unused bundles',
+    collectEveryMs,
+    () => lifecycle.isStopping || collectBundles(cluster, log),
+  )
   opening.defer(() => clearInterval(collector))
 
   log.info(

@@ -2,6 +2,7 @@
 
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import { every, reportFault, unitOfRoute } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
@@ -92,6 +93,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const workerOn = (node: number): WorkerPort =>
     node === nodeId ? worker : remoteWorker(peers, node)
 
+  const isPaused = trackPause(store)
   const leadership = opened.use(
     new Leadership({
       queue,
@@ -102,7 +104,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       placement: makePlacement(store, functions, balancer),
       propose: command => proposeIfAllowed(cluster, command),
       limits: config.queue,
-      isPaused: trackPause(store),
+      isPaused: () => isPaused() || cluster.safeMode.isOn,
       pressure,
       metrics: queueMetrics,
       log,
@@ -169,13 +171,10 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   })
   const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, routes, log }))
   for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
-  const timer = setInterval(() => {
-    callers.tick()
-    worker.tick()
-    leadership.tick()
-    if (leadership.isLeading) scheduler.tick(Date.now())
-  }, tickMs)
-  opened.defer(() => clearInterval(timer))
+  opened.use(every('measuring callers', tickMs, () => callers.tick()))
+  opened.use(every('admitting queued calls', tickMs, () => worker.tick()))
+  opened.use(every('dispatching queued calls', tickMs, () => leadership.tick()))
+  opened.use(every('schedule', tickMs, () => leadership.isLeading && scheduler.tick(Date.now())))
   return {
     intake,
     contents,
@@ -198,9 +197,12 @@ function proposeIfAllowed({ store, files }: ClusterNode, command: QueueCommand) 
 }
 
 function followSchedules({ routes, member }: Store, starts: ScheduledStarts, log: Logger) {
-  const scheduler = new Scheduler((fn, schedule, atMs) => starts.start(fn, schedule, atMs), log)
-  for (const { fn } of routes.all()) scheduler.set(fn.id, fn)
-  routes.onChange(({ fnId, before, after }) => {
+  const scheduler = new Scheduler(
+    (fn, schedule, atMs) => starts.start(fn, schedule, atMs),
+    log,
+    fn => routes.appById(fn.appId)?.name,
+  )
+  routes.follow(({ fnId, before, after }) => {
     scheduler.set(fnId, after?.fn)
     if (before && after && member.role === 'leader') starts.cancelRemoved(before.fn, after.fn)
   })
@@ -248,8 +250,12 @@ function makePlacement(store: Store, functions: QueueFunctions, balancer: Balanc
     limitsOf: lane => functions.limitsOf(lane),
     place(lane, avoid) {
       const route = store.routes.fnById(lane)
-      if (route !== undefined) return balancer.placeQueued(route, avoid)
-      return avoid.includes(balancer.selfId) ? undefined : balancer.selfId
+      if (route === undefined) return avoid.includes(balancer.selfId) ? undefined : balancer.selfId
+      try {
+        return balancer.placeQueued(route, avoid)
+      } catch (cause) {
+        return void reportFault(cause, unitOfRoute('queued call', route))
+      }
     },
     leased: ({ node, fnId }) => balancer.countQueued(node, fnId, 1),
     released: ({ node, fnId }) => balancer.countQueued(node, fnId, -1),

@@ -2,7 +2,9 @@
  * Wires the scale hint. Every node samples its usage once a second, and the node that receives a
  * request collects the samples of all nodes.
  */
+
 import type { ScaleReport } from '../api/fnd/scale.ts'
+import { every } from '../base/faults.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import { availableCores, Cores } from '../exec/host.ts'
@@ -47,9 +49,8 @@ export function openScale(
   const localUsage = () => ({ ...own, periods: history.periods })
   handlers.register({ calls: { [method]: async () => ({ head: localUsage() }) } })
   const report = () => reportFrom(cluster, localUsage)
-  const sampleTimer = setInterval(
-    () => history.sample(runner.strain(), () => cores.shares()),
-    sampleEveryMs,
+  const sampleTimer = every('sampling the load', sampleEveryMs, () =>
+    history.sample(runner.strain(), () => cores.shares()),
   )
   let known = idsOf(store)
   store.onNodes(() => {
@@ -58,10 +59,10 @@ export function openScale(
     known = now
   })
   let stats: ScaleStats | undefined
-  const reportTimer = setInterval(async () => {
+  const reportTimer = every('reporting the load', periodS * 1000, async () => {
     const found = store.member.lead === store.identity.nodeId ? await report() : undefined
     stats = found && { ...found, reason: found.reasons[0]?.code ?? '' }
-  }, periodS * 1000)
+  })
   return {
     report,
     stats: () => stats,

@@ -4,7 +4,9 @@
  * behind them. Attempts of a function that makes no progress return to the leader, which tries
  * other nodes. Attempts that need an instance to themselves have a lane of their own.
  */
+
 import { FndError } from '../base/errors.ts'
+import { reportFault, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { instancesMaxDefault } from '../exec/spec.ts'
@@ -81,7 +83,7 @@ export class Admission {
     lane.route = route
     if (lane.backlog.push(attempt) === 1 && lane.pending.size === 0)
       lane.progressMs = performance.now()
-    this.#admit(lane)
+    this.#guard(lane, () => this.#admit(lane))
   }
 
   #isolationOf({ suspicion }: Attempt, route: FnRoute): Isolation {
@@ -112,20 +114,33 @@ export class Admission {
   }
 
   tick(): void {
-    for (const [id, lane] of this.#lanes) {
-      this.#admit(lane)
-      const load = this.#loadOf(lane)
-      // A start is progress: calls that left now would start the function on other nodes too.
-      const nowMs = performance.now()
-      const count = lane.pending.size + lane.backlog.length
-      if (count === 0 || (load?.starting ?? 0) > 0) lane.progressMs = lane.sharedMs = nowMs
-      if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, isNextInTurn(lane) ? 1 : 0)
-      else if (nowMs - lane.sharedMs > stuckMs) {
-        lane.sharedMs = nowMs
-        this.#returnToLeader(lane, Math.ceil(count / 2))
-      }
-      if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(id)
+    for (const lane of this.#lanes.values()) this.#guard(lane, () => this.#tickLane(lane))
+  }
+
+  /** A lane that meets a bug hands its attempts back, and the others go on. */
+  #guard(lane: Lane, step: () => void): void {
+    try {
+      step()
+    } catch (cause) {
+      const error = reportFault(cause, unitOfRoute('queued call', lane.route))
+      for (const attempt of lane.backlog.splice(0)) attempt.fail(error)
+      if (lane.admitted.size === 0) this.#lanes.delete(lane.id)
     }
+  }
+
+  #tickLane(lane: Lane): void {
+    this.#admit(lane)
+    const load = this.#loadOf(lane)
+    // A start is progress: calls that left now would start the function on other nodes too.
+    const nowMs = performance.now()
+    const count = lane.pending.size + lane.backlog.length
+    if (count === 0 || (load?.starting ?? 0) > 0) lane.progressMs = lane.sharedMs = nowMs
+    if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, isNextInTurn(lane) ? 1 : 0)
+    else if (nowMs - lane.sharedMs > stuckMs) {
+      lane.sharedMs = nowMs
+      this.#returnToLeader(lane, Math.ceil(count / 2))
+    }
+    if (lane.backlog.length + lane.admitted.size === 0) this.#lanes.delete(lane.id)
   }
 
   /** Deferred, because the pool reports free slots in the middle of its own work. */
@@ -134,7 +149,7 @@ export class Admission {
     this.#isDue = true
     setImmediate(() => {
       this.#isDue = false
-      for (const lane of this.#lanes.values()) this.#admit(lane)
+      for (const lane of this.#lanes.values()) this.#guard(lane, () => this.#admit(lane))
     })
   }
 
@@ -147,7 +162,11 @@ export class Admission {
       lane.admitted.add(attempt)
       lane.isExclusive = needsTurn(attempt)
       lane.pending.add(attempt)
-      attempt.open(() => local.call(lane.route, attempt))
+      try {
+        attempt.open(() => local.call(lane.route, attempt))
+      } catch (cause) {
+        attempt.fail(reportFault(cause, unitOfRoute('queued call', lane.route)))
+      }
     }
   }
 

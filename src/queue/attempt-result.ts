@@ -1,10 +1,12 @@
 /** Turns an attempt's result into a log record: a retry, or the outcome and its follow-up calls. */
 
+import { FndError } from '../base/errors.ts'
 import { decideRetry, type Policy } from '../model/retry-policy.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { AttemptEnd, Content, NewCall } from '../store/queue/commands.ts'
 import type { Attempt, AttemptResult } from './attempt.ts'
 import { noBytes } from './contents.ts'
+import type { Grant } from './dispatch.ts'
 import { deliveryLane, encodeHead, headerPairs } from './envelope.ts'
 import { isExcused, sharedFaultError } from './suspicion.ts'
 
@@ -109,4 +111,23 @@ function withFollowUp(
   const request = { ...content, head: encodeHead(lines, isUrl ? { url: destination } : { hops }) }
   const call: NewCall = { id: newId(), fnId, dueMs: 0, orderKey: '', waitingMax: 0, request }
   return { ...end, followUps: [...end.followUps, call] }
+}
+
+const afterBugMsMax = 3_600_000
+
+/** The record of an attempt that met a bug in fnd. It does not count against the call's limit. */
+export function endAfterBug({ id, attempt }: Grant, nodeId: number, nowMs: number): AttemptEnd {
+  return {
+    id,
+    attempt,
+    outcome: 'lost',
+    dueMs: nowMs + Math.min(500 * 2 ** attempt, afterBugMsMax),
+    keepMs: 0,
+    startedMs: nowMs,
+    endedMs: nowMs,
+    nodeId,
+    status: 0,
+    error: new FndError('internal').message,
+    followUps: [],
+  }
 }

@@ -1,7 +1,7 @@
 /** One attempt on this node: it calls the function or posts a delivery, and stores the response. */
 
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
-import { reportFault } from '../base/faults.ts'
+import { reportFault, type Unit } from '../base/faults.ts'
 import type { ActiveCall, CallRequest, FinishedCall } from '../exec/active-call.ts'
 import type { CallEnd } from '../exec/call-end.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
@@ -35,6 +35,9 @@ export interface AttemptDeps {
   readonly mayStart: (attempt: Attempt) => boolean
   readonly onBlocked: (attempt: Attempt, reason: FndError) => void
   readonly onStarted: (attempt: Attempt) => void
+  /** Runs a step, and ends the attempt if that throws. */
+  readonly guard: (attempt: Attempt, step: () => void) => void
+  readonly unitOf: (attempt: Attempt) => Unit
 }
 
 const routineRefusals: readonly ErrorCode[] = [
@@ -42,6 +45,7 @@ const routineRefusals: readonly ErrorCode[] = [
   'quota-reached',
   'call-moved',
   'shutting-down',
+  'safe-mode',
 ]
 /** Refusals that say nothing about the call: it may run later, or elsewhere. */
 export const transientRefusals: ReadonlySet<ErrorCode> = new Set([
@@ -130,13 +134,21 @@ export class Attempt implements CallRequest {
   /** Calls `send` when the body is available; for an inline body, at once. */
   open(send: () => void): void {
     this.body = this.request.body
-    if (this.request.file === undefined) return send()
-    this.#deps.contents.open(this.request).then(
-      body => {
+    this.#deps.guard(this, () => {
+      if (this.request.file === undefined) return send()
+      const sendBody = (body: Attempt['body']) => {
         this.body = body
         send()
-      },
-      error => this.fail(error),
+      }
+      this.#watch(this.#deps.contents.open(this.request).then(sendBody, error => this.fail(error)))
+    })
+  }
+
+  #watch(step: Promise<void>): void {
+    step.catch(cause =>
+      this.#deps.guard(this, () => {
+        throw cause
+      }),
     )
   }
 
@@ -158,7 +170,7 @@ export class Attempt implements CallRequest {
     const { status, retryAfter, head } = storedResponseHead(result.headers)
     const hint = status === 405 ? methodHintOf(this.envelope) : ''
     const error = status < 400 ? '' : `The function responded with status ${status}${hint}`
-    this.#deps.contents.store(head, result.body).then(
+    const stored = this.#deps.contents.store(head, result.body).then(
       response => {
         const isLate = this.#call?.isOverdue === true
         this.#deps.onFinished(this, isLate ? timedOut : { status, error, retryAfter, response })
@@ -173,6 +185,7 @@ export class Attempt implements CallRequest {
         this.#deps.onFinished(this, { status, error: reason, retryAfter })
       },
     )
+    this.#watch(stored)
   }
 
   onFailure(_call: FinishedCall, error: FndError): void {
@@ -180,20 +193,23 @@ export class Attempt implements CallRequest {
   }
 
   fail(error: Error): void {
-    if (error instanceof AssertionError) reportFault(error, { operation: 'queued call' })
+    if (error instanceof AssertionError) reportFault(error, this.#deps.unitOf(this))
     const isTransient =
       this.startedMs === 0 && error instanceof FndError && transientRefusals.has(error.code)
     if (isTransient && !routineRefusals.includes(error.code)) this.#deps.onBlocked(this, error)
     const result = isTransient ? undefined : { status: 0, error: error.message }
     const hasThrown = error instanceof FndError && error.code === 'function-failed'
     if (this.#call === undefined || hasThrown) return this.#deps.onFinished(this, result)
-    void this.#deps
-      .endOf(this.#call)
-      .then(end => this.#deps.onFinished(this, result && { ...result, ...end }))
+    const ended = this.#deps.endOf(this.#call)
+    this.#watch(ended.then(end => this.#deps.onFinished(this, result && { ...result, ...end })))
   }
 
   /** Redirects are not followed: they could lead past the hosts that the operator allowed. */
-  async deliver(url: string): Promise<void> {
+  deliver(url: string): void {
+    this.#watch(this.#deliver(url))
+  }
+
+  async #deliver(url: string): Promise<void> {
     if (!this.tryStart()) return this.#deps.onFinished(this, undefined)
     const { body, length } = this
     const headers = new Headers(headerPairs(this.request.head))

@@ -36,9 +36,12 @@ export class Batcher<Item> {
       if (count === itemsMax || bytes >= bytesMax) break
     }
     const batch = this.#items.splice(0, count)
-    await this.#send(batch)
-    this.#isBusy = false
-    this.#flushSoon()
+    try {
+      await this.#send(batch)
+    } finally {
+      this.#isBusy = false
+      this.#flushSoon()
+    }
   }
 }
 

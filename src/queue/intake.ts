@@ -185,7 +185,10 @@ export class Intake {
       // An entry is committed whole or not at all, and one caller's refusal is not another's.
       else await Promise.all(batch.map(one => this.#commitSingles([one])))
     } catch (error) {
-      for (const { reject } of batch) reject(error)
+      // Nor is a bug that one call meets.
+      const isBug = !(error instanceof FndError) || error.code === 'internal'
+      if (isBug && batch.length > 1) await Promise.all(batch.map(one => this.#commitSingles([one])))
+      else for (const { reject } of batch) reject(error)
     }
   }
 

@@ -20,6 +20,8 @@ export interface QueueLeaderDeps {
   readonly record: (ends: readonly AttemptEnd[]) => Promise<unknown>
   readonly sweep: () => Promise<unknown>
   readonly log: Logger
+  /** Runs a step, and replaces this leader if that throws. */
+  readonly guard: (step: () => void) => void
 }
 
 interface Peer {
@@ -50,11 +52,13 @@ export class QueueLeader implements Disposable {
     const { term, queue, placement, nodes } = deps
     this.#deps = deps
     this.#dispatch = new Dispatch(term, queue, placement)
-    this.#stopListening = queue.onChange(({ offered, endedIds }) => {
-      for (const id of endedIds) this.#dispatch.ended(id)
-      for (const [fnId, dueMs] of offered) this.#dispatch.wake(fnId, dueMs)
-      this.#grantSoon()
-    })
+    this.#stopListening = queue.onChange(({ offered, endedIds }) =>
+      deps.guard(() => {
+        for (const id of endedIds) this.#dispatch.ended(id)
+        for (const [fnId, dueMs] of offered) this.#dispatch.wake(fnId, dueMs)
+        this.#grantSoon()
+      }),
+    )
     if (queue.totals.waiting > 0)
       for (const node of nodes()) this.#peerOf(node).state = 'unsurveyed'
     this.#surveyAll()
@@ -113,9 +117,11 @@ export class QueueLeader implements Disposable {
   readonly #grant = (max: number): void => {
     this.#isGrantDue = false
     if (this.#isDisposed) return
-    const byNode = Map.groupBy(this.#dispatch.grant(Date.now(), max), lease => lease.node)
-    for (const [node, leases] of byNode) void this.#send(node, leases)
-    this.#grantSoon()
+    this.#deps.guard(() => {
+      const byNode = Map.groupBy(this.#dispatch.grant(Date.now(), max), lease => lease.node)
+      for (const [node, leases] of byNode) void this.#send(node, leases)
+      this.#grantSoon()
+    })
   }
 
   async #send(node: number, leases: readonly Lease[]): Promise<void> {

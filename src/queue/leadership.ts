@@ -1,5 +1,7 @@
 /** This node as the queue's leader: it commits commands, and has a `QueueLeader` for each term. */
+
 import { FndError } from '../base/errors.ts'
+import { contain, reportFault } from '../base/faults.ts'
 import type { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Member } from '../raft/driver.ts'
 import type { AttemptEnd, ChangeResults, Limits, QueueCommand } from '../store/queue/commands.ts'
@@ -9,7 +11,7 @@ import type { AttemptReport, LeaderPort, Receipt } from './ports.ts'
 import { unstamped } from './remote.ts'
 
 export interface LeadershipDeps
-  extends Omit<QueueLeaderDeps, 'term' | 'record' | 'sweep' | 'appliedIndex'> {
+  extends Omit<QueueLeaderDeps, 'term' | 'record' | 'sweep' | 'appliedIndex' | 'guard'> {
   readonly member: Pick<Member, 'role' | 'status' | 'read' | 'onChange' | 'appliedIndex'>
   /** Proposes a command once the bodies that it refers to are on a majority of the voters. */
   readonly propose: QueueLeaderDeps['queue']['propose']
@@ -20,12 +22,16 @@ export interface LeadershipDeps
   readonly metrics: QueueMetrics
 }
 
+const dispatching = { operation: 'dispatching queued calls' }
+const restartMs = 1000
+
 export class Leadership implements LeaderPort, Disposable {
   readonly #deps: LeadershipDeps
   readonly #stopListening: () => void
   #leader: QueueLeader | undefined
   /** The term that is led, or being confirmed; 0 for none. */
   #term = 0
+  #notBeforeMs = 0
 
   constructor(deps: LeadershipDeps) {
     this.#deps = deps
@@ -46,27 +52,41 @@ export class Leadership implements LeaderPort, Disposable {
   tick(): void {
     const { member, isPaused } = this.#deps
     const term = member.role === 'leader' && !isPaused() ? member.status().term : 0
-    if (term === this.#term) return this.#leader?.tick()
+    if (term === this.#term) return this.#guard(() => this.#leader?.tick())
     this.#resign()
-    if (term === 0) return
+    if (term === 0 || performance.now() < this.#notBeforeMs) return
     this.#term = term
     // A confirmed read has applied all results that earlier leaders recorded.
     member.read(isConfirmed => {
       if (this.#term !== term) return
       if (!isConfirmed) return this.#resign()
-      this.#leader = new QueueLeader({
-        ...this.#deps,
-        term,
-        appliedIndex: () => member.appliedIndex,
-        record: ends => this.#record(ends),
-        sweep: () => this.commit({ type: 'sweep', atMs: 0 }),
+      this.#guard(() => {
+        this.#leader = new QueueLeader({
+          ...this.#deps,
+          term,
+          appliedIndex: () => member.appliedIndex,
+          record: ends => this.#record(ends),
+          sweep: () => this.commit({ type: 'sweep', atMs: 0 }),
+          guard: this.#guard,
+        })
       })
     })
   }
 
+  /** After a bug the leases are unknown. They are rebuilt as after an election, by a survey. */
+  readonly #guard = (step: () => void): void => {
+    try {
+      step()
+    } catch (cause) {
+      reportFault(cause, dispatching)
+      this.#notBeforeMs = performance.now() + restartMs
+      this.#resign()
+    }
+  }
+
   /** Call it when a function has changed, because that may allow its calls to start. */
   wake(fnId: string): void {
-    this.#leader?.wake(fnId)
+    this.#guard(() => this.#leader?.wake(fnId))
   }
 
   async commit(command: QueueCommand): Promise<Receipt> {
@@ -103,7 +123,7 @@ export class Leadership implements LeaderPort, Disposable {
   }
 
   #resign(): void {
-    this.#leader?.[Symbol.dispose]()
+    contain(dispatching, () => this.#leader?.[Symbol.dispose]())
     this.#leader = undefined
     this.#term = 0
   }

@@ -1,6 +1,7 @@
 /** Once a minute, every node removes unused bodies and watches backlogs. */
 
 import { FndError } from '../base/errors.ts'
+import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { countOf } from '../base/text.ts'
 import type { Warning } from '../cluster/members/control.ts'
@@ -30,7 +31,7 @@ const retryMs = 2000
 export class Upkeep implements Disposable {
   readonly #deps: UpkeepDeps
   readonly #growth = new Growth()
-  readonly #sampleTimer = setInterval(() => this.sample(), sampleEveryMs)
+  readonly #sampleTimer = every('sampling the queue', sampleEveryMs, () => this.sample())
   #collectTimer: Timer | undefined = setTimeout(() => void this.#collectBodies(), 0)
 
   constructor(deps: UpkeepDeps) {

@@ -5,6 +5,7 @@
  */
 
 import { FndError } from '../base/errors.ts'
+import { asFndError, contain, reportFault, type Unit, unitOfRoute } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { ReadConsistency } from '../cluster/read-consistency.ts'
 import type { Policy } from '../model/retry-policy.ts'
@@ -13,7 +14,7 @@ import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Admission, type AdmissionDeps } from './admission.ts'
 import { Attempt, type AttemptDeps, type AttemptResult } from './attempt.ts'
-import { type AttemptResultDeps, recordOfAttempt } from './attempt-result.ts'
+import { type AttemptResultDeps, endAfterBug, recordOfAttempt } from './attempt-result.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import type { Contents } from './contents.ts'
 import type { Grant } from './dispatch.ts'
@@ -65,7 +66,10 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     this.#attemptDeps = {
       contents: deps.contents,
       endOf: deps.endOf,
-      onFinished: (attempt, result) => this.#onFinished(attempt, result),
+      onFinished: (attempt, result) =>
+        this.#guard(attempt.grant, () => this.#onFinished(attempt, result)),
+      guard: (attempt, step) => this.#guard(attempt.grant, step),
+      unitOf: attempt => this.#unitOf(attempt),
       isCurrent: () => this.#confirmedAgoMs <= confirmedMsMax,
       mayStart: ({ row }) => deps.mayStart(row.fnId),
       onBlocked: ({ row }, { message: reason }) => {
@@ -154,13 +158,34 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
       if (consistency.appliedIndex < index) await consistency.atLeast(index)
       while (this.#confirmedAgoMs > confirmedMsMax) await this.#confirm()
       for (const grant of grants) {
-        if (this.#holds(grant)) this.#startOne(grant)
+        if (this.#holds(grant)) this.#guard(grant, () => this.#startOne(grant))
         started += 1
       }
     } catch (error) {
-      if (!(error instanceof FndError)) throw error
+      asFndError(error, { operation: 'queued call' })
       for (const grant of grants.slice(started)) this.#reports.add({ grant, end: undefined })
     }
+  }
+
+  /** After a bug the call is tried again later. It is not lost, and blocks no other. */
+  #guard(grant: Grant, step: () => void): void {
+    try {
+      step()
+    } catch (cause) {
+      const attempt = this.#holds(grant) ? this.#held.get(grant.id)?.attempt : undefined
+      const unit = this.#unitOf(attempt)
+      reportFault(cause, unit)
+      if (attempt !== undefined) {
+        attempt.isOver = true
+        attempt.abort()
+        contain(unit, () => this.#admission.onFinished(attempt))
+      }
+      this.#reports.add({ grant, end: endAfterBug(grant, this.#deps.nodeId, Date.now()) })
+    }
+  }
+
+  #unitOf(attempt: Attempt | undefined): Unit {
+    return unitOfRoute('queued call', attempt && this.#deps.routeOf(attempt.row.fnId))
   }
 
   #startOne(grant: Grant): void {
@@ -180,7 +205,7 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
       const token = this.#deps.variableOf(route, bearer) ?? ''
       if (/^[ -~]+$/.test(token)) attempt.bearerToken = token
     }
-    if (url !== undefined) attempt.open(() => void attempt.deliver(url))
+    if (url !== undefined) attempt.open(() => attempt.deliver(url))
     else if (route !== undefined) this.#admission.add(attempt, route)
     else
       this.#onFinished(attempt, {
@@ -212,10 +237,29 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
         for (const { grant } of reports) if (this.#holds(grant)) this.#held.delete(grant.id)
         return
       } catch (error) {
-        if (!(error instanceof FndError)) throw error
+        const { code } = asFndError(error, { operation: 'recording queued calls' })
         await Bun.sleep(reportRetryMs)
+        if (code === 'internal') return this.#reportAfterBug(reports)
       }
     }
+  }
+
+  /** Narrows a report that cannot be recorded down to its call, and has that one tried again. */
+  async #reportAfterBug(reports: readonly AttemptReport[]): Promise<void> {
+    const { leader, nodeId } = this.#deps
+    const [first] = reports
+    if (first === undefined) return
+    if (reports.length > 1) {
+      await this.#report(reports.slice(0, reports.length >> 1))
+      return this.#report(reports.slice(reports.length >> 1))
+    }
+    const { grant } = first
+    const plain = { grant, end: endAfterBug(grant, nodeId, Date.now()) }
+    // If both fail, the leader's next survey finds that the attempt is lost.
+    await Promise.allSettled([
+      leader.report(nodeId, reports).catch(() => leader.report(nodeId, [plain])),
+    ])
+    if (this.#holds(grant)) this.#held.delete(grant.id)
   }
 
   #holds({ id, token }: Grant): boolean {

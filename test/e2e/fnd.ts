@@ -4,7 +4,15 @@
  */
 
 import { createHash } from 'node:crypto'
-import { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmdirSync, rmSync } from 'node:fs'
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmdirSync,
+  rmSync,
+} from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -92,6 +100,8 @@ export class Fnd implements AsyncDisposable {
   #process: Bun.Subprocess | undefined
   #starts = 0
   url = ''
+  /** Otherwise a bug that the node has contained fails the test, as a crash would. */
+  expectsFaults = false
 
   constructor(env: Readonly<Record<string, string>> = {}) {
     this.#env = env
@@ -258,7 +268,17 @@ export class Fnd implements AsyncDisposable {
     await until(() => processesOf(this.dataDir).length === 0)
     // fnd removes stale cgroups at its next start, but this one never starts again.
     for (const group of cgroupsOf(this.dataDir)) removeCgroup(group)
+    const faults = this.expectsFaults ? [] : this.#loggedFaults()
     rmSync(this.dir, { recursive: true, force: true })
+    if (faults.length > 0) throw new Error(`fnd met a bug:\n${faults.join('\n')}`)
+  }
+
+  #loggedFaults(): string[] {
+    const logs = existsSync(this.dir) ? readdirSync(this.dir) : []
+    return logs
+      .filter(name => /^fnd-\d+\.log$/.test(name))
+      .flatMap(name => readFileSync(join(this.dir, name), 'utf8').split('\n'))
+      .filter(line => line.includes('because of a bug in fnd'))
   }
 }
 

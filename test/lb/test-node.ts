@@ -149,7 +149,8 @@ export class TestNode implements AsyncDisposable {
       onNodes: (listener: () => void) => this.#onNodes.add(listener),
       bundles: { onStored: () => undefined },
     }
-    this.balancing = openBalancer({ store, peers: peer.peers } as unknown as ClusterNode, calls, {
+    const cluster = { store, peers: peer.peers, safeMode: { isOn: false, onEnd: () => undefined } }
+    this.balancing = openBalancer(cluster as unknown as ClusterNode, calls, {
       invocations,
       runner: this.runner,
       ids,

@@ -2,9 +2,11 @@
  * The access tokens in memory. A node accepts them only while it is known to be current: it renews
  * a lease by a linearizable read, and a revocation waits for every node or for its lease to end.
  */
+
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { tokenPrefix } from '../../model/access.ts'
 import type { StoredToken, Token } from '../../store/state/kinds/tokens.ts'
@@ -60,7 +62,8 @@ export class Tokens implements Disposable {
     const tokens = this.#isClosed ? [] : this.#deps.state.tokens()
     this.#byHash = new Map(tokens.map(token => [token.sha256, token]))
     for (const watcher of this.#watchers) watcher()
-    if (tokens.length > 0) this.#timer ??= setInterval(() => void this.tick(), tickMs).unref()
+    if (tokens.length > 0)
+      this.#timer ??= every('recording the use of tokens', tickMs, () => this.tick()).unref()
     else {
       clearInterval(this.#timer)
       this.#timer = undefined

@@ -2,7 +2,9 @@
  * Scans regularly, so that missing files are fetched again. On the leader it surveys all nodes,
  * and keeps the result for `fnd status`, `fnd nodes` and the metrics.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfState, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import type { Warning } from '../members/control.ts'
@@ -28,7 +30,7 @@ const pauseMsMax = 30_000
 
 export class FileMonitor implements AsyncDisposable {
   readonly #deps: FileMonitorDeps
-  readonly #timer = setInterval(() => this.#tick(), busyMs)
+  readonly #timer = every('checking copies of files', busyMs, () => this.#tick())
   #findings: (SurveyResult & { readonly term: number }) | undefined
   #checking: Promise<void> | undefined
   #isComplete = false

@@ -4,11 +4,13 @@
  * atomically. After a crash between two writes, the next start finds a mismatched pair and
  * regenerates what it can.
  */
+
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import { fsyncDir, makeDir, writePrivateFile } from '../../base/fsync.ts'
 import { isSignedAndValid, isValidAt, type PeerName, peerNameOf } from '../link/identity.ts'
 import type { Credentials } from '../link/transport.ts'
@@ -189,7 +191,7 @@ export class ClusterCa {
     }
     const everyMs = Math.min(this.#lifetimeMs / 30, renewCheckMsMax)
     let isChecking = false
-    this.#timer = setInterval(() => {
+    this.#timer = every('renewing the peer certificate', everyMs, () => {
       if (isChecking) return
       isChecking = true
       void check()
@@ -197,7 +199,7 @@ export class ClusterCa {
         .finally(() => {
           isChecking = false
         })
-    }, everyMs)
+    })
     this.#timer.unref()
   }
 

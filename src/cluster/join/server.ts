@@ -3,8 +3,10 @@
  * admitted at once. Others wait in a bounded list, for as long as their connections last, until an
  * operator approves their fingerprint. Only the leader admits nodes; other members redirect to it.
  */
+
 import { createPublicKey } from 'node:crypto'
 import { assert, FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { fndErrorOf } from '../link/failure.ts'
 import { decodeJson, frameKinds, jsonFrame, makeFrame } from '../link/frames.ts'
@@ -232,7 +234,7 @@ export class JoinServer {
       frame: () => link.destroy('it sent a second join request'),
       closed: () => this.#forget(waiting),
     }
-    this.#timer ??= setInterval(() => this.#tick(), tickMs)
+    this.#timer ??= every('admitting nodes', tickMs, () => this.#tick())
     sendProgress(link, { state: 'waiting', fingerprint }, false)
     onPending(waiting)
   }

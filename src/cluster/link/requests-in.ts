@@ -2,7 +2,9 @@
  * The server side of exchanges. A request that the client may retry elsewhere starts only when the
  * client has confirmed it: see `requests-out.ts`.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { contain, reportFault } from '../../base/faults.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import {
   bodyForms,
@@ -19,6 +21,7 @@ import type { Link } from './transport.ts'
 const confirmMs = 500
 /** Limit of concurrent requests. */
 const requestsMax = 16_384
+const serving = { operation: 'request from a peer' }
 
 /** Handles a request, whose `head` is valid only during this call. */
 export type IncomingRequestHandler = (request: IncomingRequest) => void
@@ -144,6 +147,22 @@ export class IncomingRequests {
     }
     if (payload.length < 4) return false
     const request = this.#requests.get(payload.readUInt32LE(0))
+    try {
+      return this.#receiveFor(request, kind, payload)
+    } catch (cause) {
+      if (request === undefined) throw cause
+      this.#drop(request, cause)
+      return true
+    }
+  }
+
+  /** The connection also carries the requests of other apps, and stays open. */
+  #drop(request: IncomingRequest, cause: unknown): void {
+    this.fail(request, reportFault(cause, serving), true)
+    contain(serving, () => request.onCancelled())
+  }
+
+  #receiveFor(request: IncomingRequest | undefined, kind: FrameKind, payload: Buffer): boolean {
     switch (kind) {
       case frameKinds.start:
         if (request !== undefined) resume(request)
@@ -191,7 +210,13 @@ export class IncomingRequests {
     const arrived = this.#arrived
     if (arrived.length === 0) return
     this.#arrived = []
-    for (const { served: request, handler } of arrived) if (!request.isOver) handler(request)
+    for (const { served: request, handler } of arrived) {
+      try {
+        if (!request.isOver) handler(request)
+      } catch (cause) {
+        this.#drop(request, cause)
+      }
+    }
   }
 
   respond(request: IncomingRequest, head: string, body: Uint8Array | ChunkSource): void {
@@ -245,7 +270,9 @@ export class IncomingRequests {
 
   closed(reason: string): void {
     clearTimeout(this.#confirmTimer)
-    for (const request of [...this.#requests.values()]) this.#abort(request, reason)
+    for (const request of [...this.#requests.values()]) {
+      contain(serving, () => this.#abort(request, reason))
+    }
   }
 }
 

@@ -3,7 +3,9 @@
  * started it. So the peer sends `ready` when it could start, and waits for `start`. Until that is
  * sent the request can be aborted safely; afterwards only the peer knows whether it started.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import { unreachable } from './connection.ts'
 import {
   type BodyForm,
@@ -30,7 +32,11 @@ export interface PeerRequest {
   onPeerResponse(head: Buffer, body: Uint8Array | ReadableStream<Uint8Array>): void
   /** Called exactly once, and last. With `hasBegun`, the peer may have started the request. */
   onPeerFinished(error: FndError | undefined, hasBegun: boolean): void
+  /** Reports a bug of `onPeerFinished`, and ends the request in another way. */
+  drop?(cause: unknown): void
 }
+
+const requesting = { operation: 'request to a peer' }
 
 const sweepMs = 100
 /**
@@ -153,9 +159,14 @@ export class OutgoingRequests {
 
   #finish(pending: PendingRequest, error: FndError | undefined, hasBegun: boolean): void {
     this.#pending.delete(pending.id)
-    pending.outflow?.stop()
-    if (error !== undefined) pending.inflow?.fail(error)
-    pending.request.onPeerFinished(error, hasBegun)
+    try {
+      pending.outflow?.stop()
+      if (error !== undefined) pending.inflow?.fail(error)
+      pending.request.onPeerFinished(error, hasBegun)
+    } catch (cause) {
+      if (pending.request.drop === undefined) reportFault(cause, requesting)
+      else pending.request.drop(cause)
+    }
   }
 
   /** Stops new requests and takes queued ones back. Resolves when all have finished. */
@@ -192,6 +203,17 @@ export class OutgoingRequests {
     // Frames for a request that is already over are ignored.
     const pending = this.#pending.get(payload.readUInt32LE(0))
     if (pending === undefined) return kind >= frameKinds.open
+    try {
+      return this.#receiveFor(pending, kind, payload)
+    } catch (cause) {
+      // The connection also carries the requests of other apps, and stays open.
+      const error = reportFault(cause, requesting)
+      if (this.#pending.has(pending.id)) this.#abort(pending, error, true)
+      return true
+    }
+  }
+
+  #receiveFor(pending: PendingRequest, kind: FrameKind, payload: Buffer): boolean {
     switch (kind) {
       case frameKinds.response:
         return this.#onResponse(pending, payload)

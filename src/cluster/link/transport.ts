@@ -3,8 +3,10 @@
  * reports when that has drained. The TLS library verifies certificates against the CA; the
  * link's owner decides what follows from the result.
  */
+
 import { X509Certificate } from 'node:crypto'
 import type { Socket, TCPSocketListener, TLSOptions } from 'bun'
+import { reportFault } from '../../base/faults.ts'
 import { free } from '../../http/relay.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { FrameReader, frameKinds, type OnFrame } from './frames.ts'
@@ -185,9 +187,13 @@ export class Link {
   onData(chunk: Buffer): void {
     this.lastReceivedMs = performance.now()
     this.#mayFreeChunk = true
-    const problem = this.reader.push(chunk, this.#onFrame, this.#isLive)
-    if (problem !== undefined) return this.reject(problem)
-    this.end.chunkRead?.()
+    try {
+      const problem = this.reader.push(chunk, this.#onFrame, this.#isLive)
+      if (problem !== undefined) return this.reject(problem)
+      this.end.chunkRead?.()
+    } catch (cause) {
+      return this.destroy(reportFault(cause, { operation: 'peer connection' }).message)
+    }
     // A large body arrives faster than the collector runs.
     if (this.#mayFreeChunk) free(chunk)
   }

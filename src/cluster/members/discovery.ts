@@ -6,6 +6,7 @@
 import { X509Certificate } from 'node:crypto'
 import { type Address, formatAddress } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
 import { fieldOf } from '../files/stream.ts'
@@ -46,7 +47,7 @@ export class Discovery implements Disposable {
 
   constructor(deps: DiscoveryDeps) {
     this.#deps = deps
-    this.#timer = setInterval(() => void this.#search(), everyMs)
+    this.#timer = every('searching for peers', everyMs, () => this.#search())
   }
 
   [Symbol.dispose](): void {

@@ -2,7 +2,9 @@
  * Membership operations for operators. Queries are served from this node's view or by the leader;
  * requested changes are written into a node's row, and a timer acts on the rows.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { Node } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
@@ -40,7 +42,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     this.#reconfigurer = new Reconfigurer(deps, this.#cluster)
     this.#rpc = new ClusterRpc(deps, this.#cluster, this.#reconfigurer)
     this.#departure = new Departure(deps, this.#rpc)
-    this.#timer = setInterval(() => this.#tick(), tickEveryMs)
+    this.#timer = every('managing members', tickEveryMs, () => this.#tick())
     this.#tick()
   }
 

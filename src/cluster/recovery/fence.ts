@@ -4,8 +4,10 @@
  * one frame each way, with the proof if the other side has a certificate of an old cluster. Old
  * members probe the peers that they cannot reach, and new ones probe the old addresses.
  */
+
 import { X509Certificate } from 'node:crypto'
 import { FndError, StartError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Recovery, RecoveryProof } from '../../store/state/kinds/recoveries.ts'
@@ -38,7 +40,7 @@ const copyWarningTtlMs = 10_000
 
 export class Fence implements Disposable {
   readonly #deps: FenceDeps
-  readonly #timer = setInterval(() => this.#probeAll(), everyMs)
+  readonly #timer = every('probing former members', everyMs, () => this.#probeAll())
   readonly #probing = new Set<string>()
   #copy: { readonly proof: RecoveryProof; readonly seenMs: number } | undefined
   #isHandlingProof = false

@@ -1,4 +1,5 @@
 /** The health checks of `fnd lb`. */
+import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Thresholds, Upstream, Upstreams } from './upstreams.ts'
 
@@ -21,9 +22,9 @@ export class HealthChecks implements Disposable {
     this.#upstreams = upstreams
     this.#options = options
     this.#log = log
-    this.#timer = setInterval(() => {
+    this.#timer = every('checking upstreams', options.intervalMs, () => {
       for (const upstream of upstreams.all) void this.#probe(upstream)
-    }, options.intervalMs)
+    })
   }
 
   /** Probes the servers that were just added. */

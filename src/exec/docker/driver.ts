@@ -9,6 +9,7 @@ import { createHash } from 'node:crypto'
 import { closeSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
@@ -95,7 +96,7 @@ export class DockerDriver implements Driver {
     clearTimeout(this.#lateSweep)
     this.#lateSweep = setTimeout(() => this.#removeStrays(), lateSweepMs)
     this.#lateSweep.unref()
-    this.#sweep ??= setInterval(() => this.#removeStrays(), sweepMs)
+    this.#sweep ??= every('removing stray containers', sweepMs, () => this.#removeStrays())
     this.#sweep.unref()
   }
 

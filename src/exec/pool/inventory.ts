@@ -34,6 +34,13 @@ export type Effect<C> =
       readonly detail?: string
     }
 
+export interface ReadyState {
+  readonly calls: number
+  readonly webSockets: number
+  readonly canPause: boolean
+  readonly isHeld: boolean
+}
+
 /** The approximate limit of instances whose CPU time is read in one sample. */
 const measuredMax = 32
 
@@ -178,14 +185,38 @@ export class Inventory<C extends object> {
 
   start(fleet: Fleet<C>, nowMs: number): void {
     this.#lastId += 1
-    const instance = new InstanceState(this.#lastId, fleet, fleet.demand.memoryMb, nowMs)
+    const instance = this.#add(this.#lastId, fleet, nowMs)
+    assert(this.memoryMb <= this.memoryMbMax, 'the memory of all instances fits the node')
+    assert(this.quotas.freeMb(fleet.demand.appId) >= 0, 'an instance starts within its quota')
+    this.effects.push({ do: 'start', instance: instance.id, key: fleet.demand.key })
+  }
+
+  #add(id: InstanceId, fleet: Fleet<C>, nowMs: number): PoolInstance<C> {
+    const instance = new InstanceState(id, fleet, fleet.demand.memoryMb, nowMs)
     fleet.add(instance)
     this.#instances.set(instance.id, instance)
     this.#addMemory(fleet, instance.memoryMb)
     this.starting += 1
-    assert(this.memoryMb <= this.memoryMbMax, 'the memory of all instances fits the node')
-    assert(this.quotas.freeMb(fleet.demand.appId) >= 0, 'an instance starts within its quota')
-    this.effects.push({ do: 'start', instance: instance.id, key: fleet.demand.key })
+    return instance
+  }
+
+  emptied(quotaMbOf: QuotaOf | undefined): Inventory<C> {
+    const empty = new Inventory<C>(this.memoryMbMax, quotaMbOf)
+    empty.isDraining = this.isDraining
+    empty.#lastId = this.#lastId
+    empty.#refusedTotal = this.#refusedTotal
+    return empty
+  }
+
+  adopt(id: InstanceId, fleet: Fleet<C>, state: ReadyState | undefined, nowMs: number): void {
+    const instance = this.#add(id, fleet, nowMs)
+    if (state === undefined) return
+    const { calls, ...flags } = state
+    Object.assign(instance, flags)
+    fleet.markReady(instance, nowMs)
+    this.starting -= 1
+    for (let count = 0; count < calls; count++) fleet.take(instance, nowMs, true)
+    this.updateEvictable(fleet)
   }
 
   setFetching(instance: PoolInstance<C>, isFetching: boolean): void {

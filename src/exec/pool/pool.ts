@@ -19,6 +19,7 @@ import {
   Inventory,
   type InventoryStats,
   type PoolLoad,
+  type ReadyState,
   type Strain,
 } from './inventory.ts'
 import type { QuotaOf, Quotas } from './quotas.ts'
@@ -50,21 +51,43 @@ export const sweepMs = 50
 
 const noEffects: readonly never[] = Object.freeze([])
 
+function partsOn<C extends object>(inventory: Inventory<C>, limits: PoolLimits) {
+  const fairness = new Fairness(inventory, limits.waitMs)
+  const scaler = new Scaler(limits, inventory, fairness)
+  return [fairness, scaler, new WaitingCalls(limits, inventory, scaler)] as const
+}
+
 export class Pool<C extends object> {
   readonly #limits: PoolLimits
-  readonly #inventory: Inventory<C>
-  readonly #waiting: WaitingCalls<C>
-  readonly #fairness: Fairness<C>
-  readonly #scaler: Scaler<C>
+  #inventory: Inventory<C>
+  #waiting: WaitingCalls<C>
+  #fairness: Fairness<C>
+  #scaler: Scaler<C>
 
   constructor(limits: PoolLimits) {
     assert(limits.startsMax >= 1, 'startsMax is at least 1')
     assert(limits.cpus >= 1, 'cpus is at least 1')
     this.#limits = limits
     this.#inventory = new Inventory(limits.memoryMbMax, limits.quotaMbOf)
-    this.#fairness = new Fairness(this.#inventory, limits.waitMs)
-    this.#scaler = new Scaler(limits, this.#inventory, this.#fairness)
-    this.#waiting = new WaitingCalls(limits, this.#inventory, this.#scaler)
+    ;[this.#fairness, this.#scaler, this.#waiting] = partsOn(this.#inventory, limits)
+  }
+
+  /** Forgets all functions, instances, calls and effects. Instance ids are not used again. */
+  reset(): void {
+    this.#inventory = this.#inventory.emptied(this.#limits.quotaMbOf)
+    ;[this.#fairness, this.#scaler, this.#waiting] = partsOn(this.#inventory, this.#limits)
+  }
+
+  /** Counts an instance from before `reset`, which is starting if it has no `state`. */
+  adopt(id: InstanceId, demand: Demand, state: ReadyState | undefined, nowMs: number): void {
+    this.#inventory.adopt(id, this.#fleetOf(demand), state, nowMs)
+  }
+
+  #fleetOf(demand: Demand): Fleet<C> {
+    const fleet = this.#inventory.fleets.get(demand.key) ?? new Fleet<C>(demand)
+    this.#inventory.fleets.set(demand.key, fleet)
+    this.#inventory.quotas.add(fleet)
+    return fleet
   }
 
   /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
@@ -78,9 +101,7 @@ export class Pool<C extends object> {
 
   /** Registers a function or changes its limits. Idempotent; puts a retired key back into use. */
   define(demand: Demand, nowMs: number): void {
-    const fleet = this.#inventory.fleets.get(demand.key) ?? new Fleet<C>(demand)
-    this.#inventory.fleets.set(demand.key, fleet)
-    this.#inventory.quotas.add(fleet)
+    const fleet = this.#fleetOf(demand)
     fleet.isRetired = false
     if (fleet.demand !== demand) {
       for (const one of this.#inventory.setDemand(fleet, demand, nowMs)) this.#fairness.forget(one)

@@ -3,9 +3,11 @@
  * children, so their exit is polled: at once when an output stream closes, and every `sweepMs` for
  * a child that closed its streams and keeps running.
  */
+
 import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
 import { assert } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import { reap, type WaitStatus } from './libc.ts'
 
 export type OutputReceiver = (
@@ -121,8 +123,12 @@ export class Child {
       if (name === 'stderr') {
         this.#tail = Buffer.concat([this.#tail, value]).subarray(-tailBytesMax)
       }
-      const receiver = this.#receiver
-      if (receiver !== undefined) await receiver(name, value)
+      try {
+        await this.#receiver?.(name, value)
+      } catch (cause) {
+        // Reading goes on, or the process would block on its next write.
+        reportFault(cause, { operation: 'logging output' })
+      }
     }
     closeSync(fd)
     await this.#reaper.checkSoon(this.pid)

@@ -314,15 +314,17 @@ export class ProcessDriver implements Driver {
 
   async #startProcess(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<SandboxedProcess> {
     checkEnv({ ...bundle.manifest.env, ...spec.env })
+    let sandboxed: SandboxedProcess | undefined
     try {
       const root = this.#isNamespaced ? '/fn' : bundle.dir
-      const sandboxed =
+      sandboxed =
         bundle.manifest.kind === 'program'
           ? await this.#spawnInCgroup(this.#programSpec(spec, bundle, root))
           : this.#startModule(spec, bundle)
       sandboxed.child.deliverTo((stream, chunk) => this.#options.output.output(id, stream, chunk))
       return sandboxed
     } catch (cause) {
+      await sandboxed?.stop(0)
       throw startFailure(cause)
     }
   }
@@ -373,8 +375,8 @@ export class ProcessDriver implements Driver {
       spare.assignTo(spec)
       return spare
     } catch (cause) {
-      if (!isSystemError(cause)) throw cause
       void spare.stop(0)
+      if (!isSystemError(cause)) throw cause
       return undefined
     }
   }

@@ -2,9 +2,11 @@
  * A sandboxed process and its host resources: uid, cgroup, socket directory and descriptors. They
  * are released exactly once, when the process has exited for whatever reason.
  */
+
 import { closeSync, fchownSync, mkdirSync, openSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import { waitAtMost } from '../../base/wait.ts'
 import { cpuQuotaUs } from '../cpu-quota.ts'
 import type { Exit, FnSpec } from '../driver.ts'
@@ -142,8 +144,13 @@ export class SandboxedProcess {
     this.#placed = this.#joined
     this.released = this.child.exited.then(async exit => {
       await this.#placed
-      const kills = this.outOfMemoryKills()
-      while (performance.now() < this.#graceUntilMs && this.#signalGroup(0)) await Bun.sleep(10)
+      let kills = 0
+      await releaseAll([
+        async () => {
+          kills = this.outOfMemoryKills()
+          while (performance.now() < this.#graceUntilMs && this.#signalGroup(0)) await Bun.sleep(10)
+        },
+      ])
       await this.#release()
       const isKilled = exit.signal === 'SIGKILL' || (this.#isShell && exit.code !== 0)
       return { ...exit, outOfMemory: this.#isOverMemory || (isKilled && kills > 0) }
@@ -235,7 +242,7 @@ export class SandboxedProcess {
     try {
       await limit()
     } catch (cause) {
-      if (!isSystemError(cause)) throw cause
+      if (!isSystemError(cause)) reportFault(cause, { operation: 'instance start' })
       this.kill()
     }
   }
@@ -315,8 +322,9 @@ export class SandboxedProcess {
         writeSync(fd, bytes)
       } catch (cause) {
         if ((cause as NodeJS.ErrnoException).code !== 'EPIPE') throw cause
+      } finally {
+        finish()
       }
-      finish()
       return
     }
     // More than a pipe holds: the worker reads while a thread of the pool writes.
@@ -359,16 +367,21 @@ export class SandboxedProcess {
   }
 
   async stop(graceMs: number): Promise<void> {
+    if (graceMs > 0) await releaseAll([() => this.#terminate(graceMs)])
+    else this.#graceUntilMs = 0
+    if (!this.child.hasExited) this.kill()
+    await this.released
+  }
+
+  async #terminate(graceMs: number): Promise<void> {
     this.#graceUntilMs = this.#isShell ? performance.now() + graceMs : 0
-    if (graceMs > 0 && this.#isShell && !this.child.hasExited) {
+    if (this.#isShell && !this.child.hasExited) {
       this.#signalGroup('SIGTERM')
       await waitAtMost(this.released, graceMs)
-    } else if (graceMs > 0 && catchesTermination(this.child.pid)) {
+    } else if (catchesTermination(this.child.pid)) {
       this.child.kill('SIGTERM')
       await waitAtMost(this.released, graceMs)
     }
-    if (!this.child.hasExited) this.kill()
-    await this.released
   }
 
   /** False if no process is left in the group of the first one. */
@@ -406,24 +419,41 @@ export class SandboxedProcess {
     await exited
   }
 
-  async #release(): Promise<void> {
-    this.#liftCpuLimit()
-    if (this.#initPid !== undefined) await this.#killInit(this.#initPid)
-    this.#killRest()
-    await waitAtMost(this.child.drained, drainMsMax)
-    await this.child.abandonOutput()
-    await this.child.drained
-    if (this.#stdinFd >= 0) closeSync(this.#stdinFd)
-    this.#stdinFd = -1
-    for (const fd of this.#descriptors) closeSync(fd)
-    this.#binds?.close()
-    await this.#releaseHost()
+  #release(): Promise<void> {
+    const { child } = this
+    return releaseAll([
+      () => this.#liftCpuLimit(),
+      () => this.#initPid === undefined || this.#killInit(this.#initPid),
+      () => this.#killRest(),
+      () => waitAtMost(child.drained, drainMsMax),
+      () => child.abandonOutput().then(() => child.drained),
+      () => {
+        if (this.#stdinFd >= 0) closeSync(this.#stdinFd)
+        this.#stdinFd = -1
+        for (const fd of this.#descriptors) closeSync(fd)
+      },
+      () => this.#binds?.close(),
+      () => this.#releaseHost(),
+    ])
   }
 
-  async #releaseHost(): Promise<void> {
-    await this.#cgroup?.remove()
-    if (this.#socketsDir !== undefined) removeTree(this.#socketsDir)
-    this.#host.uids.release(this.#uid)
+  #releaseHost(): Promise<void> {
+    return releaseAll([
+      () => this.#cgroup?.remove(),
+      () => this.#socketsDir === undefined || removeTree(this.#socketsDir),
+      () => this.#host.uids.release(this.#uid),
+    ])
+  }
+}
+
+/** Runs the steps in order. One that fails must not keep the others from freeing their part. */
+async function releaseAll(steps: readonly (() => unknown)[]): Promise<void> {
+  for (const step of steps) {
+    try {
+      await step()
+    } catch (cause) {
+      reportFault(cause, { operation: 'instance stop' })
+    }
   }
 }
 

@@ -3,8 +3,10 @@
  * `syslog_url` share one connection; each message names its app, function and call. A function
  * never waits for syslog: messages are held, up to a bound, and dropped beyond it.
  */
+
 import { hostname } from 'node:os'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { parseSyslogUrl, type SyslogTarget, syslogFormat } from '../../model/syslog-url.ts'
 import type { FnSpec } from '../driver.ts'
@@ -135,7 +137,7 @@ export class SyslogSender implements AsyncDisposable {
     const endpoint = new SyslogEndpoint(target, this.#shared)
     this.#endpoints.set(target.url, endpoint)
     if (this.#isClosed) endpoint.close()
-    else this.#sweeping ??= setInterval(() => this.#sweep(), sweepMs)
+    else this.#sweeping ??= every('sending to syslog', sweepMs, () => this.#sweep())
     return endpoint
   }
 

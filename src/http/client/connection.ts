@@ -1,6 +1,8 @@
 /** One connection of a `Client`: writes a request, and reads its response. */
+
 import type { Socket } from 'bun'
 import { assert } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import { free } from '../relay.ts'
 import {
   ChunkedDecoder,
@@ -335,8 +337,11 @@ export class Connection {
     const controller = this.#response
     this.#response = null
     this.#decoder = null
-    this.#finish(isExact)
-    controller?.close()
+    try {
+      this.#finish(isExact)
+    } finally {
+      controller?.close()
+    }
   }
 
   #pause(): void {
@@ -380,8 +385,11 @@ export class Connection {
     this.#response = null
     this.#decoder = null
     this.#close()
-    sink?.onExchangeFinished(this.#status, failure)
-    if (failure !== 'aborted') controller?.error(new ExchangeError(failure))
+    try {
+      sink?.onExchangeFinished(this.#status, failure)
+    } finally {
+      if (failure !== 'aborted') controller?.error(new ExchangeError(failure))
+    }
   }
 
   #close(): void {
@@ -416,7 +424,12 @@ export const handlers = {
   drain: (socket: Socket<Connection>) => socket.data.drain(),
   close: (socket: Socket<Connection>) => socket.data.closed(),
   end: (socket: Socket<Connection>) => socket.data.closed(),
-  error: (socket: Socket<Connection>) => socket.data.closed(),
+  // Bun also passes the exceptions of the other handlers here, and leaves the socket open.
+  error: (socket: Socket<Connection>, cause: Error) => {
+    if (!('code' in cause)) reportFault(cause, { operation: 'connection to an instance' })
+    socket.data.closed()
+    socket.terminate()
+  },
   // This does not always fire, so `Client` handles the rejection of `Bun.connect` instead.
   connectError: () => undefined,
 }

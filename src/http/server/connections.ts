@@ -41,12 +41,29 @@ function emptyResponse(status: number): RawResponse {
   return { status, lines: '', body: noBytes, length: 0 }
 }
 
-/** Runs the handler, and calls `send` once, never synchronously. */
-export function dispatch(
-  { handle, onError }: ServeOptions,
-  request: ServerRequest,
-  send: (response: RawResponse) => void,
+/** Runs a step of a connection, and closes the connection if that throws. */
+export function guard(
+  { onError }: ServeOptions,
+  connection: Pick<Connection, 'destroy'>,
+  step: () => void,
 ): void {
+  try {
+    step()
+  } catch (error) {
+    onError(error)
+    connection.destroy()
+  }
+}
+
+/** Runs the handler, and calls `respondWith` once, never synchronously. */
+export function dispatch(
+  server: ServeOptions,
+  request: ServerRequest,
+  respondWith: (response: RawResponse) => void,
+  connection: Pick<Connection, 'destroy'>,
+): void {
+  const { handle, onError } = server
+  const send = (response: RawResponse) => guard(server, connection, () => respondWith(response))
   const fail = (error: unknown) => {
     if (!request.signal.aborted) onError(error)
     send(emptyResponse(500))

@@ -1,7 +1,7 @@
 /** One HTTP/1.x connection of a client. Pipelined requests are served one after the other. */
 import { isExpected } from '../relay.ts'
 import { headEnd } from '../wire.ts'
-import { type Connection, dispatch, type ServerContext, sweepMs } from './connections.ts'
+import { type Connection, dispatch, guard, type ServerContext, sweepMs } from './connections.ts'
 import { ServerRequest } from './request.ts'
 import { type InterimSender, RequestBody } from './request-body.ts'
 import {
@@ -156,7 +156,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     }
     this.#holdPipeline()
     if (this.#hasClientEnded) this.ended()
-    if (this.#request === request) dispatch(this.#server, request, this.#send)
+    if (this.#request === request) dispatch(this.#server, request, this.#send, this)
   }
 
   #holdPipeline(): void {
@@ -211,8 +211,13 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
       )
     } else if (body instanceof Uint8Array) {
       this.#transport.write(this.#headOf(response, `Content-Length: ${body.length}\r\n`), body)
-    } else return void this.#stream(response, body, request.signal)
+    } else return void this.#stream(response, body, request.signal).catch(this.#failed)
     this.#finishResponse()
+  }
+
+  readonly #failed = (error: unknown): void => {
+    this.#server.onError(error)
+    this.#transport.destroy()
   }
 
   #headOf({ status, lines }: RawResponse, framing: string): string {
@@ -252,13 +257,14 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     this.#mayBeDisconnected = false
     this.#body?.drop()
     const drained = this.#transport.drained()
-    if (drained !== undefined) return void drained.then(() => this.#finishResponse())
+    if (drained !== undefined)
+      return void drained.then(() => this.#finishResponse()).catch(this.#failed)
     this.#request = undefined
     this.#phase = 'idle'
     if (!this.#isKeepAlive) this.#close()
     else if (this.#input.length === 0) this.#awaitHead()
     // A long pipeline of quick requests must not keep other connections waiting.
-    else setImmediate(() => this.#phase === 'idle' && this.#readHead())
+    else setImmediate(guard, this.#server, this, () => this.#phase === 'idle' && this.#readHead())
   }
 
   #upgrade(response: RawResponse, upgrade: NonNullable<RawResponse['upgrade']>): void {

@@ -124,7 +124,7 @@ class Http2Connection implements Connection {
       if (this.#server.isShedding?.()) this.goAway()
       if (!hasResponded) stream.destroy(new Error('the response was aborted'))
     }
-    dispatch(this.#server, request, response => void send(response))
+    dispatch(this.#server, request, response => void send(response), stream)
   }
 
   #receive(stream: ServerHttp2Stream, framing: RequestHead['framing']): RequestBody {

@@ -1,5 +1,5 @@
 /** The HTTP server for clients. docs/decisions/0008-http-server.md says why it is not Bun's. */
-import { type ServeOptions, type ServerContext, sweepMs } from './connections.ts'
+import { guard, type ServeOptions, type ServerContext, sweepMs } from './connections.ts'
 import { Http1Connection } from './http1.ts'
 import type { PortOptions } from './layered-port.ts'
 import { TcpTransport } from './transport.ts'
@@ -28,7 +28,7 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
       ? openPlainPort(server, options)
       : await (await import('./layered-port.ts')).openLayeredPort(server, options)
   const sweep = setInterval(() => {
-    for (const connection of connections) connection.sweep()
+    for (const connection of connections) guard(server, connection, () => connection.sweep())
     if (server.isStopping && connections.size === 0) clearInterval(sweep)
   }, sweepMs).unref()
   return {

@@ -1,5 +1,7 @@
 /** A `Transport` over a Node stream: a TLS socket, or a socket after its PROXY header. */
+
 import type { Duplex } from 'node:stream'
+import { reportFault } from '../../base/faults.ts'
 import { noBytes } from './response.ts'
 import { lingerMs, type Receiver, type Transport } from './transport.ts'
 
@@ -17,7 +19,12 @@ export class StreamTransport implements Transport {
     this.#stream = stream
     stream.on('data', (bytes: Buffer) => {
       this.progress += 1
-      if (stream.writable) this.receiver?.data(copyIfShared(bytes))
+      try {
+        if (stream.writable) this.receiver?.data(copyIfShared(bytes))
+      } catch (cause) {
+        reportFault(cause, { operation: 'HTTP connection' })
+        stream.destroy()
+      }
     })
     stream.on('end', () => stream.writable && this.receiver?.ended())
     stream.on('error', () => stream.destroy())

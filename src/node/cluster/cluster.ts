@@ -7,7 +7,7 @@ import { resolve } from 'node:path'
 import type { Backups } from '../../api/fnd/backup.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
-import { reportFault } from '../../base/faults.ts'
+import { every, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import type { ReplicatedBundles } from '../../cluster/files/bundles.ts'
@@ -41,6 +41,7 @@ import type { State } from '../../store/state/state.ts'
 import { makeBackups } from '../backup.ts'
 import { NodeKeys } from '../keys/keys.ts'
 import { proposeSealed } from '../keys/reseal.ts'
+import { SafeMode } from '../safe-mode.ts'
 import { type FilesNode, openFiles } from './files.ts'
 import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
@@ -72,6 +73,7 @@ export interface ClusterNode extends AsyncDisposable {
   readonly readBarrier: ReadConsistency
   /** Any part of the node registers here what `fnd status` should report. */
   readonly problems: Problems
+  readonly safeMode: SafeMode
   readonly damage: DamageReports
   readonly replicator: ReplicatedBundles
   readonly bodies: ReplicatedBodies
@@ -129,6 +131,8 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const hadLeft = store.state.node(nodeId)?.state === 'leaving'
   const wipe = makeWipeDetector(config, store, log)
   const problems = new Problems()
+  const safeMode = opening.use(new SafeMode(config, log))
+  problems.add(() => safeMode.warnings())
   problems.add(() => wipe.warnings())
   problems.add(() => keys.warnings())
   problems.add(() => damage.warnings())
@@ -250,7 +254,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     rtt: (peer, ms) => recorder.rtt(peer, ms),
     forget: peer => recorder.forgetPeer(peer),
   })
-  const peerTimer = setInterval(() => peerWatch.poll(), peerWatchMs)
+  const peerTimer = every('watching peers', peerWatchMs, () => peerWatch.poll())
   opening.defer(() => clearInterval(peerTimer))
   opening.use(
     new Discovery({
@@ -299,6 +303,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     members,
     readBarrier,
     problems,
+    safeMode,
     damage,
     replicator,
     bodies,

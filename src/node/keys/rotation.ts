@@ -1,6 +1,8 @@
 /** Rotates the admin token and the secrets key, and finishes a rotation that was interrupted. */
+
 import type { Propose, Rotations } from '../../api/access/rotation-routes.ts'
 import { FndError, StartError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { countOf } from '../../base/text.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
@@ -111,7 +113,9 @@ export class Rotation implements Rotations, Disposable {
     clearInterval(this.#timer)
     const row = this.#closing.signal.aborted ? undefined : this.#cluster.state.secretsKey()
     if (row === undefined || row.isComplete) return
-    this.#timer = setInterval(() => void this.#resume(row.generation), resumeEveryMs).unref()
+    this.#timer = every('rotating the secrets key', resumeEveryMs, () =>
+      this.#resume(row.generation),
+    ).unref()
   }
 
   async #resume(generation: number): Promise<void> {

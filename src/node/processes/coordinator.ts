@@ -2,7 +2,9 @@
  * Every second, the leader asks all nodes which processes they run, and has the missing ones
  * started. The reports are the only record, so a new leader needs no handover.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { Warning } from '../../cluster/members/control.ts'
 import { fitsNode } from '../../exec/host-node.ts'
@@ -33,7 +35,7 @@ export class Coordinator {
   readonly #deps: ProcessesDeps
   readonly #formations: ReadonlyMap<string, Formation>
   readonly #supervisor: Supervisor
-  readonly #timer = setInterval(() => this.wake(), roundMs)
+  readonly #timer = every('placing workers', roundMs, () => this.wake())
   /** Until when the leader waits for each node's next report. */
   readonly #awaitedUntilMs = new Map<number, number>()
   #warnings: readonly Warning[] = []

@@ -37,9 +37,8 @@ export function openProcesses(deps: ProcessesDeps): Processes {
     }
     void coordinator?.then(loaded => loaded.wake())
   }
-  store.routes.onChange(({ fnId }) => update(fnId))
+  store.routes.follow(({ fnId }) => update(fnId))
   store.bundles.onStored(() => [...unknown].forEach(update))
-  for (const { fn } of store.routes.all()) update(fn.id)
 
   const releasing = new Set<string>()
   const holders = queries.gather('release.holders', (app: string) =>

@@ -12,13 +12,14 @@ export class RedisNode implements RedisReports, AsyncDisposable {
 
   constructor(deps: RedisNodeDeps) {
     this.#deps = deps
-    const { store } = deps.cluster
+    const { store, safeMode } = deps.cluster
     const update = () => {
-      if (this.#isClosed) return
+      if (this.#isClosed || safeMode.isOn) return
       if (this.#service !== undefined) this.#service.appsChanged()
       else if (store.state.redisApps().length > 0 || store.redis.isUsed) void this.#load()
     }
     store.onTable('redis_apps', update)
+    safeMode.onEnd(update)
     update()
   }
 
@@ -55,6 +56,7 @@ export class RedisNode implements RedisReports, AsyncDisposable {
 
   async #ready(): Promise<RedisService> {
     if (this.#isClosed) throw new FndError('shutting-down')
+    this.#deps.cluster.safeMode.throwIfOn()
     const service = await this.#load()
     await service.updatePorts()
     return service

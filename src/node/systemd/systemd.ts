@@ -1,5 +1,6 @@
 /** Reports a server's state to systemd: readiness, a status line and the watchdog's pings. */
 
+import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/config.ts'
 import { readyStatusText, type ServiceConfig } from '../../config/service.ts'
@@ -41,7 +42,7 @@ export class Systemd {
     const startedMs = performance.now()
     let isStarted = false
     let shown = ''
-    const tick = (): void => {
+    const report = (): void => {
       // In a cluster, refusing connections is better than holding them: clients try another node.
       const isOnlyNode = node.isOnlyNode()
       this.sockets.hold(isOnlyNode)
@@ -59,6 +60,14 @@ export class Systemd {
         const isSent = this.#notify(lines.join('\n')) === undefined
         if (isSent) shown = status
         isStarted ||= isSent && isDue
+      }
+    }
+    const tick = (): void => {
+      try {
+        report()
+      } catch (cause) {
+        reportFault(cause, { operation: 'reporting to systemd' })
+        this.#notify('WATCHDOG=1')
       }
       setTimeout(tick, isStarted ? this.#tickMs : startingTickMs).unref()
     }

@@ -2,7 +2,9 @@
  * Enqueues scheduled calls while this node is the leader. The last run is not recorded: each run
  * has an idempotency key derived from its time, so a new leader that repeats it changes nothing.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { dueStart, nextStart } from '../../model/cron.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -14,21 +16,28 @@ interface Timetable {
   doneMs: number
   /** When to check again; infinite while a run is being enqueued. */
   nextMs: number
+  /** Bugs in a row. */
+  faults?: number
 }
 
 /** Rejects with `FndError`. */
 type Start = (fn: Fn, schedule: Schedule, atMs: number) => Promise<unknown>
 
+type AppOf = (fn: Fn) => string | undefined
+
 const retryMs = 5000
+const retryMsMax = 300_000
 /** Time zones are slow to compute, and heartbeats share the event loop. */
 const sliceMs = 10
 
 export class Scheduler {
   readonly #start: Start
   readonly #log: Logger
+  readonly #appOf: AppOf
   readonly #byFn = new Map<string, { readonly fn: Fn; readonly timetables: Timetable[] }>()
 
-  constructor(start: Start, log: Logger) {
+  constructor(start: Start, log: Logger, appOf: AppOf = () => undefined) {
+    this.#appOf = appOf
     this.#start = start
     this.#log = log
   }
@@ -65,8 +74,14 @@ export class Scheduler {
       if (atMs !== undefined) await this.#start(fn, schedule, atMs)
       timetable.doneMs = Math.max(doneMs, nowMs)
       timetable.nextMs = nextStart(schedule, timetable.doneMs)
+      timetable.faults = 0
     } catch (error) {
-      if (!(error instanceof FndError)) throw error
+      if (!(error instanceof FndError)) {
+        const { faults = 0 } = timetable
+        timetable.nextMs = nowMs + Math.min(retryMs * 2 ** faults, retryMsMax)
+        timetable.faults = faults + 1
+        return void reportFault(error, { operation: 'schedule', app: this.#appOf(fn), fn: fn.name })
+      }
       const fields = { fn: fn.name, schedule: schedule.name, reason: error.message }
       this.#log.warn(fields, 'failed to enqueue a scheduled call; retrying')
       timetable.nextMs = nowMs + retryMs

@@ -1,5 +1,5 @@
 import { assert } from '../../base/errors.ts'
-import { notifyAll, reportFault } from '../../base/faults.ts'
+import { notifyAll, reportFault, unitOfRoute } from '../../base/faults.ts'
 import { pathOf } from '../../http/url.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { type AddressClash, Addresses, type FoundTrigger } from './addresses.ts'
@@ -111,6 +111,19 @@ export class RouteTable implements Routes {
     }
   }
 
+  /** Reports every existing function as new. One that the listener fails on stops no other. */
+  replay(listener: RouteListener): void {
+    for (const [fnId, after] of this.#fns) {
+      this.#notify({ fnId, before: undefined, after }, [listener])
+    }
+  }
+
+  /** Reports the existing functions, and then their changes. */
+  follow(listener: RouteListener): void {
+    this.replay(listener)
+    this.onChange(listener)
+  }
+
   /** Applies the changes of one batch, then notifies the listeners. */
   update(changes: readonly Change[]): void {
     const routeChanges: RouteChange[] = []
@@ -126,10 +139,9 @@ export class RouteTable implements Routes {
     for (const change of routeChanges) this.#notify(change)
   }
 
-  #notify(change: RouteChange): void {
-    const route = change.after ?? change.before
-    const operation = 'reacting to a change of a function'
-    notifyAll(this.#listeners, { operation, app: route?.app.name, fn: route?.fn.name }, change)
+  #notify(change: RouteChange, listeners: Iterable<RouteListener> = this.#listeners): void {
+    const unit = unitOfRoute('reacting to a change of a function', change.after ?? change.before)
+    notifyAll(listeners, unit, change)
   }
 
   /** A row that cannot be routed is left out, so that the others are served. */

@@ -5,10 +5,12 @@
  * tags without notice; calls to running instances do not. The container is then created from the
  * image's id, so that the image that was checked is the one that runs.
  */
+
 import { constants, createReadStream } from 'node:fs'
 import { access } from 'node:fs/promises'
 import type { Clock } from '../../../base/clock.ts'
 import { FndError } from '../../../base/errors.ts'
+import { every } from '../../../base/faults.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
 import { fullName, parseReference, type Reference } from '../../../model/image-reference.ts'
@@ -121,7 +123,7 @@ export class Images {
       nowMs: () => clock.nowMs(),
       inUse: () => this.inUse(),
     })
-    this.#collecting = setInterval(() => void this.#gc.collect(), collectEveryMs)
+    this.#collecting = every('removing unused images', collectEveryMs, () => this.#gc.collect())
     this.#collecting.unref()
   }
 

@@ -1,0 +1,64 @@
+/** Samples the host and the instances for the pool: busy cores, blocked loops and open files. */
+import type { ActiveCall, RunningInstance } from './active-call.ts'
+import type { CallObserver, InstanceObserver } from './observers.ts'
+import { OpenFilesWatch } from './open-files.ts'
+import type { InstanceId, Pool } from './pool/pool.ts'
+
+export interface InstanceChecksDeps {
+  readonly pool: Pool<ActiveCall>
+  readonly running: ReadonlyMap<InstanceId, RunningInstance>
+  readonly isSaturated: () => boolean
+  readonly observers: { readonly calls: CallObserver; readonly instances: InstanceObserver }
+  readonly calls: () => ActiveCall[]
+  readonly placeAgain: (call: ActiveCall) => void
+}
+
+/** Sweeps between checks for saturation: ten ticks of the kernel's clock, and `settleMs`. */
+const coresEvery = 2
+/** Sweeps between samples of the CPU time of instances: twenty ticks of the kernel's clock. */
+const sharesEvery = 4
+/** Sweeps between searches for instances that are out of files. */
+const filesEvery = 20
+
+export class InstanceChecks {
+  readonly #deps: InstanceChecksDeps
+  readonly #openFiles: OpenFilesWatch
+  #sweeps = 0
+
+  constructor(deps: InstanceChecksDeps) {
+    this.#deps = deps
+    this.#openFiles = new OpenFilesWatch(deps.observers.instances)
+  }
+
+  sweep(nowMs: number): void {
+    const { pool, isSaturated, calls } = this.#deps
+    this.#sweeps += 1
+    if (this.#sweeps % coresEvery === 0) pool.isSaturated = isSaturated()
+    if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
+    if (this.#sweeps % filesEvery === 0) this.#openFiles.check(calls(), nowMs)
+    this.#recallFromBlocked(nowMs)
+  }
+
+  #measure(nowMs: number): void {
+    const { pool, running } = this.#deps
+    const cpuMsOf = new Map<InstanceId, number | undefined>()
+    for (const id of pool.toMeasure()) cpuMsOf.set(id, running.get(id)?.instance?.cpuMs?.())
+    if (cpuMsOf.size > 0) pool.observe(cpuMsOf, nowMs)
+  }
+
+  /** Places again, oldest first, the calls that an instance with a blocked loop has not begun. */
+  #recallFromBlocked(nowMs: number): void {
+    const { pool, observers, calls, placeAgain } = this.#deps
+    const threadOf = (id: InstanceId) => this.#deps.running.get(id)?.instance?.mainThread?.()
+    if (!pool.findBlocked(threadOf, nowMs)) return
+    for (const call of calls().sort((a, b) => a.arrivedMs - b.arrivedMs)) {
+      const { running } = call
+      if (running === null || !pool.mayRecall(running.id, nowMs - call.arrivedMs)) continue
+      if (call.request.pin?.instance === running.name || !call.recall()) continue
+      pool.recalled(running.id, nowMs)
+      observers.instances.end(running.name, call.id)
+      observers.calls.recalled?.(call)
+      placeAgain(call)
+    }
+  }
+}

@@ -1,0 +1,104 @@
+/**
+ * A node that keeps crashing soon after its start holds back all work of apps for a while, so that
+ * the operator can reach the admin API and remove the cause.
+ */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { ReadyCheck } from '../api/health.ts'
+import { FndError } from '../base/errors.ts'
+import { notifyAll } from '../base/faults.ts'
+import type { Logger } from '../base/log.ts'
+import type { Warning } from '../cluster/members/control.ts'
+import type { Config } from '../config/config.ts'
+
+/** A run that ends sooner than this without a shutdown counts as a crash at the start. */
+const stableMs = 10_000
+const crashesMin = 5
+const lastsMs = 120_000
+
+const effect = 'it runs no functions, workers, queued calls or Redis'
+
+export class SafeMode implements Disposable {
+  /** Holds the number of starts since the node last ran for `stableMs`, or shut down. */
+  readonly #path: string
+  readonly #log: Logger
+  readonly #listeners: (() => void)[] = []
+  #warning: Warning | undefined
+  #timer: Timer | undefined
+
+  /** The data directory must be locked. */
+  constructor({ dataDir, safeMode }: Pick<Config, 'dataDir' | 'safeMode'>, log: Logger) {
+    this.#path = join(dataDir, 'unfinished-starts')
+    this.#log = log
+    const crashes = this.#countStart()
+    if (safeMode === 'on') {
+      this.#begin('FND_SAFE_MODE is on', 'remove the variable and restart the node')
+    } else if (safeMode === 'auto' && crashes >= crashesMin) {
+      const until = new Date(Date.now() + lastsMs).toISOString()
+      this.#begin(
+        `it crashed ${crashes} times in a row soon after its start`,
+        'read the log before the crashes, and remove or change what was deployed last (deploy ' +
+          `with --no-check). Safe mode ends at ${until} or with a restart; FND_SAFE_MODE=on keeps it`,
+      )
+      this.#timer = setTimeout(() => this.#end(), lastsMs).unref()
+    } else this.#awaitStable()
+  }
+
+  get isOn(): boolean {
+    return this.#warning !== undefined
+  }
+
+  onEnd(listener: () => void): void {
+    this.#listeners.push(listener)
+  }
+
+  throwIfOn(): void {
+    if (this.isOn) throw new FndError('safe-mode')
+  }
+
+  warnings(): Warning[] {
+    return this.#warning === undefined ? [] : [this.#warning]
+  }
+
+  readyChecks(): ReadyCheck[] {
+    return this.isOn ? [{ name: 'safe-mode', ok: false, reason: 'the node is in safe mode' }] : []
+  }
+
+  [Symbol.dispose](): void {
+    clearTimeout(this.#timer)
+    this.#forgetStarts()
+  }
+
+  #begin(why: string, hint: string): void {
+    const message = `the node is in safe mode, because ${why}; ${effect}`
+    this.#warning = { code: 'safe-mode', message, hint }
+    this.#log.error(`${message}; ${hint}`)
+  }
+
+  #end(): void {
+    this.#warning = undefined
+    this.#log.warn('safe mode has ended')
+    this.#awaitStable()
+    notifyAll(this.#listeners, { operation: 'ending safe mode' })
+  }
+
+  #awaitStable(): void {
+    this.#timer = setTimeout(() => this.#forgetStarts(), stableMs).unref()
+  }
+
+  /** Returns the count before this start. A full or failing disk must not prevent the start. */
+  #countStart(): number {
+    let crashes = 0
+    try {
+      crashes = Number.parseInt(readFileSync(this.#path, { encoding: 'utf8', flag: 'a+' }), 10) || 0
+      writeFileSync(this.#path, `${crashes + 1}\n`)
+    } catch (err) {
+      this.#log.warn({ err }, 'cannot count this start, so repeated crashes would go unnoticed')
+    }
+    return crashes
+  }
+
+  #forgetStarts(): void {
+    rmSync(this.#path, { force: true })
+  }
+}

@@ -1,0 +1,45 @@
+/** A node that keeps crashing comes up far enough for the operator to remove the cause. */
+import { expect, test } from 'bun:test'
+import { until } from '../until.ts'
+import { Fnd } from './fnd.ts'
+import { cli, enqueue, waitForResult } from './queued.ts'
+
+const source = "export default () => 'hi'"
+const env = { FND_SPARE_WORKERS: '0' }
+const isSafe = (fnd: Fnd) => fnd.logText().includes('in safe mode')
+
+test('after five crashes a node runs nothing of its apps, and takes changes', async () => {
+  await using fnd = await Fnd.start(env)
+  await fnd.deploy('cause', { source }, { settings: { 'min-instances': 1 } })
+  await fnd.deploy('other', { source })
+  await fnd.stop()
+  for (let crash = 0; crash < 5; crash++) {
+    await fnd.start()
+    expect(isSafe(fnd)).toBe(false)
+    await fnd.stop('SIGKILL')
+  }
+
+  await fnd.start()
+  const refused = await fetch(`${fnd.url}/t/e2e/other`)
+  expect([refused.status, await refused.json()]).toMatchObject([503, { code: 'safe-mode' }])
+  expect((await fetch(`${fnd.url}/readyz`)).status).toBe(503)
+  const queued = await enqueue(`${fnd.url}/t/e2e/other`)
+  const status = await cli(fnd, 'status')
+  expect(status.exitCode).toBe(6)
+  expect(JSON.stringify(status)).toContain('crashed 5 times in a row')
+  expect(JSON.stringify(status)).not.toContain('cannot start')
+  expect((await cli(fnd, 'fns', 'rm', 'e2e/cause')).exitCode).toBe(0)
+  expect(await fnd.currentMetric('fnd_pool_instances')).toBe(0)
+
+  expect(await fnd.stop()).toBe(0)
+  await fnd.start()
+  expect(isSafe(fnd)).toBe(false)
+  expect(await waitForResult(fnd, queued)).toMatchObject({ state: 'done', attempts: [{}] })
+})
+
+test('FND_SAFE_MODE=on needs no crash', async () => {
+  await using fnd = await Fnd.start({ ...env, FND_SAFE_MODE: 'on' })
+  const { url } = await fnd.deploy('f', { source })
+  await until(() => isSafe(fnd), 'the log names the mode')
+  expect((await fetch(url)).status).toBe(503)
+})

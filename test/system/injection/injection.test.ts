@@ -1,0 +1,94 @@
+/**
+ * A bug anywhere outside Raft and storage costs only the work that met it. For each subsystem of a
+ * real node, seeded choices of a method throw at their Nth call while one app is at work.
+ */
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { randomFrom } from '../../e2e/fnd.ts'
+import { rounds, seed } from '../../seed.ts'
+import { temporaryDir } from '../../store/sample.ts'
+import { until } from '../../until.ts'
+import { subsystemOf, subsystems } from './subsystems.ts'
+import { type Resources, Target } from './target.ts'
+
+const faultsEach = 3 * rounds
+const dir = temporaryDir()
+let target: Target
+let counts: Record<string, number>
+let bystanderPid: number | undefined
+let before: Resources
+
+beforeAll(async () => {
+  target = await Target.start(dir.path)
+  await target.work()
+  await target.inject()
+  expect(await target.work()).toBe(0)
+  counts = (await target.inject()).counts
+  bystanderPid = await target.bystanderPid()
+  expect(bystanderPid).toBeNumber()
+  await target.stopVictim()
+  before = await until(async () => {
+    const seen = await target.resources()
+    return seen.pool.instances === 1 && seen.processes === 1 && seen
+  }, 'only the instance of the other app is left')
+})
+
+afterAll(async () => {
+  await target[Symbol.asyncDispose]()
+  dir[Symbol.dispose]()
+})
+
+async function expectNothingLeft(): Promise<void> {
+  await target.stopVictim()
+  let seen = before
+  const isBack = async () => {
+    seen = await target.resources()
+    seen = { ...seen, descriptors: Math.max(seen.descriptors, before.descriptors) }
+    return Bun.deepEquals(seen, before)
+  }
+  await until(isBack, 'all is released', 30_000).catch(() => expect(seen).toEqual(before))
+}
+
+test.each(Object.keys(subsystems))(
+  `a throw in %s leaves no trace (FND_SEED=${seed})`,
+  async name => {
+    const random = randomFrom(seed + name.length + name.charCodeAt(1))
+    const methods = Object.keys(counts)
+      .filter(method => subsystemOf(method.slice(0, method.indexOf(':'))) === name)
+      .sort()
+    expect(methods.length).toBeGreaterThan(2)
+    // Timing decides how often some methods run, so not every fault is reached.
+    for (let thrown = 0; thrown < faultsEach; ) {
+      const method = methods[Math.floor(random() * methods.length)] as string
+      const nth = 1 + Math.floor(random() * Math.min(counts[method] ?? 1, 30))
+      console.log(`throwing at call ${nth} of ${method}`)
+      await target.inject({ method, nth })
+      await target.work()
+      if ((await target.inject()).stack !== '') thrown += 1
+      await until(
+        async () => (await target.bystanderPid()) === bystanderPid,
+        'it is the same',
+        9000,
+      )
+      await expectNothingLeft()
+    }
+    await until(async () => (await target.work()) === 0, 'the victim works again')
+  },
+  120_000 * rounds,
+)
+
+test('the faults are logged, counted and shown by the status', async () => {
+  await target.inject({ method: 'exec/pool/pool.ts:Pool.acquire', nth: 1 })
+  await target.work()
+  const lines = target.node.logText().split('\n')
+  expect(lines.filter(line => line.includes('"operation":"call","app":"victim"'))).not.toEqual([])
+  expect(await target.node.currentMetric('fnd_internal_errors_total')).toBeGreaterThan(5)
+  const { cluster } = await target.node.api('GET', '/fnd/v1/status')
+  expect(JSON.stringify(cluster.warnings)).toContain('call of the app victim failed')
+})
+
+test('a throw inside Raft stops the node, which says what to do', async () => {
+  await target.inject({ method: 'raft/core/core.ts:RaftCore.advance', nth: 1 })
+  await target.node.request('POST', '/v2/apps', { name: 'last' }).catch(() => undefined)
+  expect(await target.node.process.exited).toBe(1)
+  expect(target.node.logText()).toMatch(/injected into raft.*invariant of Raft.*start fnd again/)
+})

@@ -1,0 +1,185 @@
+/** Two real nodes, of which the leader has faults injected, and the work of two apps on them. */
+import { join } from 'node:path'
+import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { type Deployed, descendants, type Fnd, openFiles } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import type { Fault } from './subsystems.ts'
+
+const source = `export default {
+  async fetch(request) {
+    console.log('called')
+    const body = await request.text()
+    if (!request.url.includes('stream')) return new Response('ok ' + body.length)
+    return new Response(async function* () {
+      yield 'ok '
+      await Bun.sleep(5)
+      yield String(body.length)
+    })
+  },
+}`
+
+/** Far above the function's timeout, by which a call ends at the latest. */
+const hangMs = 20_000
+const waitMs = 30_000
+
+/** Resolves with whether the work succeeded, and rejects if it hangs. */
+async function attempt(what: string, work: (signal: AbortSignal) => Promise<boolean>) {
+  const signal = AbortSignal.timeout(hangMs)
+  const isOk = await work(signal).catch(() => false)
+  if (signal.aborted) throw new Error(`${what} hangs`)
+  return isOk
+}
+
+export interface Resources {
+  readonly pool: Record<string, number>
+  readonly processes: number
+  readonly descriptors: number
+}
+
+export class Target implements AsyncDisposable {
+  readonly node: Fnd
+  readonly #other: Fnd
+  readonly #cluster: LocalCluster
+  readonly #socket: string
+  #here = {} as Deployed
+  #there = {} as Deployed
+  #bystander = {} as Deployed
+  #changes = 0
+  /** The queued calls that were accepted. */
+  #accepted: string[] = []
+
+  private constructor(cluster: LocalCluster, socket: string) {
+    this.#cluster = cluster
+    this.#socket = socket
+    this.node = cluster.node(0)
+    this.node.expectsFaults = true
+    this.#other = cluster.node(1)
+  }
+
+  static async start(dir: string): Promise<Target> {
+    const socket = join(dir, 'injection.sock')
+    const env = { INJECTION_SOCKET: socket, FND_SPARE_WORKERS: '0', FND_ELECTION_TIMEOUT: '3s' }
+    const target = new Target(await LocalCluster.prepare(2, env), socket)
+    const main = join(import.meta.dir, '../../../src/main.ts')
+    const preload = join(import.meta.dir, 'preload.ts')
+    await target.node.start(process.execPath, ['--preload', preload, main])
+    await target.#other.start()
+    await until(async () => (await target.#other.request('GET', '/readyz')).ok, 'it has joined')
+    target.#here = await target.#deployTo(1, 'victim')
+    target.#there = await target.#deployTo(2, 'victim')
+    target.#bystander = await target.#deployTo(1, 'bystander')
+    return target
+  }
+
+  /** A function's id decides on which node it starts. */
+  async #deployTo(nodeId: number, app: string): Promise<Deployed> {
+    const image = await this.node.upload({ source })
+    return until(async () => {
+      const fields = { app, timeout: 3, idle_timeout: 3600, settings: { 'retry-delay': '100ms' } }
+      const fn = await this.node.create(`f${++this.#changes}`, image, fields)
+      await (await fetch(fn.url)).text()
+      const { instances } = await this.node.api('GET', `/fnd/v1/fns/${fn.id}`)
+      if (instances[0]?.node === nodeId) return fn
+      await this.node.api('DELETE', `/v2/fns/${fn.id}`)
+      return undefined
+    }, `a function starts on node ${nodeId}`)
+  }
+
+  /** Returns the calls of each method, and the stack of the throw, since the last time. */
+  async inject(fault?: Fault): Promise<{ counts: Record<string, number>; stack: string }> {
+    const init = { unix: this.#socket, method: 'POST', body: JSON.stringify({ fault }) }
+    return (await fetch('http://localhost/', init)).json() as never
+  }
+
+  #call(via: Fnd, fn: Deployed, query = '', bytes = 2): Promise<boolean> {
+    const url = via.url + new URL(fn.url).pathname + query
+    return attempt(`a call to ${url}`, async signal => {
+      const init = { method: 'POST', body: 'x'.repeat(bytes), signal, keepalive: false }
+      return (await (await fetch(url, init)).text()) === `ok ${bytes}`
+    })
+  }
+
+  #admin(via: Fnd, method: string, path: string, body?: object): Promise<boolean> {
+    return attempt(`${method} ${path}`, async signal => {
+      const headers = { authorization: `Bearer ${via.token}`, 'content-type': 'application/json' }
+      const init = { method, headers, body: body && JSON.stringify(body), signal, keepalive: false }
+      const response = await fetch(via.url + path, init)
+      await response.text()
+      return response.ok
+    })
+  }
+
+  #enqueue(via: Fnd, fn: Deployed): Promise<boolean> {
+    return attempt('a queued call', async signal => {
+      const init = { method: 'POST', headers: { 'fn-invoke-type': 'detached' }, keepalive: false }
+      const response = await fetch(via.url + new URL(fn.url).pathname, { ...init, signal })
+      if (response.status !== 202) return false
+      this.#accepted.push(((await response.json()) as { call_id: string }).call_id)
+      return true
+    })
+  }
+
+  /** Stops the victim's instances. */
+  #change(via: Fnd): Promise<boolean> {
+    const config = { CHANGE: String(++this.#changes) }
+    return this.#admin(via, 'PUT', `/v2/apps/${this.#here.appId}`, { config })
+  }
+
+  /** Starts, calls and stops the victim's functions. Returns how many requests failed. */
+  async work(): Promise<number> {
+    const { node } = this
+    const [other, here, there] = [this.#other, this.#here, this.#there]
+    const results = await Promise.all([this.#call(node, here), this.#call(other, there)])
+    for (const [via, fn] of [
+      [node, here],
+      [node, there],
+      [other, here],
+    ] as const) {
+      results.push(
+        ...(await Promise.all([this.#call(via, fn), this.#call(via, fn, '?stream', 200_000)])),
+        await this.#enqueue(via, fn),
+      )
+    }
+    results.push(await this.#admin(node, 'GET', `/fnd/v1/fns/${here.id}`))
+    await this.#waitForQueuedCalls()
+    results.push(await this.#change(other))
+    return results.filter(isOk => !isOk).length
+  }
+
+  async #waitForQueuedCalls(): Promise<void> {
+    for (const id of this.#accepted.splice(0)) {
+      const isDone = async () => {
+        const path = `/fnd/v1/calls/${id}`
+        const call = await this.#other.api('GET', path).catch(() => undefined)
+        return call?.state === 'done'
+      }
+      await until(isDone, `the accepted call ${id} has run`, waitMs)
+    }
+  }
+
+  /** The process that answers for the other app. */
+  async bystanderPid(): Promise<number | undefined> {
+    if (!(await this.#call(this.node, this.#bystander))) return undefined
+    return (await this.node.describe(this.#bystander.id)).instances[0]?.pid
+  }
+
+  async stopVictim(): Promise<void> {
+    await until(() => this.#change(this.node), 'the victim can be changed', waitMs)
+  }
+
+  async resources(): Promise<Resources> {
+    const status = await this.node.api('GET', '/fnd/v1/status')
+    const { memory_mb_used, calls_waiting, calls_running, instances_starting, instances } = status
+    // The files of the store, the logs and the history are opened and closed by their own rules.
+    const isOfWork = (name: string) => /^(socket|pipe):|cgroup|^\/tmp\/iofs|memfd/.test(name)
+    return {
+      pool: { memory_mb_used, calls_waiting, calls_running, instances_starting, instances },
+      processes: descendants(this.node.pid).length,
+      descriptors: openFiles(this.node.pid).filter(isOfWork).length,
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#cluster[Symbol.asyncDispose]()
+  }
+}
