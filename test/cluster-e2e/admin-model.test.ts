@@ -20,7 +20,8 @@ const dice: Dice = {
 }
 const tar = await tarOf('model')
 const tokens = new Map<Actor, string>()
-const sentIds = new Set<string>()
+/** Ids that a request may have stored as a name or a value, so that another app shows them. */
+const storedIds = new Set<string>()
 let cluster: LocalCluster
 let nodes: Client[]
 
@@ -146,21 +147,15 @@ async function fillApps(): Promise<Values[]> {
 async function sendOdd(actor: Actor, all: readonly Values[]) {
   const own = all.find(({ app }) => app === actor.app) ?? dice.pick(all)
   const { line, body } = oddRequest(own, all, dice)
-  const { status, text } = await send(actor, line, body)
   const sent = `${line} ${JSON.stringify(body)}`
+  const others = all.filter(one => one !== own)
+  const ids = others.flatMap(({ appId = '', fn = '', trigger = '' }) => [appId, fn, trigger])
+  for (const id of ids) if (sent.includes(id) && !line.startsWith('GET')) storedIds.add(id)
+  const { status, text } = await send(actor, line, body)
   const note = `${actor.name}: ${sent}: ${status} ${text.slice(0, 500)}`
   expect(status, note).not.toBe(500)
-  const others = all.filter(({ app }) => (actor.app ?? app) !== app)
-  const ids = others.flatMap(({ appId = '', fn = '', trigger = '' }) => [appId, fn, trigger])
-  const isKnown = (id: string) => {
-    // An earlier request may have stored an id as a name or a value.
-    if (sent.includes(id)) sentIds.add(id)
-    return sentIds.has(id)
-  }
-  expect(
-    ids.filter(id => !isKnown(id) && text.includes(id)),
-    note,
-  ).toEqual([])
+  const shown = ids.filter(id => text.includes(id) && !sent.includes(id) && !storedIds.has(id))
+  if (actor.app !== undefined) expect(shown, note).toEqual([])
   return { isOk: status < 400, note }
 }
 

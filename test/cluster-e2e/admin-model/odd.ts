@@ -63,7 +63,7 @@ export function oddRequest(own: Values, all: readonly Values[], dice: Dice) {
   const fill = (name: string) =>
     name === 'unique'
       ? dice.pick(['x', 'y', 'z'])
-      : ((dice.chance(0.12) ? dice.pick(all) : own)[name] ?? 'none')
+      : ((dice.chance(0.3) ? dice.pick(all) : own)[name] ?? 'none')
   const path = template.replace(/\{(\w+)\}/g, (_, name) =>
     encode(dice.chance(0.05) ? odd() : fill(name)),
   )
