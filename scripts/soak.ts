@@ -1,9 +1,9 @@
 /**
- * `npm run soak -- --hours H` runs the simulation, the parsers' random tests and the admin API's
- * model test with new seeds on all cores; `--only` selects one. The simulation's failing seeds
- * are appended to test/sim/seeds.txt, so that every later test run replays them. It prints seeds
- * and steps per hour, and exits with 1 if a seed failed. SIGINT and SIGTERM stop it early, together
- * with its child processes.
+ * `npm run soak -- --hours H` runs the simulation, the parsers' random tests, the admin API's model
+ * test and the fault injection with new seeds on all cores; `--only` selects one. The simulation's
+ * failing seeds are appended to test/sim/seeds.txt, so that every later test run replays them. It
+ * prints seeds and steps per hour, and exits with 1 if a seed failed. SIGINT and SIGTERM stop it
+ * early, together with its child processes.
  */
 import { appendFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
@@ -16,6 +16,7 @@ const seedsPerProcess = 200
 const randomTests = {
   parsers: ['test/http/differential.test.ts', 'test/properties.test.ts'],
   admin: ['test/cluster-e2e/admin-model.test.ts'],
+  injection: ['test/system/injection/injection.test.ts'],
 }
 const testRounds = 10
 
@@ -29,12 +30,12 @@ const { values } = parseArgs({
 })
 
 if (![undefined, 'simulation', ...Object.keys(randomTests)].includes(values.only)) {
-  console.error('--only must be simulation, parsers or admin')
+  console.error('--only must be simulation, parsers, admin or injection')
   process.exit(2)
 }
 
 const isChosen = (name: string) => (values.only ?? name) === name
-if (isChosen('admin')) await Bun.$`${process.execPath} build.ts`.cwd(root)
+if (isChosen('admin') || isChosen('injection')) await Bun.$`${process.execPath} build.ts`.cwd(root)
 
 const startedMs = performance.now()
 const endMs = startedMs + Number(values.hours) * 3_600_000

@@ -3,14 +3,17 @@
  * real node, seeded choices of a method throw at their Nth call while one app is at work.
  */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { randomFrom } from '../../e2e/fnd.ts'
-import { rounds, seed } from '../../seed.ts'
+import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
+import { rounds } from '../../seed.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
 import { subsystemOf, subsystems } from './subsystems.ts'
 import { type Resources, Target } from './target.ts'
 
-const faultsEach = 3 * rounds
+/** `npm run soak -- --only injection` tries other seeds. */
+const seed = Number(process.env.FND_SEED ?? 1)
+const faultsEach = 2 * rounds
+const rankOf = (text: string) => Bun.hash.xxHash32(text, seed)
 const dir = temporaryDir()
 let target: Target
 let counts: Record<string, number>
@@ -51,15 +54,14 @@ async function expectNothingLeft(): Promise<void> {
 test.each(Object.keys(subsystems))(
   `a throw in %s leaves no trace (FND_SEED=${seed})`,
   async name => {
-    const random = randomFrom(seed + name.length + name.charCodeAt(1))
     const methods = Object.keys(counts)
       .filter(method => subsystemOf(method.slice(0, method.indexOf(':'))) === name)
-      .sort()
+      .sort((a, b) => rankOf(a) - rankOf(b))
     expect(methods.length).toBeGreaterThan(2)
     // Timing decides how often some methods run, so not every fault is reached.
-    for (let thrown = 0; thrown < faultsEach; ) {
-      const method = methods[Math.floor(random() * methods.length)] as string
-      const nth = 1 + Math.floor(random() * Math.min(counts[method] ?? 1, 30))
+    for (let at = 0, thrown = 0; thrown < faultsEach; at++) {
+      const method = methods[at % methods.length] as string
+      const nth = 1 + (rankOf(`${at} ${method}`) % Math.min(counts[method] ?? 1, 30))
       console.log(`throwing at call ${nth} of ${method}`)
       await target.inject({ method, nth })
       await target.work()
@@ -84,6 +86,21 @@ test('the faults are logged, counted and shown by the status', async () => {
   expect(await target.node.currentMetric('fnd_internal_errors_total')).toBeGreaterThan(5)
   const { cluster } = await target.node.api('GET', '/fnd/v1/status')
   expect(JSON.stringify(cluster.warnings)).toContain('call of the app victim failed')
+})
+
+test('a call whose result cannot be applied waits, and is not lost', async () => {
+  const { node, victim } = target
+  await target.inject({ method: 'store/queue/transaction.ts:QueueTransaction.finish', nth: 'all' })
+  const call = await enqueue(victim.url)
+  const waiting = await until(async () => {
+    const seen = await stateOf(node, call)
+    return seen.attempts.length > 0 && seen
+  }, 'its attempt is recorded')
+  expect(waiting.attempts[0]?.error).toBe('internal server error')
+  expect(node.logText()).toContain('"command":"queue.end","isRejected":true')
+  expect(await target.bystanderPid()).toBe(bystanderPid)
+  await target.inject()
+  expect((await waitForResult(node, call)).state).toBe('done')
 })
 
 test('a throw inside Raft stops the node, which says what to do', async () => {

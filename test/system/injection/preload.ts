@@ -7,6 +7,7 @@ import { Glob } from 'bun'
 import { type Fault, subsystemOf } from './subsystems.ts'
 
 const src = join(import.meta.dir, '../../../src')
+const otherFiles = ['raft/core/core.ts', 'store/queue/transaction.ts']
 let counts: Record<string, number> = {}
 let fault: Fault | undefined
 let stack = ''
@@ -17,7 +18,8 @@ function wrap(prototype: Record<string, unknown>, key: string, method: string): 
   const isAsync = original.constructor.name === 'AsyncFunction'
   prototype[key] = function (this: unknown, ...args: unknown[]) {
     counts[method] = (counts[method] ?? 0) + 1
-    if (fault?.method !== method || counts[method] !== fault.nth) return original.apply(this, args)
+    const isDue = fault?.method === method && (fault.nth === 'all' || fault.nth === counts[method])
+    if (!isDue) return original.apply(this, args)
     const error = new TypeError(`injected into ${method}`)
     stack = String(error.stack)
     if (isAsync) return Promise.reject(error)
@@ -26,7 +28,7 @@ function wrap(prototype: Record<string, unknown>, key: string, method: string): 
 }
 
 for (const file of new Glob('**/*.ts').scanSync(src)) {
-  if (subsystemOf(file) === undefined && file !== 'raft/core/core.ts') continue
+  if (subsystemOf(file) === undefined && !otherFiles.includes(file)) continue
   for (const [name, value] of Object.entries(await import(join(src, file)))) {
     if (!String(value).startsWith('class')) continue
     const { prototype } = value as { prototype: Record<string, unknown> }

@@ -20,5 +20,5 @@ export function subsystemOf(file: string): string | undefined {
 export interface Fault {
   /** `file:Class.method` */
   readonly method: string
-  readonly nth: number
+  readonly nth: number | 'all'
 }

@@ -71,6 +71,10 @@ export class Target implements AsyncDisposable {
     return target
   }
 
+  get victim(): Deployed {
+    return this.#here
+  }
+
   /** A function's id decides on which node it starts. */
   async #deployTo(nodeId: number, app: string): Promise<Deployed> {
     const image = await this.node.upload({ source })
