@@ -22,6 +22,20 @@ import type { Tokens } from './access/tokens.ts'
 export const tokenFile = 'admin.token'
 const tokenLengthMin = 16
 
+export function isUsableToken(text: string): boolean {
+  return text.length >= tokenLengthMin && /^[!-~]+$/.test(text)
+}
+
+/** Undefined if the file is missing or holds no usable token. */
+export function findAdminToken(dataDir: string): string | undefined {
+  try {
+    return readToken(join(dataDir, tokenFile))
+  } catch (error) {
+    if (error instanceof StartError) return undefined
+    throw error
+  }
+}
+
 function readToken(path: string): string | undefined {
   let text: string
   try {
@@ -30,7 +44,7 @@ function readToken(path: string): string | undefined {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
     throw error
   }
-  if (text.length < tokenLengthMin || !/^[!-~]+$/.test(text)) {
+  if (!isUsableToken(text)) {
     throw new StartError(
       `${path} holds no usable token (at least ${tokenLengthMin} printable characters). ` +
         'Remove it and restart fnd to generate a new one.',

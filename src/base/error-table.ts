@@ -60,6 +60,12 @@ export const errorTable = {
     retryAfterS: 5,
   },
   'secrets-unreadable-here': { status: 409, message: 'This node cannot decrypt', separator: ' ' },
+  'secrets-key-in-doubt': {
+    status: 503,
+    message:
+      "This node's secrets.key may not be the cluster's. Use another node, and see fnd status",
+    retryAfterS: 5,
+  },
   'secrets-key-replaced': {
     status: 409,
     message:
@@ -236,6 +242,11 @@ export const errorTable = {
   'bundle-invalid': { status: 400, message: 'Invalid bundle' },
   'bundle-too-large': { status: 413, message: 'Bundle too large for this server' },
   'bundle-not-found': { status: 404, message: 'Bundle not found' },
+  'bundle-damaged': {
+    status: 503,
+    message: 'The stored code is damaged, and must be deployed again',
+    retryAfterS: 5,
+  },
   'call-not-found': { status: 404, message: 'Call not found' },
   'too-many-searches': {
     status: 503,
@@ -259,6 +270,7 @@ export const errorTable = {
   'call-not-ended': { status: 409, message: 'The call has not finished yet', retryAfterS: 1 },
   'call-without-response': { status: 409, message: 'The call finished without a response' },
   'body-not-found': { status: 410, message: 'No node has the body of the call' },
+  'body-damaged': { status: 500, message: 'The stored body of the call is damaged' },
   'schedule-not-found': { status: 404, message: 'Schedule not found' },
 
   // The cluster.

@@ -9,13 +9,18 @@ export interface FileHash {
 }
 
 /** A small file that has the `expectedBytes` takes one read. */
-export function hashFile(path: string, expectedBytes?: number): FileHash {
+export function hashFile(
+  path: string,
+  expectedBytes?: number,
+  onRead?: (bytes: number) => void,
+): FileHash {
   chunk ??= new Uint8Array(2 ** 20)
   let hasher: Bun.CryptoHasher | undefined
   const fd = openSync(path, 'r')
   try {
     for (let bytes = 0; ; ) {
       const count = readSync(fd, chunk, 0, chunk.length, bytes)
+      onRead?.(count)
       if (bytes === 0 && count === expectedBytes && count < chunk.length) {
         return { sha256: Bun.SHA256.hash(chunk.subarray(0, count), 'hex'), bytes: count }
       }

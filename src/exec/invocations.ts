@@ -117,6 +117,12 @@ export class Invocations {
     return minInstances !== undefined && this.#deps.specOf(route).instancesMin > 0
   }
 
+  /** The code of these routes was found damaged or was repaired, so their specs have changed. */
+  codeChanged(isAffected: (route: FnRoute) => boolean): void {
+    for (const [id, { route }] of [...this.#targets])
+      if (isAffected(route)) this.routeChanged(id, route)
+  }
+
   /** New code is local: defines the functions that were waiting for it. */
   codeArrived(): void {
     for (const route of this.#waitingForCode.values()) if (this.#isLocal(route)) this.#define(route)

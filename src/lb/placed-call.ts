@@ -60,6 +60,7 @@ export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'peer-unreachable',
   'peer-method-unknown',
   'bundle-unreachable',
+  'bundle-damaged',
   'docker-unavailable',
   'docker-disk-full',
 ] satisfies ErrorCode[])

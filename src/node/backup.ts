@@ -53,8 +53,10 @@ async function buildBackup(
   bodiesBefore: readonly string[],
 ): Promise<Backup> {
   const { store, keys } = sources
-  const { bundles, missing } = await collectBundles(sources, snapshot.bundles)
-  const bodies = await collectBodies(sources, bodiesBefore)
+  const damaged: string[] = []
+  const { bundles, missing } = await collectBundles(sources, snapshot.bundles, damaged)
+  const bodies = await collectBodies(sources, bodiesBefore, damaged)
+  if (damaged.length > 0) sources.log.error({ damaged }, 'backup omits damaged files')
   const files = store.queue.bodies
   const { clusterId, nodeId } = store.identity
   const parts = [
@@ -76,6 +78,7 @@ async function buildBackup(
     index: snapshot.index,
     fileName: `fnd-${snapshot.index}.backup`,
     missing,
+    damaged,
   }
 }
 
@@ -86,12 +89,13 @@ async function buildBackup(
 async function collectBundles(
   { store, replicator, log }: BackupSources,
   hashes: readonly string[],
+  damaged: string[],
 ) {
   const bundles: BackupPart[] = []
   const missing: string[] = []
   const trees: string[] = []
   for (const hash of hashes) {
-    const isHeld = await tryFetch(replicator, hash)
+    const isHeld = await tryFetch(replicator.ensureWhole(hash), damaged)
     if (store.bundles.trees.touch(hash)) {
       trees.push(hash)
       continue
@@ -110,16 +114,15 @@ async function collectBundles(
 }
 
 /** Hashes of the bodies of queued calls. As with bundles, only what no node has is left out. */
-async function collectBodies({ store, bodies, log }: BackupSources, before: readonly string[]) {
+async function collectBodies(
+  { store, bodies, log }: BackupSources,
+  before: readonly string[],
+  damaged: string[],
+) {
   const hashes = [...new Set([...before, ...store.queue.files()])]
   const held: string[] = []
   for (const hash of hashes) {
-    try {
-      await bodies.ensure(hash)
-      held.push(hash)
-    } catch (cause) {
-      if (!(cause instanceof FndError) || cause.code !== 'body-not-found') throw cause
-    }
+    if (await tryFetch(bodies.ensure(hash), damaged)) held.push(hash)
     await new Promise(resolve => setImmediate(resolve))
   }
   const count = hashes.length - held.length
@@ -127,13 +130,17 @@ async function collectBodies({ store, bodies, log }: BackupSources, before: read
   return held
 }
 
-async function tryFetch(replicator: ReplicatedBundles, hash: string): Promise<boolean> {
+/** False if no node has a good copy. Adds the description of a damaged file to `damaged`. */
+async function tryFetch(fetching: Promise<void>, damaged: string[]): Promise<boolean> {
   try {
-    await replicator.ensure(hash)
+    await fetching
     return true
   } catch (cause) {
-    if (cause instanceof FndError && cause.code === 'bundle-not-found') return false
-    throw cause
+    if (!(cause instanceof FndError)) throw cause
+    const { code, detail = '' } = cause
+    if (code === 'bundle-damaged' || code === 'body-damaged') damaged.push(detail)
+    else if (code !== 'bundle-not-found' && code !== 'body-not-found') throw cause
+    return false
   }
 }
 

@@ -184,6 +184,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     if (hash !== undefined) replicator.prefetch(hash)
     invocations.routeChanged(fnId, route)
   }
+  store.bundles.damaged.onChange((hash, { canRun }) => {
+    if (!canRun) invocations.codeChanged(route => bundleHashOf(route) === hash)
+  })
   store.bundles.onStored(() => invocations.codeArrived())
   store.routes.onChange(({ fnId, before, after }) => {
     updateRoute(fnId, after)
@@ -252,11 +255,14 @@ function specOfRoute(route: FnRoute, store: Store, pauseAfterMs: number): FnSpec
   const secrets = store.state.secretsFor(app.id, fn.id)
   const redis = sealedRedisPassword(store.state, app, fn)
   const settings = { ...fnSettings(fn.annotations), routeId: id, secrets, redis }
-  const spec = specOf(app, fn, settings, {
+  const plain = specOf(app, fn, settings, {
     concurrency:
       manifest?.kind === 'service' ? serviceDefaults.concurrency : (manifest?.concurrency ?? 1),
     pauseAfterMs,
   })
+  // Another key replaces the instances that may have loaded damaged code.
+  const replacedMs = hash === undefined ? undefined : store.bundles.replacedMs(hash)
+  const spec = replacedMs === undefined ? plain : { ...plain, key: `${plain.key}-${replacedMs}` }
   // Until its code is here, a function with this setting is taken to be a service.
   const service = manifest?.kind === 'service' ? manifest : undefined
   const needsNode = spec.service?.runtime === 'node' && hash !== undefined && service === manifest

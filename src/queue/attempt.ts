@@ -51,6 +51,7 @@ const routineRefusals: readonly ErrorCode[] = [
 export const transientRefusals: ReadonlySet<ErrorCode> = new Set([
   ...routineRefusals,
   'bundle-unreachable',
+  'bundle-damaged',
   'peer-unreachable',
   'docker-unavailable',
   'docker-disk-full',

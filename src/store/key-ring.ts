@@ -45,6 +45,14 @@ export function newestKey(ring: KeyRing): RingKey {
   return ring.at(-1) ?? ring[0]
 }
 
+/** Whether `later` is `ring`, or what further rotations have made of it. */
+export function isContinuationOf(later: KeyRing, ring: KeyRing): boolean {
+  if (newestKey(later).generation <= newestKey(ring).generation) {
+    return formatRing(later) === formatRing(ring)
+  }
+  return [ring[0], newestKey(ring)].every(({ bytes }) => later.some(key => key.bytes.equals(bytes)))
+}
+
 /** A full ring drops its second key, whose time passes to the third and not back to the first. */
 export function withKey(ring: KeyRing, key: RingKey): KeyRing {
   const [first, second, third, ...rest] = ring

@@ -160,7 +160,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   redis.db.afterApply = afterApply
   const clusterVersion = () => db.clusterVersion
   const fileBytes = () => queue.bytes
-  const bodies = new Bodies(join(dataDir, 'bodies'), hash => queue.hasFile(hash))
+  const bodies = opening.use(new Bodies(join(dataDir, 'bodies'), hash => queue.hasFile(hash)))
   const calls = new Queue({ db: queue.db, group, clusterVersion, fileBytes, bodies, afterApply })
   const bundles = opening.use(new Bundles(join(dataDir, 'bundles')))
   const views = viewsOf(machines, group)

@@ -7,10 +7,11 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { StartError } from '../base/errors.ts'
+import { FndError, StartError } from '../base/errors.ts'
 import { createOnce, replacePrivateFile } from '../base/fsync.ts'
 import {
   formatRing,
+  isContinuationOf,
   type KeyRing,
   newestKey,
   parseRing,
@@ -31,11 +32,35 @@ export class SecretBox {
   readonly #onUnknownKey: () => void
   readonly #derived = new WeakMap<RingKey, { encryption: Uint8Array; fingerprint: Uint8Array }>()
   #ring: KeyRing | undefined
+  /** While it is set, no key is created and nothing is encrypted. */
+  isInDoubt = false
 
   /** `onUnknownKey` may `adopt` a ring that has the key of a ciphertext. */
   constructor(dataDir: string, onUnknownKey: () => void = () => undefined) {
     this.#path = join(dataDir, secretsKeyFile)
     this.#onUnknownKey = onUnknownKey
+  }
+
+  /** A box that only tries a ring, and touches no file. */
+  static of(ring: KeyRing): SecretBox {
+    const box = new SecretBox('')
+    box.use(ring)
+    return box
+  }
+
+  /** The ring that has been loaded, if any. */
+  get ring(): KeyRing | undefined {
+    return this.#ring
+  }
+
+  /** Uses a ring without writing it. */
+  use(ring: KeyRing | undefined): void {
+    this.#ring = ring
+  }
+
+  /** The ring in the file. Undefined if that is missing or malformed. */
+  readRing(): KeyRing | undefined {
+    return parseRing(readText(this.#path) ?? '')
   }
 
   /** Encrypts a secret. `open` needs the same `owner`. Creates the key on first use. */
@@ -47,6 +72,7 @@ export class SecretBox {
   open(ciphertext: string, owner: string): string | undefined {
     const generation = generationOf(ciphertext)
     if (generation === undefined) return undefined
+    if (this.#ring === undefined && readText(this.#path) === undefined) return undefined
     if (generation > newestKey(this.#load()).generation) this.#onUnknownKey()
     const key = this.#load().find(one => one.generation === generation)
     return key && decrypt(this.#derive(key).encryption, bytesOf(ciphertext), owner)
@@ -94,20 +120,23 @@ export class SecretBox {
    * replayed. Throws a system error if the file cannot be written; the ring is in use even then.
    */
   adopt(ring: KeyRing): void {
-    const stored = parseRing(readText(this.#path) ?? '')
-    const { bytes } = newestKey(ring)
-    const isStored = stored?.some(key => key.bytes.equals(bytes)) === true
+    const stored = this.readRing()
+    const isStored = stored !== undefined && isContinuationOf(stored, ring)
     this.#ring = isStored ? stored : ring
     if (!isStored) replacePrivateFile(this.#path, formatRing(ring))
   }
 
   #seal(secret: string, owner: string, nonce: Uint8Array): string {
+    if (this.isInDoubt) throw new FndError('secrets-key-in-doubt')
     const key = newestKey(this.#load())
     const bytes = encrypt(this.#derive(key).encryption, secret, owner, nonce)
     return prefixOf(key.generation) + bytes.toString('base64url')
   }
 
   #load(): KeyRing {
+    if (this.isInDoubt && this.#ring === undefined && this.readRing() === undefined) {
+      throw new FndError('secrets-key-in-doubt')
+    }
     this.#ring ??= ensureRing(this.#path)
     return this.#ring
   }

@@ -33,6 +33,8 @@ const message = (promise: Promise<unknown>) =>
     error => (error as Error).message,
   )
 
+const namesOf = (hash: string) => [hash, `${hash}.json`, `${hash}.tar`]
+
 describe('a bundle', () => {
   test('is unpacked as it was packed, read-only', async () => {
     using dir = temporaryDir()
@@ -60,7 +62,7 @@ describe('a bundle', () => {
     ])
     expect(Uint8Array.from(readFileSync(join(bundle.dir, 'lib/deep/tool')))).toEqual(large)
     expect(statSync(join(bundle.dir, 'empty')).size).toBe(0)
-    expect(readdirSync(dir.path).sort()).toEqual([hash, `${hash}.tar`])
+    expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
     expect(bundles.get(hash)).toBe(bundle)
     expect(new Bundles(dir.path).get(hash)).toEqual(bundle)
     expect(bundles.list()).toEqual([hash])
@@ -76,7 +78,7 @@ describe('a bundle', () => {
     )
     const dirs = (await Promise.all(puts)).map(bundle => bundle.dir)
     expect(new Set(dirs).size).toBe(1)
-    expect(readdirSync(dir.path).sort()).toEqual([hash, `${hash}.tar`])
+    expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
     async function* unread() {
       yield new Uint8Array()
       throw new Error('this stream is not read')
@@ -235,7 +237,7 @@ describe('hostile tars', () => {
         const result = await code(bundles.put(nameOf(input), inPieces(input, piece), limits))
         // A changed content byte may still give a valid tar, with another hash.
         expect(['ok', 'bundle-invalid', 'bundle-too-large']).toContain(result)
-        const left = result === 'ok' ? [nameOf(input), `${nameOf(input)}.tar`] : []
+        const left = result === 'ok' ? namesOf(nameOf(input)) : []
         expect(readdirSync(dir.path).sort()).toEqual(left)
       }),
       seeded(60),
@@ -339,14 +341,15 @@ describe('the tar', () => {
     expect(bundles.get(hash)).toBeDefined()
     await bundles.put(hash, inPieces(tar), limits)
     expect(await bundles.confirm(hash)).toBe(true)
-    expect(readdirSync(dir.path).sort()).toEqual([hash, `${hash}.tar`])
+    expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
   })
 
-  test('without its bundle is removed at the next start', () => {
+  test('without its bundle is collected', async () => {
     using dir = temporaryDir()
     const orphan = join(dir.path, `sha256-${'0'.repeat(64)}.tar`)
     writeFileSync(orphan, 'x')
     const bundles = new Bundles(dir.path)
+    await bundles.collect(new Set(), -1000)
     expect(existsSync(orphan)).toBe(false)
     expect(bundles.list()).toEqual([])
   })
@@ -393,7 +396,7 @@ describe('garbage collection', () => {
     expect(await bundles.collect(new Set([a]), 60_000)).toEqual([b])
     expect(bundles.get(b)).toBeUndefined()
     expect(bundles.list()).toEqual([a, c].sort())
-    expect(readdirSync(dir.path).sort()).toEqual([a, `${a}.tar`, c, `${c}.tar`].sort())
+    expect(readdirSync(dir.path).sort()).toEqual([a, c].flatMap(namesOf).sort())
   })
 
   test('another put resets the age of a bundle', async () => {

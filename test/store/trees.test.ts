@@ -2,7 +2,6 @@ import { afterAll, describe, expect, test } from 'bun:test'
 import { existsSync, readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Bundles } from '../../src/store/bundles/bundles.ts'
-import { partsOfTrees } from '../../src/store/bundles/trees/archive.ts'
 import type { TreeEntry } from '../../src/store/bundles/trees/entries.ts'
 import { blockBytesMax, frameOf } from '../../src/store/bundles/trees/frames.ts'
 import { runTreeTask } from '../../src/store/bundles/trees/tasks.ts'
@@ -126,7 +125,8 @@ test('after a restart an upload continues, without what the crash damaged', asyn
   expect(await sendTree(bundles, tree)).toEqual([idOf('torn'), idOf('late')])
 
   writeFileSync(bundles.trees.layout.object(idOf('torn')), 'rust')
-  await expect(partsOfTrees(bundles.trees, [tree.hash])).rejects.toThrow('does not match its hash')
+  await bundles.verify(tree.hash)
+  expect(bundles.touch(tree.hash)).toBe(false)
 })
 
 describe('refusals', () => {

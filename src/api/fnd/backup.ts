@@ -9,6 +9,8 @@ import { type DownloadStream, downloadResponse } from './download.ts'
 export interface Backup extends DownloadStream {
   /** Hashes of bundles that functions refer to, and that no node has. */
   readonly missing: readonly string[]
+  /** Describes the files that were left out because no node has a good copy. */
+  readonly damaged?: readonly string[]
 }
 
 export interface Backups {
@@ -18,6 +20,9 @@ export interface Backups {
 
 /** The number of bundles missing from the backup. Absent if none is missing. */
 export const missingHeader = 'fnd-missing-bundles'
+const damagedHeader = 'fnd-damaged-files'
+const damagedNamedMax = 5
+const damagedLengthMax = 1000
 
 const backupRoute = {
   detail: {
@@ -27,7 +32,8 @@ const backupRoute = {
     description:
       "Contains this node's state, bundles and keys, which is all that a new cluster needs. Keep " +
       'it secret. `Fnd-Applied-Index` is the last change in it, and `Fnd-Missing-Bundles` counts ' +
-      'the bundles that no node had. `fnd restore` verifies its integrity.',
+      'the bundles that no node had. `Fnd-Damaged-Files` names, URL-encoded, the first ' +
+      'damaged files that were left out. `fnd restore` verifies its integrity.',
     responses: responses(
       {
         200: {
@@ -50,6 +56,11 @@ export function backupApi(deps: AdminDeps & { readonly backups: Backups }) {
       const response = downloadResponse(backup)
       const { length } = backup.missing
       if (length > 0) response.headers.set(missingHeader, String(length))
+      const damaged = (backup.damaged ?? [])
+        .slice(0, damagedNamedMax)
+        .join('; ')
+        .slice(0, damagedLengthMax)
+      if (damaged) response.headers.set(damagedHeader, encodeURIComponent(damaged.toWellFormed()))
       return response
     },
     backupRoute,

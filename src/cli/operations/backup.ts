@@ -45,6 +45,10 @@ export function addBackup(program: Command, host: Host): void {
 }
 
 function warnOfMissing({ terminal }: Session, response: Response): void {
+  const damaged = response.headers.get('fnd-damaged-files')
+  if (damaged !== null) {
+    terminal.note(`warning: the backup lacks damaged files: ${decodeURIComponent(damaged)}`)
+  }
   const count = Number(response.headers.get('fnd-missing-bundles') ?? 0)
   if (count === 0) return
   terminal.note(

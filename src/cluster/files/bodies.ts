@@ -22,10 +22,15 @@ export function bodyKind(queue: Queue, nameOf: (lane: string) => string): FileKi
   return {
     name: 'body',
     notFound: 'body-not-found',
+    lost: 'body-damaged',
     unreachable: 'peer-unreachable',
     mayComeLater: false,
     referenced: () => whileReadable(() => queue.files()),
     isReferenced: hash => queue.isReadable && queue.hasFile(hash),
+    verify: (hash, effort) => bodies.verify(hash, effort),
+    isCheckedAtStart: false,
+    damaged: bodies.damaged,
+    describe: hash => `the file bodies/${hash} of a queued call`,
     stored: () => bodies.listStored(),
     keep: hash => bodies.touch(hash),
     open(hash) {
@@ -70,8 +75,9 @@ export class ReplicatedBodies {
     return file
   }
 
-  /** Rejects with `body-not-found` only when every node says that it lacks the file. */
-  ensure(hash: string): Promise<void> {
+  /** Rejects with `body-not-found` or `body-damaged` only when no node has a good copy. */
+  async ensure(hash: string): Promise<void> {
+    await this.#bodies.verify(hash, { isFull: true })
     return this.#replicator.fetch(hash)
   }
 

@@ -4,6 +4,7 @@ import type { Bundle, BundleLimits, Bundles, BundleTar } from '../../store/bundl
 import type { Frames, Missing } from '../../store/bundles/trees/frames.ts'
 import type { FileKind } from './kind.ts'
 import type { FileReplicator, ReplicationStats } from './replicator.ts'
+import { listText } from './warnings.ts'
 
 export interface BundleReferences {
   /** Hashes of the bundles that functions and their kept versions run. */
@@ -19,11 +20,19 @@ export function bundleKind(bundles: Bundles, references: BundleReferences): File
   return {
     name: 'bundle',
     notFound: 'bundle-not-found',
+    lost: 'bundle-damaged',
     unreachable: 'bundle-unreachable',
     // The API accepts a function first and its bundle afterwards.
     mayComeLater: true,
     referenced: () => references.all(),
     isReferenced: hash => references.functionsOf(hash).length > 0,
+    verify: (hash, effort) => bundles.verify(hash, effort),
+    isCheckedAtStart: true,
+    damaged: bundles.damaged,
+    describe(hash) {
+      const names = references.functionsOf(hash)
+      return names.length === 0 ? `the bundle ${hash}` : `the code of ${listText(names)} (${hash})`
+    },
     stored: () => bundles.listStored(),
     keep: hash => bundles.touch(hash),
     open: hash => bundles.tar(hash),
@@ -73,27 +82,40 @@ export class ReplicatedBundles {
     return this.#bundles.copy(hash, target)
   }
 
+  isCopyIntact(hash: string, dir: string, copiedMs: number): boolean {
+    return this.#bundles.isCopyIntact(hash, dir, copiedMs)
+  }
+
   get(hash: string): Bundle | undefined {
     return this.#bundles.get(hash)
   }
 
   /** Replicates a stored bundle; false if it is not stored locally. */
   async confirm(hash: string): Promise<boolean> {
+    await this.#bundles.verify(hash)
     if (!this.#bundles.touch(hash)) return false
     await this.#replicator.replicate(hash)
     return true
   }
 
-  /** Fetches the bundle unless it is stored locally. See `FileFetcher.fetch`. */
+  /** Verifies the bundle, and fetches it unless it is intact here. See `FileFetcher.fetch`. */
   async ensure(hash: string): Promise<Bundle> {
+    await this.#bundles.verify(hash)
     if (this.get(hash) === undefined) await this.#replicator.fetch(hash)
     const bundle = this.get(hash)
     if (bundle === undefined) throw new FndError('bundle-not-found', { detail: hash })
     return bundle
   }
 
+  /** Like `ensure`, for a bundle that will be exported: all of it is hashed, with its tar. */
+  async ensureWhole(hash: string): Promise<void> {
+    await this.#bundles.verify(hash, { isFull: true })
+    const isHeld = this.get(hash) !== undefined && !this.#bundles.damaged.has(hash)
+    if (!isHeld) await this.#replicator.fetch(hash)
+  }
+
   async tar(hash: string): Promise<Pick<BundleTar, 'chunks'> | undefined> {
-    await this.ensure(hash)
+    await this.ensureWhole(hash)
     const { trees } = this.#bundles
     if (!trees.touch(hash)) return this.#bundles.tar(hash)
     const { tarOfTree } = await import('../../store/bundles/trees/archive.ts')

@@ -3,13 +3,17 @@
  * checks of membership changes and the status reports work on this interface alone.
  */
 import { AssertionError, type ErrorCode, FndError } from '../../base/errors.ts'
+import type { Effort } from '../../store/bundles/compare.ts'
 import type { Trees } from '../../store/bundles/trees/trees.ts'
+import type { DamagedFiles } from '../../store/damaged-files.ts'
 
 export interface FileKind {
   /** Also the prefix of the peer methods `has`, `put` and `get`. */
   readonly name: string
   /** The error when every node says that it lacks a file. */
   readonly notFound: ErrorCode
+  /** The same, when this node's copy is damaged. */
+  readonly lost: ErrorCode
   /** The error when a node that may hold a file does not deliver it. */
   readonly unreachable: ErrorCode
   /** Whether a change may refer to a file that has not been uploaded yet. */
@@ -17,6 +21,13 @@ export interface FileKind {
   /** The files that the applied state refers to. Throws `FndError` while it cannot be read. */
   referenced(): Iterable<string>
   isReferenced(hash: string): boolean
+  /** Checks the local copy, if there is one. A damaged one then counts as not stored. */
+  verify(hash: string, effort?: Effort): Promise<void>
+  /** Whether to check all files when the node starts, so that no call waits for that. */
+  readonly isCheckedAtStart: boolean
+  readonly damaged: DamagedFiles
+  /** Names a file for an operator. */
+  describe(hash: string): string
   /** The files that are durable on this node. */
   stored(): Promise<ReadonlySet<string>>
   /** Whether the file is durable locally. Also protects it from garbage collection for a while. */
@@ -38,6 +49,16 @@ export interface FileContent {
 export interface FileRef {
   readonly kind: string
   readonly hash: string
+}
+
+/** Like `keep`, for a copy that will be counted or sent. Rejects with `FndError`. */
+export async function keepIfIntact(
+  kind: FileKind,
+  hash: string,
+  effort?: Effort,
+): Promise<boolean> {
+  await kind.verify(hash, effort)
+  return kind.keep(hash)
 }
 
 /** A failing disk or connection is an operational error, not a bug. */

@@ -8,7 +8,7 @@ import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { isOnMajority, type NodeFiles } from './census.ts'
 import { FileFetcher } from './fetch.ts'
-import { asFndError, type FileKind, forEachInSlices } from './kind.ts'
+import { asFndError, type FileKind, forEachInSlices, keepIfIntact } from './kind.ts'
 import { ReplicationRound } from './round.ts'
 import { type FileServer, serveFiles } from './serve.ts'
 import { discard, fieldOf, withProgress } from './stream.ts'
@@ -119,10 +119,10 @@ export class FileReplicator implements AsyncDisposable {
   }
 
   /** Whether a majority of the voters holds a file now. Transfers nothing. */
-  isOnMajority(hash: string): Promise<boolean> {
+  async isOnMajority(hash: string): Promise<boolean> {
     const { nodeId, conf: confOf } = this.#deps
+    const holders = new Set((await keepIfIntact(this.kind, hash)) ? [nodeId] : [])
     const conf = confOf()
-    const holders = new Set(this.kind.keep(hash) ? [nodeId] : [])
     const others = [...new Set([...conf.voters, ...conf.votersOutgoing])].filter(
       id => id !== nodeId,
     )
@@ -161,7 +161,16 @@ export class FileReplicator implements AsyncDisposable {
 
   /** Fetches a file that something waits for, unless it is local. See `FileFetcher.fetch`. */
   async fetch(hash: string): Promise<void> {
-    if (!this.kind.keep(hash)) await this.#fetcher.fetch(hash, true)
+    if (this.kind.keep(hash)) return
+    try {
+      await this.#fetcher.fetch(hash, true)
+    } catch (cause) {
+      const damage = this.kind.damaged.get(hash)
+      if (damage === undefined || !(cause instanceof FndError)) throw cause
+      if (cause.code !== this.kind.notFound) throw cause
+      const detail = `${this.kind.describe(hash)}: ${damage.reason}`
+      throw new FndError(this.kind.lost, { detail, cause })
+    }
   }
 
   /** Fetches a referenced file in the background. The next scan repeats a failed fetch. */
@@ -248,6 +257,8 @@ export class FileReplicator implements AsyncDisposable {
     const { kind } = this
     try {
       if (await this.isHeldBy(id, hash)) return undefined
+      await kind.verify(hash)
+      if (kind.damaged.has(hash)) return new FndError(kind.lost)
       let bytes: number
       if (this.#trees !== undefined && kind.trees?.has(hash)) {
         bytes = await this.#trees.send(id, hash, onProgress)

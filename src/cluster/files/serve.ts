@@ -1,7 +1,7 @@
 /** Peer handlers that check for a file, receive one, and send one. */
 import { FndError } from '../../base/errors.ts'
 import type { PeerHandlers } from '../link/types.ts'
-import { asFndError, type FileKind } from './kind.ts'
+import { asFndError, type FileKind, keepIfIntact } from './kind.ts'
 import { bytesOf, hashOf, withStallTimeout } from './stream.ts'
 
 export interface FileServer {
@@ -16,7 +16,9 @@ export function serveFiles(kind: FileKind, stallMs: number, closing: AbortSignal
   const handlers: PeerHandlers = {
     calls: {
       // The peer will count this copy, so it must not be garbage-collected right now.
-      [`${kind.name}.has`]: async ({ head }) => ({ head: { isHeld: kind.keep(hashOf(head)) } }),
+      [`${kind.name}.has`]: async ({ head }) => ({
+        head: { isHeld: await keepIfIntact(kind, hashOf(head)) },
+      }),
     },
     uploads: {
       [`${kind.name}.put`]: async ({ head }, body) => {
@@ -36,6 +38,8 @@ export function serveFiles(kind: FileKind, stallMs: number, closing: AbortSignal
     downloads: {
       [`${kind.name}.get`]: async ({ head }) => {
         const hash = hashOf(head)
+        // A peer usually fetches few objects of a tree, and verifies each.
+        await kind.verify(hash, { isFull: kind.trees?.has(hash) !== true })
         if (kind.trees?.touch(hash)) return { head: { isTree: true }, body: new Blob().stream() }
         const content = kind.keep(hash) ? kind.open(hash) : undefined
         if (content === undefined) throw new FndError(kind.notFound)

@@ -28,6 +28,8 @@ export interface Hello {
   readonly groupId: number
   /** Random for each start of the process. */
   readonly incarnation: string
+  /** Grows with each start on its data directory. Earlier releases send none. */
+  readonly starts?: number | undefined
   /** The newest version of commands that it understands. */
   readonly commandVersion: number
   /** The version of fnd. */
@@ -46,6 +48,9 @@ export type Refusal = {
     | 'wrong-protocol'
     | 'no-certificate'
     | 'not-member'
+    | 'still-connected'
+    | 'cloned'
+    | 'rolled-back'
     | 'loopback-address'
     | 'clock-skew'
     | 'malformed'
@@ -53,7 +58,7 @@ export type Refusal = {
   readonly message: string
 }
 
-function refusal(code: Refusal['code'], message: string): Refusal {
+export function refusal(code: Refusal['code'], message: string): Refusal {
   return { code, message }
 }
 
@@ -78,6 +83,7 @@ export function parseHello(value: unknown): Hello | undefined {
   const counts = ['protocolMin', 'protocolMax', 'nodeId', 'groupId', 'commandVersion', 'wallMs']
   const texts = ['clusterId', 'incarnation', 'version', 'address']
   if (!counts.every(isCount) || !texts.every(isText)) return undefined
+  if (hello.starts !== undefined && !isCount('starts')) return undefined
   if (!(purposes as readonly unknown[]).includes(hello.purpose)) return undefined
   if (hello.clusterId !== '' && !clusterIdPattern.test(hello.clusterId as string)) return undefined
   return value as Hello

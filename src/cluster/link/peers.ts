@@ -38,6 +38,7 @@ export interface PeersOptions {
   readonly groupId: number
   /** Random for each start of the process. */
   readonly incarnation: string
+  readonly starts?: number | undefined
   readonly commandVersion: number
   readonly version: string
   readonly credentials: Credentials
@@ -115,6 +116,8 @@ interface Peer {
   skewMs: number | undefined
   isSkewReported: boolean
   hello: Hello | undefined
+  /** The hello of the process that `raft` last connected to. */
+  welcome: Hello | undefined
 }
 
 export class ClusterPeers implements Peers {
@@ -143,6 +146,7 @@ export class ClusterPeers implements Peers {
         nodeId,
         groupId,
         incarnation,
+        starts: options.starts,
         commandVersion,
         version,
         address: this.address,
@@ -234,6 +238,13 @@ export class ClusterPeers implements Peers {
     this.#peers.get(nodeId)?.calls.reject(what)
   }
 
+  /** The process to which Raft's messages for a peer go, and when it last responded to a ping. */
+  processOf(id: NodeId): { readonly hello: Hello; readonly receivedMs: number } | undefined {
+    const peer = this.#peers.get(id)
+    if (peer?.welcome === undefined || !peer.raft.isConnected) return undefined
+    return { hello: peer.welcome, receivedMs: peer.raft.lastReceivedMs }
+  }
+
   states(): readonly PeerStatus[] {
     return [...this.#peers.values()].map(({ id, raft, inbound, skewMs, hello }): PeerStatus => {
       const receivedMs = Math.max(raft.lastReceivedMs, inbound?.lastReceivedMs ?? 0)
@@ -296,6 +307,7 @@ export class ClusterPeers implements Peers {
       skewMs: undefined,
       isSkewReported: false,
       hello: undefined,
+      welcome: undefined,
       raft: new RaftLink({
         self,
         nodeId: id,
@@ -304,6 +316,7 @@ export class ClusterPeers implements Peers {
         onUnreachable: () => events.unreachable(id),
         onUp: (hello, link) => {
           peer.hello = hello
+          peer.welcome = hello
           this.#recordSkew(peer, hello.wallMs - this.#options.wallMs())
           link.lastReceivedMs = performance.now()
           this.#keepCallLinkOpen(peer)

@@ -62,10 +62,11 @@ type FunctionBundle = RunnableBundle<Omit<Manifest, 'version'>>
 
 export interface RunnableBundles {
   get(hash: string): RunnableBundle | undefined
-  /** Fetches a bundle from another node. Rejects with `FndError`. Absent if all are local. */
+  /** Verifies a bundle, and fetches it if necessary. Rejects with `FndError`. */
   ensure?(hash: string): Promise<unknown>
   /** Makes a copy that shares no inode with the store. `target` must not exist. */
   copy(hash: string, target: string): Promise<void>
+  isCopyIntact?(hash: string, dir: string, copiedMs: number): boolean
 }
 
 export interface ProcessDriverOptions {
@@ -187,7 +188,7 @@ export class ProcessDriver implements Driver {
   async prepare(spec: FnSpec): Promise<void> {
     const { bundles } = this.#options
     const hash = spec.image.slice(scheme.length)
-    if (bundles.get(hash) === undefined) await bundles.ensure?.(hash)
+    await bundles.ensure?.(hash)
     this.#bundleOf(spec)
   }
 
@@ -255,7 +256,11 @@ export class ProcessDriver implements Driver {
         requestHeadBytesMax: this.#options.requestHeadBytesMax,
         output,
         onOverlayRefused: detail => onOverlayRefused?.(detail),
-        copy: (image, target) => bundles.copy(image.slice(scheme.length), target),
+        copier: {
+          copy: (image, target) => bundles.copy(image.slice(scheme.length), target),
+          isIntact: (image, ...copy) =>
+            bundles.isCopyIntact?.(image.slice(scheme.length), ...copy) ?? true,
+        },
         spawn: spec => this.#spawnInCgroup(spec),
       })
       return await start(this.#services)
@@ -432,7 +437,14 @@ export class ProcessDriver implements Driver {
     return {
       path,
       argv: [path],
-      env: { ...programEnv, ...env, ...unbufferedEnv(sandbox.rubyPath), ...spec.env },
+      // Python's caches would count as damage where the bundle is not mounted read-only.
+      env: {
+        ...programEnv,
+        PYTHONDONTWRITEBYTECODE: '1',
+        ...env,
+        ...unbufferedEnv(sandbox.rubyPath),
+        ...spec.env,
+      },
       cwd: root,
       fnDir: bundle.dir,
       network: spec.network,

@@ -5,28 +5,42 @@ import { FndError } from '../../base/errors.ts'
 import { isSystemError } from '../process/libc.ts'
 import { removeTree } from '../remove-tree.ts'
 
+export interface Copier {
+  /** Copies a bundle to a directory that does not exist yet. */
+  copy(image: string, target: string): Promise<void>
+  isIntact(image: string, dir: string, copiedMs: number): boolean
+}
+
+interface Spare {
+  readonly dir: string
+  readonly copiedMs: number
+}
+
 /** Bundles for which a spare copy is kept. */
 const sparesMax = 4
 
 export class Copies {
   readonly #dir: string
-  readonly #make: (image: string, target: string) => Promise<void>
+  readonly #copier: Copier
   /** By image, least recently used first. Undefined if the copy failed. */
-  readonly #spares = new Map<string, Promise<string | undefined>>()
+  readonly #spares = new Map<string, Promise<Spare | undefined>>()
   readonly #removals = new Set<Promise<void>>()
   #count = 0
 
-  /** `make` copies a bundle to a directory that does not exist yet. */
-  constructor(dir: string, make: (image: string, target: string) => Promise<void>) {
+  constructor(dir: string, copier: Copier) {
     this.#dir = dir
-    this.#make = make
+    this.#copier = copier
   }
 
   /** The caller owns the directory. Rejects with `FndError`. */
   async take(image: string): Promise<string> {
-    const spare = this.#spares.get(image)
+    const making = this.#spares.get(image)
     this.#spares.delete(image)
-    return (await spare) ?? this.#copy(image)
+    const spare = await making
+    if (spare === undefined) return this.#copy(image)
+    if (this.#copier.isIntact(image, spare.dir, spare.copiedMs)) return spare.dir
+    this.remove(spare.dir)
+    return this.#copy(image)
   }
 
   prepare(image: string): void {
@@ -34,11 +48,14 @@ export class Copies {
     // `take` tries again, and reports the failure.
     this.#spares.set(
       image,
-      this.#copy(image).catch(() => undefined),
+      this.#copy(image).then(
+        dir => ({ dir, copiedMs: Date.now() }),
+        () => undefined,
+      ),
     )
     for (const [oldest, spare] of [...this.#spares].slice(0, -sparesMax)) {
       this.#spares.delete(oldest)
-      this.remove(spare)
+      this.remove(spare.then(one => one?.dir))
     }
   }
 
@@ -49,7 +66,7 @@ export class Copies {
   }
 
   async close(): Promise<void> {
-    for (const spare of this.#spares.values()) this.remove(spare)
+    for (const spare of this.#spares.values()) this.remove(spare.then(one => one?.dir))
     await Promise.all(this.#removals)
   }
 
@@ -57,7 +74,7 @@ export class Copies {
     this.#count += 1
     const target = join(this.#dir, `c${this.#count}`)
     try {
-      await this.#make(image, target)
+      await this.#copier.copy(image, target)
       return target
     } catch (cause) {
       this.remove(target)

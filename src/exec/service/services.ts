@@ -13,6 +13,7 @@ import type { Sandbox } from '../process/sandbox.ts'
 import type { ProcessSpec, SandboxedProcess } from '../process/sandboxed-process.ts'
 import { unbufferedEnv } from '../process/unbuffered.ts'
 import { nodeMounts, sandboxCommandsDir, serviceEnv, writeCommands } from './commands.ts'
+import type { Copier } from './copies.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { ServiceProcess } from './service-process.ts'
 import { ownCacheName, sandboxCacheDir, TranspilerCaches } from './transpiler-caches.ts'
@@ -27,7 +28,7 @@ export interface ServicesDeps {
   readonly pidsMax: number
   readonly requestHeadBytesMax?: number | undefined
   readonly onOverlayRefused: (detail: string) => void
-  readonly copy: (image: string, target: string) => Promise<void>
+  readonly copier: Copier
   readonly spawn: (spec: Omit<ProcessSpec, 'name'>) => Promise<SandboxedProcess>
 }
 
@@ -83,12 +84,12 @@ export class Services {
   readonly #memories = new Map<string, Memory>()
 
   constructor(deps: ServicesDeps) {
-    const { runDir, sandbox, copy } = deps
+    const { runDir, sandbox, copier } = deps
     this.#deps = deps
     this.#isNamespaced = sandbox.level === 'namespaces'
     this.#commandsDir = this.#isNamespaced ? sandboxCommandsDir : join(runDir, 'commands')
     writeCommands(join(runDir, 'commands'), this.#commandsDir, sandbox.fndPath)
-    this.#workspaces = new Workspaces(join(runDir, 'work'), this.#isNamespaced, copy)
+    this.#workspaces = new Workspaces(join(runDir, 'work'), this.#isNamespaced, copier)
     this.#caches = new TranspilerCaches(join(runDir, 'transpiled'))
   }
 

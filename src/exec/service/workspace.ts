@@ -3,7 +3,7 @@ import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { isSystemError } from '../process/libc.ts'
 import type { Mounts } from '../process/sandbox.ts'
-import { Copies, openToAll } from './copies.ts'
+import { type Copier, Copies, openToAll } from './copies.ts'
 import { overlayMounts, sandboxHome, sandboxMounts, scratchDir } from './mounts.ts'
 import type { WritableDir } from './written.ts'
 
@@ -36,17 +36,16 @@ export class Workspaces {
   /** Cleared when the host refuses one. */
   hasOverlay = true
 
-  constructor(
-    dir: string,
-    isNamespaced: boolean,
-    copy: (image: string, target: string) => Promise<void>,
-  ) {
+  constructor(dir: string, isNamespaced: boolean, copier: Copier) {
     mkdirSync(dir, { mode: 0o700, recursive: true })
     this.#dir = dir
     this.#isNamespaced = isNamespaced
-    this.#copies = new Copies(dir, async (image, target) => {
-      await copy(image, target)
-      if (isNamespaced) await openToAll(target)
+    this.#copies = new Copies(dir, {
+      ...copier,
+      async copy(image, target) {
+        await copier.copy(image, target)
+        if (isNamespaced) await openToAll(target)
+      },
     })
   }
 

@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path'
 import type { Backups } from '../../api/fnd/backup.ts'
+import { formatAddress } from '../../base/address.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every, reportFault } from '../../base/faults.ts'
@@ -19,6 +20,11 @@ import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { PeerWatch } from '../../cluster/link/peer-watch.ts'
 import type { ClusterPeers, PeerEvents } from '../../cluster/link/peers.ts'
 import { Announcer } from '../../cluster/members/announcer.ts'
+import {
+  CopyDetector,
+  lostEntries,
+  rolledBackMessage,
+} from '../../cluster/members/copied-directory.ts'
 import { checkJoinTargetCluster, Discovery } from '../../cluster/members/discovery.ts'
 import { Members } from '../../cluster/members/members.ts'
 import { PeerDirectory } from '../../cluster/members/peer-directory.ts'
@@ -39,12 +45,15 @@ import { framesOf } from '../../store/snapshot/frames.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { State } from '../../store/state/state.ts'
 import { makeBackups } from '../backup.ts'
+import { KeyComparison } from '../keys/comparison.ts'
 import { NodeKeys } from '../keys/keys.ts'
 import { proposeSealed } from '../keys/reseal.ts'
+import { watchUnreadable } from '../keys/unreadable.ts'
 import { SafeMode } from '../safe-mode.ts'
 import { type FilesNode, openFiles } from './files.ts'
 import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
+import { markRolledBack, throwIfRunningElsewhere } from './own-directory.ts'
 import { listenToPeers } from './peers.ts'
 import { openFence } from './recovery.ts'
 import { RowGuard } from './rows.ts'
@@ -128,6 +137,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const ownAddress = await advertisedAddress(config.cluster, port, config.cluster.join[0])
   // The node may have applied its own removal before it last stopped.
   if (directory.isRemoved(nodeId)) throw new StartError(removedMessage(nodeId))
+  await throwIfRunningElsewhere(store, ca, formatAddress(ownAddress))
   const hadLeft = store.state.node(nodeId)?.state === 'leaving'
   const wipe = makeWipeDetector(config, store, log)
   const problems = new Problems()
@@ -136,17 +146,36 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   problems.add(() => wipe.warnings())
   problems.add(() => keys.warnings())
   problems.add(() => damage.warnings())
+  const copies: CopyDetector = new CopyDetector({
+    processOf: id => peers.processOf(id),
+    monotonicMs: () => performance.now(),
+  })
+  problems.addForCluster(() => copies.warnings())
+  let rolledBack: Promise<void> | undefined
+  const stopAsRolledBack = (message: string) => {
+    rolledBack ??= markRolledBack(dataDir, message).then(stopRequest.resolve)
+  }
 
   // Peer events use `joins` and `members`, so nothing may be awaited until those exist.
   const events: PeerEvents = {
-    messages: (_from, messages) => member.receive(messages),
+    messages: (_from, messages) => {
+      for (const message of messages) {
+        const loss = lostEntries(message, member)
+        if (loss !== undefined) stopAsRolledBack(rolledBackMessage(nodeId, loss))
+      }
+      if (rolledBack === undefined) member.receive(messages)
+    },
     unreachable: peer => member.unreachable(peer),
-    admit: peer =>
-      directory.isRemoved(peer) ? { code: 'not-member', message: removedMessage(peer) } : undefined,
+    admit: (peer, hello) =>
+      directory.isRemoved(peer)
+        ? { code: 'not-member', message: removedMessage(peer) }
+        : copies.admit(hello),
     hello: (peer, hello) => directory.onHello(peer, hello.address),
     problem: (node, reason, refusal) => {
       if (refusal === undefined) log.warn({ node, reason }, 'peer is unreachable')
       else log.error({ node, refusal: refusal.code }, refusal.message)
+      if (refusal?.code === 'cloned') stopRequest.resolve(new StartError(refusal.message))
+      if (refusal?.code === 'rolled-back') stopAsRolledBack(refusal.message)
       if (refusal?.code !== 'not-member') return
       members.onRejectedByPeer()
       // A node that left before this start must say why it cannot run, instead of exiting quietly.
@@ -165,10 +194,15 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   }
   const peers = listenToPeers({ config, store, ca, handlers, events, port, ownAddress })
   opening.defer(() => peers.close())
+  const isMember = () => keys.isMember
+  const comparison = opening.use(
+    new KeyComparison({ dataDir, files: keys.files, peers, damage, isMember }),
+  )
+  handlers.register({ calls: comparison.calls })
   const linearize = (): Promise<void> => readBarrier.linearize()
   const joins = makeJoins({ store, ca, keys, peers, linearize, log })
   opening.defer(() => joins.stop())
-  const files = opening.use(openFiles({ dataDir, store, peers, handlers, log }))
+  const files = opening.use(openFiles({ dataDir, store, peers, handlers, damage, log }))
   const { bundles: replicator, bodies } = files
 
   // A full disk keeps this node from leading, and may do the same to the others.
@@ -288,6 +322,8 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     send: messages => peers.send(messages),
     sendSnapshot: (message, done) => snapshots.send(message, done),
   })
+  await comparison.start(isJoining)
+  opening.use(watchUnreadable({ state, secrets, problems, damage }))
   const isVoter = () => member.status().confState.voters.includes(nodeId)
   const announcer = new Announcer(nodeId, state, isVoter)
   opening.defer(() => announcer.stop())

@@ -9,21 +9,25 @@ import type { FileKind } from '../../cluster/files/kind.ts'
 import { FileMonitor } from '../../cluster/files/monitor.ts'
 import { filesOfCommand, filesOfQueueCommand } from '../../cluster/files/references.ts'
 import { FileReplicator } from '../../cluster/files/replicator.ts'
+import { Scrub } from '../../cluster/files/scrub.ts'
 import { Survey } from '../../cluster/files/survey.ts'
 import { until } from '../../cluster/forward.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { FilesPort } from '../../cluster/members/ports.ts'
+import type { DamageReports } from '../../health/damage.ts'
 import { DiskSpace } from '../../health/disk.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import { freeBytesMin } from '../../store/bundles/trees/trees.ts'
 import type { Store } from '../../store/replica.ts'
+import { watchDamage } from './damaged-files.ts'
 
 export interface FilesNodeDeps {
   readonly dataDir: string
   readonly store: Store
   readonly peers: Peers
   readonly handlers: PeerHandlerRegistry
+  readonly damage: DamageReports
   readonly log: Logger
 }
 
@@ -37,7 +41,8 @@ export interface FilesNode extends AsyncDisposable {
   readonly proposeQueued: Store['queue']['propose']
 }
 
-export function openFiles({ dataDir, store, peers, handlers, log }: FilesNodeDeps): FilesNode {
+export function openFiles(deps: FilesNodeDeps): FilesNode {
+  const { dataDir, store, peers, handlers, damage: reports, log } = deps
   const { member, queue, state } = store
   const { nodeId } = store.identity
   const opened = new AsyncDisposableStack()
@@ -57,6 +62,10 @@ export function openFiles({ dataDir, store, peers, handlers, log }: FilesNodeDep
   const references = { all: store.referencedBundles, functionsOf: store.functionsOfBundle }
   const bundles = replicate(bundleKind(store.bundles, references))
   const bodies = replicate(bodyKind(queue, lane => functionName(store, fnIdOf(lane))))
+  const redeploy = 'deploy the same code again'
+  opened.use(watchDamage({ name: 'bundle', replicator: bundles, reports, remedy: redeploy }))
+  const drop = 'cancel or drop the call that the warning files-missing names, with fnd calls'
+  opened.use(watchDamage({ name: 'body', replicator: bodies, reports, remedy: drop }))
 
   const survey = new Survey({
     nodeId,
@@ -67,6 +76,7 @@ export function openFiles({ dataDir, store, peers, handlers, log }: FilesNodeDep
     sendCommitIndex: () => member.sendCommitIndex(),
   })
   const kinds = replicators.map(({ kind }) => kind)
+  opened.use(new Scrub(kinds))
   const nameOf = (id: number) => `${state.node(id)?.name ?? '?'} (node ${id})`
   const monitor = opened.use(new FileMonitor({ survey, kinds, status, nameOf, log }))
   const gate = new FileGate({

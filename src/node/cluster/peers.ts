@@ -8,6 +8,7 @@ import type { PeerHandlers } from '../../cluster/link/types.ts'
 import type { Config } from '../../config/config.ts'
 import type { Store } from '../../store/replica.ts'
 import { commandVersion } from '../../store/state/codec.ts'
+import { countStart } from './own-directory.ts'
 
 export function listenToPeers(deps: {
   readonly config: Config
@@ -34,6 +35,7 @@ export function listenToPeers(deps: {
       port,
       groupId: 1,
       incarnation: crypto.randomUUID(),
+      starts: countStart(config.dataDir),
       credentials: ca.credentials,
       advertise: bound => formatAddress({ host: ownAddress.host, port: ownAddress.port || bound }),
       wallMs: () => Date.now(),

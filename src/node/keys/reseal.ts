@@ -57,6 +57,13 @@ async function* sealedPages(state: Reads, signal: AbortSignal) {
   }
 }
 
+/** How many of a few stored values the box decrypts. Undefined if there are none. */
+export function countReadableSample(state: Reads, secrets: SecretBox): number | undefined {
+  const sample = sealedTables.flatMap(table => state.sealedPage(table, [], pageLength))
+  if (sample.length === 0) return undefined
+  return sample.filter(value => secrets.open(value.sealed, ownerOf(value)) !== undefined).length
+}
+
 /** Counts the stored values that this node can decrypt, and those that it cannot. */
 export async function surveySealed(state: Reads, secrets: SecretBox, signal: AbortSignal) {
   const found = { readable: 0, unreadable: 0, example: '' }

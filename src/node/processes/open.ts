@@ -39,6 +39,8 @@ export function openProcesses(deps: ProcessesDeps): Processes {
   }
   store.routes.follow(({ fnId }) => update(fnId))
   store.bundles.onStored(() => [...unknown].forEach(update))
+  // A formation may have come from a damaged manifest.
+  store.bundles.damaged.onChange(() => [...formations.keys()].forEach(update))
 
   const releasing = new Set<string>()
   const holders = queries.gather('release.holders', (app: string) =>

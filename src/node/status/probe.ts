@@ -56,7 +56,8 @@ export class FunctionProbe {
     return {
       get: hash => (hash === bundleName ? this.#bundle : deployed.get(hash)),
       copy: (hash, target) => deployed.copy(hash, target),
-      ensure: hash => deployed.ensure(hash),
+      isCopyIntact: (hash, dir, copiedMs) => deployed.isCopyIntact(hash, dir, copiedMs),
+      ensure: async hash => hash === bundleName || deployed.ensure(hash),
     }
   }
 

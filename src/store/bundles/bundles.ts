@@ -1,13 +1,14 @@
 /**
  * Content-addressed bundle storage. `<dir>/sha256-<hex>/` holds the unpacked tar whose SHA-256 is
  * `<hex>`. `<dir>/sha256-<hex>.tar` holds the tar itself for other nodes, because it cannot be
- * rebuilt from the unpacked files. A bundle is renamed into position once it is durable, and never
- * changes, so a directory that exists is ready for use. The bundles of services are in
- * `<dir>/trees/` (trees/layout.ts).
+ * rebuilt from the unpacked files, and `<dir>/sha256-<hex>.json` lists those files. A bundle is
+ * renamed into position once it is durable, and only a repair changes it. The bundles of services
+ * are in `<dir>/trees/` (trees/layout.ts).
  */
 import { randomBytes } from 'node:crypto'
 import {
   chmodSync,
+  existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -15,6 +16,7 @@ import {
   rmSync,
   statSync,
   utimesSync,
+  writeFileSync,
 } from 'node:fs'
 import { chmod, cp, type FileHandle, mkdir, open, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -22,10 +24,15 @@ import { FndError } from '../../base/errors.ts'
 import { fsyncDir, fsyncFile, writeAll } from '../../base/fsync.ts'
 import { type BundleManifest, manifestBytesMax, parseManifest } from '../../model/manifest.ts'
 import { treeFilesMax } from '../../model/objects.ts'
+import { DamagedFiles } from '../damaged-files.ts'
+import { CheckThreads } from '../disk/check-threads.ts'
+import { describe, type Effort, isCopyIntact, unlessDamaged } from './compare.ts'
+import { briefEntriesOf, listPathOf } from './inspect.ts'
 import type { Frames, Missing } from './trees/frames.ts'
 import { hashPattern } from './trees/layout.ts'
 import { Trees } from './trees/trees.ts'
 import type { BundleLimits, UnpackResult } from './unpack.ts'
+import { Verifier } from './verifier.ts'
 
 export type { Manifest } from '../../model/manifest.ts'
 export type { BundleLimits } from './unpack.ts'
@@ -50,12 +57,16 @@ export interface BundleTar {
 /** For a tree that a server has accepted before, perhaps with a higher limit. */
 export const storedTreeLimits = { bytesMax: 1024 ** 4, filesMax: treeFilesMax }
 
-const tarPattern = /^(sha256-[0-9a-f]{64})\.tar$/
+const namePattern = /^(sha256-[0-9a-f]{64})(?:\.tar|\.json)?$/
 const temporaryPrefix = '.tmp-'
 const chunkBytes = 64 * 1024
 
 export class Bundles implements AsyncDisposable {
   readonly trees: Trees
+  readonly damaged = new DamagedFiles()
+  readonly #threads = new CheckThreads()
+  readonly #verifier: Verifier
+  readonly #replacedMs = new Map<string, number>()
   readonly #dir: string
   readonly #cache = new Map<string, Bundle>()
   /** Bundles that were renamed into place but not fsynced yet. */
@@ -69,13 +80,20 @@ export class Bundles implements AsyncDisposable {
     // Not listable, so that a function that runs without namespaces finds only bundles whose hash
     // it knows.
     if (mkdirSync(dir, { recursive: true }) !== undefined) chmodSync(dir, 0o711)
-    this.trees = new Trees(join(dir, 'trees'), hash => this.#announce(hash))
+    this.trees = new Trees(join(dir, 'trees'), this.damaged, hash => this.#announce(hash))
+    this.#verifier = new Verifier({
+      dir,
+      damaged: this.damaged,
+      threads: this.#threads,
+      exists: hash => this.trees.exists(hash) || this.#isUnpackable(hash),
+      repair: hash => (this.trees.exists(hash) ? this.trees.repair(hash) : this.#repair(hash)),
+    })
+    this.damaged.onChange((hash, { canRun }, isRepaired) => {
+      this.#cache.delete(hash)
+      if (!canRun) this.#replacedMs.set(hash, Date.now())
+      if (isRepaired) this.#announce(hash)
+    })
     const names = readdirSync(dir)
-    const known = new Set(names)
-    // A tar is created before its directory and removed after it, so a crash may orphan one.
-    const isOrphan = (name: string) => !known.has(tarPattern.exec(name)?.[1] ?? name)
-    // Removed synchronously, because a tar of the same name may be uploaded again.
-    for (const name of names.filter(isOrphan)) rmSync(join(dir, name))
     // A killed process may have renamed a bundle without syncing the directory.
     if (names.length > 0) fsyncFile(dir)
     this.#cleaning = this.#removeAll(names.filter(name => name.startsWith(temporaryPrefix)))
@@ -91,8 +109,27 @@ export class Bundles implements AsyncDisposable {
     limits: BundleLimits,
   ): Promise<Bundle> {
     if (!hashPattern.test(hash)) throw new FndError('bundle-hash-invalid', { detail: hash })
+    await this.verify(hash)
     const existing = this.get(hash)
     if (existing !== undefined && this.touch(hash)) return existing
+    const bundle = await this.#unpack(hash, stream, limits)
+    this.#announce(hash)
+    return bundle
+  }
+
+  /**
+   * Checks a bundle, if it is stored, and repairs it if this node's own files suffice. Otherwise it
+   * is listed in `damaged`, and counts as not stored. Rejects with `FndError`.
+   */
+  verify(hash: string, effort?: Effort): Promise<void> {
+    return this.#verifier.verify(hash, effort)
+  }
+
+  async #unpack(
+    hash: string,
+    stream: AsyncIterable<Uint8Array>,
+    limits: BundleLimits,
+  ): Promise<Bundle> {
     const temporary = join(this.#dir, temporaryPrefix + randomBytes(12).toString('hex'))
     const tarPath = `${temporary}.tar`
     await mkdir(temporary)
@@ -113,12 +150,18 @@ export class Bundles implements AsyncDisposable {
       for (const [path, { isExecutable }] of isWritable ? unpacked.files : []) {
         await chmod(join(temporary, path), isExecutable ? 0o755 : 0o644)
       }
-      await this.#publish(temporary, tarPath, hash)
-      const bundle = this.#addToCache(hash, { dir: join(this.#dir, hash), manifest })
-      this.#announce(hash)
-      return bundle
+      const list = listPathOf(this.#dir, hash)
+      const isNew = !existsSync(join(this.#dir, hash))
+      writeFileSync(list, JSON.stringify(unpacked.entries), { mode: 0o600 })
+      if (!isNew) utimesSync(list, 0, 0)
+      const { differences = [] } = isNew ? {} : await this.#threads.inspect(this.#dir, hash, {})
+      const reason = describe(differences)
+      if (reason !== undefined) this.damaged.add(hash, { reason, canRun: false })
+      await this.#publish(temporary, tarPath, hash, reason !== undefined)
+      this.damaged.markRepaired(hash)
+      return this.#addToCache(hash, { dir: join(this.#dir, hash), manifest })
     } finally {
-      // After a successful publish these no longer exist.
+      // After a publish this is the directory that was replaced or not needed, if any.
       await rm(temporary, { recursive: true, force: true })
       await rm(tarPath, { force: true })
     }
@@ -135,6 +178,18 @@ export class Bundles implements AsyncDisposable {
     await cp(join(this.#dir, hash), target, { recursive: true, verbatimSymlinks: true })
   }
 
+  /** Checks a copy that was finished at `copiedMs`, unless that would delay a start noticeably. */
+  isCopyIntact(hash: string, dir: string, copiedMs: number): boolean {
+    if (copiedMs <= (this.replacedMs(hash) ?? 0)) return false
+    const entries = briefEntriesOf(this.#dir, hash)
+    return entries === undefined || isCopyIntact(dir, entries, copiedMs)
+  }
+
+  /** When the code was last found damaged or repaired. What was made from it before is suspect. */
+  replacedMs(hash: string): number | undefined {
+    return this.#replacedMs.get(hash)
+  }
+
   /** Subscribes to newly stored bundles. Returns an unsubscriber. */
   onStored(listener: (hash: string) => void): () => void {
     this.#listeners.add(listener)
@@ -149,7 +204,7 @@ export class Bundles implements AsyncDisposable {
    */
   touch(hash: string): boolean {
     if (this.trees.touch(hash)) return true
-    if (!hashPattern.test(hash) || this.#unsynced.has(hash)) return false
+    if (!hashPattern.test(hash) || this.#unsynced.has(hash) || this.damaged.has(hash)) return false
     const paths = [join(this.#dir, hash), this.#tarPath(hash)]
     if (paths.some(path => statSync(path, { throwIfNoEntry: false }) === undefined)) return false
     utimesSync(join(this.#dir, hash), new Date(), new Date())
@@ -163,7 +218,7 @@ export class Bundles implements AsyncDisposable {
 
   /** Undefined when this node does not hold it. Trees, and bundles of an older fnd, have none. */
   tar(hash: string): BundleTar | undefined {
-    if (!hashPattern.test(hash)) return undefined
+    if (!hashPattern.test(hash) || this.damaged.has(hash)) return undefined
     const path = this.#tarPath(hash)
     const found = statSync(path, { throwIfNoEntry: false })
     return found === undefined
@@ -171,25 +226,25 @@ export class Bundles implements AsyncDisposable {
       : { bytes: found.size, chunks: chunksOf(path, found.size) }
   }
 
-  /** Undefined when this node does not hold the bundle. */
+  /** Undefined when this node does not hold the bundle, or knows that its code is damaged. */
   get(hash: string): Bundle | undefined {
     const cached = this.#cache.get(hash)
     if (cached !== undefined) return cached
-    if (!hashPattern.test(hash)) return undefined
+    if (!hashPattern.test(hash) || this.damaged.get(hash)?.canRun === false) return undefined
     const { layout } = this.trees
     const isTree = this.trees.has(hash)
     const dir = isTree ? layout.files(hash) : join(this.#dir, hash)
-    const path = join(dir, 'fnd.json')
-    if (statSync(path, { throwIfNoEntry: false }) === undefined) return undefined
+    const manifest = storedManifest(dir)
+    if (manifest === undefined) return undefined
     const base = isTree ? layout.baseOf(hash) : undefined
-    const manifest = parseManifest(readFileSync(path, 'utf8'))
     return this.#addToCache(hash, { dir, manifest, ...(base && { base: layout.files(base) }) })
   }
 
   /** Lists the bundles that are durable on this node, together with their tars. */
   async listStored(): Promise<Set<string>> {
     const names = new Set(await readdir(this.#dir))
-    const isStored = (name: string) => names.has(`${name}.tar`) && !this.#unsynced.has(name)
+    const isStored = (name: string) =>
+      names.has(`${name}.tar`) && !this.#unsynced.has(name) && !this.damaged.has(name)
     return new Set([...[...names].filter(isStored), ...this.trees.list()])
   }
 
@@ -205,41 +260,85 @@ export class Bundles implements AsyncDisposable {
    */
   async collect(referenced: ReadonlySet<string>, olderThanMs: number): Promise<string[]> {
     const removed: string[] = []
-    for (const hash of this.list()) {
-      if (referenced.has(hash)) continue
-      // No `await` before the rename, or `touch` could run in between.
-      const { mtimeMs } = statSync(join(this.#dir, hash))
-      if (Date.now() - mtimeMs < olderThanMs) continue
+    const forget = (hash: string) => {
       this.#cache.delete(hash)
+      this.damaged.forget(hash)
+      this.#replacedMs.delete(hash)
+      this.#verifier.forget(hash)
+    }
+    const hashes = readdirSync(this.#dir).flatMap(name => namePattern.exec(name)?.[1] ?? [])
+    for (const hash of new Set(hashes)) {
+      if (referenced.has(hash)) continue
+      // A crash may leave a part of these. No `await` before the rename, or `touch` could run.
+      const paths = [join(this.#dir, hash), this.#tarPath(hash), listPathOf(this.#dir, hash)]
+      const first = paths.find(path => existsSync(path))
+      if (first === undefined || Date.now() - statSync(first).mtimeMs < olderThanMs) continue
+      forget(hash)
       // Renamed first, so that no instance starts from a half-deleted bundle.
       const trashName = temporaryPrefix + randomBytes(12).toString('hex')
-      renameSync(join(this.#dir, hash), join(this.#dir, trashName))
-      rmSync(this.#tarPath(hash), { force: true })
+      renameSync(first, join(this.#dir, trashName))
+      for (const path of paths) rmSync(path, { force: true })
       await this.#removeAll([trashName])
       removed.push(hash)
     }
-    const forget = (hash: string) => this.#cache.delete(hash)
     return [...removed, ...(await this.trees.collect(referenced, olderThanMs, forget))]
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#cleaning
+    this.#threads[Symbol.dispose]()
     await this.trees[Symbol.asyncDispose]()
+    await this.#verifier[Symbol.asyncDispose]()
   }
 
-  /** Both renames happen in one turn, so that `collect` sees both or neither. */
-  async #publish(temporary: string, tarPath: string, hash: string): Promise<void> {
+  #isUnpackable(hash: string): boolean {
+    if (!hashPattern.test(hash)) return false
+    return existsSync(join(this.#dir, hash)) || existsSync(this.#tarPath(hash))
+  }
+
+  /** Unpacks the tar again. That also makes the list for a bundle of an earlier release. */
+  async #repair(hash: string): Promise<void> {
+    const { originals, differences } = await this.#threads.inspect(this.#dir, hash, {
+      isFull: true,
+    })
+    const reason = describe(differences ?? [])
+    if (differences?.every(({ how }) => how === 'extra')) {
+      // Without namespaces an instance may have written them, and it keeps its directory.
+      await this.#removeAll(differences.map(({ path }) => join(hash, path)))
+      if (reason !== undefined) this.damaged.add(hash, { reason, canRun: true })
+      if (originals.length === 0) return this.damaged.markRepaired(hash)
+      return this.damaged.add(hash, { reason: 'its archive has changed', canRun: true })
+    }
+    const damage = { reason: reason ?? 'its archive has changed', canRun: false }
+    const tar = statSync(this.#tarPath(hash), { throwIfNoEntry: false })
+    if (tar === undefined || originals.length > 0) return this.damaged.add(hash, damage)
+    if (reason !== undefined) this.damaged.add(hash, damage)
+    try {
+      await this.#unpack(hash, chunksOf(this.#tarPath(hash), tar.size), storedTreeLimits)
+    } catch (cause) {
+      // A full disk must not stop the functions of an earlier release, whose tars are intact.
+      if (reason === undefined && ['disk-full', 'ENOSPC'].includes(Object(cause).code)) return
+      throw cause
+    }
+    this.#announce(hash)
+  }
+
+  /** All renames happen in one turn, so that `collect` sees all or none. */
+  async #publish(
+    temporary: string,
+    tarPath: string,
+    hash: string,
+    isReplacing: boolean,
+  ): Promise<void> {
     // The tar goes first: a bundle without its tar could not be replicated.
     renameSync(tarPath, this.#tarPath(hash))
     const dir = join(this.#dir, hash)
-    try {
-      renameSync(temporary, dir)
-    } catch (error) {
-      const { code } = error as NodeJS.ErrnoException
-      // Another put of the same content was first; its directory holds the same bytes.
-      if (code !== 'ENOTEMPTY' && code !== 'EEXIST') throw error
-      utimesSync(dir, new Date(), new Date())
-    }
+    const old = `${temporary}.old`
+    if (isReplacing && existsSync(dir)) renameSync(dir, old)
+    // Another put of the same content may have been first; its directory holds the same bytes.
+    if (existsSync(dir)) utimesSync(dir, new Date(), new Date())
+    else renameSync(temporary, dir)
+    if (existsSync(old)) renameSync(old, temporary)
     this.#unsynced.add(hash)
     try {
       await fsyncDir(this.#dir)
@@ -253,6 +352,7 @@ export class Bundles implements AsyncDisposable {
   }
 
   #announce(hash: string): void {
+    this.#verifier.markPassed(hash)
     for (const listener of this.#listeners) listener(hash)
   }
 
@@ -301,6 +401,17 @@ async function* chunksOf(path: string, bytes: number): AsyncGenerator<Uint8Array
     yield await Bun.file(path)
       .slice(at, Math.min(at + chunkBytes, bytes))
       .bytes()
+  }
+}
+
+/** Undefined if it is missing or damaged, which a check of the bundle reports. */
+function storedManifest(dir: string): BundleManifest | undefined {
+  try {
+    const text = unlessDamaged(() => readFileSync(join(dir, 'fnd.json'), 'utf8'))
+    return text === undefined ? undefined : parseManifest(text)
+  } catch (cause) {
+    if (cause instanceof FndError) return undefined
+    throw cause
   }
 }
 

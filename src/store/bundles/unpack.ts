@@ -12,6 +12,7 @@ import { extract, type Headers } from 'tar-stream'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/fsync.ts'
 import { entryPath, isLinkInside, isSystemPath } from '../../model/manifest.ts'
+import { objectId, type TreeEntry } from './trees/entries.ts'
 
 export interface BundleLimits {
   /** Size limit of the tar, and so of the unpacked files. */
@@ -27,6 +28,8 @@ export interface UnpackResult {
   readonly hash: string
   /** The unpacked files by path. */
   readonly files: ReadonlyMap<string, { readonly isExecutable: boolean; readonly bytes: number }>
+  /** Everything that was created, to compare the directory with later. */
+  readonly entries: readonly TreeEntry[]
 }
 
 /**
@@ -43,11 +46,12 @@ export async function unpack(
 ): Promise<UnpackResult> {
   const unpacker = new Unpacker(dir, limits)
   await unpacker.run(stream)
-  return { hash: unpacker.hash(), files: unpacker.files }
+  return { hash: unpacker.hash(), files: unpacker.files, entries: unpacker.entries }
 }
 
 class Unpacker {
   readonly files = new Map<string, { isExecutable: boolean; bytes: number }>()
+  readonly entries: TreeEntry[] = []
   readonly #dirs = new Set<string>([''])
   /** Pending fsyncs of written files. */
   readonly #syncing: Promise<void>[] = []
@@ -168,7 +172,10 @@ class Unpacker {
     const isExecutable = ((header.mode ?? 0) & 0o111) !== 0
     this.files.set(path, { isExecutable, bytes: header.size ?? 0 })
     const mode = isExecutable ? 0o555 : 0o444
-    const file = await writeEntry(join(this.#root, path), contents, broken)
+    const hasher = new Bun.CryptoHasher('sha256')
+    const file = await writeEntry(join(this.#root, path), contents, broken, hasher)
+    const id = objectId(hasher.digest('hex'), isExecutable)
+    this.entries.push({ path, id, bytes: header.size ?? 0 })
     const syncing = syncAndClose(file, mode)
     syncing.catch(() => undefined)
     this.#syncing.push(syncing)
@@ -188,6 +195,7 @@ class Unpacker {
     }
     await this.#claimPath(path, quotedName)
     this.#links.set(path, target)
+    this.entries.push({ path, target })
   }
 
   async #makeDir(path: string, quotedName: string): Promise<void> {
@@ -201,6 +209,7 @@ class Unpacker {
     await mkdir(join(this.#root, path))
     await chmod(join(this.#root, path), 0o755)
     this.#dirs.add(path)
+    this.entries.push({ path })
   }
 }
 
@@ -233,6 +242,7 @@ async function writeEntry(
   path: string,
   contents: Readable,
   broken: BrokenArchiveSignal,
+  hasher: Bun.CryptoHasher,
 ): Promise<FileHandle> {
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW
   const file = await open(path, flags, 0o600)
@@ -241,6 +251,7 @@ async function writeEntry(
     for (;;) {
       const step = await broken.race(chunks.next())
       if (step === 'broken' || step.done) break
+      hasher.update(step.value as Uint8Array)
       await writeAll(file, step.value as Uint8Array)
     }
     return file

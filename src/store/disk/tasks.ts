@@ -7,6 +7,8 @@ import { Database } from 'bun:sqlite'
 import { closeSync, openSync } from 'node:fs'
 import { fsyncFile } from '../../base/fsync.ts'
 import { hashFile } from '../../base/hash-file.ts'
+import { type Effort, isFileIntact } from '../bundles/compare.ts'
+import { type Findings, inspectBundle } from '../bundles/inspect.ts'
 import { runTreeTask, type TreeRequest, type TreeResult } from '../bundles/trees/tasks.ts'
 import { continueScan, type Scan } from '../damage/scan.ts'
 import { checkState, type StateDamage } from '../damage/state-check.ts'
@@ -44,6 +46,20 @@ export type DiskRequest =
   | { readonly kind: 'check-state'; readonly database: string }
   /** Verifies the next part of an LMDB file. */
   | { readonly kind: 'scan'; readonly scan: Scan; readonly partBytes: number }
+  /** Checks the bundle of this hash. */
+  | {
+      readonly kind: 'inspect'
+      readonly dir: string
+      readonly hash: string
+      readonly effort: Effort
+    }
+  /** Checks that a file has this hash. */
+  | {
+      readonly kind: 'verify'
+      readonly path: string
+      readonly sha256: string
+      readonly effort: Effort
+    }
   | TreeRequest
 
 export type DiskResponse =
@@ -59,6 +75,7 @@ interface FileInfo {
   readonly tree?: TreeResult
   readonly scan?: Scan
   readonly stateDamage?: readonly StateDamage[]
+  readonly checked?: Findings | boolean
 }
 
 const noFileInfo: FileInfo = { bytes: 0, sha256: '', bundles: [] }
@@ -95,6 +112,10 @@ function runTask(request: DiskRequest): FileInfo | undefined {
       return { ...noFileInfo, stateDamage: checkState(request.database, 'all') }
     case 'scan':
       return { ...noFileInfo, scan: continueScan(request.scan, request.partBytes) }
+    case 'inspect':
+      return { ...noFileInfo, checked: inspectBundle(request.dir, request.hash, request.effort) }
+    case 'verify':
+      return { ...noFileInfo, checked: isFileIntact(request.path, request.sha256, request.effort) }
     case 'checkpoint':
       return checkpoint(request.database)
     case 'swap':

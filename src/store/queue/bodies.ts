@@ -9,12 +9,21 @@ import { open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/fsync.ts'
+import type { Effort } from '../bundles/compare.ts'
+import { DamagedFiles } from '../damaged-files.ts'
+import { CheckThreads } from '../disk/check-threads.ts'
 import type { FileRef } from './commands.ts'
 
 const namePattern = /^[0-9a-f]{64}$/
 const draftsName = 'drafts'
 
-export class Bodies {
+const recentMax = 1000
+
+export class Bodies implements Disposable {
+  readonly damaged = new DamagedFiles()
+  readonly #threads = new CheckThreads()
+  /** The files that were last written here. Their replication need not hash them again. */
+  readonly #recent = new Set<string>()
   readonly #dir: string
   readonly #drafts: string
   readonly #isUsed: (hash: string) => boolean
@@ -47,6 +56,9 @@ export class Bodies {
       renameSync(draft, join(this.#dir, ref.hash))
       await fsyncDir(this.#dir)
       this.#unsynced.delete(ref.hash)
+      this.damaged.markRepaired(ref.hash)
+      const [oldest = ''] = this.#recent.add(ref.hash)
+      if (this.#recent.size > recentMax) this.#recent.delete(oldest)
       return ref
     } catch (cause) {
       await rm(draft, { force: true })
@@ -55,9 +67,28 @@ export class Bodies {
     }
   }
 
+  /** Lists the file in `damaged` if it exists and fails its hash. Rejects with `FndError`. */
+  async verify(hash: string, effort: Effort = {}): Promise<void> {
+    if (!effort.isFull && (this.#recent.has(hash) || this.damaged.has(hash))) return
+    const path = join(this.#dir, hash)
+    const inodeOf = () => statSync(path, { throwIfNoEntry: false })?.ino
+    const inode = namePattern.test(hash) ? inodeOf() : undefined
+    if (inode === undefined) return
+    const isIntact = await this.#threads.isIntact(path, hash, effort)
+    // It may have been replaced or removed meanwhile.
+    if (inodeOf() !== inode) return
+    if (isIntact) this.damaged.markRepaired(hash)
+    else this.damaged.add(hash, { reason: 'it does not match its hash', canRun: false })
+  }
+
+  [Symbol.dispose](): void {
+    this.#threads[Symbol.dispose]()
+  }
+
   /** Returns whether the file exists, and renews its grace period: no call may refer to it yet. */
   touch(hash: string): boolean {
-    if (this.sizeOf(hash) === undefined || this.#unsynced.has(hash)) return false
+    if (this.sizeOf(hash) === undefined || this.#unsynced.has(hash) || this.damaged.has(hash))
+      return false
     utimesSync(join(this.#dir, hash), new Date(), new Date())
     return true
   }
@@ -65,7 +96,11 @@ export class Bodies {
   /** Lists the files that are durable on this node. */
   async listStored(): Promise<Set<string>> {
     const names = await readdir(this.#dir)
-    return new Set(names.filter(name => name !== draftsName && !this.#unsynced.has(name)))
+    return new Set(
+      names.filter(
+        name => name !== draftsName && !this.#unsynced.has(name) && !this.damaged.has(name),
+      ),
+    )
   }
 
   sizeOf(hash: string): number | undefined {
@@ -87,7 +122,9 @@ export class Bodies {
       if (!namePattern.test(name) || this.#isUsed(name)) continue
       const path = join(this.#dir, name)
       const { mtimeMs } = statSync(path, { throwIfNoEntry: false }) ?? { mtimeMs: Infinity }
-      if (Date.now() - mtimeMs > graceMs) rmSync(path, { force: true })
+      if (Date.now() - mtimeMs <= graceMs) continue
+      rmSync(path, { force: true })
+      this.damaged.forget(name)
     }
   }
 }

@@ -200,14 +200,14 @@ describe('a missing bundle', () => {
     await world.member(1).spread.ensure(hash)
   })
 
-  test('that is damaged on every holder reports what each sent', async () => {
+  test('that is damaged on every holder is sent by none', async () => {
     await using world = new World(confOf([1, 2]), 2)
     const { hash, stream } = await sample('a')
     await world.member(2).bundles.put(hash, stream(), limits)
     writeFileSync(join(world.member(2).dir, `${hash}.tar`), 'other bytes')
     const error = await failure(world.member(1).spread.ensure(hash))
-    expect(error?.code).toBe('bundle-unreachable')
-    expect(error?.detail).toMatch(/node 2: .*tar/)
+    expect(error?.code).toBe('bundle-not-found')
+    expect(world.member(2).bundles.damaged.has(hash)).toBe(true)
   })
 
   test('is not served by a node where an older fnd kept no tar', async () => {

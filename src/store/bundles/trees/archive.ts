@@ -3,7 +3,6 @@ import { createReadStream } from 'node:fs'
 import { PassThrough } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import tar from 'tar-stream'
-import { FndError } from '../../../base/errors.ts'
 import type { BackupPart } from '../../snapshot/backup.ts'
 import { rootIdOf } from './entries.ts'
 import type { Trees } from './trees.ts'
@@ -54,11 +53,6 @@ export async function partsOfTrees(trees: Trees, hashes: readonly string[]): Pro
     for await (const { id, entries } of trees.pages(hash)) {
       add(id)
       for (const entry of entries) add(entry.id)
-    }
-    const damaged = await trees.findDamaged(ids)
-    if (damaged !== undefined) {
-      const detail = `${trees.layout.object(damaged)} on this node does not match its hash`
-      throw new FndError('backup-failed', { detail })
     }
     const hasher = new Bun.CryptoHasher('sha256')
     let bytes = 0

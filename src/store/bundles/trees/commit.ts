@@ -39,7 +39,7 @@ import {
 import { flush, tryWhiteout } from './system.ts'
 
 /** Keeps a list within a message between nodes. */
-const missingMax = 50_000
+export const missingMax = 50_000
 const manifestName = 'fnd.json'
 
 /** Entries by the id of their page, in order. */
@@ -68,7 +68,7 @@ export function commit(
   limits: BundleLimits,
   freeBytesMin: number,
 ): Missing {
-  const isAbsent = (id: string) => sizeOf(layout, id) === undefined
+  const isAbsent = (id: string) => !keepIfIntact(layout, id)
   if (isAbsent(rootIdOf(hash))) return { ids: [rootIdOf(hash)], bytes: 0 }
   const pageIds = pagesOf(layout, hash)
   const absent = pageIds.filter(isAbsent)
@@ -91,10 +91,21 @@ export function commit(
   checkSpace(layout, bytes + blocks * diskBlockBytes, freeBytesMin)
   if (missing.size > 0) return { ids: missing.keys().take(missingMax).toArray(), bytes }
 
-  checkManifest(layout, entries)
+  const manifestId = entries.find(({ path }) => path === manifestName)?.id
+  if (manifestId === undefined) throw invalid('fnd.json is missing at its root')
+  if (isAbsent(manifestId)) return { ids: [manifestId], bytes: 0 }
+  checkManifest(layout, manifestId, entries)
   const index = [rootIdOf(hash), ...newPages]
   if (!publish(layout, hash, layer, index)) publish(layout, hash, whole, index)
   return { ids: [], bytes: 0 }
+}
+
+/** Removes a damaged object, so that it can be received again. */
+function keepIfIntact(layout: Layout, id: string): boolean {
+  if (sizeOf(layout, id) === undefined) return false
+  if (isIntact(layout, id)) return true
+  rmSync(layout.object(id))
+  return false
 }
 
 function readPages(layout: Layout, ids: readonly string[]): Pages {
@@ -122,9 +133,7 @@ function missingFiles(layout: Layout, entries: readonly TreeEntry[]): Map<string
   return missing
 }
 
-function checkManifest(layout: Layout, entries: readonly TreeEntry[]): void {
-  const id = entries.find(({ path }) => path === manifestName)?.id
-  if (id === undefined) throw invalid('fnd.json is missing at its root')
+function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]): void {
   const { kind, cwd } = parseManifest(readText(layout, id, manifestBytesMax))
   if (kind !== 'service') throw invalid('only a service can be uploaded file by file')
   if (cwd && !entries.some(entry => entry.path === cwd && isDirectory(entry))) {
@@ -153,10 +162,9 @@ function layerOver(
   pages: Pages,
   entries: readonly TreeEntry[],
 ): Layer | undefined {
-  const replaced = readPages(
-    layout,
-    [...base.pages].filter(id => !pages.has(id)),
-  )
+  const replacedIds = [...base.pages].filter(id => !pages.has(id))
+  if (!replacedIds.every(id => keepIfIntact(layout, id))) return undefined
+  const replaced = readPages(layout, replacedIds)
   const old = new Map([...replaced.values()].flat().map(entry => [entry.path, entry]))
   const changed = new Set([manifestName])
   for (const [pageId, page] of pages) {
@@ -207,7 +215,7 @@ export function copyOut(layout: Layout, hash: string, target: string): void {
   createEntries(layout, entries, target, copy)
 }
 
-function createEntries(
+export function createEntries(
   layout: Layout,
   entries: readonly TreeEntry[],
   dir: string,
@@ -230,7 +238,7 @@ function copy(object: string, path: string): void {
   copyFileSync(object, path, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE)
 }
 
-function linkOrCopy(object: string, path: string): void {
+export function linkOrCopy(object: string, path: string): void {
   try {
     linkSync(object, path)
   } catch (cause) {

@@ -4,7 +4,6 @@
  */
 import { FndError } from '../../../base/errors.ts'
 import { entryPath, isLinkInside, isSystemPath } from '../../../model/manifest.ts'
-import type { BundleLimits } from '../unpack.ts'
 
 /** A file has `id` and `bytes`, a link has `target`, and a directory has neither. */
 export interface TreeEntry {
@@ -111,7 +110,10 @@ function parseJson(text: string): unknown {
 }
 
 /** Throws `FndError` unless the entries form a tree within the limits. */
-export function checkTree(entries: readonly TreeEntry[], limits: BundleLimits): void {
+export function checkTree(
+  entries: readonly TreeEntry[],
+  limits: { readonly bytesMax: number; readonly filesMax: number },
+): void {
   const dirs = new Set([''])
   let previous = ''
   let bytes = 0

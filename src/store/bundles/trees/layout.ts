@@ -5,6 +5,7 @@
  * pending/<hash>        marks an upload, whose objects garbage collection must keep
  * sha256-<hex>/files/   the tree as hard links to objects, or what differs from its base
  * sha256-<hex>/base     the hash of that base, which has none itself
+ * sha256-<hex>/verified its modification time is that of the last check that it passed
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 
@@ -34,9 +35,14 @@ export class Layout {
     return `${this.tree(hash)}/files`
   }
 
+  stamp(hash: string): string {
+    return `${this.tree(hash)}/verified`
+  }
+
   baseOf(hash: string): string | undefined {
     const path = `${this.tree(hash)}/base`
-    return existsSync(path) ? readFileSync(path, 'utf8') : undefined
+    const base = existsSync(path) ? readFileSync(path, 'utf8') : ''
+    return hashPattern.test(base) ? base : undefined
   }
 
   list(): string[] {

@@ -5,7 +5,8 @@ import type { BundleLimits } from '../unpack.ts'
 import { commit, copyOut } from './commit.ts'
 import { type Cursor, compression, frameOf, packBlock } from './frames.ts'
 import { Layout } from './layout.ts'
-import { isIntact, sweep, writeBlock } from './objects.ts'
+import { mend } from './mend.ts'
+import { sweep, writeBlock } from './objects.ts'
 
 const tasks = {
   write(layout: Layout, hash: string, compressed: Uint8Array, freeBytesMin: number): number {
@@ -23,7 +24,7 @@ const tasks = {
     })
     return { frame: frameOf(Bun.zstdCompressSync(block, compression)), next }
   },
-  findDamaged: (layout: Layout, ids: readonly string[]) => ids.find(id => !isIntact(layout, id)),
+  mend,
   copyOut,
   sweep,
 }

@@ -6,6 +6,7 @@ import { existsSync, readdirSync, renameSync, rmSync, statSync, utimesSync } fro
 import { readFile } from 'node:fs/promises'
 import { FndError } from '../../../base/errors.ts'
 import { fsyncDir, fsyncFile, makeDir } from '../../../base/fsync.ts'
+import type { DamagedFiles } from '../../damaged-files.ts'
 import { DiskThread } from '../../disk/thread-client.ts'
 import type { BundleLimits } from '../unpack.ts'
 import { indexBytesMax, parsePage, parseRoot, rootIdOf, type TreeEntry } from './entries.ts'
@@ -23,6 +24,7 @@ const idsMax = 2000
 
 export class Trees implements AsyncDisposable {
   readonly layout: Layout
+  readonly #damaged: DamagedFiles
   readonly #onStored: (hash: string) => void
   /** Its tasks never overlap, so a sweep sees no half-written object or half-built tree. */
   readonly #writer = new DiskThread()
@@ -35,14 +37,20 @@ export class Trees implements AsyncDisposable {
   #recovery: Promise<void> | undefined
   #isClosed = false
 
-  constructor(dir: string, onStored: (hash: string) => void) {
+  constructor(dir: string, damaged: DamagedFiles, onStored: (hash: string) => void) {
+    this.#damaged = damaged
     this.layout = new Layout(dir)
     this.#onStored = onStored
     // A killed process may have renamed a tree without syncing the directory.
     if (existsSync(dir)) fsyncFile(dir)
   }
 
+  /** Whether the tree is stored, and not known to be damaged. */
   has(hash: string): boolean {
+    return this.exists(hash) && !this.#damaged.has(hash)
+  }
+
+  exists(hash: string): boolean {
     return hashPattern.test(hash) && hash !== this.#committing && existsSync(this.layout.tree(hash))
   }
 
@@ -54,7 +62,7 @@ export class Trees implements AsyncDisposable {
   }
 
   list(): string[] {
-    return this.layout.list().filter(hash => hash !== this.#committing)
+    return this.layout.list().filter(hash => hash !== this.#committing && !this.#damaged.has(hash))
   }
 
   /** Stores the objects in `frames`, and the tree if that completes it. Rejects with `FndError`. */
@@ -97,13 +105,10 @@ export class Trees implements AsyncDisposable {
     }
   }
 
-  /** The first of the objects that does not match its hash. */
-  async findDamaged(ids: readonly string[]): Promise<string | undefined> {
-    for (let at = 0; at < ids.length; at += idsMax) {
-      const id = await this.#run(this.#reader, 'findDamaged', ids.slice(at, at + idsMax))
-      if (id !== undefined) return id
-    }
-    return undefined
+  /** Checks a tree in full, and repairs it unless objects must be received again. */
+  async repair(hash: string): Promise<void> {
+    await this.#recover()
+    await this.#inTurn(async () => this.exists(hash) && this.#mend(hash, true))
   }
 
   /** Creates `target` as a copy. Has its own thread, so that a start waits for nothing else. */
@@ -185,16 +190,28 @@ export class Trees implements AsyncDisposable {
   }
 
   async #commit(hash: string, limits: BundleLimits): Promise<Missing> {
-    let missing: Missing = { ids: [], bytes: 0 }
-    if (!this.touch(hash)) {
-      this.#committing = hash
-      missing = await this.#run(this.#writer, 'commit', hash, limits, freeBytesMin).finally(() => {
-        this.#committing = undefined
-      })
+    const wasHeld = this.touch(hash)
+    try {
+      if (!this.exists(hash)) {
+        this.#committing = hash
+        const missing = await this.#run(this.#writer, 'commit', hash, limits, freeBytesMin)
+        if (missing.ids.length > 0) return missing
+      }
+      // The objects that were already here may be damaged, and the sender has good ones.
+      const missing = await this.#mend(hash, false)
       if (missing.ids.length > 0) return missing
-      this.#onStored(hash)
+    } finally {
+      this.#committing = undefined
     }
+    if (!wasHeld) this.#onStored(hash)
     rmSync(`${this.layout.pending}/${hash}`, { force: true })
+    return { ids: [], bytes: 0 }
+  }
+
+  async #mend(hash: string, isFull: boolean): Promise<Missing> {
+    const { reason, missing } = await this.#run(this.#writer, 'mend', hash, isFull)
+    if (reason !== undefined) this.#damaged.add(hash, { reason, canRun: false })
+    if (missing.ids.length === 0) this.#damaged.markRepaired(hash)
     return missing
   }
 
