@@ -3,7 +3,7 @@
 import { statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
-import type { FndError } from '../../base/errors.ts'
+import { FndError } from '../../base/errors.ts'
 import type { Bytes } from '../../redis/types.ts'
 import { checksumBytes, hashOfKey } from '../disk/checksums.ts'
 import { openEnvironment } from '../disk/lmdb-file.ts'
@@ -16,6 +16,7 @@ import type { RedisRecords, RowChanges } from './db.ts'
 /** In the worst case each row dirties its own page. */
 const pageBytes = 4096
 const smallFileBytes = 16 * 2 ** 20
+const rowsPerStep = 8192
 
 /** An internal method of `Buffer` that works on any `Uint8Array`. */
 const { latin1Write } = Buffer.prototype as unknown as {
@@ -80,6 +81,12 @@ export class LmdbRedis implements RedisRecords {
   }
 
   write(changes: RowChanges, done: (error: FndError | undefined) => void): void {
+    const steps = this.#write(changes, done)
+    if (!steps.next().done) void finishSteps(steps, done)
+  }
+
+  /** Yields after every few thousand rows, which one large command can exceed many times. */
+  *#write(changes: RowChanges, done: (error: FndError | undefined) => void): Generator<void> {
     const size = statSync(this.#path, { throwIfNoEntry: false })?.size
     this.isSmall = size !== undefined && size < smallFileBytes
     let bytes = 0
@@ -100,6 +107,7 @@ export class LmdbRedis implements RedisRecords {
       buffer.writeInt32LE(crc ^ (coversKeys ? hashOfKey(key) : 0), at)
       put.push([key, viewOf(buffer, at, end)])
       at = end
+      if (put.length % rowsPerStep === 0) yield
     }
     this.#records.write({ removed, put }, done)
   }
@@ -111,6 +119,15 @@ export class LmdbRedis implements RedisRecords {
 
   close(): Promise<void> {
     return this.#records.close()
+  }
+}
+
+async function finishSteps(steps: Generator<void>, fail: (error: FndError) => void): Promise<void> {
+  try {
+    do await new Promise(resolve => setImmediate(resolve))
+    while (!steps.next().done)
+  } catch (cause) {
+    fail(new FndError('store-failed', { cause }))
   }
 }
 
