@@ -11,7 +11,7 @@ import { MessageBacklog } from './backlog.ts'
 export const pubSubMethod = 'redis.pubsub'
 
 export interface BatchHead {
-  /** The body has all of the sender's counts, which replace the known ones. */
+  /** The sender's counts in the body replace all known ones. */
   readonly isReset?: boolean
   /** The sender lacks the receiver's counts. */
   readonly wantsReset?: boolean
@@ -22,7 +22,7 @@ export interface BatchHead {
 export interface PeerStreamDeps {
   readonly nodeId: number
   readonly peers: Pick<Peers, 'call'>
-  /** Encodes all counts of this node. */
+  /** Encodes the counts of this node. It may `write` some of them later instead. */
   readonly localCounts: () => Bytes
   readonly applyRecords: (body: Uint8Array) => void
   readonly forgetCounts: () => void

@@ -17,6 +17,8 @@ const probeEveryMs = 1000
 const busyProbeMs = 5
 /** The executor waits for counts, so they do not wait for the other work of their app. */
 const countingQueue = 'executor'
+const peersQueue = 'peers'
+const resetBytesMax = 512 * 1024
 /** What a message from a peer takes in memory beside its text. */
 const messageOverhead = 64
 const noLimits = { argumentBytes: Infinity, requestBytes: Infinity }
@@ -33,6 +35,8 @@ export class PubSub implements Disposable {
   readonly #inbox = new MessageBacklog()
   /** By app: what its publishers wait for. */
   readonly #waits = new Map<string, Promise<void>>()
+  /** By node: the counts that it has yet to be sent after a reset. */
+  readonly #resets = new Map<number, Generator<Bytes, void>>()
   readonly #timer: Disposable
   publishedMessages = 0
   droppedMessages = 0
@@ -150,7 +154,7 @@ export class PubSub implements Disposable {
     const stream = new PeerStream({
       nodeId,
       peers: this.#peers,
-      localCounts: () => this.#localCounts(),
+      localCounts: () => this.#localCounts(nodeId),
       applyRecords: body => this.#applyRecords(nodeId, body),
       forgetCounts: () => this.#forgetCounts(nodeId),
       busyApps: () => this.#inbox.busyApps,
@@ -161,12 +165,37 @@ export class PubSub implements Disposable {
     return stream
   }
 
-  #localCounts(): Bytes {
+  /** Returns this node's counts. If there are many, it returns some, and they follow as changes. */
+  #localCounts(nodeId: number): Bytes {
+    const records = this.#countRecords()
+    this.#resets.delete(nodeId)
     let text = ''
-    for (const [appId, topics] of this.#apps) {
-      for (const topic of topics.all()) if (topic.local.size > 0) text += countRecord(appId, topic)
+    while (text.length < resetBytesMax) {
+      const { done, value } = records.next()
+      if (done) return text
+      text += value
     }
+    // All of them, because the node ignores a reset in a response if another has overtaken it.
+    const all = this.#countRecords()
+    this.#resets.set(nodeId, all)
+    const work = this.#writeCounts(nodeId, all)
+    this.#share.runLater(peersQueue, () => this.#share.start(peersQueue, 'Redis pub/sub', work))
     return text
+  }
+
+  *#countRecords(): Generator<Bytes, void> {
+    for (const [appId, topics] of this.#apps) {
+      for (const topic of topics.all()) yield topic.local.size > 0 ? countRecord(appId, topic) : ''
+    }
+  }
+
+  *#writeCounts(nodeId: number, records: Generator<Bytes, void>): Work<void> {
+    while (this.#resets.get(nodeId) === records) {
+      const { done, value } = records.next()
+      if (done) this.#resets.delete(nodeId)
+      else if (value !== '') this.#streams.get(nodeId)?.write(value)
+      yield
+    }
   }
 
   #applyRecords(from: number, body: Uint8Array): void {

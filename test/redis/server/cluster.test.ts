@@ -31,6 +31,15 @@ test('every node counts a subscriber as soon as it is confirmed', async () => {
   }
 })
 
+test('long replies arrive whole through every node', async () => {
+  const page = Array.from({ length: 150_000 }, (_, at) => at).join()
+  for (const at of [0, 1, 2]) {
+    using client = await clientAt(at)
+    const replies = await client.pipeline(['SET', 'page', page], ...Array(6).fill('GET page'))
+    expect(replies.map(reply => reply === page)).toEqual([false, ...Array(6).fill(true)])
+  }
+})
+
 test('messages of all kinds arrive in the order of their publisher', async () => {
   using near = await clientAt(0)
   using far = await clientAt(1)
