@@ -86,7 +86,7 @@ function openExecutor(mayPause = true) {
   return { stored, clock, faults, replies, pauses, post, send, turn, finish, run }
 }
 
-test("slow commands, on many connections or in a pipeline, do not add up for another app", () => {
+test('slow commands, on many connections or in a pipeline, do not add up for another app', () => {
   const { clock, replies, send, turn } = openExecutor()
   for (let count = 0; count < 10; count++) send('a', Array(10).fill(slow))
   for (let round = 0; round < 5; round++) {
