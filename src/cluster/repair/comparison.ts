@@ -35,6 +35,8 @@ const hashTimeoutMs = 120_000
 export class Comparison {
   /** The last verdict that was not open. */
   verdict: Verdict & { readonly index: number } = { kind: 'open', index: 0 }
+  /** The index of the last check at which a majority had this node's hash. */
+  agreedIndex = 0
   /** Why the last scrub failed. */
   failure: string | undefined
   readonly #deps: ComparisonDeps
@@ -97,9 +99,7 @@ export class Comparison {
   onCheck(index: number): void {
     // A member that catches up meets many old checks.
     if (this.#deps.scrubber.runningCount > 1) return
-    const hash = this.#scrub().then(result =>
-      result?.damage.length === 0 ? result.hash : undefined,
-    )
+    const hash = this.#scrub().then(result => result?.hash)
     this.#hashes.set(index, hash)
     for (const old of [...this.#hashes.keys()].slice(0, -4)) this.#hashes.delete(old)
     contain({ operation: 'comparison of rows' }, async () => this.#compare(index, await hash))
@@ -149,6 +149,7 @@ export class Comparison {
     const isOutdated = index <= this.#staleIndex || index < this.verdict.index
     if (verdict.kind === 'open' || isOutdated) return
     this.verdict = { ...verdict, index }
+    if (verdict.kind === 'agrees') this.agreedIndex = index
     onChange()
   }
 }

@@ -84,6 +84,7 @@ export interface ClusterNode extends AsyncDisposable {
   readonly problems: Problems
   readonly safeMode: SafeMode
   readonly damage: DamageReports
+  readonly rows: RowGuard
   readonly replicator: ReplicatedBundles
   readonly bodies: ReplicatedBodies
   readonly files: FilesNode
@@ -341,6 +342,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     problems,
     safeMode,
     damage,
+    rows,
     replicator,
     bodies,
     files,

@@ -1,4 +1,5 @@
 /** Wires the scrub, the comparison and the repair of rows, and their warnings. */
+import type { Series } from '../../metrics/series.ts'
 import { resolve } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { contain, every } from '../../base/faults.ts'
@@ -78,6 +79,13 @@ export class RowGuard implements Disposable {
       return comparison.tick()
     })
     this.#report()
+  }
+
+  readonly series: Series = {
+    name: 'fnd_state_agreed_index',
+    type: 'gauge',
+    help: "The last log entry at which a majority of the members had this node's rows",
+    samples: () => [{ value: this.#comparison.agreedIndex }],
   }
 
   warnings(): Warning[] {

@@ -62,7 +62,7 @@ export function openStatus(deps: NodeStatusDeps): NodeStatus {
       return Array.from(byCode, ([code, { length }]) => ({ labels: { code }, value: length }))
     },
   })
-  for (const series of cluster.damage.series()) metrics.add(series)
+  for (const series of [...cluster.damage.series(), cluster.rows.series]) metrics.add(series)
   const disk = new DiskSpace(config.dataDir, systemClock)
   const failover = openDiskFailover(cluster, handlers, { disk, log })
   return {

@@ -12,9 +12,8 @@ import { type Damage, refusalOf } from './damage.ts'
 import type { Quarantine } from './quarantine.ts'
 
 export interface ScrubResult {
-  readonly index: number
-  /** Equal on all members at the same index, unless something is damaged. */
-  readonly hash: string
+  /** Equal on all members at the same index. Undefined if the rows cannot be compared. */
+  readonly hash: string | undefined
   readonly damage: readonly Damage[]
 }
 
@@ -79,6 +78,8 @@ export class Scrubber {
     if (this.#isSuspended) return undefined
     const generation = this.#generation
     const { appliedIndex: index } = db
+    // After a snapshot or a crash, the queue or Redis may be ahead of the state for a while.
+    const isLevel = files.every(file => file.db.appliedIndex === index)
     const hashes = [hashOfRows(db.rows)]
     using held = new DisposableStack()
     const views = files.flatMap(file => held.use(file.view()) ?? [])
@@ -105,7 +106,7 @@ export class Scrubber {
     quarantine.damage = stateDamage
     this.#damage = damage
     this.#explainedRefusals = refusals
-    return { index, hash: hashes.join(' '), damage }
+    return { hash: isLevel && damage.length === 0 ? hashes.join(' ') : undefined, damage }
   }
 
   /** Gives up the running scrubs, because the files are about to be replaced or closed. */

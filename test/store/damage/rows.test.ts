@@ -108,6 +108,9 @@ test('the hash depends on the rows at the check, and not on which are on disk', 
     store.state.proposeLocally({ type: 'fn.delete', id: 'f' }),
   ])
   expect([await atCheck.promise, later.outcome.ok]).toEqual([hashes.at(-1), true])
+
+  store.redis.db.rebase(store.machine.appliedIndex + 1)
+  expect(await hash()).toBeUndefined()
 })
 
 test('damaged and lost rows of the state are refused, until a recovery drops them', async () => {
