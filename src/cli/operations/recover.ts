@@ -9,9 +9,10 @@ import { warnOfMissing } from './restore.ts'
 /** The word that an operator types to accept the possible loss. */
 const confirmation = 'recover'
 
-const damageText =
-  'Recovery drops all damaged data, with what depends on it. A damaged app loses only its config ' +
-  'if its annotations can be read; check those and its invoke keys. These items are damaged:'
+const damageText = [
+  'Recovery drops all damaged data, with what depends on it. A damaged app loses only its config',
+  'if its annotations can be read; check those and its invoke keys. These items are damaged:',
+].join('\n')
 
 export function addRecover(program: Command, host: Host): void {
   const command = program

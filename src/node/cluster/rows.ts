@@ -1,5 +1,5 @@
 /** Wires the scrub, the comparison and the repair of rows, and their warnings. */
-import type { Series } from '../../metrics/series.ts'
+
 import { resolve } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { contain, every } from '../../base/faults.ts'
@@ -11,6 +11,7 @@ import { Comparison } from '../../cluster/repair/comparison.ts'
 import { type RepairDeps, repairFromPeer } from '../../cluster/repair/repair.ts'
 import { sourceHandlers } from '../../cluster/repair/source.ts'
 import type { DamageReports } from '../../health/damage.ts'
+import type { Series } from '../../metrics/series.ts'
 import { type Damage, namedMax, remedyOf } from '../../store/damage/damage.ts'
 import { RepairNotes } from '../../store/damage/notes.ts'
 import type { Store } from '../../store/replica.ts'

@@ -82,6 +82,10 @@ export class QueueDb {
     return this.#records !== noRecords
   }
 
+  get isSuspect(): boolean {
+    return this.#records.isSuspect === true
+  }
+
   get rows(): Pick<QueueRows, 'get' | 'keys'> {
     return this.#rows
   }

@@ -30,6 +30,10 @@ export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
     this.#reads = new VerifiedReads(root, 'queue', checks.trust)
   }
 
+  get isSuspect(): boolean {
+    return !this.#checks.trust.isVerified
+  }
+
   override get(key: string): Uint8Array | undefined {
     return this.#reads.get(key, this.#read)
   }

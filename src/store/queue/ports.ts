@@ -3,6 +3,8 @@ import type { FndError } from '../../base/errors.ts'
 
 /** A transactional key-value store with ASCII keys: LMDB (lmdb.ts). */
 export interface QueueRecords {
+  /** Whether some records are damaged, or have not been verified yet. */
+  readonly isSuspect?: boolean
   /** Verifies the checksum. Throws `FndError` `data-damaged`. */
   get(key: string): Uint8Array | undefined
   /** Up to `max` keys with the prefix `start`, ascending from `from`. */

@@ -3,6 +3,7 @@
  * read on demand, a few at a time.
  */
 
+import { isDamageError } from '../damage/damage.ts'
 import type { Content } from './commands.ts'
 import type { QueueDb } from './db.ts'
 import {
@@ -43,10 +44,14 @@ export interface FnInQueue extends FnRow {
 
 const pageMax = 256
 
+type Source = Pick<QueueDb, 'rows'> & { readonly isSuspect?: boolean }
+
 export class QueueReads {
+  readonly #db: Source
   readonly #rows: () => QueueDb['rows']
 
-  constructor(db: Pick<QueueDb, 'rows'>) {
+  constructor(db: Source) {
+    this.#db = db
     this.#rows = () => db.rows
   }
 
@@ -81,12 +86,33 @@ export class QueueReads {
     // An earlier leader's clock may have been ahead, and its calls are due by that clock.
     const untilMs = Math.max(nowMs, this.totals.nowMs)
     const found: DueCall[] = []
-    for (const key of rows.keys(due, start, after === '' ? start : `${after} `, max)) {
-      const dueMs = numberFrom(key, start.length)
-      if (dueMs > untilMs) return found
-      found.push({ id: rows.get(due, key) ?? '', dueMs, position: key })
+    for (let from = after === '' ? start : `${after} `; found.length < max; ) {
+      const count = max - found.length
+      const keys = rows.keys(due, start, from, count)
+      for (const key of keys) {
+        const dueMs = numberFrom(key, start.length)
+        const id = this.#intactIdAt(key)
+        if (id === undefined) continue
+        if (dueMs > untilMs) return found
+        found.push({ id, dueMs, position: key })
+      }
+      if (keys.length < count) break
+      from = `${keys.at(-1)} `
     }
     return found
+  }
+
+  /** Undefined for a damaged call, which must not hold up the others. */
+  #intactIdAt(key: string): string | undefined {
+    try {
+      const id = this.#rows().get(due, key) ?? ''
+      if (this.#db.isSuspect === true)
+        for (const table of [calls, requests]) this.#rows().get<unknown>(table, id)
+      return id
+    } catch (cause) {
+      if (!isDamageError(cause)) throw cause
+      return undefined
+    }
   }
 
   /** Functions that have calls, by id. */
@@ -94,9 +120,15 @@ export class QueueReads {
     return [...this.eachFunction()]
   }
 
-  /** The same, read a page at a time. */
+  /** The same, read a page at a time. Both leave out a function whose counters are damaged. */
   *eachFunction(): Iterable<FnInQueue> {
-    for (const fnId of this.#keysOf(fns)) yield { fnId, ...this.function(fnId) }
+    for (const fnId of this.#keysOf(fns)) {
+      try {
+        yield { fnId, ...this.function(fnId) }
+      } catch (cause) {
+        if (!isDamageError(cause)) throw cause
+      }
+    }
   }
 
   function(fnId: string): FnRow {

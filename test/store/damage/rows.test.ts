@@ -175,6 +175,7 @@ test('a damaged call is refused, and a recovery rebuilds the indexes without it'
     expect(await namesOfDamage(store)).toEqual(['row adone of queue.mdb', 'row qone of queue.mdb'])
     await expect(queue.propose({ type: 'drop', atMs: 3, ids: ['done'] })).rejects.toThrow(damaged)
     await queue.propose({ type: 'keep', atMs: 4, limits, calls: [aCall('new')] })
+    expect(queue.due('f', 9, 1).map(({ id }) => id)).toEqual(['new'])
   }
   await recoverData(dir.path)
   await using store = await openQueueing(dir.path)
