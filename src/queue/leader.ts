@@ -52,8 +52,10 @@ export class QueueLeader implements Disposable {
     const { term, queue, placement, nodes } = deps
     this.#deps = deps
     this.#dispatch = new Dispatch(term, queue, placement)
-    this.#stopListening = queue.onChange(({ offered, endedIds }) =>
+    this.#stopListening = queue.onChange(({ offered, endedIds, isReset }) =>
       deps.guard(() => {
+        // A repair has brought back the calls that were left out as damaged.
+        if (isReset) for (const { fnId } of queue.functions()) this.#dispatch.wake(fnId)
         for (const id of endedIds) this.#dispatch.ended(id)
         for (const [fnId, dueMs] of offered) this.#dispatch.wake(fnId, dueMs)
         this.#grantSoon()

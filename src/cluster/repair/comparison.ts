@@ -88,7 +88,8 @@ export class Comparison {
     // A follower waits longer, for the leader's entry.
     const isDue = idleMs > (isShared ? 2 : 1) * intervalMs
     const isRested = idleMs > Math.max(soonMsMin, this.#durationMs)
-    if (this.#isScrubWanted || isDue || (isRested && scrubber.hasNewDamage)) await this.#scrub()
+    if (this.#isScrubWanted || isDue || (isRested && scrubber.hasNewDamage))
+      await this.#scrub('routine')
     else if (!isShared) this.#isCheckWanted = false
     else if ((this.#isCheckWanted && isRested) || (isLeader() && idleMs > intervalMs)) {
       await this.#propose()
@@ -99,7 +100,7 @@ export class Comparison {
   onCheck(index: number): void {
     // A member that catches up meets many old checks.
     if (this.#deps.scrubber.runningCount > 1) return
-    const hash = this.#scrub().then(result => result?.hash)
+    const hash = this.#scrub('comparison').then(result => result?.hash)
     this.#hashes.set(index, hash)
     for (const old of [...this.#hashes.keys()].slice(0, -4)) this.#hashes.delete(old)
     contain({ operation: 'comparison of rows' }, async () => this.#compare(index, await hash))
@@ -119,11 +120,11 @@ export class Comparison {
     }
   }
 
-  async #scrub(): Promise<ScrubResult | undefined> {
+  async #scrub(purpose: 'routine' | 'comparison'): Promise<ScrubResult | undefined> {
     const startedMs = performance.now()
     this.#isScrubWanted = false
     try {
-      const result = await this.#deps.scrubber.run()
+      const result = await this.#deps.scrubber.run(purpose)
       this.failure = undefined
       return result
     } catch (cause) {

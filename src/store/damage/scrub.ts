@@ -25,6 +25,9 @@ export interface ScrubDeps {
   readonly thread: DiskThread
 }
 
+/** Only a comparison gets a hash, and only a copy is not paced. */
+type Purpose = 'routine' | 'comparison' | 'copy'
+
 const partBytes = 4 * 1024 * 1024
 /** With this pause after each part, a scrub reads at most 128 MiB a second. */
 const pauseMs = 32
@@ -67,20 +70,20 @@ export class Scrubber {
 
   /** Rejects with `FndError` `data-damaged` unless all rows are intact. */
   async verify(): Promise<void> {
-    if (this.damage.length === 0) await this.run(false)
+    if (this.damage.length === 0) await this.run('copy')
     const [damage] = this.damage
     if (damage !== undefined) throw refusalOf(damage)
   }
 
   /** Resolves with undefined if it was given up. Rejects with `FndError`. */
-  async run(isPaced = true): Promise<ScrubResult | undefined> {
+  async run(purpose: Purpose): Promise<ScrubResult | undefined> {
     const { database, db, files, quarantine } = this.#deps
     if (this.#isSuspended) return undefined
     const generation = this.#generation
     const { appliedIndex: index } = db
     // After a snapshot or a crash, the queue or Redis may be ahead of the state for a while.
-    const isLevel = files.every(file => file.db.appliedIndex === index)
-    const hashes = [hashOfRows(db.rows)]
+    const isHashed = purpose === 'comparison' && files.every(file => file.db.appliedIndex === index)
+    const hashes = [isHashed ? hashOfRows(db.rows) : '']
     using held = new DisposableStack()
     const views = files.flatMap(file => held.use(file.view()) ?? [])
     for (const view of views) this.#views.add(view)
@@ -93,7 +96,7 @@ export class Scrubber {
     const { stateDamage = [] } = await this.#submit({ kind: 'check-state', database })
     const damage: Damage[] = [...stateDamage]
     for (const view of views) {
-      if (!(await this.#scan(view, isPaced, generation))) return undefined
+      if (!(await this.#scan(view, purpose !== 'copy', generation))) return undefined
       view[Symbol.dispose]()
       damage.push(...view.scan.damage)
       // A machine that was never used may have no file.
@@ -106,7 +109,7 @@ export class Scrubber {
     quarantine.damage = stateDamage
     this.#damage = damage
     this.#explainedRefusals = refusals
-    return { hash: isLevel && damage.length === 0 ? hashes.join(' ') : undefined, damage }
+    return { hash: isHashed && damage.length === 0 ? hashes.join(' ') : undefined, damage }
   }
 
   /** Gives up the running scrubs, because the files are about to be replaced or closed. */

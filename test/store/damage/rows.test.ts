@@ -59,7 +59,7 @@ async function fill(dataDir: string): Promise<void> {
 }
 
 async function namesOfDamage(store: Store): Promise<string[]> {
-  return ((await store.scrubber.run())?.damage ?? []).map(({ name }) => name)
+  return ((await store.scrubber.run('comparison'))?.damage ?? []).map(({ name }) => name)
 }
 
 function runSql(dataDir: string, sql: string): void {
@@ -82,7 +82,7 @@ test('the hash depends on the rows at the check, and not on which are on disk', 
   using dir = temporaryDir()
   await fill(dir.path)
   await using store = await openQueueing(dir.path)
-  const hash = async () => (await store.scrubber.run())?.hash
+  const hash = async () => (await store.scrubber.run('comparison'))?.hash
   const hashes = [await hash()]
   for (const change of [
     () => store.state.proposeLocally({ type: 'fn.delete', id: 'g' }),
