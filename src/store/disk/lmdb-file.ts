@@ -45,6 +45,25 @@ export function openEnvironment<K extends Key>(
   }
 }
 
+/**
+ * Rewrites one small record of a file that has no list of free pages, such as a snapshot's. lmdb
+ * crashes if the first write to such a file frees more than about 250 pages (`mdb_page_alloc`
+ * then reads a key from the list's empty first page).
+ */
+export function beginFreeList(
+  root: RootDatabase<Uint8Array, string>,
+  key: string,
+  freeBytes: number,
+): void {
+  const { entryCount, free } = root.getStats() as {
+    entryCount: number
+    free: { entryCount: number }
+  }
+  if (entryCount === 0 || free.entryCount > 0 || freeBytes < newFileBytes) return
+  const record = root.get(key)
+  if (record !== undefined) root.putSync(key, record)
+}
+
 /** Runs `read`, and turns lmdb's errors into a `StartError` that says how to recover. */
 export function withCorruptionHint<T>(read: () => T): T {
   try {

@@ -34,7 +34,7 @@ type EntryResult = QueueResult | typeof rejected | typeof metDamage | undefined
 export const metDamage = Object.freeze({ ok: false, code: 'data-damaged' } as const)
 
 const positionWriter = new ByteWriter()
-const positionKey = 'm'
+export const positionKey = 'm'
 const formatVersion = 1
 const initialPosition: LogPosition = { index: 0, hash: 0n }
 

@@ -4,10 +4,11 @@ import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import type { FndError } from '../../base/errors.ts'
 import { addKeyToChecksum } from '../disk/checksums.ts'
-import { openEnvironment } from '../disk/lmdb-file.ts'
+import { beginFreeList, openEnvironment } from '../disk/lmdb-file.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
 import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads.ts'
 import { freeBytesOf } from '../log/free-space.ts'
+import { positionKey } from './db.ts'
 import type { QueueRecords, RecordWrite } from './ports.ts'
 
 /** In the worst case each record dirties its own page. */
@@ -28,6 +29,11 @@ export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
     this.#root = root
     this.#checks = checks
     this.#reads = new VerifiedReads(root, 'queue', checks.trust)
+    try {
+      beginFreeList(root, positionKey, freeBytesOf(dirname(path)))
+    } catch (cause) {
+      throw this.#reads.explain(cause)
+    }
   }
 
   get isSuspect(): boolean {

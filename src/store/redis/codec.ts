@@ -4,6 +4,9 @@
  */
 import type { Bytes } from '../../redis/types.ts'
 
+/** The key of the row with the log position. It sorts before all others. */
+export const positionKey = '\0'
+
 /** Encodes a whole number up to 2^53: seven bits in each byte, the lowest first. */
 export function uint(value: number): Bytes {
   if (value < 128) return String.fromCharCode(value)

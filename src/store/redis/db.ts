@@ -10,7 +10,7 @@ import { splitAt } from '../../raft/split.ts'
 import type { Bytes } from '../../redis/types.ts'
 import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
 import { type rejected, retryOrReject } from '../rejection.ts'
-import { field, Reader, toBuffer, uint } from './codec.ts'
+import { field, positionKey, Reader, toBuffer, uint } from './codec.ts'
 import {
   decodeRedisEntry,
   encodeEffect,
@@ -56,8 +56,6 @@ export interface RedisPosition {
 /** Receives each entry that takes effect, in that turn, and `reset` after a snapshot install. */
 export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => void
 
-/** Sorts before all other rows. */
-const positionKey = '\0'
 const formatVersion = 1
 /** In a small file, this many changed rows count as one towards the limit of a write. */
 const rowsPerPage = 5

@@ -6,11 +6,11 @@ import type { RootDatabase } from 'lmdb'
 import { FndError } from '../../base/errors.ts'
 import type { Bytes } from '../../redis/types.ts'
 import { checksumBytes, hashOfKey } from '../disk/checksums.ts'
-import { openEnvironment } from '../disk/lmdb-file.ts'
+import { beginFreeList, openEnvironment } from '../disk/lmdb-file.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
 import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads.ts'
 import { freeBytesOf } from '../log/free-space.ts'
-import { fromBuffer } from './codec.ts'
+import { fromBuffer, positionKey } from './codec.ts'
 import type { RedisRecords, RowChanges } from './db.ts'
 
 /** In the worst case each row dirties its own page. */
@@ -48,6 +48,11 @@ export class LmdbRedis implements RedisRecords {
     this.#records = new LmdbRecords({ root: this.#root, path, slackOf: () => pageBytes })
     this.#checks = checks
     this.#reads = new VerifiedReads(this.#root, 'redis', checks.trust)
+    try {
+      if (!readOnly) beginFreeList(this.#root, positionKey, freeBytesOf(dirname(path)))
+    } catch (cause) {
+      throw this.#reads.explain(cause)
+    }
   }
 
   get(key: Bytes): Bytes | undefined {
