@@ -193,8 +193,11 @@ export function acceptLink(options: AcceptOptions, link: Link): void {
         return refuse({ code: 'malformed', message }, undefined)
       }
       const ours = helloOf(options.self, hello.purpose)
+      const info = connectionInfoOf(link)
+      // The peer has reset the connection since, and two missing addresses must not count as equal.
+      if (info.remoteAddress === '') return link.destroy()
       const refusal =
-        validateHello(ours, hello, connectionInfoOf(link)) ??
+        validateHello(ours, hello, info) ??
         (hello.purpose === 'join' ? undefined : options.admit(hello.nodeId, hello))
       if (refusal !== undefined) return refuse(refusal, hello)
       link.write(jsonFrame(frameKinds.welcome, ours))

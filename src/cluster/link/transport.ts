@@ -222,8 +222,8 @@ const lingerS = 30
 
 const ignoringReceiver: LinkReceiver = { frame: () => undefined, closed: () => undefined }
 
-/** A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6. */
-function plainAddress(address: string): string {
+/** A dual-stack socket reports IPv4 addresses as IPv4-mapped IPv6. One that was reset has none. */
+function plainAddress(address = ''): string {
   return address.replace(/^::ffff:(?=\d+\.)/, '')
 }
 
