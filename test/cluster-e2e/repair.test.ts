@@ -44,6 +44,7 @@ test('a member repairs a cut file, and as the leader rows that differ', async ()
      BEGIN SELECT RAISE(ABORT, 'a bug on one member'); END`,
   )
   await second.start()
+  second.expectsFaults = true
   const transfer = () => first.request('POST', '/fnd/v1/nodes/transfer', { to: 2 })
   await until(async () => (await transfer()).ok, 'the second node leads')
   await second.request('POST', '/v2/apps', { name: 'odd' })
