@@ -6,10 +6,11 @@ import { makeDir } from '../../src/base/fsync.ts'
 import { TranspilerCaches } from '../../src/exec/service/transpiler-caches.ts'
 import { Bundles } from '../../src/store/bundles/bundles.ts'
 import { rootIdOf } from '../../src/store/bundles/trees/entries.ts'
+import { copyTree } from '../../src/store/bundles/trees/frames.ts'
 import { until } from '../until.ts'
 import { inPieces, nameOf, tarOf } from './bundle-tars.ts'
 import { temporaryDir } from './sample.ts'
-import { packages, readTree, sendTree, treeOf } from './sample-trees.ts'
+import { framesOf, packages, readTree, sendTree, treeOf } from './sample-trees.ts'
 
 let dir: ReturnType<typeof temporaryDir>
 let bundles: Bundles
@@ -173,6 +174,18 @@ describe('a service', () => {
     await bundles.verify(large.hash)
     expect(events).toEqual([])
     await bundles.verify(large.hash, { isFull: true })
+    expect(events).toEqual(['"server.js" has changed'])
+  })
+
+  test('with many files is checked before its first start after a restart', async () => {
+    const links = Object.fromEntries(Array.from({ length: 2000 }, (_, at) => [`l${at}`, '-> link']))
+    const large = treeOf({ ...files, ...links })
+    await copyTree(({ ids }) =>
+      bundles.putTree(large.hash, framesOf(large, ids), { bytesMax: 1e6, filesMax: 3000 }),
+    )
+    overwrite(`${dirOf(large.hash)}/server.js`, 'gold')
+    await restart()
+    await bundles.verify(large.hash)
     expect(events).toEqual(['"server.js" has changed'])
   })
 

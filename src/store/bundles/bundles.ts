@@ -80,7 +80,11 @@ export class Bundles implements AsyncDisposable {
     // Not listable, so that a function that runs without namespaces finds only bundles whose hash
     // it knows.
     if (mkdirSync(dir, { recursive: true }) !== undefined) chmodSync(dir, 0o711)
-    this.trees = new Trees(join(dir, 'trees'), this.damaged, hash => this.#announce(hash))
+    this.trees = new Trees(join(dir, 'trees'), {
+      damaged: this.damaged,
+      passed: () => this.#verifier.passed(),
+      onStored: hash => this.#announce(hash),
+    })
     this.#verifier = new Verifier({
       dir,
       damaged: this.damaged,

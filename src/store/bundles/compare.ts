@@ -57,6 +57,8 @@ export class Comparison {
   /** Results by inode, since an object and its links need only one hash. */
   readonly #hashes = new Map<number, string | undefined>()
   #bytes = 0
+  /** The ids of the files that were found intact, and have further hard links. */
+  readonly linked = new Set<string>()
 
   constructor(effort: Effort) {
     this.#effort = effort
@@ -111,7 +113,11 @@ export class Comparison {
 
   #matches(file: string, stats: Stats, entry: TreeEntry, verifiedMs: number): boolean {
     const { id, bytes, target } = entry
-    if (id !== undefined) return stats.size === bytes && this.isIntact(file, stats, id, verifiedMs)
+    if (id !== undefined) {
+      const isIntact = stats.size === bytes && this.isIntact(file, stats, id, verifiedMs)
+      if (isIntact && stats.nlink > 1) this.linked.add(id)
+      return isIntact
+    }
     if (target === undefined) return stats.isDirectory()
     return stats.isSymbolicLink() && unlessDamaged(() => readlinkSync(file)) === target
   }

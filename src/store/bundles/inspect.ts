@@ -24,8 +24,9 @@ export interface Findings {
 }
 
 /** A brief check covers about a thousand files. */
-const briefPagesMax = 8
+export const briefPagesMax = 8
 const briefListBytesMax = 128 * 1024
+const hurriedFilesMin = 100
 
 /** Thrown by a brief check of a bundle that has many files. */
 export class TooManyFiles extends TooLarge {}
@@ -72,8 +73,11 @@ export function inspectTree(layout: Layout, hash: string, effort: Effort): Findi
   const comparison = comparisonFor(entries, effort)
   const layers = trees.map(one => layout.files(one))
   const differences = comparison.differences(layers, entries, [own, Math.max(own, ofBase)])
-  // An object is the file that was just compared, unless their hard link has been broken.
+  // An object is the file that was just compared, unless their hard link has been broken. Where
+  // time matters and nothing else is wrong, a file that has other links is assumed to be one.
+  const isHurried = !effort.isFull && differences.length === 0 && entries.length > hurriedFilesMin
   const originals = [...new Set(entries.flatMap(({ id }) => id ?? []))].filter(id => {
+    if (isHurried && comparison.linked.has(id)) return false
     const stats = statOf(layout.object(id))
     return !stats || !comparison.isIntact(layout.object(id), stats, id, Math.max(own, ofBase))
   })

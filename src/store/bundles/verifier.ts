@@ -41,6 +41,10 @@ export class Verifier implements AsyncDisposable {
     if (!this.#passesBriefly(hash, damage !== undefined)) await this.#checkOnce(hash)
   }
 
+  passed(): string[] {
+    return [...this.#passedMs.keys()]
+  }
+
   markPassed(hash: string): void {
     this.#passedMs.set(hash, performance.now())
   }

@@ -93,7 +93,10 @@ export function commit(
 
   const manifestId = entries.find(({ path }) => path === manifestName)?.id
   if (manifestId === undefined) throw invalid('fnd.json is missing at its root')
-  if (isAbsent(manifestId)) return { ids: [manifestId], bytes: 0 }
+  // The files of a layer may be old objects, and no check of its base covers them.
+  const ownIds = layer === whole ? [manifestId] : layer.entries.flatMap(({ id }) => id ?? [])
+  const damaged = [...new Set(ownIds)].filter(isAbsent)
+  if (damaged.length > 0) return { ids: damaged.slice(0, missingMax), bytes: 0 }
   checkManifest(layout, manifestId, entries)
   const index = [rootIdOf(hash), ...newPages]
   if (!publish(layout, hash, layer, index)) publish(layout, hash, whole, index)

@@ -2,7 +2,7 @@
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { fsyncDirSync } from '../../../base/fsync.ts'
 import { type Difference, describe } from '../compare.ts'
-import { inspectTree, isClean, readIndex } from '../inspect.ts'
+import { briefPagesMax, inspectTree, isClean, readIndex } from '../inspect.ts'
 import { createEntries, linkOrCopy, missingMax } from './commit.ts'
 import { quoted, rootIdOf, type TreeEntry } from './entries.ts'
 import type { Missing } from './frames.ts'
@@ -15,6 +15,13 @@ export interface Mended {
   readonly reason: string | undefined
   /** The objects that must be received again. Without any, the tree is intact now. */
   readonly missing: Missing
+}
+
+/** Whether a tree is a large layer on a base that one of the trees `passed` is, or is based on. */
+export function hasCheckedBase(layout: Layout, hash: string, passed: readonly string[]): boolean {
+  const base = layout.baseOf(hash)
+  if (base === undefined || pagesOf(layout, hash).length <= briefPagesMax) return false
+  return passed.some(one => (layout.baseOf(one) ?? one) === base)
 }
 
 export function mend(layout: Layout, hash: string, isFull: boolean): Mended {

@@ -5,7 +5,7 @@ import type { BundleLimits } from '../unpack.ts'
 import { commit, copyOut } from './commit.ts'
 import { type Cursor, compression, frameOf, packBlock } from './frames.ts'
 import { Layout } from './layout.ts'
-import { mend } from './mend.ts'
+import { hasCheckedBase, mend } from './mend.ts'
 import { sweep, writeBlock } from './objects.ts'
 
 const tasks = {
@@ -24,6 +24,7 @@ const tasks = {
     })
     return { frame: frameOf(Bun.zstdCompressSync(block, compression)), next }
   },
+  hasCheckedBase,
   mend,
   copyOut,
   sweep,

@@ -22,10 +22,16 @@ export const freeBytesMin = 72 * 2 ** 20
 /** Ids in one message to a thread. */
 const idsMax = 2000
 
+export interface TreeOwner {
+  readonly damaged: DamagedFiles
+  /** The bundles that have passed a check since the node started. */
+  passed(): string[]
+  onStored(hash: string): void
+}
+
 export class Trees implements AsyncDisposable {
   readonly layout: Layout
-  readonly #damaged: DamagedFiles
-  readonly #onStored: (hash: string) => void
+  readonly #owner: TreeOwner
   /** Its tasks never overlap, so a sweep sees no half-written object or half-built tree. */
   readonly #writer = new DiskThread()
   readonly #reader = new DiskThread()
@@ -37,17 +43,16 @@ export class Trees implements AsyncDisposable {
   #recovery: Promise<void> | undefined
   #isClosed = false
 
-  constructor(dir: string, damaged: DamagedFiles, onStored: (hash: string) => void) {
-    this.#damaged = damaged
+  constructor(dir: string, owner: TreeOwner) {
     this.layout = new Layout(dir)
-    this.#onStored = onStored
+    this.#owner = owner
     // A killed process may have renamed a tree without syncing the directory.
     if (existsSync(dir)) fsyncFile(dir)
   }
 
   /** Whether the tree is stored, and not known to be damaged. */
   has(hash: string): boolean {
-    return this.exists(hash) && !this.#damaged.has(hash)
+    return this.exists(hash) && !this.#owner.damaged.has(hash)
   }
 
   exists(hash: string): boolean {
@@ -62,7 +67,9 @@ export class Trees implements AsyncDisposable {
   }
 
   list(): string[] {
-    return this.layout.list().filter(hash => hash !== this.#committing && !this.#damaged.has(hash))
+    return this.layout
+      .list()
+      .filter(hash => hash !== this.#committing && !this.#owner.damaged.has(hash))
   }
 
   /** Stores the objects in `frames`, and the tree if that completes it. Rejects with `FndError`. */
@@ -191,27 +198,30 @@ export class Trees implements AsyncDisposable {
 
   async #commit(hash: string, limits: BundleLimits): Promise<Missing> {
     const wasHeld = this.touch(hash)
+    let isChecked = false
     try {
       if (!this.exists(hash)) {
         this.#committing = hash
         const missing = await this.#run(this.#writer, 'commit', hash, limits, freeBytesMin)
         if (missing.ids.length > 0) return missing
+        // Checking the base again would double the time of a redeploy.
+        isChecked = await this.#run(this.#writer, 'hasCheckedBase', hash, this.#owner.passed())
       }
       // The objects that were already here may be damaged, and the sender has good ones.
-      const missing = await this.#mend(hash, false)
-      if (missing.ids.length > 0) return missing
+      const missing = isChecked ? undefined : await this.#mend(hash, false)
+      if (missing !== undefined && missing.ids.length > 0) return missing
     } finally {
       this.#committing = undefined
     }
-    if (!wasHeld) this.#onStored(hash)
+    if (!wasHeld) this.#owner.onStored(hash)
     rmSync(`${this.layout.pending}/${hash}`, { force: true })
     return { ids: [], bytes: 0 }
   }
 
   async #mend(hash: string, isFull: boolean): Promise<Missing> {
     const { reason, missing } = await this.#run(this.#writer, 'mend', hash, isFull)
-    if (reason !== undefined) this.#damaged.add(hash, { reason, canRun: false })
-    if (missing.ids.length === 0) this.#damaged.markRepaired(hash)
+    if (reason !== undefined) this.#owner.damaged.add(hash, { reason, canRun: false })
+    if (missing.ids.length === 0) this.#owner.damaged.markRepaired(hash)
     return missing
   }
 
