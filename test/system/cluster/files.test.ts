@@ -1,8 +1,9 @@
 /** Deployed code and large bodies survive the membership changes that an operator makes. */
 
 import { expect, test } from 'bun:test'
+import { execFileSync } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { cli, clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import type { Deployed, Fnd } from '../../e2e/fnd.ts'
@@ -121,18 +122,31 @@ test('membership changes finish under a stream of large calls, which all run', a
   }
 }, 180_000)
 
+/** Hides the nodes' bodies below file systems that are too small for one. */
+function withoutRoomForBodies(nodes: readonly Fnd[]): Disposable {
+  const mounts = new DisposableStack()
+  for (const node of nodes) {
+    const dir = join(node.dataDir, 'bodies')
+    mkdirSync(dir, { recursive: true })
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=64k', 'tmpfs', dir])
+    mounts.defer(() => void execFileSync('umount', ['-l', dir]))
+    mkdirSync(join(dir, 'drafts'))
+  }
+  return mounts
+}
+
 test('a learner is not promoted while a file cannot be copied, and status says so', async () => {
   await using cluster = await LocalCluster.prepare(3)
   const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
   await first.start()
   const fn = await first.deploy('digest', { source: digestSource })
-  const { id, digest } = await enqueue(first, fn, 200_000, '3600')
-  writeFileSync(join(first.dataDir, 'bodies', digest), 'damaged')
+  const { id } = await enqueue(first, fn, 200_000, '3600')
+  using _full = withoutRoomForBodies([second, third])
   await second.start()
   await third.start()
   const text = await waitForStatus(first, text => /node 3\) still has to copy 1 file/.test(text))
   expect(text).toMatch(/change is waiting, because 1 file must first be copied to .*node 2.*node 3/)
-  expect(text).toContain('is damaged')
+  expect(text).toMatch(/still has to copy 1 file: .*out of space/)
   expect(text).toContain('1 voter, 2 learners')
   const table = (await cli(second, 'nodes')).stdout
   expect(table).toMatch(/leader .* all\n.*learner .* 1 missing\n.*learner .* 1 missing\n/)
@@ -169,18 +183,16 @@ test('status on a follower reports too few copies until they are made', async ()
     'the copies exist',
     clusterTimeoutMs,
   )
-  // The only remaining copy is unreadable for a while, so that repair cannot hide the shortage.
-  const path = join(first.dataDir, 'bodies', digest)
-  const body = readFileSync(path)
-  writeFileSync(path, 'damaged')
-  for (const node of [second, third]) rmSync(join(node.dataDir, 'bodies', digest))
+  // The copies cannot be stored for a while, so that repair cannot hide the shortage.
+  using full = withoutRoomForBodies([second, third])
+  for (const node of [second, third]) expect(filesOn(node)).not.toContain(digest)
   const warning = /too few copies of 1 file .*node 2.*node 3/
   await waitForStatus(third, (text, code) => code === 6 && warning.test(text))
   const counts = () =>
     Promise.all(cluster.nodes.map(one => one.metric('fnd_files_under_replicated')))
   const isCounted = async () => (await counts()).toSorted().join() === '0,0,1'
   await until(isCounted, 'the leader alone counts the file', clusterTimeoutMs)
-  writeFileSync(path, body)
+  full[Symbol.dispose]()
   await waitForStatus(third, (_, code) => code === 0)
 }, 180_000)
 
