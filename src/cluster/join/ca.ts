@@ -55,7 +55,9 @@ export async function writeClusterFiles(
 export async function removeClusterFiles(dataDir: string): Promise<void> {
   const dir = clusterDir(dataDir)
   await makeDir(dir, 0o700)
-  for (const name of Object.values(fileNames)) await rm(join(dir, name), { force: true })
+  for (const name of [...Object.values(fileNames), startsName]) {
+    await rm(join(dir, name), { force: true })
+  }
   await fsyncDir(dir)
 }
 
@@ -64,6 +66,9 @@ export function readStoredCa(dataDir: string): CaKeyPair | undefined {
   const [certificate, key] = [readFile(dataDir, 'authority'), readFile(dataDir, 'authorityKey')]
   return certificate && key ? { certificate, key } : undefined
 }
+
+/** The file that counts the starts of this member. */
+export const startsName = 'starts'
 
 export function clusterDir(dataDir: string): string {
   return join(dataDir, 'cluster')

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
 import { replacePrivateFile } from '../../base/fsync.ts'
-import { type ClusterCa, clusterDir } from '../../cluster/join/ca.ts'
+import { type ClusterCa, clusterDir, startsName } from '../../cluster/join/ca.ts'
 import { connectionInfoOf } from '../../cluster/link/connection.ts'
 import { parseEndpoint } from '../../cluster/link/hello.ts'
 import { connectTls } from '../../cluster/link/transport.ts'
@@ -20,7 +20,7 @@ const probeMsMax = 1000
  * is not known to be right, which must not make the node look like one.
  */
 export function countStart(dataDir: string): number | undefined {
-  const path = join(clusterDir(dataDir), 'starts')
+  const path = join(clusterDir(dataDir), startsName)
   const text = unlessDamaged(() => readFileSync(path, 'utf8'))
   // The count is stored twice. Without one it begins at the time, which is above any earlier count.
   const stored = /^(\d{1,15}) \1\n$/.exec(text ?? '')?.[1]
