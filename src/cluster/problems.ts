@@ -81,7 +81,7 @@ export async function withProblems(
     }),
   )
   const warnings = [...status.warnings, ...mergeProblems(reports)]
-  const isDegraded = status.health === 'healthy' && warnings.length > 0
+  const isDegraded = status.health === 'healthy' && warnings.some(one => !one.expected)
   return { ...status, health: isDegraded ? 'degraded' : status.health, warnings }
 }
 

@@ -95,8 +95,14 @@ export function fnReportApi(deps: AdminDeps & { readonly reports: NodeReports })
 /** The text of a warning may name any app. */
 function withCodesOnly(status: ClusterStatus): ClusterStatus {
   const [message, hint] = ['details are hidden', 'use a token that is not limited to an app']
-  const codes = new Set(status.warnings.map(({ code }) => code))
-  return { ...status, warnings: Array.from(codes, code => ({ code, message, hint })) }
+  const byCode = new Map(status.warnings.map(({ code, expected }) => [code, expected]))
+  const warnings = Array.from(byCode, ([code, expected]) => ({
+    code,
+    message,
+    hint,
+    ...(expected && { expected }),
+  }))
+  return { ...status, warnings }
 }
 
 /** Reports on this node, which need no quorum. */

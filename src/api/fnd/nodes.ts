@@ -92,6 +92,7 @@ const warningSchema = t.Object({
   message: t.String(),
   hint: t.String(),
   nodes: t.Optional(t.Array(t.Number(), { description: 'Ids of the affected nodes.' })),
+  expected: t.Optional(t.Boolean({ description: 'It does not count against `health` yet.' })),
 })
 
 export const clusterSchema = t.Object(

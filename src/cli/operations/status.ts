@@ -13,6 +13,7 @@ interface WireWarning {
   readonly code: string
   readonly message: string
   readonly hint: string
+  readonly expected?: boolean
 }
 
 interface WireCluster {
@@ -82,7 +83,9 @@ export function addStatus(program: Command, host: Host): void {
         const { health, warnings } = status.cluster
         if (health === 'no-quorum')
           throw new CliError('no-quorum', 'the cluster has no quorum and accepts no changes')
-        const counted = warnings.filter(({ code }) => !options.ignore?.includes(code))
+        const counted = warnings.filter(
+          ({ code, expected }) => !expected && !options.ignore?.includes(code),
+        )
         if (counted.length > 0 && warnings.some(({ code }) => code === 'node-wiped')) {
           throw new CliError('degraded', 'this node lost its data, and refuses calls and changes', {
             hint: 'rejoin it as the node-wiped warning describes',
@@ -99,7 +102,7 @@ export function addStatus(program: Command, host: Host): void {
   addExamples(command, [
     ['fnd status', 'exits with 0 if the cluster is healthy'],
     ['fnd status --url http://10.0.0.2:8080', 'as another node sees it'],
-    ['fnd status --ignore mixed-versions', 'during a rolling upgrade'],
+    ['fnd status --ignore disk-low', 'exits with 0 despite that warning'],
     ['fnd status --json', 'for scripts'],
   ])
 }

@@ -16,6 +16,8 @@ export interface AdviceInput {
   readonly backlog: number
   /** Members at whose address the first node of a different cluster responds. */
   readonly maybeWiped?: readonly number[]
+  /** For how long this node has seen different versions. */
+  readonly mixedForMs?: number
 }
 
 export interface Advice {
@@ -27,6 +29,8 @@ export interface Advice {
 }
 
 const backlogMax = 10_000
+/** Scripts wait for a healthy cluster between the nodes of a rolling upgrade. */
+const upgradeMsMax = 3_600_000
 
 export function advise(input: AdviceInput): Advice {
   const { voters, votersOutgoing, nodes } = input
@@ -47,10 +51,10 @@ export function advise(input: AdviceInput): Advice {
     ...nodes.flatMap(node => nodeWarnings(node, hasQuorum, input.maybeWiped ?? [])),
     ...redundancyWarnings(input, hasQuorum, alive.length, unreachable.length),
     ...clockWarnings(input),
-    ...versionWarnings(nodes),
+    ...versionWarnings(input),
   ]
   return {
-    health: !hasQuorum ? 'no-quorum' : warnings.length > 0 ? 'degraded' : 'healthy',
+    health: !hasQuorum ? 'no-quorum' : warnings.some(one => !one.expected) ? 'degraded' : 'healthy',
     votersAlive: alive.length,
     quorum,
     warnings,
@@ -155,12 +159,16 @@ function clockWarnings({ nodes, selfId }: AdviceInput): Warning[] {
   })
 }
 
-function versionWarnings(nodes: readonly NodeReport[]): Warning[] {
+type VersionedNode = Pick<NodeReport, 'name' | 'state' | 'version' | 'commandVersion'>
+
+/** The nodes that stay in the cluster, by their version. */
+export function groupByVersion(nodes: readonly VersionedNode[]): Map<string, VersionedNode[]> {
   const staying = nodes.filter(({ state }) => state === 'active' || state === 'draining')
-  const groups = Map.groupBy(
-    staying,
-    node => `${buildText(node)} (command version ${node.commandVersion})`,
-  )
+  return Map.groupBy(staying, node => `${buildText(node)} (command version ${node.commandVersion})`)
+}
+
+function versionWarnings({ nodes, mixedForMs = 0 }: AdviceInput): Warning[] {
+  const groups = groupByVersion(nodes)
   if (groups.size < 2) return []
   const versions = Array.from(
     groups,
@@ -171,6 +179,7 @@ function versionWarnings(nodes: readonly NodeReport[]): Warning[] {
       code: 'mixed-versions',
       message: `the nodes run different versions of fnd: ${versions.join('; ')}`,
       hint: 'upgrade the older nodes one at a time; until then, changes they would misread are refused',
+      ...(mixedForMs < upgradeMsMax && { expected: true }),
     },
   ]
 }

@@ -1,5 +1,7 @@
 /** The cluster as this node sees it, for operator reports and for the autopilot. */
+
 import { FndError } from '../../base/errors.ts'
+import { groupByVersion } from './advice.ts'
 import { type AutopilotSettings, type AutopilotView, isJoint } from './autopilot.ts'
 import type { ClusterStatus, NodesReport } from './control.ts'
 import { HealthTracker } from './health.ts'
@@ -19,6 +21,7 @@ export class ClusterView {
   readonly #healthyWithinMs: number
   readonly #health: HealthTracker
   #isLeader = false
+  #mixedSinceMs: number | undefined
 
   constructor(deps: ClusterViewDeps) {
     const { votersMax, voterDeadAfterMs, electionTimeoutMs } = deps.config
@@ -44,6 +47,8 @@ export class ClusterView {
     const isLeader = raft.status().role === 'leader'
     if (isLeader && !this.#isLeader) this.#health.restart(monotonicMs())
     this.#isLeader = isLeader
+    const isMixed = groupByVersion(rows.nodes()).size > 1
+    this.#mixedSinceMs = isMixed ? (this.#mixedSinceMs ?? monotonicMs()) : undefined
     // A node that can send to this one but not receive from it can neither follow nor vote.
     const connected = peers.states().filter(({ isConnected }) => isConnected)
     const states = new Map(connected.map(peer => [peer.id, peer.lastReceivedMs]))
@@ -108,6 +113,7 @@ export class ClusterView {
       healthyWithinMs: this.#healthyWithinMs,
       lagMax,
       votersMax: this.#settings.votersMax,
+      mixedForMs: nowMs - (this.#mixedSinceMs ?? nowMs),
       commandVersion: rows.commandVersion,
     }
   }

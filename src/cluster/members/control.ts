@@ -53,6 +53,8 @@ export interface Warning {
   readonly hint: string
   /** The affected nodes; absent if the problem concerns the whole cluster. */
   readonly nodes?: readonly NodeId[]
+  /** It is expected for now, so it changes neither the health nor the exit code of the status. */
+  readonly expected?: true
 }
 
 /** `healthy`; `degraded`: it works, with warnings; `no-quorum`: nothing can be changed. */

@@ -28,6 +28,7 @@ export interface ReportFacts {
   readonly lagMax: number
   readonly votersMax: number
   readonly commandVersion: number
+  readonly mixedForMs?: number
 }
 
 export function roleOf(id: NodeId, { confState: conf, lead }: CoreStatus): NodeRole {
@@ -115,6 +116,7 @@ export function statusOf(facts: ReportFacts): ClusterStatus {
     votersOutgoing: conf.votersOutgoing,
     nodes,
     votersMax: facts.votersMax,
+    mixedForMs: facts.mixedForMs ?? 0,
     backlog: core.commit - core.applied,
     maybeWiped: facts.peers.filter(peer => peer.mayBeWiped).map(({ id }) => id),
   })

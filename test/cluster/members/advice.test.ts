@@ -140,6 +140,12 @@ test.each([
   expect(advise(findings(nodes)).warnings.flatMap(warning => warning.nodes)).toEqual(wrong)
 })
 
+test('mixed versions degrade the health only after an hour', () => {
+  const nodes = [node(1), node(2), node(3, { version: '2' })]
+  const healthAfter = (mixedForMs: number) => advise(findings(nodes, { mixedForMs })).health
+  expect([3_599_999, 3_600_000].map(healthAfter)).toEqual(['healthy', 'degraded'])
+})
+
 test('differences in release or command version are reported', () => {
   for (const fields of [{ version: '2' }, { commandVersion: 2 }]) {
     expect(codes(findings([node(1), node(2), node(3, fields)]))).toEqual(['mixed-versions'])

@@ -20,7 +20,10 @@ test.each([...releases])(
     const { code, out } = await n3.cli('status')
     expect(out).toMatch(/different versions of fnd: 0\.1\.0 .* on n1, n2; .* on n3/)
     expect(out).toContain(`0.1.0 ${release.commit}`)
-    expect(code).toBe(6)
+    expect(code).toBe(0)
+    // An upgrade script may also run the command of that release.
+    const old = Bun.spawn([await binaryOf(release), 'status', '--url', n3.url, '--token', n3.token])
+    expect(await old.exited).toBe(0)
     expect((await n3.status('--ignore', 'mixed-versions')).code).toBe(0)
   },
   300_000,
