@@ -177,6 +177,7 @@ export class SandboxedProcess {
       return pipe
     }
     let kept: readonly number[] = []
+    let pids: readonly number[] = []
     const channel = spec.mayListen === true ? openChannel() : undefined
     if (channel !== undefined) opened.push(channel.ownFd, channel.childFd)
     try {
@@ -205,12 +206,19 @@ export class SandboxedProcess {
         uid: this.#uid,
       })
       this.#initPid = initPid
+      pids = initPid === undefined ? [pid] : [pid, initPid]
       const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
       if (watchFd !== undefined)
         this.#binds = new BindWatch(watchFd, Number(spec.env.PORT), spec.freePort)
       const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
+      const child = new Child(pid, fds, reaper)
       kept = [stdout.readFd, stderr.readFd, stdin.writeFd]
-      return { child: new Child(pid, fds, reaper), stdinFd: stdin.writeFd }
+      return { child, stdinFd: stdin.writeFd }
+    } catch (cause) {
+      killAll(pids)
+      for (const pid of pids) void reaper.wait(pid)
+      this.#binds?.close()
+      throw cause
     } finally {
       for (const fd of opened) if (!kept.includes(fd)) closeSync(fd)
     }
