@@ -39,3 +39,6 @@ export async function binaryOf({ commit }: Release): Promise<string> {
   if (exitCode !== 0) throw new Error(`building ${commit} failed:\n${stderr}`)
   return binary
 }
+
+/** The release before this one. It understands nearly all, so it has a test of its own. */
+export const lastRelease: Release = { commit: '8d0b644', commandVersion: 6 }
