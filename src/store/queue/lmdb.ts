@@ -48,7 +48,8 @@ export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
 
   override write(change: RecordWrite, done: (error: FndError | undefined) => void): void {
     if (this.#checks.mayCoverKeys?.() === true) {
-      for (const [key, record] of change.put) addKeyToChecksum(key, record)
+      // An older release must be able to read the position, to find out that it is too old.
+      for (const [key, record] of change.put) if (key !== positionKey) addKeyToChecksum(key, record)
     }
     super.write(change, done)
   }

@@ -109,7 +109,8 @@ export class LmdbRedis implements RedisRecords {
       const start = at + checksumBytes
       const end = start + buffer.write(value, start, 'latin1')
       const crc = Bun.hash.crc32(viewOf(buffer, start, end))
-      buffer.writeInt32LE(crc ^ (coversKeys ? hashOfKey(key) : 0), at)
+      // An older release must be able to read the position, to find out that it is too old.
+      buffer.writeInt32LE(crc ^ (coversKeys && key !== positionKey ? hashOfKey(key) : 0), at)
       put.push([key, viewOf(buffer, at, end)])
       at = end
       if (put.length % rowsPerStep === 0) yield

@@ -50,4 +50,8 @@ test(`a cluster of ${lastRelease.commit} keeps its rows, and its members then ag
     expect(await (await fetch(`${node.url}/t/e2e/f`)).text()).toBe('3')
   }
   for (const call of calls) expect((await stateOf(first, call)).state).toBe('delayed')
+
+  // A downgrade is refused for its version, and the data is not called damaged.
+  await first.stop()
+  await expect(first.start(await binaryOf(lastRelease))).rejects.toThrow(/used by a newer fnd/)
 }, 600_000)
