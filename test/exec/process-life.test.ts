@@ -14,7 +14,7 @@ test('required isolation that is unavailable is refused', async () => {
   testDir.remove()
 })
 
-test('a bundle that is on another node is fetched before the start', async () => {
+test('a bundle that is on another node is fetched, and checked before each start', async () => {
   const testDir = new TestDataDir()
   const requested: string[] = []
   await using driver = await testDir.open({
@@ -29,6 +29,6 @@ test('a bundle that is on another node is fetched before the start', async () =>
   await driver.prepare(specOf('bundle:late'))
   await driver.prepare(specOf('bundle:late'))
   expect((await refusal(driver.prepare(specOf('bundle:nowhere')))).code).toBe('bundle-not-found')
-  expect(requested).toEqual(['late', 'nowhere'])
+  expect(requested).toEqual(['late', 'late', 'nowhere'])
   testDir.remove()
 })

@@ -188,7 +188,12 @@ export class ProcessDriver implements Driver {
   async prepare(spec: FnSpec): Promise<void> {
     const { bundles } = this.#options
     const hash = spec.image.slice(scheme.length)
-    await bundles.ensure?.(hash)
+    await bundles.ensure?.(hash).catch(cause => {
+      // The check of the files lacks descriptors or memory, as the start itself would.
+      throw cause instanceof FndError && cause.code === 'store-failed' && isSystemError(cause.cause)
+        ? startFailure(cause.cause)
+        : cause
+    })
     this.#bundleOf(spec)
   }
 
