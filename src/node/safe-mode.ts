@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ReadyCheck } from '../api/health.ts'
 import { FndError } from '../base/errors.ts'
-import { notifyAll } from '../base/faults.ts'
+import { contain, notifyAll } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { Warning } from '../cluster/members/control.ts'
 import type { Config } from '../config/config.ts'
@@ -19,12 +19,13 @@ const lastsMs = 120_000
 const effect = 'it runs no functions, workers, queued calls or Redis'
 
 export class SafeMode implements Disposable {
-  /** Holds the number of starts since the node last ran for `stableMs`, or shut down. */
+  /** Holds the number of starts since the node last ran for `stableMs`, took a change, or stopped. */
   readonly #path: string
   readonly #log: Logger
   readonly #listeners: (() => void)[] = []
   #warning: Warning | undefined
   #timer: Timer | undefined
+  #isForgotten = false
 
   /** The data directory must be locked. */
   constructor({ dataDir, safeMode }: Pick<Config, 'dataDir' | 'safeMode'>, log: Logger) {
@@ -50,6 +51,11 @@ export class SafeMode implements Disposable {
 
   onEnd(listener: () => void): void {
     this.#listeners.push(listener)
+  }
+
+  /** An operator has made a change through this node, so this start came far enough. */
+  onOperatorChange(): void {
+    if (!this.#isForgotten) this.#forgetStarts()
   }
 
   throwIfOn(): void {
@@ -99,6 +105,7 @@ export class SafeMode implements Disposable {
   }
 
   #forgetStarts(): void {
-    rmSync(this.#path, { force: true })
+    this.#isForgotten = true
+    contain({ operation: 'counting starts' }, () => rmSync(this.#path, { force: true }))
   }
 }

@@ -103,7 +103,8 @@ test('too large a project, or too old a server, is refused before any upload', a
   let isOld = false
   await using server = relay(({ method, url }) => {
     methods.add(method)
-    return isOld && url.includes('/trees') ? new Response('', { status: 404 }) : undefined
+    const missing = new Response('', { status: 404, headers: { 'fnd-cluster-version': '5' } })
+    return isOld && url.includes('/trees') ? missing : undefined
   })
   const deploy = () => workspace.fails('deploy site --app large', server.options)
   expect(await deploy()).toContain('the largest is app/large with 20 MB')

@@ -29,6 +29,16 @@ test('a crash soon after safe mode has ended leads straight back to it', () => {
   expect(crashAfter(dir.path, [129_000, 130_000, 1])).toEqual([1, 1, 0])
 })
 
+test('a start in which an operator made a change does not count', () => {
+  using dir = temporaryDir()
+  crashAfter(dir.path, [1, 1, 1, 1])
+  new SafeMode(
+    { dataDir: dir.path, safeMode: 'auto' },
+    pino({ level: 'silent' }),
+  ).onOperatorChange()
+  expect(crashAfter(dir.path, [1, 1])).toEqual([0, 0])
+})
+
 test('safe mode ends by itself after two minutes', () => {
   using dir = temporaryDir()
   crashAfter(dir.path, [1, 1, 1, 1, 1])

@@ -275,7 +275,11 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const gate: UpgradeGate = new UpgradeGate({ store, peers, replicator, readBarrier })
   const forward = (command: Command) =>
     wipe.isWiped ? Promise.reject(new FndError('node-wiped')) : forwarder.propose(command)
-  const state = gate.stateWith(command => proposeSealed(secrets, command, forward))
+  const state = gate.stateWith(async command => {
+    const outcome = await proposeSealed(secrets, command, forward)
+    if (outcome.ok && command.audit !== undefined) safeMode.onOperatorChange()
+    return outcome
+  })
 
   // Background work, and last the Raft member itself.
   directory.attach(peers)
