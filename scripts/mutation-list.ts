@@ -511,8 +511,8 @@ export const mutations: readonly Mutation[] = [
     'a Redis read is answered without a confirmation',
     ['redis'],
     `${redis}/epoch.ts`,
-    'member.read(isConfirmed => {',
-    ';(run => run(true))(isConfirmed => {',
+    'member.read(isConfirmed =>',
+    ';(run => run(true))(isConfirmed =>',
   ),
   singleEdit(
     '48',
