@@ -56,7 +56,6 @@ export class RedisNode implements RedisReports, AsyncDisposable {
 
   async #ready(): Promise<RedisService> {
     if (this.#isClosed) throw new FndError('shutting-down')
-    this.#deps.cluster.safeMode.throwIfOn()
     const service = await this.#load()
     await service.updatePorts()
     return service
