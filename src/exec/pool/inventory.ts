@@ -41,6 +41,8 @@ export interface ReadyState {
   readonly isHeld: boolean
 }
 
+/** After this long a start counts only against its own app, since it may never finish. */
+export const slowStartMs = 1000
 /** The approximate limit of instances whose CPU time is read in one sample. */
 const measuredMax = 32
 
@@ -97,6 +99,8 @@ export class Inventory<C extends object> {
   /** A lower bound on the time of the next idle timeout or pause. */
   idleWakeMs = Number.POSITIVE_INFINITY
   readonly #instances = new Map<InstanceId, PoolInstance<C>>()
+  /** The instances that are starting, and some that were until lately. */
+  readonly #started = new Set<PoolInstance<C>>()
   #lastId = 0
   #refusedTotal = 0
   /** Round-robin cursor over the functions to measure. */
@@ -183,6 +187,19 @@ export class Inventory<C extends object> {
     return Math.min(fleet.demand.instancesMin, fleet.demand.instancesMax)
   }
 
+  /** Whether the limit of parallel starts allows the function another one. */
+  mayStart({ demand }: Fleet<C>, startsMax: number, nowMs: number): boolean {
+    if (this.starting < startsMax) return true
+    let counted = 0
+    for (const instance of this.#started) {
+      const { phase, isFetching, fleet, startedMs } = instance
+      if (phase !== 'starting') this.#started.delete(instance)
+      else if (isFetching) continue
+      else if (fleet.demand.appId === demand.appId || nowMs - startedMs < slowStartMs) counted += 1
+    }
+    return counted < startsMax
+  }
+
   start(fleet: Fleet<C>, nowMs: number): void {
     this.#lastId += 1
     const instance = this.#add(this.#lastId, fleet, nowMs)
@@ -194,6 +211,7 @@ export class Inventory<C extends object> {
   #add(id: InstanceId, fleet: Fleet<C>, nowMs: number): PoolInstance<C> {
     const instance = new InstanceState(id, fleet, fleet.demand.memoryMb, nowMs)
     fleet.add(instance)
+    this.#started.add(instance)
     this.#instances.set(instance.id, instance)
     this.#addMemory(fleet, instance.memoryMb)
     this.starting += 1
@@ -253,6 +271,7 @@ export class Inventory<C extends object> {
     if (instance.phase === 'starting') this.starting -= 1
     fleet.remove(instance)
     this.#instances.delete(instance.id)
+    this.#started.delete(instance)
     this.#addMemory(fleet, -instance.memoryMb)
     this.updateEvictable(fleet)
   }

@@ -140,10 +140,7 @@ export class Scaler<C extends object> {
       this.#atQuota.add(fleet.demand.appId)
       return false
     }
-    if (
-      this.#inventory.starting >= this.#limits.startsMax ||
-      !this.#fairness.makeRoom(fleet, nowMs)
-    ) {
+    if (!this.#mayStart(fleet, nowMs) || !this.#fairness.makeRoom(fleet, nowMs)) {
       if (fleet.waiting > 0) this.#defer(fleet)
       return false
     }
@@ -153,6 +150,10 @@ export class Scaler<C extends object> {
     return true
   }
 
+  #mayStart(fleet: Fleet<C>, nowMs: number): boolean {
+    return this.#inventory.mayStart(fleet, this.#limits.startsMax, nowMs)
+  }
+
   #defer(fleet: Fleet<C>): void {
     this.#deferred.add(fleet)
     this.#deferredMbMin = Math.min(this.#deferredMbMin, fleet.demand.memoryMb)
@@ -160,6 +161,7 @@ export class Scaler<C extends object> {
 
   /** Uses freed memory or start capacity: for deferred functions first, then `instancesMin`. */
   retryDeferred(nowMs: number): void {
+    // The room that slow starts leave to other apps is used by the next tick.
     if (this.#inventory.starting >= this.#limits.startsMax) return
     if (this.#deferred.size === 0) this.#deferredMbMin = Number.POSITIVE_INFINITY
     else if (this.#inventory.freeMb + this.#inventory.evictableMb >= this.#deferredMbMin) {
@@ -196,7 +198,7 @@ export class Scaler<C extends object> {
       fleet.instances.size < demand.instancesMax &&
       nowMs >= dueMs
     ) {
-      if (this.#inventory.starting >= this.#limits.startsMax || fleet.fetching > 0) break
+      if (fleet.fetching > 0 || !this.#mayStart(fleet, nowMs)) break
       if (!this.#inventory.hasFreeMemory(fleet) || this.#fairness.isReservedAgainst(fleet)) break
       this.#inventory.start(fleet, nowMs)
     }

@@ -2,7 +2,9 @@
  * A model for the pool's random tests. It follows the pool's effects and checks them against the
  * rules, without reading the pool's own state.
  */
+
 import { expect } from 'bun:test'
+import { slowStartMs } from '../../../src/exec/pool/inventory.ts'
 import { type Demand, type InstanceId, Pool } from '../../../src/exec/pool/pool.ts'
 import { demands, limits, type Step } from './demands.ts'
 
@@ -22,6 +24,7 @@ interface ModelInstance {
   pauseDueMs: number
   /** Waits for a download. A start that ever did may exceed the limit on concurrent starts. */
   fetching: 'never' | 'now' | 'over'
+  readonly startedMs: number
 }
 
 export class World {
@@ -272,7 +275,7 @@ export class World {
     for (const effect of this.pool.takeEffects()) {
       if (effect.do === 'start') {
         const { key, instance: id } = effect
-        const times = { idleSinceMs: 0, pauseDueMs: 0 }
+        const times = { idleSinceMs: 0, pauseDueMs: 0, startedMs: this.nowMs }
         const fresh = { id, key, state: 'starting', calls: [], canPause: false, ...times } as const
         this.instances.set(id, { ...fresh, calls: [], fetching: 'never' })
         this.checkMemory()
@@ -344,7 +347,11 @@ export class World {
     this.checkMemory()
     const starting = [...this.instances.values()].filter(each => each.state === 'starting')
     const inTurn = starting.filter(each => each.fetching === 'never')
-    expect(inTurn.length).toBeLessThanOrEqual(limits.startsMax)
+    const young = inTurn.filter(each => this.nowMs - each.startedMs < slowStartMs)
+    const byApp = Map.groupBy(inTurn, each => this.demandOf(each.key).appId)
+    for (const group of [young, ...byApp.values()]) {
+      expect(group.length).toBeLessThanOrEqual(limits.startsMax)
+    }
     const counted = starting.filter(each => each.fetching !== 'now').length
     expect(this.pool.stats().starting).toBe(counted)
     for (const { key, instancesMax } of demands) {
