@@ -61,10 +61,10 @@ export async function removeClusterFiles(dataDir: string): Promise<void> {
   await fsyncDir(dir)
 }
 
-/** Returns the CA of a data directory, if both its certificate and its key exist. */
+/** Returns the CA of a data directory, if both its certificate and its key are intact. */
 export function readStoredCa(dataDir: string): CaKeyPair | undefined {
   const [certificate, key] = [readFile(dataDir, 'authority'), readFile(dataDir, 'authorityKey')]
-  return certificate && key ? { certificate, key } : undefined
+  return certificate && key && matchesKey(certificate, key) ? { certificate, key } : undefined
 }
 
 /** The file that counts the starts of this member. */
@@ -213,10 +213,13 @@ export class ClusterCa {
   }
 }
 
+/** False also if either cannot be parsed. */
 function matchesKey(certificate: string, key: string): boolean {
-  const certificateKey = new X509Certificate(certificate).publicKey
-  const publicKey = createPublicKey(createPrivateKey(key))
-  return certificateKey.equals(publicKey)
+  try {
+    return new X509Certificate(certificate).publicKey.equals(createPublicKey(createPrivateKey(key)))
+  } catch {
+    return false
+  }
 }
 
 /** Returns undefined if there is no CA yet. */
@@ -226,13 +229,13 @@ function readCa(options: ClusterCaOptions): CaKeyPair | undefined {
   const key = readFile(dataDir, 'authorityKey')
   if (certificate === undefined || key === undefined) return undefined
   const dir = clusterDir(dataDir)
-  const parsed = new X509Certificate(certificate)
   if (!matchesKey(certificate, key)) {
-    throw new StartError(
-      `${dir}: ca.crt and ca.key do not match. Copy both from another member, ` +
-        'or empty the data directory and join again.',
-    )
+    const remedy = options.isFirst
+      ? 'This is the only node: delete both, and the next start creates new ones.'
+      : 'Copy both from another member, or empty the data directory and join again.'
+    throw new StartError(`${dir}: ca.crt and ca.key do not match, or one is damaged. ${remedy}`)
   }
+  const parsed = new X509Certificate(certificate)
   if (parsed.subject !== `CN=fnd cluster ${clusterId}`) {
     throw new StartError(
       `${dir}/ca.crt is the CA of a different cluster than ${clusterId}, whose data this ` +

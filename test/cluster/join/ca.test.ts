@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { createPublicKey, generateKeyPairSync, X509Certificate } from 'node:crypto'
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../../src/base/errors.ts'
 import { ClusterCa, removeClusterFiles, writeClusterFiles } from '../../../src/cluster/join/ca.ts'
@@ -95,6 +95,16 @@ describe('the cluster CA', () => {
   })
 })
 
+test.each(['ca.key', 'ca.crt'])('a cut %s is refused with a remedy', async name => {
+  const dataDir = tempDir()
+  await openAt(dataDir)
+  truncateSync(join(dataDir, 'cluster', name), 100)
+  await expect(openAt(dataDir, { isFirst: false })).rejects.toThrow(/damaged. Copy both/)
+  await expect(openAt(dataDir)).rejects.toThrow(/ca.crt and ca.key .*damaged.*delete both/)
+  for (const file of ['ca.key', 'ca.crt']) rmSync(join(dataDir, 'cluster', file))
+  await openAt(dataDir)
+})
+
 describe('a node certificate is renewed', () => {
   const fresh = async (change: (dir: string, dataDir: string) => void | Promise<void>) => {
     const dataDir = tempDir()
@@ -112,6 +122,10 @@ describe('a node certificate is renewed', () => {
   }
 
   test('when a crash left only one of its files', () => fresh(dir => rmSync(`${dir}/node.key`)))
+
+  test.each(['node.key', 'node.crt'])('when %s is cut', name =>
+    fresh(dir => truncateSync(join(dir, name), 100)),
+  )
 
   test('when a crash left files from two renewals', async () => {
     const other = await createFirstCa()
