@@ -14,7 +14,7 @@ import { makeProof } from '../cluster/recovery/proof.ts'
 import { schedulesOf } from '../model/schedule.ts'
 import { Bundles } from '../store/bundles/bundles.ts'
 import { RepairNotes } from '../store/damage/notes.ts'
-import { dropDamage, findDamage } from '../store/damage/salvage.ts'
+import { dropDamage, findDamage, throwIfFileIsLost } from '../store/damage/salvage.ts'
 import { DataLock } from '../store/disk/lock.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { JournaledLog } from '../store/log/log.ts'
@@ -85,6 +85,8 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
   try {
     const { identity, lastIndex, hardState } = log
     const { appliedIndex, confState } = db
+    const damaged = findDamage(storeDir).map(({ name }) => name)
+    throwIfFileIsLost(storeDir, db, log)
     return {
       clusterId: identity.clusterId,
       nodeId: identity.nodeId,
@@ -94,7 +96,7 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
       lastIndex,
       lastTerm: log.term(lastIndex) ?? 0,
       isSuperseded: whySuperseded(dataDir) !== undefined,
-      damaged: findDamage(storeDir).map(({ name }) => name),
+      damaged,
     }
   } finally {
     await log.close()

@@ -2,7 +2,7 @@
  * A node that keeps crashing soon after its start holds back all work of apps for a while, so that
  * the operator can reach the admin API and remove the cause.
  */
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ReadyCheck } from '../api/health.ts'
 import { FndError } from '../base/errors.ts'
@@ -18,8 +18,25 @@ const lastsMs = 120_000
 
 const effect = 'it runs no functions, workers, queued calls or Redis'
 
+const fileName = 'unfinished-starts'
+
+/**
+ * Notes a start before the store opens, without counting it yet. Returns whether the previous one
+ * did not finish. The data directory must be locked.
+ */
+export function noteStart(dataDir: string): boolean {
+  const path = join(dataDir, fileName)
+  if (existsSync(path)) return true
+  try {
+    writeFileSync(path, '')
+  } catch {
+    // `SafeMode` warns when it fails to write the same file.
+  }
+  return false
+}
+
 export class SafeMode implements Disposable {
-  /** Holds the number of starts since the node last ran for `stableMs`, took a change, or stopped. */
+  /** Counts the starts since the node last ran for `stableMs`, took a change, or stopped. */
   readonly #path: string
   readonly #log: Logger
   readonly #listeners: (() => void)[] = []
@@ -29,7 +46,7 @@ export class SafeMode implements Disposable {
 
   /** The data directory must be locked. */
   constructor({ dataDir, safeMode }: Pick<Config, 'dataDir' | 'safeMode'>, log: Logger) {
-    this.#path = join(dataDir, 'unfinished-starts')
+    this.#path = join(dataDir, fileName)
     this.#log = log
     const crashes = this.#countStart()
     if (safeMode === 'on') {

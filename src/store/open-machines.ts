@@ -2,9 +2,11 @@
 
 import { join } from 'node:path'
 import { StartError } from '../base/errors.ts'
-import { DamagedStateError, isDamageError, remedyOf } from './damage/damage.ts'
+import { DamagedStateError, isDamageError, machineFiles, remedyOf } from './damage/damage.ts'
 import { Quarantine } from './damage/quarantine.ts'
+import { canDropDamage } from './damage/salvage.ts'
 import { checkState } from './damage/state-check.ts'
+import { checkStructure } from './disk/lmdb-structure.ts'
 import type { DiskThread } from './disk/thread-client.ts'
 import type { JournaledLog } from './log/log.ts'
 import { Machines } from './machine.ts'
@@ -28,6 +30,7 @@ export interface MachinesOptions {
   readonly thread: DiskThread
   /** A staged snapshot to install, whose last entry the log has. */
   readonly snapshot?: string
+  readonly checksAllPages?: boolean
 }
 
 /** Rejects with `DamagedStateError` if they cannot be used. */
@@ -41,16 +44,21 @@ export async function openMachines(options: MachinesOptions): Promise<OpenMachin
     const what = isDamageError(cause)
       ? cause.detail?.replace(/;[^;]*$/, '')
       : `state.db (${message})`
-    const remedy = remedyOf({ isDroppable: isDamageError(cause) }, options.dataDir)
+    const isDroppable = isDamageError(cause) && canDropDamage(join(options.dataDir, 'store'))
+    const remedy = remedyOf({ isDroppable }, options.dataDir)
     throw new DamagedStateError(`Stored data is damaged: ${what}. To go on, ${remedy}.`, { cause })
   }
 }
 
-async function open({ dataDir, log, thread, snapshot }: MachinesOptions): Promise<OpenMachines> {
+async function open(options: MachinesOptions): Promise<OpenMachines> {
+  const { dataDir, log, thread, snapshot, checksAllPages } = options
   await using opening = new AsyncDisposableStack()
   const dir = join(dataDir, 'store')
   const database = join(dir, 'state.db')
   const stagedDir = join(dir, 'staged')
+  if (checksAllPages) {
+    for (const name of [machineFiles.queue, machineFiles.redis]) checkStructure(join(dir, name))
+  }
   const mayCoverKeys = () => db.clusterVersion >= damageVersion
   const db = opening.use(new StateDb(database, { stagedDir, thread }))
   const queue = opening.use(new QueueFile({ dir, stagedDir, thread, mayCoverKeys }))

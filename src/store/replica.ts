@@ -23,6 +23,7 @@ import { CheckedMachine } from './damage/checked-machine.ts'
 import type { Quarantine } from './damage/quarantine.ts'
 import { Scrubber } from './damage/scrub.ts'
 import { isDeletion } from './deletions.ts'
+import { checkStructure } from './disk/lmdb-structure.ts'
 import { DataLock } from './disk/lock.ts'
 import { repairModes } from './disk/modes.ts'
 import { DiskThread } from './disk/thread-client.ts'
@@ -60,6 +61,8 @@ export interface StoreOptions {
    */
   readonly identity?: (dataDir: string) => Promise<Identity>
   readonly observer?: DriverObserver
+  /** Called under the directory lock. If it returns true, all pages of LMDB are checked first. */
+  readonly mayHaveCrashed?: (dataDir: string) => boolean
 }
 
 export interface StoreStatus {
@@ -127,6 +130,8 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   repairModes(dataDir)
   const storeDir = join(dataDir, 'store')
   await makeDir(storeDir, 0o700)
+  const checksAllPages = options.mayHaveCrashed?.(dataDir) === true
+  if (checksAllPages) checkStructure(join(storeDir, 'log.mdb'))
   const log = await JournaledLog.open({
     dir: storeDir,
     identity: () => options.identity?.(dataDir) ?? firstIdentity(),
@@ -139,7 +144,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const stagedDir = join(storeDir, 'staged')
   const thread = opening.use(new DiskThread())
   const staging = new Staging({ dir: stagedDir, keep: log.installing, freeBytesMin, thread })
-  const machines = opening.use(await openMachines({ dataDir, log, thread }))
+  const machines = opening.use(await openMachines({ dataDir, log, thread, checksAllPages }))
   const { db, queue, redis, machine, quarantine } = machines
   const scrubber = new Scrubber({ database, db, files: [queue, redis], quarantine, thread })
   opening.defer(() => scrubber.suspend())

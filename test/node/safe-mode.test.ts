@@ -1,6 +1,6 @@
 import { afterEach, expect, jest, test } from 'bun:test'
 import pino from 'pino'
-import { SafeMode } from '../../src/node/safe-mode.ts'
+import { noteStart, SafeMode } from '../../src/node/safe-mode.ts'
 import { temporaryDir } from '../store/sample.ts'
 
 afterEach(() => void jest.useRealTimers())
@@ -49,4 +49,11 @@ test('safe mode ends by itself after two minutes', () => {
   expect(() => mode.throwIfOn()).toThrow(/safe mode/)
   jest.advanceTimersByTime(1)
   expect([seen, mode.warnings(), mode.readyChecks()]).toEqual([[false], [], []])
+})
+
+test('a start that ends before the store is open is noticed by the next', () => {
+  using dir = temporaryDir()
+  expect([noteStart(dir.path), noteStart(dir.path)]).toEqual([false, true])
+  new SafeMode({ dataDir: dir.path, safeMode: 'auto' }, pino({ level: 'silent' }))[Symbol.dispose]()
+  expect(noteStart(dir.path)).toBe(false)
 })

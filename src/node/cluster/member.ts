@@ -21,6 +21,7 @@ import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import { combineObservers, noObserver } from '../../raft/observer.ts'
 import type { Store, StoreOptions } from '../../store/replica.ts'
 import { commandVersion } from '../../store/state/codec.ts'
+import { noteStart } from '../safe-mode.ts'
 import { openOrRepair } from './start-repair.ts'
 
 /** The shortest election timeout and the heartbeat interval, in ticks. */
@@ -44,6 +45,7 @@ export async function openMember(deps: {
   const options: StoreOptions = {
     dataDir: config.dataDir,
     onFatal,
+    mayHaveCrashed: noteStart,
     observer: combineObservers(makeRaftObserver(config, recorder, log), {
       ...noObserver,
       fsync: () => slices.shorten(),

@@ -2,16 +2,20 @@
  * For `fnd recover`: rewrites each damaged file from its intact rows, and replaces it in one step.
  * The caller holds the lock of the data directory.
  */
-import { existsSync, renameSync, rmSync } from 'node:fs'
+import { renameSync, rmSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import { StartError } from '../../base/errors.ts'
 import { fsyncDirSync } from '../../base/fsync.ts'
 import { checksumBytes } from '../disk/checksums.ts'
 import { openEnvironment } from '../disk/lmdb-file.ts'
+import { checkStructure } from '../disk/lmdb-structure.ts'
 import { freeBytesOf } from '../log/free-space.ts'
+import type { JournaledLog } from '../log/log.ts'
+import { queueVersion } from '../queue/entry.ts'
 import { fromBuffer, Reader } from '../redis/codec.ts'
 import { keyEncoder } from '../redis/lmdb.ts'
+import type { StateDb } from '../state/db.ts'
 import { type Damage, machineFiles } from './damage.ts'
 import { isPrimaryRow, rebuildQueue } from './salvage-queue.ts'
 import { salvageState } from './salvage-state.ts'
@@ -27,12 +31,39 @@ export function findDamage(storeDir: string): Damage[] {
   const damage: Damage[] = checkState(join(storeDir, machineFiles.state), 'all')
   for (const machine of ['queue', 'redis'] as const) {
     const path = join(storeDir, machineFiles[machine])
-    if (!existsSync(path)) continue
+    if (isEmpty(path)) continue
+    checkStructure(path)
     damage.push(...continueScan(newScan(machine, path, new Set()), Infinity).damage)
   }
   const lasting = damage.find(({ isDroppable }) => !isDroppable)
   if (lasting !== undefined) throw cannotDrop(`${lasting.name} is damaged (${lasting.reason})`)
   return damage
+}
+
+/** Whether `fnd recover` is a remedy. */
+export function canDropDamage(storeDir: string): boolean {
+  try {
+    return findDamage(storeDir).length > 0
+  } catch (cause) {
+    if (cause instanceof StartError) return false
+    throw cause
+  }
+}
+
+/** Throws `StartError` if a whole file is lost, and the log cannot rebuild it. */
+export function throwIfFileIsLost(storeDir: string, db: StateDb, log: JournaledLog): void {
+  if (log.installing !== '') return
+  const [queue, redis] = [join(storeDir, machineFiles.queue), join(storeDir, machineFiles.redis)]
+  if (db.hasRedis && isEmpty(redis)) throw cannotDrop(`${redis} is missing or empty`)
+  if (db.clusterVersion < queueVersion || log.firstIndex === 1) return
+  // A start that failed has created the file again, without rows.
+  if (isEmpty(queue) || newScan('queue', queue, new Set()).tree.rowCount === 0) {
+    throw cannotDrop(`${queue} is missing or empty`)
+  }
+}
+
+function isEmpty(path: string): boolean {
+  return !statSync(path, { throwIfNoEntry: false })?.size
 }
 
 export async function dropDamage(storeDir: string): Promise<void> {

@@ -3,6 +3,8 @@ import { closeSync, openSync, readSync, statSync, truncateSync } from 'node:fs'
 import { type Key, open, type RootDatabase, type RootDatabaseOptions } from 'lmdb'
 import { AssertionError, StartError } from '../../base/errors.ts'
 import { recoveryHint } from '../log/records.ts'
+import { metaBytes } from './lmdb-pages.ts'
+import { checkStructure } from './lmdb-structure.ts'
 
 /**
  * Address space reserved for the map, not memory and not disk. The log itself is bounded far below;
@@ -12,6 +14,9 @@ const mapBytes = 4 * 1024 ** 3
 
 /** More than a new file needs. Without space for its first pages, LMDB crashes with a signal. */
 const newFileBytes = 64 * 1024
+
+/** Every opening checks this many pages: all of a small file, and the top of a large one. */
+const checkedPagesMax = 128
 
 /** `freeBytes` is the filesystem's free space. Throws `StartError`. */
 export function openEnvironment<K extends Key>(
@@ -127,6 +132,7 @@ function checkLmdbFile(path: string, freeBytes: number): void {
   if (pageBytes < pageBytesMin || !isMeta(pageBytes)) {
     throw new StartError(`${path} is not an LMDB environment: it is damaged. ${recoveryHint}`)
   }
+  checkStructure(path, checkedPagesMax)
   const transaction = (at: number) => view.getBigUint64(at + 152, true)
   const current = transaction(0) > transaction(pageBytes) ? 0 : pageBytes
   const lastPage = Number(view.getBigUint64(current + 144, true))
@@ -134,5 +140,3 @@ function checkLmdbFile(path: string, freeBytes: number): void {
   // raising SIGBUS. LMDB itself may omit unused pages at the end.
   if (size < (lastPage + 1) * pageBytes) truncateSync(path, (lastPage + 1) * pageBytes)
 }
-
-const metaBytes = 168

@@ -24,10 +24,10 @@ export interface Subtree {
 
 export class DamagedPage extends Error {}
 
-const headerBytes = 24
-const nodeBytes = 8
-const metaBytes = 168
-const pageFlags = { branch: 1, leaf: 2 }
+export const headerBytes = 24
+export const nodeBytes = 8
+export const metaBytes = 168
+export const pageFlags = { branch: 1, leaf: 2, overflow: 4, meta: 8 }
 const hasOverflow = 1
 
 /** The newest committed tree. Throws `DamagedPage`. */
@@ -98,7 +98,7 @@ function u48(bytes: Buffer, at: number): number {
   return bytes.readUIntLE(at, 6)
 }
 
-function read(file: number, position: number, length: number): Buffer {
+export function read(file: number, position: number, length: number): Buffer {
   const bytes = Buffer.allocUnsafe(length)
   const isWhole =
     Number.isSafeInteger(position) && readSync(file, bytes, 0, length, position) === length

@@ -1,8 +1,7 @@
 /** The file of the Redis rows, `<data>/store/redis.mdb`. It is created at the first Redis entry. */
-import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FndError } from '../../base/errors.ts'
-import { fsyncDirSync } from '../../base/fsync.ts'
+import { fsyncDirSync, fsyncFile } from '../../base/fsync.ts'
 import { criticalScheduler } from '../../raft/scheduler.ts'
 import { MachineFile, type MachineFileOptions } from '../disk/machine-file.ts'
 import { freeBytesOf } from '../log/free-space.ts'
@@ -36,13 +35,15 @@ export class RedisFile extends MachineFile {
   }
 
   #openIfExists(): LmdbRedis | undefined {
-    return existsSync(this.path) ? this.#open() : undefined
+    // LMDB would initialise an emptied file, which would then pass for one that never had keys.
+    return this.bytes > 0 ? this.#open() : undefined
   }
 
   #create(): LmdbRedis {
     const dir = dirname(this.path)
     if (freeBytesOf(dir) < newFileBytes) throw new FndError('disk-full')
     const records = this.#open()
+    fsyncFile(this.path)
     fsyncDirSync(dir)
     return records
   }

@@ -126,6 +126,9 @@ export async function resumeMachines(
   await finishInstall(log, machine)
   // The directory was written by a version without a queue.
   if (db.clusterVersion < queueVersion) await queue.beginAt(db.appliedIndex)
+  if (queue.db.appliedIndex === 0 && log.firstIndex > 1) {
+    throw new StartError(`${queue.path} is missing or empty. ${recoveryHint}`)
+  }
   catchUp(log, queue.db, db.appliedIndex)
   catchUp(log, redis.db, db.appliedIndex, 'Redis store')
   if (db.hasRedis && !redis.isUsed) {

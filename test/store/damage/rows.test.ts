@@ -1,14 +1,15 @@
 /** Damaged rows in the real files of one node: found, refused, and dropped by a recovery. */
 import { Database } from 'bun:sqlite'
 import { expect, setDefaultTimeout, test } from 'bun:test'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { recoverData } from '../../../src/node/offline.ts'
+import { inspectData, recoverData } from '../../../src/node/offline.ts'
+import { DamagedStateError } from '../../../src/store/damage/damage.ts'
 import { FileTrust } from '../../../src/store/disk/verified-reads.ts'
 import { toBuffer } from '../../../src/store/redis/codec.ts'
 import { encodeEffect, encodeRedisEntry, noBatch } from '../../../src/store/redis/entry.ts'
 import { LmdbRedis } from '../../../src/store/redis/lmdb.ts'
-import type { Store } from '../../../src/store/replica.ts'
+import { openStore, type Store } from '../../../src/store/replica.ts'
 import { checkCommand } from '../../../src/store/state/kinds/comparison.ts'
 import { aCall, anEnd, limits, openQueueing } from '../queue/calls.ts'
 import { aFn, allCommands, anApp, aToken, aTrigger, temporaryDir } from '../sample.ts'
@@ -251,8 +252,52 @@ test('the scrub finds damaged Redis rows, which a recovery drops, and lost pages
   const path = join(dir.path, 'store/redis.mdb')
   const bytes = readFileSync(path)
   const start = bytes.indexOf('value-1000.') & ~4095
-  writeFileSync(path, bytes.fill(0, start, start + 4096))
   await using store = await openQueueing(dir.path)
+  writeFileSync(path, readFileSync(path).fill(0, start, start + 4096), { flag: 'r+' })
   expect(await namesOfDamage(store)).toEqual(['redis.mdb'])
   expect(() => store.redis.db.get(redisKey(1000))).toThrow(damaged)
+})
+
+test('the start and a recovery both refuse a lost file, and name the same remedy', async () => {
+  using dir = temporaryDir()
+  const [good, copy] = [join(dir.path, 'good'), join(dir.path, 'copy')]
+  await fill(good)
+  await recoverData(good)
+  {
+    // With this entry in the log, a replay makes an emptied file look used.
+    await using store = await openQueueing(good)
+    await putRedisRows(store, [])
+  }
+  for (const name of ['redis.mdb', 'queue.mdb']) {
+    for (const size of [undefined, 0, 8192]) {
+      rmSync(copy, { recursive: true, force: true })
+      cpSync(good, copy, { recursive: true })
+      if (size === undefined) rmSync(join(copy, 'store', name))
+      else truncateSync(join(copy, 'store', name), size)
+      for (const use of [inspectData, openQueueing, openQueueing, inspectData]) {
+        await expect(use(copy)).rejects.toThrow(new RegExp(`${name} is .*restore .*a backup`))
+      }
+    }
+  }
+})
+
+test('after an unfinished start, all pages of a large file are checked', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  {
+    await using store = await openQueueing(dir.path)
+    const row = (at: number): [string, string] => [redisKey(at), `wide-${at}.`.padEnd(1000)]
+    await putRedisRows(
+      store,
+      Array.from({ length: 1000 }, (_, at) => row(at)),
+    )
+  }
+  const path = join(dir.path, 'store/redis.mdb')
+  const bytes = readFileSync(path)
+  const start = bytes.indexOf('wide-990.') & ~4095
+  writeFileSync(path, bytes.fill(255, start + 24, start + 26))
+  const open = (mayHaveCrashed: boolean) =>
+    openStore({ dataDir: dir.path, onFatal: () => undefined, mayHaveCrashed: () => mayHaveCrashed })
+  await (await open(false))[Symbol.asyncDispose]()
+  await expect(open(true)).rejects.toBeInstanceOf(DamagedStateError)
 })
