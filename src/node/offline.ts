@@ -13,6 +13,7 @@ import { unmarkSuperseded, whySuperseded } from '../cluster/recovery/markers.ts'
 import { makeProof } from '../cluster/recovery/proof.ts'
 import { schedulesOf } from '../model/schedule.ts'
 import { Bundles } from '../store/bundles/bundles.ts'
+import { withAppName } from '../store/damage/damage.ts'
 import { RepairNotes } from '../store/damage/notes.ts'
 import { dropDamage, findDamage, throwIfFileIsLost } from '../store/damage/salvage.ts'
 import { DataLock } from '../store/disk/lock.ts'
@@ -85,7 +86,7 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
   try {
     const { identity, lastIndex, hardState } = log
     const { appliedIndex, confState } = db
-    const damaged = findDamage(storeDir).map(({ name }) => name)
+    const damaged = findDamage(storeDir).map(one => withAppName(one, db.rows).name)
     throwIfFileIsLost(storeDir, db, log)
     return {
       clusterId: identity.clusterId,

@@ -1,5 +1,6 @@
 /** Damage to the rows of the state machines (docs/decisions/0025-damage.md). */
 import { FndError, StartError } from '../../base/errors.ts'
+import type { Rows } from '../state/rows.ts'
 
 export const machineFiles = { state: 'state.db', queue: 'queue.mdb', redis: 'redis.mdb' } as const
 export type MachineName = keyof typeof machineFiles
@@ -11,6 +12,8 @@ export interface Damage {
   readonly reason: string
   /** Whether `fnd recover` can drop it and keep the rest. */
   readonly isDroppable: boolean
+  /** The owner of a Redis row. */
+  readonly appId?: string | undefined
 }
 
 /** The most damaged rows that are reported by name. */
@@ -26,6 +29,12 @@ export function rowDamage(machine: MachineName, key: string, reason: string): Da
   // The short keys are the position and the totals of a Redis app (docs/redis-storage.md).
   const isNeeded = machine === 'queue' ? key === 'm' : key.length <= 3 || key.startsWith('\0')
   return { machine, name, reason, isDroppable: !isNeeded }
+}
+
+/** Adds the app to the name of a Redis row. */
+export function withAppName(damage: Damage, rows: Rows): Damage {
+  const app = damage.appId && rows.get('SELECT name FROM apps WHERE id = ?', damage.appId)
+  return app ? { ...damage, name: `Redis data of app ${app.name} (${damage.name})` } : damage
 }
 
 /** The error for work that needs the damaged item. */

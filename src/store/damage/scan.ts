@@ -1,7 +1,8 @@
 /** Verifies and hashes the rows of queue.mdb or redis.mdb, a part at a time, in the disk thread. */
 import { closeSync, openSync } from 'node:fs'
-import { addRowHash, crcOfValue, hashOfKey, keyHashIn } from '../disk/checksums.ts'
+import { addRowHash, checksumBytes, crcOfValue, hashOfKey, keyHashIn } from '../disk/checksums.ts'
 import { DamagedPage, readPage, readTree, type Subtree, type Tree } from '../disk/lmdb-pages.ts'
+import { fromBuffer, Reader, uint } from '../redis/codec.ts'
 import { type Damage, fileDamage, namedMax, rowDamage } from './damage.ts'
 
 export interface Scan {
@@ -13,6 +14,8 @@ export interface Scan {
   /** The pages to read, the next one last. Empty when the scan is complete. */
   readonly pending: Subtree[]
   readonly damage: Damage[]
+  /** App ids by the prefix of their Redis rows, which come after the rows that give it. */
+  readonly appIds: Map<string, string>
   rowCount: number
   hash: number
 }
@@ -24,7 +27,17 @@ export function newScan(
   skipped: ReadonlySet<string>,
 ): Scan {
   const tree: Tree = { pageBytes: 0, lastPage: 0, rowCount: 0, root: undefined }
-  const scan: Scan = { machine, path, tree, skipped, pending: [], damage: [], rowCount: 0, hash: 0 }
+  const scan: Scan = {
+    machine,
+    path,
+    tree,
+    skipped,
+    pending: [],
+    damage: [],
+    appIds: new Map(),
+    rowCount: 0,
+    hash: 0,
+  }
   return withFile(scan, file => {
     scan.tree = readTree(file)
     if (scan.tree.root !== undefined) scan.pending.push(scan.tree.root)
@@ -70,7 +83,9 @@ function scanPage(
 ): number {
   const { machine, tree, skipped, damage } = scan
   const report = (key: string, reason: string) => {
-    if (damage.length < namedMax) damage.push(rowDamage(machine, key, reason))
+    if (damage.length >= namedMax) return
+    const [, appId] = scan.appIds.entries().find(([prefix]) => key.startsWith(prefix)) ?? []
+    damage.push({ ...rowDamage(machine, key, reason), appId })
   }
   let bytes = 0
   let previous: string | undefined
@@ -83,9 +98,17 @@ function scanPage(
     const isAfter = previous === undefined ? key >= subtree.low : key > previous
     if (!isAfter || key >= (subtree.high ?? '\u0100')) report(key, 'it is out of order')
     previous = key
+    if (machine === 'redis' && key.startsWith('\0s')) noteApp(scan, key, record)
     onRow?.(key, record)
     if (!skipped.has(key)) scan.hash = addRowHash(scan.hash, keyHash, crc)
   })
   scan.pending.push(...children.reverse())
   return Math.max(bytes, tree.pageBytes)
+}
+
+/** Reads the row of a Redis app (docs/redis-storage.md). */
+function noteApp({ appIds }: Scan, key: string, record: Buffer): void {
+  const reader = new Reader(fromBuffer(record, checksumBytes))
+  reader.uint()
+  appIds.set(uint(reader.uint()), key.slice(2).replace(/ .*/s, ''))
 }

@@ -8,7 +8,7 @@ import type { DiskRequest, DiskResponse } from '../disk/tasks.ts'
 import type { DiskThread } from '../disk/thread-client.ts'
 import type { StateDb } from '../state/db.ts'
 import { hashOfRows } from '../state/sums.ts'
-import { type Damage, refusalOf } from './damage.ts'
+import { type Damage, refusalOf, withAppName } from './damage.ts'
 import type { Quarantine } from './quarantine.ts'
 
 export interface ScrubResult {
@@ -98,7 +98,7 @@ export class Scrubber {
     for (const view of views) {
       if (!(await this.#scan(view, purpose !== 'copy', generation))) return undefined
       view[Symbol.dispose]()
-      damage.push(...view.scan.damage)
+      damage.push(...view.scan.damage.map(one => withAppName(one, db.rows)))
       // A machine that was never used may have no file.
       if (view.scan.hash !== 0) hashes.push(`${view.scan.machine}.${view.scan.hash}`)
     }

@@ -240,7 +240,8 @@ test('the scrub finds damaged Redis rows, which a recovery drops, and lost pages
   {
     await using store = await openQueueing(dir.path)
     const keys = ['key-0007', 'key-0028', 'long']
-    expect(await namesOfDamage(store)).toEqual(keys.map(key => `row \\x01${key} of redis.mdb`))
+    const names = keys.map(key => `Redis data of app app-a (row \\x01${key} of redis.mdb)`)
+    expect(await namesOfDamage(store)).toEqual(names)
   }
   await recoverData(dir.path)
   {
