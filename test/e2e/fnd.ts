@@ -137,6 +137,8 @@ export class Fnd implements AsyncDisposable {
       FND_DATA: this.dataDir,
       FND_LISTEN: '127.0.0.1:0',
       FND_LOG_FORMAT: 'json',
+      // Several tests kill a node again and again.
+      FND_SAFE_MODE: 'off',
       // Tests that need no Docker daemon must not depend on whether this machine has one.
       DOCKER_HOST: 'none',
       XDG_STATE_HOME: join(this.dir, 'state'),

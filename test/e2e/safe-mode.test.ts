@@ -5,7 +5,7 @@ import { Fnd } from './fnd.ts'
 import { cli, enqueue, waitForResult } from './queued.ts'
 
 const source = "export default () => 'hi'"
-const env = { FND_SPARE_WORKERS: '0' }
+const env = { FND_SPARE_WORKERS: '0', FND_SAFE_MODE: '' }
 const isSafe = (fnd: Fnd) => fnd.logText().includes('in safe mode')
 
 test('after five crashes a node runs nothing of its apps, and takes changes', async () => {

@@ -108,6 +108,7 @@ export class Member {
       FND_NAME: this.name,
       FND_LOG_FORMAT: 'json',
       FND_SPARE_WORKERS: '0',
+      FND_SAFE_MODE: 'off',
       DOCKER_HOST: 'none',
       ...this.#env,
     }
