@@ -4,23 +4,18 @@
  * a program of a bundle is executed directly.
  */
 
-import { createHash } from 'node:crypto'
-import { existsSync, mkdirSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
-import type { ExecConfig } from '../../config/config.ts'
 import type { Manifest } from '../../model/manifest.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
-import { openFilesHardMax } from '../host.ts'
 import { HostNode } from '../host-node.ts'
 import { removeTree } from '../remove-tree.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { CommandOptions, Services } from '../service/services.ts'
 import type { WorkerJob } from '../worker/main.ts'
 import type { Cgroup } from './cgroup.ts'
-import { Reaper } from './child.ts'
 import {
   type Env,
   headSizeFlag,
@@ -34,11 +29,9 @@ import {
 import { isolationOf } from './isolation.ts'
 import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
-import { openCgroups } from './open-cgroups.ts'
-import { killAll, mainThread, pidsWithEnv, pidsWithUid } from './proc.ts'
+import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
+import { mainThread } from './proc.ts'
 import { waitUntilReady } from './ready.ts'
-import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
-import { openSandbox, plainSandbox } from './sandbox.ts'
 import {
   openFilesMaxOn,
   type ProcessHost,
@@ -47,7 +40,6 @@ import {
   SandboxedProcess,
 } from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
-import { UidRange } from './uids.ts'
 import { unbufferedEnv } from './unbuffered.ts'
 
 /** What the driver needs to know of a bundle. */
@@ -69,9 +61,7 @@ export interface RunnableBundles {
   isCopyIntact?(hash: string, dir: string, copiedMs: number): boolean
 }
 
-export interface ProcessDriverOptions {
-  readonly dataDir: string
-  readonly config: ExecConfig
+export interface ProcessDriverOptions extends HostOptions {
   /** The server's limit on the head of a request, which instances must accept too. */
   readonly requestHeadBytesMax?: number
   readonly version: string
@@ -81,10 +71,6 @@ export interface ProcessDriverOptions {
   readonly onSparesGivenUp: (detail: string) => void
   /** Called once if the host allows web services no overlay. */
   readonly onOverlayRefused?: (detail: string) => void
-  /** Called if fnd's systemd unit forbids it to create cgroups. */
-  readonly onNotDelegated?: (detail: string) => void
-  /** Confines less than the host allows; for tests and for `fnd run`. */
-  readonly levelMax?: 'namespaces' | 'process'
 }
 
 interface WorkerOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner'>> {
@@ -95,9 +81,6 @@ interface WorkerOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner
 const scheme = 'bundle:'
 const mib = 1024 * 1024
 const watchMs = 100
-/** `sun_path` holds 107 bytes; the process's name and the FDK's `lsnr.sock.tmp` need this many. */
-const socketNameBytes = 40
-const sunPathBytesMax = 107
 
 export class ProcessDriver implements Driver {
   readonly name = 'process'
@@ -105,7 +88,7 @@ export class ProcessDriver implements Driver {
   readonly #options: ProcessDriverOptions
   readonly #host: ProcessHost
   readonly #runDir: string
-  readonly #refusals: { readonly namespaces: string; readonly cgroups: string }
+  readonly #refusals: OpenedHost['refusals']
   readonly #spares: Spares
   readonly #processes = new Set<SandboxedProcess>()
   readonly #watch: ReturnType<typeof setInterval> | undefined
@@ -115,56 +98,12 @@ export class ProcessDriver implements Driver {
   #processCount = 0
   #closing: Promise<void> | undefined
 
-  /** Removes what an earlier fnd left on this data directory. Rejects with `FndError`. */
+  /** Rejects with `FndError`. */
   static async open(options: ProcessDriverOptions): Promise<ProcessDriver> {
-    const runDir = join(options.dataDir, 'run')
-    const hash = createHash('sha256').update(options.dataDir).digest()
-    const name = `fnd-${hash.toString('hex').slice(0, 12)}`
-    const socketsDir = socketsDirFor(runDir, name)
-    // They may still be writing below `runDir`.
-    const findLeft = () => pidsWithEnv(`FN_LISTENER=unix:${socketsDir}/`)
-    for (let left = findLeft(), tries = 0; left.length > 0 && tries < 100; tries++) {
-      killAll(left)
-      await Bun.sleep(10)
-      left = findLeft()
-    }
-    removeTree(runDir)
-    const sandboxOptions = await writeRunFiles(runDir)
-    const { sandbox, refusal } =
-      options.levelMax === 'process'
-        ? { sandbox: plainSandbox(sandboxOptions), refusal: 'namespaces are turned off' }
-        : openSandbox(sandboxOptions)
-    if (options.config.isIsolationRequired && sandbox.level !== 'namespaces') {
-      throw new FndError('isolation-missing', { detail: refusal })
-    }
-    writeRuntimeCommands(sandboxOptions.binDir, sandbox.fndPath)
-    const groups = openCgroups(name, options.onNotDelegated)
-    const uids = new UidRange(hash.readUInt16BE(0) & 0xfff)
-    await groups.cgroups?.sweep()
-    if (sandbox.level === 'namespaces') killAll(pidsWithUid(uids.first, uids.count))
-    removeTree(socketsDir)
-    mkdirSync(socketsDir, { recursive: true, mode: 0o700 })
-    const { pidsMax, tmpBytesMax } = options.config
-    const openFilesMax = Math.min(options.config.openFilesMax, openFilesHardMax())
-    const host: ProcessHost = {
-      sandbox,
-      cgroups: groups.cgroups,
-      uids,
-      reaper: new Reaper(),
-      limits: { pidsMax, openFilesMax, tmpBytesMax },
-      openFilesHardMax: openFilesHardMax(),
-      socketsDir,
-    }
-    const refusals = { namespaces: refusal, cgroups: groups.refusal }
-    return new ProcessDriver(options, host, runDir, refusals)
+    return new ProcessDriver(options, await openHost(options))
   }
 
-  private constructor(
-    options: ProcessDriverOptions,
-    host: ProcessHost,
-    runDir: string,
-    refusals: { readonly namespaces: string; readonly cgroups: string },
-  ) {
+  private constructor(options: ProcessDriverOptions, { host, runDir, refusals }: OpenedHost) {
     this.#options = options
     this.#host = host
     this.#runDir = runDir
@@ -484,13 +423,6 @@ function checkEnv(env: Env): void {
   if (name === undefined) return
   const detail = `a config value contains a NUL byte: ${JSON.stringify(name)}`
   throw new FndError('init-failed', { detail })
-}
-
-/** Under the data directory, unless its path is too long for a socket. */
-function socketsDirFor(runDir: string, name: string): string {
-  const dir = join(runDir, 'io')
-  const isShort = Buffer.byteLength(dir) + socketNameBytes <= sunPathBytesMax
-  return isShort ? dir : join(tmpdir(), name)
 }
 
 /** Turns a system error into `init-failed`, keeping its message. */
