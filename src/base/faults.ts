@@ -82,13 +82,7 @@ export function notifyAll<Args extends readonly unknown[]>(
   unit: Unit,
   ...args: Args
 ): void {
-  for (const listener of listeners) {
-    try {
-      listener(...args)
-    } catch (cause) {
-      reportFault(cause, unit)
-    }
-  }
+  for (const listener of listeners) contained(unit, listener)(...args)
 }
 
 export function onFatalFault(listener: (cause: unknown) => void): Disposable {

@@ -6,7 +6,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { PeerState, Peers } from '../link/types.ts'
-import { asFndError, type FileKind } from './kind.ts'
+import { type FileKind, operationalError } from './kind.ts'
 import { bytesOf, discard, fieldOf, withStallTimeout } from './stream.ts'
 import type { TreeTransfer } from './trees.ts'
 
@@ -127,7 +127,7 @@ export class FileFetcher {
       this.stats.fetchedBytesTotal += bytes
       return undefined
     } catch (cause) {
-      const error = asFndError(cause, kind.unreachable)
+      const error = operationalError(cause, kind.unreachable)
       if (error.code !== kind.notFound) this.stats.fetchFailuresTotal += 1
       return error
     } finally {

@@ -62,7 +62,7 @@ export async function keepIfIntact(
 }
 
 /** A failing disk or connection is an operational error, not a bug. */
-export function asFndError(cause: unknown, code: ErrorCode): FndError {
+export function operationalError(cause: unknown, code: ErrorCode): FndError {
   if (cause instanceof AssertionError) throw cause
   if (cause instanceof FndError) return cause
   const isFull = ['ENOSPC', 'EDQUOT'].includes(Object(cause).code)

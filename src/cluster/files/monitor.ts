@@ -9,7 +9,7 @@ import type { Logger } from '../../base/log.ts'
 import type { ConfState, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import type { Warning } from '../members/control.ts'
 import { type Census, type FileId, type Obstacle, shortageOf } from './census.ts'
-import { asFndError, type FileKind } from './kind.ts'
+import { type FileKind, operationalError } from './kind.ts'
 import type { Survey } from './survey.ts'
 import { countUnderReplicated, fileWarnings, type SurveyResult } from './warnings.ts'
 
@@ -105,7 +105,7 @@ export class FileMonitor implements AsyncDisposable {
       this.#isComplete = reports.every(({ missing }) => missing.size === 0)
     } catch (cause) {
       this.#isComplete = false
-      const { message } = asFndError(cause, 'store-failed')
+      const { message } = operationalError(cause, 'store-failed')
       if (!(cause instanceof FndError)) log.error({ reason: message }, 'file scan failed')
     }
   }

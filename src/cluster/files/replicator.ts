@@ -8,7 +8,7 @@ import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { isOnMajority, type NodeFiles } from './census.ts'
 import { FileFetcher } from './fetch.ts'
-import { asFndError, type FileKind, forEachInSlices, keepIfIntact } from './kind.ts'
+import { type FileKind, forEachInSlices, keepIfIntact, operationalError } from './kind.ts'
 import { ReplicationRound } from './round.ts'
 import { type FileServer, serveFiles } from './serve.ts'
 import { discard, fieldOf, withProgress } from './stream.ts'
@@ -178,7 +178,7 @@ export class FileReplicator implements AsyncDisposable {
     if (this.#closing.signal.aborted || this.#fetcher.isFetching(hash)) return
     this.#fetcher.fetch(hash, false).then(
       () => this.#missing.delete(hash),
-      cause => this.#fetchFailed(hash, asFndError(cause, 'store-failed')),
+      cause => this.#fetchFailed(hash, operationalError(cause, 'store-failed')),
     )
   }
 
@@ -274,7 +274,7 @@ export class FileReplicator implements AsyncDisposable {
       return undefined
     } catch (cause) {
       this.#sent.sendFailuresTotal += 1
-      return asFndError(cause, kind.unreachable)
+      return operationalError(cause, kind.unreachable)
     }
   }
 }

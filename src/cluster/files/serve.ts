@@ -1,7 +1,7 @@
 /** Peer handlers that check for a file, receive one, and send one. */
 import { FndError } from '../../base/errors.ts'
 import type { PeerHandlers } from '../link/types.ts'
-import { asFndError, type FileKind, keepIfIntact } from './kind.ts'
+import { type FileKind, keepIfIntact, operationalError } from './kind.ts'
 import { bytesOf, hashOf, withStallTimeout } from './stream.ts'
 
 export interface FileServer {
@@ -29,7 +29,7 @@ export function serveFiles(kind: FileKind, stallMs: number, closing: AbortSignal
           await stored
           return {}
         } catch (cause) {
-          throw asFndError(cause, 'store-failed')
+          throw operationalError(cause, 'store-failed')
         } finally {
           receiving.delete(stored)
         }
@@ -57,6 +57,6 @@ async function* mapReadErrors(
   try {
     yield* chunks
   } catch (cause) {
-    throw asFndError(cause, kind.notFound)
+    throw operationalError(cause, kind.notFound)
   }
 }

@@ -6,13 +6,13 @@
 import { expect } from 'bun:test'
 import { slowStartMs } from '../../../src/exec/pool/inventory.ts'
 import { type Demand, type InstanceId, Pool } from '../../../src/exec/pool/pool.ts'
-import { demands, limits, type Step } from './demands.ts'
+import { demands, limits } from './demands.ts'
 
 interface Call {
   readonly id: number
 }
 
-interface ModelInstance {
+export interface ModelInstance {
   readonly id: InstanceId
   readonly key: string
   state: 'starting' | 'ready' | 'paused' | 'resuming' | 'doomed'
@@ -434,49 +434,6 @@ export class World {
       const free = instances.reduce((sum, each) => sum + this.freeSlots(each), 0)
       const pending = instances.filter(each => ['starting', 'resuming'].includes(each.state))
       expect([fn?.free ?? 0, fn?.starting ?? 0]).toEqual([free, pending.length])
-    }
-  }
-
-  do(step: Step): void {
-    const all = [...this.instances.values()]
-    const pickOf = (list: ModelInstance[]) => list[step.pick % Math.max(1, list.length)]
-    const starting = pickOf(all.filter(instance => instance.state === 'starting'))
-    const resuming = pickOf(all.filter(instance => instance.state === 'resuming'))
-    // The pause of a resuming instance may still be in progress.
-    const mayPause = (state: string) => state === 'paused' || state === 'resuming'
-    const pausing = pickOf(all.filter(instance => mayPause(instance.state)))
-    const running = pickOf(all.filter(instance => instance.calls.length > 0))
-    const late = this.formerIds[step.pick % Math.max(1, this.formerIds.length)]
-    if (step.what === 'acquire') this.acquire(step.key)
-    else if (step.what === 'tick') this.tick(step.pick)
-    else if (step.what === 'cancel') this.cancel(step.pick)
-    else if (step.what === 'observe') this.observe(step.pick)
-    else if (step.what === 'retire') this.retire(step.key)
-    else if (step.what === 'define') this.define(step.key)
-    else if (step.what === 'ready' && starting) this.ready(starting, step.pick % 5 > 0)
-    else if (step.what === 'resumed' && resuming) this.resumed(resuming)
-    else if (step.what === 'resumeFailed' && resuming) this.resumeFailed(resuming)
-    else if (step.what === 'pauseFailed' && pausing) this.pauseFailed(pausing)
-    else if (step.what === 'failed' && starting) this.lose(starting, true)
-    else if (step.what === 'fetch' && starting) this.fetch(starting)
-    else if (step.what === 'keep' && running) this.release(running, step.pick, 'keep')
-    else if (step.what === 'unfit' && running) this.release(running, step.pick, 'unfit')
-    else if (step.what === 'gone' && all.length > 0) {
-      const instance = pickOf(all)
-      if (instance !== undefined) this.lose(instance, false)
-    } else if (step.what === 'late' && late !== undefined) {
-      this.pool.ready(late, this.nowMs)
-      this.pool.failed(late, 'init-failed', undefined, this.nowMs)
-      this.pool.resumed(late, this.nowMs)
-      this.pool.resumeFailed(late, this.nowMs)
-      this.pool.pauseFailed(late, this.nowMs)
-      this.pool.release(late, 5, 'keep', this.nowMs)
-      this.pool.gone(late, this.nowMs)
-      this.settle()
-    } else if (step.what === 'drain' && step.pick % 40 === 0) {
-      this.isDraining = true
-      this.pool.drain(this.nowMs)
-      this.settle()
     }
   }
 

@@ -1,7 +1,8 @@
-/** Checks random sequences of pool events against the model in `pool-world.ts`. */
+/** Checks random sequences of pool events against the model in `exec/pool/world.ts`. */
 import { test } from 'bun:test'
 import fc from 'fast-check'
 import type { Step, StepKind } from '../../exec/pool/demands.ts'
+import { takeStep } from '../../exec/pool/steps.ts'
 import { World } from '../../exec/pool/world.ts'
 
 /** The first seed is fixed, so that a regression can be distinguished from bad luck. */
@@ -41,7 +42,7 @@ for (const seed of seeds) {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 150, size: 'max' }), steps => {
         const world = new World()
-        for (const each of steps) world.do(each)
+        for (const each of steps) takeStep(world, each)
         world.finish()
       }),
       { seed, numRuns: 1000, examples: [[found]] },
@@ -64,7 +65,7 @@ test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%
   fc.assert(
     fc.property(quotas, fc.array(step, { maxLength: 150, size: 'max' }), (quotaMb, steps) => {
       const world = new World(quotaMb)
-      for (const each of steps) world.do(each)
+      for (const each of steps) takeStep(world, each)
       world.finish()
     }),
     { seed, numRuns: 300, examples: [[90, foundAtQuota]] },
