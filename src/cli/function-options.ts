@@ -4,7 +4,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { flagSettings, functionSettings, type Setting } from '../model/function-settings.ts'
 import { expectedSyntax, parseSetting, toApiSettings } from '../model/setting-texts.ts'
 import { envFile } from './env-file.ts'
-import { overriddenKeys, spacedNameWarnings } from './input-warnings.ts'
+import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'
 import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
 
 const settingsHeading = 'Function settings:'
@@ -72,6 +72,7 @@ export function flagWarnings(options: FnOptions): string[] {
   return [
     ...(envFile?.warnings ?? []),
     ...spacedNameWarnings(Object.keys(config)),
+    ...unprotectedWarnings(annotation, config).map(text => `warning: ${text}`),
     ...overridden.map(key => `warning: --annotation ${key} is ignored, because a flag sets it too`),
   ]
 }

@@ -1,4 +1,5 @@
 /** Finds input that is accepted, as in earlier releases, but is likely a mistake. Pure. */
+import { annotationOf, protectionAskedBy } from '../model/protective.ts'
 
 type Values = Readonly<Record<string, unknown>>
 
@@ -7,6 +8,28 @@ export function overriddenKeys(loser: Values, winner: Values): string[] {
   return Object.keys(loser).filter(
     key => Object.hasOwn(winner, key) && JSON.stringify(winner[key]) !== JSON.stringify(loser[key]),
   )
+}
+
+/**
+ * Annotations and variables have names of the user's choice, so one that looks like a protective
+ * setting cannot be refused. Most such names are plausible for a variable.
+ */
+export function unprotectedWarnings(annotations: Values = {}, config: Values = {}): string[] {
+  const suspects = [
+    ...Object.entries(annotations)
+      .filter(([key]) => !key.startsWith('fnd.io/'))
+      .map(([key, value]) => ({ kind: 'annotation', key, value })),
+    ...Object.entries(config)
+      .filter(([key]) => key === 'private' || key.startsWith('fnd.io/'))
+      .map(([key, value]) => ({ kind: 'variable', key, value })),
+  ]
+  return suspects.flatMap(({ kind, key, value }) => {
+    const name = protectionAskedBy(key, String(value ?? ''))
+    if (name === undefined || name === 'exclude') return []
+    return name === 'private'
+      ? `the ${kind} ${key} does not make a function private; use --private, or the field private`
+      : `the ${kind} ${key} protects nothing; set the annotation ${annotationOf(name)}`
+  })
 }
 
 export function spacedNameWarnings(names: readonly string[]): string[] {

@@ -33,3 +33,19 @@ test('a name with a space and an overridden annotation get warnings', () => {
     expect.stringContaining('fnd.io/attempts is ignored'),
   ])
 })
+
+test.each([
+  [{ annotation: { private: true } }, 'annotation private does not make a function private'],
+  [{ annotation: { Privat: 'yes' } }, 'use --private'],
+  [{ annotation: { public: false } }, 'use --private'],
+  [{ annotation: { rate_limit: '1/s' } }, 'set the annotation fnd.io/rate-limit'],
+  [{ config: { private: 'true' } }, 'variable private does not make a function private'],
+  [{ config: { 'fnd.io/jwt-key': 'k' } }, 'set the annotation fnd.io/jwt-key'],
+])('%j protects nothing, and gets a warning', (flags, text) => {
+  expect(flagWarnings(flags)).toEqual([expect.stringContaining(text)])
+})
+
+test("real settings, removals and names of one's own get no warning", () => {
+  const annotation = { 'fnd.io/private': true, private: '', 'fly.io/private': true, owner: 'ada' }
+  expect(flagWarnings({ annotation, config: { NETWORK: 'test', JWT_KEY: 'k' } })).toEqual([])
+})

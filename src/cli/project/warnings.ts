@@ -1,16 +1,20 @@
 /** Warns of fields that a deploy ignores or takes literally, after stages are merged. Pure. */
-import { overriddenKeys } from '../input-warnings.ts'
+import { overriddenKeys, unprotectedWarnings } from '../input-warnings.ts'
 import type { FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
 import { settingsOf } from './request.ts'
 import { bareVariable, type Variables } from './variables.ts'
 
 export function projectWarnings({ file, fields, fns }: Project, variables: Variables): string[] {
+  const mistakesIn = (own: Project['fields'] | FuncFile) => [
+    ...literalsOf(own, variables),
+    ...unprotectedWarnings(own.annotations, own.config),
+  ]
   const ofFn = (fn: ProjectFn) =>
-    [...conflictsOf(fn.fields), ...literalsOf(fn.fields, variables)].map(
+    [...conflictsOf(fn.fields), ...mistakesIn(fn.fields)].map(
       text => `warning: ${fn.file}: function ${fn.name}: ${text}`,
     )
-  const ofApp = literalsOf(fields, variables).map(text => `warning: ${file}: ${text}`)
+  const ofApp = mistakesIn(fields).map(text => `warning: ${file}: ${text}`)
   return [...ofApp, ...fns.flatMap(ofFn)]
 }
 
