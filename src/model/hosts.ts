@@ -108,12 +108,24 @@ export function hostField(given: readonly string[] | undefined): HostFields['hos
 }
 
 /**
- * The default host names of a web service, in order of preference. The second is for when the
- * first is taken, as happens if two names differ only in case or punctuation.
+ * The domains of an app's default host names, in order of preference. Names that differ only in
+ * case or punctuation give the same label, which then belongs only to an app of exactly that name.
  */
-export function defaultHostsOf(app: string, fn: string, domain: string): string[] {
-  const tag = createHash('sha256').update(`${app}/${fn}`).digest('hex').slice(0, 6)
-  return ['', `-${tag}`].map(suffix => `${labelOf(fn, suffix)}.${labelOf(app, '')}.${domain}`)
+export function appDomainsOf(app: string, domain: string, allApps: readonly string[]): string[] {
+  const taken = new Set(allApps.filter(name => name !== app).map(name => labelOf(name, '')))
+  const labels = labelsOf(app, app).filter(label => label === app || !taken.has(label))
+  return labels.map(label => `${label}.${domain}`)
+}
+
+/** The default host names of a web service, in order of preference. */
+export function defaultHostsOf(app: string, fn: string, appDomains: readonly string[]): string[] {
+  return appDomains.flatMap(domain => labelsOf(fn, `${app}/${fn}`).map(one => `${one}.${domain}`))
+}
+
+/** The second label is for when the first is taken. */
+function labelsOf(name: string, path: string): string[] {
+  const tag = createHash('sha256').update(path).digest('hex').slice(0, 6)
+  return ['', `-${tag}`].map(suffix => labelOf(name, suffix))
 }
 
 function labelOf(name: string, suffix: string): string {

@@ -287,6 +287,7 @@ function localState(
     trigger: id => routes.triggerById(id),
     addressClash: (trigger, ignoredIds) => routes.addressClash(trigger, ignoredIds),
     triggersAtHost: name => routes.triggersAtHost(name),
+    appNames: () => routes.appNames(),
     hostNames: () => routes.hostNames(),
     clusterVersion: () => db.clusterVersion,
     nextNodeId: () => db.nextNodeId,

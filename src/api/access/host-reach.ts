@@ -3,8 +3,8 @@
  * reach it, so such a token gets no name that someone with wider rights has not chosen for it.
  */
 import {
+  appDomainsOf,
   defaultHostSetting,
-  defaultHostsOf,
   hostSetting,
   redirectWwwSetting,
   wildcardOf,
@@ -15,26 +15,31 @@ import type { Reads } from '../../store/state/state.ts'
 export interface NewHost {
   /** A host name or a wildcard. */
   readonly name: string
-  readonly app: { readonly id: string; readonly name: string }
+  readonly appId: string
   /** The token's host names. */
   readonly granted: readonly string[]
   /** The host name by which the request came. */
   readonly requested: string
-  /** The domain of default host names. */
-  readonly domain: string
+  /** The domains of the app's default host names. */
+  readonly domains: readonly string[]
+}
+
+/** An app that has a token counts even before its first deploy. */
+export function ownDomainsOf(state: Reads, app: string, domain: string): string[] {
+  const scopes = state.tokens().flatMap(token => token.app || [])
+  return appDomainsOf(app, domain, [...state.appNames(), ...scopes])
 }
 
 /** Why the token may not give the name to its app; undefined if it may. */
 export function whyHostNotGranted(state: Reads, host: NewHost): string | undefined {
-  const { name, app, granted, requested, domain } = host
+  const { name, appId, granted, requested, domains } = host
   if (name === requested || name === wildcardOf(requested)) {
     return `the host ${name} would receive the requests for ${requested}, a name of this server`
   }
-  const defaults = defaultHostsOf(app.name, '', domain).map(wildcardOf)
   const isAllowed = (one: string) =>
     granted.includes(one) ||
-    defaults.includes(one) ||
-    state.triggersAtHost(one).some(({ appId }) => appId === app.id)
+    domains.some(domain => one === `*.${domain}`) ||
+    state.triggersAtHost(one).some(trigger => trigger.appId === appId)
   if (isAllowed(name) || isAllowed(wildcardOf(name))) return undefined
   return (
     `the app does not have the host ${name} yet. Deploy that name once with a token for all ` +

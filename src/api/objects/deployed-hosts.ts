@@ -1,13 +1,16 @@
 /** The host names that a deploy gives to a function's trigger. */
 import {
+  appDomainsOf,
   defaultHostSetting,
   defaultHostsOf,
   type HostFields,
   hostAnnotations,
   hostSetting,
+  wildcardOf,
 } from '../../model/hosts.ts'
 import type { Annotations, App, Fn } from '../../model/objects.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
+import { ownDomainsOf } from '../access/host-reach.ts'
 import type { AdminDeps } from '../admin.ts'
 import { ownHosts } from '../own-hosts.ts'
 import type { EnvironmentDeps } from './environment.ts'
@@ -77,10 +80,18 @@ function defaultHostOf(
   const stored = JSON.parse(old[defaultHostSetting] ?? '""') as string
   // An earlier version may still be a service.
   if (serviceOf(deps, fn) === undefined) return stored
-  const names = defaultHostsOf(app.name, fn.name, config.domain)
-  if (names.includes(stored)) return stored
+  const namesIn = (domains: readonly string[]) => defaultHostsOf(app.name, fn.name, domains)
+  const names = namesIn(ownDomainsOf(state, app.name, config.domain))
+  // A service keeps its name when an app with a similar name appears.
+  const isKept =
+    state.triggersAtHost(stored).some(({ fnId }) => fnId === fn.id) &&
+    namesIn(appDomainsOf(app.name, config.domain, [])).includes(stored)
+  if (isKept || names.includes(stored)) return stored
   const reserved = ownHosts(config, state.nodes())
   const isFree = (name: string) =>
-    !reserved.has(name) && !isPlanned?.(name) && state.triggersAtHost(name).length === 0
+    !reserved.has(name) &&
+    !isPlanned?.(name) &&
+    state.triggersAtHost(name).length === 0 &&
+    state.triggersAtHost(wildcardOf(name)).every(({ appId }) => appId === app.id)
   return names.find(isFree) ?? names[0] ?? ''
 }

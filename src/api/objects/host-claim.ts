@@ -5,7 +5,6 @@
 import { FndError } from '../../base/errors.ts'
 import type { Config } from '../../config/config.ts'
 import {
-  defaultHostsOf,
   type Host,
   hostsOf,
   isWildcard,
@@ -16,7 +15,7 @@ import {
 import type { Trigger } from '../../model/objects.ts'
 import type { HostClash } from '../../store/state/addresses.ts'
 import type { Reads } from '../../store/state/state.ts'
-import { whyHostNotGranted } from '../access/host-reach.ts'
+import { ownDomainsOf, whyHostNotGranted } from '../access/host-reach.ts'
 import type { Visit } from '../access/visit.ts'
 import { type OwnAddresses, ownHosts } from '../own-hosts.ts'
 
@@ -69,14 +68,15 @@ function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host)
 
 function checkScope(deps: HostClaimDeps, app: string, trigger: Trigger, name: string): void {
   const { state, config, visit } = deps
-  const reason = touchesOtherApp(deps, app, trigger, name)
+  const domains = ownDomainsOf(state, app, config.domain)
+  const reason = touchesOtherApp(deps, domains, trigger, name)
     ? `the host ${name} overlaps with the host names of another app`
     : whyHostNotGranted(state, {
         name,
-        app: { id: trigger.appId, name: app },
+        appId: trigger.appId,
         granted: visit.identity.token?.hosts ?? [],
         requested: new URL(visit.parts.request.url).hostname.replace(/\.$/, ''),
-        domain: config.domain,
+        domains,
       })
   if (reason !== undefined) throw visit.refuseOutside(reason)
 }
@@ -84,17 +84,17 @@ function checkScope(deps: HostClaimDeps, app: string, trigger: Trigger, name: st
 /** Whether another app has the name, one that it covers or is covered by, or may get it later. */
 function touchesOtherApp(
   { state, config }: HostClaimDeps,
-  app: string,
+  ownDomains: readonly string[],
   trigger: Trigger,
   name: string,
 ) {
   const covered = isWildcard(name) ? state.hostNames().filter(one => wildcardOf(one) === name) : []
   const users = [name, wildcardOf(name), ...covered].flatMap(one => state.triggersAtHost(one))
   if (users.some(({ appId }) => appId !== trigger.appId)) return true
+  if (state.triggersAtHost(name).length > 0) return false
   // Default host names are `<function>.<app>.<domain>`.
   const below = name.endsWith(`.${config.domain}`) ? name.slice(0, -config.domain.length - 1) : ''
-  const [ownWildcard = ''] = defaultHostsOf(app, '', config.domain).map(wildcardOf)
-  return below.includes('.') && !name.endsWith(ownWildcard.slice(1))
+  return below.includes('.') && !ownDomains.some(domain => name.endsWith(`.${domain}`))
 }
 
 function sharesHost({ annotations }: Trigger): boolean {

@@ -54,6 +54,10 @@ export class RouteTable implements Routes {
     return id === undefined ? undefined : this.#apps.get(id)
   }
 
+  appNames(): string[] {
+    return [...this.#appIdByName.keys()]
+  }
+
   fnBySource(app: App, source: string): FnRoute | undefined {
     const trigger = this.#addresses.exact(app.id, source)
     return trigger === undefined ? undefined : this.#fns.get(trigger.fnId)

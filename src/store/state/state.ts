@@ -11,6 +11,7 @@ export interface Reads extends Queries {
   /** The triggers of all apps that are served under this host name. */
   triggersAtHost(name: string): Trigger[]
   hostNames(): string[]
+  appNames(): string[]
 }
 
 /** The state as the store provides it, without forwarding to other nodes. */

@@ -1,6 +1,6 @@
 /** A token for one app cannot take a name by which clients reach the server. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { openServer, type Server } from './server.ts'
+import { openServer, type Server, treeOf, uploadTree } from './server.ts'
 
 setDefaultTimeout(120_000)
 
@@ -61,6 +61,30 @@ test('it redeploys the names of its app, but adds none by a redirect', async () 
   }
 })
 
+test('apps with similar names do not share default names', async () => {
+  const manifest = { version: 1, kind: 'service', processes: { web: 'true' } }
+  const service = treeOf({ 'fnd.json': JSON.stringify(manifest) })
+  const hostOf = async (token: string, app: string, name: string) => {
+    await uploadTree(server, token, service)
+    const { trigger } = (await deploy(token, { app, name, image: service.image })).body
+    return trigger.annotations['fnd.io/default-host']
+  }
+  const similar = await server.token('similar', 'deploy', 'My_App')
+  expect(await hostOf(similar, 'My_App', 'old')).toBe('old.my-app.apps.example')
+
+  const exact = await server.token('exact', 'deploy', 'my-app')
+  for (const host of ['api.my-app.apps.example', '*.my-app.apps.example']) {
+    expect((await deploy(similar, { app: 'My_App', host })).status).toBe(403)
+  }
+  const own = await hostOf(similar, 'My_App', 'api')
+  expect(own).toMatch(/^api\.my-app-[0-9a-f]{6}\.apps\.example$/)
+  expect(await hostOf(similar, 'My_App', 'old')).toBe('old.my-app.apps.example')
+  expect(await hostOf(exact, 'my-app', 'api')).toBe('api.my-app.apps.example')
+  const host = own.replace('api', 'next')
+  expect((await deploy(exact, { app: 'my-app', host })).status).toBe(403)
+  expect((await deploy(similar, { app: 'My_App', host })).status).toBe(200)
+})
+
 test('two concurrent updates do not add up to a new name', async () => {
   const line = `PUT /v2/triggers/${trigger.id}`
   const changes = [{ 'fnd.io/default-host': 'fn.example' }, { 'fnd.io/host': '' }]
@@ -75,7 +99,9 @@ test('two concurrent updates do not add up to a new name', async () => {
 test('it takes the names that it was created with, except the one that it came by', async () => {
   const hosts = ['new.example', '*.preview.example']
   const { token } = (await tokenWith('named', { hosts })).body
-  expect((await server.ok('GET /fnd/v1/tokens')).items[1]).toMatchObject({ name: 'named', hosts })
+  expect((await server.ok('GET /fnd/v1/tokens')).items).toContainEqual(
+    expect.objectContaining({ name: 'named', hosts }),
+  )
   const statusOf = async (host: string, headers = {}) =>
     (await deploy(token, { name: 'h', host }, headers)).status
   for (const host of ['fn.preview.example', '*.preview.example']) {
