@@ -2,6 +2,7 @@
 import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type Env, runtimeEnv, runtimeScript, workerEnv } from '../process/environment.ts'
+import { cutDestroyedResponses, rethrowHandlerErrors } from '../worker/node-errors.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { printScriptCommand } from './package-scripts.ts'
 import { preferInstalledPackages } from './preload.ts'
@@ -19,7 +20,8 @@ export function writeCommands(dir: string, seenDir: string, fndPath: string): vo
     `#!/bin/sh\ncommand=$(BUN_OPTIONS= ${runner} ${name} "$@") || exit\neval "$command"\n`,
   ]
   const files = Object.entries({
-    'preload.js': `(${preferInstalledPackages})()\n`,
+    'preload.js': `(${preferInstalledPackages})();
+(${rethrowHandlerErrors})(${cutDestroyedResponses})\n`,
     'scripts.js': `(${printScriptCommand})(process.argv.slice(2))\n`,
     'any/bun': runtimeScript(fndPath),
     // Under the name `node`, Bun takes Node's arguments. It ignores NODE_OPTIONS, and lacks -v.

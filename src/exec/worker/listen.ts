@@ -10,6 +10,7 @@ import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { dirname, join } from 'node:path'
 import { admits, admitsNode, recalledResponse } from './admission.ts'
 import { peerOf, withOriginalUrl } from './caller.ts'
+import { catchHandlerErrors } from './node-errors.ts'
 
 const socketName = 'http.sock'
 const fndPath = /^\/(?:t|r|invoke|v[12]|fnd)\//
@@ -34,6 +35,7 @@ export class ServerInterceptor {
   readonly #begun = Promise.withResolvers<void>()
   #hasBegun = false
   #isIgnoring = false
+  #hasHttp = false
   #count = 0
   /** The socket of the first server on each port. */
   readonly #sockets = new Map<number, string>()
@@ -120,11 +122,7 @@ export class ServerInterceptor {
 
   /** Intercepts `listen` of Node's HTTP servers. */
   installNode(): void {
-    const {
-      Agent,
-      Server: Servers,
-      ServerResponse,
-    } = require('node:http') as typeof import('node:http')
+    const { Agent, Server: Servers, ServerResponse } = this.#loadHttp()
     acceptFakeSockets(ServerResponse.prototype)
     const interceptor = this
     const connect = Agent.prototype.createConnection
@@ -155,10 +153,17 @@ export class ServerInterceptor {
       return this.begun
     }
     const exported = form.listener
-    const { createServer } = require('node:http') as typeof import('node:http')
+    const { createServer } = this.#loadHttp()
     const server = typeof exported === 'function' ? createServer(exported) : exported
     this.#listen(server, Number(process.env.PORT ?? 0), path => server.listen({ path }))
     return this.begun
+  }
+
+  #loadHttp(): typeof import('node:http') {
+    const http = require('node:http') as typeof import('node:http')
+    if (!this.#hasHttp) catchHandlerErrors(http)
+    this.#hasHttp = true
+    return http
   }
 
   #listen(server: Server, port: number, listen: (path: string) => Server): Server {

@@ -47,25 +47,18 @@ function isSmallData({ headers }: IncomingMessage): boolean {
 
 export function withHelpers(call: Call): RequestListener {
   const wants = wantsBody(call)
-  return (request, response) => {
+  return async (request, response) => {
     addResponseHelpers(response)
     addExpressHelpers(response as HelperResponse)
     addRequestHelpers(request)
-    const run = async () => {
-      const isRead = wants === 'yes' || (wants === 'maybe' && isSmallData(request))
-      if (isRead && !(await addBody(request)) && wants === 'yes')
-        return void response.writeHead(400).end('Invalid JSON')
-      const value = await call(request, response)
-      // As in micro, the return value is the response, unless one was already sent.
-      if (isData(value) && !response.headersSent && !response.writableEnded) {
-        ;(response as HelperResponse).send(value)
-      }
+    const isRead = wants === 'yes' || (wants === 'maybe' && isSmallData(request))
+    if (isRead && !(await addBody(request)) && wants === 'yes')
+      return void response.writeHead(400).end('Invalid JSON')
+    const value = await call(request, response)
+    // As in micro, the return value is the response, unless one was already sent.
+    if (isData(value) && !response.headersSent && !response.writableEnded) {
+      ;(response as HelperResponse).send(value)
     }
-    run().catch(error => {
-      console.error('Error in function:', error)
-      if (!response.headersSent) response.statusCode = 500
-      response.end()
-    })
   }
 }
 

@@ -1,0 +1,73 @@
+/**
+ * Keeps a `node:http` handler that fails from looking successful: Bun ends its response with status
+ * 200. The first two functions also run from their source text, so they use nothing of this file.
+ */
+import type { ServerResponse } from 'node:http'
+
+type Http = typeof import('node:http')
+type Emit = (event: string, ...args: unknown[]) => boolean
+
+/** Makes `response.destroy()` break the connection, as on Node. A failed `pipeline` calls it. */
+export function cutDestroyedResponses({ ServerResponse: { prototype } }: Http): void {
+  const { destroy } = prototype
+  prototype.destroy = function (error) {
+    if (!this.writableEnded) this.socket?.destroy?.()
+    return destroy.call(this, error)
+  }
+}
+
+/** In a web service, an exception of a handler stays uncaught, as on Node. */
+export function rethrowHandlerErrors(cut: typeof cutDestroyedResponses): void {
+  const install = (http: Http) => {
+    cut(http)
+    const emit = http.Server.prototype.emit as Emit
+    http.Server.prototype.emit = function (event: string, ...args: unknown[]) {
+      try {
+        return emit.call(this, event, ...args)
+      } catch (error) {
+        const response = args[1]
+        if (response instanceof http.ServerResponse && !response.writableEnded) response.destroy()
+        throw error
+      }
+    }
+  }
+  // `node:http` listens through this. Other programs are spared the time to load that module.
+  const { serve } = Bun
+  let isInstalled = false
+  Bun.serve = ((options: Parameters<typeof serve>[0]) => {
+    if (!isInstalled && 'onNodeHTTPRequest' in options) {
+      isInstalled = true
+      install(process.getBuiltinModule('node:http'))
+    }
+    return serve(options)
+  }) as typeof serve
+}
+
+/** In a function, a handler that throws or rejects fails only its own call. */
+export function catchHandlerErrors(http: Http): void {
+  cutDestroyedResponses(http)
+  const emit = http.Server.prototype.emit as Emit
+  http.Server.prototype.emit = function (event: string, ...args: unknown[]) {
+    if (event !== 'request') return emit.call(this, event, ...args)
+    const listeners = this.rawListeners(event)
+    const response = args[1] as ServerResponse
+    try {
+      for (const listener of listeners) {
+        const result: unknown = Reflect.apply(listener, this, args)
+        if (result instanceof Promise) result.catch(error => failCall(response, error))
+      }
+    } catch (error) {
+      failCall(response, error)
+    }
+    return listeners.length > 0
+  }
+}
+
+function failCall(response: ServerResponse, error: unknown): void {
+  console.error('Error in function:', error)
+  if (response.writableEnded) return
+  if (response.headersSent) return void response.destroy()
+  for (const name of response.getHeaderNames()) response.removeHeader(name)
+  // The header tells this from a 502 that the code sends.
+  response.writeHead(502, { 'fn-fdk-version': 'fnd' }).end()
+}
