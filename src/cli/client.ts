@@ -2,7 +2,7 @@ import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { withTrueBounds } from '../base/errors.ts'
 import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
-import { commitHeader, tokenPrefix } from '../model/access.ts'
+import { commitHeader, damageHeader, tokenPrefix } from '../model/access.ts'
 import type { LocalServers } from './machine.ts'
 import { lacksMark, notFndError, probePath, versionOfProbe, versionShownBy } from './provenance.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
@@ -24,6 +24,8 @@ export interface ClientEvents {
   stale(reason: string): void
   /** The response lacks the data of the nodes with these ids, which were unreachable. */
   missing(nodes: string): void
+  /** The server has damaged rows, which its lists leave out. */
+  damaged(): void
 }
 
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
@@ -135,6 +137,7 @@ export class FndClient {
         this.callsUrl = response.headers.get('fnd-calls-url') ?? this.url
       const missing = response.headers.get('fnd-missing-nodes')
       if (missing !== null && request.isPublic !== true) this.#events?.missing(missing)
+      if (response.ok && response.headers.has(damageHeader)) this.#events?.damaged()
       return response
     } catch (cause) {
       if (request.signal?.aborted === true) throw cause

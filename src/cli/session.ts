@@ -25,7 +25,7 @@ export class Session {
   readonly isJson: boolean
   readonly flags: GlobalOptions
   #client: FndClient | undefined
-  #hasWarnedOfStale = false
+  readonly #warned = new Set<string>()
   /** The missing nodes of the last warning. */
   #missing = ''
 
@@ -62,21 +62,28 @@ export class Session {
     await this.terminal.line(this.isJson ? JSON.stringify(value, null, 2) : text())
   }
 
+  #warnOnce(subject: string, text: string): void {
+    if (!this.#warned.has(subject)) this.terminal.note(`warning: ${text}`)
+    this.#warned.add(subject)
+  }
+
   #connect(): FndClient {
     const { config } = this
     return new FndClient(config, this.host.machine, {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
-      stale: reason => {
-        if (this.#hasWarnedOfStale) return
-        this.#hasWarnedOfStale = true
-        this.terminal.note(`warning: ${reason}; showing possibly stale data from ${config.url}`)
-      },
+      stale: reason =>
+        this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
       missing: nodes => {
         if (nodes === this.#missing) return
         this.#missing = nodes
         const them = nodes.includes(',') ? `nodes ${nodes}` : `node ${nodes}`
         this.terminal.note(`warning: ${them} did not respond; the result is incomplete`)
       },
+      damaged: () =>
+        this.#warnOnce(
+          'damage',
+          'the server has damaged data, which lists leave out; see fnd status',
+        ),
     })
   }
 }

@@ -23,3 +23,6 @@ export function joinTokenKeyOf(token: string): { readonly id: string; readonly s
 
 /** Marks the responses of fnd's own routes, so that a client can tell them from any others. */
 export const clusterVersionHeader = 'fnd-cluster-version'
+
+/** Marks the API's responses while the node has damaged rows, which lists leave out. */
+export const damageHeader = 'fnd-data-damaged'

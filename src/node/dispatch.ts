@@ -12,7 +12,7 @@ import { type GatewayDeps, invokeFastPath } from '../gateway/invoke.ts'
 import { triggerFastPath } from '../gateway/triggers.ts'
 import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
-import { clusterVersionHeader } from '../model/access.ts'
+import { clusterVersionHeader, damageHeader } from '../model/access.ts'
 import type { Store } from '../store/replica.ts'
 import { adminHandler, type Fetch, mainRouter } from './admin/handlers.ts'
 import type { AdminPorts, AdminSide } from './admin/ports.ts'
@@ -50,10 +50,11 @@ export function makeDispatcher(deps: DispatchDeps): Handlers {
   }
 }
 
-function withMark({ state }: Store, router: Fetch): Fetch {
+function withMark({ state, scrubber }: Store, router: Fetch): Fetch {
   const respond = async (request: Request): Promise<Response> => {
     const response = await router(request)
     response.headers.set(clusterVersionHeader, String(state.clusterVersion()))
+    if (scrubber.hasNewDamage || scrubber.damage.length > 0) response.headers.set(damageHeader, '1')
     return response
   }
   return request => (isCallPath(pathOf(request.url)) ? router(request) : respond(request))

@@ -15,7 +15,7 @@ import { schedulesOf } from '../model/schedule.ts'
 import { Bundles } from '../store/bundles/bundles.ts'
 import { withAppName } from '../store/damage/damage.ts'
 import { RepairNotes } from '../store/damage/notes.ts'
-import { dropDamage, findDamage, throwIfFileIsLost } from '../store/damage/salvage.ts'
+import { dropDamage, findDamage } from '../store/damage/salvage.ts'
 import { DataLock } from '../store/disk/lock.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { JournaledLog } from '../store/log/log.ts'
@@ -78,16 +78,11 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
   const storeDir = mustHoldData(dataDir)
   using _lock = new DataLock(dataDir)
   using db = new StateDb(join(storeDir, 'state.db'))
-  const log = await JournaledLog.open({
-    dir: storeDir,
-    identity: mustHaveIdentity,
-    freeBytesMin: 0,
-  })
+  const log = await openLog(storeDir)
   try {
     const { identity, lastIndex, hardState } = log
     const { appliedIndex, confState } = db
-    const damaged = findDamage(storeDir).map(one => withAppName(one, db.rows).name)
-    throwIfFileIsLost(storeDir, db, log)
+    const damaged = findDamage(storeDir, log).map(one => withAppName(one, db.rows).name)
     return {
       clusterId: identity.clusterId,
       nodeId: identity.nodeId,
@@ -112,7 +107,8 @@ export async function recoverData(dataDir: string): Promise<Restored> {
   usePrivateUmask()
   const storeDir = mustHoldData(dataDir)
   using _lock = new DataLock(dataDir)
-  await dropDamage(storeDir)
+  const log = await openLog(storeDir)
+  await dropDamage(storeDir, log).finally(() => log.close())
   const clusterId = randomUUID()
   const { identity, index } = await recoverStore({
     storeDir,
@@ -197,6 +193,10 @@ async function missingBundles(dataDir: string): Promise<readonly string[]> {
   using db = new StateDb(join(dataDir, 'store', 'state.db'))
   await using bundles = new Bundles(join(dataDir, 'bundles'))
   return referencedBundles(db.rows.all(imagesSql)).filter(hash => bundles.get(hash) === undefined)
+}
+
+function openLog(dir: string): Promise<JournaledLog> {
+  return JournaledLog.open({ dir, identity: mustHaveIdentity, freeBytesMin: 0 })
 }
 
 function mustHaveIdentity(): never {

@@ -4,6 +4,7 @@
  */
 import { FndError } from '../base/errors.ts'
 import type { Policy } from '../model/retry-policy.ts'
+import { ifIntact } from '../store/damage/damage.ts'
 import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
 import { callsMax, moveVersion } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
@@ -109,7 +110,8 @@ export class QueuedCalls {
       .flat()
       .sort((a, b) => (a.position < b.position ? -1 : 1))) {
       if (next !== undefined && position > next) break
-      if (accepts?.(this.#requireRow(id)) === false) continue
+      const row = ifIntact(() => queue.call(id))
+      if (row === undefined || accepts?.(row) === false) continue
       if (found.set(id, position).size === foundMax) next = position
     }
     const all = await this.viewsOf([...found.keys()])

@@ -9,6 +9,7 @@ import { checkState } from './damage/state-check.ts'
 import { checkStructure } from './disk/lmdb-structure.ts'
 import type { DiskThread } from './disk/thread-client.ts'
 import type { JournaledLog } from './log/log.ts'
+import { recoveryHint } from './log/records.ts'
 import { Machines } from './machine.ts'
 import { QueueFile } from './queue/file.ts'
 import { RedisFile } from './redis/file.ts'
@@ -38,15 +39,21 @@ export async function openMachines(options: MachinesOptions): Promise<OpenMachin
   try {
     return await open(options)
   } catch (cause) {
-    if (cause instanceof StartError) throw new DamagedStateError(cause.message, { cause })
     const { code = '', message } = cause as Error & { code?: string }
+    const { dataDir, log } = options
+    const remedy = () => {
+      const isDroppable = canDropDamage(join(dataDir, 'store'), log)
+      return `To go on, ${remedyOf({ isDroppable }, dataDir)}.`
+    }
+    // That hint is for the log. No other member relies on these files.
+    if (cause instanceof StartError) {
+      throw new DamagedStateError(message.replace(recoveryHint, remedy), { cause })
+    }
     if (!isDamageError(cause) && !/^SQLITE_(CORRUPT|NOTADB)/.test(code)) throw cause
     const what = isDamageError(cause)
       ? cause.detail?.replace(/;[^;]*$/, '')
       : `state.db (${message})`
-    const isDroppable = isDamageError(cause) && canDropDamage(join(options.dataDir, 'store'))
-    const remedy = remedyOf({ isDroppable }, options.dataDir)
-    throw new DamagedStateError(`Stored data is damaged: ${what}. To go on, ${remedy}.`, { cause })
+    throw new DamagedStateError(`Stored data is damaged: ${what}. ${remedy()}`, { cause })
   }
 }
 

@@ -20,8 +20,10 @@ import type { Identity, Network } from '../raft/ports.ts'
 import { criticalScheduler } from '../raft/scheduler.ts'
 import { Bundles } from './bundles/bundles.ts'
 import { CheckedMachine } from './damage/checked-machine.ts'
+import { refusalOf } from './damage/damage.ts'
 import type { Quarantine } from './damage/quarantine.ts'
 import { Scrubber } from './damage/scrub.ts'
+import { describeRow } from './damage/state-check.ts'
 import { isDeletion } from './deletions.ts'
 import { checkStructure } from './disk/lmdb-structure.ts'
 import { DataLock } from './disk/lock.ts'
@@ -205,8 +207,10 @@ function snapshotsOf(
 /** Builds the interfaces through which the rest of fnd reads rows and subscribes to changes. */
 function viewsOf({ db, machine, quarantine }: OpenMachines, group: Group) {
   const routes = new RouteTable(quarantine.blank(db.rows))
+  // The start has verified the rows that the routes were made from.
+  db.onDamage(row => quarantine.add(describeRow(db.rows, row)))
   const state = localState(db, routes, group, quarantine)
-  const onTable = subscribeViews(db, routes, machine)
+  const onTable = subscribeViews(db, routes, machine, quarantine)
   const versions = new VersionRoutes(routes, state)
   onTable('versions', () => versions.readShares())
   return {
@@ -294,7 +298,10 @@ function localState(
     async proposeLocally(command) {
       const { index, result } = await group.propose(encodeCommand(command, db.clusterVersion))
       // The state machine is `StateDb`, whose results are outcomes.
-      return { index, outcome: result as Outcome }
+      const outcome = result as Outcome
+      const damage = outcome?.ok && outcome.object && quarantine.damageOfObject(outcome.object.id)
+      if (damage) throw refusalOf(damage)
+      return { index, outcome }
     },
   }
 }

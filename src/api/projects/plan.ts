@@ -61,8 +61,11 @@ export class Plan {
     const stored = new Map(deps.state.fns({ appId: this.app.id }, all).map(fn => [fn.name, fn]))
     for (const wanted of input.functions) {
       try {
+        // The list leaves out a damaged function, which the lookup by name refuses.
+        const { name } = wanted
+        const old = stored.get(name) ?? deps.state.fns({ appId: this.app.id, name }, all)[0]
         this.#planTriggers(
-          this.#planFn(wanted, stored.get(wanted.name)),
+          this.#planFn(wanted, old),
           wanted,
           wanted.is_app ?? isApp.get(wanted.name),
         )

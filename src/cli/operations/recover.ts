@@ -11,13 +11,16 @@ const confirmation = 'recover'
 
 const damageText = [
   'Recovery drops all damaged data, with what depends on it. A damaged app loses only its config',
-  'if its annotations can be read; check those and its invoke keys. These items are damaged:',
+  'if its annotations can be read; check those and its invoke keys. A damaged queue.mdb or',
+  'redis.mdb is kept in store/, with the suffix .damaged. These items are damaged:',
 ].join('\n')
 
 export function addRecover(program: Command, host: Host): void {
   const command = program
     .command('recover')
-    .description('turn a surviving node into a new cluster after quorum is lost')
+    .description(
+      'turn a surviving node into a new cluster after quorum is lost, or drop damaged data',
+    )
     .requiredOption('--data <dir>', 'data directory of the node, which must be stopped')
     .option('--yes', 'skip the confirmation prompt')
     .action(

@@ -93,7 +93,7 @@ export class RowGuard implements Disposable {
     const { verdict, failure } = this.#comparison
     const warnings: Warning[] = []
     if (this.#deps.store.scrubber.hasNewDamage) {
-      const message = 'a read has met a damaged row of the queue or of Redis'
+      const message = 'a read has met a damaged row'
       warnings.push({ code: 'data-damaged', message, hint: 'run `fnd status` again for its name' })
     }
     if (failure !== undefined) {

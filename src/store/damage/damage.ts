@@ -21,14 +21,12 @@ export const namedMax = 20
 
 /** Damage to the structure of a file, rather than to one row. */
 export function fileDamage(machine: MachineName, reason: string): Damage {
-  return { machine, name: machineFiles[machine], reason, isDroppable: false }
+  return { machine, name: machineFiles[machine], reason, isDroppable: machine !== 'state' }
 }
 
 export function rowDamage(machine: MachineName, key: string, reason: string): Damage {
   const name = `row ${printable(key)} of ${machineFiles[machine]}`
-  // The short keys are the position and the totals of a Redis app (docs/redis-storage.md).
-  const isNeeded = machine === 'queue' ? key === 'm' : key.length <= 3 || key.startsWith('\0')
-  return { machine, name, reason, isDroppable: !isNeeded }
+  return { machine, name, reason, isDroppable: true }
 }
 
 /** Adds the app to the name of a Redis row. */
@@ -46,6 +44,16 @@ export function isDamageError(error: unknown): error is FndError {
   return error instanceof FndError && error.code === 'data-damaged'
 }
 
+/** Undefined if `read` meets a damaged row, which must not hold up the others. */
+export function ifIntact<T>(read: () => T): T | undefined {
+  try {
+    return read()
+  } catch (cause) {
+    if (isDamageError(cause)) return undefined
+    throw cause
+  }
+}
+
 /** The log is usable but the state machines are not, so a peer's snapshot can replace them. */
 export class DamagedStateError extends StartError {}
 
@@ -53,7 +61,8 @@ export class DamagedStateError extends StartError {}
 export function remedyOf({ isDroppable }: Pick<Damage, 'isDroppable'>, dataDir: string): string {
   const restore = 'restore a backup with `fnd restore`'
   if (!isDroppable) return restore
-  return `stop fnd and run \`fnd recover --data ${dataDir}\`, which drops it, or ${restore}`
+  const recover = `stop fnd and run \`fnd recover --data ${dataDir}\``
+  return `${recover}, which lists what is lost and keeps the rest, or ${restore}`
 }
 
 function printable(key: string): string {

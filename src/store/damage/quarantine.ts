@@ -4,16 +4,22 @@ import type { DamagedRow } from '../state/sums.ts'
 import { refusalOf } from './damage.ts'
 import { ownerOf, type StateDamage } from './state-check.ts'
 
-/** A query that meets a damaged row of these tables leaves it out. With others it fails. */
-const omittedTables = [
+/** A list leaves out a damaged row of these tables. With others it fails. */
+const listedTables = [
+  'apps',
   'audit',
+  'certificates',
+  'fns',
   'join_tokens',
+  'registries',
   'secrets',
   'token_hosts',
   'tokens',
   'triggers',
   'version_authors',
 ]
+/** A damaged row of these counts as absent even if it is asked for. */
+const optionalTables = ['audit', 'join_tokens', 'triggers', 'version_authors']
 /** A function does not start without its rows in these tables. */
 const runTables = ['apps', 'fns', 'registries', 'secrets', 'versions']
 const routeTables = ['apps', 'fns', 'triggers']
@@ -21,16 +27,52 @@ const routeTables = ['apps', 'fns', 'triggers']
 export class Quarantine {
   damage: readonly StateDamage[] = []
 
-  /** Queries throw `FndError` `data-damaged` instead of returning a damaged row. */
+  /** Counts the damaged rows that reads have met before a scrub did. */
+  foundByReads = 0
+
+  add(damage: StateDamage): void {
+    const others = this.damage.filter(
+      ({ source }) => source?.table !== damage.source?.table || source?.key !== damage.source?.key,
+    )
+    if (others.length === this.damage.length) this.foundByReads += 1
+    this.damage = [...others, damage]
+  }
+
+  /** Queries leave a damaged row out, or throw `FndError` `data-damaged`. */
   guard(rows: Rows): Rows {
-    return this.#filter(rows, (_row, damage) => {
-      throw refusalOf(damage)
-    })
+    return {
+      get: (sql, ...values) => {
+        const row = rows.get(sql, ...values)
+        return row && this.#isUsable(row, optionalTables) ? row : undefined
+      },
+      all: (sql, ...values) => {
+        let found = rows.all(sql, ...values)
+        if (this.damage.length === 0) return found
+        // A short page would pass for the last one.
+        const limit = sql.endsWith('LIMIT ?') ? Number(values.at(-1)) : Infinity
+        if (found.length === limit) {
+          found = rows.all(sql, ...values.slice(0, -1), limit + this.damage.length)
+        }
+        return found.filter(row => this.#isUsable(row, listedTables)).slice(0, limit)
+      },
+    }
   }
 
   /** For the route table, which keeps damaged functions so that they do not count as deleted. */
-  blank(rows: Rows): Rows {
-    return this.#filter(rows, row => ({ ...row, config: '{}', annotations: '{}' }))
+  blank(rows: Rows): Pick<Rows, 'all'> {
+    const replace = (row: Row): Row[] => {
+      const table = this.#damageOf(row)?.source?.table
+      if (table === undefined) return [row]
+      return table === 'triggers' ? [] : [{ ...row, config: '{}', annotations: '{}' }]
+    }
+    return { all: (sql, ...values) => rows.all(sql, ...values).flatMap(replace) }
+  }
+
+  /** The damage to the row of an app, a function or a trigger. */
+  damageOfObject(id: string | number): StateDamage | undefined {
+    return this.damage.find(
+      ({ source }) => routeTables.includes(source?.table ?? '') && source?.key === `["${id}"]`,
+    )
   }
 
   /** Throws `FndError` `data-damaged` if a row of the function, or of its app, is damaged. */
@@ -51,22 +93,15 @@ export class Quarantine {
     if (damage !== undefined) throw refusalOf(damage)
   }
 
-  #filter(rows: Rows, replace: (row: Row, damage: StateDamage) => Row): Rows {
-    const check = (row: Row): Row[] => {
-      const damage = this.damage.find(({ source }) => source && isSame(source, row))
-      if (damage === undefined) return [row]
-      return omittedTables.includes(damage.source?.table ?? '') ? [] : [replace(row, damage)]
-    }
-    return {
-      get: (sql, ...values) => {
-        const row = rows.get(sql, ...values)
-        return row === undefined || this.damage.length === 0 ? row : check(row)[0]
-      },
-      all: (sql, ...values) => {
-        const found = rows.all(sql, ...values)
-        return this.damage.length === 0 ? found : found.flatMap(check)
-      },
-    }
+  #isUsable(row: Row, omittedTables: readonly string[]): boolean {
+    const damage = this.#damageOf(row)
+    if (damage === undefined) return true
+    if (omittedTables.includes(damage.source?.table ?? '')) return false
+    throw refusalOf(damage)
+  }
+
+  #damageOf(row: Row): StateDamage | undefined {
+    return this.damage.find(({ source }) => source && isSame(source, row))
   }
 }
 

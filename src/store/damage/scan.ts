@@ -14,6 +14,8 @@ export interface Scan {
   /** The pages to read, the next one last. Empty when the scan is complete. */
   readonly pending: Subtree[]
   readonly damage: Damage[]
+  /** The pages that cannot be read. */
+  readonly lost: Subtree[]
   /** App ids by the prefix of their Redis rows, which come after the rows that give it. */
   readonly appIds: Map<string, string>
   rowCount: number
@@ -34,6 +36,7 @@ export function newScan(
     skipped,
     pending: [],
     damage: [],
+    lost: [],
     appIds: new Map(),
     rowCount: 0,
     hash: 0,
@@ -54,7 +57,14 @@ export function continueScan(
     for (let bytes = 0; bytes < bytesMax; ) {
       const subtree = scan.pending.pop()
       if (subtree === undefined) break
-      bytes += scanPage(scan, file, subtree, onRow)
+      try {
+        bytes += scanPage(scan, file, subtree, onRow)
+      } catch (cause) {
+        // The other pages may be intact.
+        reportUnreadable(scan, cause)
+        scan.lost.push(subtree)
+        bytes += scan.tree.pageBytes
+      }
     }
     if (scan.pending.length === 0 && scan.rowCount !== scan.tree.rowCount) {
       throw new DamagedPage(`it has ${scan.rowCount} of its ${scan.tree.rowCount} rows`)
@@ -67,12 +77,18 @@ function withFile(scan: Scan, read: (file: number) => void): Scan {
   try {
     read(opened.adopt(openSync(scan.path, 'r'), closeSync))
   } catch (cause) {
-    const { code } = cause as NodeJS.ErrnoException
-    if (!(cause instanceof DamagedPage) && code !== 'EIO' && code !== 'ENOENT') throw cause
-    scan.damage.unshift(fileDamage(scan.machine, (cause as Error).message))
+    reportUnreadable(scan, cause)
     scan.pending.length = 0
   }
   return scan
+}
+
+/** A file is reported once, with the first reason. */
+function reportUnreadable({ machine, damage }: Scan, cause: unknown): void {
+  const { code, message } = cause as NodeJS.ErrnoException
+  if (!(cause instanceof DamagedPage) && code !== 'EIO' && code !== 'ENOENT') throw cause
+  const found = fileDamage(machine, message)
+  if (damage[0]?.name !== found.name) damage.unshift(found)
 }
 
 function scanPage(
@@ -98,7 +114,9 @@ function scanPage(
     const isAfter = previous === undefined ? key >= subtree.low : key > previous
     if (!isAfter || key >= (subtree.high ?? '\u0100')) report(key, 'it is out of order')
     previous = key
-    if (machine === 'redis' && key.startsWith('\0s')) noteApp(scan, key, record)
+    if (machine === 'redis' && key.startsWith('\0s')) {
+      scan.appIds.set(prefixOfApp(record), key.slice(2).replace(/ .*/s, ''))
+    }
     onRow?.(key, record)
     if (!skipped.has(key)) scan.hash = addRowHash(scan.hash, keyHash, crc)
   })
@@ -106,9 +124,9 @@ function scanPage(
   return Math.max(bytes, tree.pageBytes)
 }
 
-/** Reads the row of a Redis app (docs/redis-storage.md). */
-function noteApp({ appIds }: Scan, key: string, record: Buffer): void {
+/** Reads the prefix of a Redis app's rows from its own row (docs/redis-storage.md). */
+export function prefixOfApp(record: Buffer): string {
   const reader = new Reader(fromBuffer(record, checksumBytes))
   reader.uint()
-  appIds.set(uint(reader.uint()), key.slice(2).replace(/ .*/s, ''))
+  return uint(reader.uint())
 }

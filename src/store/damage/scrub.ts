@@ -65,7 +65,8 @@ export class Scrubber {
   }
 
   get #refusals(): number {
-    return this.#deps.files.reduce((sum, file) => sum + file.trust.refusals, 0)
+    const { files, quarantine } = this.#deps
+    return files.reduce((sum, file) => sum + file.trust.refusals, quarantine.foundByReads)
   }
 
   /** Rejects with `FndError` `data-damaged` unless all rows are intact. */

@@ -1,6 +1,6 @@
 /** Verifies state.db, and names what is damaged. */
 import { Database } from 'bun:sqlite'
-import type { Row } from '../state/rows.ts'
+import type { Row, Rows, SqlValue } from '../state/rows.ts'
 import { type DamagedRow, findDamagedRows } from '../state/sums.ts'
 import { type Damage, fileDamage } from './damage.ts'
 
@@ -38,7 +38,9 @@ export function checkState(path: string, extent: 'start' | 'all'): StateDamage[]
     using db = new Database(path, { readonly: true })
     db.run('PRAGMA busy_timeout = 5000; BEGIN')
     const rows = findDamagedRows(db, extent === 'start' ? 'audit' : '')
-    if (rows.length > 0 || extent === 'start') return rows.map(row => describe(db, row))
+    const get: Rows['get'] = (sql, ...values) =>
+      db.query<Row, SqlValue[]>(sql).get(...values) ?? undefined
+    if (rows.length > 0 || extent === 'start') return rows.map(row => describeRow({ get }, row))
     const [[result] = []] = db.query('PRAGMA integrity_check(1)').values()
     if (result === 'ok') return []
     // All rows are intact, so the file can be written anew from them.
@@ -50,9 +52,9 @@ export function checkState(path: string, extent: 'start' | 'all'): StateDamage[]
   }
 }
 
-function describe(db: Database, source: DamagedRow): StateDamage {
+export function describeRow(rows: Pick<Rows, 'get'>, source: DamagedRow): StateDamage {
   const { table, key, row } = source
-  const owner = row && ownerName(db, table, row)
+  const owner = row && ownerName(rows, table, row)
   const place = `row ${key} of the table ${table} in state.db`
   return {
     machine: 'state',
@@ -63,12 +65,12 @@ function describe(db: Database, source: DamagedRow): StateDamage {
   }
 }
 
-function ownerName(db: Database, table: string, row: Row): string | undefined {
+function ownerName(rows: Pick<Rows, 'get'>, table: string, row: Row): string | undefined {
   const { appId, fnId } = ownerOf(table, row)
   const sql = `SELECT 'function ' || apps.name || '/' || fns.name AS name FROM fns
     JOIN apps ON apps.id = app_id WHERE fns.id = ?
     UNION ALL SELECT 'app ' || name FROM apps WHERE id = ?`
-  return db.query<{ name: string }, string[]>(sql).get(fnId, appId)?.name
+  return rows.get(sql, fnId, appId)?.name?.toString()
 }
 
 /** The function that a row belongs to, or else its app. Either id may be `''`. */

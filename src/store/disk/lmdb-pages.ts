@@ -33,6 +33,7 @@ const hasOverflow = 1
 /** The newest committed tree. Throws `DamagedPage`. */
 export function readTree(file: number): Tree {
   const pageBytes = read(file, 0, metaBytes).readUInt32LE(48)
+  if (pageBytes < metaBytes || pageBytes > 2 ** 16) throw new DamagedPage('its header is not valid')
   const readMetas = () => [read(file, 0, metaBytes), read(file, pageBytes, metaBytes)] as const
   let [first, second] = readMetas()
   // Another thread may be writing one of them.

@@ -38,9 +38,9 @@ const kinds: readonly EntryKind[] = ['normal', 'conf', 'conf-v2']
 
 /** Appended to every message about corrupt data. */
 export const recoveryHint =
-  "This node's data is not safe to use, because other members may rely on writes that it lost. " +
-  'Remove its data directory and let it join the cluster as a new node (fnd serve --join). ' +
-  'If it is the only node, restore it from a backup.'
+  "This node's data is not safe to use. If it is the only node, restore it from a backup. " +
+  'Otherwise other members may rely on writes that it lost: remove its data directory and let it ' +
+  'join the cluster as a new node (fnd serve --join).'
 
 /**
  * Key of a record in LMDB's root database: a segment's first and last index, or a name. Other keys

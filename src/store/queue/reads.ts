@@ -3,7 +3,7 @@
  * read on demand, a few at a time.
  */
 
-import { isDamageError } from '../damage/damage.ts'
+import { ifIntact } from '../damage/damage.ts'
 import type { Content } from './commands.ts'
 import type { QueueDb } from './db.ts'
 import {
@@ -34,6 +34,7 @@ export interface DueCall {
 }
 
 export interface ListedCall {
+  /** `''` if the entry of the index is damaged. */
   readonly id: string
   readonly position: string
 }
@@ -91,7 +92,7 @@ export class QueueReads {
       const keys = rows.keys(due, start, from, count)
       for (const key of keys) {
         const dueMs = numberFrom(key, start.length)
-        const id = this.#intactIdAt(key)
+        const id = ifIntact(() => this.#dueIdAt(key))
         if (id === undefined) continue
         if (dueMs > untilMs) return found
         found.push({ id, dueMs, position: key })
@@ -102,17 +103,12 @@ export class QueueReads {
     return found
   }
 
-  /** Undefined for a damaged call, which must not hold up the others. */
-  #intactIdAt(key: string): string | undefined {
-    try {
-      const id = this.#rows().get(due, key) ?? ''
-      if (this.#db.isSuspect === true)
-        for (const table of [calls, requests]) this.#rows().get<unknown>(table, id)
-      return id
-    } catch (cause) {
-      if (!isDamageError(cause)) throw cause
-      return undefined
-    }
+  /** Throws if the call is damaged. */
+  #dueIdAt(key: string): string {
+    const id = this.#rows().get(due, key) ?? ''
+    if (this.#db.isSuspect === true)
+      for (const table of [calls, requests]) this.#rows().get<unknown>(table, id)
+    return id
   }
 
   /** Functions that have calls, by id. */
@@ -123,11 +119,8 @@ export class QueueReads {
   /** The same, read a page at a time. Both leave out a function whose counters are damaged. */
   *eachFunction(): Iterable<FnInQueue> {
     for (const fnId of this.#keysOf(fns)) {
-      try {
-        yield { fnId, ...this.function(fnId) }
-      } catch (cause) {
-        if (!isDamageError(cause)) throw cause
-      }
+      const row = ifIntact(() => this.function(fnId))
+      if (row !== undefined) yield { fnId, ...row }
     }
   }
 
@@ -174,9 +167,10 @@ export class QueueReads {
 
   #page(table: Table<string>, start: string, max: number, after: string): readonly ListedCall[] {
     const rows = this.#rows()
-    return rows
-      .keys(table, start, after === '' ? start : `${start}${after} `, max)
-      .map(key => ({ id: rows.get(table, key) ?? '', position: key.slice(start.length) }))
+    return rows.keys(table, start, after === '' ? start : `${start}${after} `, max).map(key => ({
+      id: ifIntact(() => rows.get(table, key)) ?? '',
+      position: key.slice(start.length),
+    }))
   }
 
   get totals(): Totals {

@@ -66,7 +66,7 @@ export async function recoverStore(options: RecoverOptions): Promise<RecoverResu
   if (existsSync(join(storeDir, 'log.mdb'))) {
     const log = await JournaledLog.open({ dir: storeDir, identity: noIdentity, freeBytesMin: 0 })
     try {
-      await resumeMachines(log, machine, { db, queue, redis })
+      await resumeMachines(log, machine, { db, queue, redis }, true)
       await applyRemaining(log, machine)
       own = log.identity
     } finally {
@@ -82,6 +82,7 @@ export async function recoverStore(options: RecoverOptions): Promise<RecoverResu
   if ((await flushMachine(machine)) < index) throw new FndError('disk-full')
   // The log goes first: after a crash, the old configuration keeps the node waiting for a quorum.
   await recoverLog(storeDir, identity, { index, term })
+  if (!redis.isUsed) db.forgetRedis()
   db.amend(tx => options.amend?.(tx, identity.nodeId))
   db.forceSingleMember({ id: identity.nodeId, uuid: identity.uuid }, Date.now())
   await flushMachine(db)
@@ -91,8 +92,8 @@ export async function recoverStore(options: RecoverOptions): Promise<RecoverResu
 
 /** Moves each section into its own file; in a backup, as in any snapshot, they follow the state. */
 async function splitOffSections(snapshot: string, thread: DiskThread): Promise<void> {
-  // Only a backup lacks the queue's file, and it is the last to be moved.
-  if (existsSync(join(dirname(snapshot), 'queue.mdb'))) return
+  // Only a backup lacks both files, and the queue's is the last to be moved.
+  if (['log.mdb', 'queue.mdb'].some(name => existsSync(join(dirname(snapshot), name)))) return
   for (const section of sections) {
     const path = join(dirname(snapshot), `${section}.mdb`)
     const response = await thread.run({ kind: 'part', snapshot, section, target: `${path}.new` })
@@ -121,19 +122,25 @@ export async function resumeMachines(
   log: JournaledLog,
   machine: Machines,
   { db, queue, redis }: { db: StateDb; queue: QueueFile; redis: RedisFile },
+  acceptsLostFiles = false,
 ): Promise<void> {
   redis.db.beginReplay(log, db.appliedIndex)
   await finishInstall(log, machine)
   // The directory was written by a version without a queue.
   if (db.clusterVersion < queueVersion) await queue.beginAt(db.appliedIndex)
   if (queue.db.appliedIndex === 0 && log.firstIndex > 1) {
-    throw new StartError(`${queue.path} is missing or empty. ${recoveryHint}`)
+    if (!acceptsLostFiles)
+      throw new StartError(`${queue.path} is missing or empty. ${recoveryHint}`)
+    await queue.beginAt(db.appliedIndex)
   }
   catchUp(log, queue.db, db.appliedIndex)
   catchUp(log, redis.db, db.appliedIndex, 'Redis store')
-  if (db.hasRedis && !redis.isUsed) {
+  if (!db.hasRedis || redis.isUsed) return
+  if (!acceptsLostFiles) {
     throw new StartError(`${redis.path} is missing or empty, but held Redis keys. ${recoveryHint}`)
   }
+  // The remaining entries were computed from the lost rows.
+  redis.db.rebase(log.lastIndex)
 }
 
 /** Completes a snapshot install that the log has not recorded as finished. */

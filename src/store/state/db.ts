@@ -24,9 +24,9 @@ import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Change, Outcome } from './applied.ts'
 import { checkCommandVersion, commandVersion } from './codec.ts'
 import { type BatchResult, EntryApplier, hasRedisId, type LogPosition } from './entries.ts'
-import type { Row, SqlValue, Tx } from './rows.ts'
+import type { Row, Rows, SqlValue, Tx } from './rows.ts'
 import { decodeConfState, encodeConfState, firstConfState, prepareSchema } from './schema.ts'
-import { trackSums } from './sums.ts'
+import { type DamagedRow, type ResultCheck, trackSums } from './sums.ts'
 import { Wal } from './wal.ts'
 
 /**
@@ -74,6 +74,8 @@ export class StateDb implements StateMachine, Disposable {
   #fatalError: Error | undefined
   #clusterVersion = 0
   #nextNodeId = 0
+  #checkResult: ResultCheck = () => []
+  #onDamage: ((row: DamagedRow) => void) | undefined
   #onChanges: ChangesListener | undefined
   #onReset: ((done: () => void) => void) | undefined
 
@@ -84,9 +86,21 @@ export class StateDb implements StateMachine, Disposable {
     this.#thread = options.thread ?? this.#ownThread ?? new DiskThread()
     this.#stagedDir = options.stagedDir ?? join(dirname(path), 'staged')
     this.#db = this.#open()
-    this.#tx = {
+    const unchecked: Rows = {
       get: (sql, ...values) => this.#statement(sql).get(...values) ?? undefined,
       all: (sql, ...values) => this.#statement(sql).all(...values),
+    }
+    const checked = (sql: string, result: Row[]): Row[] => {
+      const listener = this.#onDamage
+      if (listener) for (const row of this.#checkResult(unchecked, sql, result)) listener(row)
+      return result
+    }
+    this.#tx = {
+      get: (sql, ...values) => {
+        const row = unchecked.get(sql, ...values)
+        return row && checked(sql, [row])[0]
+      },
+      all: (sql, ...values) => checked(sql, unchecked.all(sql, ...values)),
       run: (sql, ...values) => {
         this.#statement(sql).run(...values)
       },
@@ -140,6 +154,11 @@ export class StateDb implements StateMachine, Disposable {
   /** Sets the only listener. It is called for each batch, before `apply` returns. */
   onChanges(listener: ChangesListener): void {
     this.#onChanges = listener
+  }
+
+  /** From now on, reads are verified. The only listener is called before a damaged row is used. */
+  onDamage(listener: (row: DamagedRow) => void): void {
+    this.#onDamage = listener
   }
 
   /** Sets the only listener for snapshot installs. Nothing is applied until it calls `done`. */
@@ -248,6 +267,11 @@ export class StateDb implements StateMachine, Disposable {
       this.#tx.run('UPDATE meta SET conf_state = ?', encodeConfState(confState))
     })()
     this.#readMeta()
+  }
+
+  /** Records that there are no Redis rows. Offline only. */
+  forgetRedis(): void {
+    this.#db.run('PRAGMA application_id = 0')
   }
 
   /** Changes rows without a log entry. Offline only, for the initial state of a new cluster. */
@@ -388,7 +412,7 @@ export class StateDb implements StateMachine, Disposable {
       db.run('PRAGMA foreign_keys = ON')
       db.run(`PRAGMA cache_spill = ${spillPages}`)
       prepareSchema(db, this.#path)
-      trackSums(db)
+      this.#checkResult = trackSums(db)
       db.run('PRAGMA busy_timeout = 0')
       this.#wal = this.#path === ':memory:' ? undefined : new Wal(this.#path, this.#thread)
       return db

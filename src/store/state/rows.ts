@@ -68,5 +68,8 @@ export function pageOf(
   }
   const where = conditions.length === 0 ? '' : `WHERE ${conditions.join(' AND ')}`
   const sql = `SELECT * FROM ${table} ${where} ORDER BY ${order} LIMIT ?`
-  return rows.all(sql, ...values, page.limit)
+  if (order !== 'name' || filters.name === undefined) return rows.all(sql, ...values, page.limit)
+  // The name is unique. Unlike a list, `get` refuses a damaged row instead of leaving it out.
+  const row = rows.get(sql, ...values, page.limit)
+  return row === undefined ? [] : [row]
 }

@@ -28,8 +28,11 @@ const sumsTable = `CREATE TABLE IF NOT EXISTS row_sums (
   tbl TEXT NOT NULL, key TEXT NOT NULL, sum INTEGER NOT NULL, PRIMARY KEY (tbl, key)
 ) STRICT, WITHOUT ROWID`
 
+/** Finds the damage among the rows that a query has just returned. */
+export type ResultCheck = (tx: Rows, sql: string, result: readonly Row[]) => DamagedRow[]
+
 /** Keeps the checksums up to date for the writes of this connection. */
-export function trackSums(db: Database): void {
+export function trackSums(db: Database): ResultCheck {
   const tables = tablesOf(db)
   defineFunctions(db)
   // Otherwise REPLACE would delete rows without running triggers.
@@ -39,6 +42,41 @@ export function trackSums(db: Database): void {
     CREATE TEMP TRIGGER sums_index AFTER UPDATE ON meta BEGIN
       UPDATE row_sums SET sum = new.applied_index WHERE tbl = '';
     END`)
+  return resultCheckOf(tables)
+}
+
+/**
+ * Covers `SELECT *`, by which objects are read. SQLite computes the checksum, from the pages that
+ * it has just read, because a text may differ once it has been converted to JavaScript and back.
+ */
+function resultCheckOf(tables: readonly Table[]): ResultCheck {
+  const checks = new Map(tables.map(table => [table.name, { table, sql: changedRowSql(table) }]))
+  return (tx, query, result) => {
+    const [, ...names] = /^SELECT \* FROM (\w+)(?: LEFT JOIN (\w+))?/.exec(query) ?? []
+    const damaged: DamagedRow[] = []
+    for (const { table, sql } of names.flatMap(name => checks.get(name) ?? [])) {
+      for (const row of result) {
+        const changed = tx.get(sql, ...table.keyColumns.map(column => row[column] ?? null))
+        if (changed !== undefined) damaged.push(changedRow(table, changed))
+      }
+    }
+    return damaged
+  }
+}
+
+function changedRowSql(table: Table): string {
+  const hasKey = table.keyColumns.map(column => `t."${column}" = ?`).join(' AND ')
+  return `SELECT * FROM "${table.name}" t WHERE ${hasKey} AND ${isChanged(table)}`
+}
+
+function isChanged(table: Table): string {
+  return `${sumOf(table, 't')} IS NOT
+    (SELECT s.sum FROM row_sums s WHERE s.tbl = '${table.name}' AND s.key = ${keyOf(table, 't')})`
+}
+
+function changedRow({ name, keyColumns }: Table, row: Row): DamagedRow {
+  const key = JSON.stringify(keyColumns.map(column => row[column]))
+  return { table: name, keyColumns, key, row }
 }
 
 /** Adds checksums to a snapshot of an older release. */
@@ -74,14 +112,10 @@ function damagedRowsOf(db: Database, table: Table): DamagedRow[] {
     `SELECT (SELECT sum(${sum}) FROM ${rows}) IS (SELECT sum(sum) FROM ${sums}) AS ok`,
   )
   if (totals?.ok === 1) return []
-  const changed = all(
-    db,
-    `SELECT * FROM ${rows} WHERE ${sum} IS NOT (SELECT s.sum FROM ${sums} AND s.key = ${key})`,
-  )
+  const changed = all(db, `SELECT * FROM ${rows} WHERE ${isChanged(table)}`)
   const lost = all(db, `SELECT key FROM ${sums} AND key NOT IN (SELECT ${key} FROM ${rows})`)
-  const keyOfRow = (row: Row) => JSON.stringify(keyColumns.map(column => row[column]))
   return [
-    ...changed.map(row => ({ table: name, keyColumns, key: keyOfRow(row), row })),
+    ...changed.map(row => changedRow(table, row)),
     ...lost.map(row => ({ table: name, keyColumns, key: String(row.key), row: undefined })),
   ]
 }

@@ -1,5 +1,6 @@
 /** Keeps the route table and the watchers of tables up to date, also after a snapshot. */
 import { reportFault } from '../../base/faults.ts'
+import type { Quarantine } from '../damage/quarantine.ts'
 import { runInSlices } from '../in-slices.ts'
 import type { Machines } from '../machine.ts'
 import type { Change } from './applied.ts'
@@ -14,17 +15,20 @@ export function subscribeViews(
   db: StateDb,
   routes: RouteTable,
   machine: Pick<Machines, 'afterApply'>,
+  quarantine: Quarantine,
 ): (table: string, listener: () => void) => void {
   const watchers: TableWatcher[] = []
   db.onChanges(changes => {
     if (changes.length === 0) return
-    machine.afterApply(() => routes.update(changes))
+    // An update of a damaged row carries the damage. Its route stays as it was.
+    const intact = changes.filter(({ id, row }) => !row || !quarantine.damageOfObject(id))
+    machine.afterApply(() => routes.update(intact))
     for (const watcher of watchers) {
       if (changes.some(change => tableOf(change) === watcher.table)) machine.afterApply(watcher.run)
     }
   })
   db.onReset(done => {
-    runInSlices(routes.reset(db.rows), () => {
+    runInSlices(routes.reset(quarantine.blank(db.rows)), () => {
       for (const watcher of watchers) watcher.run()
       done()
     })

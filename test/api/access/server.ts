@@ -34,6 +34,7 @@ export async function openServer(env: Record<string, string> = {}) {
 
   return {
     ...clientOf(node.url, root),
+    dataDir: join(dir, 'data'),
     async close() {
       await node.stop()
       process.umask(umask)

@@ -1,7 +1,7 @@
 /** Damaged rows in the real files of one node: found, refused, and dropped by a recovery. */
 import { Database } from 'bun:sqlite'
 import { expect, setDefaultTimeout, test } from 'bun:test'
-import { cpSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { inspectData, recoverData } from '../../../src/node/offline.ts'
 import { DamagedStateError } from '../../../src/store/damage/damage.ts'
@@ -19,6 +19,7 @@ setDefaultTimeout(120_000)
 
 const damaged = expect.objectContaining({ code: 'data-damaged' })
 const page = { after: '', limit: 10 }
+const update = { type: 'fn.update', id: 'f', atMs: 2, patch: { memoryMb: 64 } } as const
 const redisKey = (at: number) => `\x01key-${String(at).padStart(4, '0')}`
 
 async function putRedisRows(store: Store, rows: readonly [string, string | undefined][]) {
@@ -55,6 +56,7 @@ async function fill(dataDir: string): Promise<void> {
   await putRedisRows(store, [
     ...rows,
     ['\x01long', 'long-value'.padEnd(20_000, '.')],
+    ['\x01n', ''],
     ['\0sa', '\x01\x01'],
   ])
 }
@@ -131,11 +133,12 @@ test('damaged and lost rows of the state are refused, until a recovery drops the
       'row ["g"] of the table triggers in state.db',
     ])
     expect(() => quarantine.throwIfDamaged('a', 'f')).toThrow(damaged)
-    expect(() => state.fns({ appId: 'a' }, page)).toThrow(damaged)
+    expect(() => state.fns({ appId: 'a', name: 'fn-f' }, page)).toThrow(damaged)
+    expect(state.fns({ appId: 'a' }, { after: '', limit: 1 })).toMatchObject([{ id: 'g' }])
     expect([state.fn('g')?.config, state.tokens()]).toEqual([{ V: 'CONFIG-g' }, []])
     await expect(store.snapshots.take()).rejects.toThrow(damaged)
     // An update must not make the rest of the row count as intact.
-    await state.proposeLocally({ type: 'fn.update', id: 'f', atMs: 2, patch: { memoryMb: 64 } })
+    await expect(state.proposeLocally(update)).rejects.toThrow(damaged)
     store.machine.settle()
     expect(await namesOfDamage(store)).toHaveLength(3)
   }
@@ -145,6 +148,25 @@ test('damaged and lost rows of the state are refused, until a recovery drops the
   expect(await namesOfDamage(store)).toEqual([])
   expect(store.state.fns({ appId: 'a' }, page).map(({ id }) => id)).toEqual(['g'])
   expect([store.state.app('a')?.config, store.state.trigger('f')]).toEqual([{}, undefined])
+})
+
+test('a row that is damaged while the node runs reaches no reader and no route', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  await using store = await openQueueing(dir.path)
+  const { state, quarantine, routes } = store
+  store.machine.settle()
+  runSql(
+    dir.path,
+    `UPDATE apps SET config = '{"A":"WRONG"}'; UPDATE tokens SET role = 'admin', app = 'x';
+     UPDATE fns SET config = '{"V":"WRONG"}' WHERE id = 'f'`,
+  )
+  expect([state.apps({}, page), state.tokens()]).toEqual([[], []])
+  expect(store.scrubber.hasNewDamage).toBe(true)
+  await expect(state.proposeLocally(update)).rejects.toThrow(/function app-a\/fn-f/)
+  expect(routes.fnById('f')?.fn.config).toEqual({ V: 'CONFIG-f' })
+  expect(() => quarantine.throwIfDamaged('', 'f')).toThrow(damaged)
+  expect(await namesOfDamage(store)).toHaveLength(3)
 })
 
 test('a node does not start with a damaged row that it cannot do without', async () => {
@@ -259,7 +281,36 @@ test('the scrub finds damaged Redis rows, which a recovery drops, and lost pages
   expect(() => store.redis.db.get(redisKey(1000))).toThrow(damaged)
 })
 
-test('the start and a recovery both refuse a lost file, and name the same remedy', async () => {
+/** Zeroes the pages that hold the word. */
+function wipePages(dataDir: string, file: string, word: string): void {
+  const path = join(dataDir, 'store', file)
+  const bytes = readFileSync(path)
+  for (let at = bytes.indexOf(word); at >= 0; at = bytes.indexOf(word)) {
+    bytes.fill(0, at & ~4095, (at & ~4095) + 4096)
+  }
+  writeFileSync(path, bytes)
+}
+
+async function contentsOf(dataDir: string) {
+  await using store = await openQueueing(dataDir)
+  expect([await namesOfDamage(store), store.state.fn('f')?.id]).toEqual([[], 'f'])
+  const keys = Array.from({ length: 2000 }, (_, at) => store.redis.db.get(redisKey(at)))
+  return { calls: [...store.queue.callIds()].length, keys: keys.filter(Boolean).length }
+}
+
+test('a recovery rebuilds damaged pages from the log while that is whole', async () => {
+  using dir = temporaryDir()
+  await fill(dir.path)
+  wipePages(dir.path, 'redis.mdb', 'value-1000.')
+  wipePages(dir.path, 'queue.mdb', 'body of one')
+  await expect(openQueueing(dir.path)).rejects.toThrow(/queue.mdb is damaged \(.*?\)\. To go on/)
+  const rebuilt = expect.stringContaining('without loss')
+  expect((await inspectData(dir.path)).damaged).toEqual([rebuilt, rebuilt])
+  await recoverData(dir.path)
+  expect(await contentsOf(dir.path)).toEqual({ calls: 5, keys: 2000 })
+})
+
+test('a recovery names the loss of pages or of a file, and keeps the rest', async () => {
   using dir = temporaryDir()
   const [good, copy] = [join(dir.path, 'good'), join(dir.path, 'copy')]
   await fill(good)
@@ -269,17 +320,34 @@ test('the start and a recovery both refuse a lost file, and name the same remedy
     await using store = await openQueueing(good)
     await putRedisRows(store, [])
   }
-  for (const name of ['redis.mdb', 'queue.mdb']) {
-    for (const size of [undefined, 0, 8192]) {
-      rmSync(copy, { recursive: true, force: true })
-      cpSync(good, copy, { recursive: true })
-      if (size === undefined) rmSync(join(copy, 'store', name))
-      else truncateSync(join(copy, 'store', name), size)
-      for (const use of [inspectData, openQueueing, openQueueing, inspectData]) {
-        await expect(use(copy)).rejects.toThrow(new RegExp(`${name} is .*restore .*a backup`))
-      }
+  const recoverFrom = async (name: string, damage: (path: string) => void) => {
+    rmSync(copy, { recursive: true, force: true })
+    cpSync(good, copy, { recursive: true })
+    damage(join(copy, 'store', name))
+    for (const _ of ['first start', 'second start']) {
+      await expect(openQueueing(copy)).rejects.toThrow(new RegExp(`${name} is .*fnd recover`))
     }
+    const { damaged: names } = await inspectData(copy)
+    await recoverData(copy)
+    return { names, ...(await contentsOf(copy)) }
   }
+  for (const damage of [rmSync, truncateSync, (path: string) => truncateSync(path, 8192)]) {
+    const [redis, queue] = [
+      await recoverFrom('redis.mdb', damage),
+      await recoverFrom('queue.mdb', damage),
+    ]
+    expect(redis).toEqual({ names: ['all Redis keys (redis.mdb)'], calls: 5, keys: 0 })
+    expect(queue).toEqual({ names: ['all queued calls (queue.mdb)'], calls: 0, keys: 2000 })
+  }
+  const some = await recoverFrom('redis.mdb', () => wipePages(copy, 'redis.mdb', 'value-1000.'))
+  expect(some.names).toEqual([
+    `${2000 - some.keys} of the 2004 rows of redis.mdb`,
+    'Redis data of app app-a (some of its keys or their members)',
+  ])
+  expect(some.keys).toBeGreaterThan(1800)
+  expect(existsSync(join(copy, 'store/redis.mdb.damaged'))).toBe(true)
+  const all = await recoverFrom('redis.mdb', () => wipePages(copy, 'redis.mdb', 'value-1999.'))
+  expect([all.names.at(-1), all.keys]).toEqual(['Redis data of app app-a (all of its keys)', 0])
 })
 
 test('after an unfinished start, all pages of a large file are checked', async () => {
