@@ -45,6 +45,7 @@ export type SchemaName =
   | 'RedisUsage'
   | 'FnMatches'
   | 'TestResponse'
+  | 'ExecOffset'
   | 'Usage'
   | 'Route'
   | 'Scale'
@@ -61,6 +62,18 @@ export type SchemaName =
 export function json(name: SchemaName, description: string): ResponseDetail {
   const schema = { $ref: `#/components/schemas/${name}` }
   return { description, content: { 'application/json': { schema } } }
+}
+
+export const jsonLines: ResponseDetail = {
+  description: 'One JSON object per line',
+  content: { 'application/x-ndjson': { schema: { type: 'object' } } },
+}
+
+/** The last one keeps nginx from holding lines back. */
+export const jsonLinesHeaders = {
+  'content-type': 'application/x-ndjson',
+  'cache-control': 'no-store',
+  'x-accel-buffering': 'no',
 }
 
 const errorTexts: Readonly<Record<number, string>> = {

@@ -14,6 +14,7 @@ import { accessTokenBody, accessTokenSchema, identitySchema } from './access/tok
 import { linkSchema, sessionSchema } from './console/session-routes.ts'
 import { bundleSchema } from './fnd/bundles.ts'
 import { deployBody, deploySchema } from './fnd/deploys.ts'
+import { execBody, execInputBody, execOffsetSchema } from './fnd/exec.ts'
 import { imagesSchema, prepareBody } from './fnd/images.ts'
 import { leavingSchema } from './fnd/leave.ts'
 import { statusSchema } from './fnd/node.ts'
@@ -105,6 +106,7 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   RedisUsage: redisUsageSchema,
   FnMatches: fnMatchesSchema,
   TestResponse: testResponseSchema,
+  ExecOffset: execOffsetSchema,
   Usage: usageSchema,
   Route: routeSchema,
   Scale: scaleSchema,
@@ -136,6 +138,8 @@ const bodyNames = new Map<unknown, SchemaName | object>([
   [trafficBody, trafficBody],
   [secretsBody, secretsBody],
   [testRequestBody, testRequestBody],
+  [execBody, execBody],
+  [execInputBody, execInputBody],
   [tokenBody, tokenBody],
   [adminRotationBody, adminRotationBody],
   [keyRotationBody, keyRotationBody],

@@ -48,3 +48,14 @@ export class CliError extends Error {
     return [`error: ${message}`, ...(hint === undefined ? [] : [`hint: ${hint}`])]
   }
 }
+
+/** Ends `fnd exec` with the exit code of the remote command. The message may be empty. */
+export class CommandExit extends Error {
+  override readonly name = 'CommandExit'
+  readonly code: number
+
+  constructor(code: number, message: string) {
+    super(message)
+    this.code = code
+  }
+}

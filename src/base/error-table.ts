@@ -247,6 +247,12 @@ export const errorTable = {
     message: 'The stored code is damaged, and must be deployed again',
     retryAfterS: 5,
   },
+  'exec-image': {
+    status: 400,
+    message: 'Commands cannot run in an image. Use docker run with the image instead',
+  },
+  'exec-no-room': { status: 503, message: 'No node can take the command', retryAfterS: 10 },
+  'exec-not-found': { status: 404, message: 'The command is not running' },
   'call-not-found': { status: 404, message: 'Call not found' },
   'too-many-searches': {
     status: 503,

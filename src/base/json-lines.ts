@@ -2,13 +2,14 @@
 
 /** Keeps proxies from closing a quiet stream, and reveals a reader that is gone. */
 const heartbeatMs = 5000
-const backlogBytesMax = 4 * 2 ** 20
 
 export interface LineWriter<T> {
   /** Does nothing once the reader is gone. */
   write(value: T): void
   /** The reader is too slow for values that can be left out. */
   readonly isBacklogged: boolean
+  /** Called when a backlog has cleared. */
+  onDrain?: () => void
   /** Fires when the reader goes away. */
   readonly signal: AbortSignal
 }
@@ -16,27 +17,31 @@ export interface LineWriter<T> {
 /** The stream ends when `produce` does, which continues even without a reader. */
 export function writeJsonLines<T>(
   produce: (writer: LineWriter<T>) => Promise<void>,
+  backlogBytesMax = 4 * 2 ** 20,
 ): ReadableStream<Uint8Array> {
   const gone = new AbortController()
+  let writer: LineWriter<T>
   const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
     const send = (text: string) => {
       if (!gone.signal.aborted) controller.enqueue(Buffer.from(`${text}\n`))
     }
     send('')
     const heartbeat = setInterval(() => send(''), heartbeatMs)
-    void produce({
+    writer = {
       write: value => send(JSON.stringify(value)),
       get isBacklogged() {
         return (controller.desiredSize ?? 0) <= 0
       },
       signal: gone.signal,
-    }).finally(() => {
+    }
+    void produce(writer).finally(() => {
       clearInterval(heartbeat)
       if (!gone.signal.aborted) controller.close()
     })
   }
   const backlog = new ByteLengthQueuingStrategy({ highWaterMark: backlogBytesMax })
-  return new ReadableStream<Uint8Array>({ start, cancel: () => gone.abort() }, backlog)
+  const pull = () => writer.onDrain?.()
+  return new ReadableStream<Uint8Array>({ start, pull, cancel: () => gone.abort() }, backlog)
 }
 
 export async function* readJsonLines<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T> {

@@ -1,5 +1,5 @@
 import { Command, CommanderError, Help, type Option } from 'commander'
-import { CliError, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
+import { CliError, CommandExit, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
 import { localContext } from '../config/contexts.ts'
@@ -25,6 +25,7 @@ import { addVersion } from './commands/version.ts'
 import { addVersions } from './commands/versions.ts'
 import { addContexts } from './contexts/command.ts'
 import { addDeploy } from './deploy/command.ts'
+import { addExec } from './exec/command.ts'
 import { flagWarnings } from './function-options.ts'
 import { addTop } from './history/top.ts'
 import { addImport } from './import/command.ts'
@@ -124,6 +125,7 @@ function addCommands(program: Command, host: Host): void {
   addApps(program, host)
   addFns(program, host)
   addTriggers(program, host)
+  addExec(program, host)
   addConfig(program, host)
   addSecrets(program, host)
   addRedis(program, host)
@@ -198,6 +200,10 @@ export async function runCli(host: Host): Promise<number> {
 }
 
 function report(host: Host, error: unknown): number {
+  if (error instanceof CommandExit) {
+    if (error.message !== '') host.terminal.note(error.message)
+    return error.code
+  }
   const failure = error instanceof CliError ? error : cliErrorFrom(error)
   if (failure === undefined) throw error
   for (const line of failure.lines(isJson(host))) host.terminal.note(line)

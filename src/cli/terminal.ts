@@ -16,9 +16,9 @@ export class Terminal {
   }
 
   /** Resolves when the chunk is flushed, so that a slow reader applies backpressure. */
-  write(chunk: string | Uint8Array): Promise<void> {
+  write(chunk: string | Uint8Array, stream: 'stdout' | 'stderr' = 'stdout'): Promise<void> {
     this.clearProgress()
-    return writeChunk(process.stdout, chunk)
+    return writeChunk(process[stream], chunk)
   }
 
   /** A pipe gets the text unchanged, since it may be a value that a script reads. */

@@ -6,6 +6,7 @@ import { withReadConsistency } from '../api/consistency.ts'
 import { sessionsApis } from '../api/console/session-routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { type Certificates, certificatesApi } from '../api/fnd/certificates.ts'
+import { execApi, type OneOffs } from '../api/fnd/exec.ts'
 import { logsApi } from '../api/fnd/logs.ts'
 import type { NodeReports } from '../api/fnd/node.ts'
 import { ownPlatform, platformsApi } from '../api/fnd/platforms.ts'
@@ -70,6 +71,7 @@ export interface HandlerDeps {
   readonly scale: Scale
   readonly usage: UsageApiDeps['usage']
   readonly processes: Processes
+  readonly oneOffs: OneOffs
   readonly reports: NodeReports
   readonly readyChecks: () => readonly ReadyCheck[]
   /** Undefined without TLS. */
@@ -174,6 +176,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       withReadConsistency(cluster.readBarrier, cluster.state, searchApi({ routes, guard })),
       usageApi({ routes, guard, usage: deps.usage, redis: deps.redis }),
       testRequestApi({ gateway, baseOf: request => publicBase(config, request) }),
+      execApi(deps.oneOffs, guard),
       platformsApi(queries.gather('node.platform', () => [ownPlatform()])),
     ],
   })

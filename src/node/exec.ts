@@ -63,8 +63,8 @@ export interface ExecNode extends AsyncDisposable {
   readonly probe: FunctionProbe
   readonly tryStart: TryStart
   /**
-   * Starts a process type of a web service, without a port, and logs its output as the function's.
-   * Reserves no memory in the pool. Rejects with `FndError`.
+   * Starts a process type of a web service, without a port, and logs its output as the function's,
+   * unless it is a one-off command. Reserves no memory in the pool. Rejects with `FndError`.
    */
   startProcess(
     route: FnRoute,
@@ -217,6 +217,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       tryStart(specOfRoute({ app, fn }, store, pauseAfterMs), { drivers, newId }),
     async startProcess(route, type, { id = newId(), ...options } = {}) {
       const spec = await reveal(specOfRoute(route, store, pauseAfterMs))
+      if (options.oneOff) return driver.startCommand(spec, type, { id, ...options })
       output.open(id, spec, syslog.copyFor(spec, id))
       const starting = driver.startCommand(spec, type, { id, ...options })
       const close = () => output.close(id)

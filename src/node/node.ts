@@ -32,6 +32,7 @@ import { exitAfterFatalError } from './fatal.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { type Listen, openListener } from './listener.ts'
 import { openMonitoring } from './monitoring/monitoring.ts'
+import { openOneOffs } from './one-off/open.ts'
 import { type OwnUrls, ownUrlsOf } from './own-url.ts'
 import { openProcesses } from './processes/open.ts'
 import { openQueue } from './queue.ts'
@@ -151,6 +152,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const processes = opening.use(
     openProcesses({ cluster, handlers, exec, queries, log, isDraining }),
   )
+  const oneOffs = openOneOffs({ cluster, handlers, exec, queries, isDraining }, metrics)
+  lifecycle.addListener(oneOffs)
   // The queue and the processes may be starting instances, and wait for those when they close.
   opening.defer(() => listening.resolve(undefined))
   const status = opening.use(openStatus({ config, log, cluster, handlers, exec, queue, metrics }))
@@ -197,6 +200,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     scale,
     usage: openUsage({ cluster, handlers, runner, disk: status.disk, scale }),
     processes,
+    oneOffs,
     reports,
     readyChecks,
     certificates: tls?.certificates,

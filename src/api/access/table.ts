@@ -121,6 +121,8 @@ export const accessTable: AccessTable = {
   'GET /fnd/v1/fns/:fn_id': read(fn),
   'GET /fnd/v1/endpoints/:app/:fn': needs('invoke')(appName),
   'POST /fnd/v1/fns/:fn_id/test': deploy(fn),
+  'POST /fnd/v1/fns/:fn_id/exec': deploy(fn, 'fn.exec'),
+  'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': deploy(fn),
   'GET /fnd/v1/fns/:fn_id/versions': read(fn),
   'PUT /fnd/v1/fns/:fn_id/traffic': deploy(fn, 'fn.traffic'),
   'GET /fnd/v1/fns/:fn_id/route': read(fn),

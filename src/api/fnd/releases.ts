@@ -6,7 +6,12 @@ import type { App, Fn } from '../../model/objects.ts'
 import { withVisit } from '../admin.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { fetchBundles } from '../objects/environment.ts'
-import { responses, adminSecurity as security } from '../openapi-parts.ts'
+import {
+  jsonLinesHeaders as headers,
+  jsonLines,
+  responses,
+  adminSecurity as security,
+} from '../openapi-parts.ts'
 import { Plan } from '../projects/plan.ts'
 import { checkPlan, enableRedis, type ProjectsApiDeps } from '../projects/routes.ts'
 import { projectBody } from '../projects/schema.ts'
@@ -32,13 +37,7 @@ export type RunReleases = (
   writer: LineWriter<ReleaseEvent>,
 ) => Promise<void>
 
-const contentType = 'application/x-ndjson'
-
 function detailOf(what: string) {
-  const events = {
-    description: 'One JSON object per line',
-    content: { [contentType]: { schema: { type: 'object' } } },
-  }
   return {
     tags: ['Functions'],
     security,
@@ -47,14 +46,13 @@ function detailOf(what: string) {
       'Takes the body of the deploy, validates it, and changes nothing. `event` is `waiting`, ' +
       '`started`, `output`, and finally `failed` or `done`. After `done`, keep the response open ' +
       'until the deploy is finished: other release commands of the app wait until then.',
-    responses: responses({ 200: events }, 400, 409, 413, 503),
+    responses: responses({ 200: jsonLines }, 400, 409, 413, 503),
   }
 }
 
 export function releasesApi(deps: ProjectsApiDeps & { readonly runReleases: RunReleases }) {
   const hasRelease = (fn: Fn) => serviceOf(deps, fn)?.processes.release !== undefined
   const respond = (request: Request, makePlan: () => ReleasePlan) => {
-    const headers = { 'content-type': contentType, 'cache-control': 'no-store' }
     // This throws for a deploy that would be refused, which must not migrate anything.
     if (makePlan().fns.length === 0) return new Response('{"event":"done"}\n', { headers })
     holdConnection(request)

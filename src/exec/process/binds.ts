@@ -10,10 +10,6 @@ import { assert, FndError } from '../../base/errors.ts'
 import { mustSyscall, type Script, syscall } from './libc.ts'
 import { addBindFilter } from './seccomp.ts'
 
-/** The child's descriptor numbers while it runs its script. */
-const channelFd = 3
-const listenerFd = 4
-
 const closeOnExec = 0o2000000
 const dontWait = 0x40
 const unixFamily = 1
@@ -31,8 +27,9 @@ export function openChannel(): { readonly ownFd: number; readonly childFd: numbe
   return result < 0 ? undefined : { ownFd, childFd }
 }
 
-/** Must be added when the child needs no descriptors but its first three. */
-export function addBindWatch(script: Script, childFd: number): void {
+/** Must be added when the child needs no descriptors but those below `channelFd`. */
+export function addBindWatch(script: Script, childFd: number, channelFd: number): void {
+  const listenerFd = channelFd + 1
   script
     .maybe('dup3', childFd, channelFd, closeOnExec)
     .must('close_range', listenerFd, 0xffff_ffff, 0)

@@ -104,21 +104,21 @@ export class Child {
   }
 
   /** Safe from pid reuse: the pid is reserved until fnd reaps the child. */
-  kill(signal: 'SIGTERM' | 'SIGKILL'): void {
+  kill(signal: 'SIGHUP' | 'SIGTERM' | 'SIGKILL'): void {
     if (this.#reaper.check(this.pid)) return
     process.kill(this.pid, signal)
   }
 
   /** Stops reading, and discards the rest of its output. */
   async abandonOutput(): Promise<void> {
-    for (const reader of this.#readers) await reader.cancel()
+    for (const reader of this.#readers) await reader.cancel().catch(endOfTerminal)
   }
 
   async #pump(name: 'stdout' | 'stderr', fd: number): Promise<void> {
     const reader = Bun.file(fd).stream().getReader()
     this.#readers.push(reader)
     for (;;) {
-      const { done, value } = await reader.read()
+      const { done, value } = await reader.read().catch(endOfTerminal)
       if (done) break
       if (name === 'stderr') {
         this.#tail = Buffer.concat([this.#tail, value]).subarray(-tailBytesMax)
@@ -133,6 +133,12 @@ export class Child {
     closeSync(fd)
     await this.#reaper.checkSoon(this.pid)
   }
+}
+
+/** A terminal that no process has open gives an error where a pipe ends. */
+function endOfTerminal(cause: NodeJS.ErrnoException): { done: true; value: undefined } {
+  if (cause.code !== 'EIO') throw cause
+  return { done: true, value: undefined }
 }
 
 /** `signal` is the kernel's number. */

@@ -175,7 +175,10 @@ export class ProcessDriver implements Driver {
   /** Starts a process type of a web service, without a port. Rejects with `FndError`. */
   async startCommand(spec: FnSpec, type: string, options: CommandOptions): Promise<ServiceProcess> {
     await this.prepare(spec)
-    const { manifest, ...files } = this.#bundleOf(spec)
+    const { manifest: own, ...files } = this.#bundleOf(spec)
+    // A one-off command is a process type of its own, which a function can have too.
+    const processes = options.oneOff && { [type]: options.oneOff.line }
+    const manifest = processes ? ({ ...own, version: 1, kind: 'service', processes } as const) : own
     if (manifest.kind !== 'service') {
       throw new FndError('init-failed', { detail: `${spec.fnName} is not a web service` })
     }

@@ -20,7 +20,6 @@ import {
   realpathSync,
 } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { ticketsFd } from '../tickets.ts'
 import { addBindWatch } from './binds.ts'
 import { launchWithInit, type Spawned } from './init.ts'
 import { reap, Script, SyscallError, syscall } from './libc.ts'
@@ -84,9 +83,9 @@ const systemFiles = [
 ]
 const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
-  ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node'],
+  ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node', 'dev/console'],
 ]
-const devices = ['null', 'zero', 'full', 'random', 'urandom']
+const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty']
 const deviceLinks = [
   ['/proc/self/fd', 'fd'],
   ['/proc/self/fd/0', 'stdin'],
@@ -118,8 +117,10 @@ export interface ChildSpec {
   readonly stdinFd: number
   readonly stdoutFd: number
   readonly stderrFd: number
-  /** The memory of a worker's `Tickets`; -1 for none. */
-  readonly ticketsFd: number
+  /** Descriptor 3: the memory of a worker's `Tickets`, or a lifeline; -1 for none. */
+  readonly extraFd: number
+  /** Whether stdin becomes its controlling terminal. */
+  readonly hasTerminal: boolean
   /** Open `cgroup.procs` files that the child joins first. */
   readonly cgroupFds: readonly number[]
   readonly limits: ChildLimits
@@ -352,7 +353,9 @@ function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = 
   addBind(script, options.rubyPath, join(root, '.fnd/sync.rb'))
   addBind(script, options.binDir, join(root, '.fnd/bin'))
   script.must('mount_setattr', atCwd, root, recursively, noDevAttr, attrBytes)
-  for (const name of devices) addBind(script, `/dev/${name}`, join(root, 'dev', name))
+  for (const path of devices.map(name => `/dev/${name}`).filter(existsSync)) {
+    addBind(script, path, join(root, path))
+  }
   for (const [target, name] of deviceLinks) {
     script.must('symlinkat', target, atCwd, join(root, 'dev', name))
   }
@@ -437,7 +440,7 @@ function addExec(script: Script, child: ChildSpec): Script {
   script.must('prctl', parentDeathSignal, kill, 0, 0, 0).must('umask', 0o22)
   script.must('chdir', child.cwd)
   const stdio = [child.stdinFd, child.stdoutFd, child.stderrFd]
-  if (child.ticketsFd >= 0) stdio[ticketsFd] = child.ticketsFd
+  if (child.extraFd >= 0) stdio.push(child.extraFd)
   stdio.forEach((fd, i) => {
     if (fd >= 0) script.must('dup3', fd, i, 0)
   })
@@ -445,8 +448,10 @@ function addExec(script: Script, child: ChildSpec): Script {
   stdio.forEach((fd, i) => {
     if (fd < 0) script.must('close', i).must('openat', atCwd, '/dev/null', readWrite, 0)
   })
+  const setControllingTerminal = 0x540e
+  if (child.hasTerminal) script.must('ioctl', 0, setControllingTerminal, 0)
   const byDefault = new BigUint64Array(4)
-  if (child.bindsFd >= 0) addBindWatch(script, child.bindsFd)
+  if (child.bindsFd >= 0) addBindWatch(script, child.bindsFd, stdio.length)
   for (const signal of ignoredByParent) script.must('rt_sigaction', signal, byDefault, 0, 8)
   addSeccomp(script)
   const setMask = 2

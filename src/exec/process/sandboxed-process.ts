@@ -29,6 +29,7 @@ import {
   sessionPids,
 } from './proc.ts'
 import type { ChildLimits, Mounts, Sandbox } from './sandbox.ts'
+import type { Stdio } from './stdio.ts'
 import type { UidRange } from './uids.ts'
 
 export interface ProcessHost {
@@ -68,8 +69,9 @@ export interface ProcessSpec {
   readonly needsInit?: boolean
   /** Whether the first process may be only a shell, so that the others need SIGTERM too. */
   readonly isShell?: boolean
-  /** Whether its stdin is a pipe that ends only when fnd exits. */
+  /** Whether its descriptor 3 is a pipe that ends only when fnd exits. */
   readonly hasLifeline?: boolean
+  readonly stdio?: Stdio | undefined
   readonly mounts?: Mounts | undefined
   readonly pidsMax?: number
   /** Calls that it takes at a time, from which its limit of open files follows. */
@@ -171,8 +173,7 @@ export class SandboxedProcess {
     const { sandbox, limits, reaper } = this.#host
     const openFilesMax = openFilesMaxOn(this.#host, spec.concurrency)
     const opened: number[] = []
-    const open = (blocks: boolean) => {
-      const pipe = makePipe({ blocks })
+    const open = (pipe = makePipe()) => {
       opened.push(pipe.readFd, pipe.writeFd)
       return pipe
     }
@@ -181,12 +182,15 @@ export class SandboxedProcess {
     const channel = spec.mayListen === true ? openChannel() : undefined
     if (channel !== undefined) opened.push(channel.ownFd, channel.childFd)
     try {
-      const stdout = open(false)
-      const stderr = open(false)
-      const stdin = spec.hasStdin || spec.hasLifeline ? open(true) : { readFd: -1, writeFd: -1 }
+      const hasTerminal = spec.stdio?.terminalPath !== undefined
+      const stdout = open(hasTerminal ? spec.stdio?.openOutput() : undefined)
+      const stderr = open()
+      const hasPipe = spec.hasStdin || spec.hasLifeline
+      const pipe = hasPipe ? open(makePipe({ blocks: true })) : { readFd: -1, writeFd: -1 }
       if (sandbox.level === 'namespaces') {
-        // So that the process can open /dev/stdout again by its path.
-        for (const { writeFd } of [stdout, stderr]) fchownSync(writeFd, this.#uid, this.#uid)
+        // So that the process can open them again by a path such as /dev/stdout.
+        const fds = [stdout.writeFd, stderr.writeFd, ...(spec.stdio ? [spec.stdio.childFd] : [])]
+        for (const fd of fds) fchownSync(fd, this.#uid, this.#uid)
       }
       const cgroupFds = procsFiles.map(path => {
         const fd = openSync(path, 'w')
@@ -196,10 +200,11 @@ export class SandboxedProcess {
       const { pid, initPid } = sandbox.spawn({
         ...spec,
         env: { ...spec.env, FN_LISTENER: this.listener },
-        stdinFd: stdin.readFd,
+        stdinFd: spec.hasStdin ? pipe.readFd : (spec.stdio?.childFd ?? -1),
         stdoutFd: stdout.writeFd,
-        stderrFd: stderr.writeFd,
-        ticketsFd: spec.hasStdin ? this.#shareTickets(opened) : -1,
+        stderrFd: (hasTerminal ? stdout : stderr).writeFd,
+        extraFd: spec.hasStdin ? this.#shareTickets(opened) : pipe.readFd,
+        hasTerminal,
         cgroupFds,
         bindsFd: channel?.childFd ?? -1,
         limits: { ...limits, pidsMax: spec.pidsMax ?? limits.pidsMax, openFilesMax },
@@ -212,8 +217,8 @@ export class SandboxedProcess {
         this.#binds = new BindWatch(watchFd, Number(spec.env.PORT), spec.freePort)
       const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
       const child = new Child(pid, fds, reaper)
-      kept = [stdout.readFd, stderr.readFd, stdin.writeFd]
-      return { child, stdinFd: stdin.writeFd }
+      kept = [stdout.readFd, stderr.readFd, pipe.writeFd]
+      return { child, stdinFd: pipe.writeFd }
     } catch (cause) {
       killAll(pids)
       for (const pid of pids) void reaper.wait(pid)

@@ -11,6 +11,7 @@ import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment
 import { isSystemError } from '../process/libc.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { ProcessSpec, SandboxedProcess } from '../process/sandboxed-process.ts'
+import type { Stdio } from '../process/stdio.ts'
 import { unbufferedEnv } from '../process/unbuffered.ts'
 import { nodeMounts, sandboxCommandsDir, serviceEnv, writeCommands } from './commands.ts'
 import type { Copier } from './copies.ts'
@@ -38,6 +39,8 @@ export interface CommandOptions {
   /** These override the config. */
   readonly env?: Env
   readonly onOutput?: OutputReceiver
+  /** Set for a command of `fnd exec`. Its output is not logged, since it may hold secrets. */
+  readonly oneOff?: { readonly line: string; readonly stdio: Stdio }
 }
 
 interface StartOptions extends CommandOptions, Pick<ProcessSpec, 'freePort'> {
@@ -67,11 +70,10 @@ const mib = 2 ** 20
 /** A service is several processes, each with the threads of its runtime. */
 const pidsFactor = 10
 /**
- * Runs `$0`, and kills its process group when stdin ends. Without a pid namespace, the kernel would
- * kill only the shell if fnd crashed.
+ * Runs `$0`, and kills its process group when descriptor 3 ends. Without a pid namespace, the kernel
+ * would kill only the shell if fnd crashed.
  */
-const withLifeline =
-  'exec 3<&0 </dev/null; (read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$0" sh 3<&-'
+const withLifeline = '(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$0" sh 3<&-'
 const memoriesMax = 10_000
 const defaults = defaultsOf(functionSettings.service)
 
@@ -162,10 +164,13 @@ export class Services {
     const nodeDir = mounted ? `${sandboxNodeDir}/bin` : node && dirname(node)
     const cache = spec.isTrial ? undefined : this.#caches.find(spec.key)
     const sharedCacheDir = cache !== undefined && this.#isNamespaced ? sandboxCacheDir : cache
+    const stdio = options.oneOff?.stdio
     const tools = {
       [sandboxCommandsDir]: join(runDir, 'commands'),
       ...(cache !== undefined && { [sandboxCacheDir]: cache }),
       ...mounted,
+      // `ttyname` looks for the terminal in /dev.
+      ...(stdio?.terminalPath !== undefined && { '/dev/console': stdio.terminalPath }),
     }
     return this.run(spec, bundle, { ...options, tools, hasLastScan: type !== 'web' }, workspace => {
       const cwd = join(workspace.root, manifest.cwd ?? '')
@@ -177,6 +182,7 @@ export class Services {
         path: '/bin/sh',
         argv: ['sh', '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],
         hasLifeline: !this.#isNamespaced,
+        stdio,
         env: this.#withHeadSize({ ...all, ...env }, node !== undefined),
         cwd,
         fnDir: undefined,
@@ -198,7 +204,7 @@ export class Services {
   async run(
     spec: FnSpec,
     { dir, base }: BundleFiles,
-    { id, onOutput, tools = {}, hasLastScan = false }: RunOptions,
+    { id, onOutput, oneOff, tools = {}, hasLastScan = false }: RunOptions,
     specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,
   ): Promise<ServiceProcess> {
     const { output } = this.#deps
@@ -206,7 +212,7 @@ export class Services {
     const layers = base === undefined ? [dir] : [dir, base]
     const request = { image: spec.image, layers, bytesMax: diskMb * mib, tools }
     const { sandboxed, workspace } = await this.#spawnIn(request, specOf)
-    const memory = spec.isTrial ? undefined : this.#memoryOf(spec)
+    const memory = spec.isTrial || oneOff ? undefined : this.#memoryOf(spec)
     const onData = (path: string) => {
       if (memory === undefined || memory.dataFile !== undefined) return false
       memory.dataFile = path
@@ -218,7 +224,8 @@ export class Services {
       hasLastScan,
       onData: memory && memory.dataFile === undefined ? onData : undefined,
       onOutput: async (stream, chunk) => {
-        await Promise.all([output.output(id, stream, chunk), onOutput?.(stream, chunk)])
+        const logged = oneOff ? undefined : output.output(id, stream, chunk)
+        await Promise.all([logged, onOutput?.(stream, chunk)])
       },
     })
   }

@@ -27,6 +27,7 @@ const unrecorded = [
   'POST /fnd/v1/certificates/shop.example/renew',
   'DELETE /tasks',
   'POST /fnd/v1/fns/{fn}/test',
+  'POST /fnd/v1/fns/{fn}/exec/1-unknown/input',
 ]
 
 let server: Server

@@ -1,0 +1,76 @@
+/** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
+import type { Command } from 'commander'
+import type { ExecEvent } from '../../api/fnd/exec.ts'
+import { CliError, CommandExit } from '../../base/cli-error.ts'
+import { readJsonLines } from '../../base/json-lines.ts'
+import { requireFn } from '../objects.ts'
+import { addExamples } from '../options.ts'
+import { type Host, type Session, withSession } from '../session.ts'
+import { Input, windowSize } from './input.ts'
+
+/** The server sends an empty line every few seconds. */
+const silenceMsMax = 60_000
+
+export function addExec(program: Command, host: Host): void {
+  const command = program
+    .command('exec')
+    .description("run a one-off command with a service's code, config and secrets")
+    .usage('[options] <app/fn> -- <command...>')
+    .argument('<app/fn>', 'web service or function, as app/name or just its name')
+    .argument('<command...>', 'a program and its arguments, or one quoted shell command line')
+    .action(withSession(host, run))
+  addExamples(command, [
+    ['fnd exec shop/web -- sh', 'a shell in a new sandbox'],
+    ['fnd exec shop/web -- node import.js < rows.csv', 'a script that reads a local file'],
+    ["fnd exec shop/web -- 'pg_dump $DATABASE_URL' > dump.sql", 'variables of the service'],
+  ])
+}
+
+async function run(session: Session, name: string, command: readonly string[]): Promise<void> {
+  const { client, terminal, host } = session
+  const { fn } = await requireFn(client, name)
+  const path = `/fnd/v1/fns/${fn.id}/exec`
+  const hasTerminal = terminal.isInTty && terminal.isOutTty && terminal.isErrTty
+  const wanted = hasTerminal ? { ...windowSize(), type: host.env.TERM } : undefined
+  const response = await client.send(path, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ command, terminal: wanted }),
+  })
+  if (!response.ok || response.body === null) {
+    const failure = await client.failure(response)
+    if (!failure.message.startsWith('Path not found')) throw failure
+    throw new CliError('failed', `the server at ${client.url} is too old for fnd exec`, {
+      hint: 'upgrade fnd on every node and retry',
+    })
+  }
+  using input = new Input(client, hasTerminal)
+  for await (const line of readJsonLines<ExecEvent>(untilLost(response.body, input.refused))) {
+    if (line.event === 'started') input.sendTo(`${path}/${line.id}/input`)
+    else if (line.event === 'failed') throw new CliError('failed', line.message)
+    else if (line.event === 'exit') {
+      const note = "the command ran out of memory; raise the service's --memory"
+      throw new CommandExit(line.code, line.out_of_memory ? note : '')
+    } else await terminal.write(Buffer.from(line.data, 'base64'), line.event)
+  }
+  throw (
+    (await input.refusal()) ??
+    new CliError('unreachable', 'the connection was lost, which stops the command', {
+      hint: 'check how far it got before you run it again',
+    })
+  )
+}
+
+/** Ends when the stream breaks or falls silent, or when `signal` fires. */
+async function* untilLost(body: ReadableStream<Uint8Array>, signal: AbortSignal) {
+  const reader = body.getReader()
+  const cancel = () => void reader.cancel().catch(() => undefined)
+  signal.addEventListener('abort', cancel)
+  for (;;) {
+    const timer = setTimeout(cancel, silenceMsMax)
+    const { value } = await reader.read().catch(() => ({ value: undefined }))
+    clearTimeout(timer)
+    if (value === undefined) return
+    yield value
+  }
+}
