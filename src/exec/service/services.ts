@@ -70,8 +70,8 @@ const mib = 2 ** 20
 /** A service is several processes, each with the threads of its runtime. */
 const pidsFactor = 10
 /**
- * Runs `$0`, and kills its process group when descriptor 3 ends. Without a pid namespace, the kernel
- * would kill only the shell if fnd crashed.
+ * Runs `$0`, and kills its process group when descriptor 3 ends. Without a pid namespace, the
+ * kernel would kill only the shell if fnd crashed.
  */
 const withLifeline = '(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$0" sh 3<&-'
 const memoriesMax = 10_000

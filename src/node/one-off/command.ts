@@ -15,8 +15,11 @@ import { lastGraceMsMax } from '../../exec/stops.ts'
 import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { ProcessesDeps } from '../processes/types.ts'
+import type { Pace } from './pace.ts'
 
-type CommandDeps = Pick<ProcessesDeps, 'cluster' | 'exec'>
+export interface CommandDeps extends Omit<ProcessesDeps, 'log'> {
+  readonly pace: Pace
+}
 
 /** How long a request waits for the command to read earlier input. */
 export const inputWaitMs = 5000
@@ -98,6 +101,7 @@ export class OneOffCommand {
     if (end === true && offset + bytes.length === this.#inputBytes) {
       void Promise.resolve(this.#writing).then(() => stdio?.end())
     }
+    await this.#deps.pace.after(bytes.length)
     return this.#inputBytes
   }
 
@@ -110,8 +114,7 @@ export class OneOffCommand {
 
   readonly #onOutput: OutputReceiver = async (event, chunk) => {
     if (!this.#isStopped) this.#writer.write({ event, data: chunk.toBase64() })
-    // A flood must leave the event loop to others.
-    await new Promise(setImmediate)
+    await this.#deps.pace.after(chunk.length)
     if (!this.#writer.isBacklogged || this.#isEnding) return
     this.#drained ??= Promise.withResolvers()
     await this.#drained.promise

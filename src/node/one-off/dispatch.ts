@@ -4,10 +4,9 @@ import { assert, FndError } from '../../base/errors.ts'
 import { writeJsonLines } from '../../base/json-lines.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import type { ProcessesDeps } from '../processes/types.ts'
-import { inputWaitMs, OneOffCommand } from './command.ts'
+import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
 
-export interface OneOffDeps extends Omit<ProcessesDeps, 'log'> {
+export interface OneOffDeps extends CommandDeps {
   /** The commands on this node, by id. */
   readonly running: Map<string, OneOffCommand>
 }

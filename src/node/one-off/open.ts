@@ -3,13 +3,14 @@ import type { ExecRequest, OneOffs } from '../../api/fnd/exec.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { StoppableListener } from '../lifecycle.ts'
 import type { OneOffDeps } from './dispatch.ts'
+import { Pace } from './pace.ts'
 
 /** It stops with the listeners, so that callers still learn why their commands end. */
 export function openOneOffs(
-  given: Omit<OneOffDeps, 'running'>,
+  given: Omit<OneOffDeps, 'running' | 'pace'>,
   metrics: Metrics,
 ): OneOffs & StoppableListener {
-  const deps: OneOffDeps = { ...given, running: new Map() }
+  const deps: OneOffDeps = { ...given, running: new Map(), pace: new Pace() }
   const load = () => import('./dispatch.ts')
   const send: OneOffs['send'] = async (...args) => (await load()).send(deps, ...args)
   deps.handlers.register({
