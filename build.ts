@@ -218,6 +218,8 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
     ...(!isClient && {
       'src/exec/worker/source.ts': `const text = ${JSON.stringify(await bundled(workerMain))}
         export const workerSource = async () => text`,
+      'src/exec/service/package-manager/source.ts': `export const packageManagerSource =
+        ${JSON.stringify(await bundled('src/exec/service/package-manager/main.ts'))}`,
       'src/redis/replication/thread-source.ts': `export const executorThreadUrl =
         './${executorThread}'`,
       'src/store/disk/thread-source.ts': await threadModule('diskThreadUrl', diskThread),

@@ -89,6 +89,7 @@ const entryFiles = [
   'src/client.ts',
   'src/console/main.tsx',
   'src/bundler/directory/hash-thread.ts',
+  'src/exec/service/package-manager/main.ts',
   'src/exec/worker/main.ts',
   'src/store/disk/lmdb-addon.ts',
   'src/store/disk/thread.ts',
@@ -102,7 +103,10 @@ const entryFiles = [
 const consoleHelpers = ['src/cli/terminal-text.ts']
 
 /** The only readers of the environment. The worker's is part of the function contract. */
-const environmentReaders = [/^src\/config\/config\.ts$/, /^src\/exec\/worker\//]
+const environmentReaders = [
+  /^src\/config\/config\.ts$/,
+  /^src\/exec\/(worker\/|service\/(preload|package-manager))/,
+]
 /** These may pass the whole environment to config.ts, but may not read any variable. */
 const environmentForwarders = [/^src\/(main|client)\.ts$/, /^src\/cli\//]
 

@@ -28,6 +28,11 @@ export interface CodeOptions extends ModeOptions, Overrides, NativeOptions {
   readonly hasServices?: () => Promise<boolean>
 }
 
+/** The config that the flags of a deploy set. */
+export function configOf({ envFile, config }: CodeOptions): Record<string, string> {
+  return { ...envFile?.values, ...config }
+}
+
 export async function buildBundleContent(
   path: string,
   options: CodeOptions,
@@ -48,7 +53,7 @@ export async function buildBundleContent(
   if (mode.kind === 'service' && facts !== undefined) {
     if (facts.procfileError !== undefined) throw new CliError('usage', facts.procfileError)
     const { bundleService } = await import('./service/content.ts')
-    const config = { ...options.envFile?.values, ...options.config }
+    const config = configOf(options)
     content = bundleService(path, mode, facts, { ...options, envFiles, config })
   } else {
     content = withoutFiles(await bundleFunction(path, options), file => envFiles.includes(file))

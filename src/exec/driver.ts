@@ -30,6 +30,8 @@ export interface FnSpec {
   readonly redis?: string
   /** Set at a start. Opens a port in a container's network, given a process in that network. */
   readonly listenInside?: (pid: number) => Disposable | undefined
+  /** Set at a start. Where visitors reach a web service now, for its health checks. */
+  readonly site?: () => Site
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
   readonly instancesMin: number
@@ -56,6 +58,12 @@ export interface FnSpec {
   readonly pauseAfterMs: number
   /** The syslog receiver that gets a copy of the output; '' for none. */
   readonly syslogUrl: string
+}
+
+export interface Site {
+  readonly scheme: 'http' | 'https'
+  /** The likeliest first. */
+  readonly hosts: readonly string[]
 }
 
 /**

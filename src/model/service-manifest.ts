@@ -21,3 +21,14 @@ export function dataWarning(path: string): string {
     'and they are discarded when it stops. Keep data in a database or an object store.'
   )
 }
+
+/** The variables in which npm passes fields of package.json to a script. */
+export function npmVariables(json: object): Record<string, string> {
+  const { name, version, config } = Object(json)
+  const flatten = (key: string, value: unknown): [string, string][] => {
+    if (value === undefined || /\W/.test(key)) return []
+    if (!(value instanceof Object)) return [[key, String(value ?? '')]]
+    return Object.entries(value).flatMap(([inner, one]) => flatten(`${key}_${inner}`, one))
+  }
+  return Object.fromEntries(flatten('npm_package', { name, version, config }))
+}

@@ -34,6 +34,7 @@ import type { ClusterNode } from './cluster/cluster.ts'
 import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis/redis.ts'
 import { addSecrets, credentialsOf, sealedRedisPassword, withSecrets } from './secrets.ts'
+import { siteOf } from './site.ts'
 import { FunctionProbe } from './status/probe.ts'
 
 export interface ExecNodeDeps {
@@ -136,7 +137,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     cluster.safeMode.throwIfOn()
     const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
     const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
-    return deps.redis.connect(addSecrets({ ...spec, env }, secrets))
+    const site = () => siteOf(spec, store, config)
+    return deps.redis.connect(addSecrets({ site, ...spec, env }, secrets))
   }
   const drivers = [withSecrets(driver, reveal), withSecrets(docker.driver, reveal)]
 
@@ -213,8 +215,11 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     cores,
     legacyCounts,
     probe,
-    tryStart: (app, fn) =>
-      tryStart(specOfRoute({ app, fn }, store, pauseAfterMs), { drivers, newId }),
+    tryStart(app, fn, hosts) {
+      const spec = specOfRoute({ app, fn }, store, pauseAfterMs)
+      const site = () => siteOf(spec, store, config, hosts)
+      return tryStart({ ...spec, site }, { drivers, newId })
+    },
     async startProcess(route, type, { id = newId(), ...options } = {}) {
       const spec = await reveal(specOfRoute(route, store, pauseAfterMs))
       if (options.oneOff) return driver.startCommand(spec, type, { id, ...options })

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
 import { buildSteps } from '../../src/cli/deploy/build.ts'
+import { withConfig } from '../../src/exec/service/commands.ts'
 
 type Files = Readonly<Record<string, string>>
 
@@ -192,4 +193,49 @@ test.each([
     [install, dir],
     [install.replace(/ .*/, ' run'), join(dir, 'web')],
   ])
+})
+
+test('--build prefers heroku-postbuild', () => {
+  const dir = tree(pkg({ scripts: { build: 'a', 'heroku-postbuild': 'b' } }))
+  expect(buildSteps(dir).at(-1)?.command).toEqual(['npm', 'run', 'heroku-postbuild'])
+})
+
+test.each([
+  ['.next/standalone', 'server.js', ''],
+  ['.next/standalone', 'apps/web/server.js', ''],
+  ['copy', 'server.js', 'process.env.__NEXT_PRIVATE_STANDALONE_CONFIG = 1'],
+])('the output of Next.js in %s runs its %s', async (at, file, text) => {
+  const dir = tree({
+    [`${at}/package.json`]: starts('next start')['package.json'],
+    [`${at}/${file}`]: text,
+  })
+  const { manifest, notes } = await buildBundleContent(join(dir, at), {})
+  expect(manifest).toMatchObject({ processes: { web: `HOSTNAME=0.0.0.0 node ${file}` } })
+  expect(notes?.join()).toContain('.next/static')
+})
+
+test('only a Ruby project gets the variables for production, and its config wins', async () => {
+  const envOf = async (files: Files, start: string) =>
+    Object((await bundle(files, { start })).manifest.env)
+  const env = await envOf({ Gemfile: '' }, './run')
+  expect(env).toMatchObject({ RACK_ENV: 'production', RAILS_LOG_TO_STDOUT: 'enabled' })
+  expect(await envOf(server, 'ruby app.rb')).toEqual(env)
+  expect(await envOf(server, 'node index.js')).toEqual({})
+  expect(withConfig(env, { RACK_ENV: 'test' })).toMatchObject({ RACK_ENV: 'test', APP_ENV: 'test' })
+})
+
+const appJson = (fields: object) => ({ 'app.json': JSON.stringify(fields) })
+const fly = { 'fly.toml': '[deploy]\nrelease_command = "migrate up"' }
+
+test.each<[Files, RegExp]>([
+  [appJson({ scripts: { dokku: { predeploy: 'a' } } }), /predeploy .*app.json.*release: a$/],
+  [appJson({ scripts: { postdeploy: { command: 'a' } } }), /postdeploy .*fnd exec .* a$/],
+  [appJson({ cron: [{ command: 'a', schedule: '@daily' }] }), /app.json.*schedules add.*@daily/],
+  [fly, /fly.toml.*release: migrate up$/],
+  [{ '.profile.d/a.sh': '' }, /\.profile\.d.*--config/],
+  [{ '.pnp.cjs': '' }, /Plug'n'Play.*nodeLinker/],
+  [{ ...fly, Procfile: 'release: migrate up', 'app.json': 'not JSON' }, /^$/],
+])('the deploy names what it does not read: %j', async (files, warning) => {
+  const { notes = [] } = await bundle(files, { start: 'serve' })
+  expect(notes.filter(note => note.includes('does not read')).join()).toMatch(warning)
 })

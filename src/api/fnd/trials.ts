@@ -1,7 +1,9 @@
 /** Trial starts: runs code once with a function's settings, before the function is changed. */
 import { Elysia, t } from 'elysia'
+import { FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/trial.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import { hostAddresses } from '../../model/hosts.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { type AdminDeps, stampFrom } from '../admin.ts'
@@ -12,8 +14,8 @@ import { fnSchema } from '../objects/schemas.ts'
 import { type FnInput, fnPatch, newApp, newFn } from '../objects/validate.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
-/** Rejects with `FndError` when the code does not start. */
-export type TryStart = (app: App, fn: Fn) => Promise<Trial>
+/** `hosts` replace the stored ones. Rejects with `FndError` when the code does not start. */
+export type TryStart = (app: App, fn: Fn, hosts?: readonly string[]) => Promise<Trial>
 
 export const trialSchema = t.Object(
   {
@@ -34,6 +36,12 @@ const trialRoute = {
   body: fnSchema,
   query: t.Object({
     app: t.String({ description: 'Name of its app, which need not exist yet.' }),
+    host: t.Optional(
+      t.String({
+        description:
+          'The `Host` of the health check, if the deploy changes it. Commas separate several.',
+      }),
+    ),
   }),
   detail: {
     tags: ['Functions'],
@@ -56,6 +64,10 @@ export function trialsApi(deps: AdminDeps & EnvironmentDeps & { readonly tryStar
     async ({ body, query, request }) => {
       // A web service can take longer to start than the connection's idle timeout.
       holdConnection(request)
+      const hosts = query.host ? query.host.split(',') : undefined
+      const hostError = hosts && hostAddresses(hosts)
+      if (hostError)
+        throw new FndError('invalid-field', { field: 'host', message: `host ${hostError}` })
       await fetchBundles(deps, [body])
       const stamp = stampFrom(deps)
       const name = query.app
@@ -69,7 +81,7 @@ export function trialsApi(deps: AdminDeps & EnvironmentDeps & { readonly tryStar
       deps.guard.visitOf(request).checkImage(fn.image)
       checkInstanceFits(app, fn)
       const startedMs = deps.clock.monotonicMs()
-      const { isApp, ...service } = await tryStart(app, fn)
+      const { isApp, ...service } = await tryStart(app, fn, hosts)
       const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)
       return jsonResponse({ took_ms: tookMs, is_app: isApp, ...service })
     },

@@ -173,6 +173,13 @@ export class Plan {
     this.#recordChange('delete', [fn.name])
   }
 
+  /** The host names of the function's triggers that the plan creates or changes. */
+  newHostsOf({ id }: Fn): string[] {
+    return [...this.#newTriggers]
+      .flatMap(([trigger, fn]) => (fn.id === id ? hostsOf(trigger.annotations) : []))
+      .flatMap(({ name, redirectTo }) => (redirectTo === undefined ? name : []))
+  }
+
   #triggersOf({ appId, id }: Fn): Trigger[] {
     return this.#deps.state.triggers({ appId, fnId: id }, all)
   }

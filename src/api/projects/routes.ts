@@ -145,7 +145,7 @@ async function tryStartAll({ tryStart, visit }: Deps, plan: Plan, signal: AbortS
   for (const fn of plan.changedFns.filter(({ image }) => image.startsWith('bundle:'))) {
     // The code gets the app's secrets, and its failure is shown to the caller.
     await visit.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
-    const trial = await tryStart(plan.app, fn).catch(error =>
+    const trial = await tryStart(plan.app, fn, plan.newHostsOf(fn)).catch(error =>
       Promise.reject(withFnName(fn.name, error)),
     )
     if (signal.aborted) throw new FndError('client-gone')

@@ -2,7 +2,7 @@
 import { existsSync, realpathSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
-import type { ServiceManifest } from '../../model/service-manifest.ts'
+import { npmVariables, type ServiceManifest } from '../../model/service-manifest.ts'
 import type { BundleContent } from '../bundle.ts'
 import { type DirectoryOptions, describeLeftOut, listDirectory } from '../directory/list.ts'
 import { slashed } from '../platform.ts'
@@ -11,6 +11,7 @@ import { declaredSchedules } from '../schedules.ts'
 import { startOf } from '../script.ts'
 import { manifestOf, trace } from '../trace.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
+import { unreadWarnings } from './unread.ts'
 
 export interface ServiceOptions extends DirectoryOptions {
   /** The config that the deploy sets. */
@@ -20,7 +21,7 @@ export interface ServiceOptions extends DirectoryOptions {
 export function bundleService(
   dir: string,
   mode: ServiceMode,
-  { processes, entry }: ProjectFacts,
+  { processes, entry, preset }: ProjectFacts,
   options: ServiceOptions,
 ): BundleContent {
   const keys = keysNamedIn(options.config, dir)
@@ -28,26 +29,22 @@ export function bundleService(
   const packages = entry === undefined ? [] : packagesUsedBy(dir, entry)
   const listed = listDirectory(dir, { ...options, include, packages })
   const { files, links, dirs, cwd, leftOut } = listed
-  const { name, version, engines } = manifestOf(dir)
-  const { node } = Object(engines)
-  const npmEnv = Object.entries({ npm_package_name: name, npm_package_version: version })
-  const env = {
-    ...Object.fromEntries(npmEnv.filter(([, value]) => typeof value === 'string')),
-    ...mode.env,
-  } as Record<string, string>
+  const json = manifestOf(dir)
+  const { node } = Object(json.engines)
+  const commands = { ...processes, ...(mode.start !== undefined && { web: mode.start }) }
+  const env = { ...npmVariables(json), ...rubyEnv(dir, Object.values(commands)), ...mode.env }
   const manifest: ServiceManifest = {
     version: 1,
     kind: 'service',
     cwd,
-    processes: {
-      ...processes,
-      ...(mode.start !== undefined && { web: mode.start }),
-    } as ServiceManifest['processes'],
+    processes: commands,
     ...(typeof node === 'string' && { engines: { node } }),
     ...(Object.keys(env).length > 0 && { env }),
   }
   const notes = [
     ...describeLeftOut(leftOut),
+    ...(preset?.warning === undefined ? [] : [`warning: ${preset.warning}`]),
+    ...unreadWarnings(dir, commands),
     ...crlfWarnings(dir, Object.values(manifest.processes)),
     ...keys.map(key => `deployed because the config names it: ${relative(dir, key)}`),
   ]
@@ -55,6 +52,23 @@ export function bundleService(
   const inputDir = resolve(dir)
   const schedules = declaredSchedules({ dir: inputDir })
   return { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
+}
+
+/** Without these, Rack, Sinatra and Rails run in development mode, and show debug pages. */
+function rubyEnv(dir: string, commands: readonly string[]): Record<string, string> {
+  const has = (name: string) => existsSync(join(dir, name))
+  const isRuby =
+    ['Gemfile', 'gems.rb', 'config.ru'].some(has) ||
+    /\b(?:ruby|bundle exec|rackup|rails|puma)\b|\.r[bu]\b/.test(commands.join())
+  if (!isRuby) return {}
+  return {
+    RACK_ENV: 'production',
+    RAILS_ENV: 'production',
+    // It would override the .env of a PHP project, which has other values for it.
+    ...(!has('composer.json') && { APP_ENV: 'production' }),
+    RAILS_LOG_TO_STDOUT: 'enabled',
+    RAILS_SERVE_STATIC_FILES: 'enabled',
+  }
 }
 
 /** Git on Windows checks scripts out with CRLF, which a shell on the server takes for text. */

@@ -11,7 +11,7 @@ import { fileAt, installedProgram, runners, startScriptOf, startWordsOf } from '
 import { manifestOf, trace } from '../trace.ts'
 import { wranglerOf } from '../wrangler.ts'
 import { asksForFunction, type ModeOptions, type ProjectFacts } from './mode.ts'
-import { presets } from './presets.ts'
+import { nextStandalone, presets } from './presets.ts'
 
 export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
   if (asksForFunction(options)) return { processes: {} }
@@ -23,14 +23,17 @@ export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
     .filter(row => row.package in packages)
     .map(row => ({ ...row, isBuilt: existsSync(join(dir, row.output)) }))
   const entry = options.start === undefined ? entryIn(dir) : undefined
+  // Its package.json is a copy of the project's, whose start script does not work here.
+  const standalone = nextStandalone(dir)
+  if (standalone !== undefined) rows.unshift({ ...standalone, isBuilt: true })
   return {
     processes: procfileOf(dir),
     procfileError: procfileErrorOf(dir),
     hasIgnoreFile: existsSync(join(dir, '.fndignore')),
-    script,
+    script: standalone === undefined ? script : undefined,
     preset: rows.find(row => row.isBuilt) ?? rows[0],
     entry: entry && relativePath(dir, entry),
-    unserved: entry && whyUnserved(dir, entry),
+    unserved: standalone === undefined ? entry && whyUnserved(dir, entry) : undefined,
   }
 }
 

@@ -1,4 +1,9 @@
 /** Start commands for frameworks whose generators write no start script. */
+import { readFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { slashed } from '../platform.ts'
+import { statOf } from '../references.ts'
+
 export interface Preset {
   readonly name: string
   /** The dependency that identifies the framework. */
@@ -7,6 +12,7 @@ export interface Preset {
   readonly output: string
   readonly start: string
   readonly env?: Readonly<Record<string, string>>
+  readonly warning?: string
   /** The package without which the build writes no server. */
   readonly adapter?: string
 }
@@ -41,3 +47,31 @@ export const presets: readonly Preset[] = [
     env: { ASTRO_TELEMETRY_DISABLED: '1' },
   },
 ]
+
+/** The preset for what Next.js writes with `output: 'standalone'`, or for a copy of it. */
+export function nextStandalone(dir: string): Preset | undefined {
+  const isInPlace = slashed(resolve(dir)).endsWith('/.next/standalone')
+  // The server of a workspace is at that workspace's path.
+  const deeper = isInPlace ? ['*/server.js', '*/*/server.js'] : []
+  const found = deeper.flatMap(pattern =>
+    [...new Bun.Glob(pattern).scanSync(dir)].map(one => slashed(one)),
+  )
+  const output = ['server.js', ...found].find(
+    file =>
+      statOf(join(dir, file))?.isFile() &&
+      !file.includes('node_modules/') &&
+      (isInPlace || readFileSync(join(dir, file)).includes('__NEXT_PRIVATE_STANDALONE_CONFIG')),
+  )
+  if (output === undefined) return undefined
+  // It listens at the address of this name, which shells and containers set to the machine's.
+  const start = `HOSTNAME=0.0.0.0 node ${output}`
+  const hasAssets = statOf(join(dir, output, '../.next/static')) !== undefined
+  const warning = `copy .next/static and public beside ${output}, or the pages will lack them`
+  return {
+    name: 'Next.js standalone',
+    package: 'next',
+    output,
+    start,
+    ...(!hasAssets && { warning }),
+  }
+}

@@ -2,7 +2,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
-import { buildBundleContent, type CodeOptions } from '../../bundler/content.ts'
+import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
 import { bodyFrom } from '../body.ts'
 import { addCodeOptions } from '../deploy/code-options.ts'
 import { namesOf } from '../deploy/command.ts'
@@ -49,7 +49,8 @@ export function addRun(program: Command, host: Host): void {
 async function run(session: Session, path: string, options: RunOptions): Promise<void> {
   const body = bodyFrom(session, options.data)
   await checkNoProject(session, path, options)
-  if (options.build) await (await import('../deploy/build.ts')).buildProject(session.terminal, path)
+  if (options.build)
+    await (await import('../deploy/build.ts')).buildProject(session, path, configOf(options))
   // Bundle before starting the node, because most errors are in the source.
   const content = await buildBundleContent(path, options)
   const isService = content.manifest.kind === 'service'

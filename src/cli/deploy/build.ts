@@ -4,7 +4,7 @@ import { dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { manifestOf } from '../../bundler/trace.ts'
 import { runTool } from '../project/run-tool.ts'
-import type { Terminal } from '../terminal.ts'
+import type { Session } from '../session.ts'
 
 type Command = readonly [string, ...string[]]
 
@@ -27,8 +27,9 @@ export function buildSteps(dir: string): BuildStep[] {
   const root = workspaceRoot(dir) ?? dir
   const [, install = ['npm', 'install', '--include=dev']] =
     Object.entries(installs).find(([lock]) => existsSync(join(root, lock))) ?? []
-  const hasBuild = Object(manifestOf(dir).scripts).build !== undefined
-  const build: BuildStep[] = hasBuild ? [{ command: [install[0], 'run', 'build'], dir }] : []
+  const scripts = Object(manifestOf(dir).scripts)
+  const name = ['heroku-postbuild', 'build'].find(one => scripts[one] !== undefined)
+  const build: BuildStep[] = name ? [{ command: [install[0], 'run', name], dir }] : []
   return [{ command: install, dir: root }, ...build]
 }
 
@@ -52,15 +53,27 @@ export function packageOf(path: string): string | undefined {
   return hasManifest() ? dir : undefined
 }
 
-export async function buildProject(terminal: Terminal, path: string): Promise<void> {
+/** Config that describes the server's files, and would break the tools on this machine. */
+const serverPaths = /^(?:PATH|HOME|TMPDIR|LD_\w+)$/
+
+/** The install and the build see `config` as variables. */
+export async function buildProject(
+  { terminal, host }: Session,
+  path: string,
+  config: Readonly<Record<string, string>>,
+): Promise<void> {
   const dir = packageOf(path)
   if (dir === undefined) {
     throw new CliError('usage', `--build needs a package.json, and ${path} has none`, {
       hint: 'build the project yourself, or list the commands under build: in func.yaml',
     })
   }
+  const given = Object.entries(config).filter(([name]) => !serverPaths.test(name))
+  const env: Record<string, string | undefined> = { ...host.env, ...Object.fromEntries(given) }
+  // Yarn 1 would leave out the development packages, and has no flag that later versions accept.
+  const { NODE_ENV, ...installEnv } = env
   for (const step of buildSteps(dir)) {
     terminal.note(`running: ${step.command.join(' ')}`)
-    await runTool(step.command, step.dir)
+    await runTool(step.command, step.dir, step.command[1] === 'run' ? env : installEnv)
   }
 }

@@ -3,7 +3,7 @@ import { basename, dirname, extname, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
-import { buildBundleContent } from '../../bundler/content.ts'
+import { buildBundleContent, configOf } from '../../bundler/content.ts'
 import { gitCommitOf } from '../access/git-commit.ts'
 import { processNotes } from '../commands/processes.ts'
 import { percentage } from '../commands/versions.ts'
@@ -143,7 +143,7 @@ export async function planDeploy(
   // The output of a build would make the directory dirty, so the first deploy looks before it.
   const commits = [await gitCommitOf(source, session.host.env)]
   if (options.build && dirs.length === 0) {
-    await (await import('./build.ts')).buildProject(session.terminal, path ?? '.')
+    await (await import('./build.ts')).buildProject(session, path ?? '.', configOf(options))
   }
   // A build changes the watched files, so it runs only once.
   let build = options.build === true
@@ -239,7 +239,7 @@ async function deploy(
   const names = namesOf(path, options, text => session.terminal.note(text))
   const content = await buildBundleContent(path, options)
   for (const note of content.notes ?? []) session.terminal.note(note)
-  const config = { ...options.envFile?.values, ...options.config }
+  const config = configOf(options)
   await hintAtRedis(session, { ...names, config }, path)
   const origin = { source: sourceOf(path), isNamed: options.name !== undefined }
   const stored = await storedAnnotations(session.client, names.app, names.name)

@@ -47,7 +47,9 @@ const causeHints: Readonly<Record<StartFailure['cause'], string>> = {
   exit: 'if it needs variables, set them with --config or --env-file',
   'command-not-found':
     "install the project's packages with --build; other programs must be installed on every node",
-  'not-listening': 'it must listen on $PORT; if it starts slowly, raise --start-timeout',
+  'not-listening':
+    'it must listen on $PORT; if it starts slowly, raise --start-timeout; ' +
+    'if it takes no requests, make it a worker with a Procfile line "worker: <command>"',
   'other-port': 'make it listen on $PORT',
   'out-of-memory': 'raise its limit with --memory',
   'no-response':

@@ -79,7 +79,9 @@ export async function tryStart(
   const fields = fnFieldsFrom(options)
   const annotations = annotationsOf(fields)
   const subject = content?.manifest.kind === 'service' ? 'the service' : 'the code'
-  const path = `/fnd/v1/trials?app=${encodeURIComponent(options.app)}`
+  const names = (options.host || []).map(host => host.toLowerCase().replace(/\/.*/s, ''))
+  const query = { app: options.app, ...(names.length > 0 && { host: names.join() }) }
+  const path = `/fnd/v1/trials?${new URLSearchParams(query)}`
   const body = () => ({ name: options.name, image, ...fields, annotations })
   const blame = () => ({ subject, content, annotations })
   const response = await sendTrial(session, { path, body, blame })

@@ -101,7 +101,7 @@ async function pinImage(
 async function bundleAndUpload(job: CodeJob): Promise<FnCode> {
   const { session, fn, options } = job
   const path = resolve(fn.dir, fn.fields.code ?? '.')
-  if (options.build && packageOf(path) !== undefined) await buildProject(session.terminal, path)
+  if (options.build && packageOf(path) !== undefined) await buildProject(session, path, job.config)
   else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
   const content = isBundleDir(path) ? readBundleDir(path) : await bundleUnlessPending(job, path)
   if (content === undefined) return { image: pendingImage, annotations: {}, inputs: [] }

@@ -8,6 +8,7 @@ import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
 import { assert } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
+import { withoutJavaNotice } from './heaps.ts'
 import { reap, type WaitStatus } from './libc.ts'
 
 export type OutputReceiver = (
@@ -120,11 +121,13 @@ export class Child {
     for (;;) {
       const { done, value } = await reader.read().catch(endOfTerminal)
       if (done) break
+      const chunk = withoutJavaNotice(value)
+      if (chunk.length === 0) continue
       if (name === 'stderr') {
-        this.#tail = Buffer.concat([this.#tail, value]).subarray(-tailBytesMax)
+        this.#tail = Buffer.concat([this.#tail, chunk]).subarray(-tailBytesMax)
       }
       try {
-        await this.#receiver?.(name, value)
+        await this.#receiver?.(name, chunk)
       } catch (cause) {
         // Reading goes on, or the process would block on its next write.
         reportFault(cause, { operation: 'logging output' })

@@ -26,6 +26,7 @@ import {
   startEnvOf,
   workerEnv,
 } from './environment.ts'
+import { bunHeapEnv, withHeapSizes } from './heaps.ts'
 import { isolationOf } from './isolation.ts'
 import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
@@ -80,6 +81,8 @@ interface WorkerOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner
 
 const scheme = 'bundle:'
 const mib = 1024 * 1024
+/** Python's caches would count as damage where the bundle is not mounted read-only. */
+const noBytecode = { PYTHONDONTWRITEBYTECODE: '1' }
 const watchMs = 100
 
 export class ProcessDriver implements Driver {
@@ -110,7 +113,7 @@ export class ProcessDriver implements Driver {
     this.#refusals = refusals
     this.#spares = new Spares({
       count: options.config.spareWorkers,
-      start: () => this.#startWorker(undefined, 'host', undefined),
+      start: sizeMb => this.#startWorker(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
       onGivenUp: options.onSparesGivenUp,
     })
     if (host.cgroups?.hasMemory !== true) {
@@ -304,7 +307,12 @@ export class ProcessDriver implements Driver {
     const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
-    const options = { flags, env: atStart, concurrency, owner: spec }
+    const options = {
+      flags,
+      env: { ...bunHeapEnv(spec.memoryMb), ...atStart },
+      concurrency,
+      owner: spec,
+    }
     const sandboxed = spare ?? this.#startWorker(bundle.dir, network, memoryBytesMax, options)
     const job: WorkerJob = {
       env: { ...env, FN_LISTENER: sandboxed.listener },
@@ -319,7 +327,7 @@ export class ProcessDriver implements Driver {
 
   /** Claims a spare and attaches the bundle. Undefined if there is none, or it just exited. */
   #claimSpare(spec: FnSpec, fnDir: string): SandboxedProcess | undefined {
-    const spare = this.#spares.claim()
+    const spare = this.#spares.claim(spec.memoryMb)
     if (spare === undefined) return undefined
     try {
       spare.limitMemory(spec.memoryMb * mib)
@@ -381,17 +389,17 @@ export class ProcessDriver implements Driver {
   ): Omit<ProcessSpec, 'name'> {
     const { sandbox } = this.#host
     const path = join(root, bundle.manifest.entry)
+    const all = {
+      ...programEnv,
+      ...noBytecode,
+      ...env,
+      ...unbufferedEnv(sandbox.rubyPath),
+      ...spec.env,
+    }
     return {
       path,
       argv: [path],
-      // Python's caches would count as damage where the bundle is not mounted read-only.
-      env: {
-        ...programEnv,
-        PYTHONDONTWRITEBYTECODE: '1',
-        ...env,
-        ...unbufferedEnv(sandbox.rubyPath),
-        ...spec.env,
-      },
+      env: withHeapSizes(all, spec.memoryMb),
       cwd: root,
       fnDir: bundle.dir,
       network: spec.network,

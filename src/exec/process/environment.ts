@@ -36,7 +36,8 @@ export function headSizeFlag(requestHeadBytesMax: number): string {
   return `--max-http-header-size=${2 * requestHeadBytesMax + runtimeHeadBytes}`
 }
 
-const readAtStart = /^(?:NODE_(?:PATH|EXTRA_CA_CERTS)|SSL_CERT_(?:FILE|DIR)|LD_LIBRARY_PATH)$/
+const readAtStart =
+  /^(?:NODE_(?:PATH|EXTRA_CA_CERTS)|SSL_CERT_(?:FILE|DIR)|LD_LIBRARY_PATH|BUN_JSC_forceRAMSize)$/
 /** Well below the limits of `execve` for one variable, and for all. */
 const variableBytesMax = 100_000
 const allBytesMax = 1_000_000
@@ -58,6 +59,7 @@ export function startEnvOf({ nativeEnv }: Pick<Manifest, 'nativeEnv'>, env: Env)
 }
 
 /** The wrapper for the commands `node` and `bun`, for code that runs them on a host without. */
-export function runtimeScript(fndPath: string): string {
-  return `#!/bin/sh\nBUN_BE_BUN=1 exec '${fndPath.replaceAll("'", `'\\''`)}' --no-install "$@"\n`
+export function runtimeScript(fndPath: string, variables = ''): string {
+  const path = `'${fndPath.replaceAll("'", `'\\''`)}'`
+  return `#!/bin/sh\nBUN_BE_BUN=1 ${variables} exec ${path} --no-install "$@"\n`
 }

@@ -10,17 +10,10 @@
  * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` probes for both.
  */
 
-import {
-  closeSync,
-  existsSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  readlinkSync,
-  realpathSync,
-} from 'node:fs'
+import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { addBindWatch } from './binds.ts'
+import { etcPaths, etcStamp } from './etc.ts'
 import { launchWithInit, type Spawned } from './init.ts'
 import { reap, Script, SyscallError, syscall } from './libc.ts'
 import { addSeccomp } from './seccomp.ts'
@@ -60,30 +53,13 @@ const noDevAttr = BigUint64Array.from([BigInt(mountNoDev), 0n, 0n, 0n])
 const attrBytes = 32
 
 const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
-const systemFiles = [
-  '/etc/ssl',
-  '/etc/pki',
-  '/etc/ca-certificates',
-  '/etc/ca-certificates.conf',
-  '/etc/resolv.conf',
-  '/etc/hosts',
-  '/etc/nsswitch.conf',
-  '/etc/passwd',
-  '/etc/group',
-  '/etc/localtime',
-  '/etc/timezone',
-  '/etc/alternatives',
-  '/etc/ld.so.cache',
-  '/etc/ld.so.conf',
-  '/etc/ld.so.conf.d',
-  '/etc/services',
-  '/etc/protocols',
-  '/etc/mime.types',
-  '/etc/fonts',
-]
+/** Every host's name service resolves it, as Java needs for the machine's own name. */
+const hostName = 'localhost'
 const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
   ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node', 'dev/console'],
+  // A mount on top of the host's file would go when the host replaces that file.
+  ...['etc/passwd', 'etc/group'],
 ]
 const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty']
 const deviceLinks = [
@@ -217,17 +193,16 @@ class NamespaceSandbox implements Sandbox {
   readonly rubyPath = '/.fnd/sync.rb'
   readonly binDir = '/.fnd/bin'
   readonly #options: SandboxOptions
-  readonly #templateFd: number
-  /** The root of web services, which has more mount points. Built at first use. */
-  #serviceTemplateFd: number | undefined
+  /** The roots that instances start from. That of web services has more mount points. */
+  readonly #templateFds = new Map<'function' | 'service', number>()
+  #etcStamp = ''
 
   constructor(options: SandboxOptions) {
     this.#options = options
-    this.#templateFd = openTemplate(options)
     try {
       this.#probe()
     } catch (cause) {
-      closeSync(this.#templateFd)
+      this.close()
       throw cause
     }
   }
@@ -242,7 +217,7 @@ class NamespaceSandbox implements Sandbox {
       this.#addRoot(script, child.limits.tmpBytesMax, child.mounts !== undefined)
       child.mounts?.add(script, child.uid, fds)
       if (fnFd >= 0) script.must('move_mount', fnFd, '', atCwd, '/fn', 4)
-      script.must('sethostname', 'fnd', 3)
+      script.must('sethostname', hostName, hostName.length)
       addLimits(script, child, 'namespaces')
       script
         .must('setgroups', 0, 0)
@@ -252,8 +227,8 @@ class NamespaceSandbox implements Sandbox {
       const net = child.network === 'none' ? cloneNewNet : 0
       const flags = cloneNewIpc | cloneNewUts | net
       addExec(script, child)
-      if (child.needsInit === true) return launchWithInit(script, flags, this.#templateFd)
-      return script.launch(flags | cloneNewPid)
+      if (child.needsInit !== true) return script.launch(flags | cloneNewPid)
+      return launchWithInit(script, flags, this.#templateFd('function'))
     } finally {
       if (fnFd >= 0) closeSync(fnFd)
     }
@@ -275,15 +250,25 @@ class NamespaceSandbox implements Sandbox {
   }
 
   close(): void {
-    closeSync(this.#templateFd)
-    if (this.#serviceTemplateFd !== undefined) closeSync(this.#serviceTemplateFd)
+    for (const fd of this.#templateFds.values()) closeSync(fd)
+    this.#templateFds.clear()
+  }
+
+  /** Builds a template at its first use. */
+  #templateFd(kind: 'function' | 'service'): number {
+    const mountPoints = kind === 'service' ? serviceMountPoints : []
+    const fd = this.#templateFds.get(kind) ?? openTemplate(this.#options, mountPoints)
+    this.#templateFds.set(kind, fd)
+    return fd
   }
 
   #addRoot(script: Script, tmpBytesMax: number, isService = false): void {
     const flags = mountNoSuid | mountNoDev
-    if (isService) this.#serviceTemplateFd ??= openTemplate(this.#options, serviceMountPoints)
+    const stamp = etcStamp()
+    if (stamp !== this.#etcStamp) this.close()
+    this.#etcStamp = stamp
     script
-      .must('setns', (isService && this.#serviceTemplateFd) || this.#templateFd, cloneNewMount)
+      .must('setns', this.#templateFd(isService ? 'service' : 'function'), cloneNewMount)
       .must('unshare', cloneNewMount)
       .must('mount', 'proc', '/proc', 'proc', flags | mountNoExec, 0)
       .must(
@@ -341,7 +326,7 @@ function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = 
     else script.must('mknodat', atCwd, join(root, path), regularFile | 0o644, 0)
   }
   for (const dir of systemDirs) addSystemDir(script, root, dir)
-  for (const path of [...systemFiles, ...runtimeSettings()].filter(existsSync)) {
+  for (const path of etcPaths().filter(one => !mountPoints.includes(one.slice(1)))) {
     const names = path.split('/')
     for (let end = 3; end < names.length; end++) {
       script.maybe('mkdirat', atCwd, join(root, ...names.slice(0, end)), 0o755)
@@ -374,16 +359,6 @@ function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = 
     if (fd >= 0) closeSync(fd)
     throw cause
   }
-}
-
-/** Debian's Java and PHP do not work without these. PHP's server pools may hold secrets. */
-function runtimeSettings(): string[] {
-  const within = (dir: string) =>
-    (existsSync(dir) ? readdirSync(dir) : []).map(name => join(dir, name))
-  return [
-    ...within('/etc').filter(path => /^\/etc\/java-\d+-openjdk$/.test(path)),
-    ...within('/etc/php').flatMap(dir => [`${dir}/cli/conf.d`, `${dir}/mods-available`]),
-  ]
 }
 
 function addSystemDir(script: Script, root: string, dir: string): void {

@@ -3,13 +3,15 @@
  * a function needs it. A spare holds no data of any function and is used once.
  */
 
+import { etcStamp } from './etc.ts'
+import { spareSizeMb } from './heaps.ts'
 import { isSystemError } from './libc.ts'
 import type { SandboxedProcess } from './sandboxed-process.ts'
 
 export interface SpareOptions {
   readonly count: number
-  /** Starts a spare. Throws a system error if the host refuses. */
-  readonly start: () => SandboxedProcess
+  /** Starts a spare with a heap for this memory. Throws a system error if the host refuses. */
+  readonly start: (sizeMb: number) => SandboxedProcess
   /** Called once when spares keep exiting or failing to start, and retries become infrequent. */
   readonly onGivenUp: (detail: string) => void
 }
@@ -23,7 +25,12 @@ const retryMs = 30_000
 export class Spares {
   readonly #options: SpareOptions
   readonly #waiting: SandboxedProcess[] = []
+  readonly #sizesMb = new WeakMap<SandboxedProcess, number>()
+  /** That of the latest claim. A heap cannot be resized, so new spares follow the demand. */
+  #nextSizeMb = spareSizeMb()
   #timer: ReturnType<typeof setTimeout> | undefined
+  /** The state of /etc in which the waiting spares started. */
+  #etcStamp = ''
   #failures = 0
   #isClosed = false
 
@@ -40,11 +47,16 @@ export class Spares {
     return this.#waiting.reduce((sum, worker) => sum + worker.memoryBytes(), 0)
   }
 
-  /** Takes the oldest spare, if there is one. */
-  claim(): SandboxedProcess | undefined {
-    const worker = this.#waiting.shift()
-    if (worker !== undefined) this.#refillIn(refillMs)
-    return worker
+  /** Takes the oldest spare that fits. If none does, one makes room for one that will. */
+  claim(memoryMb?: number): SandboxedProcess | undefined {
+    this.#nextSizeMb = spareSizeMb(memoryMb)
+    if (this.#waiting.length === 0) return undefined
+    this.#refillIn(refillMs)
+    this.#dropOutdated()
+    const at = this.#waiting.findIndex(one => this.#sizesMb.get(one) === this.#nextSizeMb)
+    if (at >= 0) return this.#waiting.splice(at, 1)[0]
+    if (this.#waiting.length === this.#options.count) void this.#waiting.shift()?.stop(0)
+    return undefined
   }
 
   async close(): Promise<void> {
@@ -52,6 +64,13 @@ export class Spares {
     clearTimeout(this.#timer)
     const workers = this.#waiting.splice(0)
     await Promise.all(workers.map(worker => worker.stop(0)))
+  }
+
+  #dropOutdated(): void {
+    const stamp = etcStamp()
+    if (stamp === this.#etcStamp) return
+    this.#etcStamp = stamp
+    for (const worker of this.#waiting.splice(0)) void worker.stop(0)
   }
 
   #refillIn(delayMs: number): void {
@@ -66,13 +85,15 @@ export class Spares {
     const worker = this.#start()
     if (worker === undefined) return
     this.#waiting.push(worker)
+    this.#sizesMb.set(worker, this.#nextSizeMb)
     void worker.released.then(() => this.#onExit(worker))
     this.#refillIn(refillMs)
   }
 
   #start(): SandboxedProcess | undefined {
     try {
-      return this.#options.start()
+      this.#dropOutdated()
+      return this.#options.start(this.#nextSizeMb)
     } catch (cause) {
       if (!isSystemError(cause)) throw cause
       this.#recordFailure(cause.message)

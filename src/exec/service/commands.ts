@@ -2,32 +2,48 @@
 import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type Env, runtimeEnv, runtimeScript, workerEnv } from '../process/environment.ts'
+import { nodeHeapFlags } from '../process/heaps.ts'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../worker/node-errors.ts'
 import { sandboxNodeDir } from './mounts.ts'
-import { printScriptCommand } from './package-scripts.ts'
-import { preferInstalledPackages } from './preload.ts'
+import { packageManagerSource } from './package-manager/source.ts'
+import { preferInstalledPackages, serveExportsOnlyAsBun } from './preload.ts'
 import type { Workspace } from './workspace.ts'
 
 export const sandboxCommandsDir = '/.fnd/commands'
+
+/** Procfiles are written for bash, which Heroku runs them with. */
+export const shellPath = existsSync('/bin/bash') ? '/bin/bash' : '/bin/sh'
 
 const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
 
 /** Writes them to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
 export function writeCommands(dir: string, seenDir: string, fndPath: string): void {
   const runner = `BUN_BE_BUN=1 ${quote(fndPath)} --no-env-file ${quote(`${seenDir}/scripts.js`)}`
-  const manager = (name: string) => [
-    `any/${name}`,
-    `#!/bin/sh\ncommand=$(BUN_OPTIONS= ${runner} ${name} "$@") || exit\neval "$command"\n`,
-  ]
+  const runScript = (tool: string) =>
+    `command=$(BUN_OPTIONS= ${runner} ${tool} "$@") || exit; eval "$command"; exit`
+  const manager = (name: string) => [`any/${name}`, `#!/bin/sh\n${runScript(name)}\n`]
   const files = Object.entries({
     'preload.js': `(${preferInstalledPackages})();
+(${serveExportsOnlyAsBun})();
 (${rethrowHandlerErrors})(${cutDestroyedResponses})\n`,
-    'scripts.js': `(${printScriptCommand})(process.argv.slice(2))\n`,
-    'any/bun': runtimeScript(fndPath),
-    // Under the name `node`, Bun takes Node's arguments. It ignores NODE_OPTIONS, and lacks -v.
+    'scripts.js': packageManagerSource,
+    'any/bun': runtimeScript(fndPath, 'FND_AS_NODE='),
+    // Under the name `node`, Bun takes Node's arguments, except these. It ignores NODE_OPTIONS.
     'embedded/node': `#!/bin/sh
-case $1 in -v | --version) echo ${process.version}; exit ;; esac
-BUN_BE_BUN=1 exec ${quote(`${seenDir}/node`)} $NODE_OPTIONS "$@"
+case $1 in
+-v | --version) echo ${process.version}; exit ;;
+--run) shift; ${runScript('node run')} ;;
+esac
+BUN_BE_BUN=1 FND_AS_NODE=1 exec ${quote(`${seenDir}/node`)} $NODE_OPTIONS "$@"
+`,
+    // Start scripts often replace NODE_OPTIONS.
+    'host/node': `#!/bin/sh
+case $NODE_OPTIONS in
+*max?old?space?size*) ;;
+*) export NODE_OPTIONS="$FND_NODE_HEAP $NODE_OPTIONS" ;;
+esac
+rest=\${PATH##*/commands/host}
+exec "$(PATH=\${rest#:}; command -v node)" "$@"
 `,
     ...Object.fromEntries(['npm', 'npx', 'yarn', 'pnpm', 'pnpx', 'bunx'].map(manager)),
   })
@@ -56,6 +72,7 @@ export interface EnvironmentFacts {
   readonly workspace: Pick<Workspace, 'root' | 'home' | 'tmp'>
   readonly cwd: string
   readonly commandsDir: string
+  readonly memoryMb: number
   /** The directory of the host's `node`; undefined for the embedded runtime. */
   readonly nodeDir: string | undefined
   /** The directory of the embedded runtime's transpiler cache, if it has one. */
@@ -70,18 +87,25 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
   for (let dir = cwd; dir.startsWith(root); dir = dirname(dir)) {
     path.push(join(dir, 'node_modules/.bin'))
   }
-  path.push(join(commandsDir, 'any'), nodeDir ?? join(commandsDir, 'embedded'), workerEnv.PATH)
+  const nodeDirs = nodeDir ? [join(commandsDir, 'host'), nodeDir] : [join(commandsDir, 'embedded')]
+  path.push(join(commandsDir, 'any'), ...nodeDirs, workerEnv.PATH)
   const preload = join(commandsDir, 'preload.js').replace(/[^\w/.-]/g, '\\$&')
   // These also reach the processes that are started by `process.execPath`.
   const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload ${preload}` }
   return {
     ...workerEnv,
     ...runtimeEnv,
-    ...(nodeDir === undefined && embedded),
+    ...(nodeDir === undefined ? embedded : { FND_NODE_HEAP: nodeHeapFlags(facts.memoryMb) }),
     ...(cacheDir !== undefined && { BUN_RUNTIME_TRANSPILER_CACHE_PATH: cacheDir }),
     PATH: path.join(':'),
     HOME: home,
     TMPDIR: tmp,
     XDG_RUNTIME_DIR: tmp,
   }
+}
+
+/** Sinatra and Puma prefer APP_ENV, so its default must not hide the config's other choice. */
+export function withConfig(defaults: Env = {}, config: Env): Env {
+  const mode = config.RAILS_ENV ?? config.RACK_ENV
+  return { ...defaults, ...(defaults.APP_ENV && mode && { APP_ENV: mode }), ...config }
 }

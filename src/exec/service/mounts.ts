@@ -1,5 +1,5 @@
 /** The system calls that give an instance of a web service its writable directories. */
-import { closeSync, openSync, writeFileSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { mustSyscall, reap, Script } from '../process/libc.ts'
 import type { Mounts } from '../process/sandbox.ts'
@@ -57,9 +57,8 @@ export function sandboxMounts({ project, bytesMax, tools }: SandboxFiles): Mount
     for (const name of usualDirs) makeOwn(`var/${name}`)
     script.must('symlinkat', '/run', atCwd, '/var/run')
     // Many programs fail if their uid has no name.
-    const passwd = join(scratchDir, 'passwd')
-    const users = `root:x:0:0::/root:/bin/sh\napp:x:${uid}:${uid}::${sandboxHome}:/bin/sh\n`
-    addWrite(script, passwd, users).maybe('mount', passwd, '/etc/passwd', 0, mountBind, 0)
+    addAccount(script, 'passwd', `app:x:${uid}:${uid}::${sandboxHome}:/bin/sh`)
+    addAccount(script, 'group', `app:x:${uid}:`)
     for (const [target, source] of Object.entries(tools)) attach(source, target, readOnly)
     if ('copy' in project) return attach(project.copy, '/fn', 0)
     const usersFd = fds.adopt(openUserMapping(uid), closeSync)
@@ -105,6 +104,14 @@ function addOverlay(
   const writable = `upperdir=${quote(dir)}/upper,workdir=${quote(dir)}/work`
   const options = `lowerdir=${layers.map(quote).join(':')},${writable},${more}`
   script.must('mount', 'overlay', target, 'overlay', noSuidNoDev, options)
+}
+
+/** Puts a line before those of the host's file. */
+function addAccount(script: Script, name: 'passwd' | 'group', line: string): void {
+  const [path, copy] = [join('/etc', name), join(scratchDir, name)]
+  if (!existsSync(path)) return
+  addWrite(script, copy, `${line}\n${readFileSync(path, 'utf8')}`)
+  script.maybe('mount', copy, path, 0, mountBind, 0)
 }
 
 /** A script cannot use results, so the file is opened as descriptor 0, which is replaced later. */

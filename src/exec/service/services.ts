@@ -8,12 +8,20 @@ import { fitsNode, type HostNode, noNodeError } from '../host-node.ts'
 import { freePort } from '../process/binds.ts'
 import type { OutputReceiver } from '../process/child.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
+import { withHeapSizes } from '../process/heaps.ts'
 import { isSystemError } from '../process/libc.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { ProcessSpec, SandboxedProcess } from '../process/sandboxed-process.ts'
 import type { Stdio } from '../process/stdio.ts'
 import { unbufferedEnv } from '../process/unbuffered.ts'
-import { nodeMounts, sandboxCommandsDir, serviceEnv, writeCommands } from './commands.ts'
+import {
+  nodeMounts,
+  sandboxCommandsDir,
+  serviceEnv,
+  shellPath,
+  withConfig,
+  writeCommands,
+} from './commands.ts'
 import type { Copier } from './copies.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { ServiceProcess } from './service-process.ts'
@@ -73,7 +81,7 @@ const pidsFactor = 10
  * Runs `$0`, and kills its process group when descriptor 3 ends. Without a pid namespace, the
  * kernel would kill only the shell if fnd crashed.
  */
-const withLifeline = '(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$0" sh 3<&-'
+const withLifeline = `(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec ${shellPath} -c "$0" 3<&-`
 const memoriesMax = 10_000
 const defaults = defaultsOf(functionSettings.service)
 
@@ -135,6 +143,7 @@ export class Services {
       ...options,
       habit: spec.isTrial ? {} : this.#memoryOf(spec).habit,
       healthPath,
+      site: spec.site,
       isTrial: spec.isTrial === true,
       startTimeoutMs: startTimeoutS * 1000,
       callTimeoutMs: spec.timeoutMs,
@@ -154,6 +163,7 @@ export class Services {
   ): Promise<ServiceProcess> {
     const { manifest } = bundle
     const { sandbox, runDir, pidsMax } = this.#deps
+    const [commandsDir, memoryMb] = [this.#commandsDir, spec.memoryMb]
     const command = Object.hasOwn(manifest.processes, type) ? manifest.processes[type] : undefined
     if (command === undefined) {
       const detail = `${spec.appName}/${spec.fnName} has no ${type} process`
@@ -176,18 +186,22 @@ export class Services {
       const cwd = join(workspace.root, manifest.cwd ?? '')
       const cacheDir =
         sharedCacheDir ?? (fillsCache ? join(workspace.tmp, ownCacheName) : undefined)
-      const own = serviceEnv({ workspace, cwd, commandsDir: this.#commandsDir, nodeDir, cacheDir })
-      const all = { ...own, ...unbufferedEnv(sandbox.rubyPath), ...manifest.env, ...spec.env }
+      const own = serviceEnv({ workspace, cwd, commandsDir, nodeDir, cacheDir, memoryMb })
+      const all = {
+        ...own,
+        ...unbufferedEnv(sandbox.rubyPath),
+        ...withConfig(manifest.env, spec.env),
+      }
       return {
-        path: '/bin/sh',
-        argv: ['sh', '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],
+        path: shellPath,
+        argv: [shellPath, '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],
         hasLifeline: !this.#isNamespaced,
         stdio,
-        env: this.#withHeadSize({ ...all, ...env }, node !== undefined),
+        env: withHeapSizes(this.#withHeadSize({ ...all, ...env }, node !== undefined), memoryMb),
         cwd,
         fnDir: undefined,
         network: spec.network,
-        memoryBytesMax: spec.memoryMb * mib,
+        memoryBytesMax: memoryMb * mib,
         owner: spec,
         pidsMax: pidsMax * pidsFactor,
         concurrency: spec.concurrency,

@@ -1,11 +1,11 @@
 /** The `web` process as an instance: waits until it serves, and stops it when it no longer does. */
 import { FndError } from '../../base/errors.ts'
-import { Client } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
-import type { Instance } from '../driver.ts'
+import type { FnSpec, Instance } from '../driver.ts'
 import { isListening, listeningPorts } from '../process/binds.ts'
 import { sessionPids } from '../process/proc.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
+import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
 import type { ServiceProcess } from './service-process.ts'
 
 export interface WebOptions {
@@ -20,6 +20,7 @@ export interface WebOptions {
     bindsOnce?: boolean
   }
   readonly healthPath: string | undefined
+  readonly site: FnSpec['site']
   /** Whether it must respond to a request even without a health path. */
   readonly isTrial: boolean
   readonly startTimeoutMs: number
@@ -38,6 +39,7 @@ const probeMsMax = 10_000
 export class Web {
   readonly #process: ServiceProcess
   readonly #options: WebOptions
+  readonly #probe: Probe
   /** The port to which calls go; 0 until it listens. */
   #target = 0
   #otherSinceMs: number | undefined
@@ -50,6 +52,7 @@ export class Web {
   constructor(process: ServiceProcess, options: WebOptions) {
     this.#process = process
     this.#options = options
+    this.#probe = new Probe(options.healthPath, options.site)
     this.#callTimeoutMs = options.callTimeoutMs
   }
 
@@ -96,21 +99,21 @@ export class Web {
     const { child, binds } = this.#process.sandboxed
     const deadlineMs = performance.now() + startTimeoutMs
     const mustRespond = healthPath !== undefined || isTrial
-    let status: number | undefined
+    let result: ProbeResult | undefined
     for (;;) {
       const port = this.#findPort()
       if (port !== undefined) {
         this.#target = port
         if (!mustRespond && habit.bindsOnce) return undefined
-        status = (await this.#probe(deadlineMs - performance.now(), signal)) ?? status
-        if (this.#passes(status)) {
+        result = (await this.#probe.send(port, deadlineMs - performance.now(), signal)) ?? result
+        if (this.#probe.passes(result)) {
           habit.bindsOnce = binds?.countOf(port) === 1
-          return status
+          return result?.status
         }
       }
       if (child.hasExited) throw await this.#process.exitError()
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
-      if (performance.now() >= deadlineMs) throw this.#timeoutError(status)
+      if (performance.now() >= deadlineMs) throw this.#timeoutError(result)
       await Bun.sleep(port !== undefined ? 100 : binds?.hasMissed === false ? 2 : 20)
     }
   }
@@ -135,15 +138,17 @@ export class Web {
     return bound.get(found)
   }
 
-  #timeoutError(status: number | undefined): FndError {
+  #timeoutError(result: ProbeResult | undefined): FndError {
     const process = this.#process
     const { healthPath = '/', startTimeoutMs } = this.#options
     const within = `within ${startTimeoutMs / 1000} s`
     if (process.sandboxed.outOfMemoryKills() > 0) {
       return process.error('out-of-memory', 'out of memory')
     }
-    if (status !== undefined) {
-      return process.error('unhealthy', `GET ${healthPath} responds with ${status}`, { status })
+    if (result !== undefined) {
+      const { status } = result
+      const reason = `GET ${healthPath} responds with ${status} (${describeOrigin(result)})`
+      return process.error('unhealthy', reason, { status })
     }
     if (this.#target !== 0) {
       return process.error('no-response', `no HTTP response to GET ${healthPath} ${within}`)
@@ -152,30 +157,6 @@ export class Web {
     return other === undefined
       ? process.error('not-listening', `it did not listen on $PORT ${within}`)
       : process.error('other-port', `it listens on port ${other} instead of $PORT`)
-  }
-
-  #passes(status: number | undefined): boolean {
-    return status !== undefined && (this.#options.healthPath === undefined || status < 300)
-  }
-
-  /** The status of a response, or undefined if there is none in time. */
-  async #probe(timeoutMs: number, signal?: AbortSignal): Promise<number | undefined> {
-    const client = new Client(this.#target, { headBytesMax: 64 * 1024, bodyBytesMax: 0 })
-    const { promise, resolve } = Promise.withResolvers<number | undefined>()
-    const giveUp = () => resolve(undefined)
-    const timer = setTimeout(giveUp, timeoutMs)
-    signal?.addEventListener('abort', giveUp)
-    const path = this.#options.healthPath ?? '/'
-    client.exchange(
-      `GET ${path} HTTP/1.1\r\nhost: localhost\r\nuser-agent: fnd-check\r\naccept: */*\r\n`,
-      { body: null, method: 'GET' },
-      { onResponse: ({ status }) => resolve(status), onExchangeFinished: giveUp },
-    )
-    const status = await promise
-    clearTimeout(timer)
-    signal?.removeEventListener('abort', giveUp)
-    client.close()
-    return status
   }
 
   #checkAfter(ms: number): void {
@@ -188,11 +169,11 @@ export class Web {
     const { healthPath } = this.#options
     this.#isChecking = true
     for (let failures = 1; !this.#isStopping; failures++) {
-      const status = await this.#probe(Math.min(probeMsMax, this.#callTimeoutMs))
-      if (this.#passes(status) || this.#isStopping) break
+      const result = await this.#probe.send(this.#target, Math.min(probeMsMax, this.#callTimeoutMs))
+      if (this.#probe.passes(result) || this.#isStopping) break
       if (failures === failuresMax) {
-        const result = status === undefined ? 'no response' : `status ${status}`
-        this.#process.note(`replacing the instance: GET ${healthPath ?? '/'} got ${result}`)
+        const got = result ? `status ${result.status} (${describeOrigin(result)})` : 'no response'
+        this.#process.note(`replacing the instance: GET ${healthPath ?? '/'} got ${got}`)
         return this.#process.stop(retryMs)
       }
       await Bun.sleep(retryMs)

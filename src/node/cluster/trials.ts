@@ -6,7 +6,6 @@ import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { fitsNode, noNodeError } from '../../exec/host-node.ts'
 import type { Trial } from '../../exec/trial.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
-import type { App, Fn } from '../../model/objects.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
 
@@ -47,38 +46,38 @@ export function openTrials(
       all.map(({ value }) => value),
     )
   }
-  const tryHere = async (app: App, fn: Fn): Promise<Outcome> => {
+  const tryHere = async (...args: Parameters<TryStart>): Promise<Outcome> => {
     try {
-      return { trial: await exec.tryStart(app, fn) }
+      return { trial: await exec.tryStart(...args) }
     } catch (error) {
       if (!(error instanceof FndError) || error.failure === undefined) throw error
       return { code: error.code, detail: error.detail ?? '', failure: error.failure }
     }
   }
-  const tryAt = async (node: number, app: App, fn: Fn): Promise<Outcome> => {
-    if (node === selfId) return tryHere(app, fn)
-    const options = { body: Buffer.from(JSON.stringify({ app, fn })), timeoutMs: trialMsMax }
+  const tryAt = async (node: number, ...[app, fn, hosts]: Parameters<TryStart>) => {
+    if (node === selfId) return tryHere(app, fn, hosts)
+    const options = { body: Buffer.from(JSON.stringify({ app, fn, hosts })), timeoutMs: trialMsMax }
     return (await peers.call(node, 'fn.trial', {}, options)).head as Outcome
   }
   handlers.register({
     calls: {
       'node.version': async () => ({ head: (await ownVersion()) ?? null }),
       'fn.trial': async (_, body) => {
-        const { app, fn } = JSON.parse(Buffer.from(body).toString())
-        return { head: await tryHere(app, fn) }
+        const { app, fn, hosts } = JSON.parse(Buffer.from(body).toString())
+        return { head: await tryHere(app, fn, hosts) }
       },
     },
   })
 
-  const tryStart: TryStart = async (app, fn) => {
+  const tryStart: TryStart = async (app, fn, hosts) => {
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
     const manifest = hash === undefined ? undefined : (await replicator.ensure(hash)).manifest
-    if (manifest?.kind !== 'service') return exec.tryStart(app, fn)
+    if (manifest?.kind !== 'service') return exec.tryStart(app, fn, hosts)
     const { runtime = 'embedded' } = readSettings(functionSettings.service, fn.annotations)
     const range = manifest.engines?.node
     const [node = selfId] = runtime === 'node' ? await nodesWithNode(range) : []
     if (manifest.processes.web === undefined) return { isApp: false }
-    const outcome = await tryAt(node, app, fn)
+    const outcome = await tryAt(node, app, fn, hosts)
     const isBad = 'failure' in outcome || (outcome.trial.status ?? 0) >= 500
     const others = isBad && runtime === 'embedded' ? await versions() : []
     const version = others.find(({ value }) => fitsNode(value, range))?.value

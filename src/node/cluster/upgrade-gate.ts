@@ -121,8 +121,8 @@ export class UpgradeGate {
 
   /** Wraps the trial start of a deploy: only a start shows that a program is a web server. */
   guardTrial(tryStart: TryStart): TryStart {
-    return async (app, fn) => {
-      const trial = await tryStart(app, fn)
+    return async (...args) => {
+      const trial = await tryStart(...args)
       if (trial.isApp) await this.require([webServer])
       return trial
     }

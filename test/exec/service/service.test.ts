@@ -178,7 +178,9 @@ test('a failing health path replaces an instance, and a slow call does not', asy
   const slow = await deployService(fnd, {}, { timeout: 4 })
   const [sickId, slowId] = [await sick.run('status = 503, id'), await slow.run('id')]
   expect((await fetch(`${slow.url}/hang`)).status).toBe(504)
-  await until(async () => (await sick.logs()).includes('GET /healthz got status 503'))
+  await until(async () =>
+    (await sick.logs()).includes(`GET /healthz got status 503 (Host: ${sick.name}.e2e.localhost`),
+  )
   await until(async () => (await fnd.describe(sick.fn.id)).instances.length === 0)
   expect(await sick.run('id')).not.toBe(sickId)
   expect(await slow.run('id')).toBe(slowId)

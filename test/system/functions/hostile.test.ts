@@ -80,7 +80,7 @@ describe('a hostile function in the namespace sandbox', () => {
     expect(env).not.toContain(testDir.dataDir)
     const seen = await attempt(instance, 'run', 'cat /proc/1/environ; ls -l /proc/1/fd')
     expect(seen.text).not.toContain(testDir.dataDir)
-    expect(await attempt<unknown>(instance, 'host')).toBe('fnd')
+    expect(await attempt<unknown>(instance, 'host')).toBe('localhost')
   })
 
   test("has no network, not even loopback, with network 'none'", async () => {

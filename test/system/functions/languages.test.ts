@@ -25,7 +25,9 @@ const sources = {
   'a.php': `<?php if (ctype_digit('1')) echo "fine\\n";
     $server = stream_socket_server('tcp://127.0.0.1:8080'); sleep(600);`,
   'A.java': `class A { public static void main(String[] args) throws Exception {
-    if (java.util.UUID.randomUUID().version() == 4) System.out.println("fine");
+    long heapMb = Runtime.getRuntime().maxMemory() >> 20;
+    boolean fits = heapMb > 256 && heapMb < 384;
+    if (fits && java.util.UUID.randomUUID().version() == 4) System.out.println("fine");
     new java.net.ServerSocket(8080).accept();
   } }`,
 }

@@ -1,0 +1,31 @@
+/** The parts of the host's /etc that instances see. */
+import { existsSync, readdirSync, statSync } from 'node:fs'
+
+const shared = [
+  ...['ssl', 'pki', 'ca-certificates', 'ca-certificates.conf', 'crypto-policies'],
+  ...['resolv.conf', 'hosts', 'nsswitch.conf', 'services', 'protocols', 'passwd', 'group'],
+  ...['localtime', 'timezone', 'alternatives', 'ld.so.cache', 'ld.so.conf', 'ld.so.conf.d'],
+  ...['mime.types', 'fonts', 'java', 'php.d'],
+]
+
+/** Java and PHP do not work without their settings. PHP's server pools may hold secrets. */
+export function etcPaths(): string[] {
+  const within = (dir: string) => (existsSync(dir) ? readdirSync(dir) : [])
+  return [
+    ...shared,
+    ...within('/etc').filter(name => /^java-\d+-openjdk$/.test(name)),
+    ...within('/etc/php').flatMap(one => [`php/${one}/cli/conf.d`, `php/${one}/mods-available`]),
+  ]
+    .map(name => `/etc/${name}`)
+    .filter(existsSync)
+}
+
+/** Changes when one of them appears, disappears or is replaced, which a mount does not follow. */
+export function etcStamp(): string {
+  return etcPaths()
+    .map(path => {
+      const stat = statSync(path, { throwIfNoEntry: false })
+      return `${path} ${stat?.ino} ${stat?.ctimeMs}`
+    })
+    .join()
+}

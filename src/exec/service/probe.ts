@@ -1,0 +1,79 @@
+/** Sends the requests of health checks, addressed as a visitor's would be. */
+import { Client } from '../../http/client/client.ts'
+import type { Site } from '../driver.ts'
+
+interface Origin {
+  readonly scheme: string
+  readonly host: string
+}
+
+export interface ProbeResult extends Origin {
+  readonly status: number
+}
+
+export class Probe {
+  readonly #healthPath: string | undefined
+  readonly #site: () => Site
+  #accepted: Origin | undefined
+
+  constructor(healthPath: string | undefined, site = (): Site => ({ scheme: 'http', hosts: [] })) {
+    this.#healthPath = healthPath
+    this.#site = site
+  }
+
+  /** Without a health path, any response passes. */
+  passes(result: ProbeResult | undefined): boolean {
+    return result !== undefined && (this.#healthPath === undefined || result.status < 300)
+  }
+
+  /** Undefined if there is no response in time. If all origins are refused, the first one's. */
+  async send(port: number, timeoutMs: number, signal?: AbortSignal) {
+    const deadlineMs = performance.now() + timeoutMs
+    let first: ProbeResult | undefined
+    for (const origin of this.#origins()) {
+      const { scheme, host } = origin
+      const head =
+        `GET ${this.#healthPath ?? '/'} HTTP/1.1\r\nhost: ${host}\r\nuser-agent: fnd-check\r\n` +
+        `accept: */*\r\nx-forwarded-proto: ${scheme}\r\nx-forwarded-host: ${host}\r\n`
+      const status = await statusOf(port, head, deadlineMs - performance.now(), signal)
+      if (status === undefined) break
+      const result = { ...origin, status }
+      if (this.passes(result)) this.#accepted = origin
+      if (this.passes(result) || status >= 500) return result
+      first ??= result
+    }
+    return first
+  }
+
+  /** A proxy in front may add HTTPS, and a service may allow its checks only on `localhost`. */
+  #origins(): Origin[] {
+    const site = this.#site()
+    const all = [...new Set([...site.hosts, 'localhost'])].flatMap(host =>
+      [...new Set([site.scheme, 'https', 'http'])].map(scheme => ({ scheme, host })),
+    )
+    const isAccepted = (one: Origin) => Number(Bun.deepEquals(one, this.#accepted))
+    return all.sort((a, b) => isAccepted(b) - isAccepted(a))
+  }
+}
+
+export function describeOrigin({ scheme, host }: Origin): string {
+  return `Host: ${host}, X-Forwarded-Proto: ${scheme}`
+}
+
+async function statusOf(port: number, head: string, timeoutMs: number, signal?: AbortSignal) {
+  const client = new Client(port, { headBytesMax: 64 * 1024, bodyBytesMax: 0 })
+  const { promise, resolve } = Promise.withResolvers<number | undefined>()
+  const giveUp = () => resolve(undefined)
+  const timer = setTimeout(giveUp, Math.max(0, timeoutMs))
+  signal?.addEventListener('abort', giveUp)
+  client.exchange(
+    head,
+    { body: null, method: 'GET' },
+    { onResponse: ({ status }) => resolve(status), onExchangeFinished: giveUp },
+  )
+  const status = await promise
+  clearTimeout(timer)
+  signal?.removeEventListener('abort', giveUp)
+  client.close()
+  return status
+}
