@@ -46,6 +46,8 @@ export interface CallRequest {
   readonly pin?: Pin | undefined
   /** The call gets an extra instance to itself. */
   readonly isIsolated?: boolean
+  /** The call waits for a slot even if the function may be overbooked. */
+  readonly needsSlot?: boolean
   onResponse(call: FinishedCall, response: FnResponse): void
   onFailure(call: FinishedCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
@@ -119,6 +121,10 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   readonly request: CallRequest
   /** `open` once the function has accepted the handshake; from then on it has no deadline. */
   webSocket: 'none' | 'requested' | 'open' = 'none'
+  /** The pool counts it as a call that may never end. */
+  isStream = false
+  /** Its deadline moves on while bytes flow. Nobody would end a queued call by disconnecting. */
+  isOpenEnded: boolean
   /** The caller disconnected. */
   isAbandoned = false
   /** Its deadline has passed. It may still get a response; see `#isLeftRunning`. */
@@ -157,6 +163,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     this.id = id
     this.spec = spec
     this.request = request
+    this.isOpenEnded = spec.isService === true && request.attempt === undefined
   }
 
   /** Sends the call. `fndHeaders` holds the header lines that fnd adds. */
@@ -196,6 +203,12 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     this.isAbandoned = true
     if (this.#isLeftRunning) this.deadlineMs = Math.min(this.deadlineMs, nowMs)
     else this.exchange?.abort('aborted')
+  }
+
+  /** Ends a WebSocket at the next sweep, and any other call at its current deadline. */
+  limitDuration(): void {
+    this.isOpenEnded = false
+    if (this.webSocket === 'open') this.deadlineMs = 0
   }
 
   timeOut(nowMs: number): void {

@@ -2,6 +2,7 @@
  * Finds out when the code of a failed call has stopped. A closed connection does not stop it, so
  * the only proof is the exit of its instance.
  */
+import { type ErrorCode, FndError } from '../base/errors.ts'
 import type { ActiveCall } from './active-call.ts'
 import { codeOf } from './call.ts'
 import type { InstanceObserver } from './observers.ts'
@@ -16,10 +17,18 @@ export interface CallEnd {
 }
 
 /** How long to wait for an instance's exit status before its calls are failed. */
-export const exitStatusWaitMs = 250
+const exitStatusWaitMs = 250
 const pollMs = 50
 /** The time that cancelled code has to react to its abort signal, before its instance stops. */
 const abortGraceMs = 1000
+
+/** The error of a call that got no response. Why an instance died is known only after its exit. */
+export async function errorOfFailure(call: ActiveCall, code: ErrorCode): Promise<FndError> {
+  const exited = call.running?.instance?.exited.catch(() => undefined)
+  const hasDied = code === 'function-died'
+  const exit = hasDied ? await Promise.race([exited, Bun.sleep(exitStatusWaitMs)]) : undefined
+  return new FndError(exit?.outOfMemory ? 'function-out-of-memory' : code)
+}
 
 /** `replace` asks the pool to stop an instance, and returns whether it will. */
 export async function endOf(

@@ -34,6 +34,10 @@ export interface FnSpec {
   readonly site?: () => Site
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
+  /** It is a web service, so `timeoutMs` limits silence. */
+  readonly isService?: boolean
+  /** Calls may exceed `concurrency`; see `pool/overbooking.ts`. */
+  readonly mayOverbook?: boolean
   readonly instancesMin: number
   readonly instancesMax: number
   /** Set for the instances of `isolated.ts`. */
@@ -101,6 +105,8 @@ export interface Instance {
    * This is called instead, and the instance stops by itself unless it still responds.
    */
   recheck?(callTimeoutMs: number): void
+  /** Whether it passes its health check within this time. Never rejects. */
+  responds?(withinMs: number): Promise<boolean>
   /** Settles when every process of the instance is gone. Never rejects. */
   readonly exited: Promise<Exit>
   /**

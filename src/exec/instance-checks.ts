@@ -1,4 +1,4 @@
-/** Samples the host and the instances for the pool: busy cores, blocked loops and open files. */
+/** Samples the host and the instances for the pool: busy cores, delays and open files. */
 import type { ActiveCall, RunningInstance } from './active-call.ts'
 import type { CallObserver, InstanceObserver } from './observers.ts'
 import { OpenFilesWatch } from './open-files.ts'
@@ -11,6 +11,7 @@ export interface InstanceChecksDeps {
   readonly observers: { readonly calls: CallObserver; readonly instances: InstanceObserver }
   readonly calls: () => ActiveCall[]
   readonly placeAgain: (call: ActiveCall) => void
+  readonly changePool: (change: (nowMs: number) => void) => void
 }
 
 /** Sweeps between checks for saturation: ten ticks of the kernel's clock, and `settleMs`. */
@@ -19,10 +20,16 @@ const coresEvery = 2
 const sharesEvery = 4
 /** Sweeps between searches for instances that are out of files. */
 const filesEvery = 20
+/** Sweeps between probes of overbooked instances. */
+const probesEvery = 20
+/** A healthy server may miss one connection in a burst, which the kernel retries after a second. */
+const slowMs = 2000
 
 export class InstanceChecks {
   readonly #deps: InstanceChecksDeps
   readonly #openFiles: OpenFilesWatch
+  readonly #probing = new Set<InstanceId>()
+  #probedMs = 0
   #sweeps = 0
 
   constructor(deps: InstanceChecksDeps) {
@@ -36,7 +43,20 @@ export class InstanceChecks {
     if (this.#sweeps % coresEvery === 0) pool.isSaturated = isSaturated()
     if (this.#sweeps % sharesEvery === 0) this.#measure(nowMs)
     if (this.#sweeps % filesEvery === 0) this.#openFiles.check(calls(), nowMs)
+    if (this.#sweeps % probesEvery === 0) {
+      for (const id of pool.toProbe(this.#probedMs)) void this.#probe(id)
+      this.#probedMs = nowMs
+    }
     this.#recallFromBlocked(nowMs)
+  }
+
+  async #probe(id: InstanceId): Promise<void> {
+    const { pool, running, changePool } = this.#deps
+    if (this.#probing.has(id)) return
+    this.#probing.add(id)
+    const responds = await running.get(id)?.instance?.responds?.(slowMs)
+    this.#probing.delete(id)
+    changePool(nowMs => pool.probed(id, responds === false, nowMs))
   }
 
   #measure(nowMs: number): void {

@@ -23,7 +23,8 @@ export class IsolatedSpecs {
   /** Defines the isolated variant of a spec. It lasts while it has calls. */
   define(shared: FnSpec): FnSpec {
     const key = isolatedKey(shared.key)
-    const spec = { ...shared, key, concurrency: 1, instancesMin: 0, isIsolated: true }
+    const single = { concurrency: 1, mayOverbook: false, instancesMin: 0 }
+    const spec = { ...shared, ...single, key, isIsolated: true }
     this.#keys.add(key)
     this.#runner.define(spec)
     return spec

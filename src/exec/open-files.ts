@@ -1,6 +1,7 @@
 /** The limit on an instance's open files, and the search for instances that have reached it. */
 import type { ActiveCall, RunningInstance } from './active-call.ts'
 import type { InstanceObserver } from './observers.ts'
+import { extraCallsMax } from './pool/overbooking.ts'
 import { isSystemError } from './process/libc.ts'
 import { reachedFileLimit } from './process/proc.ts'
 
@@ -14,6 +15,11 @@ const suspectMs = 1000
 export function openFilesMaxFor(concurrency: number, nodeMax: number): number {
   if (concurrency <= baseConcurrency) return nodeMax
   return Math.max(nodeMax, Math.ceil(concurrency * filesPerCall))
+}
+
+/** A call takes two of fnd's own files, and a third of them is left for everything else. */
+export function extraCallsMaxFor(ownFilesMax: number): number {
+  return Math.min(extraCallsMax, Math.floor(ownFilesMax / 3))
 }
 
 export class OpenFilesWatch {

@@ -63,7 +63,7 @@ export class PoolRepair {
     if (spec === undefined || isPaused) return void lifecycle.stop(id, 'unfit')
     const state = instance && {
       calls: calls.length,
-      webSockets: calls.filter(call => call.webSocket === 'open').length,
+      streams: calls.filter(call => call.isStream).length,
       canPause: canPause(instance),
       isHeld: pins.isHeld(running),
     }

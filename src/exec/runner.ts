@@ -6,13 +6,13 @@
  * A bug fails the call at hand, if there is one, and the pool is then rebuilt (pool-repair.ts).
  */
 
-import { assert, type ErrorCode, FndError } from '../base/errors.ts'
+import { assert, FndError } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
 import { waitAtMost } from '../base/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './call.ts'
-import { type CallEnd, endOf, exitStatusWaitMs } from './call-end.ts'
+import { type CallEnd, endOf, errorOfFailure } from './call-end.ts'
 import { CallList } from './call-list.ts'
 import { DeadlineFormatter } from './deadline-header.ts'
 import type { FnSpec } from './driver.ts'
@@ -29,6 +29,7 @@ import { PoolRepair } from './pool-repair.ts'
 import { Reservations } from './reservations.ts'
 import { errorOfResponse } from './response-error.ts'
 import { lastGraceMsMax, shortGraceMs } from './stops.ts'
+import { Streams } from './streams.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
@@ -53,6 +54,7 @@ export class Runner {
   readonly #calls = new CallList()
   readonly #deadlines = new DeadlineFormatter()
   readonly #reservations: Reservations
+  readonly #streams: Streams
   readonly #checks: InstanceChecks
   readonly #repair: PoolRepair
   readonly #sweep: ReturnType<typeof setInterval>
@@ -68,8 +70,12 @@ export class Runner {
     this.#pool = pool
     const lifecycle = new Lifecycle(options, pool, this)
     this.#lifecycle = lifecycle
-    this.#reservations = new Reservations(pool, change =>
-      this.changePool(() => change(this.#now())),
+    const changePool = <T>(change: (nowMs: number) => T) =>
+      this.changePool(() => change(this.#now()))
+    this.#reservations = new Reservations(pool, changePool)
+    this.#streams = new Streams(
+      pool,
+      one => this.#isDraining || (this.#retired.has(one.spec.key) && !this.#pins.isHeld(one)),
     )
     const { running } = lifecycle
     const calls = () => this.#calls.copy()
@@ -82,8 +88,8 @@ export class Runner {
       place: placeAgain,
       refuse: (call, code) => this.#guard(call, () => this.#refuse(call, new FndError(code))),
     })
-    const { isSaturated } = options
-    this.#checks = new InstanceChecks({ pool, running, isSaturated, observers, calls, placeAgain })
+    const checked = { pool, running, observers, calls, placeAgain, changePool }
+    this.#checks = new InstanceChecks({ ...checked, isSaturated: options.isSaturated })
     this.#repair = new PoolRepair({
       pool,
       lifecycle,
@@ -198,7 +204,7 @@ export class Runner {
     // The function may have changed while this call was on its way in.
     const isStale = !this.#pool.has(spec.key)
     if (isStale) this.define(spec)
-    const placement = this.#pool.acquire(spec.key, call, nowMs)
+    const placement = this.#pool.acquire(spec.key, call, nowMs, call.request.needsSlot)
     if (isStale) this.retire(spec.key)
     if (placement === 'busy') return this.#refuse(call, new FndError('busy'))
     if (placement === 'too-large') return this.#refuse(call, new FndError('node-too-small'))
@@ -315,20 +321,11 @@ export class Runner {
 
   #respond(call: ActiveCall, response: FnResponse): void {
     if (response.status !== 200) return this.#fail(call, errorOfResponse(call.spec, response))
-    if (call.webSocket === 'open' && call.running) this.#pool.countWebSocket(call.running.id, 1)
+    if (call.webSocket === 'open') this.#streams.add(call)
     call.respondedMs = this.#now()
     if (call.request.pin === undefined) return call.request.onResponse(call, response)
     const headers = [...response.headers, instanceHeader, call.running?.name ?? '']
     call.request.onResponse(call, { ...response, headers })
-  }
-
-  /** Fails a call that got no response head. Why an instance died is known only after its exit. */
-  async #failWithoutResponse(call: ActiveCall, code: ErrorCode): Promise<void> {
-    const exited = call.running?.instance?.exited.catch(() => undefined)
-    const hasDied = code === 'function-died'
-    const exit = hasDied ? await Promise.race([exited, Bun.sleep(exitStatusWaitMs)]) : undefined
-    const error = new FndError(exit?.outOfMemory ? 'function-out-of-memory' : code)
-    this.#guard(call, () => this.#fail(call, error))
   }
 
   /** Frees the slot of a call whose exchange has completed or failed. */
@@ -359,14 +356,18 @@ export class Runner {
     }
     if (verdict === 'unfit') running.isUnfit = true
     if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#pool.blocksSeveral(running.id)
-    // The lifetime of a WebSocket must not distort the estimate of run time.
-    const runMs = call.webSocket === 'open' ? 0 : call.phases(nowMs).runMs
-    if (call.webSocket === 'open') this.#pool.countWebSocket(running.id, -1)
+    // The lifetime of a stream must not distort the estimate of run time.
+    const runMs = call.isStream ? 0 : call.phases(nowMs).runMs
+    if (call.isStream) this.#pool.countStream(running.id, -1)
     this.#pins.releasing(call, running, nowMs)
     this.#pool.release(running.id, runMs, verdict, nowMs)
     const code = codeOf(outcome)
     if (code === 'function-died') running.brokenCalls += 1
-    if (call.respondedMs === 0 && code !== undefined) void this.#failWithoutResponse(call, code)
+    if (call.respondedMs === 0 && code !== undefined) {
+      void errorOfFailure(call, code).then(error =>
+        this.#guard(call, () => this.#fail(call, error)),
+      )
+    }
     this.#applyEffectsSoon()
     if (this.#isDraining) this.#checkDrained()
   }
@@ -440,7 +441,8 @@ export class Runner {
     for (const call of this.#calls.copy()) {
       this.#guard(call, () => {
         assert(call.running === null || call.exchange !== null, 'a finished call frees its slot')
-        if (call.deadlineMs <= nowMs || this.#blocksStop(call)) call.timeOut(nowMs)
+        this.#streams.check(call, nowMs)
+        if (call.deadlineMs <= nowMs) call.timeOut(nowMs)
         if (!call.isWatched && nowMs - call.arrivedMs >= watchedFromMs) this.#watchCaller(call)
       })
     }
@@ -454,16 +456,9 @@ export class Runner {
     }
   }
 
-  /** Whether the call is a WebSocket that would keep a stopping instance alive indefinitely. */
-  #blocksStop({ webSocket, running }: ActiveCall): boolean {
-    if (webSocket !== 'open' || running === null) return false
-    const isReplaced = this.#retired.has(running.spec.key) && !this.#pins.isHeld(running)
-    return this.#isDraining || isReplaced || running.isUnfit || this.#pool.isSurplus(running.id)
-  }
-
-  /** Closes the WebSockets that are open now, so that their clients connect to another node. */
-  closeWebSockets(): void {
-    for (const call of this.#calls.copy()) if (call.webSocket === 'open') call.deadlineMs = 0
+  /** Ends the streams that are open now, so that their clients connect to another node. */
+  endStreams(): void {
+    for (const call of this.#calls.copy()) call.limitDuration()
   }
 
   /** Only older calls are watched; short ones finish before a disconnect would matter. */

@@ -20,6 +20,7 @@ export interface SpecDefaults {
   /** From the bundle's manifest; otherwise 1, as in Fn. */
   readonly concurrency: number
   readonly pauseAfterMs: number
+  readonly isService?: boolean
 }
 
 const tableDefaults = defaultsOf(functionSettings.instance)
@@ -42,6 +43,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     env: environmentOf(app, fn, format),
     // The older formats can only carry one call at a time.
     concurrency: format === 'http-stream' ? (settings.concurrency ?? defaults.concurrency) : 1,
+    ...(defaults.isService && { isService: true, mayOverbook: settings.concurrency === undefined }),
     instancesMax: settings.instancesMax ?? routeMax ?? instancesMaxDefault,
     route,
     service: readSettings(functionSettings.service, fn.annotations),

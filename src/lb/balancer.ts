@@ -329,7 +329,7 @@ export class Balancer implements Placer {
     const { loads } = this.#deps
     this.#outgoing -= 1
     this.#onIdle?.()
-    loads.onFinished(at, routeId(call.route))
+    loads.onFinished(at, routeId(call.route), this.nowMs() - call.arrivedMs)
     if (free !== undefined) loads.onResponse(at, routeId(call.route), free, this.nowMs())
   }
 

@@ -63,12 +63,14 @@ const ordersMax = 10_000
  */
 const oftenCalls = 500
 const oftenMs = 5000
+/** Only shorter calls count: a stream or a long poll gains nothing from saving the hop. */
+const briefMs = 1000
 
 interface RendezvousOrder {
   readonly epoch: number
   readonly memoryMb: number
   readonly nodes: readonly NodeView[]
-  /** Calls forwarded since `sinceMs`. */
+  /** Brief calls forwarded since `sinceMs`. */
   forwarded: number
   sinceMs: number
 }
@@ -119,8 +121,10 @@ export class ClusterLoad {
   }
 
   /** Records that a forwarded call has finished, with any outcome. */
-  onFinished(to: number, fnId: string): void {
+  onFinished(to: number, fnId: string, durationMs = 0): void {
     this.#nodes.get(to)?.onFinished(fnId)
+    const order = this.#orders.get(fnId)
+    if (order !== undefined && durationMs < briefMs) order.forwarded += 1
   }
 
   /** The node stopped responding, or its connection broke. */
@@ -166,7 +170,6 @@ export class ClusterLoad {
       order.forwarded = 0
       order.sinceMs = request.nowMs
     }
-    if (choice?.to.isLocal === false) order.forwarded += 1
     return decisionOf(choice)
   }
 

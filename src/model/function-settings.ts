@@ -66,7 +66,7 @@ const limits = {
     type: seconds(1, 300),
     default: 30,
     help: 'time limit of a call, in seconds or with a unit',
-    note: 'It runs from when the call gets an instance to the last byte of the response.',
+    note: 'It runs from when the call gets an instance to the last byte of the response. For a web service it [limits silence](web-services.md#open-requests).',
     restarts: false,
   },
   idleTimeoutS: {
@@ -85,7 +85,7 @@ const instance = {
     type: integer(1, 1000),
     defaultText: '100 for web services and for fetch and handler modules, otherwise 1',
     help: 'calls that one instance handles at a time',
-    note: "The default comes from the bundle's `fnd.json`. Formats other than `http-stream` use 1.",
+    note: "The default comes from the bundle's `fnd.json`. Formats other than `http-stream` use 1. A web service may [exceed its default](web-services.md#open-requests).",
     restarts: true,
   },
   instancesMin: {

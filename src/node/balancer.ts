@@ -148,7 +148,7 @@ export function openBalancer(
       }),
     onDrained: () => {
       exchange.tick()
-      runner.closeWebSockets()
+      runner.endStreams()
     },
   })
   const syncNodes = () => {

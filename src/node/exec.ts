@@ -11,12 +11,13 @@ import { MetricLines } from '../compat/metric-lines.ts'
 import type { Config } from '../config/config.ts'
 import { type DockerRuntime, openDocker } from '../exec/docker/open.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import { availableCores, availableMemoryMb, Cores } from '../exec/host.ts'
+import { availableCores, availableMemoryMb, Cores, openFilesHardMax } from '../exec/host.ts'
 import { InstanceWatch } from '../exec/instance-watch.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
 import type { LogSource } from '../exec/logs/log-line.ts'
 import { CallOutput } from '../exec/logs/output.ts'
 import { bothObservers, type CallObserver } from '../exec/observers.ts'
+import { extraCallsMaxFor } from '../exec/open-files.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
 import { Runner } from '../exec/runner.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
@@ -161,6 +162,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       waitingPerFnMax: limits.waitingPerFnMax,
       waitingMax: limits.waitingMax,
       waitMs: limits.waitMs,
+      extraCallsMax: extraCallsMaxFor(openFilesHardMax()),
       quotaMbOf: appId => quotaMbOf(store.routes.appById(appId)),
     },
     headBytesMax: limits.responseHeaderBytesMax,
@@ -261,16 +263,17 @@ function specOfRoute(route: FnRoute, store: Store, pauseAfterMs: number): FnSpec
   const secrets = store.state.secretsFor(app.id, fn.id)
   const redis = sealedRedisPassword(store.state, app, fn)
   const settings = { ...fnSettings(fn.annotations), routeId: id, secrets, redis }
+  const isService = manifest?.kind === 'service'
   const plain = specOf(app, fn, settings, {
-    concurrency:
-      manifest?.kind === 'service' ? serviceDefaults.concurrency : (manifest?.concurrency ?? 1),
+    concurrency: isService ? serviceDefaults.concurrency : (manifest?.concurrency ?? 1),
+    isService,
     pauseAfterMs,
   })
   // Another key replaces the instances that may have loaded damaged code.
   const replacedMs = hash === undefined ? undefined : store.bundles.replacedMs(hash)
   const spec = replacedMs === undefined ? plain : { ...plain, key: `${plain.key}-${replacedMs}` }
   // Until its code is here, a function with this setting is taken to be a service.
-  const service = manifest?.kind === 'service' ? manifest : undefined
+  const service = isService ? manifest : undefined
   const needsNode = spec.service?.runtime === 'node' && hash !== undefined && service === manifest
   return needsNode ? { ...spec, nodeRange: service?.engines?.node ?? '*' } : spec
 }

@@ -160,6 +160,8 @@ export class Admission {
     while (lane.backlog.length > 0 && !isTakingTurns(lane) && this.#hasRoom(lane)) {
       const attempt = lane.backlog.shift() as Attempt
       lane.admitted.add(attempt)
+      // A few attempts need not wait for a service's streams, but a backlog must not flood it.
+      attempt.needsSlot = lane.admitted.size > local.sizeOf(lane.route).concurrency
       lane.isExclusive = needsTurn(attempt)
       lane.pending.add(attempt)
       try {

@@ -70,6 +70,7 @@ export class Attempt implements CallRequest {
   readonly suspicion: Suspicion
   readonly attempt: NonNullable<CallRequest['attempt']>
   isolation: Isolation
+  needsSlot = false
   body: Uint8Array | ReadableStream<Uint8Array> = noBytes
   bearerToken = ''
   /** 0 until it has a slot. */

@@ -72,12 +72,17 @@ describe('a call runs', () => {
 test('a function that is called constantly on a node gets a local instance', () => {
   const { nodes, home, last } = withRemoteHome()
   nodes.report(home, {}, { f: { free: 100 } })
-  const call = () => {
-    nodes.nowMs += 8
+  const call = (durationMs = 1) => {
+    nodes.nowMs += 2
+    const decision = nodes.place()
+    nodes.loads.onSent(home, 'f')
+    nodes.loads.onFinished(home, 'f', durationMs)
     nodes.loads.onResponse(home, 'f', 100, nodes.nowMs)
-    return nodes.place()
+    return decision
   }
-  const first = Array.from({ length: 500 }, call)
+  const streams = Array.from({ length: 510 }, () => call(20_000)?.why)
+  expect(streams).not.toContain('often')
+  const first = Array.from({ length: 500 }, () => call())
   expect(new Set(first.map(each => each?.to))).toEqual(new Set([home]))
   expect(call()).toEqual({ to: home, why: 'often', prewarm: last })
   expect(call()?.to).toBe(home)

@@ -133,7 +133,7 @@ export class Fairness<C extends object> {
     const found: PoolInstance<C>[] = []
     for (const [instance, { claim, sinceMs }] of this.#yielding) {
       const isLate = nowMs - sinceMs >= this.#drainMsMax
-      if (claim === this.#claim && !isLate && instance.webSockets === 0) continue
+      if (claim === this.#claim && !isLate && instance.streams === 0) continue
       if (isLate) instance.keptUntilMs = nowMs + 2 * this.#drainMsMax
       this.#yielding.delete(instance)
       found.push(instance)
@@ -180,9 +180,8 @@ export class Fairness<C extends object> {
 
   /** `donorMb` is what the instance's app holds, without the instances that yield already. */
   #mayTake(claimant: Fleet<C>, instance: PoolInstance<C>, donorMb: number): boolean {
-    // A WebSocket may never close, so its instance might refuse calls without ever draining.
-    if (instance.fleet.demand.appId === claimant.demand.appId || instance.webSockets > 0)
-      return false
+    // A stream may never end, so its instance might refuse calls without ever draining.
+    if (instance.fleet.demand.appId === claimant.demand.appId || instance.streams > 0) return false
     const ownMb = this.#heldMb(claimant)
     if (hasNoInstance(claimant)) return donorMb > ownMb
     return donorMb - instance.memoryMb >= ownMb + claimant.demand.memoryMb

@@ -18,6 +18,8 @@ export interface Demand {
   readonly memoryMb: number
   /** Calls that one instance takes at a time, at least 1. */
   readonly concurrency: number
+  /** Calls may exceed `concurrency`; see `overbooking.ts`. */
+  readonly mayOverbook?: boolean
   readonly instancesMin: number
   /** At least 1. Instances that only finish their last calls count too. */
   readonly instancesMax: number
@@ -61,11 +63,13 @@ export class Waiter<C extends object> {
   readonly call: C
   readonly fleet: Fleet<C>
   readonly sinceMs: number
+  readonly needsSlot: boolean
   next: Waiter<C> | undefined
   previous: Waiter<C> | undefined
 
-  constructor(call: C, fleet: Fleet<C>, nowMs: number) {
+  constructor(call: C, fleet: Fleet<C>, nowMs: number, needsSlot: boolean) {
     this.call = call
+    this.needsSlot = needsSlot
     this.fleet = fleet
     this.sinceMs = nowMs
   }
@@ -221,14 +225,15 @@ export class Fleet<C extends object> {
     return this.freeSlots === this.#idle.size * this.demand.concurrency
   }
 
-  /** Calls with a pin may exceed the instance's concurrency. */
+  /** Calls with a pin, and overbooking, may exceed the instance's concurrency. */
   #slotsOf({ running }: PoolInstance<C>): number {
     return Math.max(0, this.demand.concurrency - running)
   }
 
-  take(instance: PoolInstance<C>, nowMs: number, isPinned = false): void {
+  take(instance: PoolInstance<C>, nowMs: number, mayExceed = false): void {
     assert(instance.phase === 'ready', 'only a ready instance takes calls')
-    assert(this.#slotsOf(instance) > 0 || isPinned, 'an instance has a free slot to take')
+    assert(this.#slotsOf(instance) > 0 || mayExceed, 'an instance has a free slot to take')
+    if (mayExceed && this.#slotsOf(instance) === 0) instance.overbookedMs = nowMs
     this.#unlist(instance)
     if (instance.running === 0) instance.progressMs = nowMs
     instance.running += 1
@@ -339,8 +344,8 @@ export class Fleet<C extends object> {
     return canPause ? pauseFromMs + this.demand.pauseAfterMs : Number.POSITIVE_INFINITY
   }
 
-  canSpare({ running, webSockets, isHeld }: PoolInstance<C>): boolean {
-    if (isHeld || webSockets > 0) return false
+  canSpare({ running, streams, isHeld }: PoolInstance<C>): boolean {
+    if (isHeld || streams > 0) return false
     return running === 0 || this.instances.size < this.demand.instancesMax
   }
 
@@ -411,8 +416,9 @@ export class Fleet<C extends object> {
   }
 
   /** Takes constant time, because the load balancer may read it for every call. */
-  load(nowMs: number): FnLoad {
-    const { freeSlots: free, running, waiting, paused } = this
+  load(nowMs: number, extraRoom: number): FnLoad {
+    const { running, waiting, paused } = this
+    const free = this.freeSlots + extraRoom
     const starting = this.starting + this.resuming
     const runMs = this.runTime.ms ?? 0
     return { free, running, waiting, starting, paused, waitMs: this.#waitMs(nowMs), runMs }

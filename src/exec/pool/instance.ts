@@ -17,8 +17,12 @@ export class InstanceState<F> {
   /** The start waits for an image or a bundle. */
   isFetching = false
   running = 0
-  /** The running calls that are open WebSockets. */
-  webSockets = 0
+  /** The running calls that may never end: WebSockets, and transfers older than the timeout. */
+  streams = 0
+  /** When it last got a call beyond its slots. */
+  overbookedMs = Number.NEGATIVE_INFINITY
+  /** It did not respond in time to the last probe; see `overbooking.ts`. */
+  isSlow = false
   /** It did not drain in time for another app, and need not yield again before this time. */
   keptUntilMs = 0
   readyMs = 0

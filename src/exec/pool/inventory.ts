@@ -8,6 +8,7 @@ import { instancesPerCoreMax, suspectMs } from './blocking.ts'
 import { chooseVictims } from './eviction.ts'
 import type { Demand, Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
 import { type InstanceId, InstanceState } from './instance.ts'
+import { Overbooking } from './overbooking.ts'
 import { type QuotaOf, Quotas } from './quotas.ts'
 import { shareBetween } from './spread.ts'
 
@@ -34,9 +35,17 @@ export type Effect<C> =
       readonly detail?: string
     }
 
+export interface InventoryLimits {
+  readonly memoryMbMax: number
+  /** A change takes effect by the next tick. Absent: no app has a quota. */
+  readonly quotaMbOf?: QuotaOf
+  /** Replaces the default of `overbooking.ts`. */
+  readonly extraCallsMax?: number
+}
+
 export interface ReadyState {
   readonly calls: number
-  readonly webSockets: number
+  readonly streams: number
   readonly canPause: boolean
   readonly isHeld: boolean
 }
@@ -88,6 +97,7 @@ export class Inventory<C extends object> {
   readonly fleets = new Map<string, Fleet<C>>()
   readonly memoryMbMax: number
   readonly quotas: Quotas<C>
+  readonly overbooking: Overbooking<C>
   effects: Effect<C>[] = []
   /** Memory of all instances, starting ones too. */
   memoryMb = 0
@@ -106,9 +116,10 @@ export class Inventory<C extends object> {
   /** Round-robin cursor over the functions to measure. */
   #measureCursor = 0
 
-  constructor(memoryMbMax: number, quotaMbOf?: QuotaOf) {
-    this.memoryMbMax = memoryMbMax
-    this.quotas = new Quotas(quotaMbOf)
+  constructor(limits: InventoryLimits) {
+    this.memoryMbMax = limits.memoryMbMax
+    this.quotas = new Quotas(limits.quotaMbOf)
+    this.overbooking = new Overbooking(limits.extraCallsMax)
   }
 
   /** Undefined for an instance that was stopped or is gone. */
@@ -132,7 +143,7 @@ export class Inventory<C extends object> {
     let idleMs = 0
     for (const [key, fleet] of this.fleets) {
       const isUsed = fleet.instances.size > 0 || fleet.waiting > 0
-      if (isUsed && !this.isClosing(fleet)) fns.set(key, fleet.load(nowMs))
+      if (isUsed && !this.isClosing(fleet)) fns.set(key, this.loadOf(fleet, nowMs))
       const sinceMs = fleet.evictableMb > 0 ? fleet.oldestUnused?.idleSinceMs : undefined
       if (sinceMs !== undefined) idleMs = Math.max(idleMs, nowMs - sinceMs)
     }
@@ -140,6 +151,12 @@ export class Inventory<C extends object> {
     const rooms = this.quotas.uses().map(({ appId, roomMb }) => [appId, roomMb])
     const ofQuotas = rooms.length > 0 && { quotaRoomMb: Object.fromEntries(rooms) }
     return { memoryMbMax, memoryMbFree, memoryMbIdle, idleMs, waiting, fns, ...ofQuotas }
+  }
+
+  loadOf(fleet: Fleet<C>, nowMs: number): FnLoad {
+    // Calls that wait for a slot must be able to move to another node.
+    const next = fleet.waiting === 0 ? this.overbooking.pick(fleet) : undefined
+    return fleet.load(nowMs, next === undefined ? 0 : this.overbooking.roomOn(next))
   }
 
   strain(nowMs: number): Strain {
@@ -211,6 +228,7 @@ export class Inventory<C extends object> {
   #add(id: InstanceId, fleet: Fleet<C>, nowMs: number): PoolInstance<C> {
     const instance = new InstanceState(id, fleet, fleet.demand.memoryMb, nowMs)
     fleet.add(instance)
+    this.overbooking.add(instance)
     this.#started.add(instance)
     this.#instances.set(instance.id, instance)
     this.#addMemory(fleet, instance.memoryMb)
@@ -218,8 +236,8 @@ export class Inventory<C extends object> {
     return instance
   }
 
-  emptied(quotaMbOf: QuotaOf | undefined): Inventory<C> {
-    const empty = new Inventory<C>(this.memoryMbMax, quotaMbOf)
+  emptied(limits: InventoryLimits): Inventory<C> {
+    const empty = new Inventory<C>(limits)
     empty.isDraining = this.isDraining
     empty.#lastId = this.#lastId
     empty.#refusedTotal = this.#refusedTotal
@@ -270,6 +288,7 @@ export class Inventory<C extends object> {
     this.setFetching(instance, false)
     if (instance.phase === 'starting') this.starting -= 1
     fleet.remove(instance)
+    this.overbooking.remove(instance)
     this.#instances.delete(instance.id)
     this.#started.delete(instance)
     this.#addMemory(fleet, -instance.memoryMb)

@@ -12,17 +12,18 @@
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
 import { Fairness } from './fairness.ts'
-import { type Demand, Fleet, type FnLoad, type PoolInstance } from './fleet.ts'
+import { type Demand, Fleet, type FnLoad, type PoolInstance, Waiter } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
 import {
   type Effect,
   Inventory,
+  type InventoryLimits,
   type InventoryStats,
   type PoolLoad,
   type ReadyState,
   type Strain,
 } from './inventory.ts'
-import type { QuotaOf, Quotas } from './quotas.ts'
+import type { Quotas } from './quotas.ts'
 import { backoffMs, backoffMsMax } from './scale.ts'
 import { Scaler } from './scaler.ts'
 import { WaitingCalls } from './waiting-calls.ts'
@@ -31,16 +32,13 @@ export type { Demand, FnStats } from './fleet.ts'
 export type { InstanceId } from './instance.ts'
 export type { Effect, StopReason } from './inventory.ts'
 
-export interface PoolLimits {
-  readonly memoryMbMax: number
+export interface PoolLimits extends InventoryLimits {
   /** Instances of the node that start at the same time. */
   readonly startsMax: number
   readonly cpus: number
   readonly waitingPerFnMax: number
   readonly waitingMax: number
   readonly waitMs: number
-  /** A change takes effect by the next tick. Absent: no app has a quota. */
-  readonly quotaMbOf?: QuotaOf
 }
 
 /** `waiting`: an `assign` or `fail` effect for the call follows, perhaps in the same turn. */
@@ -68,13 +66,13 @@ export class Pool<C extends object> {
     assert(limits.startsMax >= 1, 'startsMax is at least 1')
     assert(limits.cpus >= 1, 'cpus is at least 1')
     this.#limits = limits
-    this.#inventory = new Inventory(limits.memoryMbMax, limits.quotaMbOf)
+    this.#inventory = new Inventory(limits)
     ;[this.#fairness, this.#scaler, this.#waiting] = partsOn(this.#inventory, limits)
   }
 
   /** Forgets all functions, instances, calls and effects. Instance ids are not used again. */
   reset(): void {
-    this.#inventory = this.#inventory.emptied(this.#limits.quotaMbOf)
+    this.#inventory = this.#inventory.emptied(this.#limits)
     ;[this.#fairness, this.#scaler, this.#waiting] = partsOn(this.#inventory, this.#limits)
   }
 
@@ -140,23 +138,25 @@ export class Pool<C extends object> {
   }
 
   /** Hot path: no allocation and no search when an instance has a free slot. */
-  acquire(key: string, call: C, nowMs: number): SlotResult {
+  acquire(key: string, call: C, nowMs: number, needsSlot = false): SlotResult {
     const fleet = this.#inventory.fleets.get(key)
     assert(fleet !== undefined, 'a function is defined before it is called')
     if (this.#inventory.isDraining) return 'busy'
-    const instance = fleet.pick()
-    if (instance === undefined) return this.#queue(fleet, call, nowMs)
-    fleet.take(instance, nowMs)
+    const instance =
+      fleet.pick() ?? (needsSlot ? undefined : this.#inventory.overbooking.pick(fleet))
+    if (instance === undefined) return this.#queue(fleet, call, nowMs, needsSlot)
+    fleet.take(instance, nowMs, fleet.demand.mayOverbook)
     this.#inventory.updateEvictable(fleet)
     return instance.id
   }
 
-  /** Assigns a call to one instance. WebSockets and `extra` calls do not count as its load. */
+  /** Assigns a call to one instance. Streams and `extra` calls do not count as its load. */
   acquireOn(id: InstanceId, call: C, extra: number, nowMs: number): 'assigned' | 'full' | 'gone' {
     const instance = this.#inventory.find(id)
     if (instance?.phase !== 'ready' || this.#inventory.isDraining) return 'gone'
-    const { fleet, running, webSockets } = instance
-    if (running - webSockets >= fleet.demand.concurrency + extra) return 'full'
+    const { fleet, running, streams } = instance
+    const isFull = running - streams >= fleet.demand.concurrency + extra
+    if (isFull && this.#inventory.overbooking.roomOn(instance) === 0) return 'full'
     fleet.take(instance, nowMs, true)
     this.#inventory.updateEvictable(fleet)
     this.#inventory.effects.push({ do: 'assign', call, instance: id })
@@ -178,7 +178,7 @@ export class Pool<C extends object> {
     return fits
   }
 
-  #queue(fleet: Fleet<C>, call: C, nowMs: number): SlotResult {
+  #queue(fleet: Fleet<C>, call: C, nowMs: number, needsSlot: boolean): SlotResult {
     const { demand, failure } = fleet
     if (demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
     assert(!this.#waiting.has(call), 'a call waits once')
@@ -188,7 +188,7 @@ export class Pool<C extends object> {
       return 'waiting'
     }
     if (this.#canGetInstance(fleet, nowMs) && this.#waiting.makeRoom(fleet)) {
-      this.#waiting.add(fleet, call, nowMs)
+      this.#waiting.add(new Waiter(call, fleet, nowMs, needsSlot))
       return 'waiting'
     }
     const shortage = this.#inventory.quotas.shortageOf(fleet)
@@ -338,10 +338,10 @@ export class Pool<C extends object> {
     return true
   }
 
-  /** A running call became an open WebSocket (1), or one is about to be released (-1). */
-  countWebSocket(id: InstanceId, change: 1 | -1): void {
+  /** A running call became a stream (1), or one is about to be released (-1). */
+  countStream(id: InstanceId, change: 1 | -1): void {
     const instance = this.#inventory.find(id)
-    if (instance !== undefined) instance.webSockets += change
+    if (instance !== undefined) instance.streams += change
   }
 
   /** The process exited by itself. Its calls have failed; releasing them later is harmless. */
@@ -380,6 +380,18 @@ export class Pool<C extends object> {
   /** Records the CPU times of the instances from `toMeasure`; undefined if unavailable. */
   observe(cpuMsOf: ReadonlyMap<InstanceId, number | undefined>, nowMs: number): void {
     this.#scaler.observe(cpuMsOf, nowMs)
+  }
+
+  /** The instances whose `probed` is due, given the time of the previous round. */
+  toProbe(sinceMs: number): InstanceId[] {
+    return this.#inventory.overbooking.toProbe(sinceMs)
+  }
+
+  probed(id: InstanceId, isSlow: boolean, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    if (instance === undefined) return
+    instance.isSlow = isSlow
+    this.#waiting.overbook(instance.fleet, nowMs)
   }
 
   /** Marks blocked instances for which there is an alternative. True if any is blocked. */
@@ -471,7 +483,8 @@ export class Pool<C extends object> {
 
   /** The load of a function; undefined if it is not defined. */
   loadOf(key: string, nowMs: number): FnLoad | undefined {
-    return this.#inventory.fleets.get(key)?.load(nowMs)
+    const fleet = this.#inventory.fleets.get(key)
+    return fleet && this.#inventory.loadOf(fleet, nowMs)
   }
 
   load(nowMs: number): PoolLoad {

@@ -100,12 +100,12 @@ export class Quotas<C extends object> {
     return first === undefined || first === fleet || first.demand.memoryMb <= leftMb
   }
 
-  /** False if processes, kept instances and WebSockets leave no room, so waiting is useless. */
+  /** False if processes, kept instances and streams leave no room, so waiting is useless. */
   mayEverFit(fleet: Fleet<C>): boolean {
     const { appId, memoryMb } = fleet.demand
     const keptMb = sumOf(this.fleetsOf(appId), one => {
       if (one === fleet || one.isRetired) return 0
-      const connected = sumOf([...one.instances], ({ webSockets }) => Math.min(1, webSockets))
+      const connected = sumOf([...one.instances], ({ streams }) => Math.min(1, streams))
       return Math.max(connected, Math.min(one.instances.size, keptOf(one))) * one.demand.memoryMb
     })
     const reservedMb = this.#accounts.get(appId)?.reservedMb ?? 0
@@ -122,9 +122,9 @@ export class Quotas<C extends object> {
 
   /** Whether an instance that has just finished a call must make way for another function. */
   mustYield(instance: PoolInstance<C>, nowMs: number): boolean {
-    const { fleet, running, webSockets, readyMs } = instance
+    const { fleet, running, streams, readyMs } = instance
     const first = this.#starved(fleet.demand.appId)
-    if (first === undefined || webSockets > 0 || fleet.usable <= keptOf(fleet)) return false
+    if (first === undefined || streams > 0 || fleet.usable <= keptOf(fleet)) return false
     if (fleet.usable > 1) return true
     // A last instance has a turn, and serves the calls that came earlier.
     return running === 0 && nowMs - readyMs >= turnMs && sinceMsOf(first) < sinceMsOf(fleet)

@@ -122,6 +122,8 @@ export class Scaler<C extends object> {
 
   /** Starts one more instance for waiting calls if they need it and the node has room. */
   #maybeStart(fleet: Fleet<C>, nowMs: number, oldestMs: number): boolean {
+    // The first instance will take all waiting calls.
+    if (fleet.demand.mayOverbook && fleet.ready === 0 && fleet.starting > 0) return false
     const pressure = fleet.pressure(this.#limits.cpus, this.isSaturated, nowMs, oldestMs)
     if (!wantsStart(pressure)) return false
     return this.grow(fleet, nowMs)

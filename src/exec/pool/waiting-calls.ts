@@ -1,7 +1,7 @@
 /** The calls that wait for a slot, within the limits of the pool. Pure. */
 import type { ErrorCode } from '../../base/errors.ts'
 import { queueToShorten } from './fairness.ts'
-import { type Fleet, type PoolInstance, Waiter } from './fleet.ts'
+import type { Fleet, PoolInstance, Waiter } from './fleet.ts'
 import type { Inventory } from './inventory.ts'
 import type { Scaler } from './scaler.ts'
 
@@ -49,12 +49,12 @@ export class WaitingCalls<C extends object> {
     return true
   }
 
-  add(fleet: Fleet<C>, call: C, nowMs: number): void {
-    const waiter = new Waiter(call, fleet, nowMs)
+  add(waiter: Waiter<C>): void {
+    const { fleet, call, sinceMs } = waiter
     fleet.enqueue(waiter)
     this.#waiters.set(call, waiter)
     this.fleets.add(fleet)
-    this.#scaler.onQueued(fleet, nowMs)
+    this.#scaler.onQueued(fleet, sinceMs)
   }
 
   /** Returns the function that the call was waiting for; undefined if it was not waiting. */
@@ -68,10 +68,28 @@ export class WaitingCalls<C extends object> {
   fill(instance: PoolInstance<C>, nowMs: number): void {
     const { fleet } = instance
     while (fleet.firstWaiter !== undefined && instance.running < fleet.demand.concurrency) {
-      const call = this.#dequeue(fleet.firstWaiter)
-      fleet.take(instance, nowMs)
-      this.#inventory.effects.push({ do: 'assign', call, instance: instance.id })
+      this.#assign(fleet.firstWaiter, instance, nowMs)
     }
+    if (fleet.demand.mayOverbook) this.overbook(fleet, nowMs)
+  }
+
+  /** Assigns the waiting calls that need no slot, as far as the function may be overbooked. */
+  overbook(fleet: Fleet<C>, nowMs: number): void {
+    for (let next = fleet.firstWaiter; next !== undefined; ) {
+      const waiter = next
+      next = waiter.next
+      if (waiter.needsSlot) continue
+      const instance = this.#inventory.overbooking.pick(fleet)
+      if (instance === undefined) return
+      this.#assign(waiter, instance, nowMs)
+    }
+  }
+
+  #assign(waiter: Waiter<C>, instance: PoolInstance<C>, nowMs: number): void {
+    const { fleet } = waiter
+    const call = this.#dequeue(waiter)
+    fleet.take(instance, nowMs, fleet.demand.mayOverbook)
+    this.#inventory.effects.push({ do: 'assign', call, instance: instance.id })
   }
 
   fail(call: C, code: ErrorCode, detail?: string): void {

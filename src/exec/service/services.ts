@@ -5,6 +5,7 @@ import { defaultsOf, functionSettings } from '../../model/function-settings.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { FnSpec, Instance, OutputSink } from '../driver.ts'
 import { fitsNode, type HostNode, noNodeError } from '../host-node.ts'
+import { extraCallsMax } from '../pool/overbooking.ts'
 import { freePort } from '../process/binds.ts'
 import type { OutputReceiver } from '../process/child.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
@@ -204,7 +205,7 @@ export class Services {
         memoryBytesMax: memoryMb * mib,
         owner: spec,
         pidsMax: pidsMax * pidsFactor,
-        concurrency: spec.concurrency,
+        concurrency: spec.concurrency + (spec.mayOverbook ? extraCallsMax : 0),
         hasStdin: false,
         needsInit: true,
         isShell: true,

@@ -88,6 +88,7 @@ export class Web {
         this.#callTimeoutMs = callTimeoutMs
         this.#checkAfter(0)
       },
+      responds: async withinMs => this.#passes(await this.#probe(withinMs)),
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
       cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
     }

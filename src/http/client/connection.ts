@@ -18,6 +18,11 @@ import { type LastHead, sliceBody } from './response-bytes.ts'
 
 /** Bytes of a streamed response buffered for a slow reader before the socket is paused. */
 const streamWindowBytes = 256 * 1024
+/**
+ * How long a full window counts as progress. Socket buffers hide megabytes, so a slow reader may
+ * seem to have stopped for minutes.
+ */
+const pausedMsMax = 300_000
 /** Chunks of a request below this are copied into one piece with their framing. */
 const smallChunkBytesMax = 16 * 1024
 const noBytes = new Uint8Array(0)
@@ -50,7 +55,9 @@ export class Connection {
   /** Set during a WebSocket handshake. */
   #frames: ReadableStream<Uint8Array> | undefined
   #isKeepAlive = false
-  #isPaused = false
+  /** Set while the socket is paused. */
+  #pausedMs: number | undefined
+  #hasProgress = false
   /** The unsent tail of what was written, and the callback for when it has drained. */
   #unsent: Uint8Array | null = null
   #drained: (() => void) | null = null
@@ -65,6 +72,7 @@ export class Connection {
   exchange(head: string, request: OutgoingBody, sink: ExchangeSink): void {
     assert(this.#sink === null, 'a connection carries one exchange at a time')
     this.#sink = sink
+    this.#hasProgress = false
     this.#bodyBytes = 0
     this.#interimBytes = 0
     this.#status = 0
@@ -101,6 +109,7 @@ export class Connection {
         if (done) break
         if (value.length === 0) continue
         sent += value.length
+        this.#hasProgress = true
         if (length !== undefined && sent > length) return this.abort('aborted')
         const isApart = length === undefined && value.length >= smallChunkBytesMax
         if (isApart) this.#write(Buffer.from(`${value.length.toString(16)}\r\n`))
@@ -175,6 +184,7 @@ export class Connection {
   data(chunk: Buffer): void {
     // Unsolicited bytes: the function does not speak HTTP, so the connection is unusable.
     if (this.#sink === null) return this.#close()
+    this.#hasProgress = true
     if (this.#response !== null) return this.#bodyData(chunk)
     const bytes = this.#head === null ? chunk : Buffer.concat([this.#head, chunk])
     const { lastHead } = this.#client
@@ -344,15 +354,22 @@ export class Connection {
     }
   }
 
+  takeProgress(): boolean {
+    const hasProgress = this.#hasProgress
+    this.#hasProgress = false
+    const pausedMs = this.#pausedMs
+    return hasProgress || (pausedMs !== undefined && performance.now() - pausedMs < pausedMsMax)
+  }
+
   #pause(): void {
-    if (this.#isPaused || this.socket === null) return
-    this.#isPaused = true
+    if (this.#pausedMs !== undefined || this.socket === null) return
+    this.#pausedMs = performance.now()
     this.socket.pause()
   }
 
   #resume(): void {
-    if (!this.#isPaused || this.socket === null) return
-    this.#isPaused = false
+    if (this.#pausedMs === undefined || this.socket === null) return
+    this.#pausedMs = undefined
     this.socket.resume()
   }
 

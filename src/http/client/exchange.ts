@@ -48,6 +48,8 @@ export interface ExchangeSink {
 export interface Exchange {
   /** Must not be called once the exchange has finished: the connection may carry another. */
   abort(failure: ExchangeFailure): void
+  /** Whether bytes have moved since this was last called, or the response waits for its reader. */
+  takeProgress?(): boolean
 }
 
 /** Carries calls to one instance, as requests and responses of Fn's http-stream contract. */

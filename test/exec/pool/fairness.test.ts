@@ -233,7 +233,7 @@ test('minimum instances and instances with WebSockets do not yield', () => {
   const pinned = new Node({ greedy: { instancesMin: 4 }, other: {} }).load('greedy', 8, 1000)
   expect(pinned.run(3000).call('other', 10).outcome).toBe('busy')
   const open = new Node({ greedy: {}, other: {} }).load('greedy', 8, 100_000).run(3000)
-  for (const id of open.instances.keys()) open.pool.countWebSocket(id, 1)
+  for (const id of open.instances.keys()) open.pool.countStream(id, 1)
   expect(open.call('other', 10).outcome).toBe('busy')
 })
 
