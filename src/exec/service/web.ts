@@ -88,7 +88,7 @@ export class Web {
         this.#callTimeoutMs = callTimeoutMs
         this.#checkAfter(0)
       },
-      responds: async withinMs => this.#passes(await this.#probe(withinMs)),
+      responds: async ms => this.#probe.passes(await this.#probe.send(this.#target, ms)),
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
       cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
     }
