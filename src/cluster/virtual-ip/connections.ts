@@ -1,10 +1,12 @@
 /**
- * Prepares the TCP connections at the virtual IP for its move to another node, which would reset
- * them. It works on the sockets of this process, so that it covers every port, with or without TLS.
+ * Prepares the TCP connections at the virtual IP for its move to another node. A client that only
+ * listens would not notice the move. It works on the sockets of this process, so that it covers
+ * every port, with or without TLS.
  */
 import { ptr } from 'bun:ffi'
 import { readdirSync } from 'node:fs'
 import type { Syscall } from '../../exec/process/libc.ts'
+import type { AwaitingPorts } from './driver.ts'
 import { families, synFilter } from './packets.ts'
 
 /** Clients repeat a dropped SYN after a second; the next node must have the address by then. */
@@ -33,7 +35,7 @@ export class Connections {
   }
 
   /** Holds new connections back, closes idle ones, and waits briefly for the others. */
-  async drain(hasRequests: () => boolean): Promise<void> {
+  async drain(awaitingPorts: AwaitingPorts): Promise<void> {
     const program = synFilter(this.#addresses)
     for (const fd of this.#listeners()) {
       const filter = BigUint64Array.of(BigInt(program.length / 8), BigInt(ptr(program)))
@@ -42,12 +44,33 @@ export class Connections {
     const endMs = performance.now() + drainMsMax
     // The first pause lets handshakes that have begun finish.
     do await Bun.sleep(pollMs)
-    while (this.#closeIdle(hasRequests()) > 0 && performance.now() < endMs)
+    while (this.#closeIdle(awaitingPorts().size > 0) > 0 && performance.now() < endMs)
     // A transparent socket may send from an address that the machine no longer has. So the response
     // of a slow call still arrives, as far as it needs no acknowledgement.
+    const ports = awaitingPorts()
     for (const fd of this.#open()) {
+      if (this.#isEstablished(fd) && !ports.has(this.#peerPortOf(fd))) continue
       this.#syscall('setsockopt', fd, ipLevel, transparent, Int32Array.of(1), 4)
     }
+  }
+
+  /** Resets the connections that `drain` has not spared, while the machine has the address. */
+  reset(): void {
+    for (const fd of this.#open()) {
+      if (!this.#isEstablished(fd) || this.#option(fd, ipLevel, transparent, 4)[0] === 1) continue
+      // Connecting to AF_UNSPEC resets a connection, and leaves the descriptor to its owner.
+      this.#syscall('connect', fd, Buffer.alloc(16), 16)
+    }
+  }
+
+  #isEstablished(fd: number): boolean {
+    return this.#option(fd, tcpLevel, tcpInfo, 1)[0] === established
+  }
+
+  #peerPortOf(fd: number): number {
+    const found = Buffer.alloc(28)
+    this.#syscall('getpeername', fd, found, Int32Array.of(found.length))
+    return found.readUInt16BE(2)
   }
 
   /** Accepts new connections again. A socket that systemd keeps may have an older filter. */

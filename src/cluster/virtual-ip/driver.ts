@@ -1,6 +1,9 @@
 /** Routes the traffic of the virtual IP to this node while it has the lease. */
 import type { Warning } from '../members/control.ts'
 
+/** The TCP ports of the clients that wait for a response of this node. */
+export type AwaitingPorts = () => ReadonlySet<number>
+
 export interface AddressDriver extends Disposable {
   /** Why this node cannot take the address now. */
   unavailableReason(): Warning | undefined
@@ -12,7 +15,7 @@ export interface AddressDriver extends Disposable {
   /** Called regularly while the lease holds. Returns the reason of a failure. */
   renew(): Warning | undefined
   /** Prepares the connections of clients for a planned move. */
-  drain(hasRequests: () => boolean): Promise<void>
+  drain(awaitingPorts: AwaitingPorts): Promise<void>
   /** Gives the address up at once, and cancels `acquire`. */
   release(): void
   /** How long a successor's `acquire` may take. */

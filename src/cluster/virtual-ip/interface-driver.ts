@@ -11,7 +11,7 @@ import type { Syscall } from '../../exec/process/libc.ts'
 import type { Warning } from '../members/control.ts'
 import { isAddressInUse } from './conflict.ts'
 import { Connections } from './connections.ts'
-import type { AddressDriver } from './driver.ts'
+import type { AddressDriver, AwaitingPorts } from './driver.ts'
 import { addressRequest, announcement, families } from './packets.ts'
 
 interface Binding {
@@ -106,12 +106,13 @@ export class InterfaceDriver implements AddressDriver {
     return undefined
   }
 
-  drain(hasRequests: () => boolean): Promise<void> {
-    return this.#connections.drain(hasRequests)
+  drain(awaitingPorts: AwaitingPorts): Promise<void> {
+    return this.#connections.drain(awaitingPorts)
   }
 
   release(): void {
     this.#releases += 1
+    this.#connections.reset()
     // An address that cannot be removed is gone already, or expires.
     for (const binding of this.#bindings) this.#change(binding, 0)
   }

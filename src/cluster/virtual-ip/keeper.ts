@@ -4,7 +4,7 @@ import type { Logger } from '../../base/log.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Peers } from '../link/types.ts'
 import type { Warning } from '../members/control.ts'
-import type { AddressDriver } from './driver.ts'
+import type { AddressDriver, AwaitingPorts } from './driver.ts'
 import { type LocalClaimant, methods } from './grants.ts'
 import {
   type Claim,
@@ -25,8 +25,7 @@ export interface KeeperDeps {
   readonly peers: Pick<Peers, 'call' | 'states'>
   readonly conf: () => Voters
   readonly isReady: () => boolean
-  /** Some client of this node is waiting for a response. */
-  readonly hasRequests: () => boolean
+  readonly awaitingPorts: AwaitingPorts
   readonly log: Logger
 }
 
@@ -206,10 +205,10 @@ export class Keeper implements LocalClaimant, Disposable {
   #handOver(): Promise<void> {
     const tenure = this.#tenure
     if (tenure === undefined) return Promise.resolve()
-    const { driver, leaseMs, hasRequests, log } = this.#deps
+    const { driver, leaseMs, awaitingPorts, log } = this.#deps
     tenure.handOver ??= (async () => {
       this.isHandingOver = true
-      await driver.drain(hasRequests)
+      await driver.drain(awaitingPorts)
       if (this.#tenure === tenure) this.#release(leaseMs)
       log.info('released the virtual IP')
       await this.#untilTakenOver()

@@ -61,6 +61,10 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     return this.#request !== undefined
   }
 
+  get peerPort(): number | undefined {
+    return this.#transport.peerPort
+  }
+
   data(bytes: Buffer): void {
     if (this.#upgraded !== undefined) return this.#upgraded.data(bytes)
     if (this.#body !== undefined) this.#feed(this.#body, bytes)

@@ -169,6 +169,10 @@ class StreamInterim implements InterimSender {
     this.#stream = stream
   }
 
+  get peerPort(): number | undefined {
+    return this.#stream.session?.socket?.remotePort
+  }
+
   sendInterim(status: 100 | 103, lines: string): void {
     const stream = this.#stream
     if (stream.destroyed || stream.closed || stream.headersSent) return

@@ -12,6 +12,7 @@ type Flow = Pick<Transport, 'pause' | 'resume'>
 
 /** Sends interim (1xx) responses, if the client supports them. */
 export interface InterimSender {
+  readonly peerPort?: number | undefined
   sendInterim(status: 100 | 103, lines: string): void
 }
 

@@ -48,6 +48,11 @@ export class ServerRequest implements HttpRequest {
     return this.#body?.stream ?? null
   }
 
+  /** The TCP port at the other end of its connection, which may be a proxy's. */
+  get peerPort(): number | undefined {
+    return this.#interim?.peerPort
+  }
+
   bytes(): Promise<Uint8Array> {
     return this.#body?.bytes() ?? Promise.resolve(new Uint8Array())
   }

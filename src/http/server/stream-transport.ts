@@ -1,5 +1,6 @@
 /** A `Transport` over a Node stream: a TLS socket, or a socket after its PROXY header. */
 
+import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { reportFault } from '../../base/faults.ts'
 import { noBytes } from './response.ts'
@@ -34,6 +35,10 @@ export class StreamTransport implements Transport {
       this.receiver?.closed()
     })
     stream.resume()
+  }
+
+  get peerPort(): number | undefined {
+    return (this.#stream as Partial<Socket>).remotePort
   }
 
   write(before: string, body: Uint8Array = noBytes, after = ''): void {

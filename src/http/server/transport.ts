@@ -13,6 +13,8 @@ export interface Transport {
   receiver: Receiver | undefined
   /** Grows whenever the client sends or takes bytes. */
   readonly progress: number
+  /** The client's TCP port. */
+  readonly peerPort?: number | undefined
   /** Text is Latin-1. `body` must stay as it is until `drained`. */
   write(before: string, body?: Uint8Array, after?: string): void
   /** Undefined when nothing is unsent; otherwise resolves then, or at the close. */
@@ -69,6 +71,10 @@ export class TcpTransport implements Transport {
 
   private constructor(socket: Socket<TcpTransport>) {
     this.#socket = socket
+  }
+
+  get peerPort(): number {
+    return this.#socket.remotePort
   }
 
   write(before: string, body?: Uint8Array, after = ''): void {

@@ -8,6 +8,7 @@ import { Keeper } from '../../cluster/virtual-ip/keeper.ts'
 import { Grantor } from '../../cluster/virtual-ip/lease.ts'
 import type { Config } from '../../config/config.ts'
 import { syscall } from '../../exec/process/libc.ts'
+import type { ServerRequest } from '../../http/server/request.ts'
 import type { Handler } from '../../http/server/response.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { ClusterNode } from './cluster.ts'
@@ -25,7 +26,7 @@ export class VirtualIp implements Disposable {
   readonly #leaseMs: number
   #driver: AddressDriver | undefined
   #keeper: Keeper | undefined
-  #requests = 0
+  readonly #requests = new Set<ServerRequest>()
   #report: () => WireVirtualIp | undefined = () => undefined
 
   private constructor(config: Config, handlers: PeerHandlerRegistry) {
@@ -91,7 +92,7 @@ export class VirtualIp implements Disposable {
       log,
       conf: () => store.member.status().confState,
       isReady: () => readyChecks().every(({ ok }) => ok),
-      hasRequests: () => this.#requests > 0,
+      awaitingPorts: () => new Set(this.#requests.values().map(({ peerPort }) => peerPort ?? 0)),
     })
     this.#keeper = keeper
     cluster.problems.add(() => keeper.problems())
@@ -106,15 +107,15 @@ export class VirtualIp implements Disposable {
     return this.#driver && (() => this.#keeper?.isHandingOver === true)
   }
 
-  /** Counts the requests in progress, which a handover waits for. */
+  /** Tracks the requests without a response yet, which a handover waits for. */
   around(handle: Handler): Handler {
     if (this.#driver === undefined) return handle
     return async request => {
-      this.#requests += 1
+      this.#requests.add(request)
       try {
         return await handle(request)
       } finally {
-        this.#requests -= 1
+        this.#requests.delete(request)
       }
     }
   }

@@ -181,6 +181,35 @@ describe('on an interface', () => {
   })
 })
 
+test('clients that only listen are disconnected when the holder gives it up', async () => {
+  await using net = await VirtualIpCluster.bare(3, longLease)
+  await net.form()
+  let holder = await net.waitForHolder()
+  const file = join(net.cluster.machines.dir, 'events.ts')
+  const events = `new ReadableStream({ start: out => setInterval(() => out.enqueue('.'), 20) })`
+  writeFileSync(file, `export default { fetch: () => new Response(${events}) }`)
+  expect(await holder.cli('deploy', file, '--timeout', '300')).toMatchObject({ code: 0 })
+  const others = () => net.members.filter(one => one !== holder).map(({ machine }) => machine)
+  const moves = [
+    () => holder.cli('nodes', 'drain', holder.name),
+    () => net.cluster.machines.partition([holder.machine], others()),
+  ]
+  for (const move of moves) {
+    const sockets = [net.v4, net.v6].flatMap(host =>
+      ['/t/default/events', '/healthz'].map(path => {
+        const socket = connect({ host, port }).on('error', () => undefined)
+        socket.write(`GET ${path} HTTP/1.1\r\nHost: fnd\r\n\r\n`)
+        return socket.resume()
+      }),
+    )
+    await until(() => sockets.every(({ bytesRead }) => bytesRead > 0), 'the responses begin')
+    await move()
+    holder = await net.waitForHolder(holder)
+    await until(() => sockets.every(({ destroyed }) => destroyed), 'the clients are disconnected')
+    for (const { name } of net.members) await holder.cli('nodes', 'undrain', name)
+  }
+})
+
 test('a wiped node that starts without --join never takes it', async () => {
   await using net = await VirtualIpCluster.bare(3, longLease)
   await net.form()
