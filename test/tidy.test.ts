@@ -25,6 +25,7 @@ const folderOrder = [
   'exec',
   'lb',
   'cluster',
+  'rollout',
   'queue',
   'history',
   'tracing',
@@ -53,6 +54,7 @@ const coreFiles = [
   /^src\/cluster\/files\/(census|warnings)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
   /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
+  /^src\/rollout\/decide\.ts$/,
   /^src\/queue\/(dispatch|growth|start-rate)\.ts$/,
 ]
 /** Pure helper files that a core may import. They obey the same rules. */

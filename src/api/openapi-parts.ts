@@ -38,6 +38,8 @@ export type SchemaName =
   | 'Project'
   | 'Version'
   | 'VersionList'
+  | 'Rollout'
+  | 'RolloutList'
   | 'Secret'
   | 'SecretList'
   | 'Redis'

@@ -29,6 +29,7 @@ import {
 } from './fnd/nodes.ts'
 import { redisSchema, redisUrlSchema } from './fnd/redis.ts'
 import { registryBody, registrySchema } from './fnd/registries.ts'
+import { restartBody } from './fnd/rollouts.ts'
 import { routeSchema } from './fnd/route.ts'
 import { scaleSchema } from './fnd/scale.ts'
 import { secretSchema, secretsBody } from './fnd/secrets.ts'
@@ -42,6 +43,7 @@ import { redisUsageSchema, usageSchema } from './inspection/usage.ts'
 import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
 import { json, type SchemaName } from './openapi-parts.ts'
 import { projectBody, projectSchema } from './projects/schema.ts'
+import { rolloutSchema } from './request-rollouts.ts'
 
 const errorSchema = t.Object(
   {
@@ -99,6 +101,8 @@ const schemas: Readonly<Record<SchemaName, object>> = {
   Project: projectSchema,
   Version: versionSchema,
   VersionList: listOf('Version'),
+  Rollout: rolloutSchema,
+  RolloutList: listOf('Rollout'),
   Secret: secretSchema,
   SecretList: listOf('Secret'),
   Redis: redisSchema,
@@ -136,6 +140,7 @@ const bodyNames = new Map<unknown, SchemaName | object>([
   [deployBody, deployBody],
   [projectBody, projectBody],
   [trafficBody, trafficBody],
+  [restartBody, restartBody],
   [secretsBody, secretsBody],
   [testRequestBody, testRequestBody],
   [execBody, execBody],

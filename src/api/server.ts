@@ -30,6 +30,7 @@ import { noteApi } from './fnd/note.ts'
 import { type RedisReports, redisApi } from './fnd/redis.ts'
 import { type Encrypter, registriesApi } from './fnd/registries.ts'
 import { type RunReleases, releasesApi } from './fnd/releases.ts'
+import { rolloutsApi } from './fnd/rollouts.ts'
 import { secretsApi } from './fnd/secrets.ts'
 import { treesApi } from './fnd/trees.ts'
 import { type TryStart, trialsApi } from './fnd/trials.ts'
@@ -38,6 +39,7 @@ import { makeNoRoute } from './not-found.ts'
 import { openApiDocument } from './openapi.ts'
 import { projectsApi } from './projects/routes.ts'
 import { type CounterOf, RequestCount } from './request-metrics.ts'
+import type { RolloutService } from './request-rollouts.ts'
 import { appsApi } from './v2/apps.ts'
 import { fnsApi } from './v2/fns.ts'
 import { triggersApi } from './v2/triggers.ts'
@@ -66,6 +68,7 @@ export interface ApiDeps extends AdminDeps {
   /** Further resources. Like all others, they need rows in the access table. */
   readonly extra: readonly AnyElysia[]
   readonly redis: RedisReports
+  readonly rollouts: RolloutService
 }
 
 export function makeApi(deps: ApiDeps): AnyElysia {
@@ -99,6 +102,7 @@ export function makeApi(deps: ApiDeps): AnyElysia {
     deploysApi,
     projectsApi,
     versionsApi,
+    rolloutsApi,
     secretsApi,
     redisApi,
     registriesApi,

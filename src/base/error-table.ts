@@ -53,6 +53,7 @@ export const errorTable = {
   'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
   'token-not-found': { status: 404, message: 'There is no token with this name' },
   'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
+  'rollout-superseded': { status: 409, message: 'The function has changed again' },
   'rotation-conflict': { status: 409, message: 'Another rotation happened at the same time' },
   'rotation-incomplete': {
     status: 503,

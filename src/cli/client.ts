@@ -26,6 +26,8 @@ export interface ClientEvents {
   missing(nodes: string): void
   /** The server has damaged rows, which its lists leave out. */
   damaged(): void
+  /** A change has started the rollouts that this path lists. Its response waits for the result. */
+  rollouts(path: string): Promise<void>
 }
 
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
@@ -90,6 +92,8 @@ export class FndClient {
     // A change is checked first, because it may hold a secret or end the server.
     if (isChange(request)) this.#version ??= await this.#identify(request)
     const response = await this.#fetch(target, request)
+    const rollouts = response.headers.get('fnd-rollout-path')
+    if (rollouts?.startsWith('/fnd/v1/')) await this.#events?.rollouts(rollouts)
     const shown = versionShownBy(response)
     this.#version = shown ?? this.#version
     const isBelieved = response.ok || response.status === 404 || response.headers.has('fn-call-id')
@@ -111,6 +115,9 @@ export class FndClient {
   async #fetch(target: string, request: Request): Promise<Response> {
     const headers = new Headers(request.headers)
     if (request.isPublic !== true && this.commit) headers.set(commitHeader, this.commit)
+    if (request.isPublic !== true && isChange(request) && this.#events !== undefined) {
+      headers.append('prefer', 'respond-async')
+    }
     const url = target.startsWith('/') ? `${this.url}${target}` : target
     // A stored token goes only to the URL that it was stored for.
     const token = url.startsWith(`${this.url}/`) ? this.#token : this.#config.token

@@ -1,5 +1,5 @@
 /** Helpers for help texts, and parsers for the values of flags. */
-import { type Command, InvalidArgumentError } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { parseSeconds } from '../base/duration.ts'
 import { parseExact } from '../base/json-text.ts'
 import { parseTimeBound, timeBoundExamples } from '../base/time-bound.ts'
@@ -10,6 +10,11 @@ export function addExamples(command: Command, lines: readonly (readonly [string,
   const width = Math.max(...lines.map(([line]) => line.length))
   const text = lines.map(([line, what]) => `  ${line.padEnd(width)}  # ${what}`).join('\n')
   command.addHelpText('after', `\nExamples:\n${text}`)
+}
+
+/** For commands that replace instances. The session reads it. */
+export function noWaitOption(): Option {
+  return new Option('--no-wait', 'return at once, before the new instances serve')
 }
 
 /** The server resolves the times, since its clock is the one that stamps the data. */

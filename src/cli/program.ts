@@ -17,6 +17,7 @@ import { addFns } from './commands/fns.ts'
 import { addLogs } from './commands/logs.ts'
 import { addRedis } from './commands/redis.ts'
 import { addRegistries } from './commands/registries.ts'
+import { addRestart } from './commands/restart.ts'
 import { addRoute } from './commands/route.ts'
 import { addSchedules } from './commands/schedules.ts'
 import { addSecrets } from './commands/secrets.ts'
@@ -112,6 +113,7 @@ function addCommands(program: Command, host: Host): void {
   program.commandsGroup('Deploy functions:')
   addDeploy(program, host)
   addVersions(program, host)
+  addRestart(program, host)
   addExport(program, host)
 
   program.commandsGroup('Call functions:')

@@ -3,6 +3,7 @@ import type { ClientConfig } from '../config/config.ts'
 import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient } from './client.ts'
 import type { Machine } from './machine.ts'
+import type { RolloutFlags } from './rollouts.ts'
 import type { Terminal } from './terminal.ts'
 
 /** The arguments, environment and terminal of the process, supplied by `main.ts`. */
@@ -14,7 +15,7 @@ export interface Host {
   readonly machine?: Machine<Host, Session>
 }
 
-export interface GlobalOptions extends ContextFlags {
+export interface GlobalOptions extends ContextFlags, RolloutFlags {
   readonly json?: boolean
 }
 
@@ -73,6 +74,8 @@ export class Session {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
       stale: reason =>
         this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
+      rollouts: async path =>
+        (await import('./rollouts.ts')).followRollouts(this, path, this.flags),
       missing: nodes => {
         if (nodes === this.#missing) return
         this.#missing = nodes

@@ -48,6 +48,8 @@ export interface FnSpec {
   readonly format: Format
   /** Decides where the older formats of Fn and IronFunctions differ. */
   readonly dialect: 'fn' | 'iron'
+  /** Set while a rollout starts these instances, and they get no calls yet. */
+  readonly isStandby?: boolean
   readonly route?: Pick<RouteSettings, 'path' | 'tmpMb'>
   readonly service?: ServiceSettings
   /** The versions that fit, if it needs the host's Node. */

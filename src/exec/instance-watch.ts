@@ -1,5 +1,7 @@
 /** Observes instances: attributes their output to calls, and counts and logs their events. */
+import type { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
+import type { FnSpec } from './driver.ts'
 import type { CallOutput } from './logs/output.ts'
 import type { CutOff, InstanceEvent, InstanceObserver } from './observers.ts'
 import type { SyslogSender } from './syslog/sender.ts'
@@ -11,6 +13,7 @@ export class InstanceWatch implements InstanceObserver {
   startsTotal = 0
   startFailuresTotal = 0
   evictionsTotal = 0
+  onStartFailed: ((spec: FnSpec, error: FndError) => void) | undefined
 
   constructor(output: CallOutput, syslog: SyslogSender, log: Logger) {
     this.#output = output
@@ -41,6 +44,7 @@ export class InstanceWatch implements InstanceObserver {
         this.startFailuresTotal += 1
         this.#output.close(instanceId)
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
+        this.onStartFailed?.(spec, event.error)
         return
       case 'paused':
       case 'resumed':

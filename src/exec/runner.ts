@@ -20,9 +20,11 @@ import { dropCall } from './drop-call.ts'
 import { InstanceChecks } from './instance-checks.ts'
 import { IsolatedSpecs } from './isolated.ts'
 import { Lifecycle, type LifecycleOptions, unitOf } from './lifecycle.ts'
+import { loadByRoute } from './load-by-route.ts'
 import { type CallObserver, containedObservers } from './observers.ts'
 import { Pins, pollTimeoutMs } from './pins.ts'
 import type { FnLoad } from './pool/fleet.ts'
+import type { Holding, Keep } from './pool/holding.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './pool/pool.ts'
 import { PoolRepair } from './pool-repair.ts'
@@ -116,6 +118,14 @@ export class Runner {
     return this.changePool(() => this.#pool.prewarm(key, slots, this.#now())) === true
   }
 
+  keep(key: string, keep: Keep): void {
+    this.changePool(() => this.#pool.keep(key, keep, this.#now()), this.#specs.get(key))
+  }
+
+  holdingOf(key: string): Holding {
+    return this.#pool.holdingOf(key)
+  }
+
   loadOf(key: string): FnLoad | undefined {
     return this.#pool.loadOf(key, this.#now())
   }
@@ -139,10 +149,7 @@ export class Runner {
 
   /** The pool's load, keyed by function id. */
   load(): PoolLoad {
-    const { fns, ...load } = this.#pool.load(this.#now())
-    const idOf = (key: string) => this.#specs.get(key)?.routeId ?? this.#specs.get(key)?.fnId ?? key
-    const shared = [...fns].filter(([key]) => this.#specs.get(key)?.isIsolated !== true)
-    return { ...load, fns: new Map(shared.map(([key, each]) => [idOf(key), each])) }
+    return loadByRoute(this.#pool.load(this.#now()), this.#specs)
   }
 
   knownSpecs(): FnSpec[] {
@@ -451,8 +458,7 @@ export class Runner {
     this.changePool(() => this.#checks.sweep(nowMs))
     this.changePool(() => this.#pool.tick(nowMs))
     for (const key of this.#retired) {
-      if (this.#pool.has(key)) continue
-      if (this.#retired.delete(key)) this.#specs.delete(key)
+      if (!this.#pool.has(key) && this.#retired.delete(key)) this.#specs.delete(key)
     }
   }
 
@@ -465,11 +471,9 @@ export class Runner {
   #watchCaller(call: ActiveCall): void {
     call.isWatched = true
     const { signal } = call.request.caller
-    if (signal.aborted) this.#abandon(call)
-    else {
-      const abandon = () => this.#guard(call, () => this.#abandon(call))
-      signal.addEventListener('abort', abandon, { once: true })
-    }
+    if (signal.aborted) return this.#abandon(call)
+    const abandon = () => this.#guard(call, () => this.#abandon(call))
+    signal.addEventListener('abort', abandon, { once: true })
   }
 
   /**
@@ -480,9 +484,8 @@ export class Runner {
     const untilMs = this.#now() + timeoutMs
     this.#isDraining = true
     this.changePool(() => this.#pool.drain(this.#now()))
-    const drained = new Promise<void>(resolve => {
-      this.#onDrained = resolve
-    })
+    const { promise: drained, resolve } = Promise.withResolvers<void>()
+    this.#onDrained = resolve
     this.#checkDrained()
     await waitAtMost(drained, timeoutMs)
     clearInterval(this.#sweep)

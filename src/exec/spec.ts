@@ -10,6 +10,8 @@ export interface SpecSettings extends FnSettings {
   readonly routeId?: string | undefined
   readonly secrets?: FnSpec['secrets']
   readonly redis?: string | undefined
+  /** How often it was restarted by request. */
+  readonly restarts?: number
 }
 
 /** Fn has no limit; no node reaches this one. */
@@ -26,7 +28,10 @@ export interface SpecDefaults {
 const tableDefaults = defaultsOf(functionSettings.instance)
 
 export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefaults): FnSpec {
-  const { digest, routeId, secrets, redis, isSticky, ...settings } = { ...tableDefaults, ...given }
+  const { digest, routeId, secrets, redis, isSticky, isAlwaysOn, ...settings } = {
+    ...tableDefaults,
+    ...given,
+  }
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax

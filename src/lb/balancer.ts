@@ -13,7 +13,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import { parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
 import type { ClusterLoad, Decision, Explanation, FnFootprint } from './cluster-load.ts'
 import type { HandOffDeps } from './hand-off.ts'
-import { isQuick, lacksRoom } from './load-report.ts'
+import { emptyLoad, isEmptyLoad, isQuick, lacksRoom } from './load-report.ts'
 import { type ForwardedRequest, PlacedCall, type Placer } from './placed-call.ts'
 import { PlacementStats } from './placement-stats.ts'
 import { ServedCall, type ServedRequest } from './served-call.ts'
@@ -171,6 +171,12 @@ export class Balancer implements Placer {
   /** Returns where the next call would run, and the figures behind that decision. */
   explain(route: FnRoute): Explanation {
     return this.#deps.loads.explain(this.#sizeOf(route), this.#placementRequest(route, []))
+  }
+
+  /** Whether any node has instances of the function, as far as this one knows. */
+  hasInstances(route: FnRoute): boolean {
+    const { local, loads } = this.#deps
+    return !isEmptyLoad(local.loadOf(route) ?? emptyLoad) || loads.isInUse(routeId(route))
   }
 
   /** The node that gets a function's calls when this one accepts none. */

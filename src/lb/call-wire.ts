@@ -22,8 +22,9 @@ export interface CallHead {
  * Grows with each change of the function or its app. All nodes see the same changes in one order,
  * so a node with a lower stamp does not know this version yet.
  */
-export function stampOf({ app, fn }: FnRoute): number {
-  return app.updatedMs + fn.updatedMs
+export function stampOf({ app, fn, rollout }: FnRoute): number {
+  // The end of a rollout changes neither time.
+  return app.updatedMs + fn.updatedMs - (rollout === undefined ? 0 : 0.5)
 }
 
 export function encodeCallHead(head: CallHead): string {

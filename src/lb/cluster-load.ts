@@ -146,6 +146,11 @@ export class ClusterLoad {
     return this.#nodes.get(id)?.hasFullReport === true
   }
 
+  /** Whether a node has, or lately had, instances or calls of the function. */
+  isInUse(fnId: string): boolean {
+    return this.#nodes.values().some(({ id, fns }) => id !== this.#selfId && fns.has(fnId))
+  }
+
   /** Whether the local cores are busy while another node that accepts calls is quiet. */
   isLocalCrowded(nowMs: number): boolean {
     const isFull = (this.#nodes.get(this.#selfId)?.load?.busy ?? 0) >= crowdedShare

@@ -9,8 +9,8 @@ export interface DrainDeps {
   readonly onDrained: () => void
 }
 
-/** Enough for a container to start. A slower function gets a cold start when it is called. */
-export const handOffTimeoutMs = 5000
+/** For instances that are starting. A slower function gets a cold start when it is called. */
+export const handOffTimeoutMs = 30_000
 
 export class Draining {
   readonly #deps: DrainDeps

@@ -96,6 +96,14 @@ const instance = {
     note: 'They are kept as long as memory is free. It must not exceed `max_instances`.',
     restarts: false,
   },
+  isAlwaysOn: {
+    name: 'always-on',
+    type: boolean,
+    default: false,
+    help: 'keep one instance running in the cluster, even without calls',
+    note: 'A new web service gets it. See [Always on](web-services.md#always-on).',
+    restarts: false,
+  },
   instancesMax: {
     name: 'max-instances',
     type: integer(1, 1000),

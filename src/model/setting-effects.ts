@@ -48,6 +48,7 @@ const rules: Readonly<Record<SettingRow['name'], Rule>> = {
     return isIgnored && `the format ${format} carries one call at a time`
   },
   'min-instances': always,
+  'always-on': always,
   'max-instances': always,
   cpus: always,
   'stop-timeout': always,

@@ -21,6 +21,7 @@ import { endpointsApi } from '../api/limits/endpoints.ts'
 import { hidingPrivateIds } from '../api/limits/private-ids.ts'
 import { quotaUseApi } from '../api/limits/quota-use.ts'
 import { metricsApi } from '../api/metrics.ts'
+import type { RolloutService } from '../api/request-rollouts.ts'
 import { makeApi } from '../api/server.ts'
 import { systemClock } from '../base/clock.ts'
 import type { IdSource } from '../base/ids.ts'
@@ -72,6 +73,7 @@ export interface HandlerDeps {
   readonly usage: UsageApiDeps['usage']
   readonly processes: Processes
   readonly oneOffs: OneOffs
+  readonly rollouts: RolloutService
   readonly reports: NodeReports
   readonly readyChecks: () => readonly ReadyCheck[]
   /** Undefined without TLS. */
@@ -122,6 +124,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     reports,
     redis: deps.redis,
     tryStart: cluster.gate.guardTrial(queries.tryStart),
+    rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     cluster: cluster.members,
     readBarrier: cluster.readBarrier,

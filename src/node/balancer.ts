@@ -75,6 +75,8 @@ export interface BalancerNodeDeps {
 /** Long, because a timeout closes the connection, and with it the calls that run on that node. */
 export const reportTimeoutMs = 3000
 const pollMs = 20
+/** How long a hand-off waits for code, memory, or further instances of a function that is warm. */
+const roomWaitMs = 5000
 /** Bounds the wait for load reports, because an unresponsive node never sends one. */
 const firstReportsTimeoutMs = 3000
 /** Nodes with an older command version send no load reports. */
@@ -282,10 +284,14 @@ async function prewarm(
   hot: readonly PrewarmTarget[] | undefined,
 ): Promise<void> {
   if (hot === undefined) throw new FndError('invalid-field', { field: 'warm' })
-  const deadlineMs = performance.now() + handOffTimeoutMs
+  const startedMs = performance.now()
+  const deadlineMs = startedMs + handOffTimeoutMs
   const isMissing = ({ id, places }: PrewarmTarget) => {
     const route = store.versions.byId(id)
-    return route !== undefined && !invocations.prewarm(route, places)
+    if (route === undefined || invocations.prewarm(route, places)) return false
+    const { starting = 0, free = 0, running = 0 } = invocations.loadOf(route) ?? {}
+    const isFirstStarting = starting > 0 && free + running === 0
+    return isFirstStarting || performance.now() - startedMs < roomWaitMs
   }
   for (let left = hot.filter(isMissing); left.length > 0; left = left.filter(isMissing)) {
     if (performance.now() > deadlineMs) return

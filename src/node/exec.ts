@@ -22,20 +22,18 @@ import { ProcessDriver } from '../exec/process/driver.ts'
 import { Runner } from '../exec/runner.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import type { CommandOptions } from '../exec/service/services.ts'
-import { specOf } from '../exec/spec.ts'
 import { SyslogSender } from '../exec/syslog/sender.ts'
 import { tryStart } from '../exec/trial.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
-import { serviceDefaults } from '../model/service-manifest.ts'
-import { fnSettings } from '../model/settings.ts'
-import type { Store } from '../store/replica.ts'
+import { withoutRollout } from '../model/rollout.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis/redis.ts'
-import { addSecrets, credentialsOf, sealedRedisPassword, withSecrets } from './secrets.ts'
+import { addSecrets, credentialsOf, withSecrets } from './secrets.ts'
 import { siteOf } from './site.ts'
+import { bundleHashOf, Specs } from './specs.ts'
 import { FunctionProbe } from './status/probe.ts'
 
 export interface ExecNodeDeps {
@@ -55,6 +53,7 @@ export interface ExecNode extends AsyncDisposable {
   readonly docker: DockerRuntime
   readonly runner: Runner
   readonly invocations: Invocations
+  readonly specs: Specs
   readonly output: CallOutput
   /** The ids and names that a function's output is stored under; undefined if it is deleted. */
   logSourceOf(fnId: string): LogSource | undefined
@@ -79,7 +78,6 @@ export interface ExecNode extends AsyncDisposable {
 
 /** Memory of a spare worker, with a margin. It is not available to functions. */
 const spareWorkerMb = 24
-const bundlePrefix = 'bundle:'
 
 export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const { config, log, cluster, ids, metrics } = deps
@@ -171,13 +169,16 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     calls: deps.callObservers.reduce(bothObservers, legacyCounts),
     instances: instanceWatch,
   })
-  const { pauseAfterMs } = config.docker
+  const specs = new Specs(cluster, config.docker.pauseAfterMs)
+  // A node that has no room for both versions of a rollout changes over before the others.
+  const here = (route: FnRoute) =>
+    route.rollout?.steps[store.identity.nodeId] === 'replace' ? withoutRollout(route) : route
   const invocations = new Invocations({
     runner,
-    specOf: route => specOfRoute(route, store, pauseAfterMs),
+    specOf: route => specs.of(here(route)),
     code: {
-      isLocal: route => isCodeLocal(route, store),
-      fetch: route => replicator.ensure(bundleHashOf(route) ?? ''),
+      isLocal: route => specs.isLocal(here(route)),
+      fetch: route => specs.fetch(here(route)),
       heldMax: limits.waitingMax,
       waitMs: limits.waitMs,
     },
@@ -189,7 +190,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     invocations.routeChanged(fnId, route)
   }
   store.bundles.damaged.onChange((hash, { canRun }) => {
-    if (!canRun) invocations.codeChanged(route => bundleHashOf(route) === hash)
+    if (!canRun) invocations.codeChanged(route => bundleHashOf(here(route)) === hash)
   })
   store.bundles.onStored(() => invocations.codeArrived())
   store.routes.onChange(({ fnId, before, after }) => {
@@ -207,6 +208,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     docker,
     runner,
     invocations,
+    specs,
     output,
     logSourceOf(fnId) {
       const route = store.routes.fnById(fnId)
@@ -218,12 +220,12 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     legacyCounts,
     probe,
     tryStart(app, fn, hosts) {
-      const spec = specOfRoute({ app, fn }, store, pauseAfterMs)
+      const spec = specs.of({ app, fn })
       const site = () => siteOf(spec, store, config, hosts)
       return tryStart({ ...spec, site }, { drivers, newId })
     },
     async startProcess(route, type, { id = newId(), ...options } = {}) {
-      const spec = await reveal(specOfRoute(route, store, pauseAfterMs))
+      const spec = await reveal(specs.of(route))
       if (options.oneOff) return driver.startCommand(spec, type, { id, ...options })
       output.open(id, spec, syslog.copyFor(spec, id))
       const starting = driver.startCommand(spec, type, { id, ...options })
@@ -244,36 +246,4 @@ function makeLegacyCounts(config: Config, next: CallObserver): LegacyCounts {
     ? new MetricLines(format, text => void process.stderr.write(text))
     : undefined
   return new LegacyCounts(next, new Throughput(), lines)
-}
-
-/** Undefined for a function that runs from an image. */
-function bundleHashOf({ fn }: FnRoute): string | undefined {
-  return fn.image.startsWith(bundlePrefix) ? fn.image.slice(bundlePrefix.length) : undefined
-}
-
-function isCodeLocal(route: FnRoute, store: Store): boolean {
-  const hash = bundleHashOf(route)
-  return hash === undefined || store.bundles.get(hash) !== undefined
-}
-
-function specOfRoute(route: FnRoute, store: Store, pauseAfterMs: number): FnSpec {
-  const { app, fn, id } = route
-  const hash = bundleHashOf(route)
-  const manifest = hash === undefined ? undefined : store.bundles.get(hash)?.manifest
-  const secrets = store.state.secretsFor(app.id, fn.id)
-  const redis = sealedRedisPassword(store.state, app, fn)
-  const settings = { ...fnSettings(fn.annotations), routeId: id, secrets, redis }
-  const isService = manifest?.kind === 'service'
-  const plain = specOf(app, fn, settings, {
-    concurrency: isService ? serviceDefaults.concurrency : (manifest?.concurrency ?? 1),
-    isService,
-    pauseAfterMs,
-  })
-  // Another key replaces the instances that may have loaded damaged code.
-  const replacedMs = hash === undefined ? undefined : store.bundles.replacedMs(hash)
-  const spec = replacedMs === undefined ? plain : { ...plain, key: `${plain.key}-${replacedMs}` }
-  // Until its code is here, a function with this setting is taken to be a service.
-  const service = isService ? manifest : undefined
-  const needsNode = spec.service?.runtime === 'node' && hash !== undefined && service === manifest
-  return needsNode ? { ...spec, nodeRange: service?.engines?.node ?? '*' } : spec
 }

@@ -38,6 +38,7 @@ import { openProcesses } from './processes/open.ts'
 import { openQueue } from './queue.ts'
 import { openRateLimits } from './rate-limits.ts'
 import { RedisNode } from './redis/redis.ts'
+import { openRollouts } from './rollouts/open.ts'
 import { openScale } from './scale.ts'
 import { diskCheck, dockerCheck, membershipCheck } from './status/ready-checks.ts'
 import { makeReports, metricSources } from './status/reports.ts'
@@ -129,7 +130,10 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   )
   const scale = opening.use(openScale(cluster, handlers, runner))
   const catchUp = new NodeCatchUp(cluster, balancing)
-  const access = opening.use(openAccess({ config, log, cluster, handlers, catchUp }))
+  const rollouts = opening.use(
+    openRollouts({ config, log, ids, cluster, handlers, exec, balancing, catchUp }),
+  )
+  const access = opening.use(openAccess({ config, log, cluster, handlers, catchUp, rollouts }))
   const { drainMs } = config.limits
   const lifecycle = new Lifecycle({ cluster, balancing, catchUp, runner, virtualIp, drainMs })
   const queue = opening.use(
@@ -174,6 +178,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   lifecycle.addReadyCheck(() => membershipCheck(store))
   lifecycle.addReadyCheck(() => diskCheck(status.disk))
   lifecycle.addReadyCheck(() => dockerCheck(exec))
+  lifecycle.addReadyCheck(() => rollouts.readyCheck())
   const readyChecks = () => lifecycle.readyChecks()
 
   const callers = callersOf(config)
@@ -201,6 +206,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     usage: openUsage({ cluster, handlers, runner, disk: status.disk, scale }),
     processes,
     oneOffs,
+    rollouts,
     reports,
     readyChecks,
     certificates: tls?.certificates,
@@ -226,6 +232,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const record = { url, adminUrl, dataDir: config.dataDir, pid: process.pid }
   opening.defer(announceServer(config.stateDir, record))
   exec.loadFunctions()
+  rollouts.start()
   const collector = every(
     'removing unused bundles',
     collectEveryMs,

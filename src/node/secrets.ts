@@ -5,7 +5,7 @@ import type { Driver, FnSpec } from '../exec/driver.ts'
 import { type App, type Fn, ownerOfLogin } from '../model/objects.ts'
 import type { Store } from '../store/replica.ts'
 import type { SecretBox } from '../store/secrets.ts'
-import { ownerOfSecret } from '../store/state/kinds/secrets.ts'
+import { ownerOfSecret, type Secret } from '../store/state/kinds/secrets.ts'
 import type { FnRoute, Reads } from '../store/state/state.ts'
 
 /** Wraps a driver so that `reveal` completes each start's spec. No other part sees plaintext. */
@@ -33,13 +33,10 @@ export function addSecrets(spec: FnSpec, box: SecretBox): FnSpec {
   return { ...spec, env: { ...spec.env, ...Object.fromEntries(values) } }
 }
 
-/** Undefined if the app has no Redis, or if config or a secret gives the function its own URL. */
-export function sealedRedisPassword(state: Reads, app: App, fn: Fn): string | undefined {
-  const sealed = state.redisApp(app.id)?.sealed
-  if (sealed === undefined || 'REDIS_URL' in app.config || 'REDIS_URL' in fn.config)
-    return undefined
-  const isSecret = state.secretsFor(app.id, fn.id).some(({ name }) => name === 'REDIS_URL')
-  return isSecret ? undefined : sealed
+/** Whether config or a secret gives the function a Redis other than its app's. */
+export function hasOwnRedisUrl(app: App, fn: Fn, secrets: readonly Secret[]): boolean {
+  const isConfig = 'REDIS_URL' in app.config || 'REDIS_URL' in fn.config
+  return isConfig || secrets.some(({ name }) => name === 'REDIS_URL')
 }
 
 /** Throws `FndError` if the key that encrypted the credentials is no longer available. */

@@ -24,6 +24,13 @@ import { SecretBox } from '../../src/store/secrets.ts'
 import { type LoneStore, openAlone } from '../store/sample.ts'
 import { loneCluster } from './lone.ts'
 
+/** Without instances, no change needs a rollout. */
+const noRollouts = {
+  plan: <C>(command: C) => ({ command, fns: [] }),
+  waitFor: async () => 'done' as const,
+  list: async () => [],
+}
+
 export const token = 'a-token-for-tests-0123456789'
 
 export interface ApiResponse {
@@ -129,11 +136,13 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     catchUp: linearize,
     fnOfCall: () => undefined,
     serviceOf: () => undefined,
+    rollouts: noRollouts,
     table: { ...accessTable, ...options.rules },
   })
   const app = makeApi({
     ...common,
     config: read.config,
+    rollouts: noRollouts,
     v1: v1Admin(read.config),
     cluster: options.cluster ?? lone.cluster,
     readBarrier: options.readBarrier ?? lone.readBarrier,

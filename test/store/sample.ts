@@ -182,6 +182,10 @@ const maps = { config: { a: '1' }, annotations: { k: '1' } }
 const limits = { memoryMb: 1, timeoutS: 1, idleTimeoutS: 1 }
 const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kind }> } = {
   'state.check': { type: 'state.check' },
+  'fn.restart': { type: 'fn.restart', id: 'f', atMs: 5, stopsFirst: false },
+  'rollout.step': { type: 'rollout.step', fnId: 'f', id: 'r', node: 1, step: 'start' },
+  'rollout.fail': { type: 'rollout.fail', fnId: 'f', id: 'r', failure: { node: 1, reason: 'x' } },
+  'rollout.finish': { type: 'rollout.finish', fnId: 'f', id: 'r' },
   'queue.resume': { type: 'queue.resume' },
   'app.create': { type: 'app.create', app: anApp('a', { config: { a: '1' } }) },
   'app.update': { type: 'app.update', id: 'a', atMs: 5, patch: { ...maps, syslogUrl: '' } },

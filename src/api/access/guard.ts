@@ -25,6 +25,7 @@ export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
   /** Resolves when this node knows every acknowledged change. Rejects with `FndError`. */
   readonly catchUp: () => Promise<void>
   readonly serviceOf: VisitDeps['serviceOf']
+  readonly rollouts: VisitDeps['rollouts']
   readonly table?: AccessTable
 }
 
@@ -82,6 +83,7 @@ export class Guard implements CallTokens {
       })
       .onAfterHandle(async ({ request, responseValue }) => {
         const visit = this.#visits.get(request)
+        if (responseValue instanceof Response) visit?.rollouts.addHeaders(responseValue.headers)
         const validity = visit && this.#validityOf(visit.identity)
         if (visit === undefined || validity === undefined) return undefined
         return await this.#limitResponse(visit, validity, responseValue)

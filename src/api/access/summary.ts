@@ -68,6 +68,8 @@ function describeObject(state: Reads, names: Names, step: Command): Description 
     }
     case 'fn.traffic':
       return ofFn(step.id, step.shares.map(one => `v${one.version} ${one.percent}%`).join(', '))
+    case 'fn.restart':
+      return ofFn(step.id, step.stopsFirst ? 'stopped first' : '')
     case 'fn.delete':
       return ofFn(step.id, 'deleted')
     case 'trigger.create':

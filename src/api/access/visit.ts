@@ -8,6 +8,8 @@ import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { State } from '../../store/state/state.ts'
 import type { Identity } from '../auth.ts'
 import { checkFitsQuota, type QuotaDeps, withoutQuota } from '../limits/quota-check.ts'
+import type { RolloutService } from '../request-rollouts.ts'
+import { RequestRollouts } from '../request-rollouts.ts'
 import type { Auditor } from './auditor.ts'
 import { withWholeHosts } from './host-reach.ts'
 import { whyAdminOnly, whyForeignCode, whyOutside } from './reach.ts'
@@ -26,6 +28,7 @@ export interface VisitDeps extends Owners, QuotaDeps {
   readonly state: State
   readonly auditor: Auditor
   readonly log: Logger
+  readonly rollouts: RolloutService
 }
 
 export class Visit {
@@ -33,6 +36,7 @@ export class Visit {
   readonly rule: Rule
   /** The body is added once it is parsed. */
   parts: RequestParts
+  readonly rollouts: RequestRollouts
   readonly #deps: VisitDeps
   readonly #route: string
 
@@ -42,6 +46,7 @@ export class Visit {
     this.rule = rule
     this.#route = route
     this.parts = parts
+    this.rollouts = new RequestRollouts(deps.rollouts, parts.request)
   }
 
   /** The name of the app that the caller is limited to; undefined if there is no limit. */
@@ -116,7 +121,10 @@ export class Visit {
     const limited = this.has('admin') ? given : withoutQuota(given)
     const command = this.app === undefined ? limited : withWholeHosts(state, limited)
     const audit = this.audit(describeCommand(state, command))
-    const outcome = await state.propose(audit === undefined ? command : { ...command, audit })
+    const outcome = await this.rollouts.propose(
+      audit === undefined ? command : { ...command, audit },
+      state,
+    )
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
     return outcome
   }

@@ -1,7 +1,9 @@
 /** What depends on the kind of a function's code: its defaults, and the limits on its config. */
+
 import { FndError } from '../../base/errors.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
-import { serviceDefaults } from '../../model/service-manifest.ts'
+import { type ServiceManifest, serviceDefaults } from '../../model/service-manifest.ts'
+import { rolloutsSince } from '../../store/state/kinds/rollouts.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { Bundles } from '../fnd/bundles.ts'
 import { type FnDefaults, type FnInput, fnDefaults } from './validate.ts'
@@ -16,7 +18,7 @@ const pointerBytes = 8
 const bundlePrefix = 'bundle:'
 
 export interface EnvironmentDeps {
-  readonly state: Pick<Reads, 'fns'>
+  readonly state: Pick<Reads, 'fns' | 'clusterVersion'>
   readonly bundles: Pick<Bundles, 'get' | 'fetch'>
 }
 
@@ -34,14 +36,25 @@ export async function fetchBundles(
   }
 }
 
-/** The limits of a new function that names none. */
+/** The settings of a new function that names none. */
 export function defaultsFor(
-  { bundles }: Pick<EnvironmentDeps, 'bundles'>,
-  { image = '' }: Pick<FnInput, 'image'>,
+  { bundles, state }: EnvironmentDeps,
+  {
+    image = '',
+    idle_timeout,
+    annotations,
+  }: Pick<FnInput, 'image' | 'idle_timeout' | 'annotations'>,
 ): FnDefaults {
   if (kindOf(image, bundles) !== 'service') return fnDefaults
   const { memoryMb, idleTimeoutS } = serviceDefaults
-  return { ...fnDefaults, memory: memoryMb, idle_timeout: idleTimeoutS }
+  const limits = { ...fnDefaults, memory: memoryMb, idle_timeout: idleTimeoutS }
+  // Whoever sets one of these has decided when instances run.
+  const hasChosen = Boolean(idle_timeout) || annotations?.['fnd.io/min-instances'] !== undefined
+  if (hasChosen || state.clusterVersion() < rolloutsSince) return limits
+  const manifest = bundles.get(image.slice(bundlePrefix.length))?.manifest as ServiceManifest
+  return 'web' in manifest.processes
+    ? { ...limits, annotations: { 'fnd.io/always-on': true } }
+    : limits
 }
 
 /** Throws `FndError` if the config would prevent every instance from starting. */

@@ -68,7 +68,8 @@ export interface TriggerInput extends CommonInput {
 
 const { limits } = functionSettings
 
-export type FnDefaults = Readonly<Record<'memory' | 'timeout' | 'idle_timeout', number>>
+export type FnDefaults = Readonly<Record<'memory' | 'timeout' | 'idle_timeout', number>> &
+  Pick<FnInput, 'annotations'>
 
 export const fnDefaults: FnDefaults = {
   memory: limits.memoryMb.default,
@@ -292,6 +293,11 @@ function checkFnNumbers({ memory, timeout, idleTimeout, isRoute }: FnNumbers): v
 }
 
 /** Validates everything except the app, which the caller looks up and copies `shape` from. */
+/** Fills in the annotations that the input does not name. */
+export function withDefaults<I extends FnInput>(input: I, { annotations }: FnDefaults): I {
+  return annotations ? { ...input, annotations: { ...annotations, ...input.annotations } } : input
+}
+
 export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
   checkStrayFields(input)
   const { name = '', image = '', app_id: appId = '' } = input
@@ -314,7 +320,7 @@ export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
     timeoutS: timeout,
     idleTimeoutS: idleTimeout,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: validateAnnotations('fn', input, {}, true),
+    annotations: validateAnnotations('fn', withDefaults(input, defaults), {}, true),
     shape: '',
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,

@@ -24,7 +24,7 @@ import {
   type EnvironmentDeps,
 } from '../objects/environment.ts'
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
-import { appPatch, newApp, newTrigger, triggerPatch } from '../objects/validate.ts'
+import { appPatch, newApp, newTrigger, triggerPatch, withDefaults } from '../objects/validate.ts'
 import { differences, withRemovals } from './compare.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from './schema.ts'
 
@@ -152,15 +152,16 @@ export class Plan {
   #updateFn(wanted: ProjectFn, old: Fn): Fn {
     const { prune, percent, dry_run } = this.#input
     // A dry run uploads no code, so only the stored function tells which kind it is.
-    const defaults = defaultsFor(this.#deps, dry_run ? old : wanted)
+    const defaults = defaultsFor(this.#deps, dry_run ? { ...wanted, image: old.image } : wanted)
     const command = deployCommand(
       this.#deps,
       old,
-      prune ? { ...defaults, ...withRemovals(wanted, old) } : wanted,
+      prune ? { ...defaults, ...withRemovals(withDefaults(wanted, defaults), old) } : wanted,
       percent,
     )
     const fn = patchedFn(old, command.patch)
     const details = differences(old, fn)
+    if (this.#deps.state.rollout(old.id)?.failure) details.push('its failed rollout is tried again')
     if (details.length === 0) return old
     this.#writes.push(command)
     this.#recordChange('update', [fn.name], details)

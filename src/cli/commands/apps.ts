@@ -4,7 +4,7 @@ import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
 import { listApps, listFns, requireApp, type WireApp } from '../objects.ts'
-import { addExamples, keyJson, keyValue } from '../options.ts'
+import { addExamples, keyJson, keyValue, noWaitOption } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 
@@ -98,6 +98,7 @@ function addCreate(apps: Command, host: Host): void {
 function addUpdate(apps: Command, host: Host): void {
   const command = withAppOptions(apps.command('update'))
     .description('change an app; settings that you omit stay unchanged')
+    .addOption(noWaitOption())
     .argument('<app>', 'app name')
     .action(
       withSession(host, async (session, name: string, options: AppOptions) => {

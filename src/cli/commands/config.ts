@@ -1,10 +1,10 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
+import { canariesOf, noteCanaries, versionsOf } from '../canaries.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
 import { requireFn, requireOwnerApp } from '../objects.ts'
-import { addExamples, keyValue } from '../options.ts'
-import { canariesOf, noteRollout, versionsOf } from '../rollout.ts'
+import { addExamples, keyValue, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 import type { WireSecrets } from './secrets.ts'
@@ -62,6 +62,7 @@ function addWrite(config: Command, host: Host): void {
     .description('set variables; running instances are replaced')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<KEY=VALUE...>', 'variables to set', keyValue)
+    .addOption(noWaitOption())
     .action(
       withSession(host, async (session, path: string, given: Values) => {
         const { put, appId, fnId } = await targetOf(session, path)
@@ -80,6 +81,7 @@ function addWrite(config: Command, host: Host): void {
     .description('remove variables')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<key...>', 'variable names')
+    .addOption(noWaitOption())
     .action(
       withSession(host, async (session, path: string, keys: string[]) => {
         const { values, put, fnId } = await targetOf(session, path)
@@ -123,7 +125,7 @@ async function targetOf(session: Session, path: string): Promise<Target> {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
       const changed = await client.json('PUT', `${object.at}/${object.id}`, body)
       const all = { ...config, ...Object.fromEntries(empty.map(name => [name, ''])) }
-      if (path.includes('/')) await noteRollout(session, object.id, { config: all })
+      if (path.includes('/')) await noteCanaries(session, object.id, { config: all })
       return (changed as { config?: Values | null }).config ?? {}
     },
   }

@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import type { WireFnMatches } from '../../api/inspection/search.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
+import { noteCanaries } from '../canaries.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { fetchSummary, historyFields, type Summary } from '../history/summary.ts'
@@ -16,8 +17,7 @@ import {
   type WireApp,
   type WireFn,
 } from '../objects.ts'
-import { addExamples, type FnOptions } from '../options.ts'
-import { noteRollout } from '../rollout.ts'
+import { addExamples, type FnOptions, noWaitOption } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
 import { type Host, withSession } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
@@ -141,6 +141,7 @@ function addUpdate(fns: Command, host: Host): void {
     .description('change a function; settings that you omit stay unchanged')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')
+    .addOption(noWaitOption())
     .action(
       withSession(host, async (session, path: string, options: FnOptions & { image?: string }) => {
         const { app, fn } = await requireFn(session.client, path)
@@ -155,7 +156,7 @@ function addUpdate(fns: Command, host: Host): void {
           stored: fn.annotations,
           sent: fields.annotations as WireFn['annotations'],
         })
-        if (options.image === undefined) await noteRollout(session, fn.id, fields)
+        if (options.image === undefined) await noteCanaries(session, fn.id, fields)
         const write = { stored: fn.annotations, sent: options.annotation }
         const schedules = await describeScheduleWrite(`${app.name}/${fn.name}`, write)
         await session.print(changed, () => [`updated function ${path}`, ...schedules].join('\n'))

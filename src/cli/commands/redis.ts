@@ -3,7 +3,7 @@ import type { RedisReport } from '../../api/fnd/redis.ts'
 import type { WireRedisUsage } from '../../api/inspection/usage.ts'
 import { isLoopback } from '../../base/address.ts'
 import { requireApp } from '../objects.ts'
-import { addExamples } from '../options.ts'
+import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 
@@ -64,13 +64,15 @@ export function addRedis(program: Command, host: Host): void {
     const command = redis.command(name).description(text).argument('<app>', 'app name')
     command.action(withSession(host, run))
     addExamples(command, [[`fnd redis ${name} shop`, 'for the app shop']])
+    return command
   }
   for (const { name, description, method, path, done } of changes) {
-    add(name, description, async (session, app) => {
+    const command = add(name, description, async (session, app) => {
       const state = (await request(session, app, method, path)) as WireRedis
       const notes = name === 'enable' ? notConnected(state).map(text => `note: ${text}`) : []
       await session.print(state, () => [done(app), ...notes].join('\n'))
     })
+    if (name !== 'flush') command.addOption(noWaitOption())
   }
   add('url', "print a URL of the node that is asked, with the app's password", printUrl)
   add('info', "show an app's keys, size and connections", async (session, app) => {

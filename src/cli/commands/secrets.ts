@@ -3,7 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/text.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { requireFn, requireOwnerApp } from '../objects.ts'
-import { addExamples } from '../options.ts'
+import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 
@@ -30,6 +30,7 @@ export function addSecrets(program: Command, host: Host): void {
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('[NAME[=VALUE]...]', 'secrets to set; a missing value is read from standard input')
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
+    .addOption(noWaitOption())
     .action(withSession(host, setSecrets))
   addExamples(set, [
     ['fnd secrets set shop/pay SIGNING_KEY < key.pem', 'for one function'],
@@ -59,6 +60,7 @@ export function addSecrets(program: Command, host: Host): void {
     .description('remove secrets')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<name...>', 'secret names')
+    .addOption(noWaitOption())
     .action(
       withSession(host, async (session, owner: string, names: string[]) => {
         const path = await pathOf(session, owner)

@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
+import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 
@@ -48,6 +48,7 @@ export function addVersions(program: Command, host: Host): void {
     .description('roll back to an earlier version, with its config and limits')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .argument('[version]', 'version or code hash (default: the previous version)', versionOrCode)
+    .addOption(noWaitOption())
     .action(
       withSession(host, async (session, path: string, given: number | string | undefined) => {
         const history = await historyOf(session, path)
@@ -64,6 +65,7 @@ export function addVersions(program: Command, host: Host): void {
     .description('show or set how calls are split between versions')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .argument('[version=percent...]', 'shares to set; the current version gets the rest', share)
+    .addOption(noWaitOption())
     .action(
       withSession(host, async (session, path: string, shares: Shares) => {
         const history = await historyOf(session, path)

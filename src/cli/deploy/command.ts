@@ -11,7 +11,7 @@ import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { lostLetterWarnings } from '../input-warnings.ts'
 import { curlOf, privateNotes } from '../limits/text.ts'
 import { storedAnnotations } from '../objects.ts'
-import { addExamples } from '../options.ts'
+import { addExamples, noWaitOption } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { warnOfSettings } from '../setting-warnings.ts'
@@ -48,6 +48,7 @@ export function addDeploy(program: Command, host: Host): void {
     .option('--traffic <percent>', 'share of calls for the new version (default: 100%)', percentage)
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
+    .addOption(noWaitOption())
   addFnOptions(addProjectOptions(command)).action(withSession(host, deployAny))
   addExamples(command, [
     ['fnd deploy hello.ts', 'function default/hello at /t/default/hello'],

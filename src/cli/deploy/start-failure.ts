@@ -92,7 +92,7 @@ export function serviceFailure(subject: string, failed: FailedStart): CliError {
   return new CliError('failed', lines.join('\n'), { hint: hintFor(onNode ?? failure, failed) })
 }
 
-function reportOf({ reason, output }: StartFailure): string {
+export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'output'>): string {
   const lines = output === '' ? [] : output.split(/\r?\n/)
   return [reason, ...lines.map(line => `  ${plainText(line.replaceAll('\t', '  '))}`)].join('\n')
 }

@@ -86,6 +86,10 @@ export class Fleet<C extends object> {
   readonly startTime = new Estimate(1)
   readonly spread = new Spread()
   isRetired = false
+  /** Raises `instancesMin` for the time of a rollout. */
+  floor = 0
+  /** One instance is kept like `instancesMin`, but may be evicted. */
+  keepsOne = false
   starting = 0
   ready = 0
   resuming = 0

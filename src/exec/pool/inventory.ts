@@ -201,7 +201,12 @@ export class Inventory<C extends object> {
 
   instancesMin(fleet: Fleet<C>): number {
     if (this.isClosing(fleet)) return 0
-    return Math.min(fleet.demand.instancesMin, fleet.demand.instancesMax)
+    return Math.min(Math.max(fleet.demand.instancesMin, fleet.floor), fleet.demand.instancesMax)
+  }
+
+  /** The instances that are started without calls, and have no idle timeout. */
+  instancesKept(fleet: Fleet<C>): number {
+    return Math.max(this.instancesMin(fleet), fleet.keepsOne && !this.isClosing(fleet) ? 1 : 0)
   }
 
   /** Whether the limit of parallel starts allows the function another one. */
@@ -467,6 +472,7 @@ export class Inventory<C extends object> {
     let wakeMs = Number.POSITIVE_INFINITY
     for (const fleet of this.fleets.values()) {
       while (fleet.evictableMb > 0 && fleet.oldestUnused !== undefined) {
+        if (fleet.ready + fleet.paused <= this.instancesKept(fleet)) break
         const dueMs = fleet.oldestUnused.idleSinceMs + fleet.demand.idleTimeoutMs
         if (dueMs > nowMs) {
           wakeMs = Math.min(wakeMs, dueMs)

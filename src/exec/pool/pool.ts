@@ -13,6 +13,7 @@ import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
 import { Fairness } from './fairness.ts'
 import { type Demand, Fleet, type FnLoad, type PoolInstance, Waiter } from './fleet.ts'
+import { type Holding, holdingOf, type Keep } from './holding.ts'
 import type { InstanceId } from './instance.ts'
 import {
   type Effect,
@@ -107,6 +108,19 @@ export class Pool<C extends object> {
     }
     this.#inventory.updateEvictable(fleet)
     this.#scaler.keepMin(fleet, nowMs)
+  }
+
+  /** Keeps instances beyond `instancesMin`, until the function is forgotten. */
+  keep(key: string, keep: Keep, nowMs: number): void {
+    const fleet = this.#inventory.fleets.get(key)
+    if (fleet === undefined) return
+    Object.assign(fleet, keep)
+    this.#inventory.idleWakeMs = nowMs
+    this.#scaler.afterChange(fleet, nowMs)
+  }
+
+  holdingOf(key: string): Holding {
+    return holdingOf(this.#inventory, key)
   }
 
   isSurplus(id: InstanceId): boolean {

@@ -193,7 +193,7 @@ export class Scaler<C extends object> {
   /** `instancesMin` uses free memory only: other functions' warm instances are worth as much. */
   keepMin(fleet: Fleet<C>, nowMs: number): void {
     const { demand } = fleet
-    const min = this.#inventory.instancesMin(fleet)
+    const min = this.#inventory.instancesKept(fleet)
     const dueMs = Math.max(fleet.backoffUntilMs, fleet.restartAtMs)
     while (
       fleet.usable + fleet.paused < min &&
@@ -204,7 +204,9 @@ export class Scaler<C extends object> {
       if (!this.#inventory.hasFreeMemory(fleet) || this.#fairness.isReservedAgainst(fleet)) break
       this.#inventory.start(fleet, nowMs)
     }
-    if (fleet.usable + fleet.paused >= min) this.#belowMin.delete(fleet)
+    // An eviction does not come by here, so an instance that may be evicted is always watched.
+    const isWatched = min > this.#inventory.instancesMin(fleet)
+    if (fleet.usable + fleet.paused >= min && !isWatched) this.#belowMin.delete(fleet)
     else this.#belowMin.add(fleet)
   }
 }

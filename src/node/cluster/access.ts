@@ -1,9 +1,11 @@
 /** Wires access control: the tokens and their lease, the authorizer and the guard. */
+
 import { Guard } from '../../api/access/guard.ts'
 import { Tokens } from '../../api/access/tokens.ts'
 import { Authorizer } from '../../api/auth.ts'
 import { Links } from '../../api/console/links.ts'
 import { serviceOf } from '../../api/objects/deployed-hosts.ts'
+import type { RolloutService } from '../../api/request-rollouts.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
@@ -31,6 +33,7 @@ export function openAccess(deps: {
   readonly cluster: ClusterNode
   readonly handlers: PeerHandlerRegistry
   readonly catchUp: NodeCatchUp
+  readonly rollouts: RolloutService
 }): AccessNode {
   const { config, log, cluster, handlers, catchUp } = deps
   const { store, state, peers, readBarrier, keys } = cluster
@@ -68,6 +71,7 @@ export function openAccess(deps: {
     authorizer,
     tokens,
     catchUp: () => catchUp.confirm(),
+    rollouts: deps.rollouts,
     serviceOf: fn => serviceOf(store, fn),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined

@@ -14,10 +14,13 @@ import { accountKeyOwner, keyOwner } from '../../tls/stored.ts'
 /** Small enough to delay no heartbeat, and for one log entry: a value has up to 86 KiB. */
 const pageLength = 64
 
-function ownerOf({ table, key: [first = '', second = '', third = ''] }: SealedValue): string {
+function ownerOf({ table, key }: SealedValue): string {
+  const [first = '', second = '', third = '', fourth = ''] = key
   switch (table) {
     case 'secrets':
       return ownerOfSecret({ appId: first, fnId: second }, third)
+    case 'rollout_secrets':
+      return ownerOfSecret({ appId: second, fnId: third }, fourth)
     case 'registries':
       return ownerOfLogin({ appId: first, host: second })
     case 'redis_apps':
@@ -34,6 +37,8 @@ function describe(state: Reads, { table, key: [first = '', second = '', third] }
   switch (table) {
     case 'secrets':
       return `the secret ${third} of ${[app, state.fn(second)?.name].filter(Boolean).join('/')}`
+    case 'rollout_secrets':
+      return `a former secret of ${state.app(second)?.name}/${state.fn(first)?.name}`
     case 'registries':
       return `the credentials of ${app} for ${second}`
     case 'redis_apps':

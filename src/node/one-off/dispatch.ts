@@ -1,8 +1,10 @@
 /** Finds a node for a one-off command, admits it there, and passes its input to that node. */
+
 import type { ExecEvent, ExecInput, ExecRequest } from '../../api/fnd/exec.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { writeJsonLines } from '../../base/json-lines.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
+import { withoutRollout } from '../../model/rollout.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
 
@@ -89,8 +91,9 @@ export async function send(
 /** Returns the function with its latest config, once its code is on this node. */
 async function prepare({ cluster }: OneOffDeps, fnId: string): Promise<FnRoute> {
   await cluster.readBarrier.linearize()
-  const route = cluster.store.routes.fnById(fnId)
-  if (route === undefined) throw new FndError('fn-not-found')
+  const found = cluster.store.routes.fnById(fnId)
+  if (found === undefined) throw new FndError('fn-not-found')
+  const route = withoutRollout(found)
   const hash = /^bundle:(.*)/.exec(route.fn.image)?.[1]
   if (hash === undefined) throw new FndError('exec-image')
   await cluster.replicator.ensure(hash)

@@ -1,6 +1,7 @@
 /** Wires the process types of web services. Their code is loaded when a service first has one. */
 import type { RunReleases } from '../../api/fnd/releases.ts'
 import { processCountsOf } from '../../model/process-types.ts'
+import { served } from '../../model/rollout.ts'
 import type { Coordinator } from './coordinator.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
@@ -20,7 +21,8 @@ export function openProcesses(deps: ProcessesDeps): Processes {
   let isClosed = false
 
   const update = (fnId: string) => {
-    const route = store.routes.fnById(fnId)
+    const stored = store.routes.fnById(fnId)
+    const route = stored && served(stored)
     const hash = /^bundle:(.*)/.exec(route?.fn.image ?? '')?.[1]
     const manifest = hash === undefined ? undefined : store.bundles.get(hash)?.manifest
     if (hash !== undefined && manifest === undefined) return void unknown.add(fnId)

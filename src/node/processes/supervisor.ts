@@ -121,8 +121,8 @@ export class Supervisor {
   /** Undefined while the code of a newer version is being fetched. */
   #versionOf({ route }: Formation): string | undefined {
     const { cluster, exec } = this.#deps
-    const isCurrent = cluster.store.routes.fnById(route.fn.id) === route
-    return isCurrent ? exec.invocations.specOf(route).key : undefined
+    const current = cluster.store.routes.fnById(route.fn.id)
+    return current && exec.specs.isLocal(current) ? exec.specs.of(current).key : undefined
   }
 
   /** Ends when the process is removed or does not fit. The leader then assigns it anew. */

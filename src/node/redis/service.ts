@@ -29,7 +29,7 @@ import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/red
 import type { OpenAddresses } from '../addresses.ts'
 import type { PeerCalls } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
-import { sealedRedisPassword } from '../secrets.ts'
+import { hasOwnRedisUrl } from '../secrets.ts'
 import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
 
 export interface RedisNodeDeps {
@@ -274,7 +274,7 @@ export class RedisService implements AsyncDisposable {
 
   #whyNotConnected(app: App, fn: Fn): string | undefined {
     const { state } = this.#deps.cluster.store
-    if (sealedRedisPassword(state, app, fn) === undefined) return 'it has its own REDIS_URL'
+    if (hasOwnRedisUrl(app, fn, state.secretsFor(app.id, fn.id))) return 'it has its own REDIS_URL'
     if (fnSettings(fn.annotations).network === 'none') return 'its network is none'
     return isContainer(fn) ? this.#whyNoContainers() : undefined
   }

@@ -4,6 +4,7 @@ import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/config.ts'
 import { readyStatusText, type ServiceConfig } from '../../config/service.ts'
+import { handOffTimeoutMs } from '../../lb/drain.ts'
 import type { FndNode } from '../node.ts'
 import { type Notify, openNotify } from './notify.ts'
 import { SocketStore } from './socket-store.ts'
@@ -29,7 +30,7 @@ export class Systemd {
   constructor(notifySocket: string, service: ServiceConfig, config: Config) {
     this.#send = openNotify(notifySocket)
     this.#tickMs = Math.min(tickMs, service.watchdogMs / 3)
-    this.#drainMs = config.limits.drainMs
+    this.#drainMs = handOffTimeoutMs + config.limits.drainMs
     this.sockets = new SocketStore(this.#notify, service.inherited)
     this.sockets.dropUnused(config)
     const isJoining = config.cluster.join.length > 0

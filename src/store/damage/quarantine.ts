@@ -12,6 +12,8 @@ const listedTables = [
   'fns',
   'join_tokens',
   'registries',
+  'rollout_secrets',
+  'rollouts',
   'secrets',
   'token_hosts',
   'tokens',
@@ -19,9 +21,17 @@ const listedTables = [
   'version_authors',
 ]
 /** A damaged row of these counts as absent even if it is asked for. */
-const optionalTables = ['audit', 'join_tokens', 'triggers', 'version_authors']
+const optionalTables = ['audit', 'join_tokens', 'rollouts', 'triggers', 'version_authors']
 /** A function does not start without its rows in these tables. */
-const runTables = ['apps', 'fns', 'registries', 'secrets', 'versions']
+const runTables = [
+  'apps',
+  'fns',
+  'registries',
+  'rollout_secrets',
+  'rollouts',
+  'secrets',
+  'versions',
+]
 const routeTables = ['apps', 'fns', 'triggers']
 
 export class Quarantine {

@@ -1,5 +1,6 @@
 import type { ErrorCode } from '../../base/errors.ts'
 import type { App, Fn, Node, Trigger } from '../../model/objects.ts'
+import type { Rollout } from '../../model/rollout.ts'
 
 /** The result of a command: the resulting object, or a conflict. Its JSON is in the state hash. */
 export type Outcome =
@@ -12,6 +13,8 @@ export type Change =
   | { readonly kind: 'fn'; readonly id: string; readonly row: Fn | null }
   | { readonly kind: 'trigger'; readonly id: string; readonly row: Trigger | null }
   | { readonly kind: 'node'; readonly id: number; readonly row: Node | null }
+  /** `id` is that of the function. */
+  | { readonly kind: 'rollout'; readonly id: string; readonly row: Rollout | null }
   /** Any other row; `id` names its table, for `Store.onTable`. */
   | { readonly kind: 'table'; readonly id: string; readonly row?: never }
 

@@ -9,6 +9,7 @@ import { conflict, done } from './kind.ts'
 import { type Audit, addRecord } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
 import { prepareFnRecords } from './kinds/fn-records.ts'
+import { prepareRollouts } from './kinds/rollouts.ts'
 import { usesReplacedKey } from './kinds/sealed-commands.ts'
 import { isTokenValid } from './kinds/tokens.ts'
 import { deployFn, isDeploy, mayReachRollout, updateRollout } from './kinds/versions.ts'
@@ -16,8 +17,11 @@ import { ruleOf } from './kinds.ts'
 import type { Tx } from './rows.ts'
 
 export function apply(tx: Tx, command: Command): Applied {
-  const { audit } = command
-  return audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit)
+  const { audit, rollout } = command
+  const beginRollouts = rollout && prepareRollouts(tx, rollout)
+  const applied = audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit)
+  if (beginRollouts === undefined || !applied.outcome.ok) return applied
+  return { outcome: applied.outcome, changes: [...applied.changes, ...beginRollouts()] }
 }
 
 function applyAudited(tx: Tx, command: Command, audit: Audit): Applied {

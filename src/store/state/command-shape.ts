@@ -6,6 +6,7 @@
 import { fits, isObject } from './checks.ts'
 import type { Command } from './commands.ts'
 import { isAudit } from './kinds/audit.ts'
+import { isRolloutStart } from './kinds/rollouts.ts'
 import { ruleOf } from './kinds.ts'
 
 export const batchMax = 5000
@@ -14,6 +15,7 @@ export const batchMax = 5000
 export function mayBeCommand(value: unknown): value is Command {
   if (!isObject(value) || typeof value.type !== 'string') return false
   if (value.audit !== undefined && !isAudit(value.audit)) return false
+  if (value.rollout !== undefined && !isRolloutStart(value.rollout)) return false
   if (value.type !== 'batch') return fits(value, ruleOf(value.type)?.shape ?? {})
   const { commands } = value
   return Array.isArray(commands) && commands.length <= batchMax && commands.every(isObjectCommand)

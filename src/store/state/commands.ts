@@ -1,6 +1,7 @@
 import type { AppCommand } from './kinds/apps.ts'
 import type { Audit } from './kinds/audit.ts'
 import type { FnCommand } from './kinds/fns.ts'
+import type { RolloutStart } from './kinds/rollouts.ts'
 import type { TriggerCommand } from './kinds/triggers.ts'
 import type { VersionCommand } from './kinds/versions.ts'
 import type { RowCommand } from './kinds.ts'
@@ -17,7 +18,7 @@ export type Command = (
   | RowCommand
   /** All of the commands in order, or none: the first conflict is the outcome of the batch. */
   | { readonly type: 'batch'; readonly commands: readonly ObjectCommand[] }
-) & { readonly audit?: Audit | undefined }
+) & { readonly audit?: Audit | undefined; readonly rollout?: RolloutStart }
 
 /** Changes of Fn's objects. */
 export type ObjectCommand = AppCommand | FnCommand | TriggerCommand | VersionCommand

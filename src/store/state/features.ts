@@ -70,6 +70,7 @@ export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
     private: 6,
     'rate-limit': 6,
     'rate-limit-by': 6,
+    'always-on': 7,
   },
   trigger: { methods: 5, host: 5, 'share-host': 6, 'default-host': 6, 'redirect-www': 6 },
 }
@@ -103,6 +104,7 @@ const commandNames: Partial<Record<Command['type'], string>> = {
   batch: 'several changes in one step',
   'fn.deploy': 'function versions',
   'fn.traffic': 'function versions',
+  'fn.restart': 'restarting a function',
   'secrets.update': 'secrets',
   'redis.enable': 'Redis',
   'token.create': 'access tokens',

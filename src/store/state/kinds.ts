@@ -15,6 +15,7 @@ import { pause } from './kinds/pause.ts'
 import { recoveries } from './kinds/recoveries.ts'
 import { redis } from './kinds/redis.ts'
 import { registries } from './kinds/registries.ts'
+import { rollouts } from './kinds/rollouts.ts'
 import { secrets } from './kinds/secrets.ts'
 import { secretsKey } from './kinds/secrets-key.ts'
 import { tokens } from './kinds/tokens.ts'
@@ -44,6 +45,7 @@ const kinds = [
   secretsKey,
   joinTokens,
   comparison,
+  rollouts,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

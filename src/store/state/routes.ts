@@ -2,10 +2,12 @@ import { assert } from '../../base/errors.ts'
 import { notifyAll, reportFault, unitOfRoute } from '../../base/faults.ts'
 import { pathOf } from '../../http/url.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
+import type { Rollout } from '../../model/rollout.ts'
 import { type AddressClash, Addresses, type FoundTrigger } from './addresses.ts'
 import type { Change } from './applied.ts'
 import { appFrom } from './kinds/apps.ts'
 import { fnFrom } from './kinds/fns.ts'
+import { rolloutFrom } from './kinds/rollouts.ts'
 import { triggerFrom } from './kinds/triggers.ts'
 import type { Row, SqlValue, Tx } from './rows.ts'
 import type { FnRoute, FoundRoute, Routes } from './state.ts'
@@ -39,6 +41,10 @@ export class RouteTable implements Routes {
 
   fnById(id: string): FnRoute | undefined {
     return this.#fns.get(id)
+  }
+
+  fnsOfApp(appId: string): FnRoute[] {
+    return [...(this.#fnIdsByApp.get(appId) ?? [])].flatMap(id => this.#fns.get(id) ?? [])
   }
 
   appById(id: string): App | undefined {
@@ -136,11 +142,15 @@ export class RouteTable implements Routes {
         if (change.kind === 'app') this.#updateApp(change.id, change.row, routeChanges)
         else if (change.kind === 'fn') this.#updateFn(change.id, change.row, routeChanges)
         else if (change.kind === 'trigger') this.#updateTrigger(change.id, change.row)
+        else if (change.kind === 'rollout') this.#putRollout(change.id, change.row, routeChanges)
       } catch (cause) {
         this.#report(cause, change.id, Object(change.row).appId)
       }
     }
-    for (const change of routeChanges) this.#notify(change)
+    // Listeners get one change for each function, since no call has seen the routes in between.
+    for (const [fnId, [first]] of Map.groupBy(routeChanges, ({ fnId }) => fnId)) {
+      this.#notify({ fnId, before: first?.before, after: this.#fns.get(fnId) })
+    }
   }
 
   #notify(change: RouteChange, listeners: Iterable<RouteListener> = this.#listeners): void {
@@ -172,7 +182,11 @@ export class RouteTable implements Routes {
     const routeChanges: RouteChange[] = []
     for (const [fnId, after] of fresh.#fns) {
       const before = old.get(fnId)
-      const isKept = before !== undefined && sameApps.has(after.app) && isSame(before.fn, after.fn)
+      const isKept =
+        before !== undefined &&
+        sameApps.has(after.app) &&
+        isSame(before.fn, after.fn) &&
+        isSame(before.rollout, after.rollout)
       if (isKept) fresh.#fns.set(fnId, before)
       else routeChanges.push({ fnId, before, after })
       yield
@@ -201,6 +215,9 @@ export class RouteTable implements Routes {
     yield* this.#loadTable(pages(rows, 'apps'), row => this.#putApp(appFrom(row)))
     yield* this.#loadTable(pages(rows, 'fns'), row => this.#putFn(fnFrom(row)))
     yield* this.#loadTable(pages(rows, 'triggers'), row => this.#putTrigger(triggerFrom(row)))
+    yield* this.#loadTable([rows.all('SELECT * FROM rollouts')], row =>
+      this.#putRollout(String(row.fn_id), rolloutFrom(row)),
+    )
   }
 
   *#loadTable(table: Iterable<readonly Row[]>, put: (row: Row) => void): Generator<undefined> {
@@ -230,7 +247,7 @@ export class RouteTable implements Routes {
     for (const fnId of this.#fnIdsByApp.get(id) ?? []) {
       const before = this.#fns.get(fnId)
       if (before === undefined) continue
-      const after: FnRoute = { app: row, fn: before.fn }
+      const after: FnRoute = { ...before, app: row }
       this.#fns.set(fnId, after)
       routeChanges.push({ fnId, before, after })
     }
@@ -267,12 +284,20 @@ export class RouteTable implements Routes {
   #putFn(fn: Fn): FnRoute {
     const app = this.#apps.get(fn.appId)
     assert(app !== undefined, 'every function belongs to an app')
-    const route: FnRoute = { app, fn }
+    const route: FnRoute = { app, fn, rollout: this.#fns.get(fn.id)?.rollout }
     this.#fns.set(fn.id, route)
     const siblings = this.#fnIdsByApp.get(fn.appId)
     if (siblings === undefined) this.#fnIdsByApp.set(fn.appId, new Set([fn.id]))
     else siblings.add(fn.id)
     return route
+  }
+
+  #putRollout(fnId: string, rollout: Rollout | null, routeChanges: RouteChange[] = []): void {
+    const before = this.#fns.get(fnId)
+    if (before === undefined) return
+    const after: FnRoute = { ...before, rollout: rollout ?? undefined }
+    this.#fns.set(fnId, after)
+    routeChanges.push({ fnId, before, after })
   }
 
   #putTrigger(trigger: Trigger): void {
@@ -303,7 +328,7 @@ function* pages(
 }
 
 /** Rows have a fixed field order and sorted maps, so their JSON can be compared. */
-function isSame<T extends App | Fn>(a: T, b: T): boolean {
+function isSame<T extends App | Fn | Rollout | undefined>(a: T, b: T): boolean {
   return JSON.stringify(a) === JSON.stringify(b)
 }
 

@@ -1,4 +1,5 @@
 import type { App, Fn, Trigger } from '../../model/objects.ts'
+import type { Rollout } from '../../model/rollout.ts'
 import type { AddressClash } from './addresses.ts'
 import type { Outcome } from './applied.ts'
 import type { Command } from './commands.ts'
@@ -60,6 +61,8 @@ export interface FoundRoute {
 export interface FnRoute {
   readonly app: App
   readonly fn: Fn
+  /** While it is set, calls run on the instances from before the last change: see `served`. */
+  readonly rollout?: Rollout | undefined
   /** Set on a route to one version, whose instances are kept apart under this id. */
   readonly id?: string
   /** When that version was created. */

@@ -48,9 +48,16 @@ export class VersionRoutes {
     return at < 0 ? this.#routes.fnById(id) : this.#load(id.slice(0, at))?.routes.get(id)
   }
 
-  /** The version that the next call runs in, by the function's shares. */
+  /** The versions besides the current one that have a share of the calls. */
+  canariesOf(fnId: string): FnRoute[] {
+    const isSplit = this.#reads.splitFns().includes(fnId)
+    return isSplit ? [...new Set(this.#load(fnId)?.slots)] : []
+  }
+
+  /** The version that the next call runs in, by the shares. They wait for a rollout to finish. */
   choose(route: FnRoute): FnRoute {
     if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
+    if (route.rollout !== undefined) return route
     return this.#load(route.fn.id)?.slots[Math.floor(Math.random() * 100)] ?? route
   }
 
@@ -90,7 +97,7 @@ export class VersionRoutes {
 
 function buildVersionRoutes({ app, fn }: FnRoute, versions: readonly Version[]): LoadedVersions {
   // Only the current version is kept warm.
-  const { 'fnd.io/min-instances': _, ...annotations } = fn.annotations
+  const { 'fnd.io/min-instances': _, 'fnd.io/always-on': __, ...annotations } = fn.annotations
   const routes = new Map<string, FnRoute>()
   const slots: FnRoute[] = []
   for (const { number, content, isCurrent, percent, createdMs } of versions) {

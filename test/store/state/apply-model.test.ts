@@ -177,6 +177,11 @@ class Model {
       case 'secrets-key.reseal':
       case 'secrets-key.complete':
         throw new Error(`${given.type} is tested in keys.test.ts`)
+      case 'fn.restart':
+      case 'rollout.step':
+      case 'rollout.fail':
+      case 'rollout.finish':
+        throw new Error(`${given.type} is tested in test/rollout`)
       case 'state.check':
         throw new Error(`${given.type} is tested in test/store/damage`)
       case 'queue.resume':

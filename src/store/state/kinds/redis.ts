@@ -87,7 +87,7 @@ function setLogin(
   return done([touchApp(tx, app, atMs), tableChange])
 }
 
-function findRedisApp(rows: Rows, appId: string): RedisApp | undefined {
+export function findRedisApp(rows: Rows, appId: string): RedisApp | undefined {
   const row = rows.get('SELECT * FROM redis_apps WHERE app_id = ?', appId)
   return row && redisAppFrom(row)
 }

@@ -3,7 +3,7 @@
 import type { Applied } from '../applied.ts'
 import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
-import { number, type Rows, type Tx, text } from '../rows.ts'
+import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
 import { findFn } from './fns.ts'
 
@@ -58,9 +58,7 @@ const rules: Rules<SecretsUpdate> = {
 
 const queries = (rows: Rows) => ({
   secrets: (scope: SecretScope) => secretsOf(rows, scope),
-  /** The secrets that a function gets: its app's, then its own, which win. */
-  secretsFor: (appId: string, fnId: string) =>
-    ['', fnId].flatMap(one => secretsOf(rows, { appId, fnId: one })),
+  secretsFor: (appId: string, fnId: string) => secretsFor(rows, appId, fnId),
 })
 
 export const secrets = { tables, rules, queries }
@@ -89,13 +87,22 @@ function updateSecrets(tx: Tx, command: SecretsUpdate): Applied {
   return done([touchApp(tx, app, atMs)])
 }
 
+/** The secrets that a function gets: its app's, then its own, which win. */
+export function secretsFor(rows: Rows, appId: string, fnId: string): Secret[] {
+  return ['', fnId].flatMap(one => secretsOf(rows, { appId, fnId: one }))
+}
+
 function secretsOf(rows: Rows, { appId, fnId }: SecretScope): Secret[] {
   const sql = 'SELECT * FROM secrets WHERE app_id = ? AND fn_id = ? ORDER BY name'
-  return rows.all(sql, appId, fnId).map(row => ({
-    appId,
-    fnId,
+  return rows.all(sql, appId, fnId).map(secretFrom)
+}
+
+export function secretFrom(row: Row): Secret {
+  return {
+    appId: text(row, 'app_id'),
+    fnId: text(row, 'fn_id'),
     name: text(row, 'name'),
     sealed: text(row, 'sealed'),
     updatedMs: number(row, 'updated_ms'),
-  }))
+  }
 }

@@ -11,6 +11,7 @@ import { conflict, type Rules } from '../kind.ts'
 import { hasTooManyAnnotations, type Update } from '../patch.ts'
 import { number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
 import { type FnPatch, findFn, fnUpdateShape, patchedFn, putFn, updateFn } from './fns.ts'
+import { findRollout } from './rollouts.ts'
 
 /** The part of a function that a rollback restores. */
 export type VersionContent = Pick<
@@ -208,8 +209,10 @@ function makeCurrent(tx: Tx, fn: Fn, version: number): Fn {
 function dropOldest(tx: Tx, fn: Fn): void {
   const all = versionsOf(tx, fn)
   const { previous } = currentOf(all)
+  const serving = findRollout(tx, fn.id)?.previous.image
+  const served = all.find(({ content }) => content.image === serving)
   for (const one of all.slice(versionsKept)) {
-    if (one.isCurrent || one.percent > 0 || one.number === previous) continue
+    if (one.isCurrent || one.percent > 0 || one.number === previous || one === served) continue
     tx.run('DELETE FROM versions WHERE fn_id = ? AND number = ?', fn.id, one.number)
   }
 }

@@ -13,10 +13,10 @@ interface Update {
 
 const limits = ['memory', 'timeout', 'idle_timeout'] as const
 
-export async function noteRollout(session: Session, fnId: string, update: Update): Promise<void> {
+export async function noteCanaries(session: Session, fnId: string, update: Update): Promise<void> {
   if (update.config === undefined && limits.every(name => update[name] === undefined)) return
   const versions = await versionsOf(session, fnId)
-  for (const note of rolloutNotes(versions, update)) session.terminal.note(note)
+  for (const note of canaryNotes(versions, update)) session.terminal.note(note)
 }
 
 /** Empty if the request fails: an older server has no versions. */
@@ -35,7 +35,7 @@ export function canariesOf(versions: readonly WireVersion[]): WireVersion[] {
   return versions.filter(one => !one.current && (one.percent > 0 || isStaged(one)))
 }
 
-export function rolloutNotes(versions: readonly WireVersion[], update: Update): string[] {
+export function canaryNotes(versions: readonly WireVersion[], update: Update): string[] {
   const current = versions.find(one => one.current)
   if (current === undefined) return []
   return canariesOf(versions).map(one => {

@@ -1,0 +1,69 @@
+/** The rollouts that one admin request starts. It waits for them unless it prefers not to. */
+import { t } from 'elysia'
+import { holdConnection } from '../http/server/request.ts'
+import type { Fn } from '../model/objects.ts'
+import type { Outcome } from '../store/state/applied.ts'
+import type { Command } from '../store/state/commands.ts'
+import type { State } from '../store/state/state.ts'
+
+export const rolloutSchema = t.Object(
+  {
+    app: t.String(),
+    fn: t.String(),
+    fn_id: t.String(),
+    state: t.UnionEnum(['running', 'failed', 'warming'], {
+      description: '`warming`: the new version serves, and its kept instances are still starting.',
+    }),
+    serving_image: t.String({ description: 'The code that calls run on now.' }),
+    has_pause: t.Boolean({ description: 'Calls wait, because both versions do not fit at once.' }),
+    nodes: t.Array(t.Object({ id: t.Number(), state: t.String() })),
+    failure: t.Optional(
+      t.Object({
+        reason: t.String(),
+        output: t.String({ description: 'Empty once the node that failed has restarted.' }),
+      }),
+    ),
+  },
+  { description: 'The replacement of the instances of a function after a change.' },
+)
+
+export type RolloutStatus = typeof rolloutSchema.static
+
+export interface RolloutService {
+  /** Adds the rollouts to a change. `fns` are the functions that start instances because of it. */
+  plan(command: Command): { readonly command: Command; readonly fns: readonly Fn[] }
+  /** Rejects with `FndError` if the cluster loses its leader. */
+  waitFor(fnIds: readonly string[], signal: AbortSignal): Promise<'done' | 'failed'>
+  list(appId: string): Promise<RolloutStatus[]>
+}
+
+export class RequestRollouts {
+  readonly #service: RolloutService
+  readonly #request: Request
+  readonly #fns = new Map<string, Fn>()
+  #state: 'running' | 'done' | 'failed' = 'running'
+
+  constructor(service: RolloutService, request: Request) {
+    this.#service = service
+    this.#request = request
+  }
+
+  async propose(given: Command, state: Pick<State, 'propose'>): Promise<Outcome> {
+    const { command, fns } = this.#service.plan(given)
+    const outcome = await state.propose(command)
+    if (!outcome.ok || fns.length === 0) return outcome
+    for (const fn of fns) this.#fns.set(fn.id, fn)
+    if (/\brespond-async\b/i.test(this.#request.headers.get('prefer') ?? '')) return outcome
+    holdConnection(this.#request)
+    this.#state = await this.#service.waitFor([...this.#fns.keys()], this.#request.signal)
+    return outcome
+  }
+
+  addHeaders(headers: Headers): void {
+    const [fn, other] = this.#fns.values()
+    if (fn === undefined) return
+    const owner = other === undefined ? `fns/${fn.id}` : `apps/${fn.appId}`
+    headers.set('fnd-rollout', this.#state)
+    headers.set('fnd-rollout-path', `/fnd/v1/${owner}/rollouts`)
+  }
+}

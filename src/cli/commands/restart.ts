@@ -1,0 +1,27 @@
+import type { Command } from 'commander'
+import { requireFn } from '../objects.ts'
+import { addExamples, noWaitOption } from '../options.ts'
+import { type Host, withSession } from '../session.ts'
+
+export function addRestart(program: Command, host: Host): void {
+  const command = program
+    .command('restart')
+    .description("replace a function's instances and workers, without a pause")
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
+    .addOption(noWaitOption())
+    .action(
+      withSession(host, async (session, given: string, options: { stopFirst?: boolean }) => {
+        const { client } = session
+        const { app, fn } = await requireFn(client, given)
+        const body = { stop_first: options.stopFirst === true }
+        await client.json('POST', `/fnd/v1/fns/${fn.id}/restart`, body)
+        const result = { app: app.name, fn: fn.name, fn_id: fn.id }
+        await session.print(result, () => `restarted ${app.name}/${fn.name}`)
+      }),
+    )
+  addExamples(command, [
+    ['fnd restart shop/web', 'the old instances serve until the new ones are ready'],
+    ['fnd restart shop/web --stop-first', 'for a service that cannot run twice at a time'],
+  ])
+}

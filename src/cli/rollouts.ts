@@ -1,0 +1,88 @@
+/** Follows the rollouts that a change has started, until the new instances serve. */
+import type { RolloutStatus } from '../api/request-rollouts.ts'
+import { CliError } from '../base/cli-error.ts'
+import type { FndClient } from './client.ts'
+import { reportOf } from './deploy/start-failure.ts'
+import type { Terminal } from './terminal.ts'
+
+export interface RolloutFlags {
+  readonly wait?: unknown
+  readonly check?: unknown
+}
+
+const pollMsMax = 250
+/** A rollout that is done sooner shows no progress. */
+const quietMs = 500
+/** How long the server may be unreachable or without a leader. */
+const outageMsMax = 30_000
+
+/** `path` lists the rollouts. Throws `CliError` if one fails. */
+export async function followRollouts(
+  { client, terminal }: { readonly client: FndClient; readonly terminal: Terminal },
+  path: string,
+  { wait, check }: RolloutFlags,
+): Promise<void> {
+  if (wait === false) return terminal.note('the rollout goes on; fnd status warns if it fails')
+  const startedMs = performance.now()
+  const shown = new Set<string>()
+  for (;;) {
+    const items = await poll(client, path)
+    // Without a trial start, a first instance may be one that never listens.
+    const open = items.filter(
+      ({ state }) => state === 'running' || (state === 'warming' && check !== false),
+    )
+    const passedMs = performance.now() - startedMs
+    const lines = open.flatMap(one => (one.has_pause || passedMs >= quietMs ? progressOf(one) : []))
+    for (const line of lines) if (!shown.has(line)) terminal.note(line)
+    for (const line of lines) shown.add(line)
+    if (open.length === 0) return throwIfFailed(items)
+    await Bun.sleep(Math.min(pollMsMax, 20 + passedMs / 10))
+  }
+}
+
+async function poll(client: FndClient, path: string): Promise<RolloutStatus[]> {
+  for (const untilMs = performance.now() + outageMsMax; ; await Bun.sleep(pollMsMax)) {
+    const response = await client.send(path).catch(error => {
+      if (!(error instanceof CliError)) throw error
+      return error
+    })
+    if (!(response instanceof CliError) && response.ok) {
+      return ((await response.json()) as { items: RolloutStatus[] }).items
+    }
+    const error = response instanceof CliError ? response : await client.failure(response)
+    const mayPass = response instanceof CliError || response.status >= 500
+    if (mayPass && performance.now() < untilMs) continue
+    const message = `the change is stored, but its rollout cannot be followed: ${error.message}`
+    throw new CliError(error.reason, message, { hint: 'fnd status warns if it fails' })
+  }
+}
+
+export function progressOf({ app, fn, state, has_pause, nodes }: RolloutStatus): string {
+  const count = (...states: string[]) => nodes.filter(one => states.includes(one.state)).length
+  if (state === 'warming') return `${app}/${fn}: starting`
+  if (has_pause) {
+    return `${app}/${fn}: memory or the quota does not allow both versions at once, so there is a pause until the new one has started`
+  }
+  const replaced = nodes.find(one => one.state === 'replacing')
+  if (replaced !== undefined) {
+    return `${app}/${fn}: both versions do not fit on node ${replaced.id}; replacing it there while other nodes serve`
+  }
+  const [ready, all] = [count('ready'), count('ready', 'starting', 'blocked')]
+  const where = all > 1 ? ` (ready on ${ready} of ${all} nodes)` : ''
+  return `${app}/${fn}: starting new instances while the old ones serve${where}`
+}
+
+function throwIfFailed(items: readonly RolloutStatus[]): void {
+  const failed = items.filter(({ failure }) => failure !== undefined)
+  const [first] = failed
+  if (first === undefined) return
+  const lines = failed.flatMap(({ app, fn, failure }) =>
+    failure
+      ? `${app}/${fn} does not start with this change, and keeps running as before: ${reportOf(failure)}`
+      : [],
+  )
+  const path = `${first.app}/${first.fn}`
+  throw new CliError('failed', lines.join('\n'), {
+    hint: `the change is stored: correct or undo it, or try it again with: fnd restart ${path}`,
+  })
+}

@@ -1,0 +1,72 @@
+/** A rollout: the time between a change of a function and its new instances taking the calls. */
+import { allSettings, annotationKeyOf, isApiField } from './function-settings.ts'
+import type { App, Config, Fn } from './objects.ts'
+
+/** What the function ran with before the change. Its secrets are in rows of their own. */
+export interface Previous extends Pick<Fn, 'image' | 'memoryMb' | 'config' | 'annotations'> {
+  readonly appConfig: Config
+  readonly syslogUrl: string
+  /** The identity of the app's Redis password; absent without Redis. */
+  readonly redis?: string
+  readonly restarts: number
+}
+
+/** `start`: the node starts an instance although it has none. `replace`: it stops its own first. */
+export type RolloutStep = 'start' | 'replace'
+
+export interface RolloutFailure {
+  /** 0 if no single node failed. */
+  readonly node: number
+  /** Without the function's output, which may contain secrets. */
+  readonly reason: string
+}
+
+export interface Rollout {
+  /** Identifies the latest change. A further one restarts the rollout, and keeps `previous`. */
+  readonly id: string
+  readonly atMs: number
+  readonly previous: Previous
+  /** By node id. */
+  readonly steps: Readonly<Record<number, RolloutStep>>
+  readonly failure?: RolloutFailure
+}
+
+interface Stored {
+  readonly app: App
+  readonly fn: Fn
+  readonly rollout?: Rollout | undefined
+}
+
+const restartingKeys = new Set(
+  allSettings.filter(one => one.restarts && !isApiField(one)).map(annotationKeyOf),
+)
+
+/** The function as its calls run. Settings that replace no instance take effect at once. */
+export function served<R extends Stored>(route: R): R {
+  if (route.rollout === undefined) return route
+  const { appConfig, syslogUrl, image, memoryMb, config, annotations } = route.rollout.previous
+  const merged = [
+    ...Object.entries(route.fn.annotations).filter(([key]) => !restartingKeys.has(key)),
+    ...Object.entries(annotations).filter(([key]) => restartingKeys.has(key)),
+  ]
+  return {
+    ...route,
+    app: { ...route.app, config: appConfig, syslogUrl },
+    fn: { ...route.fn, image, memoryMb, config, annotations: Object.fromEntries(merged) },
+  }
+}
+
+/** The function as it is stored, which is what its rollout starts. */
+export function withoutRollout({ app, fn }: Stored): Stored {
+  return { app, fn }
+}
+
+/** Equal texts need the same instances, apart from secrets. */
+export function instanceIdentityOf({ app, fn }: Stored): string {
+  const settings = [...restartingKeys].map(key => fn.annotations[key])
+  const config = { ...app.config, ...fn.config }
+  const variables = Object.keys(config)
+    .sort()
+    .map(name => [name, config[name]])
+  return JSON.stringify([fn.image, fn.memoryMb, app.syslogUrl, variables, settings])
+}

@@ -1,0 +1,82 @@
+/** The leader asks all nodes about the running rollouts, and proposes each one's next step. */
+import { FndError } from '../base/errors.ts'
+import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { decide } from './decide.ts'
+import type { StandbyReport } from './standbys.ts'
+
+export interface Gathered {
+  readonly reports: readonly StandbyReport[]
+  /** Nodes that are connected, but did not respond in time. */
+  readonly silent: readonly number[]
+}
+
+export interface CoordinatorDeps {
+  readonly isLeader: () => boolean
+  /** The reports of all nodes, each of which has applied what this node has. */
+  readonly gather: () => Promise<Gathered>
+  /** Rejects with `FndError`. */
+  readonly propose: (decision: RolloutDecision, route: FnRoute) => Promise<unknown>
+  readonly nowMs: () => number
+}
+
+/** A node that stays silent for longer is left out. It switches when it catches up. */
+const silentMsMax = 5000
+
+export class Coordinator {
+  readonly #deps: CoordinatorDeps
+  readonly #running = new Map<string, { readonly route: FnRoute; readonly sinceMs: number }>()
+  #silentSinceMs = new Map<number, number>()
+  #isInRound = false
+
+  constructor(deps: CoordinatorDeps) {
+    this.#deps = deps
+  }
+
+  get hasWork(): boolean {
+    return this.#running.size > 0
+  }
+
+  /** Follows the route table. */
+  update(fnId: string, route: FnRoute | undefined): void {
+    const known = this.#running.get(fnId)
+    if (route?.rollout === undefined || route.rollout.failure) this.#running.delete(fnId)
+    else {
+      const isSame = known?.route.rollout?.id === route.rollout.id
+      this.#running.set(fnId, { route, sinceMs: isSame ? known.sinceMs : this.#deps.nowMs() })
+    }
+  }
+
+  async round(): Promise<void> {
+    if (this.#isInRound || !this.hasWork || !this.#deps.isLeader()) return
+    this.#isInRound = true
+    try {
+      await this.#decideAll()
+    } catch (error) {
+      // The next round tries again.
+      if (!(error instanceof FndError)) throw error
+    } finally {
+      this.#isInRound = false
+    }
+  }
+
+  async #decideAll(): Promise<void> {
+    const { gather, propose, nowMs } = this.#deps
+    const running = [...this.#running]
+    const { reports, silent } = await gather()
+    const atMs = nowMs()
+    this.#silentSinceMs = new Map(silent.map(id => [id, this.#silentSinceMs.get(id) ?? atMs]))
+    if ([...this.#silentSinceMs.values()].some(sinceMs => atMs - sinceMs < silentMsMax)) return
+    const byFn = Map.groupBy(reports, ({ fnId }) => fnId)
+    const proposals = running.map(([fnId, { route, sinceMs }]) => {
+      const { rollout } = route
+      const own = byFn.get(fnId)
+      // The rollout has changed during the round.
+      if (!rollout || !own || this.#running.get(fnId)?.route !== route) return undefined
+      if (own.some(({ id }) => id !== rollout.id)) return undefined
+      const decision = decide(fnId, rollout, own, atMs - sinceMs)
+      return decision && propose(decision, route)
+    })
+    await Promise.all(proposals)
+  }
+}

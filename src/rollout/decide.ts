@@ -1,0 +1,88 @@
+/**
+ * The state machine of a rollout. Pure. Every node derives from the rollout's row and its own
+ * instances what to run and what to report; the leader derives the next step from the reports.
+ * Neither needs a history, so any node may be killed at any time.
+ */
+import type { Holding } from '../exec/pool/holding.ts'
+import type { Rollout, RolloutStep } from '../model/rollout.ts'
+import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
+
+/**
+ * What a node has of the new version. `none`: it needs no instance, but could start one. `blocked`:
+ * one fits only in place of the old ones. `unable`: it cannot run one.
+ */
+export type NodeState = 'none' | 'starting' | 'ready' | 'blocked' | 'unable' | 'failed'
+
+export interface NodeReport {
+  readonly node: number
+  readonly state: NodeState
+  /** `failing`: the last start of the old version failed too, and no instance of it runs. */
+  readonly old: 'serving' | 'idle' | 'failing'
+  /** Why the node has failed or is unable. */
+  readonly reason?: string
+}
+
+/** Longer than any start, and than the pull of a large image. */
+export const rolloutMsMax = 900_000
+
+/** The instances that a node starts before the switch: enough for its present calls. */
+export function instancesWanted(old: Holding, instancesMin: number, step?: RolloutStep): number {
+  const inUse = Math.min(old.ready + old.starting, old.busy + 1)
+  return Math.max(instancesMin, inUse, step === undefined ? 0 : 1)
+}
+
+export interface NodeFacts {
+  readonly wanted: number
+  /** The memory of one new instance. */
+  readonly memoryMb: number
+  readonly fresh: Holding
+  readonly old: Holding
+  readonly step: RolloutStep | undefined
+  /** Other rollouts hold memory here that they are about to free. */
+  readonly awaitsOthers: boolean
+}
+
+export function nodeStateOf(facts: NodeFacts): NodeState {
+  const { wanted, memoryMb, fresh, old, step, awaitsOthers } = facts
+  const fits = memoryMb <= fresh.roomMb
+  if (fresh.ready > 0 && fresh.ready >= wanted) return 'ready'
+  if (fresh.starting > 0 || (fits && wanted > 0)) return 'starting'
+  if (fresh.ready > 0) return 'ready'
+  if (fits) return 'none'
+  // After `replace`, the old instances keep their memory until their calls have finished.
+  if (awaitsOthers || (step === 'replace' && old.keptMb > 0)) return 'starting'
+  return memoryMb <= fresh.roomMb + old.keptMb ? 'blocked' : 'unable'
+}
+
+/** Undefined: wait. `reports` has those nodes that can be reached. */
+export function decide(
+  fnId: string,
+  { id }: Rollout,
+  reports: readonly NodeReport[],
+  ageMs: number,
+): RolloutDecision | undefined {
+  const finish = { type: 'rollout.finish', fnId, id } as const
+  const fail = (reason: string, node = 0) =>
+    ({ type: 'rollout.fail', fnId, id, failure: { node, reason } }) as const
+  const stepOn = ({ node }: NodeReport, step: RolloutStep) =>
+    ({ type: 'rollout.step', fnId, id, node, step }) as const
+  const inState = (state: NodeState) => reports.filter(one => one.state === state)
+  const isServing = reports.some(({ old }) => old === 'serving')
+  // A version that does not start is not worth keeping, and may need several changes to be fixed.
+  if (!isServing && reports.some(({ old }) => old === 'failing')) return finish
+  const [failed] = inState('failed')
+  if (failed !== undefined) return fail(failed.reason ?? '', failed.node)
+  const [starting] = inState('starting')
+  if (starting !== undefined) {
+    const reason = `no instance was ready after ${rolloutMsMax / 60_000} minutes`
+    return ageMs < rolloutMsMax ? undefined : fail(reason, starting.node)
+  }
+  const [blocked, nextBlocked] = inState('blocked')
+  // The switch itself replaces the instances of the last node, while the others take its calls.
+  if (inState('ready').length > 0) return nextBlocked ? stepOn(nextBlocked, 'replace') : finish
+  const [spare] = inState('none')
+  if (spare !== undefined) return stepOn(spare, 'start')
+  if (blocked !== undefined) return stepOn(blocked, 'replace')
+  const unable = reports.find(({ old }) => old === 'serving')
+  return unable === undefined ? finish : fail(unable.reason ?? '', unable.node)
+}

@@ -1,0 +1,125 @@
+/** The instances that run without calls: `min-instances` on every node, `always-on` on one. */
+import { contain, unitOfRoute } from '../base/faults.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { Runner } from '../exec/runner.ts'
+import type { NodeCandidate } from '../lb/placement.ts'
+import { fnSettings } from '../model/settings.ts'
+import type { FnRoute } from '../store/state/state.ts'
+
+export interface KeptDeps {
+  readonly runner: Pick<Runner, 'keep' | 'holdingOf'>
+  /** Whether the route's code is on this node. */
+  readonly isLocal: (route: FnRoute) => boolean
+  /** Undefined if it takes no requests. Defines it in the pool. */
+  readonly specOf: (route: FnRoute) => FnSpec | undefined
+  /** All nodes, in the function's order of preference. */
+  readonly nodesOf: (route: FnRoute) => readonly NodeCandidate[]
+  readonly nowMs: () => number
+}
+
+/** How long code that is missing counts as being on its way. */
+const fetchMsMax = 30_000
+
+interface Kept {
+  readonly route: FnRoute
+  readonly changedMs: number
+  readonly isAlwaysOn: boolean
+  isKeeper: boolean
+  /** No node had an instance at the last look. */
+  wasMissing: boolean
+}
+
+function runsInstances({ hasInstances, paused }: NodeCandidate): boolean {
+  return hasInstances || paused > 0
+}
+
+function takesCalls({ exclusion }: NodeCandidate): boolean {
+  return exclusion === undefined || exclusion === 'refused'
+}
+
+/** The node that keeps a function's one instance. An instance that runs is never moved. */
+export function keeperOf(nodes: readonly NodeCandidate[]): NodeCandidate | undefined {
+  const eligible = nodes.filter(takesCalls)
+  return eligible.find(runsInstances) ?? eligible.find(one => one.hasMemory) ?? eligible[0]
+}
+
+export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
+  // Few functions have these, and reading the settings of many is slow.
+  if (!('fnd.io/always-on' in annotations || 'fnd.io/min-instances' in annotations)) return false
+  const { isAlwaysOn = false, instancesMin = 0 } = fnSettings(annotations)
+  return isAlwaysOn || instancesMin > 0
+}
+
+export class KeptInstances {
+  readonly #deps: KeptDeps
+  readonly #all = new Map<string, Kept>()
+
+  constructor(deps: KeptDeps) {
+    this.#deps = deps
+  }
+
+  /** Follows the route table, after the pool has. Returns whether the function is new here. */
+  update(fnId: string, route: FnRoute | undefined): boolean {
+    const known = this.#all.get(fnId)
+    const isKept = route !== undefined && isKeptWarm(route.fn)
+    const isAlwaysOn = isKept && fnSettings(route.fn.annotations).isAlwaysOn === true
+    if (route && known?.isKeeper) this.#keep(route, isAlwaysOn)
+    this.#all.delete(fnId)
+    if (!isKept) return false
+    const isKeeper = isAlwaysOn && known?.isKeeper === true
+    this.#all.set(fnId, {
+      route,
+      changedMs: this.#deps.nowMs(),
+      isAlwaysOn,
+      isKeeper,
+      wasMissing: known === undefined,
+    })
+    return known === undefined
+  }
+
+  /** Takes on the always-on functions that are this node's turn, and gives up the others. */
+  assign(fnId?: string): void {
+    for (const kept of fnId === undefined ? this.#all.values() : [this.#all.get(fnId)]) {
+      if (kept?.isAlwaysOn)
+        contain(unitOfRoute('keeping an instance', kept.route), () => this.#assign(kept))
+    }
+  }
+
+  #assign(kept: Kept): void {
+    const keeper = keeperOf(this.#deps.nodesOf(kept.route))
+    const isMissing = keeper === undefined || !runsInstances(keeper)
+    // Load reports lag, so an instance counts as missing only at the second look.
+    const wasKeeper = kept.isKeeper
+    kept.isKeeper = keeper?.isLocal === true && (!isMissing || kept.wasMissing || wasKeeper)
+    kept.wasMissing = isMissing
+    if (kept.isKeeper || wasKeeper) this.#keep(kept.route, kept.isKeeper)
+  }
+
+  #keep(route: FnRoute, keepsOne: boolean): void {
+    const spec = this.#deps.specOf(route)
+    if (spec !== undefined) this.#deps.runner.keep(spec.key, { keepsOne })
+  }
+
+  /** The functions whose kept instances are on their way here. Not those that fail or do not fit. */
+  warming(appId?: string): FnRoute[] {
+    return [...this.#all.values()]
+      .filter(kept => (appId ?? kept.route.app.id) === kept.route.app.id && this.#isWarming(kept))
+      .map(({ route }) => route)
+  }
+
+  #isWarming({ route, changedMs, isKeeper }: Kept): boolean {
+    const { specOf, isLocal, runner, nowMs } = this.#deps
+    const spec = specOf(route)
+    const wanted = Math.max(spec?.instancesMin ?? 0, isKeeper ? 1 : 0)
+    if (spec === undefined || wanted === 0) return false
+    if (!isLocal(route)) return nowMs() - changedMs < fetchMsMax
+    const { ready, starting, hasFailed } = runner.holdingOf(spec.key)
+    return ready < wanted && starting > 0 && !hasFailed
+  }
+
+  isWarmElsewhere(route: FnRoute): boolean {
+    return this.#deps
+      .nodesOf(route)
+      .some(one => !one.isLocal && takesCalls(one) && one.free + one.running > 0)
+  }
+}

@@ -1,0 +1,173 @@
+/** A node's part in rollouts: it starts the new instances beside the old ones, and reports. */
+import { FndError } from '../base/errors.ts'
+import { contain, unitOfRoute } from '../base/faults.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { Runner } from '../exec/runner.ts'
+import { type Rollout, withoutRollout } from '../model/rollout.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { instancesWanted, type NodeReport, nodeStateOf } from './decide.ts'
+
+export interface StandbyDeps {
+  readonly nodeId: number
+  readonly runner: Pick<Runner, 'define' | 'retire' | 'prewarm' | 'keep' | 'holdingOf'>
+  /** The key of the version from before the change. */
+  readonly oldKeyOf: (route: FnRoute) => string
+  /** The spec that this node runs the route's calls on. Defines it in the pool. */
+  readonly servingSpecOf: (route: FnRoute) => FnSpec
+  /** Fetches the route's code. Undefined if it takes no requests. Rejects with `FndError`. */
+  readonly loadSpec: (route: FnRoute) => Promise<FnSpec | undefined>
+  /** The other versions of a function that have a share of its calls. */
+  readonly canariesOf: (fnId: string) => readonly FnRoute[]
+  /** Undefined if this node can run the spec. */
+  readonly whyUnfit: (spec: FnSpec) => string | undefined
+  readonly isDraining: () => boolean
+}
+
+export interface StandbyReport extends NodeReport {
+  readonly fnId: string
+  /** The id of the rollout. */
+  readonly id: string
+  /** What the instance that failed has printed. */
+  readonly output?: string
+}
+
+type RolloutRoute = FnRoute & { readonly rollout: Rollout }
+
+interface Standby {
+  route: RolloutRoute
+  report: StandbyReport
+  /** The new version and its canaries; undefined until their code is here. */
+  specs: readonly FnSpec[] | undefined
+  /** The old version, whose last instance is protected from eviction. */
+  oldKey: string
+  /** Fixed once it is not 0, so that a changing load does not move the goal. */
+  wanted: number
+  error: FndError | undefined
+}
+
+export class Standbys {
+  readonly #deps: StandbyDeps
+  readonly #all = new Map<string, Standby>()
+
+  constructor(deps: StandbyDeps) {
+    this.#deps = deps
+  }
+
+  /** Follows the route table. Call it after the pool has learnt of the change. */
+  update(fnId: string, route: FnRoute | undefined): void {
+    const known = this.#all.get(fnId)
+    const { rollout } = route ?? {}
+    if (known !== undefined) {
+      const isSame = route !== undefined && rollout?.id === known.route.rollout.id
+      if (isSame) known.route = route as RolloutRoute
+      if (isSame && rollout.failure === undefined) return
+      this.#release(known, route)
+      // A failed one is kept for its output.
+      if (isSame) return
+      this.#all.delete(fnId)
+    }
+    if (route !== undefined && rollout !== undefined && rollout.failure === undefined) {
+      void this.#begin(route as RolloutRoute)
+    }
+  }
+
+  onStartFailed({ fnId, key }: FnSpec, error: FndError): void {
+    const standby = this.#all.get(fnId)
+    if (standby?.specs?.some(spec => spec.key === key)) standby.error ??= error
+  }
+
+  /** Starts what is missing, and returns the state of every rollout. */
+  advance(): StandbyReport[] {
+    let awaitsOthers = false
+    // All nodes use one order, so that no two rollouts wait for each other's memory.
+    const inOrder = [...this.#all].sort(([a], [b]) => (a < b ? -1 : 1))
+    return inOrder.map(([, standby]) => {
+      const { route, report, specs = [] } = standby
+      if (route.rollout.failure !== undefined) return report
+      contain(unitOfRoute('rollout', route), () => {
+        standby.report = { ...report, ...this.#advance(standby, awaitsOthers) }
+      })
+      awaitsOthers ||= specs.some(
+        ({ key }) => key !== standby.oldKey && this.#deps.runner.holdingOf(key).keptMb > 0,
+      )
+      return standby.report
+    })
+  }
+
+  async #begin(route: RolloutRoute): Promise<void> {
+    const { nodeId: node, oldKeyOf, loadSpec, canariesOf } = this.#deps
+    const fnId = route.fn.id
+    const standby: Standby = {
+      route,
+      report: { fnId, id: route.rollout.id, node, state: 'starting', old: 'idle' },
+      specs: undefined,
+      oldKey: oldKeyOf(route),
+      wanted: 0,
+      error: undefined,
+    }
+    this.#all.set(fnId, standby)
+    try {
+      const [spec, ...canaries] = await Promise.all(
+        [withoutRollout(route), ...canariesOf(fnId)].map(loadSpec),
+      )
+      standby.specs = spec === undefined ? [] : [spec, ...canaries.flatMap(one => one ?? [])]
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      standby.error = error
+    }
+  }
+
+  #advance(standby: Standby, awaitsOthers: boolean): Partial<StandbyReport> {
+    const { runner, nodeId, whyUnfit, isDraining } = this.#deps
+    const { specs, oldKey, route, error } = standby
+    if (isDraining()) return { state: 'unable', old: 'idle' }
+    const step = route.rollout.steps[nodeId]
+    if (runner.holdingOf(oldKey).ready > 0) runner.keep(oldKey, { floor: 1 })
+    const before = runner.holdingOf(oldKey)
+    const old = before.ready > 0 ? 'serving' : before.hasFailed ? 'failing' : 'idle'
+    if (error !== undefined) return { old, ...failureOf(error) }
+    if (specs === undefined) return { old }
+    const [spec, ...canaries] = specs
+    if (spec === undefined) return { state: 'ready', old }
+    const unfit = whyUnfit(spec)
+    if (unfit !== undefined) return { state: 'unable', old, reason: unfit }
+    standby.wanted ||= Math.min(instancesWanted(before, spec.instancesMin, step), spec.instancesMax)
+    const { wanted } = standby
+    const stateOf = (one: FnSpec, count: number) => {
+      const fresh = this.#start(one, count, standby)
+      const { memoryMb } = one
+      return nodeStateOf({ wanted: count, memoryMb, fresh, old: before, step, awaitsOthers })
+    }
+    const own = stateOf(spec, wanted)
+    const others = canaries.map(one => stateOf(one, Math.min(wanted, 1)))
+    const state = others.includes('starting') ? 'starting' : own
+    return { state, old, reason: `no node has ${spec.memoryMb} MiB for an instance` }
+  }
+
+  #start(spec: FnSpec, count: number, { route }: Standby) {
+    const { runner, servingSpecOf } = this.#deps
+    const { key } = spec
+    if (key !== servingSpecOf(route).key) runner.define(spec)
+    if (count > 0) {
+      runner.keep(key, { floor: count })
+      runner.prewarm(key, count * spec.concurrency)
+    }
+    return runner.holdingOf(key)
+  }
+
+  /** Hands the instances over to the route if it now runs on them, and otherwise stops them. */
+  #release({ specs = [], oldKey }: Standby, route: FnRoute | undefined): void {
+    const { runner, servingSpecOf, canariesOf } = this.#deps
+    const canaries = route === undefined || route.rollout ? [] : canariesOf(route.fn.id)
+    const inUse = route === undefined ? [] : [route, ...canaries].map(one => servingSpecOf(one).key)
+    for (const key of [oldKey, ...specs.map(spec => spec.key)]) {
+      if (!inUse.includes(key)) runner.retire(key)
+      runner.keep(key, { floor: 0 })
+    }
+  }
+}
+
+function failureOf({ failure, detail = '', message }: FndError): Partial<StandbyReport> {
+  const reason = failure?.reason ?? message.slice(0, message.length - detail.length)
+  return { state: 'failed', reason: reason.replace(/: $/, ''), output: failure?.output ?? detail }
+}

@@ -1,0 +1,186 @@
+/**
+ * While a function has a row here, its calls run with what it had before its last changes. The row
+ * is removed when the new instances are ready, and stays if they cannot start.
+ */
+import type { Previous, Rollout, RolloutFailure, RolloutStep } from '../../../model/rollout.ts'
+import type { Applied, Change } from '../applied.ts'
+import * as is from '../checks.ts'
+import { conflict, done, type Rules } from '../kind.ts'
+import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { findApp, touchApp } from './apps.ts'
+import { findFn } from './fns.ts'
+import { findRedisApp } from './redis.ts'
+import { identityOfSealed } from './sealed.ts'
+import { type Secret, secretFrom, secretsFor } from './secrets.ts'
+
+/** Travels as the field `rollout` of the command that changes these functions. */
+export interface RolloutStart {
+  readonly id: string
+  readonly atMs: number
+  readonly fnIds: readonly string[]
+}
+
+/** The decision is void if the function has changed again, and its rollout has another id. */
+interface Decided {
+  readonly fnId: string
+  readonly id: string
+}
+
+export type RolloutDecision =
+  | ({ readonly type: 'rollout.step'; readonly node: number; readonly step: RolloutStep } & Decided)
+  | ({ readonly type: 'rollout.fail'; readonly failure: RolloutFailure } & Decided)
+  | ({ readonly type: 'rollout.finish' } & Decided)
+
+interface Restart {
+  readonly type: 'fn.restart'
+  readonly id: string
+  readonly atMs: number
+  /** The old instances stop at once, also those that a failed rollout has kept. */
+  readonly stopsFirst: boolean
+}
+
+export const rolloutsSince = 7
+
+export const isRolloutStart = is.object({ id: is.text, atMs: is.count, fnIds: is.list(is.text) })
+
+const tables = `
+CREATE TABLE IF NOT EXISTS rollouts (
+  fn_id TEXT PRIMARY KEY NOT NULL REFERENCES fns (id) ON DELETE CASCADE, id TEXT NOT NULL,
+  at_ms INTEGER NOT NULL, previous TEXT NOT NULL, steps TEXT NOT NULL, failure TEXT
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS rollout_secrets (
+  fn_id TEXT NOT NULL REFERENCES rollouts (fn_id) ON DELETE CASCADE, app_id TEXT NOT NULL,
+  scope_fn_id TEXT NOT NULL, name TEXT NOT NULL, sealed TEXT NOT NULL, updated_ms INTEGER NOT NULL,
+  PRIMARY KEY (fn_id, app_id, scope_fn_id, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS restarts (
+  fn_id TEXT PRIMARY KEY NOT NULL REFERENCES fns (id) ON DELETE CASCADE, count INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;`
+
+const since = rolloutsSince
+const decided = { fnId: is.text, id: is.text }
+
+const rules: Rules<RolloutDecision | Restart> = {
+  'rollout.step': {
+    since,
+    shape: { ...decided, node: is.positive, step: is.oneOf('start', 'replace') },
+    apply: applyDecision,
+  },
+  'rollout.fail': {
+    since,
+    shape: { ...decided, failure: is.object({ node: is.count, reason: is.text }) },
+    apply: applyDecision,
+  },
+  'rollout.finish': { since, shape: decided, apply: applyDecision },
+  'fn.restart': {
+    since,
+    shape: { id: is.text, atMs: is.count, stopsFirst: is.oneOf(true, false) },
+    apply: restart,
+  },
+}
+
+const queries = (rows: Rows) => ({
+  rollout: (fnId: string) => findRollout(rows, fnId),
+  /** As `secretsFor` returned them before the rollout. */
+  previousSecrets: (fnId: string): Secret[] =>
+    rows
+      .all('SELECT * FROM rollout_secrets WHERE fn_id = ? ORDER BY scope_fn_id, name', fnId)
+      .map(row => secretFrom({ ...row, fn_id: text(row, 'scope_fn_id') })),
+  restarts: (fnId: string) => restartsOf(rows, fnId),
+})
+
+export const rollouts = { tables, rules, queries }
+
+/** Call it before the change. The function that it returns begins the rollouts after the change. */
+export function prepareRollouts(tx: Tx, { id, atMs, fnIds }: RolloutStart): () => Change[] {
+  const before = fnIds.flatMap(fnId => snapshotOf(tx, fnId) ?? [])
+  return () =>
+    before.flatMap(({ fnId, previous, secrets }) => {
+      if (findFn(tx, fnId) === undefined) return []
+      const change = putRollout(tx, fnId, { id, atMs, previous, steps: {} })
+      const sql = 'REPLACE INTO rollout_secrets VALUES (?, ?, ?, ?, ?, ?)'
+      for (const { appId, fnId: scope, name, sealed, updatedMs } of secrets) {
+        tx.run(sql, fnId, appId, scope, name, sealed, updatedMs)
+      }
+      return change
+    })
+}
+
+function snapshotOf(tx: Tx, fnId: string) {
+  const kept = findRollout(tx, fnId)
+  if (kept !== undefined) return { fnId, previous: kept.previous, secrets: [] }
+  const fn = findFn(tx, fnId)
+  const app = fn && findApp(tx, fn.appId)
+  if (fn === undefined || app === undefined) return undefined
+  const { image, memoryMb, config, annotations } = fn
+  const redis = findRedisApp(tx, app.id)
+  const previous: Previous = {
+    image,
+    memoryMb,
+    config,
+    annotations,
+    appConfig: app.config,
+    syslogUrl: app.syslogUrl,
+    restarts: restartsOf(tx, fnId),
+    ...(redis && { redis: identityOfSealed(redis.sealed) }),
+  }
+  return { fnId, previous, secrets: secretsFor(tx, app.id, fnId) }
+}
+
+function applyDecision(tx: Tx, decision: RolloutDecision): Applied {
+  const { fnId } = decision
+  const old = findRollout(tx, fnId)
+  if (old?.id !== decision.id || old.failure !== undefined) return conflict('rollout-superseded')
+  if (decision.type === 'rollout.finish') return done([removeRollout(tx, fnId)])
+  const next =
+    decision.type === 'rollout.step'
+      ? { ...old, steps: { ...old.steps, [decision.node]: decision.step } }
+      : { ...old, steps: {}, failure: decision.failure }
+  return done([putRollout(tx, fnId, next)])
+}
+
+function restart(tx: Tx, { id, atMs, stopsFirst }: Restart): Applied {
+  const app = findApp(tx, findFn(tx, id)?.appId ?? '')
+  if (app === undefined) return conflict('fn-not-found')
+  tx.run('REPLACE INTO restarts VALUES (?, ?)', id, restartsOf(tx, id) + 1)
+  return done([touchApp(tx, app, atMs), ...(stopsFirst ? [removeRollout(tx, id)] : [])])
+}
+
+function putRollout(tx: Tx, fnId: string, rollout: Rollout): Change {
+  const { id, atMs, previous, steps, failure } = rollout
+  tx.run(
+    `INSERT INTO rollouts VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+     ON CONFLICT (fn_id) DO UPDATE SET id = ?2, at_ms = ?3, steps = ?5, failure = ?6`,
+    fnId,
+    id.toWellFormed(),
+    atMs,
+    JSON.stringify(previous),
+    JSON.stringify(steps),
+    failure === undefined ? null : JSON.stringify(failure),
+  )
+  return { kind: 'rollout', id: fnId, row: rollout }
+}
+
+function removeRollout(tx: Tx, fnId: string): Change {
+  tx.run('DELETE FROM rollouts WHERE fn_id = ?', fnId)
+  return { kind: 'rollout', id: fnId, row: null }
+}
+
+function restartsOf(rows: Rows, fnId: string): number {
+  return Number(rows.get('SELECT * FROM restarts WHERE fn_id = ?', fnId)?.count ?? 0)
+}
+
+export function findRollout(rows: Rows, fnId: string): Rollout | undefined {
+  const row = rows.get('SELECT * FROM rollouts WHERE fn_id = ?', fnId)
+  return row && rolloutFrom(row)
+}
+
+export function rolloutFrom(row: Row): Rollout {
+  return {
+    id: text(row, 'id'),
+    atMs: number(row, 'at_ms'),
+    previous: JSON.parse(text(row, 'previous')),
+    steps: JSON.parse(text(row, 'steps')),
+    ...(row.failure !== null && { failure: JSON.parse(text(row, 'failure')) }),
+  }
+}
