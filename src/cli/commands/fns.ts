@@ -1,3 +1,4 @@
+import { rolloutText, type ShownRollout } from '../../model/rollout-text.ts'
 import type { Command } from 'commander'
 import type { WireFnMatches } from '../../api/inspection/search.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
@@ -47,6 +48,7 @@ interface RunningFn extends WireFn {
   readonly paused: number
   readonly instances: readonly { readonly node?: number }[]
   readonly data_file?: string
+  readonly rollout?: ShownRollout
   readonly process_types?: readonly WireProcessType[]
   /** Only for functions from Docker images. */
   readonly image_status?: {
@@ -237,6 +239,7 @@ function describeFn(app: WireApp, fn: RunningFn, history: Summary | undefined): 
     ...nodesOf(fn),
     ...historyFields(history),
     ...processFields(fn.process_types),
+    ...(fn.rollout ? [['rollout', rolloutText(fn.rollout)] as const] : []),
     ...(fn.data_file ? [['warning', dataWarning(fn.data_file)] as const] : []),
     ['isolation', fn.isolation.level],
     ...missing.map(({ name, note }) => ['not enforced', `${name}: ${note}`] as const),

@@ -68,6 +68,10 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
     ...(image === undefined ? {} : { image_status: image }),
     isolation: isolationOf(exec, spec),
     ...total,
+    rollout: route.rollout && {
+      state: route.rollout.failure ? 'failed' : 'running',
+      reason: route.rollout.failure?.reason,
+    },
     is_service: serviceOf(store, route.fn) !== undefined,
     process_types: await deps.processes.describe(fnId),
   }

@@ -1,0 +1,11 @@
+/** A function's rollout as the API shows it, and in words for the command line and the console. */
+export interface ShownRollout {
+  readonly state: 'running' | 'failed'
+  readonly reason?: string
+}
+
+export function rolloutText({ state, reason }: ShownRollout): string {
+  return state === 'running'
+    ? 'running; the version from before the last change serves until the new one is ready'
+    : `failed (${reason}); the version from before the last change keeps serving`
+}

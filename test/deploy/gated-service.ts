@@ -1,0 +1,36 @@
+/** A web service that listens only when the test lets it, and responds with what it runs with. */
+export class Gate implements Disposable {
+  isOpen = true
+  /** Counts the requests of instances that wait to listen. */
+  waits = 0
+  readonly #server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch: () => {
+      if (!this.isOpen) this.waits += 1
+      return new Response(this.isOpen ? 'open' : '')
+    },
+  })
+
+  files(word: string): Record<string, string> {
+    const source = `const { A = '-', S = '-' } = process.env
+if (A === 'bad') throw new Error('A is ' + A)
+const isOpen = async () => (await (await fetch('${this.#server.url}')).text()) === 'open'
+const serve = (q, r) => r.end(q.url === '/id' ? id : ['${word}', A, S].join(' '))
+const id = crypto.randomUUID()
+;(async () => {
+  while (!(await isOpen())) await new Promise(done => setTimeout(done, 20))
+  require('http').createServer(serve).listen(process.env.PORT)
+})()`
+    return { 'web/Procfile': 'web: node a.js', 'web/a.js': source }
+  }
+
+  close(): void {
+    this.isOpen = false
+    this.waits = 0
+  }
+
+  [Symbol.dispose](): void {
+    void this.#server.stop(true)
+  }
+}

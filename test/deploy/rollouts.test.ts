@@ -1,0 +1,124 @@
+/** Rollouts on a single node, through the command line and the API. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { Gate } from './gated-service.ts'
+import { respondsWith, Workspace } from './workspace.ts'
+
+setDefaultTimeout(120_000)
+const fnd = new Fnd()
+beforeAll(() => fnd.start())
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+async function deployed(app: string, flags = '') {
+  const gate = new Gate()
+  const work = new Workspace(fnd, gate.files('one'))
+  const { fn_id: id } = await work.json(`deploy web --app ${app} ${flags}`.trim())
+  const dispose = () => {
+    gate[Symbol.dispose]()
+    work[Symbol.dispose]()
+  }
+  const get = (path = '') => work.get(`/t/${app}/web/${path}`)
+  const waiting = () => until(() => gate.waits > 0, 'a new instance starts')
+  const instances = async () => (await fnd.api('GET', `/fnd/v1/fns/${id}`)).instances.length
+  return { id, gate, work, get, waiting, instances, [Symbol.dispose]: dispose }
+}
+
+test('the old version serves through every kind of change, and the new one right after', async () => {
+  using service = await deployed('kinds')
+  const { gate, work, get, waiting } = service
+  work.write(gate.files('two'))
+  const changes = [
+    ['deploy web --app kinds --no-check', 'two - -'],
+    ['config set kinds A=1', 'two 1 -'],
+    ['secrets set kinds/web S=2', 'two 1 2'],
+    ['rollback kinds/web', 'one 1 2'],
+    ['redis enable kinds', 'one 1 2'],
+    ['restart kinds/web', 'one 1 2'],
+  ] as const
+  for (const [line, after] of changes) {
+    const before = [await get(), await get('id')]
+    gate.close()
+    const changing = work.ok(line)
+    await waiting()
+    expect([await get(), await get('id')], line).toEqual(before)
+    gate.isOpen = true
+    await changing
+    expect(await get(), line).toBe(after)
+    expect(await get('id'), line).not.toBe(before[1])
+  }
+})
+
+test('a change that cannot start leaves the old version serving, also after a restart', async () => {
+  using service = await deployed('broken')
+  const { work, get } = service
+  await work.ok('secrets set broken S=old')
+  const message = await work.fails('config set broken A=bad')
+  expect(message).toMatch(/^1 .*broken\/web does not start with this change.*A is bad/s)
+  await work.fails('secrets set broken S=new')
+  await work.ok('rotate secrets-key')
+  await fnd.stop()
+  await fnd.start()
+  expect(await get()).toBe('one - old')
+  expect(await work.ok('config get broken A')).toBe('bad\n')
+  expect(await work.ok('status')).toMatch(/broken\/web still runs as before.*rollout-failed/)
+  expect(await work.ok('fns show broken/web')).toMatch(/rollout +failed/)
+  expect(await work.ok('audit')).toContain('fn.rollout-failed')
+  await work.ok('config unset broken A')
+  expect(await get()).toBe('one - new')
+  expect(await work.ok('status')).not.toContain('rollout-failed')
+})
+
+test('--no-wait returns while the old version serves, and --stop-first ends that', async () => {
+  using service = await deployed('eager')
+  const { gate, work, get, waiting } = service
+  gate.close()
+  await work.ok('config set eager A=1 --no-wait')
+  await waiting()
+  expect(await get()).toBe('one - -')
+  await work.ok('restart eager/web --stop-first')
+  const next = get()
+  gate.isOpen = true
+  expect(await next).toBe('one 1 -')
+})
+
+test('a quota for one instance is announced as a pause', async () => {
+  using service = await deployed('tight', '--memory 128')
+  const { work, get } = service
+  await work.ok('apps update tight --memory-quota 200')
+  const { stderr, code } = await work.run('config set tight A=1')
+  expect([code, stderr]).toEqual([0, expect.stringContaining('there is a pause')])
+  expect(await get()).toBe('one 1 -')
+  await work.fails('config set tight A=bad')
+  expect(await get()).toBe('one 1 -')
+})
+
+test('a new service runs without requests, unless it is told to sleep', async () => {
+  using awake = await deployed('awake')
+  using asleep = await deployed('asleep', '--no-always-on')
+  expect([await awake.instances(), await asleep.instances()]).toEqual([1, 0])
+  await asleep.work.fails('config set asleep A=bad')
+  expect(await asleep.get()).toBe('one - -')
+})
+
+test('a plain API client gets the new version of a warm function at its next call', async () => {
+  using work = new Workspace(fnd, { 'f.js': respondsWith('f', 'A') })
+  const { fn_id: id, url } = await work.json('deploy f.js')
+  for (const A of ['1', '2', '3']) {
+    await fnd.api('PUT', `/v2/fns/${id}`, { config: { A } })
+    expect(await work.get(url)).toBe(`f ${A}`)
+  }
+})
+
+test('a restarted node is not healthy until its instances are ready', async () => {
+  using service = await deployed('warm', '--min-instances 1')
+  const { gate, work, waiting } = service
+  gate.close()
+  await fnd.stop()
+  await fnd.start()
+  await waiting()
+  const { code, stdout } = await work.run('status')
+  expect([code, stdout]).toEqual([6, expect.stringContaining('node-warming')])
+  gate.isOpen = true
+  await until(async () => (await work.run('status')).code === 0, 'the node is healthy', 30_000)
+})
