@@ -202,8 +202,17 @@ function followSchedules({ routes, member }: Store, starts: ScheduledStarts, log
     log,
     fn => routes.appById(fn.appId)?.name,
   )
+  // Without another attempt, the function's schedules would not run until its next change.
+  const load = (fnId: string, retryMs = 1000): void => {
+    try {
+      scheduler.set(fnId, routes.fnById(fnId)?.fn)
+    } catch (cause) {
+      reportFault(cause, unitOfRoute('schedule', routes.fnById(fnId)))
+      setTimeout(load, retryMs, fnId, Math.min(2 * retryMs, 300_000)).unref()
+    }
+  }
   routes.follow(({ fnId, before, after }) => {
-    scheduler.set(fnId, after?.fn)
+    load(fnId)
     if (before && after && member.role === 'leader') starts.cancelRemoved(before.fn, after.fn)
   })
   return scheduler

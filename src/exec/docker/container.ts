@@ -7,6 +7,7 @@
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
+import { reportFault } from '../../base/faults.ts'
 import { waitAtMost } from '../../base/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
@@ -152,8 +153,8 @@ export class Container {
     try {
       await this.#request(handle => handle.remove({ force: true, v: true }), removeTimeoutMs)
     } catch (cause) {
-      // Already removed, being removed, or the daemon is down.
-      if (!isOperational(cause)) throw cause
+      // Already removed, being removed, or the daemon is down. The sweep removes what is left.
+      if (!isOperational(cause)) reportFault(cause, { operation: 'removing a container' })
     }
     this.#stream?.destroy()
     this.#stdin?.destroy()

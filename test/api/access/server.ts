@@ -120,7 +120,7 @@ export function treeOf(files: Readonly<Record<string, string>>) {
 
 /** Sends what the server asks for, except `withheld`. Returns all that it asked for. */
 export async function uploadTree(
-  server: Server,
+  server: Client,
   token: string,
   tree: ReturnType<typeof treeOf>,
   withheld = '',

@@ -7,7 +7,7 @@ import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
 import { rounds } from '../../seed.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
-import { subsystemOf, subsystems } from './subsystems.ts'
+import { subsystemOf, subsystems, type Workload, workloads } from './subsystems.ts'
 import { type Resources, Target } from './target.ts'
 
 /** `npm run soak -- --only injection` tries other seeds. */
@@ -16,22 +16,25 @@ const faultsEach = 2 * rounds
 const rankOf = (text: string) => Bun.hash.xxHash32(text, seed)
 const dir = temporaryDir()
 let target: Target
-let counts: Record<string, number>
+/** How often each workload calls each method. */
+const calls = new Map<Workload, Record<string, number>>()
 let bystanderPid: number | undefined
 let before: Resources
 
 beforeAll(async () => {
   target = await Target.start(dir.path)
   await target.work()
-  await target.inject()
-  expect(await target.work()).toBe(0)
-  counts = (await target.inject()).counts
+  for (const workload of workloads) {
+    await target.inject()
+    expect([workload, await target.work(workload)]).toEqual([workload, 0])
+    calls.set(workload, (await target.inject()).counts)
+  }
   bystanderPid = await target.bystanderPid()
   expect(bystanderPid).toBeNumber()
   await target.stopVictim()
   before = await until(async () => {
     const seen = await target.resources()
-    return seen.pool.instances === 1 && seen.processes === 1 && seen
+    return seen.pool.instances === 1 && seen.processes === 1 && seen.containers === 0 && seen
   }, 'only the instance of the other app is left')
 })
 
@@ -54,6 +57,8 @@ async function expectNothingLeft(): Promise<void> {
 test.each(Object.keys(subsystems))(
   `a throw in %s leaves no trace (FND_SEED=${seed})`,
   async name => {
+    const workload = workloads.find(one => one === name) ?? 'functions'
+    const counts = calls.get(workload) ?? {}
     const methods = Object.keys(counts)
       .filter(method => subsystemOf(method.slice(0, method.indexOf(':'))) === name)
       .sort((a, b) => rankOf(a) - rankOf(b))
@@ -64,7 +69,7 @@ test.each(Object.keys(subsystems))(
       const nth = 1 + (rankOf(`${at} ${method}`) % Math.min(counts[method] ?? 1, 30))
       console.log(`throwing at call ${nth} of ${method}`)
       await target.inject({ method, nth })
-      await target.work()
+      await target.work(workload)
       if ((await target.inject()).stack !== '') thrown += 1
       await until(
         async () => (await target.bystanderPid()) === bystanderPid,
@@ -73,7 +78,7 @@ test.each(Object.keys(subsystems))(
       )
       await expectNothingLeft()
     }
-    await until(async () => (await target.work()) === 0, 'the victim works again')
+    await until(async () => (await target.work(workload)) === 0, 'the victim works again')
   },
   120_000 * rounds,
 )

@@ -8,10 +8,17 @@ export const subsystems = {
   runner: /^exec\/[\w-]+\.ts$/,
   processes: /^exec\/process\/(?!init)/,
   logs: /^exec\/logs\/(?!thread\.)/,
+  services: /^exec\/service\/(?!preload)/,
+  containers: /^exec\/docker\/(?!enter-network)/,
+  schedules: /^queue\/schedules\//,
   queue: /^queue\//,
   monitoring: /^(metrics|history)\/(?!thread\.)/,
   api: /^api\/(?!console|.*\.d\.ts)/,
 }
+
+/** These subsystems have slow work of their own. All others share that of `functions`. */
+export const workloads = ['functions', 'services', 'containers', 'schedules'] as const
+export type Workload = (typeof workloads)[number]
 
 export function subsystemOf(file: string): string | undefined {
   return Object.entries(subsystems).find(([, pattern]) => pattern.test(file))?.[0]

@@ -1,9 +1,12 @@
 /** Two real nodes, of which the leader has faults injected, and the work of two apps on them. */
 import { join } from 'node:path'
+import { clientOf, treeOf, uploadTree } from '../../api/access/server.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { type Deployed, descendants, type Fnd, openFiles } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import type { Fault } from './subsystems.ts'
+import { Daemon } from '../docker/daemon.ts'
+import { makeImages } from '../docker/images.ts'
+import type { Fault, Workload } from './subsystems.ts'
 
 const source = `export default {
   async fetch(request) {
@@ -17,6 +20,13 @@ const source = `export default {
     })
   },
 }`
+
+const service = treeOf({
+  'fnd.json': JSON.stringify({ version: 1, kind: 'service', processes: { web: 'node web.js' } }),
+  'web.js': `const fetch = async request => new Response('ok ' + (await request.text()).length)
+    Bun.serve({ port: process.env.PORT, fetch })
+    console.log('listening')`,
+})
 
 /** Far above the function's timeout, by which a call ends at the latest. */
 const hangMs = 20_000
@@ -33,6 +43,7 @@ async function attempt(what: string, work: (signal: AbortSignal) => Promise<bool
 export interface Resources {
   readonly pool: Record<string, number>
   readonly processes: number
+  readonly containers: number
   readonly descriptors: number
 }
 
@@ -40,15 +51,19 @@ export class Target implements AsyncDisposable {
   readonly node: Fnd
   readonly #other: Fnd
   readonly #cluster: LocalCluster
+  readonly #daemon: Daemon
   readonly #socket: string
   #here = {} as Deployed
   #there = {} as Deployed
+  #service = {} as Deployed
+  #container = {} as Deployed
   #bystander = {} as Deployed
   #changes = 0
   /** The queued calls that were accepted. */
   #accepted: string[] = []
 
-  private constructor(cluster: LocalCluster, socket: string) {
+  private constructor(cluster: LocalCluster, daemon: Daemon, socket: string) {
+    this.#daemon = daemon
     this.#cluster = cluster
     this.#socket = socket
     this.node = cluster.node(0)
@@ -58,16 +73,28 @@ export class Target implements AsyncDisposable {
 
   static async start(dir: string): Promise<Target> {
     const socket = join(dir, 'injection.sock')
-    const env = { INJECTION_SOCKET: socket, FND_SPARE_WORKERS: '0', FND_ELECTION_TIMEOUT: '3s' }
-    const target = new Target(await LocalCluster.prepare(2, env), socket)
+    const daemon = await Daemon.start()
+    await makeImages(daemon.docker, ['fn-static'])
+    const env = {
+      DOCKER_HOST: daemon.host,
+      INJECTION_SOCKET: socket,
+      FND_SPARE_WORKERS: '0',
+      FND_ELECTION_TIMEOUT: '3s',
+    }
+    const target = new Target(await LocalCluster.prepare(2, env), daemon, socket)
     const main = join(import.meta.dir, '../../../src/main.ts')
     const preload = join(import.meta.dir, 'preload.ts')
     await target.node.start(process.execPath, ['--preload', preload, main])
     await target.#other.start()
     await until(async () => (await target.#other.request('GET', '/readyz')).ok, 'it has joined')
-    target.#here = await target.#deployTo(1, 'victim')
-    target.#there = await target.#deployTo(2, 'victim')
-    target.#bystander = await target.#deployTo(1, 'bystander')
+    const { node } = target
+    const image = await node.upload({ source })
+    await uploadTree(clientOf(node.url, node.token), node.token, service)
+    target.#here = await target.#deployTo(1, 'victim', image)
+    target.#there = await target.#deployTo(2, 'victim', image)
+    target.#service = await target.#deployTo(1, 'victim', service.image, { 'min-instances': 0 })
+    target.#container = await target.#deployTo(1, 'victim', 'fn-static:1', { network: 'none' })
+    target.#bystander = await target.#deployTo(1, 'bystander', image)
     return target
   }
 
@@ -76,10 +103,10 @@ export class Target implements AsyncDisposable {
   }
 
   /** A function's id decides on which node it starts. */
-  async #deployTo(nodeId: number, app: string): Promise<Deployed> {
-    const image = await this.node.upload({ source })
+  async #deployTo(nodeId: number, app: string, image: string, own = {}): Promise<Deployed> {
+    const settings = { 'retry-delay': '100ms', ...own }
     return until(async () => {
-      const fields = { app, timeout: 3, idle_timeout: 3600, settings: { 'retry-delay': '100ms' } }
+      const fields = { app, timeout: 3, idle_timeout: 3600, settings }
       const fn = await this.node.create(`f${++this.#changes}`, image, fields)
       await (await fetch(fn.url)).text()
       const { instances } = await this.node.api('GET', `/fnd/v1/fns/${fn.id}`)
@@ -99,7 +126,8 @@ export class Target implements AsyncDisposable {
     const url = via.url + new URL(fn.url).pathname + query
     return attempt(`a call to ${url}`, async signal => {
       const init = { method: 'POST', body: 'x'.repeat(bytes), signal, keepalive: false }
-      return (await (await fetch(url, init)).text()) === `ok ${bytes}`
+      const expected = fn === this.#container ? init.body : `ok ${bytes}`
+      return (await (await fetch(url, init)).text()) === expected
     })
   }
 
@@ -130,7 +158,48 @@ export class Target implements AsyncDisposable {
   }
 
   /** Starts, calls and stops the victim's functions. Returns how many requests failed. */
-  async work(): Promise<number> {
+  async work(workload: Workload = 'functions'): Promise<number> {
+    const results = await {
+      functions: () => this.#callFunctions(),
+      services: () => this.#callInstance(this.#service),
+      containers: () => this.#callInstance(this.#container),
+      schedules: () => this.#runSchedule(),
+    }[workload]()
+    await this.#waitForQueuedCalls()
+    results.push(await this.#change(this.#other))
+    return results.filter(isOk => !isOk).length
+  }
+
+  async #callInstance(fn: Deployed): Promise<boolean[]> {
+    const { node } = this
+    return [
+      await this.#call(node, fn),
+      await this.#call(node, fn, '', 20_000),
+      await this.#admin(node, 'GET', `/fnd/v1/fns/${fn.id}`),
+      await this.#enqueue(node, fn),
+    ]
+  }
+
+  /** A start that has failed is repeated, so the schedule must run in any case. */
+  async #runSchedule(): Promise<boolean[]> {
+    const [other, { id }] = [this.#other, this.#there]
+    const newestCall = async () =>
+      (await other.api('GET', `/fnd/v1/calls?fn_id=${id}`)).items[0]?.call_id
+    const before = await newestCall()
+    const annotations = { 'fnd.io/schedule.s': { cron: '* * * * * *', overlap: 'skip' } }
+    await other.api('PUT', `/v2/fns/${id}`, { annotations })
+    await until(async () => (await newestCall()) !== before, 'the schedule has run', waitMs)
+    const path = `/fnd/v1/fns/${id}/schedules/s`
+    const results = [
+      await this.#admin(this.node, 'GET', '/fnd/v1/schedules?details=true'),
+      await this.#admin(this.node, 'POST', `${path}/run`),
+    ]
+    if (await this.#admin(this.node, 'DELETE', path)) return results
+    await other.api('PUT', `/v2/fns/${id}`, { annotations: { 'fnd.io/schedule.s': '' } })
+    return [...results, false]
+  }
+
+  async #callFunctions(): Promise<boolean[]> {
     const { node } = this
     const [other, here, there] = [this.#other, this.#here, this.#there]
     const results = await Promise.all([this.#call(node, here), this.#call(other, there)])
@@ -145,9 +214,7 @@ export class Target implements AsyncDisposable {
       )
     }
     results.push(await this.#admin(node, 'GET', `/fnd/v1/fns/${here.id}`))
-    await this.#waitForQueuedCalls()
-    results.push(await this.#change(other))
-    return results.filter(isOk => !isOk).length
+    return results
   }
 
   async #waitForQueuedCalls(): Promise<void> {
@@ -175,15 +242,20 @@ export class Target implements AsyncDisposable {
     const status = await this.node.api('GET', '/fnd/v1/status')
     const { memory_mb_used, calls_waiting, calls_running, instances_starting, instances } = status
     // The files of the store, the logs and the history are opened and closed by their own rules.
-    const isOfWork = (name: string) => /^(socket|pipe):|cgroup|^\/tmp\/iofs|memfd/.test(name)
+    const isOfWork = (name: string) =>
+      /^(socket|pipe):|cgroup|^\/tmp\/iofs|iofs-|^\/$|\.fnd\/rw|memfd/.test(name)
     return {
       pool: { memory_mb_used, calls_waiting, calls_running, instances_starting, instances },
       processes: descendants(this.node.pid).length,
+      containers: (await this.#daemon.docker.listContainers({ all: true })).length,
       descriptors: openFiles(this.node.pid).filter(isOfWork).length,
     }
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#cluster[Symbol.asyncDispose]()
+  async [Symbol.asyncDispose](): Promise<void> {
+    await using _daemon = this.#daemon
+    // Containers would outlive a node that is killed.
+    await Promise.all(this.#cluster.nodes.map(node => node.stop()))
+    await this.#cluster[Symbol.asyncDispose]()
   }
 }
