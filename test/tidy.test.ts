@@ -102,7 +102,7 @@ const entryFiles = [
 ]
 
 /** What the console, which runs in a browser, may import from the rest of src. */
-const consoleHelpers = ['src/cli/terminal-text.ts']
+const consoleHelpers = ['src/cli/terminal-text.ts', 'src/model/rollout-text.ts']
 
 /** The only readers of the environment. The worker's is part of the function contract. */
 const environmentReaders = [

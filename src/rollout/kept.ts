@@ -100,7 +100,7 @@ export class KeptInstances {
     if (spec !== undefined) this.#deps.runner.keep(spec.key, { keepsOne })
   }
 
-  /** The functions whose kept instances are on their way here. Not those that fail or do not fit. */
+  /** The functions whose kept instances are starting here, and have not failed. */
   warming(appId?: string): FnRoute[] {
     return [...this.#all.values()]
       .filter(kept => (appId ?? kept.route.app.id) === kept.route.app.id && this.#isWarming(kept))

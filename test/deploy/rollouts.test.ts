@@ -24,7 +24,7 @@ async function deployed(app: string, flags = '') {
   return { id, gate, work, get, waiting, instances, [Symbol.dispose]: dispose }
 }
 
-test('the old version serves through every kind of change, and the new one right after', async () => {
+test('the old version serves through every kind of change, and then the new one', async () => {
   using service = await deployed('kinds')
   const { gate, work, get, waiting } = service
   work.write(gate.files('two'))
@@ -49,7 +49,7 @@ test('the old version serves through every kind of change, and the new one right
   }
 })
 
-test('a change that cannot start leaves the old version serving, also after a restart', async () => {
+test('a broken change leaves the old version serving, also after a restart', async () => {
   using service = await deployed('broken')
   const { work, get } = service
   await work.ok('secrets set broken S=old')

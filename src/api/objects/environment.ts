@@ -48,7 +48,7 @@ export function defaultsFor(
   if (kindOf(image, bundles) !== 'service') return fnDefaults
   const { memoryMb, idleTimeoutS } = serviceDefaults
   const limits = { ...fnDefaults, memory: memoryMb, idle_timeout: idleTimeoutS }
-  // Whoever sets one of these has decided when instances run.
+  // A deploy that sets one of these has decided when instances run.
   const hasChosen = Boolean(idle_timeout) || annotations?.['fnd.io/min-instances'] !== undefined
   if (hasChosen || state.clusterVersion() < rolloutsSince) return limits
   const manifest = bundles.get(image.slice(bundlePrefix.length))?.manifest as ServiceManifest

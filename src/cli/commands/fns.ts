@@ -1,6 +1,6 @@
-import { rolloutText, type ShownRollout } from '../../model/rollout-text.ts'
 import type { Command } from 'commander'
 import type { WireFnMatches } from '../../api/inspection/search.ts'
+import { rolloutText, type ShownRollout } from '../../model/rollout-text.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { noteCanaries } from '../canaries.ts'

@@ -1,4 +1,5 @@
 /** The fields of the API's responses that the console reads. A test checks them by type. */
+import type { ShownRollout } from '../../model/rollout-text.ts'
 
 export interface List<T> {
   readonly items: readonly T[]
@@ -140,6 +141,7 @@ export interface Fn {
   busy: number
   waiting: number
   process_types?: readonly ProcessType[]
+  rollout?: ShownRollout
 }
 
 export interface ProcessType {

@@ -24,7 +24,8 @@ function startLoad(cluster: LocalCluster) {
   })
   const progress = () => {
     const before = [...load.counts]
-    const hasMore = (count: number, at: number) => at === load.down || count > (before[at] ?? 0) + 20
+    const hasMore = (count: number, at: number) =>
+      at === load.down || count > (before[at] ?? 0) + 20
     return until(() => load.counts.every(hasMore), 'all nodes respond', 30_000)
   }
   const stop = async () => {
@@ -69,7 +70,9 @@ test.each([
       await whileStarting(() => work.ok(line))
       expect(await onAll(), line).toEqual([after, after, after])
     }
-    expect(await work.fails('deploy web --app shop --no-check --config A=bad')).toContain('A is bad')
+    expect(await work.fails('deploy web --app shop --no-check --config A=bad')).toContain(
+      'A is bad',
+    )
     for (const [at, node] of cluster.nodes.entries()) {
       await whileStarting(async () => {
         load.down = at

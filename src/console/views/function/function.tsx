@@ -1,3 +1,4 @@
+import { rolloutText } from '../../../model/rollout-text.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, counted, none, webUrl } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
@@ -7,7 +8,7 @@ import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
-import { Badge, Copy } from '../../ui/basics.tsx'
+import { Badge, Copy, Notice } from '../../ui/basics.tsx'
 import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
@@ -41,6 +42,15 @@ export function FunctionView({ name }: { name: string }) {
   )
 }
 
+function RolloutNotice({ rollout }: { rollout: Fn['rollout'] }) {
+  if (rollout === undefined) return null
+  return (
+    <Notice tone={rollout.state === 'failed' ? 'bad' : 'info'} title="Rollout">
+      {rolloutText(rollout)}.
+    </Notice>
+  )
+}
+
 function Tabs({ fn }: { fn: FnMatch }) {
   const { fn_id, app_id } = fn
   const details = useQuery<Fn>(url(`fns/${fn_id}`))
@@ -58,6 +68,7 @@ function Tabs({ fn }: { fn: FnMatch }) {
         <Choice kind="tabs" label="Function" param="tab" value={tab} options={tabs} />
         {tab === 'activity' && <RangeChoice />}
       </div>
+      <RolloutNotice rollout={details.data?.rollout} />
       {tab === 'activity' && (
         <>
           <SplitNotice fn={fn} />
