@@ -161,9 +161,11 @@ test('a deploy does not end a command, and the death of its caller does', async 
 test("a command counts against the app's quota, and ends with its token", async () => {
   const { token } = await work.json('tokens create ci --role deploy --app shop')
   await until(async () => (await server.metric('fnd_exec_commands')) === 0)
-  await work.ok('apps update shop --memory-quota 100')
+  await work.ok('apps update shop --memory-quota 150')
   const { caller, ended } = await startSleepers({ url: server.url, token })
-  expect((await exec('true')).stderr).toContain("64 MiB free within the app's memory quota")
+  expect((await exec('true')).stderr).toContain(
+    "64 MiB free within the app's memory quota of 150 MiB, beside the instance that serves",
+  )
   await work.ok('tokens revoke ci')
   await ended()
   expect(await caller.exited).toBe(4)

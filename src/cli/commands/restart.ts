@@ -3,6 +3,16 @@ import { requireFn } from '../objects.ts'
 import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 
+interface RestartOptions {
+  readonly stopFirst?: boolean
+  readonly wait: boolean
+}
+
+function resultOf(path: string, { stopFirst, wait }: RestartOptions): string {
+  if (!stopFirst) return `${wait ? 'restarted' : 'restarting'} ${path}`
+  return `stopped the old instances of ${path}; see whether new ones start: fnd logs ${path}`
+}
+
 export function addRestart(program: Command, host: Host): void {
   const command = program
     .command('restart')
@@ -11,13 +21,13 @@ export function addRestart(program: Command, host: Host): void {
     .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
     .addOption(noWaitOption())
     .action(
-      withSession(host, async (session, given: string, options: { stopFirst?: boolean }) => {
+      withSession(host, async (session, given: string, options: RestartOptions) => {
         const { client } = session
         const { app, fn } = await requireFn(client, given)
         const body = { stop_first: options.stopFirst === true }
         await client.json('POST', `/fnd/v1/fns/${fn.id}/restart`, body)
         const result = { app: app.name, fn: fn.name, fn_id: fn.id }
-        await session.print(result, () => `restarted ${app.name}/${fn.name}`)
+        await session.print(result, () => resultOf(`${app.name}/${fn.name}`, options))
       }),
     )
   addExamples(command, [

@@ -100,19 +100,22 @@ async function prepare({ cluster }: OneOffDeps, fnId: string): Promise<FnRoute> 
   return route
 }
 
-function admit({ exec, running, isDraining }: OneOffDeps, { app, fn }: FnRoute): Disposable {
+function admit({ exec, running, isDraining }: OneOffDeps, route: FnRoute): Disposable {
+  const { app, fn } = route
   const refuse = (detail: string) => new FndError('exec-no-room', { detail })
   if (isDraining()) throw refuse('the node is drained or stopping')
-  const own = [...running.values()].filter(({ route }) => route.app.id === app.id)
+  const own = [...running.values()].filter(one => one.route.app.id === app.id)
   if (own.length >= commandsMax.app || running.size >= commandsMax.node) {
     const { app: forApp, node: inAll } = commandsMax
     throw refuse(
       `a node runs at most ${forApp} for an app and ${inAll} in all; wait for one to end`,
     )
   }
-  const reservation = exec.runner.reserve(fn.memoryMb, app.id)
+  const { ready, roomMb } = exec.runner.holdingOf(exec.specs.of(route).key)
+  const takesLast = exec.specs.isService(route) && ready === 1 && roomMb < fn.memoryMb
+  const reservation = takesLast ? undefined : exec.runner.reserve(fn.memoryMb, app.id)
   if (reservation !== undefined) return reservation
   const quotaMb = quotaMbOf(app)
   const quota = Number.isFinite(quotaMb) ? ` within the app's memory quota of ${quotaMb} MiB` : ''
-  throw refuse(`it needs ${fn.memoryMb} MiB free${quota}`)
+  throw refuse(`it needs ${fn.memoryMb} MiB free${quota}${takesLast ? ', beside the instance that serves' : ''}`)
 }

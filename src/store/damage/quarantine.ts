@@ -1,4 +1,5 @@
 /** Keeps the damaged rows of state.db from being used, while the other rows are. */
+import { invokeKeySetting, privateSetting } from '../../model/settings.ts'
 import type { Row, Rows } from '../state/rows.ts'
 import type { DamagedRow } from '../state/sums.ts'
 import { refusalOf } from './damage.ts'
@@ -73,7 +74,7 @@ export class Quarantine {
     const replace = (row: Row): Row[] => {
       const table = this.#damageOf(row)?.source?.table
       if (table === undefined) return [row]
-      return table === 'triggers' ? [] : [{ ...row, config: '{}', annotations: '{}' }]
+      return table === 'triggers' ? [] : [{ ...row, config: '{}', annotations: closed(row) }]
     }
     return { all: (sql, ...values) => rows.all(sql, ...values).flatMap(replace) }
   }
@@ -123,4 +124,11 @@ function isSame({ row, keyColumns }: DamagedRow, result: Row): boolean {
 
 function includes(whole: Row, part: Row): boolean {
   return Object.entries(part).every(([column, value]) => whole[column] === value)
+}
+
+/** Annotations that refuse callers if the damaged ones did, since a peer would run their calls. */
+function closed({ annotations }: Row): string {
+  const isProtected = /fnd\.io\/(?:private|jwt-key|invoke-key)/.test(String(annotations))
+  // No key has this hash.
+  return isProtected ? JSON.stringify({ [invokeKeySetting]: '"none"', [privateSetting]: 'true' }) : '{}'
 }
