@@ -20,10 +20,14 @@ export interface NodeReport {
   readonly old: 'serving' | 'idle' | 'failing'
   /** Why the node has failed or is unable. */
   readonly reason?: string
+  /** Retired instances or other rollouts hold memory there that will be freed. */
+  readonly expectsRoom?: boolean
 }
 
 /** Longer than any start, and than the pull of a large image. */
 export const rolloutMsMax = 900_000
+/** How long to wait for such memory. A stream may keep a retired instance for much longer. */
+const roomWaitMs = 30_000
 
 /** The instances that a node starts before the switch: enough for its present calls. */
 export function instancesWanted(old: Holding, instancesMin: number, step?: RolloutStep): number {
@@ -57,7 +61,7 @@ export function nodeStateOf(facts: NodeFacts): NodeState {
 /** Undefined: wait. `reports` has those nodes that can be reached. */
 export function decide(
   fnId: string,
-  { id }: Rollout,
+  { id, steps }: Rollout,
   reports: readonly NodeReport[],
   ageMs: number,
 ): RolloutDecision | undefined {
@@ -78,11 +82,16 @@ export function decide(
     return ageMs < rolloutMsMax ? undefined : fail(reason, starting.node)
   }
   const [blocked, nextBlocked] = inState('blocked')
+  // Another node may be the only one that serves, so one that does not is replaced first.
+  const unused = inState('blocked').find(({ old }) => old !== 'serving')
   // The switch itself replaces the instances of the last node, while the others take its calls.
-  if (inState('ready').length > 0) return nextBlocked ? stepOn(nextBlocked, 'replace') : finish
+  if (inState('ready').length > 0) {
+    return nextBlocked ? stepOn(unused ?? nextBlocked, 'replace') : finish
+  }
   const [spare] = inState('none')
   if (spare !== undefined) return stepOn(spare, 'start')
-  if (blocked !== undefined) return stepOn(blocked, 'replace')
-  const unable = reports.find(({ old }) => old === 'serving')
+  if (ageMs < roomWaitMs && reports.some(one => one.expectsRoom)) return undefined
+  if (blocked !== undefined) return stepOn(unused ?? blocked, 'replace')
+  const unable = reports.find(({ node, old }) => old === 'serving' || steps[node] === 'replace')
   return unable === undefined ? finish : fail(unable.reason ?? '', unable.node)
 }

@@ -9,7 +9,7 @@ import { instancesWanted, type NodeReport, nodeStateOf } from './decide.ts'
 
 export interface StandbyDeps {
   readonly nodeId: number
-  readonly runner: Pick<Runner, 'define' | 'retire' | 'prewarm' | 'keep' | 'holdingOf'>
+  readonly runner: Pick<Runner, 'define' | 'retire' | 'prewarm' | 'keep' | 'holdingOf' | 'stats'>
   /** The key of the version from before the change. */
   readonly oldKeyOf: (route: FnRoute) => string
   /** The spec that this node runs the route's calls on. Defines it in the pool. */
@@ -80,18 +80,31 @@ export class Standbys {
   advance(): StandbyReport[] {
     let awaitsOthers = false
     // All nodes use one order, so that no two rollouts wait for each other's memory.
-    const inOrder = [...this.#all].sort(([a], [b]) => (a < b ? -1 : 1))
-    return inOrder.map(([, standby]) => {
-      const { route, report, specs = [] } = standby
-      if (route.rollout.failure !== undefined) return report
+    const inOrder = [...this.#all].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, one]) => one)
+    for (const standby of inOrder) {
+      const { route, report } = standby
+      if (route.rollout.failure !== undefined) continue
       contain(unitOfRoute('rollout', route), () => {
         standby.report = { ...report, ...this.#advance(standby, awaitsOthers) }
       })
-      awaitsOthers ||= specs.some(
-        ({ key }) => key !== standby.oldKey && this.#deps.runner.holdingOf(key).keptMb > 0,
-      )
-      return standby.report
-    })
+      awaitsOthers ||= this.#holdsMemory(standby)
+    }
+    const expectsRoom = awaitsOthers || this.#deps.runner.stats().fns.some(one => one.isRetired)
+    return inOrder.map(({ report }) => ({ ...report, expectsRoom }))
+  }
+
+  #holdsMemory({ specs = [], oldKey }: Standby): boolean {
+    return specs.some(({ key }) => key !== oldKey && this.#deps.runner.holdingOf(key).keptMb > 0)
+  }
+
+  /** Whether a function has given up its instances here, and needs their memory for new ones. */
+  #isReplacing(): boolean {
+    return [...this.#all.values()].some(
+      ({ route, report }) =>
+        route.rollout.steps[this.#deps.nodeId] === 'replace' &&
+        report.state !== 'ready' &&
+        report.state !== 'unable',
+    )
   }
 
   async #begin(route: RolloutRoute): Promise<void> {
@@ -133,6 +146,8 @@ export class Standbys {
     if (unfit !== undefined) return { state: 'unable', old, reason: unfit }
     standby.wanted ||= Math.min(instancesWanted(before, spec.instancesMin, step), spec.instancesMax)
     const { wanted } = standby
+    const mustWait = step !== 'replace' && !this.#holdsMemory(standby) && this.#isReplacing()
+    if (mustWait) return { state: 'starting', old }
     const stateOf = (one: FnSpec, count: number) => {
       const fresh = this.#start(one, count, standby)
       const { memoryMb } = one
@@ -147,10 +162,12 @@ export class Standbys {
   #start(spec: FnSpec, count: number, { route }: Standby) {
     const { runner, servingSpecOf } = this.#deps
     const { key } = spec
-    if (key !== servingSpecOf(route).key) runner.define(spec)
+    // A minimum that is not met would take the memory that another rollout frees for itself.
+    if (key !== servingSpecOf(route).key) runner.define({ ...spec, instancesMin: 0 })
     if (count > 0) {
-      runner.keep(key, { floor: count })
       runner.prewarm(key, count * spec.concurrency)
+      const { ready, starting } = runner.holdingOf(key)
+      runner.keep(key, { floor: Math.min(count, ready + starting) })
     }
     return runner.holdingOf(key)
   }
