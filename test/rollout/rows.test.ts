@@ -1,0 +1,92 @@
+import { expect, test } from 'bun:test'
+import { resealAll } from '../../src/node/keys/reseal.ts'
+import { SecretBox } from '../../src/store/secrets.ts'
+import { commandVersion } from '../../src/store/state/codec.ts'
+import type { Command } from '../../src/store/state/commands.ts'
+import { StateDb } from '../../src/store/state/db.ts'
+import { ownerOfSecret } from '../../src/store/state/kinds/secrets.ts'
+import { versionsKept } from '../../src/store/state/kinds/versions.ts'
+import { queriesOf } from '../../src/store/state/kinds.ts'
+import { aFn, anApp, entryOf } from '../store/sample.ts'
+
+const scope = { appId: 'a', fnId: 'f' }
+const failure = { node: 1, reason: 'it exits' }
+const superseded = { ok: false, code: 'rollout-superseded' }
+
+function withFn() {
+  const db = new StateDb(':memory:')
+  const run = (command: Command) => db.apply([entryOf(db.appliedIndex + 1, command)])[0]
+  run({ type: 'cluster.version', version: commandVersion })
+  run({ type: 'app.create', app: anApp('a') })
+  run({ type: 'fn.create', fn: aFn('f', 'a', { image: 'served' }) })
+  const rollOut = (id: string, command: Command) =>
+    run({ ...command, rollout: { id, atMs: 1, fnIds: ['f'] } })
+  const deploy = (image: string) =>
+    rollOut(image, { type: 'fn.deploy', id: 'f', atMs: 1, patch: { image } })
+  const queries = queriesOf(db.rows)
+  return { db, queries, run, rollOut, deploy, [Symbol.dispose]: () => db[Symbol.dispose]() }
+}
+
+function setSecret(sealed: string): Command {
+  return { type: 'secrets.update', ...scope, atMs: 1, set: { KEY: sealed }, unset: [] }
+}
+
+test('the served secrets outlast further changes and a rotation of the key', async () => {
+  using state = withFn()
+  const { queries, run, rollOut } = state
+  const keyOf = (generation: number) => ({
+    bytes: Buffer.alloc(32, generation),
+    generation,
+    signsFromMs: 0,
+  })
+  const owner = ownerOfSecret(scope, 'KEY')
+  const set = (value: string) => setSecret(SecretBox.of([keyOf(0)]).seal(value, owner))
+  run(set('served'))
+  rollOut('r1', set('second'))
+  rollOut('r2', set('third'))
+  run({ type: 'secrets-key.rotate', generation: 1, wrapped: 'w' })
+  const replicated = { ...queries, propose: async (command: Command) => run(command) }
+  const { signal } = new AbortController()
+  await resealAll(replicated as never, SecretBox.of([keyOf(0), keyOf(1)]), 1, signal)
+  const values = [...queries.previousSecrets('f'), ...queries.secretsFor('a', 'f')].map(
+    ({ sealed }) => SecretBox.of([keyOf(1)]).open(sealed, owner),
+  )
+  expect(values).toEqual(['served', 'third'])
+})
+
+test('failed deploys never push the served version out', () => {
+  using state = withFn()
+  for (let count = 0; count < versionsKept + 3; count += 1) {
+    state.deploy(`v${count}`)
+    state.run({ type: 'rollout.fail', fnId: 'f', id: `v${count}`, failure })
+  }
+  const images = state.queries
+    .versions(state.queries.fn('f') ?? aFn('f', 'a'))
+    .map(({ content }) => content.image)
+  expect(images.slice(versionsKept)).toEqual(['served'])
+  expect(state.queries.rollout('f')?.previous.image).toBe('served')
+})
+
+test('a decision is refused after a further change, and after a failure', () => {
+  using state = withFn()
+  const { queries, run, deploy } = state
+  deploy('v1')
+  deploy('v2')
+  expect(run({ type: 'rollout.finish', fnId: 'f', id: 'v1' })).toMatchObject(superseded)
+  expect(run({ type: 'rollout.fail', fnId: 'f', id: 'v2', failure })?.ok).toBe(true)
+  expect(run({ type: 'rollout.finish', fnId: 'f', id: 'v2' })).toMatchObject(superseded)
+  expect(queries.rollout('f')).toMatchObject({ id: 'v2', failure })
+})
+
+test('deleting the function removes its rows', () => {
+  using state = withFn()
+  const counts = () =>
+    ['rollouts', 'rollout_secrets', 'restarts'].map(
+      table => state.db.rows.all(`SELECT * FROM ${table}`).length,
+    )
+  state.run(setSecret('v1.secret'))
+  state.rollOut('r', { type: 'fn.restart', id: 'f', atMs: 1, stopsFirst: false })
+  expect(counts()).toEqual([1, 1, 1])
+  state.run({ type: 'fn.delete', id: 'f' })
+  expect(counts()).toEqual([0, 0, 0])
+})
