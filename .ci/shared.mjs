@@ -17,7 +17,7 @@ const isInstall = process.argv.includes('--install')
 const cache = process.argv.slice(2).find(one => one !== '--install') ?? join(root, '.tmp/samples')
 const zoo = ['--cache', join(cache, 'zoo')]
 const shim = ['--', 'node', 'scripts/bun.mjs', 'test/raft/conformance/shim.ts']
-const faults = ['production', 'background', 'input', 'containment'].map(name => [
+const faults = ['production', 'background', 'input', 'containment', 'services'].map(name => [
   '--cases',
   join(shared, 'faults', name),
 ])

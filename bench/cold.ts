@@ -57,13 +57,15 @@ function call(fnd: BenchFnd, fn: Deployed): Promise<Timed> {
   return timedRequest(target, request, performance.now())
 }
 
-/** Changes the config, so that no existing instance can serve the next call. */
+/** Stops the instances. In a release without rollouts, a change of the config does that. */
 async function forceColdStart({ fnd, cold }: Side, version: string): Promise<void> {
-  const response = await fnd.api(`/v2/fns/${cold.fn_id}`, {
-    method: 'PUT',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ config: { VERSION: version } }),
-  })
+  const headers = { 'content-type': 'application/json' }
+  const send = (method: string, path: string, body: object) =>
+    fnd.api(path, { method, headers, body: JSON.stringify(body) })
+  let response = await send('POST', `/fnd/v1/fns/${cold.fn_id}/restart`, { stop_first: true })
+  if (response.status === 404) {
+    response = await send('PUT', `/v2/fns/${cold.fn_id}`, { config: { VERSION: version } })
+  }
   if (!response.ok) throw new Error(`cannot update the function: ${await response.text()}`)
   await Bun.sleep(pauseMs)
 }

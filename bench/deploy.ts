@@ -21,6 +21,7 @@ const { values } = parseArgs({
     parts: { type: 'string', default: 'deploy,start' },
   },
 })
+const withoutStart = ['--no-check', '--no-wait', '--no-always-on']
 const rounds = Number(values.rounds)
 const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-deploy-'))
 const project = join(dir, 'project')
@@ -70,7 +71,7 @@ async function uploadedBytes(fnd: BenchFnd): Promise<number> {
   })
   const port = await freePort()
   await new Promise<void>(resolve => relay.listen(port, '127.0.0.1', resolve))
-  await deploy(fnd, `http://127.0.0.1:${port}`, '--no-check').finally(() => relay.close())
+  await deploy(fnd, `http://127.0.0.1:${port}`, ...withoutStart).finally(() => relay.close())
   return bytes
 }
 
@@ -84,7 +85,7 @@ async function deployRound(): Promise<void> {
   const tar = 'tar cf a.tar -C project . && cp a.tar b.tar && tar xf b.tar -C copy && sync -f copy'
   mkdirSync(copy)
   await time('tar, copy, untar and flush', () => run(['sh', '-c', tar]))
-  await time('first deploy', () => deploy(fnd, fnd.url, '--no-check'))
+  await time('first deploy', () => deploy(fnd, fnd.url, ...withoutStart))
   const before = await diskBytes(join(fnd.dir, 'data'))
   changeOneLine()
   record('uploaded', await uploadedBytes(fnd))
@@ -94,7 +95,7 @@ async function deployRound(): Promise<void> {
   for (let count = 0; count < 3; count++) {
     changeOneLine()
     await time('rsync -a', () => run(['rsync', '-a', `${project}/`, copy]))
-    await time('redeploy', () => deploy(fnd, fnd.url, '--no-check'))
+    await time('redeploy', () => deploy(fnd, fnd.url, ...withoutStart))
   }
   await run(['rm', '-r', 'a.tar', 'b.tar', 'copy'])
 }

@@ -100,10 +100,10 @@ export class Standbys {
   /** Whether a function has given up its instances here, and needs their memory for new ones. */
   #isReplacing(): boolean {
     return [...this.#all.values()].some(
-      ({ route, report }) =>
-        route.rollout.steps[this.#deps.nodeId] === 'replace' &&
-        report.state !== 'ready' &&
-        report.state !== 'unable',
+      one =>
+        one.route.rollout.steps[this.#deps.nodeId] === 'replace' &&
+        one.report.state !== 'unable' &&
+        !this.#holdsMemory(one),
     )
   }
 

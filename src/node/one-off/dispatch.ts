@@ -117,5 +117,7 @@ function admit({ exec, running, isDraining }: OneOffDeps, route: FnRoute): Dispo
   if (reservation !== undefined) return reservation
   const quotaMb = quotaMbOf(app)
   const quota = Number.isFinite(quotaMb) ? ` within the app's memory quota of ${quotaMb} MiB` : ''
-  throw refuse(`it needs ${fn.memoryMb} MiB free${quota}${takesLast ? ', beside the instance that serves' : ''}`)
+  throw refuse(
+    `it needs ${fn.memoryMb} MiB free${quota}${takesLast ? ', beside the instance that serves' : ''}`,
+  )
 }

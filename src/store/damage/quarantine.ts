@@ -130,5 +130,7 @@ function includes(whole: Row, part: Row): boolean {
 function closed({ annotations }: Row): string {
   const isProtected = /fnd\.io\/(?:private|jwt-key|invoke-key)/.test(String(annotations))
   // No key has this hash.
-  return isProtected ? JSON.stringify({ [invokeKeySetting]: '"none"', [privateSetting]: 'true' }) : '{}'
+  return isProtected
+    ? JSON.stringify({ [invokeKeySetting]: '"none"', [privateSetting]: 'true' })
+    : '{}'
 }
