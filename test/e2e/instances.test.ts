@@ -55,15 +55,16 @@ const withHandler = (handler: string) => ({
 
 describe('waitUntil work', () => {
   test.each([
-    ['replaced', replace],
-    ['idle', (fn: Deployed) => change(fn, { idle_timeout: 1 })],
-  ])('is finished by an instance that is %s', async (name, stop) => {
+    ['replaced', replace, 1],
+    ['idle', (fn: Deployed) => change(fn, { idle_timeout: 1 }), 0],
+  ])('is finished by an instance that is %s', async (name, stop, successors) => {
     const fn = await fnd.deploy(name, withWork(name))
     await get(fn.url)
     const pid = await pidOf(fn)
     await reached(name)
     await stop(fn)
-    await until(async () => (await fnd.describe(fn.id)).idle === 0, 'the pool drops the instance')
+    const isDropped = async () => (await fnd.describe(fn.id)).idle === successors
+    await until(isDropped, 'the pool drops the instance')
     await Bun.sleep(700)
     gates.get(name)?.()
     await logged(fn, 'work done')

@@ -2,6 +2,7 @@
  * Every function setting behaves alike as a flag, a YAML field and an API field, and the reference
  * page is current. FND_UPDATE_DOCS=1 regenerates the tables of docs/function-settings.md.
  */
+
 import { afterAll, describe, expect, test } from 'bun:test'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -28,6 +29,7 @@ import {
 import type { Fn } from '../../src/model/objects.ts'
 import { policyOf } from '../../src/model/retry-policy.ts'
 import { fnSettings } from '../../src/model/settings.ts'
+import { isKeptWarm } from '../../src/rollout/kept.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fnd-settings-'))
 afterAll(() => rmSync(dir, { recursive: true }))
@@ -103,6 +105,7 @@ const samples: Readonly<Record<string, Samples>> = {
   },
   concurrency: counts(1, 1000),
   'min-instances': counts(0, 1000),
+  'always-on': { valid: [['true', true]], invalid: texts('maybe') },
   'max-instances': counts(1, 1000),
   cpus: {
     valid: [
@@ -168,7 +171,13 @@ function effectOf(fn: Fn) {
   const { key: _, ...spec } = specOfFn(fn)
   const processes = readSettings(functionSettings.processes, fn.annotations)
   const access = readSettings(functionSettings.access, fn.annotations)
-  return { spec, processes, access, policy: policyOf(fn.annotations) }
+  return {
+    isKeptWarm: isKeptWarm(fn),
+    spec,
+    processes,
+    access,
+    policy: policyOf(fn.annotations),
+  }
 }
 
 const manifests = {
