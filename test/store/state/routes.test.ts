@@ -91,12 +91,13 @@ test('a removed app frees its name, unless another took it in the same batch', (
   expect(table.appByName('x')).toBeUndefined()
 })
 
-test('a listener sees the table after the batch, and can unsubscribe', () => {
+test('a listener gets one change for each function of a batch, and can unsubscribe', () => {
   const { table, notified, stop } = tableWith(app('A'))
   const seen: (string | undefined)[] = []
   table.onChange(change => seen.push(table.fnById(change.fnId)?.fn.image))
-  table.update([fn('F', 'A', { image: 'old' }), fn('F', 'A', { image: 'new' })])
-  expect(seen).toEqual(['new', 'new'])
+  table.update([fn('F', 'A', { image: 'old' })])
+  table.update([fn('F', 'A', { image: 'between' }), fn('F', 'A', { image: 'new' })])
+  expect(seen).toEqual(['old', 'new'])
   expect(notified.map(change => change.before?.fn.image)).toEqual([undefined, 'old'] as never)
   stop()
   table.update([gone('fn', 'F')])
