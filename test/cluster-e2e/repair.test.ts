@@ -82,3 +82,28 @@ test('a sole voter refuses a damaged function until its learner can repair it', 
   await untilRepaired(voter)
   expect(await call('bad')).toBe('CONFIG-1')
 }, 120_000)
+
+test('a member that is killed around the time of its repair ends up whole', async () => {
+  await using cluster = await LocalCluster.start(3, env)
+  const [first, second] = [cluster.node(0), cluster.node(1)]
+  const fields = { config: { V: 'CONFIG-1' }, annotations: { 'fnd.io/private': true } }
+  await first.deploy('closed', code, fields)
+  await cluster.waitUntilConverged()
+  await second.stop()
+  flip(second.dataDir, 'state.db', 'CONFIG-1')
+  const call = (headers = {}) => fetch(`${second.url}/t/e2e/closed`, { headers })
+  for (const delayMs of [0, 40, 120]) {
+    await second.start()
+    await Bun.sleep(delayMs)
+    await second.stop('SIGKILL')
+  }
+  await second.start()
+  expect((await call()).status).toBe(401)
+  const isWhole = async () => {
+    const response = await second.request('GET', '/fnd/v1/fns?consistency=local')
+    return (await response.text()).includes('CONFIG-1')
+  }
+  await until(isWhole, 'the row is repaired')
+  await cluster.waitUntilConverged()
+  expect(await (await call({ authorization: `Bearer ${second.token}` })).text()).toBe('CONFIG-1')
+}, 120_000)
