@@ -8,14 +8,18 @@ import { until } from '../../until.ts'
 
 /** Stands for the app's database. It records migrations, and holds them while `gate` is closed. */
 const migrations: string[] = []
+/** Every migration so far. A version starts only after its own. */
+const applied: string[] = []
 let gate: Promise<void> | undefined
 const database = Bun.serve({
   port: 0,
   hostname: '127.0.0.1',
   idleTimeout: 0,
   async fetch(request) {
-    if (request.method === 'GET') return new Response(migrations.at(-1))
-    migrations.push(await request.text())
+    if (request.method === 'GET') return new Response(applied.join())
+    const migration = await request.text()
+    migrations.push(migration)
+    applied.push(migration)
     await gate
     return new Response()
   },
@@ -25,7 +29,7 @@ const files = {
   'shop/Procfile': 'web: node web.mjs\nrelease: node migrate.mjs\nworker: sh worker.sh\n',
   'shop/web.mjs': `import { createServer } from 'node:http'
     const { DB, WORD, PORT } = process.env
-    if (!(await (await fetch(DB)).text()).startsWith(WORD)) process.exit(1)
+    if (!(await (await fetch(DB)).text()).includes(WORD + ' ')) process.exit(1)
     createServer((_, response) => response.end(WORD)).listen(PORT)`,
   'shop/migrate.mjs': `const { DB, WORD, TOKEN = 'none' } = process.env
     console.log('migrating to ' + WORD)
