@@ -55,6 +55,7 @@ const failures: Record<string, number> = {
   'GET /fnd/v1/calls/{waiting}/log': 404,
   'GET /fnd/v1/calls/{waiting}/response': 409,
   'POST /fnd/v1/trials?app={app}': 503,
+  'POST /fnd/v1/fns/{fn}/exec/1-unknown/input': 404,
 }
 
 test('every request of a token for one app works through a follower', async () => {
@@ -70,7 +71,7 @@ test('every request of a token for one app works through a follower', async () =
     const { status, text } = await send(sample, token, 'shop')
     const who = `${line}: ${status} ${text.slice(0, 300)}`
     expect(status < 300 ? 200 : status, who).toBe(failures[line] ?? 200)
-    const isCall = access.startsWith('invoke') || line.endsWith('/test')
+    const isCall = access.startsWith('invoke') || /\/(test|input)$/.test(line)
     const isChange = !/^(GET|HEAD)/.test(line) && !isCall
     expect((await newestId()) !== before, who).toBe(isChange)
     if (usesUp(line)) await seed('shop')
