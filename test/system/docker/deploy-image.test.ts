@@ -236,8 +236,9 @@ test("a token for one app deploys its image, and cannot run another app's", asyn
       const refused = await run(rival, `deploy --image ${image} --app rival --name g`)
       expect(refused.stderr, image).toContain('Failed to pull image')
     }
-    // An update pulls nothing, so the call must refuse it.
-    expect((await run(rival, `fns update rival/f --image ${image}`)).exitCode, image).toBe(0)
+    // An update is stored without a pull, so its rollout and the call must refuse it.
+    await run(rival, `fns update rival/f --image ${image} --no-wait`)
+    expect((await run(rival, 'restart rival/f --stop-first')).exitCode, image).toBe(0)
     expect(await (await post('/t/rival/f')).text(), image).toContain('Failed to pull image')
   }
 })

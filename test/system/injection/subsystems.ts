@@ -8,7 +8,7 @@ export const subsystems = {
   runner: /^exec\/[\w-]+\.ts$/,
   processes: /^exec\/process\/(?!init)/,
   logs: /^exec\/logs\/(?!thread\.)/,
-  services: /^exec\/service\/(?!preload)/,
+  services: /^exec\/service\/(?!preload|package-manager)/,
   containers: /^exec\/docker\/(?!enter-network)/,
   schedules: /^queue\/schedules\//,
   queue: /^queue\//,

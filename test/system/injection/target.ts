@@ -152,9 +152,11 @@ export class Target implements AsyncDisposable {
   }
 
   /** Stops the victim's instances. */
-  #change(via: Fnd): Promise<boolean> {
-    const config = { CHANGE: String(++this.#changes) }
-    return this.#admin(via, 'PUT', `/v2/apps/${this.#here.appId}`, { config })
+  async #change(via: Fnd): Promise<boolean> {
+    const stop = ({ id }: Deployed) =>
+      this.#admin(via, 'POST', `/fnd/v1/fns/${id}/restart`, { stop_first: true })
+    const victims = [this.#here, this.#there, this.#service, this.#container]
+    return (await Promise.all(victims.map(stop))).every(Boolean)
   }
 
   /** Starts, calls and stops the victim's functions. Returns how many requests failed. */
