@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { binary, descendants, Fnd } from '../../e2e/fnd.ts'
+import { binary, descendants, Fnd, type FnFields } from '../../e2e/fnd.ts'
 import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
 import { deployService, tryService } from './setup.ts'
@@ -13,9 +13,12 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
   const [program = binary, ...args] = [...wrapper, binary]
   beforeAll(() => fnd.start(program, args))
   afterAll(() => fnd[Symbol.asyncDispose]())
+  // Services that start by themselves would create directories after a restart.
+  const deploy = (service = {}, { settings = {}, ...fields }: FnFields = {}) =>
+    deployService(fnd, service, { ...fields, settings: { 'always-on': false, ...settings } })
 
   test('an instance changes its own files only, and they go with it', async () => {
-    const { fn, run, logs } = await deployService(fnd, {
+    const { fn, run, logs } = await deploy({
       web: 'node server.js; true',
       files: { 'a.txt': 'deployed', 'lib/b.txt': 'deployed' },
     })
@@ -42,7 +45,7 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
 
   test('later instances get only what was transpiled before the first request', async () => {
     const large = (value: string) => `module.exports = '${value}'\n${'void 0\n'.repeat(20_000)}`
-    const { run } = await deployService(fnd, {
+    const { run } = await deploy({
       web: 'node main.js',
       files: {
         'main.js': `globalThis.early = require('./early.js'); require('./server.js')`,
@@ -66,7 +69,7 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
   })
 
   test('a database is reported once, in the logs and with the function', async () => {
-    const { fn, name, run, logs } = await deployService(fnd)
+    const { fn, name, run, logs } = await deploy()
     await run(`fs.writeFileSync('app.sqlite', 'x')`)
     await until(async () => (await logs()).includes('wrote app.sqlite, which will not be kept'))
     const argv = [binary, 'fns', 'show', `e2e/${name}`, '--url', fnd.url]
@@ -87,7 +90,7 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
   })
 
   test('a crash of fnd kills the processes, and the next start removes the files', async () => {
-    const { run } = await deployService(fnd, { web: 'node server.js; true' })
+    const { run } = await deploy({ web: 'node server.js; true' })
     await run(`setInterval(() => fs.writeFileSync('f' + Math.random(), ''), 5) && 1`)
     const pids = descendants(fnd.pid)
     await fnd.stop('SIGKILL')
