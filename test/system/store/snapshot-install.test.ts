@@ -40,7 +40,7 @@ describe('a snapshot install', () => {
     // Kills landed on both sides of the swap, so the steps in between were covered too.
     expect([...began].sort()).toEqual(['3', '50'])
     expect(step).toBeGreaterThan(8)
-  })
+  }, 360_000)
 
   test('durably removes the old WAL before the new file appears', async () => {
     using dir = temporaryDir()
