@@ -66,16 +66,17 @@ export class Input implements Disposable {
 
   /** In raw mode, keys such as Ctrl-C reach the remote terminal as they are. */
   #takeTerminal(): void {
-    process.stdin.setRawMode(true)
-    // Bun's raw mode still turns a line feed into a new line, which garbles full-screen programs.
-    if (Bun.which('stty') !== null) Bun.spawnSync(['stty', '-opost'], { stdin: 'inherit' })
-    process.stdout.on('resize', () => this.#changed.resolve())
+    // These come first, or a signal could end the process while `stty` changes the terminal.
     for (const signal of endingSignals) {
       process.once(signal, () => {
         this.#restoreTerminal()
         process.exit(128 + constants.signals[signal])
       })
     }
+    process.stdin.setRawMode(true)
+    // Bun's raw mode still turns a line feed into a new line, which garbles full-screen programs.
+    if (Bun.which('stty') !== null) Bun.spawnSync(['stty', '-opost'], { stdin: 'inherit' })
+    process.stdout.on('resize', () => this.#changed.resolve())
   }
 
   #restoreTerminal(): void {
