@@ -14,7 +14,6 @@ export const rolloutSchema = t.Object(
     state: t.UnionEnum(['running', 'failed', 'warming'], {
       description: '`warming`: the new version serves, and its kept instances are still starting.',
     }),
-    serving_image: t.String({ description: 'The code that calls run on now.' }),
     has_pause: t.Boolean({ description: 'Calls wait, because both versions do not fit at once.' }),
     nodes: t.Array(t.Object({ id: t.Number(), state: t.String() })),
     failure: t.Optional(

@@ -1,7 +1,6 @@
 /** Rollouts as the API sees them: which changes get one, and how far they are. */
 import type { RolloutService, RolloutStatus } from '../../api/request-rollouts.ts'
 import type { IdSource } from '../../base/ids.ts'
-import { served } from '../../model/rollout.ts'
 import { affectedBy } from '../../rollout/affected.ts'
 import { isKeptWarm } from '../../rollout/kept.ts'
 import type { Command } from '../../store/state/commands.ts'
@@ -70,7 +69,7 @@ function statusOf(
   { reports, warming }: Awaited<ReturnType<GatherReports>>,
 ): RolloutStatus | undefined {
   const { app, fn, rollout } = route
-  const base = { app: app.name, fn: fn.name, fn_id: fn.id, serving_image: served(route).fn.image }
+  const base = { app: app.name, fn: fn.name, fn_id: fn.id }
   if (rollout === undefined) {
     const own = warming.filter(({ fnId }) => fnId === fn.id)
     const nodes = own.map(({ node }) => ({ id: node, state: 'starting' as const }))
