@@ -1,5 +1,5 @@
 /**
- * Installs fnd in each way that docs/building.md describes, and runs a function with it. This needs
+ * Installs fnd in each way that building.md describes, and runs a function with it. This needs
  * the npm registry and takes minutes, so it is not part of `npm test`. The git URL installs the
  * last commit.
  */

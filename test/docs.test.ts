@@ -21,8 +21,8 @@ const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 beforeAll(() => node.start())
 afterAll(() => node[Symbol.asyncDispose]())
 
-describe('docs/errors.md', () => {
-  const rows = [...textOf('docs/errors.md').matchAll(/^\| (\d{3}) \| `([a-z-]+)` \| /gm)]
+describe('docs/reference/errors.md', () => {
+  const rows = [...textOf('docs/reference/errors.md').matchAll(/^\| (\d{3}) \| `([a-z-]+)` \| /gm)]
 
   test('every code exists and has the documented status', () => {
     const wrong = rows.filter(
@@ -45,8 +45,8 @@ describe('docs/errors.md', () => {
 })
 
 describe('the examples of the manual', () => {
-  test('the functions of docs/functions.md run without a server', async () => {
-    using work = new Workspace(node, Object.fromEntries(examplesOf('docs/functions.md')))
+  test('the functions of docs/reference/functions.md run without a server', async () => {
+    using work = new Workspace(node, Object.fromEntries(examplesOf('docs/reference/functions.md')))
     expect(JSON.parse(await work.ok('run fetch.ts -d abc'))).toMatchObject({
       method: 'POST',
       text: 'abc',
@@ -54,7 +54,7 @@ describe('the examples of the manual', () => {
     expect(JSON.parse(await work.ok('run sum.ts -d [1,2,3]'))).toEqual({ sum: 6 })
   })
 
-  const greeters = ['docs/frameworks.md', 'docs/routing.md']
+  const greeters = ['docs/reference/frameworks.md', 'docs/reference/routing.md']
     .flatMap(page => [...examplesOf(page)])
     .filter(([name, text]) => /\.[cm]?[jt]s$/.test(name) && text.includes('Hello '))
 
@@ -91,7 +91,7 @@ test('examples/shop works as its README says', async () => {
   expect(await work.ok('diff --exit-code')).not.toContain('function')
 })
 
-test('docs/http-api.md lists every route that a node serves, and no other', async () => {
+test('docs/reference/http-api.md lists every route that a node serves, and no other', async () => {
   const response = await fetch(`${node.url}/fnd/openapi.json`)
   const { paths } = (await response.json()) as { paths: Record<string, Record<string, object>> }
   const served = Object.entries(paths).flatMap(([path, methods]) => {
@@ -99,28 +99,28 @@ test('docs/http-api.md lists every route that a node serves, and no other', asyn
     return names.includes('OPTIONS') ? [`ANY ${path}`] : names.map(name => `${name} ${path}`)
   })
   const route = /(?<=`)(?:ANY|GET|HEAD|POST|PUT|PATCH|DELETE) \/[^`]*(?=`)/g
-  const listed = new Set(textOf('docs/http-api.md').match(route))
+  const listed = new Set(textOf('docs/reference/http-api.md').match(route))
   expect(served.length).toBeGreaterThan(20)
   expect([...listed].sort()).toEqual(served.sort())
 })
 
-test('docs/metrics.md lists every metric of a node, and no other', async () => {
+test('docs/reference/metrics.md lists every metric of a node, and no other', async () => {
   const text = await (await fetch(`${node.url}/metrics`)).text()
   const served = [...text.matchAll(/^# HELP (\S+)/gm)].map(([, name = '']) => name)
-  const listed = new Set(textOf('docs/metrics.md').match(/\b(?:fnd?|process)_[a-z_]+\b/g))
+  const listed = new Set(textOf('docs/reference/metrics.md').match(/\b(?:fnd?|process)_[a-z_]+\b/g))
   // This one is a label.
   listed.delete('fn_id')
   expect(served.length).toBeGreaterThan(30)
   expect([...listed].sort()).toEqual(served.sort())
 })
 
-test('docs/function-settings.md lists every setting, and no page names another', () => {
+test('docs/reference/function-settings.md lists every setting, and no page names another', () => {
   const settingsIn = (page: string): string[] =>
     textOf(page).match(/(?<=\bfnd\.io\/)[a-z-]+/g) ?? []
   const known = Object.values(settingVersions)
     .flatMap(versions => Object.keys(versions))
     .map(key => key.replace(/[=.].*/, ''))
-  const listed = settingsIn('docs/function-settings.md')
+  const listed = settingsIn('docs/reference/function-settings.md')
   expect(known.length).toBeGreaterThan(20)
   expect(known.filter(name => !listed.includes(name))).toEqual([])
   // `fnd.io/node` is a label of containers.
@@ -150,7 +150,9 @@ test('every link to a section of a page has a heading', () => {
 
 test('README.md links to every page of the manual', () => {
   const readme = textOf('README.md')
-  expect(filesOf('docs/*.md').filter(page => !readme.includes(`(${page})`))).toEqual([])
+  expect(
+    filesOf('docs/{guide,reference,internals}/*.md').filter(page => !readme.includes(`(${page})`)),
+  ).toEqual([])
 })
 
 test('ARCHITECTURE.md names every folder of src and every decision', () => {
@@ -160,8 +162,8 @@ test('ARCHITECTURE.md names every folder of src and every decision', () => {
   expect(expected.filter(text => !page.includes(text))).toEqual([])
 })
 
-test('docs/isolation.md names every measure that the doctor names', () => {
-  const page = textOf('docs/isolation.md')
+test('docs/reference/isolation.md names every measure that the doctor names', () => {
+  const page = textOf('docs/reference/isolation.md')
   const { measures } = isolationOf({
     level: 'namespaces',
     hasMemoryGroup: true,
@@ -175,8 +177,8 @@ test('docs/isolation.md names every measure that the doctor names', () => {
   expect(measures.map(({ name }) => name).filter(name => !page.includes(`\`${name}\``))).toEqual([])
 })
 
-test('docs/benchmarks.md names the command of every bench', () => {
-  const page = textOf('docs/benchmarks.md')
+test('docs/internals/benchmarks.md names the command of every bench', () => {
+  const page = textOf('docs/internals/benchmarks.md')
   const { scripts } = JSON.parse(textOf('package.json')) as { scripts: Record<string, string> }
   const benches = Object.entries(scripts).filter(([name]) => name.startsWith('bench:'))
   const missing = benches.filter(
@@ -187,13 +189,14 @@ test('docs/benchmarks.md names the command of every bench', () => {
   expect(missing).toEqual([])
 })
 
-test('docs/monitoring.md explains every warning of fnd status, and no other', () => {
+test('docs/reference/monitoring.md explains every warning of fnd status, and no other', () => {
   const sources = filesOf('src/**/*.ts').map(textOf)
   const warning = /\bcode: (?:isVoter \? '([a-z-]+)' : )?'([a-z-]+)',\s+message\b/g
   const known = sources
     .filter(text => /\bWarning\b/.test(text))
     .flatMap(text => [...text.matchAll(warning)].flatMap(([, ...codes]) => codes.filter(Boolean)))
-  const section = textOf('docs/monitoring.md').split('## Warnings\n')[1]?.split('\n## ')[0] ?? ''
+  const section =
+    textOf('docs/reference/monitoring.md').split('## Warnings\n')[1]?.split('\n## ')[0] ?? ''
   const rows = [...section.matchAll(/^\| (`.*?`) \|/gm)].map(([, codes = '']) => codes)
   const listed = rows.flatMap(codes => codes.split(', ').map(code => code.slice(1, -1)))
   expect(known.length).toBeGreaterThan(20)

@@ -356,12 +356,12 @@ describe('published files', () => {
     expect(names.filter(name => !text.includes(name))).toEqual([])
   })
 
-  test('docs/configuration.md names every variable that config.ts reads, and no other', () => {
+  test('configuration.md names every variable that config.ts reads, and no other', () => {
     const variables = /\bF(?:ND|N)_[A-Z][A-Z0-9_]*/g
     const read = new Set(
       filesOf('src/config/*.ts').flatMap(path => codeOf(path).match(variables) ?? []),
     )
-    const page = new Set(textOf('docs/configuration.md').match(variables) ?? [])
+    const page = new Set(textOf('docs/reference/configuration.md').match(variables) ?? [])
     const elsewhere = new Set(['FND_COMMIT', 'FND_SEED'])
     expect([...read].filter(name => !page.has(name))).toEqual([])
     expect([...page].filter(name => !read.has(name) && !elsewhere.has(name))).toEqual([])

@@ -1,6 +1,6 @@
 /**
  * The table of function settings. Flags, YAML fields, validation, the instance spec, the retry
- * policy and docs/function-settings.md derive from it. Pure.
+ * policy and docs/reference/function-settings.md derive from it. Pure.
  *
  * To add a setting, add a row to its section, give it a command version in store/state/features.ts
  * so that mixed clusters refuse it, and regenerate the docs by running the tests with

@@ -1,5 +1,5 @@
 /**
- * Checks that docs/cli.md matches what `--help` prints for every command. FND_UPDATE_DOCS=1
+ * Checks that cli.md matches what `--help` prints for every command. FND_UPDATE_DOCS=1
  * regenerates it.
  */
 import { describe, expect, test } from 'bun:test'
@@ -11,7 +11,7 @@ import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
 import { runCli } from './run-cli.ts'
 
-const page = join(import.meta.dir, '..', '..', 'docs', 'cli.md')
+const page = join(import.meta.dir, '..', '..', 'docs', 'reference', 'cli.md')
 const program = makeProgram({ argv: [], env: {}, terminal: new Terminal(), machine: linux })
 
 interface Entry {
@@ -62,7 +62,7 @@ describe('help', () => {
     expect(commands.filter(one => one.helpGroup() === '').map(one => one.name())).toEqual([])
   })
 
-  test('docs/cli.md matches the help texts', () => {
+  test('docs/reference/cli.md matches the help texts', () => {
     const sections = all.map(({ words, command }) => {
       const title = ['fnd', ...words].join(' ')
       return `## ${title}\n\n\`\`\`text\n${helpOf(command)}\n\`\`\`\n`

@@ -30,7 +30,7 @@ test('the variables of other programs, and empty ones, are passed over', () => {
 })
 
 test('every variable of the manual is known, also when a flag overrides it', () => {
-  const page = readFileSync(join(import.meta.dir, '../../docs/configuration.md'), 'utf8')
+  const page = readFileSync(join(import.meta.dir, '../../docs/reference/configuration.md'), 'utf8')
   const rows = page.split('\n').filter(line => line.startsWith('| `'))
   const names = rows.flatMap(row => row.split('|')[1]?.match(/\bFND_[A-Z\d_]+/g) ?? [])
   expect(names.length).toBeGreaterThan(60)

@@ -20,7 +20,7 @@ test('the unit grants the privileges that the sandbox needs', () => {
 })
 
 test("the unit's stop timeout is longer than fnd's drain timeout", () => {
-  const page = readFileSync(join(import.meta.dir, '../../docs/configuration.md'), 'utf8')
+  const page = readFileSync(join(import.meta.dir, '../../docs/reference/configuration.md'), 'utf8')
   const drainS = Number(/FND_DRAIN_TIMEOUT.*?`(\d+)s`/.exec(page)?.[1])
   expect(Number(settingsOf('TimeoutStopSec')[0])).toBeGreaterThan(drainS)
 })

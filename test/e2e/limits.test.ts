@@ -1,4 +1,4 @@
-/** Every limit of docs/configuration.md that a caller can reach, and the response at that limit. */
+/** Every limit of configuration.md that a caller can reach, and the response at that limit. */
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { until } from '../until.ts'

@@ -1,4 +1,4 @@
-/** The buckets, and a simulation that checks the error across nodes that docs/limits.md states. */
+/** The buckets, and a simulation that checks the error across nodes that limits.md states. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { networkOf } from '../../src/gateway/forwarded.ts'

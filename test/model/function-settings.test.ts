@@ -1,6 +1,6 @@
 /**
  * Every function setting behaves alike as a flag, a YAML field and an API field, and the reference
- * page is current. FND_UPDATE_DOCS=1 regenerates the tables of docs/function-settings.md.
+ * page is current. FND_UPDATE_DOCS=1 regenerates the tables of docs/reference/function-settings.md.
  */
 
 import { afterAll, describe, expect, test } from 'bun:test'
@@ -351,8 +351,8 @@ function tableOf(settings: readonly Setting[]): string {
     .join('')
 }
 
-test('docs/function-settings.md matches the settings table', () => {
-  const path = join(import.meta.dir, '../../docs/function-settings.md')
+test('docs/reference/function-settings.md matches the settings table', () => {
+  const path = join(import.meta.dir, '../../docs/reference/function-settings.md')
   let page = readFileSync(path, 'utf8')
   for (const [name, section] of Object.entries(functionSettings)) {
     const region = new RegExp(`(?<=<!-- generated: ${name} -->\n).*?(?=<!-- end -->)`, 's')

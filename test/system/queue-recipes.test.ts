@@ -1,4 +1,4 @@
-/** Runs every shell block of docs/async.md as it is printed, with bash and curl. */
+/** Runs every shell block of docs/reference/async.md as it is printed, with bash and curl. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { binary, Fnd } from '../e2e/fnd.ts'
 import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
 
-const page = readFileSync(join(import.meta.dir, '../../docs/async.md'), 'utf8')
+const page = readFileSync(join(import.meta.dir, '../../docs/reference/async.md'), 'utf8')
 /** The blocks that have not run yet, by the heading of their section. */
 const blocks = new Map(
   page

@@ -5,7 +5,7 @@ import type { Env } from '../../config/reader.ts'
 import type { Settings } from '../../config/service.ts'
 
 export const settingsHead = `# Settings of the fnd service, one NAME=value per line.
-# docs/configuration.md lists them. Apply changes with: fnd service install
+# docs/reference/configuration.md lists them. Apply changes with: fnd service install
 `
 
 /** The help text of each option of `fnd serve` names its variable. */

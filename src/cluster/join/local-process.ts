@@ -1,6 +1,6 @@
 /**
  * Identifies the local process at the other end of a TCP connection, for joins without a token. A
- * loopback address proves nothing: functions can reach the peer port too (docs/isolation.md), and a
+ * loopback address proves nothing: functions can reach the peer port too (isolation.md), and a
  * joining node is given the cluster's keys. A process is trusted if it runs as root or as this
  * node's user, in this node's namespaces, since it could read the data directory anyway. /proc
  * lists each socket's inode and the processes that have it open.

@@ -1,4 +1,4 @@
-/** Keys, their deadlines and their deletion. docs/redis-storage.md describes the rows. */
+/** Keys, their deadlines and their deletion. docs/internals/redis-storage.md describes the rows. */
 import type { Bytes, ExecutionContext } from '../types.ts'
 import { hashed, isLong, Reader, readUint, sized, uint32, uint56, varint } from './encoding.ts'
 import { fail } from './failure.ts'

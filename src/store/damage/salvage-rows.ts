@@ -82,7 +82,7 @@ function lossesOfPages({ machine, tree, rowCount, lost, appIds }: Scan): Damage[
   ]
 }
 
-/** An app's Redis rows need the row of the app, and its row `n` (docs/redis-storage.md). */
+/** An app's Redis rows need the row of the app, and its row `n` (redis-storage.md). */
 function usableApps({ appIds }: Scan, shortKeys: ReadonlySet<string>) {
   const lost = new Map([...appIds].filter(([prefix]) => !shortKeys.has(`${prefix}n`)))
   const losses = [...lost.values()].map(appId => loss('redis', 'all of its keys', appId))

@@ -124,7 +124,7 @@ function scanPage(
   return Math.max(bytes, tree.pageBytes)
 }
 
-/** Reads the prefix of a Redis app's rows from its own row (docs/redis-storage.md). */
+/** Reads the prefix of a Redis app's rows from its own row (docs/internals/redis-storage.md). */
 export function prefixOfApp(record: Buffer): string {
   const reader = new Reader(fromBuffer(record, checksumBytes))
   reader.uint()

@@ -1,5 +1,5 @@
 /**
- * A working request for every route, and who may send it. This is written from docs/access.md and
+ * A working request for every route, and who may send it. This is written from access.md and
  * imports nothing from the access table, so that a wrong row there fails the walk.
  */
 

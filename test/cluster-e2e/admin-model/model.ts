@@ -1,5 +1,5 @@
 /**
- * What exists and who may do what, written from docs/access.md. `nextStep` picks a valid request,
+ * What exists and who may do what, written from access.md. `nextStep` picks a valid request,
  * and predicts its status and its effect.
  */
 

@@ -1,4 +1,4 @@
-/** The examples of docs/websockets.md, from Chromium, with and without TLS. */
+/** The examples of docs/reference/websockets.md, from Chromium, with and without TLS. */
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { Fnd } from '../../e2e/fnd.ts'
@@ -6,7 +6,7 @@ import { deployFiles, examplesOf } from '../../e2e/project.ts'
 import { makeCerts } from '../docker/certs.ts'
 import { inBrowser } from './browser.ts'
 
-const examples = Object.fromEntries(examplesOf('docs/websockets.md'))
+const examples = Object.fromEntries(examplesOf('docs/reference/websockets.md'))
 
 const echoScript = `const echo = url => new Promise(resolve => {
   const socket = new WebSocket(url.replace('http', 'ws'))

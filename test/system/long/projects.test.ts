@@ -17,9 +17,9 @@ const post = { method: 'POST' }
 const server = "require('node:http').createServer((q, s) => s.end(q.url)).listen(process.env.PORT)"
 const index = async () => (await fnd.api('GET', '/fnd/v1/status')).applied_index
 
-test('the project of docs/deploying.md: diff, atomic deploy, redeploy and stage', async () => {
+test('the project of deploying.md: diff, atomic deploy, redeploy and stage', async () => {
   const [, yaml = ''] =
-    /```yaml\n(.*?)```/s.exec(readFileSync(join(root, 'docs/deploying.md'), 'utf8')) ?? []
+    /```yaml\n(.*?)```/s.exec(readFileSync(join(root, 'docs/reference/deploying.md'), 'utf8')) ?? []
   using work = new Workspace(fnd, {
     'app.yaml': utf16(yaml),
     'pay.ts': respondsWith('pay', 'CURRENCY', 'FN_MEMORY'),

@@ -1,4 +1,4 @@
-/** Executes every command of docs/production.md, in order, on fresh machines with systemd. */
+/** Executes every command of docs/guide/production.md, in order, on fresh machines with systemd. */
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
@@ -16,7 +16,7 @@ const slowMs = 180_000
 const hello = 'curl -fsS http://127.0.0.1:8080/t/default/hello'
 
 /** The shell blocks that have not run yet, with the title of their section. */
-const blocks = readFileSync(join(root, 'docs/production.md'), 'utf8')
+const blocks = readFileSync(join(root, 'docs/guide/production.md'), 'utf8')
   .split(/^## /m)
   .flatMap(section =>
     [...section.matchAll(/^```sh\n([\s\S]*?)^```/gm)].map(([, script = '']) => ({
