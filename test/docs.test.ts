@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { cpSync, existsSync, readFileSync } from 'node:fs'
-import { dirname, join, normalize } from 'node:path'
+import { basename, dirname, join, normalize } from 'node:path'
 import { type ErrorCode, FndError } from '../src/base/errors.ts'
 import { isolationOf } from '../src/exec/process/isolation.ts'
 import { settingVersions } from '../src/store/state/features.ts'
@@ -153,6 +153,18 @@ test('README.md links to every page of the manual', () => {
   expect(
     filesOf('docs/{guide,reference,internals}/*.md').filter(page => !readme.includes(`(${page})`)),
   ).toEqual([])
+})
+
+test('the pages that released binaries and their units name point to their successors', () => {
+  const printed = ['docs/bundles.md', 'docs/configuration.md', 'docs/production.md']
+  for (const page of printed) expect(textOf(page)).toContain(`/${basename(page)})`)
+})
+
+test('the pages that the source and the packaging name exist', () => {
+  const texts = ['src/**/*.ts', 'packaging/**/*'].flatMap(filesOf).map(textOf)
+  const named = texts.flatMap(text => text.match(/\bdocs\/[\w/-]+\.md/g) ?? [])
+  expect(named).toContain('docs/guide/production.md')
+  expect(named.filter(page => !pages.includes(page))).toEqual([])
 })
 
 test('ARCHITECTURE.md names every folder of src and every decision', () => {
