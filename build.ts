@@ -28,7 +28,7 @@ import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 const root = import.meta.dir
 /** An entry point of its own, because it shares the addon and other assets with the program. */
 const executorThread = 'src/redis/replication/thread.ts'
-const workerMain = 'src/exec/worker/main.ts'
+const workerMain = 'src/runtime/main.ts'
 const diskThread = 'src/store/disk/thread.ts'
 
 type Libc = 'glibc' | 'musl'
@@ -216,7 +216,7 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
       'src/bundler/directory/hash-thread.ts',
     ),
     ...(!isClient && {
-      'src/exec/worker/source.ts': `const text = ${JSON.stringify(await bundled(workerMain))}
+      'src/runtime/source.ts': `const text = ${JSON.stringify(await bundled(workerMain))}
         export const workerSource = async () => text`,
       'src/exec/service/package-manager/source.ts': `export const packageManagerSource =
         ${JSON.stringify(await bundled('src/exec/service/package-manager/main.ts'))}`,
@@ -224,9 +224,9 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
         './${executorThread}'`,
       'src/store/disk/thread-source.ts': await threadModule('diskThreadUrl', diskThread),
       'src/history/thread-source.ts': await threadModule('threadUrl', 'src/history/thread.ts'),
-      'src/exec/logs/thread-source.ts': await threadModule(
+      'src/logs/local/thread-source.ts': await threadModule(
         'searchThreadUrl',
-        'src/exec/logs/thread.ts',
+        'src/logs/local/thread.ts',
       ),
     }),
   }

@@ -10,8 +10,8 @@
 import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import type { WorkerJob } from '../src/exec/worker/main.ts'
-import { workerSource } from '../src/exec/worker/source.ts'
+import type { WorkerJob } from '../src/runtime/main.ts'
+import { workerSource } from '../src/runtime/source.ts'
 import {
   printFigures,
   quantile,

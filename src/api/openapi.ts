@@ -11,13 +11,8 @@ import {
   keyRotationSchema,
 } from './access/rotation-routes.ts'
 import { accessTokenBody, accessTokenSchema, identitySchema } from './access/token-routes.ts'
-import { linkSchema, sessionSchema } from './console/session-routes.ts'
-import { bundleSchema } from './fnd/bundles.ts'
-import { deployBody, deploySchema } from './fnd/deploys.ts'
-import { execBody, execInputBody, execOffsetSchema } from './fnd/exec.ts'
-import { imagesSchema, prepareBody } from './fnd/images.ts'
-import { leavingSchema } from './fnd/leave.ts'
-import { statusSchema } from './fnd/node.ts'
+import { leavingSchema } from './cluster/leave.ts'
+import { statusSchema } from './cluster/node.ts'
 import {
   approveBody,
   joinedSchema,
@@ -26,16 +21,21 @@ import {
   nodeSchema,
   pendingSchema,
   transferBody,
-} from './fnd/nodes.ts'
-import { redisSchema, redisUrlSchema } from './fnd/redis.ts'
-import { registryBody, registrySchema } from './fnd/registries.ts'
-import { restartBody } from './fnd/rollouts.ts'
-import { routeSchema } from './fnd/route.ts'
-import { scaleSchema } from './fnd/scale.ts'
-import { secretSchema, secretsBody } from './fnd/secrets.ts'
-import { missingObjectsSchema, treeLimitsSchema } from './fnd/trees.ts'
-import { trialSchema } from './fnd/trials.ts'
-import { trafficBody, versionSchema } from './fnd/versions.ts'
+} from './cluster/nodes.ts'
+import { routeSchema } from './cluster/route.ts'
+import { scaleSchema } from './cluster/scale.ts'
+import { linkSchema, sessionSchema } from './console/session-routes.ts'
+import { bundleSchema } from './deploy/bundles.ts'
+import { deployBody, deploySchema } from './deploy/deploys.ts'
+import { imagesSchema, prepareBody } from './deploy/images.ts'
+import { registryBody, registrySchema } from './deploy/registries.ts'
+import { missingObjectsSchema, treeLimitsSchema } from './deploy/trees.ts'
+import { trialSchema } from './deploy/trials.ts'
+import { execBody, execInputBody, execOffsetSchema } from './functions/exec.ts'
+import { redisSchema, redisUrlSchema } from './functions/redis.ts'
+import { restartBody } from './functions/rollouts.ts'
+import { secretSchema, secretsBody } from './functions/secrets.ts'
+import { trafficBody, versionSchema } from './functions/versions.ts'
 import { historySchema, topSchema } from './history/wire.ts'
 import { fnMatchesSchema } from './inspection/search.ts'
 import { testRequestBody, testResponseSchema } from './inspection/test-request.ts'

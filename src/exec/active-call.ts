@@ -6,11 +6,11 @@ import { linesWithTrace, type TraceHeaders, triggerWithTrace } from '../http/tra
 import type { TriggerRequest } from '../http/trigger-request.ts'
 import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handshake.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
+import { ticketLine } from '../runtime/tickets.ts'
 import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
 import { ownStatusOf } from './call-error.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
-import { ticketLine } from './tickets.ts'
 
 /** Asks for a call to run on one instance, if that still exists. */
 export interface Pin {

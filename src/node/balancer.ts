@@ -1,6 +1,6 @@
 /** Wires the balancer to this node's runner, the load exchange and the peer connections. */
 
-import type { RouteReport } from '../api/fnd/route.ts'
+import type { RouteReport } from '../api/cluster/route.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'

@@ -1,8 +1,9 @@
 /** All certificates of a node: those in files, and those that the cluster obtains by ACME. */
-import type { CertificateStatus, Certificates } from '../api/fnd/certificates.ts'
+import type { CertificateStatus, Certificates } from '../api/cluster/certificates.ts'
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { TlsConfig } from '../config/tls.ts'
+import { proposeSealed } from '../keys/reseal.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import { AcmeIssuer } from '../tls/acme-issuer.ts'
@@ -11,7 +12,6 @@ import type { Certificate } from '../tls/certificate.ts'
 import type { CertificateFile } from '../tls/files.ts'
 import { StoredCertificates } from '../tls/stored.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
-import { proposeSealed } from './keys/reseal.ts'
 
 export class NodeCertificates implements Certificates {
   readonly #tls: TlsConfig

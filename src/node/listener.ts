@@ -3,13 +3,13 @@
  * the admin API and the console.
  */
 
+import type { AccessLog } from '../access-log/access-log.ts'
 import { isLoopback } from '../base/address.ts'
 import { reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { listenHttp, type ServerOptions } from '../http/server/server.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
-import type { AccessLog } from './access-log/access-log.ts'
 import type { OpenAddresses } from './addresses.ts'
 import type { AdminPorts } from './admin/ports.ts'
 import type { Handlers } from './dispatch.ts'

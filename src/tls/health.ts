@@ -1,5 +1,5 @@
 /** The warnings about certificates. Pure. */
-import type { CertificateStatus } from '../api/fnd/certificates.ts'
+import type { CertificateStatus } from '../api/cluster/certificates.ts'
 import type { Warning } from '../cluster/members/control.ts'
 
 const dayMs = 86_400_000

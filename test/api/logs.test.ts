@@ -1,10 +1,10 @@
 import { afterAll, describe, expect, test } from 'bun:test'
 import { connect } from 'node:net'
 import { Elysia } from 'elysia'
-import { logsApi } from '../../src/api/fnd/logs.ts'
+import { logsApi } from '../../src/api/functions/logs.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
-import { CallOutput } from '../../src/exec/logs/output.ts'
+import { CallOutput } from '../../src/logs/local/output.ts'
 import { until } from '../until.ts'
 import { loneLogs } from './lone.ts'
 

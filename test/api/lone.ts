@@ -1,10 +1,10 @@
 /** The cluster of a node without peers. It is the leader, and cannot transfer leadership. */
 
 import { FndError } from '../../src/base/errors.ts'
-import { ClusterLogs } from '../../src/cluster/logs/logs.ts'
 import type { ClusterControl, NodeReport } from '../../src/cluster/members/control.ts'
 import type { Config } from '../../src/config/config.ts'
-import type { CallOutput } from '../../src/exec/logs/output.ts'
+import { ClusterLogs } from '../../src/logs/cluster/logs.ts'
+import type { CallOutput } from '../../src/logs/local/output.ts'
 
 export interface LoneParts {
   readonly config: Config

@@ -2,11 +2,11 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { readJson } from '../../src/api/body.ts'
-import { parseBatch } from '../../src/api/queue/batch.ts'
 import { decodeText } from '../../src/base/text.ts'
 import { keyJson } from '../../src/cli/options.ts'
-import { inputFrom } from '../../src/exec/worker/contract.ts'
+import { parseBatch } from '../../src/gateway/queued/batch.ts'
 import type { Fn } from '../../src/model/objects.ts'
+import { inputFrom } from '../../src/runtime/contract.ts'
 
 const json = '{\n"name":"Zoë"}'
 const latin1 = Buffer.from(json, 'latin1')

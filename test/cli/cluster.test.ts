@@ -19,7 +19,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type ScaleReport, scaleApi } from '../../src/api/fnd/scale.ts'
+import { type ScaleReport, scaleApi } from '../../src/api/cluster/scale.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { ClusterFixture } from '../api/cluster-fixture.ts'
 import { type Harness, openApi, token } from '../api/harness.ts'

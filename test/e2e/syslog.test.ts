@@ -1,7 +1,7 @@
 /** A function's output reaches its app's syslog receiver, tagged with its call. */
 
 import { expect, test } from 'bun:test'
-import { caPath, StreamReceiver, UdpReceiver } from '../exec/syslog-receiver.ts'
+import { caPath, StreamReceiver, UdpReceiver } from '../logs/syslog/receiver.ts'
 import { until } from '../until.ts'
 import { Fnd } from './fnd.ts'
 

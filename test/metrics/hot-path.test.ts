@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { systemClock } from '../../src/base/clock.ts'
-import { CallOutput } from '../../src/exec/logs/output.ts'
+import { CallOutput } from '../../src/logs/local/output.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 
 /** Timings are printed, not asserted, because they vary on a shared machine. */

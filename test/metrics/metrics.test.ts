@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { systemClock } from '../../src/base/clock.ts'
-import { CallOutput } from '../../src/exec/logs/output.ts'
+import { CallOutput } from '../../src/logs/local/output.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 import { Buckets } from '../../src/metrics/series.ts'
 import type { PoolStats } from '../../src/metrics/sources.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { readOptions } from '../../src/api/queue/options.ts'
 import { parseDuration } from '../../src/base/duration.ts'
+import { readOptions } from '../../src/gateway/queued/options.ts'
 import { decideRetry, deliveryPolicy, policyOf } from '../../src/model/retry-policy.ts'
 
 test('the backoff doubles up to its limit, with jitter', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { resealAll } from '../../src/node/keys/reseal.ts'
+import { resealAll } from '../../src/keys/reseal.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import type { Command } from '../../src/store/state/commands.ts'

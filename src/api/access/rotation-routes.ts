@@ -1,6 +1,7 @@
 /** Rotates the admin token and the secrets key. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
+import { invalidField } from '../../gateway/queued/options.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { tokenPrefix } from '../../model/access.ts'
 import type { Command } from '../../store/state/commands.ts'
@@ -9,7 +10,6 @@ import { newAdminToken } from '../auth.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import { wireObject } from '../objects/schemas.ts'
 import { json, responses } from '../openapi-parts.ts'
-import { invalidField } from '../queue/options.ts'
 
 /** Proposes with the request's audit record. Rejects with `FndError`, also for a conflict. */
 export type Propose = (command: Command) => Promise<void>

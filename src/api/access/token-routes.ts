@@ -1,17 +1,17 @@
 /** Creates, lists and revokes access tokens, and tells a caller what its own may do. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
+import { invalidField } from '../../gateway/queued/options.ts'
 import { type Role, roles } from '../../model/access.ts'
 import { hostAddresses } from '../../model/hosts.ts'
 import type { StoredToken } from '../../store/state/kinds/tokens.ts'
 import { type AdminDeps, deletedResponse, stampFrom } from '../admin.ts'
+import type { NodeReports } from '../cluster/node.ts'
 import type { ReadBarrier } from '../consistency.ts'
-import type { NodeReports } from '../fnd/node.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import { idParameter, wireObject } from '../objects/schemas.ts'
 import { newApp } from '../objects/validate.ts'
 import { json, noContent, responses } from '../openapi-parts.ts'
-import { invalidField } from '../queue/options.ts'
 import { hashOfToken, newTokenText, type Tokens } from './tokens.ts'
 
 export interface TokensApiDeps extends AdminDeps {

@@ -1,6 +1,7 @@
 /** Searches and pages lists that are sorted by name. Pure. */
+
+import { invalidField } from '../../gateway/queued/options.ts'
 import { optional } from '../queue/filter.ts'
-import { invalidField } from '../queue/options.ts'
 
 const limitDefault = 50
 const limitMax = 1000

@@ -1,7 +1,7 @@
 /** What the nodes' resources are used for: their load, warm functions, and Redis by app. */
 import { Elysia, t } from 'elysia'
-import { type QueriedNodes, queriedNodesHeaders } from '../fnd/queried-nodes.ts'
-import type { RedisReports } from '../fnd/redis.ts'
+import { type QueriedNodes, queriedNodesHeaders } from '../cluster/queried-nodes.ts'
+import type { RedisReports } from '../functions/redis.ts'
 import { limitFrom } from '../history/parameters.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { json, responses } from '../openapi-parts.ts'

@@ -5,7 +5,7 @@ import type { App, Config, Fn } from '../../model/objects.ts'
 import { type ServiceManifest, serviceDefaults } from '../../model/service-manifest.ts'
 import { rolloutsSince } from '../../store/state/kinds/rollouts.ts'
 import type { Reads } from '../../store/state/state.ts'
-import type { Bundles } from '../fnd/bundles.ts'
+import type { Bundles } from '../deploy/bundles.ts'
 import { type FnDefaults, type FnInput, fnDefaults } from './validate.ts'
 
 /** Limits of execve(2): one `NAME=value` with its NUL, and all variables with their pointers. */

@@ -10,7 +10,7 @@ import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
-import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../fnd/deploys.ts'
+import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../deploy/deploys.ts'
 import {
   deployedHosts,
   serviceOf,

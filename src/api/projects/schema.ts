@@ -1,5 +1,5 @@
 import { t } from 'elysia'
-import { hostSchemas, percentSchema } from '../fnd/deploys.ts'
+import { hostSchemas, percentSchema } from '../deploy/deploys.ts'
 import { annotationsSchema, appSchema, fnSchema, wireObject } from '../objects/schemas.ts'
 
 const trigger = t.Object({

@@ -1,5 +1,6 @@
 /** Parses the query parameters that select calls. Pure. */
 import { t } from 'elysia'
+import { invalidField } from '../../gateway/queued/options.ts'
 import {
   type CallFilter,
   finishedStates,
@@ -7,7 +8,6 @@ import {
   unfinishedStates,
 } from '../../queue/call-filter.ts'
 import type { ChangeType } from '../../queue/calls.ts'
-import { invalidField } from './options.ts'
 
 const allStates: readonly ShownState[] = [...unfinishedStates, ...finishedStates]
 const stateNames = new Map<string, readonly ShownState[]>([

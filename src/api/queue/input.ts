@@ -2,6 +2,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { type BodyLimits, incomingBody } from '../../gateway/call-handler.ts'
+import { invalidField } from '../../gateway/queued/options.ts'
 import { IncomingHead } from '../../gateway/request-headers.ts'
 import type { CallView, QueuedCalls } from '../../queue/calls.ts'
 import { withBodyLength } from '../../queue/envelope.ts'
@@ -10,7 +11,6 @@ import { isFinished } from '../../store/queue/rows.ts'
 import { bodyChunks } from '../body.ts'
 import { bodyToWire } from '../inspection/message.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { invalidField } from './options.ts'
 import {
   type CallsApiDeps,
   callRouteOptions,

@@ -1,7 +1,7 @@
 /** Queued calls as the call records that Fn kept until 2019. */
 
 import { FndError } from '../../base/errors.ts'
-import type { ClusterLogs } from '../../cluster/logs/logs.ts'
+import type { ClusterLogs } from '../../logs/cluster/logs.ts'
 import type { CallView, QueuedCalls } from '../../queue/calls.ts'
 import type { CallRow } from '../../store/queue/rows.ts'
 import { parseTime, timeText } from '../objects/json.ts'

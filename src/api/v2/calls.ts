@@ -1,8 +1,8 @@
 /** /v2/fns/:fn_id/calls: Fn's call records, which fnd has for queued calls. */
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import type { ClusterLogs } from '../../cluster/logs/logs.ts'
 import { idFrom } from '../../http/url.ts'
+import type { ClusterLogs } from '../../logs/cluster/logs.ts'
 import type { CallView } from '../../queue/calls.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'

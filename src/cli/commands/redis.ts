@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { RedisReport } from '../../api/fnd/redis.ts'
+import type { RedisReport } from '../../api/functions/redis.ts'
 import type { WireRedisUsage } from '../../api/inspection/usage.ts'
 import { isLoopback } from '../../base/address.ts'
 import { requireApp } from '../objects.ts'

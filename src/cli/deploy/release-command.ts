@@ -1,5 +1,5 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
-import type { ReleaseEvent } from '../../api/fnd/releases.ts'
+import type { ReleaseEvent } from '../../api/deploy/releases.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { readJsonLines } from '../../base/json-lines.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'

@@ -1,6 +1,6 @@
 /** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
 import type { Command } from 'commander'
-import type { ExecEvent } from '../../api/fnd/exec.ts'
+import type { ExecEvent } from '../../api/functions/exec.ts'
 import { CliError, CommandExit } from '../../base/cli-error.ts'
 import { readJsonLines } from '../../base/json-lines.ts'
 import { requireFn } from '../objects.ts'

@@ -1,6 +1,6 @@
 /** Sends standard input and the window size to a one-off command, and so keeps it running. */
 import { constants } from 'node:os'
-import type { ExecInput } from '../../api/fnd/exec.ts'
+import type { ExecInput } from '../../api/functions/exec.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { waitAtMost } from '../../base/wait.ts'
 import type { FndClient } from '../client.ts'

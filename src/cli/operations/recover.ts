@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
+import type { DataSummary } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
-import type { DataSummary } from '../../node/offline.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { warnOfMissing } from './restore.ts'
@@ -26,7 +26,7 @@ export function addRecover(program: Command, host: Host): void {
     .action(
       withSession(host, async (session, options: { data: string; yes?: boolean }) => {
         const dataDir = resolve(options.data)
-        const { inspectData, recoverData } = await import('../../node/offline.ts')
+        const { inspectData, recoverData } = await import('../../backup/offline.ts')
         const found = await inspectData(dataDir)
         session.terminal.note(warningText(found, dataDir))
         if (options.yes !== true) await confirm(session)

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
+import type { RestoredBackup } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
-import type { RestoredBackup } from '../../node/offline.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 
@@ -18,7 +18,7 @@ export function addRestore(program: Command, host: Host): void {
         const dataDir = resolve(options.data)
         const path = file === '-' ? '/dev/stdin' : resolve(file)
         if (!existsSync(path)) throw new CliError('usage', `there is no file ${file}`)
-        const { isFreeToRestore, restoreBackup } = await import('../../node/offline.ts')
+        const { isFreeToRestore, restoreBackup } = await import('../../backup/offline.ts')
         if (!isFreeToRestore(dataDir)) {
           throw new CliError('usage', `${dataDir} is not empty`, {
             hint: 'a restore never overwrites data; choose a new or empty directory',

@@ -7,7 +7,7 @@ import { type Config, type ConfigFlags, readConfig } from '../../config/config.t
 import { readService, type ServiceConfig } from '../../config/service.ts'
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
-import type { Systemd } from '../../node/systemd/systemd.ts'
+import type { Systemd } from '../../systemd/systemd.ts'
 import { unknownCommand } from '../machine.ts'
 import { addExamples, joinValues } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
@@ -130,7 +130,7 @@ async function connectToSystemd(
   config: Config,
 ): Promise<Systemd | undefined> {
   if (service.notifySocket === undefined) return undefined
-  const { Systemd } = await import('../../node/systemd/systemd.ts')
+  const { Systemd } = await import('../../systemd/systemd.ts')
   return new Systemd(service.notifySocket, service, config)
 }
 

@@ -9,12 +9,12 @@ import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { Manifest } from '../../model/manifest.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
+import type { WorkerJob } from '../../runtime/main.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { HostNode } from '../host-node.ts'
 import { removeTree } from '../remove-tree.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { CommandOptions, Services } from '../service/services.ts'
-import type { WorkerJob } from '../worker/main.ts'
 import type { Cgroup } from './cgroup.ts'
 import {
   type Env,

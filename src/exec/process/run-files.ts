@@ -1,7 +1,7 @@
 /** Writes the files that every instance reads under its own uid, whatever the umask is. */
 import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { workerSource } from '../worker/source.ts'
+import { workerSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
 import type { SandboxOptions } from './sandbox.ts'
 import { rubySource } from './unbuffered.ts'

@@ -1,9 +1,9 @@
 /** The commands that a service finds on its PATH, and the rest of its environment. */
 import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
 import { type Env, runtimeEnv, runtimeScript, workerEnv } from '../process/environment.ts'
 import { nodeHeapFlags } from '../process/heaps.ts'
-import { cutDestroyedResponses, rethrowHandlerErrors } from '../worker/node-errors.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { packageManagerSource } from './package-manager/source.ts'
 import { preferInstalledPackages, serveExportsOnlyAsBun } from './preload.ts'

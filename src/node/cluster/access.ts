@@ -12,9 +12,9 @@ import type { Logger } from '../../base/log.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { Config } from '../../config/config.ts'
+import { Rotation } from '../../keys/rotation.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { NodeCatchUp } from '../catch-up.ts'
-import { Rotation } from '../keys/rotation.ts'
 import type { ClusterNode } from './cluster.ts'
 
 export interface AccessNode extends Disposable {

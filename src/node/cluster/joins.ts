@@ -7,12 +7,12 @@ import type { ClusterCa } from '../../cluster/join/ca.ts'
 import { JoinServer } from '../../cluster/join/server.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'
 import { addressRefusal, joinRefusal } from '../../cluster/members/upgrade.ts'
+import type { NodeKeys } from '../../keys/keys.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
 import type { Node } from '../../model/objects.ts'
 import type { Store } from '../../store/replica.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import { joinTokensVersion } from '../../store/state/kinds/join-tokens.ts'
-import type { NodeKeys } from '../keys/keys.ts'
 
 export function makeJoins(deps: {
   readonly store: Store

@@ -17,11 +17,11 @@ import { RaftLogger } from '../../cluster/raft-logger.ts'
 import type { Config } from '../../config/config.ts'
 import type { Slices } from '../../exec/process/slices.ts'
 import type { DamageReports } from '../../health/damage.ts'
+import { noteStart } from '../../health/safe-mode.ts'
 import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import { combineObservers, noObserver } from '../../raft/observer.ts'
 import type { Store, StoreOptions } from '../../store/replica.ts'
 import { commandVersion } from '../../store/state/codec.ts'
-import { noteStart } from '../safe-mode.ts'
 import { openOrRepair } from './start-repair.ts'
 
 /** The shortest election timeout and the heartbeat interval, in ticks. */

@@ -7,7 +7,7 @@ import {
   instanceHandlers,
 } from '../../cluster/instances.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
-import { ClusterLogs } from '../../cluster/logs/logs.ts'
+import { ClusterLogs } from '../../logs/cluster/logs.ts'
 import type { Store } from '../../store/replica.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'

@@ -1,5 +1,5 @@
 /** Runs the trial start of a web service on a node whose runtime fits it. */
-import type { TryStart } from '../../api/fnd/trials.ts'
+import type { TryStart } from '../../api/deploy/trials.ts'
 import { type ErrorCode, FndError, type StartFailure } from '../../base/errors.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'

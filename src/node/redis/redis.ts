@@ -1,5 +1,5 @@
 /** Loads the Redis service when an app first uses it, and gives instances their `REDIS_URL`. */
-import type { RedisReport, RedisReports } from '../../api/fnd/redis.ts'
+import type { RedisReport, RedisReports } from '../../api/functions/redis.ts'
 import { FndError } from '../../base/errors.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import type { RedisNodeDeps, RedisService } from './service.ts'

@@ -1,6 +1,6 @@
 /** Wires the Redis service: the replicated keys, pub/sub, the connections and their ports. */
 import { join } from 'node:path'
-import type { RedisReport } from '../../api/fnd/redis.ts'
+import type { RedisReport } from '../../api/functions/redis.ts'
 import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault } from '../../base/faults.ts'
@@ -10,6 +10,7 @@ import type { Warning } from '../../cluster/members/control.ts'
 import type { Config } from '../../config/config.ts'
 import { listenInNetworkOf, whyNetworksAreClosed } from '../../exec/docker/enter-network.ts'
 import type { FnSpec } from '../../exec/driver.ts'
+import { hasOwnRedisUrl } from '../../exec/specs/secrets.ts'
 import type { TlsTerminator } from '../../http/server/tls.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { App, Fn } from '../../model/objects.ts'
@@ -29,7 +30,6 @@ import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/red
 import type { OpenAddresses } from '../addresses.ts'
 import type { PeerCalls } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
-import { hasOwnRedisUrl } from '../secrets.ts'
 import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
 
 export interface RedisNodeDeps {

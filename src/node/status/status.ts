@@ -8,10 +8,10 @@ import type { Config } from '../../config/config.ts'
 import type { Check } from '../../health/checks.ts'
 import { DiskSpace } from '../../health/disk.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
+import { watchHost } from '../../status/host-problems.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import { openDiskFailover } from '../cluster/disk-failover.ts'
 import type { ExecNode } from '../exec.ts'
-import { watchHost } from './host-problems.ts'
 
 export interface NodeStatusDeps {
   readonly config: Config

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Glob } from 'bun'
-import { type ScaleReport, scaleApi } from '../../../src/api/fnd/scale.ts'
+import { type ScaleReport, scaleApi } from '../../../src/api/cluster/scale.ts'
 import { ClusterFixture } from '../../api/cluster-fixture.ts'
 import { openApi, token } from '../../api/harness.ts'
 import { bareEnv, cliBinary } from '../../cli/run-cli.ts'

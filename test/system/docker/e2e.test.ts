@@ -6,7 +6,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
 import { binary, type Deployed, Fnd, randomFrom, rssBytes } from '../../e2e/fnd.ts'
-import { StreamReceiver } from '../../exec/syslog-receiver.ts'
+import { StreamReceiver } from '../../logs/syslog/receiver.ts'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { noSignal, specOf } from '../../contract/driver.ts'
-import { callTrigger, driver, output, testDir } from '../../exec/worker-forms-setup.ts'
+import { callTrigger, driver, output, testDir } from '../../runtime/forms-setup.ts'
 import { until } from '../../until.ts'
 
 const python = '/usr/bin/python3'

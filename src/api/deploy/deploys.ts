@@ -1,0 +1,312 @@
+/** Creates or updates a function, its app and its trigger in one atomic change. */
+import { Elysia, t } from 'elysia'
+import { FndError } from '../../base/errors.ts'
+import type { HostFields } from '../../model/hosts.ts'
+import { methodsOverlap } from '../../model/methods.ts'
+import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
+import { processCountsOf } from '../../model/process-types.ts'
+import { digestSetting } from '../../model/settings.ts'
+import type { Outcome } from '../../store/state/applied.ts'
+import type { ObjectCommand } from '../../store/state/commands.ts'
+import { patchedFn } from '../../store/state/kinds/fns.ts'
+import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
+import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
+import type { Reads } from '../../store/state/state.ts'
+import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
+import { type VersionDeps, versionSchema, versionToWire } from '../functions/versions.ts'
+import { deployedHosts, serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
+import {
+  checkFnStarts,
+  defaultsFor,
+  type EnvironmentDeps,
+  fetchBundles,
+} from '../objects/environment.ts'
+import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/json.ts'
+import { fnSchema, triggerSchema, wireObject } from '../objects/schemas.ts'
+import {
+  checkAddress,
+  type FnInput,
+  fnPatch,
+  newApp,
+  newFn,
+  newTrigger,
+  triggerPatch,
+} from '../objects/validate.ts'
+import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
+
+export const percentSchema = t.Number({
+  multipleOf: 1,
+  minimum: 0,
+  maximum: 100,
+  description: 'The share of calls that a new version gets. Default 100: it becomes current.',
+})
+
+export const hostSchemas = {
+  host: t.Optional(
+    t.Union([t.String(), t.Array(t.String())], {
+      description: "The trigger's `fnd.io/host`. An empty list removes it. Default: unchanged.",
+    }),
+  ),
+  share_host: t.Optional(
+    t.Boolean({ description: '`host` may be a path under a host name of another app.' }),
+  ),
+  redirect_www: t.Optional(
+    t.Boolean({ description: "The trigger's `fnd.io/redirect-www`. Default: unchanged." }),
+  ),
+}
+
+export const deployBody = wireObject(
+  {
+    ...fnSchema.properties,
+    app: t.String({ description: 'Name of the app, which is created if it does not exist.' }),
+    has_trigger: t.Optional(
+      t.Boolean({ description: 'Create or update a trigger. Otherwise triggers are unchanged.' }),
+    ),
+    source: t.Optional(
+      t.String({ description: "The trigger's path. Default: unchanged, or the function's name." }),
+    ),
+    ...hostSchemas,
+    percent: t.Optional(percentSchema),
+    is_app: t.Optional(
+      t.Boolean({ description: 'The code has its own routes, so `/*` is appended to the source.' }),
+    ),
+  },
+  'A function, its app and its trigger, identified by name.',
+)
+
+export const deploySchema = t.Object(
+  {
+    app: t.Any(),
+    fn: fnSchema,
+    trigger: t.Nullable(triggerSchema),
+    version: versionSchema,
+    processes: t.Optional(
+      t.Record(t.String(), t.Number(), { description: "Counts of a Procfile's other types." }),
+    ),
+    has_web: t.Optional(t.Boolean({ description: 'False for a service without `web`.' })),
+    widened_from: t.Optional(
+      t.String({ description: 'The former exact source, which is now a prefix for all versions.' }),
+    ),
+  },
+  { description: 'The objects after the deploy.' },
+)
+
+const deployRoute = {
+  body: deployBody,
+  detail: {
+    tags: ['Functions'],
+    security,
+    summary: 'Deploy a function and its trigger',
+    description: 'Atomic: if the path is already in use, nothing changes.',
+    responses: responses({ 200: json('Deploy', 'The deployed objects') }, 400, 409, 413, 503),
+  },
+}
+
+interface DeployInput extends FnInput, HostFields {
+  readonly app: string
+  readonly has_trigger?: boolean
+  readonly source?: string
+  readonly is_app?: boolean
+  readonly percent?: number
+}
+
+export type DeployDeps = VersionDeps & EnvironmentDeps
+
+interface Plan {
+  readonly app: App
+  readonly commands: readonly ObjectCommand[]
+  readonly wanted: Fn
+  readonly triggerId: string | undefined
+  readonly formerSource?: string | undefined
+}
+
+const one = { after: '', limit: 1 }
+const all = { after: '', limit: 2 ** 31 - 1 }
+
+export function deploysApi(deps: DeployDeps) {
+  const { state } = deps
+  return new Elysia().post(
+    '/fnd/v1/deploys',
+    async ({ body, request }) => {
+      await fetchBundles(deps, [body])
+      // The plan depends on the triggers that exist, which applying it does not check again.
+      if (body.has_trigger === true) await deps.readBarrier.linearize()
+      const own = withVisit(deps, request)
+      const { triggerId, ...plan } = await proposePlan(own, () => planOf(own, body))
+      const now = { fn: state.fn(plan.wanted.id), trigger: state.trigger(triggerId ?? ''), ...plan }
+      return jsonResponse(deployedToWire(deps, request, now))
+    },
+    deployRoute,
+  )
+}
+
+interface Deployed {
+  readonly fn: Fn | undefined
+  readonly trigger: Trigger | undefined
+  /** The function as it was deployed, which may have become a version beside the current one. */
+  readonly wanted: Fn | undefined
+  /** The source of the trigger before the deploy. */
+  readonly formerSource?: string | undefined
+}
+
+export function deployedToWire(
+  deps: DeployDeps,
+  request: Request,
+  { fn, trigger, wanted, formerSource }: Deployed,
+) {
+  const app = fn && deps.state.app(fn.appId)
+  // A concurrent request may have deleted them.
+  if (app === undefined || fn === undefined) throw new FndError('fn-not-found')
+  const base = publicBase(deps.config, request)
+  const versions = deps.state.versions(fn)
+  const current = currentOf(versions)
+  const content = contentOf(wanted ?? fn)
+  const version = [current, ...versions].find(one => Bun.deepEquals(one.content, content))
+  const service = serviceOf(deps, fn)
+  const counts = service && processCountsOf(service, fn.annotations)
+  const isWidened = formerSource?.endsWith('/*') === false && trigger?.source.endsWith('/*')
+  return {
+    app: appToWire(app),
+    fn: fnToWire(fn, base),
+    trigger: trigger ? triggerToWire(trigger, { base, appName: app.name }) : null,
+    version: versionToWire(deps, fn, version ?? current, base),
+    ...(counts?.size ? { processes: Object.fromEntries(counts) } : {}),
+    ...(takesRequests(deps, fn) ? {} : { has_web: false }),
+    ...(isWidened && versions.length > 1 ? { widened_from: formerSource } : {}),
+  }
+}
+
+const triesMax = 5
+
+/** Plans again after a conflict, because a concurrent deploy may have created the same objects. */
+export async function proposePlan<P extends Pick<Plan, 'commands'>>(
+  deps: WithVisit<AdminDeps>,
+  makePlan: () => P,
+): Promise<P> {
+  let before = ''
+  for (let tries = 1; ; tries++) {
+    const plan = makePlan()
+    if (plan.commands.length === 0) return plan
+    const outcome = await propose(deps, plan.commands)
+    if (outcome.ok) return plan
+    const kinds = plan.commands.map(command => command.type).join()
+    if (kinds === before || tries === triesMax) throw new FndError(outcome.code)
+    before = kinds
+  }
+}
+
+async function propose(
+  { state, visit }: WithVisit<AdminDeps>,
+  commands: readonly ObjectCommand[],
+): Promise<Outcome> {
+  try {
+    return await visit.propose({ type: 'batch', commands })
+  } catch (error) {
+    if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
+  }
+  // An older node may support neither batches nor versions. All steps are checked before the first.
+  const steps = commands.map(one =>
+    one.type === 'fn.deploy' && one.percent === 100 ? { ...one, type: 'fn.update' as const } : one,
+  )
+  await state.checkUpgrade(steps)
+  let outcome: Outcome = { ok: true, object: null }
+  for (const step of steps) {
+    if (outcome.ok) outcome = await visit.propose(step)
+  }
+  return outcome
+}
+
+export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput): Plan {
+  const { state } = deps
+  const [known] = state.apps({ name: input.app }, one)
+  const app = known ?? newApp({ name: input.app }, stampFrom(deps))
+  const [old] = known ? state.fns({ appId: app.id, name: input.name ?? '' }, one) : []
+  const update = old && deployCommand(deps, old, input, input.percent)
+  const wanted = old && update ? patchedFn(old, update.patch) : newDeployedFn(deps, app, input)
+  checkFnStarts(deps, app, wanted)
+  const commands: ObjectCommand[] = known ? [] : [{ type: 'app.create', app }]
+  commands.push(update ?? { type: 'fn.create', fn: wanted })
+  const hasTrigger = input.has_trigger === true && takesRequests(deps, wanted)
+  const trigger = hasTrigger ? triggerCommand(deps, app, wanted, input) : undefined
+  if (typeof trigger !== 'object') return { app, commands, wanted, triggerId: trigger }
+  const triggerId = trigger.type === 'trigger.create' ? trigger.trigger.id : trigger.id
+  const formerSource = state.trigger(triggerId)?.source
+  return { app, commands: [...commands, trigger], wanted, triggerId, formerSource }
+}
+
+export function newDeployedFn(deps: AdminDeps & EnvironmentDeps, app: App, input: FnInput): Fn {
+  const annotations = Object.entries(input.annotations ?? {}).filter(([, value]) => value !== '')
+  const whole = { ...input, app_id: app.id, annotations: Object.fromEntries(annotations) }
+  return { ...newFn(whole, stampFrom(deps), defaultsFor(deps, input)), shape: app.shape }
+}
+
+export function deployCommand({ clock }: AdminDeps, old: Fn, input: FnInput, percent = 100) {
+  // `fnPatch` drops an unchanged digest when the image's name changes; a deploy means to keep it.
+  const isPinned = Boolean(input.annotations?.[digestSetting])
+  const patch = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
+  return { type: 'fn.deploy', id: old.id, atMs: clock.nowMs(), patch, percent } as const
+}
+
+type TriggerCommand = Extract<ObjectCommand, { type: 'trigger.create' | 'trigger.update' }>
+
+/** Returns the id of the existing trigger if it needs no change. */
+function triggerCommand(
+  deps: WithVisit<DeployDeps>,
+  app: App,
+  fn: Fn,
+  input: DeployInput,
+): TriggerCommand | string {
+  const { state } = deps
+  const { source: wanted } = input
+  // A deploy without a trial start does not know that a service has its own routes.
+  const isApp = input.is_app === true || serviceOf(deps, fn) !== undefined
+  const existing = state.triggers({ appId: fn.appId, fnId: fn.id }, all)
+  const given = wanted && widenToPrefix(wanted, isApp)
+  const same = existing.find(one => !given || addressOf(one.source) === addressOf(given))
+  const old = same ?? existing.find(({ name }) => name === triggerNameOf(fn))
+  const source = given || widenToPrefix(old?.source ?? `/${fn.name}`, isApp)
+  const isElsewhere = old === undefined || addressOf(old.source) !== addressOf(source)
+  if (isElsewhere) checkFree(state, fn, source, old?.annotations)
+  const hosts = deployedHosts(deps, { app, fn, input, source, old: old?.annotations ?? {} })
+  const annotations = Object.keys(hosts).length > 0 ? { annotations: hosts } : {}
+  if (old === undefined) {
+    const fields = { name: triggerNameOf(fn), app_id: fn.appId, fn_id: fn.id, type: 'http' }
+    const trigger = newTrigger({ ...fields, source, ...annotations }, stampFrom(deps))
+    checkAddress(deps, trigger)
+    return { type: 'trigger.create', trigger }
+  }
+  const patch = triggerPatch({ ...annotations, source }, old)
+  const trigger = patchedTrigger(old, patch)
+  if (Bun.deepEquals(trigger, old)) return old.id
+  checkAddress(deps, trigger)
+  return { type: 'trigger.update', id: old.id, atMs: deps.clock.nowMs(), patch }
+}
+
+/** A function name may contain characters that a trigger name may not. */
+export function triggerNameOf({ name }: Pick<Fn, 'name'>): string {
+  return name.replace(/[^\w-]/g, '-')
+}
+
+export function widenToPrefix(source: string, isApp: boolean): string {
+  return isApp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
+}
+
+/** `/api` and `/api/*` count as the same address. */
+function addressOf(source: string): string {
+  return source.replace(/\/\*?$/, '')
+}
+
+function checkFree(
+  state: Reads,
+  fn: Pick<Fn, 'id' | 'appId'>,
+  source: string,
+  annotations: Annotations = {},
+): void {
+  const address = addressOf(source)
+  const occupants = [address, `${address}/`, `${address}/*`].flatMap(one =>
+    state.triggersAt(fn.appId, one),
+  )
+  if (occupants.some(one => one.fnId !== fn.id && methodsOverlap(one.annotations, annotations))) {
+    throw new FndError('trigger-source-exists', { field: 'source' })
+  }
+}

@@ -1,0 +1,112 @@
+/** Parses the query parameters of the log routes. Pure. */
+import { t } from 'elysia'
+import { FndError } from '../../base/errors.ts'
+import type { Cursor } from '../../logs/cluster/merge.ts'
+import type { LogQuery } from '../../logs/cluster/nodes.ts'
+import type { Stream } from '../../logs/local/log-line.ts'
+import { timeForms, timeRangeFrom } from '../time-range.ts'
+
+const linesMax = 100_000
+const linesDefault = 100
+const grepLengthMax = 256
+
+const optional = (description: string) => t.Optional(t.String({ description }))
+
+export const newestParameters = {
+  lines: optional(
+    `Number of recent lines, 0 to ${linesMax} or \`all\`; ${linesDefault} by default`,
+  ),
+  follow: optional('`1` streams new lines until the client disconnects'),
+}
+
+export const searchParameters = {
+  app_id: optional('Only this app, including its deleted functions'),
+  fn_id: optional('Only this function'),
+  call_id: optional('Only this call; `lines` then defaults to `all`'),
+  since: optional(`From ${timeForms}; \`lines\` then defaults to \`all\``),
+  until: optional('Before this time, given like `since`'),
+  grep: optional(`Only lines that contain this text, of up to ${grepLengthMax} characters`),
+  ignore_case: optional('`1` makes `grep` ignore case'),
+  stream: optional('Only `stdout` or `stderr`'),
+  before: optional('Only lines before the one with this `cursor`'),
+  after: optional('Only lines after the one with this `cursor`'),
+  ...newestParameters,
+}
+
+export type LogParameters = {
+  readonly [Name in keyof typeof searchParameters]?: string | undefined
+}
+
+export interface LogRequest extends LogQuery {
+  readonly isFollowed: boolean
+}
+
+/** Throws `FndError`. */
+export function logRequestFrom(given: LogParameters, nowMs: number): LogRequest {
+  const appId = parseId(given, 'app_id')
+  const filter = {
+    appIds: appId === undefined ? undefined : [appId],
+    fnId: parseId(given, 'fn_id'),
+    callId: parseId(given, 'call_id'),
+    ...timeRangeFrom(given, nowMs),
+    stream: parseStream(given.stream),
+    grep: given.grep || undefined,
+    ignoresCase: parseSwitch(given, 'ignore_case'),
+  }
+  if ((filter.grep?.length ?? 0) > grepLengthMax) {
+    throw invalid('grep', `must have at most ${grepLengthMax} characters`)
+  }
+  const [after, before] = [parseCursor(given, 'after'), parseCursor(given, 'before')]
+  const isFollowed = parseSwitch(given, 'follow')
+  if (isFollowed && (filter.untilMs ?? before) !== undefined) {
+    throw invalid('follow', 'cannot be combined with until or before')
+  }
+  const isBounded = (filter.callId ?? filter.sinceMs) !== undefined
+  const lines = parseLines(given.lines, isBounded ? Infinity : linesDefault)
+  const hasUnfinished = lines === Infinity && !isFollowed && before === undefined
+  return { filter, after, before, lines, isFollowed, hasUnfinished }
+}
+
+export function cursorText({ number, node }: Cursor): string {
+  return `${number}-${node}`
+}
+
+function invalid(field: string, problem: string): FndError {
+  return new FndError('invalid-field', { field, detail: `${field} ${problem}` })
+}
+
+function parseId(given: LogParameters, field: 'app_id' | 'fn_id' | 'call_id'): string | undefined {
+  const text = given[field]
+  if (text === undefined || /^\w{26}$/.test(text)) return text
+  throw invalid(field, 'must be an id of 26 characters')
+}
+
+function parseStream(text: string | undefined): Stream | undefined {
+  if (!text || text === 'stdout' || text === 'stderr')
+    return (text || undefined) as Stream | undefined
+  throw invalid('stream', 'must be stdout or stderr')
+}
+
+function parseCursor(given: LogParameters, field: 'after' | 'before'): Cursor | undefined {
+  const text = given[field]
+  if (!text) return undefined
+  const [, number, node] = (/^(\d+)-(\d+)$/.exec(text) ?? []).map(Number)
+  if (number !== undefined && node !== undefined && Number.isSafeInteger(number + 1)) {
+    return { number, node }
+  }
+  throw invalid(field, 'must be the cursor of a line')
+}
+
+function parseLines(text: string | undefined, fallback: number): number {
+  if (!text) return fallback
+  if (text === 'all') return Infinity
+  if (/^\d+$/.test(text) && Number(text) <= linesMax) return Number(text)
+  throw invalid('lines', `must be a whole number from 0 to ${linesMax}, or all`)
+}
+
+function parseSwitch(given: LogParameters, field: 'follow' | 'ignore_case'): boolean {
+  const text = given[field]
+  if (text === undefined || text === '0' || text === 'false') return false
+  if (text === '' || text === '1' || text === 'true') return true
+  throw invalid(field, 'must be 1 or 0')
+}

@@ -1,0 +1,173 @@
+/** Wires backups: a snapshot of the state, the bundles that it needs, and the keys. */
+
+import { tokenFile } from '../api/auth.ts'
+import type { Backup, Backups } from '../api/cluster/backup.ts'
+import { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import { version } from '../base/version.ts'
+import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
+import type { ReplicatedBundles } from '../cluster/files/bundles.ts'
+import type { NodeKeys } from '../keys/keys.ts'
+import type { Store } from '../store/replica.ts'
+import { secretsKeyFile } from '../store/secrets.ts'
+import {
+  type BackupPart,
+  exportBackup,
+  partOfBody,
+  partOfBundle,
+  partOfBytes,
+} from '../store/snapshot/backup.ts'
+import type { TakenSnapshot } from '../store/snapshot/snapshots.ts'
+
+interface BackupSources {
+  readonly store: Store
+  readonly keys: NodeKeys
+  readonly replicator: ReplicatedBundles
+  readonly bodies: ReplicatedBodies
+  readonly log: Logger
+}
+
+/** Interval at which a backup's bundles are protected from collection during a slow download. */
+const keepEveryMs = 5 * 60_000
+
+export function makeBackups(sources: BackupSources): Backups {
+  return {
+    open: async () => {
+      // A call that is waiting in the snapshot may finish and be deleted meanwhile; keep its body.
+      const { queue } = sources.store
+      const bodies = [...queue.files()].filter(hash => queue.bodies.touch(hash))
+      const snapshot = await sources.store.snapshots.take()
+      try {
+        return await buildBackup(sources, snapshot, bodies)
+      } catch (cause) {
+        await snapshot[Symbol.asyncDispose]()
+        throw cause
+      }
+    },
+  }
+}
+
+async function buildBackup(
+  sources: BackupSources,
+  snapshot: TakenSnapshot,
+  bodiesBefore: readonly string[],
+): Promise<Backup> {
+  const { store, keys } = sources
+  const damaged: string[] = []
+  const { bundles, missing } = await collectBundles(sources, snapshot.bundles, damaged)
+  const bodies = await collectBodies(sources, bodiesBefore, damaged)
+  if (damaged.length > 0) sources.log.error({ damaged }, 'backup omits damaged files')
+  const files = store.queue.bodies
+  const { clusterId, nodeId } = store.identity
+  const parts = [
+    partOfBytes(secretsKeyFile, keys.secrets.exportKey()),
+    partOfBytes(tokenFile, new TextEncoder().encode(`${keys.adminTokens.current.text}\n`)),
+    ...bundles,
+    ...bodies.map(hash => partOfBody(hash, files.sizeOf(hash) ?? 0, () => files.read(hash))),
+  ]
+  const origin = { version, clusterId, nodeId, createdMs: Date.now() }
+  const held = new AsyncDisposableStack()
+  held.use(snapshot)
+  const keepTimer = setInterval(() => {
+    for (const hash of snapshot.bundles) store.bundles.touch(hash)
+    for (const hash of bodies) files.touch(hash)
+  }, keepEveryMs)
+  held.defer(() => clearInterval(keepTimer))
+  return {
+    body: disposeAfter(exportBackup(snapshot, origin, parts, missing), held),
+    index: snapshot.index,
+    fileName: `fnd-${snapshot.index}.backup`,
+    missing,
+    damaged,
+  }
+}
+
+/**
+ * Fetches the bundles that this node lacks. A bundle that no node has is left out, because the rest
+ * is still worth saving. Rejects with `bundle-unreachable` if an unreachable node may have one.
+ */
+async function collectBundles(
+  { store, replicator, log }: BackupSources,
+  hashes: readonly string[],
+  damaged: string[],
+) {
+  const bundles: BackupPart[] = []
+  const missing: string[] = []
+  const trees: string[] = []
+  for (const hash of hashes) {
+    const isHeld = await tryFetch(replicator.ensureWhole(hash), damaged)
+    if (store.bundles.trees.touch(hash)) {
+      trees.push(hash)
+      continue
+    }
+    const tar = isHeld ? store.bundles.tar(hash) : undefined
+    if (tar === undefined) {
+      missing.push(hash)
+      continue
+    }
+    store.bundles.touch(hash)
+    bundles.push(partOfBundle(hash, tar.bytes, () => mustTar(store, hash)))
+  }
+  if (missing.length > 0) log.warn({ bundles: missing }, 'backup omits bundles that no node has')
+  const { partsOfTrees } = await import('../store/bundles/trees/archive.ts')
+  return { bundles: [...bundles, ...(await partsOfTrees(store.bundles.trees, trees))], missing }
+}
+
+/** Hashes of the bodies of queued calls. As with bundles, only what no node has is left out. */
+async function collectBodies(
+  { store, bodies, log }: BackupSources,
+  before: readonly string[],
+  damaged: string[],
+) {
+  const hashes = [...new Set([...before, ...store.queue.files()])]
+  const held: string[] = []
+  for (const hash of hashes) {
+    if (await tryFetch(bodies.ensure(hash), damaged)) held.push(hash)
+    await new Promise(resolve => setImmediate(resolve))
+  }
+  const count = hashes.length - held.length
+  if (count > 0) log.warn({ count }, 'backup omits call bodies that no node has')
+  return held
+}
+
+/** False if no node has a good copy. Adds the description of a damaged file to `damaged`. */
+async function tryFetch(fetching: Promise<void>, damaged: string[]): Promise<boolean> {
+  try {
+    await fetching
+    return true
+  } catch (cause) {
+    if (!(cause instanceof FndError)) throw cause
+    const { code, detail = '' } = cause
+    if (code === 'bundle-damaged' || code === 'body-damaged') damaged.push(detail)
+    else if (code !== 'bundle-not-found' && code !== 'body-not-found') throw cause
+    return false
+  }
+}
+
+function mustTar(store: Store, hash: string): AsyncIterable<Uint8Array> {
+  const tar = store.bundles.tar(hash)
+  if (tar === undefined) throw new FndError('backup-failed', { detail: `${hash} was removed` })
+  return tar.chunks
+}
+
+/** Disposes of `held` when the body has been read, or is dropped unread. */
+function disposeAfter(
+  body: AsyncGenerator<Uint8Array>,
+  held: AsyncDisposable,
+): AsyncIterable<Uint8Array> {
+  const finish = async (): Promise<IteratorResult<Uint8Array>> => {
+    await body.return(undefined)
+    await held[Symbol.asyncDispose]()
+    return { done: true, value: undefined }
+  }
+  const next = async (): Promise<IteratorResult<Uint8Array>> => {
+    try {
+      const step = await body.next()
+      return step.done === true ? await finish() : step
+    } catch (cause) {
+      await finish()
+      throw cause
+    }
+  }
+  return { [Symbol.asyncIterator]: () => ({ next, return: finish }) }
+}

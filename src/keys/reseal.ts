@@ -1,0 +1,127 @@
+/** Re-encrypts stored values, and commands that a rotation has overtaken, with the newest key. */
+import { FndError } from '../base/errors.ts'
+import { ownerOfLogin } from '../model/objects.ts'
+import type { SecretBox } from '../store/secrets.ts'
+import type { Outcome } from '../store/state/applied.ts'
+import type { Command } from '../store/state/commands.ts'
+import { ownerOfRedisPassword } from '../store/state/kinds/redis.ts'
+import { isSealedBefore, type SealedValue, sealedTables } from '../store/state/kinds/sealed.ts'
+import { mapSealed } from '../store/state/kinds/sealed-commands.ts'
+import { ownerOfSecret } from '../store/state/kinds/secrets.ts'
+import type { Reads, State } from '../store/state/state.ts'
+import { accountKeyOwner, keyOwner } from '../tls/stored.ts'
+
+/** Small enough to delay no heartbeat, and for one log entry: a value has up to 86 KiB. */
+const pageLength = 64
+
+function ownerOf({ table, key }: SealedValue): string {
+  const [first = '', second = '', third = '', fourth = ''] = key
+  switch (table) {
+    case 'secrets':
+      return ownerOfSecret({ appId: first, fnId: second }, third)
+    case 'rollout_secrets':
+      return ownerOfSecret({ appId: second, fnId: third }, fourth)
+    case 'registries':
+      return ownerOfLogin({ appId: first, host: second })
+    case 'redis_apps':
+      return ownerOfRedisPassword(first)
+    case 'certificates':
+      return keyOwner(first)
+    case 'acme_accounts':
+      return accountKeyOwner(first)
+  }
+}
+
+function describe(state: Reads, { table, key: [first = '', second = '', third] }: SealedValue) {
+  const app = state.app(first)?.name
+  switch (table) {
+    case 'secrets':
+      return `the secret ${third} of ${[app, state.fn(second)?.name].filter(Boolean).join('/')}`
+    case 'rollout_secrets':
+      return `a former secret of ${state.app(second)?.name}/${state.fn(first)?.name}`
+    case 'registries':
+      return `the credentials of ${app} for ${second}`
+    case 'redis_apps':
+      return `the Redis password of ${app}`
+    case 'certificates':
+      return `the key of the certificate ${first}`
+    case 'acme_accounts':
+      return `the ACME account at ${first}`
+  }
+}
+
+async function* sealedPages(state: Reads, signal: AbortSignal) {
+  for (const table of sealedTables) {
+    for (let after: readonly string[] | undefined = []; after !== undefined; ) {
+      await new Promise(resolve => setImmediate(resolve))
+      if (signal.aborted) throw new FndError('shutting-down')
+      const page: SealedValue[] = state.sealedPage(table, after, pageLength)
+      yield page
+      after = page[pageLength - 1]?.key
+    }
+  }
+}
+
+/** How many of a few stored values the box decrypts. Undefined if there are none. */
+export function countReadableSample(state: Reads, secrets: SecretBox): number | undefined {
+  const sample = sealedTables.flatMap(table => state.sealedPage(table, [], pageLength))
+  if (sample.length === 0) return undefined
+  return sample.filter(value => secrets.open(value.sealed, ownerOf(value)) !== undefined).length
+}
+
+/** Counts the stored values that this node can decrypt, and those that it cannot. */
+export async function surveySealed(state: Reads, secrets: SecretBox, signal: AbortSignal) {
+  const found = { readable: 0, unreadable: 0, example: '' }
+  for await (const page of sealedPages(state, signal)) {
+    for (const value of page) {
+      const isReadable = secrets.open(value.sealed, ownerOf(value)) !== undefined
+      found[isReadable ? 'readable' : 'unreadable'] += 1
+      if (!isReadable) found.example ||= describe(state, value)
+    }
+  }
+  return found
+}
+
+/**
+ * Finishes the rotation to `generation`, which this node has applied. One pass suffices, because no
+ * value can be stored under an older key any more. Several nodes may do this at once.
+ */
+export async function resealAll(
+  state: State,
+  secrets: SecretBox,
+  generation: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const propose = async (command: Command) => {
+    const outcome = await state.propose(command)
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+  for await (const page of sealedPages(state, signal)) {
+    const values = page.flatMap(value => {
+      if (!isSealedBefore(value.sealed, generation)) return []
+      const sealed = secrets.reseal(value.sealed, ownerOf(value))
+      return sealed === undefined ? [] : [{ ...value, sealed }]
+    })
+    if (values.length > 0) await propose({ type: 'secrets-key.reseal', generation, values })
+  }
+  await propose({ type: 'secrets-key.complete', generation })
+}
+
+/**
+ * Proposes a command again if the key was rotated after its values were encrypted. `propose`
+ * resolves when this node has applied the refusal, and so has the new key.
+ */
+export function proposeSealed(
+  secrets: SecretBox,
+  command: Command,
+  propose: (command: Command) => Promise<Outcome>,
+): Promise<Outcome> {
+  // Other commands are spared the extra promise, which is measurable.
+  if (mapSealed(command, ({ sealed }) => sealed) === undefined) return propose(command)
+  return propose(command).then(outcome => {
+    if (outcome.ok || outcome.code !== 'secrets-key-replaced') return outcome
+    const reseal = (value: SealedValue) =>
+      secrets.reseal(value.sealed, ownerOf(value)) ?? value.sealed
+    return propose(mapSealed(command, reseal) ?? command)
+  })
+}

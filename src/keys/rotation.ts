@@ -1,0 +1,131 @@
+/** Rotates the admin token and the secrets key, and finishes a rotation that was interrupted. */
+
+import type { Propose, Rotations } from '../api/access/rotation-routes.ts'
+import { FndError, StartError } from '../base/errors.ts'
+import { every } from '../base/faults.ts'
+import type { Logger } from '../base/log.ts'
+import { countOf } from '../base/text.ts'
+import { broadcast } from '../cluster/broadcast.ts'
+import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { ClusterNode } from '../node/cluster/cluster.ts'
+import { newestKey } from '../store/key-ring.ts'
+import { resealAll, surveySealed } from './reseal.ts'
+
+const method = 'keys.catch-up'
+const peersMsMax = 5000
+const resumeEveryMs = 3000
+
+export class Rotation implements Rotations, Disposable {
+  readonly #cluster: ClusterNode
+  readonly #log: Logger
+  readonly #closing = new AbortController()
+  /** Runs only while a rotation of the secrets key is incomplete. */
+  #timer: Timer | undefined
+  #passes = 0
+
+  constructor(cluster: ClusterNode, handlers: PeerHandlerRegistry, log: Logger) {
+    this.#cluster = cluster
+    this.#log = log
+    handlers.register({ calls: { [method]: () => this.#catchUp().then(() => ({ head: null })) } })
+    cluster.store.onTable('secrets_key', () => this.#watch())
+    this.#watch()
+  }
+
+  async rotateAdminToken(text: string, graceMs: number, propose: Propose) {
+    const { state, keys } = this.#cluster
+    await this.#catchUp()
+    const { wrapper, adminTokens } = keys
+    if (adminTokens.find(text) !== undefined) {
+      const message = 'The new admin token must differ from the old one'
+      throw new FndError('invalid-field', { field: 'token', message })
+    }
+    const previous = adminTokens.current.text
+    await propose({
+      type: 'admin-token.rotate',
+      id: wrapper.idOf(text),
+      previousId: wrapper.idOf(previous),
+      wrapped: wrapper.wrapAdminToken(text, graceMs === 0 ? undefined : previous),
+      atMs: Date.now(),
+      graceMs,
+    })
+    const graceEndMs = state.adminToken()?.graceEndMs ?? 0
+    return { graceEndMs, pendingNodes: await this.#spread() }
+  }
+
+  async rotateSecretsKey(isForced: boolean, propose: Propose) {
+    const { state, keys, secrets } = this.#cluster
+    await this.#catchUp()
+    const before = state.secretsKey()?.generation ?? 0
+    const { readable, unreadable, example } = await surveySealed(
+      state,
+      secrets,
+      this.#closing.signal,
+    )
+    // This node's ring replaces all others. If it has a wrong key, that destroys the right one.
+    if (unreadable > 0 && !isForced) {
+      const detail =
+        `${countOf(unreadable, 'value')}, such as ${example}. Restore its secrets.key, or set ` +
+        'them again; --force gives them up'
+      throw new FndError('secrets-unreadable-here', { detail })
+    }
+    const ring = secrets.nextRing(before, Date.now())
+    const { generation } = newestKey(ring)
+    await propose({ type: 'secrets-key.rotate', generation, wrapped: keys.wrapper.wrapRing(ring) })
+    await this.#reseal(generation).catch(cause => {
+      if (!(cause instanceof FndError)) throw cause
+      throw new FndError('rotation-incomplete', { detail: cause.message, cause })
+    })
+    return { generation, values: readable, unreadable, pendingNodes: await this.#spread() }
+  }
+
+  [Symbol.dispose](): void {
+    this.#closing.abort()
+    clearInterval(this.#timer)
+  }
+
+  async #catchUp(): Promise<void> {
+    await this.#cluster.readBarrier.linearize()
+    this.#cluster.keys.caughtUp()
+  }
+
+  /** Resolves with the nodes that have not confirmed the rotation. */
+  async #spread(): Promise<number[]> {
+    const { peers, state, store } = this.#cluster
+    const request = { method, head: null, timeoutMs: peersMsMax }
+    const { responses } = await broadcast(peers, request, () => undefined)
+    if (this.#closing.signal.aborted) throw new FndError('outcome-unknown')
+    const confirmed = new Set([store.identity.nodeId, ...responses.map(({ node }) => node)])
+    return state.nodes().flatMap(({ id }) => (confirmed.has(id) ? [] : [id]))
+  }
+
+  async #reseal(generation: number): Promise<void> {
+    const { state, secrets } = this.#cluster
+    this.#passes += 1
+    try {
+      await resealAll(state, secrets, generation, this.#closing.signal)
+    } finally {
+      this.#passes -= 1
+    }
+    this.#log.info({ generation }, 'everything is encrypted with the new secrets key')
+  }
+
+  #watch(): void {
+    clearInterval(this.#timer)
+    const row = this.#closing.signal.aborted ? undefined : this.#cluster.state.secretsKey()
+    if (row === undefined || row.isComplete) return
+    this.#timer = every('rotating the secrets key', resumeEveryMs, () =>
+      this.#resume(row.generation),
+    ).unref()
+  }
+
+  async #resume(generation: number): Promise<void> {
+    const { member, identity } = this.#cluster.store
+    if (this.#passes > 0 || member.lead !== identity.nodeId) return
+    try {
+      await this.#reseal(generation)
+    } catch (error) {
+      if (!(error instanceof FndError || error instanceof StartError)) throw error
+      this.#log.warn({ reason: error.message }, 'cannot finish rotating the secrets key; retrying')
+    }
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * The wire format of log lines between nodes: one JSON array per line. Releases before 0.3.0 send
+ * and read only its first five elements. Pure.
+ */
+import { FndError } from '../../base/errors.ts'
+import type { LogLine, LogSource } from '../local/log-line.ts'
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+/** A line of output is at most 64 KiB, and JSON escapes some characters with six bytes. */
+const lineBytesMax = 1024 * 1024
+const newline = 10
+
+function textOf(line: LogLine): string {
+  const { number, timeMs, stream, callId, text, appId, appName, fnId, fnName } = line
+  const isError = stream === 'stderr' ? 1 : 0
+  const fields = [number, timeMs, isError, callId, text, appId, appName, fnId, fnName]
+  return `${JSON.stringify(fields)}\n`
+}
+
+export function encodeLines(lines: readonly LogLine[]): Uint8Array {
+  return encoder.encode(lines.map(textOf).join(''))
+}
+
+/** Encodes as many of the newest lines as fit, and says whether any were left out. */
+export function encodeNewest(
+  lines: readonly LogLine[],
+  bytesMax: number,
+): { readonly bytes: Uint8Array; readonly isCut: boolean } {
+  const bytes = encodeLines(lines)
+  if (bytes.length <= bytesMax) return { bytes, isCut: false }
+  const from = bytes.indexOf(newline, bytes.length - bytesMax - 1) + 1
+  return { bytes: bytes.subarray(from), isCut: true }
+}
+
+/** `source` is that of lines which name none. Throws `FndError`. */
+export function decodeLines(bytes: Uint8Array, source: LogSource): LogLine[] {
+  const texts = decoder.decode(bytes).split('\n')
+  return texts.filter(text => text !== '').map(text => parseLine(text, source))
+}
+
+function parseLine(text: string, source: LogSource): LogLine {
+  const [number, timeMs, isError, callId, output, ...names] = parseArray(text)
+  const isLine =
+    Number.isSafeInteger(number) &&
+    Number.isSafeInteger(timeMs) &&
+    Math.abs(timeMs as number) <= 8.64e15 &&
+    typeof callId === 'string' &&
+    typeof output === 'string' &&
+    names.slice(0, 4).every(name => typeof name === 'string')
+  if (!isLine) throw malformedError()
+  const [
+    appId = source.appId,
+    appName = source.appName,
+    fnId = source.fnId,
+    fnName = source.fnName,
+  ] = names as string[]
+  return {
+    number: number as number,
+    timeMs: timeMs as number,
+    callId,
+    appId,
+    appName,
+    fnId,
+    fnName,
+    stream: isError === 1 ? 'stderr' : 'stdout',
+    text: output,
+  }
+}
+
+function parseArray(text: string): readonly unknown[] {
+  try {
+    const value: unknown = JSON.parse(text)
+    return Array.isArray(value) ? value : []
+  } catch (cause) {
+    if (cause instanceof SyntaxError) return []
+    throw cause
+  }
+}
+
+function malformedError(): FndError {
+  return new FndError('peer-outcome-unknown', { detail: 'malformed log lines' })
+}
+
+/** Yields the lines of a stream in batches as they arrive, empty batches too. Throws `FndError`. */
+export async function* linesFrom(
+  body: AsyncIterable<Uint8Array>,
+  source: LogSource,
+): AsyncGenerator<LogLine[]> {
+  let rest: Uint8Array = new Uint8Array(0)
+  for await (const chunk of body) {
+    const end = chunk.lastIndexOf(newline) + 1
+    if (end === 0) {
+      rest = Buffer.concat([rest, chunk])
+      if (rest.length > lineBytesMax) throw malformedError()
+      continue
+    }
+    const lines = decodeLines(Buffer.concat([rest, chunk.subarray(0, end)]), source)
+    rest = chunk.slice(end)
+    yield lines
+  }
+}

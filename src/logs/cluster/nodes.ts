@@ -1,0 +1,174 @@
+/** Reads the output of any one node in the same way: this one, a peer, or one of an old release. */
+import { FndError } from '../../base/errors.ts'
+import { broadcastTimeoutMs } from '../../cluster/broadcast.ts'
+import { countOf, fieldOf, withStallTimeout } from '../../cluster/files/stream.ts'
+import type { Peers } from '../../cluster/link/types.ts'
+import type { NodeId } from '../../raft/core/types.ts'
+import {
+  type LogFilter,
+  type LogLine,
+  type LogSource,
+  lineMatcher,
+  noticeText,
+  numbersPerMs,
+  sourceOf,
+} from '../local/log-line.ts'
+import type { Page, PageRequest } from '../local/search.ts'
+import { decodeLines, linesFrom } from './lines.ts'
+import { logKeepaliveMs, type Output, type TailRequest, tail } from './local.ts'
+import type { Bounds } from './merge.ts'
+
+export interface NodesDeps {
+  readonly nodeId: NodeId
+  readonly peers: Pick<Peers, 'call' | 'download' | 'states'>
+  readonly output: Output
+  /** Older nodes send no more than a function's id. */
+  readonly sourceOf: (fnId: string) => LogSource | undefined
+}
+
+export interface LogQuery extends Bounds {
+  readonly filter: LogFilter
+  /** How many of the newest matching lines; may be `Infinity`. */
+  readonly lines: number
+  /** Appends the lines of the filter's call that have no newline yet. */
+  readonly hasUnfinished?: boolean
+}
+
+/** A node's lines as of one moment. */
+export interface NodeReader {
+  readonly node: NodeId
+  /** No line is numbered above it. */
+  readonly lastNumber: number
+  /** Where `tailOf` continues. It differs from `lastNumber` on an older node. */
+  readonly followAfter: number
+  /** The query's call runs or ran recently, though perhaps it printed nothing. */
+  readonly isKnown: boolean
+  /** Lines of the query's call that have no newline yet. */
+  readonly unfinished: readonly LogLine[]
+  /** Rejects with `FndError`. */
+  page(request: PageRequest): Promise<Page>
+}
+
+/** A page may wait for those of other searches, and for a slow disk. */
+const pageTimeoutMs = 30_000
+const stallMs = 5 * logKeepaliveMs
+const olderLinesMax = 10_000
+const olderBytesMax = 8 * 1024 * 1024
+const noSource = sourceOf({})
+
+/** Rejects with `FndError` if the node does not respond, or is too old for the query. */
+export async function openReader(
+  deps: NodesDeps,
+  node: NodeId,
+  query: LogQuery,
+): Promise<NodeReader> {
+  if (node !== deps.nodeId) {
+    return openPeer(deps, node, query).catch(cause => {
+      if (!isUnknownMethod(cause)) throw cause
+      return openOlderPeer(deps, node, query)
+    })
+  }
+  const { output } = deps
+  const [lastNumber, unfinished] = [output.store.mark(), output.unfinished(query.filter)]
+  return {
+    node,
+    lastNumber,
+    followAfter: lastNumber,
+    isKnown: unfinished !== undefined,
+    unfinished: unfinished ?? [],
+    page: request => output.store.page(request),
+  }
+}
+
+async function openPeer(
+  { peers }: NodesDeps,
+  node: NodeId,
+  { filter }: LogQuery,
+): Promise<NodeReader> {
+  const opened = await peers.call(node, 'logs.open', { filter }, { timeoutMs: broadcastTimeoutMs })
+  const lastNumber = countOf(opened.head, 'lastNumber')
+  return {
+    node,
+    lastNumber,
+    followAfter: lastNumber,
+    isKnown: fieldOf(opened.head, 'isKnown') === true,
+    unfinished: decodeLines(opened.body, noSource),
+    async page(request) {
+      const options = { timeoutMs: pageTimeoutMs }
+      const { head, body } = await peers.call(node, 'logs.page', request, options)
+      const lines = decodeLines(body, noSource)
+      const rest = fieldOf(head, 'rest')
+      if (rest === undefined) return { lines }
+      return { lines, rest: { after: countOf(rest, 'after'), before: countOf(rest, 'before') } }
+    },
+  }
+}
+
+/** A release before 0.3.0 has the lines of a call, and the newest lines of a function. */
+async function openOlderPeer(deps: NodesDeps, node: NodeId, query: LogQuery): Promise<NodeReader> {
+  const { fnId, callId, grep, stream, untilMs } = query.filter
+  const isNewest = (grep ?? stream ?? untilMs ?? query.before) === undefined
+  if (callId === undefined && !(fnId !== undefined && isNewest && query.lines <= olderLinesMax)) {
+    throw new FndError('peer-method-unknown')
+  }
+  // One line more shows whether the result is cut.
+  const request = { fnId, callId, lines: query.lines + 1, bytes: olderBytesMax }
+  const method = callId === undefined ? 'logs.fn' : 'logs.call'
+  const options = { timeoutMs: broadcastTimeoutMs }
+  const { head, body } = await deps.peers.call(node, method, request, options)
+  const ownerId = callId === undefined ? fnId : fieldOf(head, 'fnId')
+  const received = decodeLines(body, olderSourceOf(deps, String(ownerId ?? '')))
+  if (fieldOf(head, 'isCut') === true && received[0] !== undefined) {
+    const text = noticeText(`earlier lines of node ${node} omitted: too large to fetch`)
+    received.unshift({ ...received[0], stream: 'stderr', text })
+  }
+  // Its numbers count lines, and say nothing of the time.
+  let lastNumber = 0
+  const all = received.filter(lineMatcher(query.filter)).map(line => {
+    lastNumber = Math.max(lastNumber + 1, line.timeMs * numbersPerMs)
+    return { ...line, number: lastNumber }
+  })
+  return {
+    node,
+    lastNumber,
+    followAfter: callId === undefined ? countOf(head, 'lastNumber') : lastNumber,
+    // It does not say which app a call without output belongs to.
+    isKnown: fieldOf(head, 'isKnown') === true && query.filter.appIds === undefined,
+    unfinished: [],
+    async page({ range, isBackward }) {
+      const lines = all.filter(({ number }) => number > range.after && number < range.before)
+      return { lines: isBackward ? lines.reverse() : lines }
+    },
+  }
+}
+
+/** Follows a node until `signal` fires. Batches may be empty. Throws `FndError`. */
+export async function* tailOf(
+  deps: NodesDeps,
+  node: NodeId,
+  request: TailRequest,
+  signal: AbortSignal,
+): AsyncGenerator<readonly LogLine[]> {
+  const { filter, after, sinceMs } = request
+  if (node === deps.nodeId) return yield* tail(deps.output, request, signal)
+  const { fnId = '', callId } = filter
+  const { body, matches } = await deps.peers.download(node, 'logs.tail', request).then(
+    response => ({ ...response, matches: () => true }),
+    async cause => {
+      if (!isUnknownMethod(cause) || fnId === '' || callId !== undefined) throw cause
+      const response = await deps.peers.download(node, 'logs.follow', { fnId, after, sinceMs })
+      return { ...response, matches: lineMatcher(filter) }
+    },
+  )
+  const chunks = withStallTimeout(body, stallMs, signal)
+  for await (const lines of linesFrom(chunks, olderSourceOf(deps, fnId)))
+    yield lines.filter(matches)
+}
+
+function olderSourceOf(deps: NodesDeps, fnId: string): LogSource {
+  return deps.sourceOf(fnId) ?? sourceOf({ fnId })
+}
+
+export function isUnknownMethod(cause: unknown): boolean {
+  return cause instanceof FndError && cause.code === 'peer-method-unknown'
+}

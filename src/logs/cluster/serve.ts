@@ -1,0 +1,102 @@
+/** Peer handlers that serve stored output, and stream new output. */
+import { FndError } from '../../base/errors.ts'
+import { countOf, fieldOf } from '../../cluster/files/stream.ts'
+import type { PeerHandlers } from '../../cluster/link/types.ts'
+import { type LogFilter, type LogLine, noticeText } from '../local/log-line.ts'
+import { pageLinesMax } from '../local/search.ts'
+import { encodeLines, encodeNewest } from './lines.ts'
+import { type Output, pagesOf, tail } from './local.ts'
+
+const keepalive = new TextEncoder().encode('\n')
+/** No line is encoded in fewer bytes besides its text. */
+const encodedBytesMin = 32
+
+export function logHandlers(output: Output): PeerHandlers {
+  const follow = (filter: LogFilter, head: unknown) => {
+    const start = { after: countOf(head, 'after'), sinceMs: countOf(head, 'sinceMs') }
+    const batches = tail(output, { filter, ...start })
+    return { head: {}, body: encodeBatches(batches) }
+  }
+  return {
+    calls: {
+      'logs.open': async ({ head }) => {
+        const unfinished = output.unfinished(filterOf(head))
+        return {
+          head: { lastNumber: output.store.mark(), isKnown: unfinished !== undefined },
+          body: encodeLines(unfinished ?? []),
+        }
+      },
+      'logs.page': async ({ head }) => {
+        const range = fieldOf(head, 'range')
+        const { lines, rest } = await output.store.page({
+          filter: filterOf(head),
+          range: { after: countOf(range, 'after'), before: countOf(range, 'before') },
+          isBackward: fieldOf(head, 'isBackward') === true,
+          linesMax: Math.min(countOf(head, 'linesMax'), pageLinesMax),
+        })
+        return { head: { rest }, body: encodeLines(lines) }
+      },
+      ...callsOfOlderNodes(output),
+    },
+    uploads: {},
+    downloads: {
+      'logs.tail': async ({ head }) => follow(filterOf(head), head),
+      'logs.follow': async ({ head }) => follow({ fnId: idOf(head, 'fnId') }, head),
+    },
+  }
+}
+
+/** Releases before 0.3.0 use these, and `logs.follow`. */
+function callsOfOlderNodes(output: Output): PeerHandlers['calls'] {
+  return {
+    'logs.fn': async ({ head }) => {
+      const [filter, bytesMax] = [{ fnId: idOf(head, 'fnId') }, countOf(head, 'bytes')]
+      const { lines, lastNumber } = await newest(output, filter, countOf(head, 'lines'), bytesMax)
+      const { bytes, isCut } = encodeNewest(lines, bytesMax)
+      return { head: { isCut, lastNumber }, body: bytes }
+    },
+    'logs.call': async ({ head }) => {
+      const [filter, bytesMax] = [{ callId: idOf(head, 'callId') }, countOf(head, 'bytes')]
+      const unfinished = output.unfinished(filter)
+      const stored = await newest(output, filter, Infinity, bytesMax)
+      const lines = [...stored.lines, ...(unfinished ?? [])]
+      const [first] = lines
+      if (first === undefined) return { head: { isKnown: !!unfinished, fnId: unfinished && '' } }
+      const { bytes, isCut } = encodeNewest(lines, bytesMax)
+      const text = noticeText('earlier lines omitted: too large to fetch from another node')
+      const notice = encodeLines(isCut ? [{ ...first, stream: 'stderr', text }] : [])
+      return { head: { isKnown: true, fnId: first.fnId }, body: Buffer.concat([notice, bytes]) }
+    },
+  }
+}
+
+/** The newest `count` lines, oldest first; fewer if they exceed `bytesMax` already. */
+async function newest(output: Output, filter: LogFilter, count: number, bytesMax: number) {
+  const lastNumber = output.store.mark()
+  const range = { after: 0, before: lastNumber + 1 }
+  const linesMax = Math.min(count, pageLinesMax)
+  const lines: LogLine[] = []
+  let bytes = 0
+  for await (const page of pagesOf(output, { filter, range, isBackward: true, linesMax })) {
+    lines.push(...page)
+    for (const { text } of page) bytes += text.length + encodedBytesMin
+    if (lines.length >= count || bytes > bytesMax) break
+  }
+  return { lines: lines.slice(0, count).reverse(), lastNumber }
+}
+
+async function* encodeBatches(batches: AsyncIterable<readonly LogLine[]>) {
+  for await (const lines of batches) yield lines.length === 0 ? keepalive : encodeLines(lines)
+}
+
+function filterOf(head: unknown): LogFilter {
+  const filter = fieldOf(head, 'filter')
+  if (typeof filter === 'object' && filter !== null) return filter
+  throw new FndError('invalid-field', { field: 'filter' })
+}
+
+function idOf(head: unknown, field: string): string {
+  const id = fieldOf(head, field)
+  if (typeof id !== 'string') throw new FndError('invalid-field', { field })
+  return id
+}

@@ -1,0 +1,115 @@
+/** Observes instances: attributes their output to calls, and counts and logs their events. */
+import type { FndError } from '../base/errors.ts'
+import type { Logger } from '../base/log.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { CutOff, InstanceEvent, InstanceObserver } from '../exec/observers.ts'
+import type { CallOutput } from './local/output.ts'
+import type { SyslogSender } from './syslog/sender.ts'
+
+export class InstanceWatch implements InstanceObserver {
+  readonly #output: CallOutput
+  readonly #syslog: SyslogSender
+  readonly #log: Logger
+  startsTotal = 0
+  startFailuresTotal = 0
+  evictionsTotal = 0
+  onStartFailed: ((spec: FnSpec, error: FndError) => void) | undefined
+
+  constructor(output: CallOutput, syslog: SyslogSender, log: Logger) {
+    this.#output = output
+    this.#syslog = syslog
+    this.#log = log
+  }
+
+  begin(instanceId: string, fnId: string, callId: string): void {
+    this.#output.begin(instanceId, fnId, callId)
+  }
+
+  end(instanceId: string, callId: string): void {
+    this.#output.end(instanceId, callId)
+  }
+
+  event(event: InstanceEvent): void {
+    const { instanceId, spec } = event
+    const about = { instance: instanceId, app: spec.appName, fn: spec.fnName, fn_id: spec.fnId }
+    switch (event.kind) {
+      case 'starting':
+        this.startsTotal += 1
+        this.#output.open(instanceId, spec, this.#syslog.copyFor(spec, instanceId))
+        return
+      case 'ready':
+        this.#log.debug({ ...about, pid: event.pid, start_ms: event.startMs }, 'instance ready')
+        return
+      case 'start-failed':
+        this.startFailuresTotal += 1
+        this.#output.close(instanceId)
+        this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
+        this.onStartFailed?.(spec, event.error)
+        return
+      case 'paused':
+      case 'resumed':
+        this.#log.debug(about, `instance ${event.kind}`)
+        return
+      case 'pause-failed':
+        this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to pause')
+        return
+      case 'resume-failed':
+        this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to resume')
+        return
+      case 'stopping':
+        if (event.why === 'evicted') this.evictionsTotal += 1
+        this.#log.debug({ ...about, why: event.why }, 'stopping instance')
+        return
+      case 'cut-off':
+        return this.#warn(about, describeCutOff(event.cutOff))
+      case 'overdue':
+        return this.#warn(
+          about,
+          `replacing the instance to stop the queued call ${event.callId}, which ` +
+            (event.isCancelled
+              ? 'was cancelled'
+              : 'has exceeded its time limit; raise --async-timeout if it needs longer'),
+        )
+      case 'out-of-files':
+        return this.#warn(
+          about,
+          `the instance has reached its limit of ${event.limit} open files and accepts no ` +
+            'connections; close unused files and sockets, or raise FND_MAX_OPEN_FILES',
+        )
+      case 'gone':
+        this.#output.close(instanceId)
+        this.#log.debug({ ...about, reason: event.reason }, 'instance exited')
+        if (stopReasons.test(event.reason)) return
+        // The caller's error is Fn's, and names no cause.
+        void this.#output.output(
+          instanceId,
+          'stderr',
+          Buffer.from(`fnd: the instance ended: ${event.reason}\n`),
+        )
+    }
+  }
+
+  /** Writes to the server's log and to the function's. */
+  #warn(about: { readonly instance: string }, text: string): void {
+    this.#log.warn(about, text)
+    void this.#output.output(about.instance, 'stderr', Buffer.from(`fnd: ${text}\n`))
+  }
+}
+
+/** How an instance ends when fnd stops it. */
+const stopReasons = /^(SIGTERM|SIGKILL|exit code (0|137|143|null))$/
+
+const cutOffReasons = {
+  limit: 'raise --stop-timeout if it needs longer',
+  memory: 'another instance needed its memory',
+  shutdown: 'fnd is stopping, and FND_DRAIN_TIMEOUT has passed',
+}
+
+function describeCutOff({ tasks, afterMs, cause }: CutOff): string {
+  const time = `${Math.round(afterMs / 100) / 10} s`
+  const what =
+    tasks === 0
+      ? `killed the instance ${time} after SIGTERM`
+      : `stopped the instance after ${time} with unfinished waitUntil tasks (${tasks})`
+  return `${what}; ${cutOffReasons[cause]}`
+}

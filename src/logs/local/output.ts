@@ -1,0 +1,414 @@
+/**
+ * Captures what instances write, line by line, and attributes each line to a call.
+ *
+ * fnd's worker starts each line with `\x1e<call id>\x1f`. The prefix is trusted only if that call
+ * runs, or ran recently, on the same instance, so a function cannot write to another's log. Any
+ * other line belongs to the instance's newest running call, or to its last call when it is idle,
+ * or to no call before the first.
+ *
+ * No instance can flood fnd: lines are cut, a call's output is limited, storage is bounded (see
+ * `LogStore`), and each instance is read at about 10 MB/s once it has used up a burst, by holding
+ * back the promise of `output`.
+ */
+import type { Clock } from '../../base/clock.ts'
+import type { Logger } from '../../base/log.ts'
+import type { OutputSink } from '../../exec/driver.ts'
+import type { NewLine } from './block.ts'
+import { Followers } from './follow.ts'
+import { LineSplitter } from './lines.ts'
+import {
+  type LogFilter,
+  type LogLine,
+  type LogSource,
+  lineMatcher,
+  matchesSource,
+  noticeText,
+  type Stream,
+  sourceOf,
+} from './log-line.ts'
+import { LogStore, type StoreStats } from './log-store.ts'
+import type { DiskOptions } from './writer.ts'
+
+/** Gets each kept line of one instance, and returns at once. Its bytes are valid until then. */
+export type LineCopy = (line: NewLine) => void
+
+export interface CallOutputOptions {
+  readonly limits: { readonly callLogBytesMax: number; readonly logBytesMax: number }
+  readonly clock: Clock
+  /** Gets each kept line at debug level, marked `user_log`. */
+  readonly logger?: Logger
+  /** Without it, output is kept only in memory. */
+  readonly disk?: DiskOptions
+}
+
+export interface OutputStats extends StoreStats {
+  readonly linesTotal: number
+  readonly discardedBytesTotal: number
+  readonly followers: number
+}
+
+const recordSeparator = 0x1e
+const unitSeparator = 0x1f
+const callIdLength = 26
+const prefixLength = callIdLength + 2
+/** How many finished calls are remembered, because their lines may still be in the pipe. */
+const recentCallsMax = 64
+const closedInstancesMax = 256
+const earlyLinesMax = 20
+const earlyLineBytesMax = 1024
+/** What a line counts towards the limit of its call, besides its text. */
+const lineCostBytes = 12
+
+const bytesPerMs = 10_000
+const allBytesPerMs = 50_000
+const burstMs = 100
+/** Splitting may use a tenth of a flooding instance's time, counted up to a limit per chunk. */
+const spentFactor = 9
+const spentMsMax = 20
+
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+const encoder = new TextEncoder()
+const latin1 = new TextDecoder('latin1')
+
+/** The state of one stream of an instance. */
+interface StreamState {
+  readonly stream: Stream
+  readonly lines: LineSplitter
+  /** The call of the last piece, which pieces of the same line share. */
+  callId: string
+  isPrefixed: boolean
+  /** The current call when the unfinished line began. */
+  begunIn: string | undefined
+}
+
+class InstanceOutput {
+  /** Has no function id while the instance's function is unknown. */
+  source: LogSource
+  copy: LineCopy | undefined
+  readonly stdout: StreamState
+  readonly stderr: StreamState
+  /** Ids of the running calls, oldest first. */
+  readonly running: string[] = []
+  readonly #recent: string[] = []
+  #recentNext = 0
+  lastCallId = ''
+  /** The last lines from while the function was unknown. */
+  readonly earlyLines: NewLine[] = []
+  /** The output of running and recent calls so far. */
+  readonly #callBytes = new Map<string, number>()
+  /** Reading is throttled until this time, on the monotonic clock. */
+  throttledUntilMs = 0
+
+  constructor(
+    source: LogSource,
+    receive: (
+      instance: InstanceOutput,
+      state: StreamState,
+      bytes: Uint8Array,
+      isContinued: boolean,
+    ) => void,
+  ) {
+    this.source = source
+    const state = (stream: Stream): StreamState => {
+      const created: StreamState = {
+        stream,
+        lines: new LineSplitter((bytes, isContinued) => receive(this, created, bytes, isContinued)),
+        callId: '',
+        isPrefixed: false,
+        begunIn: undefined,
+      }
+      return created
+    }
+    this.stdout = state('stdout')
+    this.stderr = state('stderr')
+  }
+
+  begin(callId: string): void {
+    this.running.push(callId)
+    this.lastCallId = callId
+  }
+
+  end(callId: string): void {
+    const at = this.running.indexOf(callId)
+    if (at === -1) return
+    // `splice` allocates, and calls mostly end in the order in which they began.
+    if (at === 0) this.running.shift()
+    else this.running.splice(at, 1)
+    this.#recent[this.#recentNext] = callId
+    this.#recentNext = (this.#recentNext + 1) % recentCallsMax
+  }
+
+  get currentCallId(): string {
+    return this.running.at(-1) ?? this.lastCallId
+  }
+
+  knows(callId: string): boolean {
+    return this.running.includes(callId) || this.#recent.includes(callId)
+  }
+
+  bytesOf(callId: string): number {
+    return this.#callBytes.get(callId) ?? 0
+  }
+
+  /** Adds to the output of a call, and returns its total. */
+  count(callId: string, bytes: number): number {
+    const total = this.bytesOf(callId) + bytes
+    this.#callBytes.set(callId, total)
+    if (this.#callBytes.size > 2 * this.running.length + 8 * recentCallsMax) {
+      const known = new Set([...this.running, ...this.#recent, this.lastCallId, callId])
+      for (const id of this.#callBytes.keys()) if (!known.has(id)) this.#callBytes.delete(id)
+    }
+    return total
+  }
+
+  /** The call that the unfinished line belongs to, `undefined` when there is no such line. */
+  unfinishedOf(state: StreamState): string | undefined {
+    const bytes = state.lines.unfinished
+    if (bytes === undefined) return undefined
+    if (state.lines.isContinued) return state.callId
+    return prefixOf(bytes, this) ?? state.begunIn
+  }
+}
+
+export class CallOutput implements OutputSink {
+  readonly #clock: Clock
+  readonly #logger: Logger | undefined
+  readonly store: LogStore
+  readonly followers = new Followers()
+  readonly #callBytesMax: number
+  readonly #instances = new Map<string, InstanceOutput>()
+  /** Instances that have exited, oldest first; kept a while for their last lines. */
+  readonly #closed = new Set<string>()
+  #nowMs = 0
+  #throttledUntilMs = 0
+  #linesTotal = 0
+  #discardedBytesTotal = 0
+
+  constructor(options: CallOutputOptions) {
+    this.#clock = options.clock
+    this.#logger = options.logger
+    const { callLogBytesMax, logBytesMax } = options.limits
+    // One call never takes more than a part of the memory, so that it cannot evict its own start.
+    this.#callBytesMax = Math.min(callLogBytesMax, Math.floor(logBytesMax / 8))
+    this.store = new LogStore(logBytesMax, options.clock, options.disk)
+  }
+
+  get stats(): OutputStats {
+    return {
+      ...this.store.stats,
+      linesTotal: this.#linesTotal,
+      discardedBytesTotal: this.#discardedBytesTotal,
+      followers: this.followers.count,
+    }
+  }
+
+  /**
+   * Must be called before the instance starts, so that its first lines have a function. `copy`
+   * also gets every line that is stored.
+   */
+  open(instanceId: string, source: LogSource, copy?: LineCopy): void {
+    this.#getOrCreate(instanceId, sourceOf(source)).copy = copy
+  }
+
+  /** A call begins on the instance. On the invoke path: two lookups, nothing allocated. */
+  begin(instanceId: string, fnId: string, callId: string): void {
+    const instance = this.#instances.get(instanceId)
+    if (instance !== undefined && instance.source.fnId === fnId) instance.begin(callId)
+    else this.#getOrCreate(instanceId, sourceOf({ fnId })).begin(callId)
+  }
+
+  end(instanceId: string, callId: string): void {
+    this.#instances.get(instanceId)?.end(callId)
+  }
+
+  /** Flushes the unfinished lines of an instance that has exited. Idempotent. */
+  close(instanceId: string): void {
+    const instance = this.#instances.get(instanceId)
+    if (instance === undefined) return
+    this.#nowMs = this.#clock.nowMs()
+    instance.stdout.lines.flush()
+    instance.stderr.lines.flush()
+    this.#retire(instanceId)
+  }
+
+  /** If this returns a promise, the reader must wait for it (backpressure). */
+  output(instanceId: string, stream: Stream, chunk: Uint8Array): void | Promise<void> {
+    const instance = this.#instances.get(instanceId) ?? this.#trackUnknown(instanceId)
+    const state = stream === 'stdout' ? instance.stdout : instance.stderr
+    const startMs = this.#clock.monotonicMs()
+    this.#nowMs = this.#clock.nowMs()
+    this.#flushPreviousCall(instance, state)
+    if (this.#canSkip(instance, state, chunk)) {
+      this.#discardedBytesTotal += chunk.length
+      state.callId = instance.currentCallId
+      state.isPrefixed = false
+      state.lines.discard(chunk)
+    } else {
+      state.lines.push(chunk)
+    }
+    if (state.lines.unfinished === undefined) state.begunIn = undefined
+    else state.begunIn ??= instance.currentCallId
+    return this.#throttle(instance, chunk.length, startMs)
+  }
+
+  /**
+   * The matching lines of the filter's call that have no newline yet. `undefined` unless the call
+   * runs or ran recently.
+   */
+  unfinished(filter: LogFilter): LogLine[] | undefined {
+    const { callId } = filter
+    if (callId === undefined) return undefined
+    const instances = [...this.#instances.values()].filter(
+      instance => matchesSource(filter, instance.source) && instance.knows(callId),
+    )
+    if (instances.length === 0) return undefined
+    return instances.flatMap(one => this.#unfinishedOf(one, callId)).filter(lineMatcher(filter))
+  }
+
+  #getOrCreate(instanceId: string, source: LogSource): InstanceOutput {
+    this.#closed.delete(instanceId)
+    const known = this.#instances.get(instanceId)
+    if (known === undefined) {
+      const instance = new InstanceOutput(source, this.#receive)
+      this.#instances.set(instanceId, instance)
+      return instance
+    }
+    if (known.source.fnId === '') {
+      known.source = source
+      for (const line of known.earlyLines.splice(0)) this.#publish(known, line)
+    }
+    return known
+  }
+
+  /** Tracks an instance that was never opened or exited long ago, so its function is unknown. */
+  #trackUnknown(instanceId: string): InstanceOutput {
+    const instance = new InstanceOutput(sourceOf({}), this.#receive)
+    this.#instances.set(instanceId, instance)
+    this.#retire(instanceId)
+    return instance
+  }
+
+  #retire(instanceId: string): void {
+    this.#closed.add(instanceId)
+    if (this.#closed.size <= closedInstancesMax) return
+    const [oldest] = this.#closed
+    if (oldest === undefined) return
+    this.#closed.delete(oldest)
+    this.#instances.delete(oldest)
+  }
+
+  /**
+   * A program that prints without a newline leaves a line open when its call finishes. The next
+   * call's output must not be joined to it. A prefixed line is left for its worker to finish.
+   */
+  #flushPreviousCall(instance: InstanceOutput, state: StreamState): void {
+    const bytes = state.lines.unfinished
+    if (bytes === undefined) return
+    const { isContinued } = state.lines
+    if (isContinued ? state.isPrefixed : bytes[0] === recordSeparator) return
+    const owner = isContinued ? state.callId : (state.begunIn ?? '')
+    if (owner === instance.currentCallId || instance.running.includes(owner)) return
+    state.lines.flush()
+  }
+
+  /** Whether all lines of the chunk would be discarded, so that splitting it can be skipped. */
+  #canSkip(instance: InstanceOutput, state: StreamState, chunk: Uint8Array): boolean {
+    if (!this.#isFull(instance, instance.currentCallId)) return false
+    const { unfinished, isContinued } = state.lines
+    // An unfinished prefix may turn out to name another call.
+    if (!isContinued && unfinished?.[0] === recordSeparator) return false
+    const owner = isContinued ? state.callId : (state.begunIn ?? instance.currentCallId)
+    if (!this.#isFull(instance, owner)) return false
+    return chunk.indexOf(recordSeparator) === -1
+  }
+
+  readonly #receive = (
+    instance: InstanceOutput,
+    state: StreamState,
+    bytes: Uint8Array,
+    isContinued: boolean,
+  ): void => {
+    let text = bytes
+    if (!isContinued) {
+      const named = prefixOf(bytes, instance)
+      state.isPrefixed = named !== undefined
+      state.callId = named ?? state.begunIn ?? instance.currentCallId
+      if (named !== undefined) text = bytes.subarray(prefixLength)
+    }
+    state.begunIn = undefined
+    this.#keep(instance, state, text)
+  }
+
+  #isFull(instance: InstanceOutput, callId: string): boolean {
+    return instance.bytesOf(callId) > this.#callBytesMax
+  }
+
+  #keep(instance: InstanceOutput, { callId, stream }: StreamState, bytes: Uint8Array): void {
+    const timeMs = this.#nowMs
+    this.#linesTotal += 1
+    if (instance.source.fnId === '') {
+      this.#discardedBytesTotal += bytes.length
+      const start = Uint8Array.from(bytes.subarray(0, earlyLineBytesMax))
+      instance.earlyLines.push({ callId, stream, timeMs, bytes: start })
+      if (instance.earlyLines.length > earlyLinesMax) instance.earlyLines.shift()
+      return
+    }
+    const cost = lineCostBytes + bytes.length
+    // Output outside any call, such as that of a worker process, has no end to be cut at.
+    const total = callId === '' ? 0 : instance.count(callId, cost)
+    const bytesMax = this.#callBytesMax
+    if (total <= bytesMax) return this.#publish(instance, { callId, stream, timeMs, bytes })
+    this.#discardedBytesTotal += bytes.length
+    if (total - cost > bytesMax) return
+    const text = noticeText(`more than ${bytesMax} bytes of output, the rest is discarded`)
+    this.#publish(instance, { callId, stream, timeMs, bytes: encoder.encode(text) })
+  }
+
+  #publish({ source, copy }: InstanceOutput, line: NewLine): void {
+    const number = this.store.append(source, line)
+    copy?.(line)
+    const isEchoed = this.#logger?.isLevelEnabled('debug') === true
+    if (!isEchoed && !this.followers.has(source)) return
+    const { callId, stream, timeMs } = line
+    const text = decoder.decode(line.bytes)
+    this.followers.publish({ ...source, callId, timeMs, stream, text, number })
+    if (isEchoed) {
+      this.#logger?.debug({ user_log: true, fn_id: source.fnId, call_id: callId, stream }, text)
+    }
+  }
+
+  #unfinishedOf(instance: InstanceOutput, callId: string): LogLine[] {
+    if (this.#isFull(instance, callId)) return []
+    return [instance.stdout, instance.stderr].flatMap(state => {
+      const bytes = state.lines.unfinished
+      if (bytes === undefined || instance.unfinishedOf(state) !== callId) return []
+      const isNamed = !state.lines.isContinued && prefixOf(bytes, instance) !== undefined
+      const text = decoder.decode(isNamed ? bytes.subarray(prefixLength) : bytes)
+      const timeMs = this.#clock.nowMs()
+      return [{ ...instance.source, callId, timeMs, stream: state.stream, text, number: 0 }]
+    })
+  }
+
+  /**
+   * A leaky bucket of 10 MB/s for each instance, charged for all bytes read and for the CPU time of
+   * splitting them. Throttled instances share 50 MB/s, so that many cannot starve the event loop.
+   */
+  #throttle(instance: InstanceOutput, bytes: number, startMs: number): Promise<void> | undefined {
+    const nowMs = this.#clock.monotonicMs()
+    const spentMs = Math.min(nowMs - startMs, spentMsMax)
+    const costMs = Math.max(bytes / bytesPerMs, spentMs * spentFactor)
+    instance.throttledUntilMs = Math.max(instance.throttledUntilMs, nowMs - burstMs) + costMs
+    let waitMs = instance.throttledUntilMs - nowMs
+    if (waitMs < 1) return undefined
+    this.#throttledUntilMs = Math.max(this.#throttledUntilMs, nowMs) + bytes / allBytesPerMs
+    waitMs = Math.max(waitMs, this.#throttledUntilMs - nowMs)
+    return new Promise(resolve => setTimeout(resolve, waitMs))
+  }
+}
+
+/** The call id in a line's prefix, if that call belongs to the instance. */
+function prefixOf(line: Uint8Array, instance: InstanceOutput): string | undefined {
+  if (line[0] !== recordSeparator || line[prefixLength - 1] !== unitSeparator) return undefined
+  const callId = latin1.decode(line.subarray(1, prefixLength - 1))
+  return instance.knows(callId) ? callId : undefined
+}

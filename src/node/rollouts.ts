@@ -1,0 +1,154 @@
+/** Wires rollouts, and the instances that run without calls. */
+
+import type { ReadyCheck } from '../api/health.ts'
+import type { RolloutService } from '../api/request-rollouts.ts'
+import { contain, every } from '../base/faults.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { Logger } from '../base/log.ts'
+import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { Config } from '../config/config.ts'
+import { fitsNode } from '../exec/host-node.ts'
+import { Coordinator } from '../rollout/coordinator.ts'
+import { KeptInstances } from '../rollout/kept.ts'
+import { serveReports } from '../rollout/reports.ts'
+import { rolloutService } from '../rollout/service.ts'
+import { Standbys } from '../rollout/standbys.ts'
+import { WarmUp } from '../rollout/warm-up.ts'
+import { failedWarning } from '../rollout/warnings.ts'
+import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { BalancerNode } from './balancer.ts'
+import type { NodeCatchUp } from './catch-up.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { ExecNode } from './exec.ts'
+
+export interface RolloutsDeps {
+  readonly config: Config
+  readonly log: Logger
+  readonly ids: IdSource
+  readonly cluster: ClusterNode
+  readonly handlers: PeerHandlerRegistry
+  readonly exec: ExecNode
+  readonly balancing: BalancerNode
+  readonly catchUp: NodeCatchUp
+}
+
+export interface RolloutsNode extends RolloutService, Disposable {
+  /** Call it after the pool has got the functions. */
+  start(): void
+  readyCheck(): ReadyCheck
+}
+
+const roundMs = 50
+const assignMs = 1000
+
+export function openRollouts(deps: RolloutsDeps): RolloutsNode {
+  const { cluster, exec, catchUp } = deps
+  const { store } = cluster
+  const standbys = standbysOf(deps)
+  const kept = keptInstancesOf(deps)
+  const warmUp = new WarmUp(kept)
+  const gather = serveReports({ ...deps, standbys, kept })
+  const coordinator = new Coordinator({
+    isLeader: () => store.member.lead === store.identity.nodeId,
+    gather,
+    propose: (decision, route) => propose(deps, decision, route),
+    nowMs: () => performance.now(),
+  })
+  const failed = new Map<string, FnRoute>()
+  let isCurrent = false
+  let rounds: Timer | undefined
+  const assign = () => {
+    if (!isCurrent) return
+    kept.assign()
+    warmUp.check()
+  }
+  const update = (fnId: string, route: FnRoute | undefined) => {
+    standbys.update(fnId, route)
+    coordinator.update(fnId, route)
+    if (kept.update(fnId, route) && isCurrent) kept.assign(fnId)
+    if (route?.rollout?.failure) failed.set(fnId, route)
+    else failed.delete(fnId)
+    if (coordinator.hasWork) rounds ??= every('rollouts', roundMs, () => coordinator.round())
+    else rounds = void clearInterval(rounds)
+  }
+  exec.instanceWatch.onStartFailed = (spec, error) => standbys.onStartFailed(spec, error)
+  cluster.problems.add(() => warmUp.warnings())
+  cluster.problems.addForCluster(() => Array.from(failed.values(), failedWarning))
+  const resources = new DisposableStack()
+  resources.defer(() => {
+    isCurrent = false
+    clearInterval(rounds)
+  })
+  return {
+    ...rolloutService({ ...deps, gather }),
+    start() {
+      store.routes.replay(({ fnId, after }) => update(fnId, after))
+      resources.defer(store.routes.onChange(({ fnId, after }) => update(fnId, after)))
+      resources.adopt(every('keeping instances', assignMs, assign), clearInterval)
+      const begin = () => {
+        isCurrent = !resources.disposed
+        contain({ operation: 'keeping instances' }, assign)
+      }
+      // `Lifecycle` reports a failure to catch up.
+      if (catchUp.isSingle) begin()
+      else catchUp.current.then(begin, () => undefined)
+    },
+    readyCheck: () => warmUp.readyCheck(),
+    [Symbol.dispose]: () => resources.dispose(),
+  }
+}
+
+function standbysOf({ cluster, exec, balancing }: RolloutsDeps): Standbys {
+  const { store } = cluster
+  const { runner, invocations, specs } = exec
+  const { hostNode } = exec.driver
+  return new Standbys({
+    nodeId: store.identity.nodeId,
+    runner,
+    oldKeyOf: route => specs.of(route).key,
+    servingSpecOf: route => invocations.specOf(route),
+    async loadSpec(route) {
+      await specs.fetch(route)
+      const spec = specs.of(route)
+      if (spec.nodeRange !== undefined) await hostNode.find()
+      return specs.takesRequests(route) ? { ...spec, isStandby: true } : undefined
+    },
+    canariesOf: fnId => store.versions.canariesOf(fnId),
+    whyUnfit: ({ nodeRange }) =>
+      nodeRange === undefined || fitsNode(hostNode.version, nodeRange)
+        ? undefined
+        : `no node has a version of Node that fits ${nodeRange}`,
+    isDraining: () => balancing.balancer.isDraining,
+  })
+}
+
+function keptInstancesOf({ exec, balancing }: RolloutsDeps): KeptInstances {
+  const { runner, invocations, specs } = exec
+  return new KeptInstances({
+    runner,
+    isLocal: route => specs.isLocal(route),
+    specOf: route => (specs.takesRequests(route) ? invocations.specOf(route) : undefined),
+    nodesOf: route => balancing.balancer.explain(route).seen,
+    nowMs: () => performance.now(),
+  })
+}
+
+async function propose(deps: RolloutsDeps, decision: RolloutDecision, { app, fn }: FnRoute) {
+  const { state, store } = deps.cluster
+  if (decision.type !== 'rollout.fail') return void (await state.propose(decision))
+  const { reason } = decision.failure
+  const audit = {
+    ...deps.config.audit,
+    atMs: Date.now(),
+    actor: 'fnd',
+    address: '',
+    nodeId: store.identity.nodeId,
+    action: 'fn.rollout-failed',
+    app: app.name,
+    object: fn.name,
+    summary: `the previous version keeps serving: ${reason}`,
+  }
+  const { ok } = await state.propose({ ...decision, audit })
+  if (ok) deps.log.warn({ app: app.name, fn: fn.name, fn_id: fn.id, reason }, 'a rollout failed')
+}

@@ -1,0 +1,250 @@
+/**
+ * Every second, the leader asks all nodes which processes they run, and has the missing ones
+ * started. The reports are the only record, so a new leader needs no handover.
+ */
+
+import { FndError } from '../base/errors.ts'
+import { every } from '../base/faults.ts'
+import { broadcast } from '../cluster/broadcast.ts'
+import type { Warning } from '../cluster/members/control.ts'
+import { fitsNode } from '../exec/host-node.ts'
+import {
+  assignProcesses,
+  type Change,
+  type ProcessHost,
+  type ProcessQuota,
+} from '../lb/process-assignment.ts'
+import { functionSettings, readSettings } from '../model/function-settings.ts'
+import { callsNeedOf, quotaMbOf } from '../model/memory-quota.ts'
+import { givenCountsOf } from '../model/process-types.ts'
+import { fnSettings } from '../model/settings.ts'
+import { type ProcessReport, Supervisor } from './supervisor.ts'
+import type { Formation, ProcessesDeps } from './types.ts'
+
+interface NodeReport extends ProcessHost {
+  readonly processes: readonly ProcessReport[]
+  readonly isDraining: boolean
+  readonly nodeVersion: string | undefined
+}
+
+const roundMs = 1000
+/** A node that has not reported for this long is taken to have lost its processes. */
+const lostAfterMs = 10_000
+
+export class Coordinator {
+  readonly #deps: ProcessesDeps
+  readonly #formations: ReadonlyMap<string, Formation>
+  readonly #supervisor: Supervisor
+  readonly #timer = every('placing workers', roundMs, () => this.wake())
+  /** Until when the leader waits for each node's next report. */
+  readonly #awaitedUntilMs = new Map<number, number>()
+  #warnings: readonly Warning[] = []
+  #round: Promise<void> | undefined
+  #isClosed = false
+
+  constructor(deps: ProcessesDeps, formations: ReadonlyMap<string, Formation>) {
+    this.#deps = deps
+    this.#formations = formations
+    this.#supervisor = new Supervisor(deps, formations)
+    deps.cluster.problems.add(() => this.#supervisor.warnings())
+    deps.cluster.problems.addForCluster(() => this.#warnings)
+    deps.handlers.register({
+      calls: {
+        'processes.report': async () => ({ head: {}, body: toBytes(await this.#ownReport()) }),
+        'processes.change': async (_, body) => ({ head: this.#apply(fromBytes(body)) ?? null }),
+      },
+    })
+  }
+
+  wake(): void {
+    if (this.#isClosed) return
+    const { member, identity } = this.#deps.cluster.store
+    this.#supervisor.reconcile()
+    if (member.lead !== identity.nodeId || this.#formations.size === 0) {
+      this.#awaitedUntilMs.clear()
+      this.#warnings = []
+      return
+    }
+    this.#round ??= this.#assign()
+      .catch(error => {
+        // The next round tries again.
+        if (!(error instanceof FndError)) throw error
+      })
+      .finally(() => {
+        this.#round = undefined
+      })
+  }
+
+  async describe(fnId: string): Promise<object[] | undefined> {
+    const formation = this.#formations.get(fnId)
+    if (formation === undefined) return undefined
+    const all = (await this.#reports())
+      .flatMap(({ node, processes }) => processes.map(one => ({ ...one, node })))
+      .filter(one => one.fnId === fnId)
+      .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+    return Array.from(formation.counts, ([type, count]) => ({
+      type,
+      command: formation.manifest.processes[type],
+      count,
+      processes: all
+        .filter(({ name }) => name.startsWith(`${type}.`))
+        .map(({ fnId: _, lastExit, ...one }) => ({ ...one, last_exit: lastExit })),
+    }))
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    clearInterval(this.#timer)
+    await Promise.all([this.#round, this.#supervisor.close()])
+  }
+
+  async #ownReport(): Promise<NodeReport> {
+    const { cluster, exec, isDraining } = this.#deps
+    const needsNode = [...this.#formations.values()].some(usesNode)
+    const nodeVersion = needsNode ? (await exec.driver.hostNode.find())?.version : undefined
+    const { memoryMbAvailable, memoryMbEvictable } = exec.runner.stats()
+    return {
+      node: cluster.store.identity.nodeId,
+      isDraining: isDraining(),
+      memoryMbAvailable: isDraining() ? 0 : memoryMbAvailable + memoryMbEvictable,
+      quotaRoomMb: exec.runner.load().quotaRoomMb,
+      nodeVersion,
+      processes: this.#supervisor.list(),
+    }
+  }
+
+  async #reports(): Promise<NodeReport[]> {
+    const request = { method: 'processes.report', head: {} }
+    const { responses } = await broadcast(this.#deps.cluster.peers, request, ({ body }) =>
+      fromBytes<NodeReport>(body),
+    )
+    return [await this.#ownReport(), ...responses.map(({ value }) => value)]
+  }
+
+  async #assign(): Promise<void> {
+    const { store, peers, readBarrier } = this.#deps.cluster
+    const reports = await this.#reports()
+    if (this.#isClosed || !this.#isComplete(reports)) return
+    const formations = [...this.#formations.values()]
+    const quotas = this.#quotas()
+    const wanted = formations.flatMap(one => wantedOf(one, reports, quotas.get(one.route.app.id)))
+    const { changes, unplaced } = assignProcesses(wanted, reports)
+    const missing = Map.groupBy(unplaced, ({ formation }) => formation)
+    this.#warnings = [
+      ...Array.from(missing, ([formation, all]) => unplacedWarning(formation, all)),
+      ...formations.flatMap(unknownTypeWarnings),
+    ]
+    if (changes.length === 0) return
+    // A leader that is cut off must not replace the processes of the majority.
+    await readBarrier.linearize()
+    if (store.member.lead !== store.identity.nodeId) return
+    const sent = Array.from(
+      Map.groupBy(changes, ({ node }) => node),
+      async ([node, own]) =>
+        node === store.identity.nodeId
+          ? this.#apply(own)
+          : peers.call(
+              node,
+              'processes.change',
+              {},
+              { body: toBytes(own), timeoutMs: 3 * roundMs },
+            ),
+    )
+    await Promise.allSettled(sent)
+  }
+
+  /** By app, for those that have processes. */
+  #quotas(): Map<string, ProcessQuota> {
+    const apps = Array.from(this.#formations.values(), ({ route }) => route.app)
+    const quotaMbs = new Map(apps.map(app => [app.id, quotaMbOf(app)]))
+    if (![...quotaMbs.values()].some(Number.isFinite)) return new Map()
+    const { routes } = this.#deps.cluster.store
+    const limited = [...routes.all()].filter(({ app }) => Number.isFinite(quotaMbs.get(app.id)))
+    const quotas = new Map<string, ProcessQuota>()
+    for (const [appId, own] of Map.groupBy(limited, ({ app }) => app.id)) {
+      const footprints = own.map(({ fn }) => {
+        const types = this.#formations.get(fn.id)?.manifest.processes
+        const instancesMin = fnSettings(fn.annotations).instancesMin ?? 0
+        return { ...fn, instancesMin, takesCalls: types === undefined || 'web' in types }
+      })
+      const callsMb = callsNeedOf(footprints).memoryMb
+      quotas.set(appId, { appId, memoryMb: quotaMbs.get(appId) ?? 0, callsMb })
+    }
+    return quotas
+  }
+
+  /** False while a silent node may still run processes that would seem to be missing. */
+  #isComplete(reports: readonly NodeReport[]): boolean {
+    const nowMs = performance.now()
+    for (const { node, isDraining, processes } of reports) {
+      const isDone = isDraining && processes.length === 0
+      this.#awaitedUntilMs.set(node, isDone ? 0 : nowMs + lostAfterMs)
+    }
+    const silent = this.#deps.cluster.store.state
+      .nodes()
+      .filter(({ id }) => !reports.some(({ node }) => node === id))
+    for (const { id } of silent) {
+      if (!this.#awaitedUntilMs.has(id)) this.#awaitedUntilMs.set(id, nowMs + lostAfterMs)
+    }
+    return silent.every(({ id }) => (this.#awaitedUntilMs.get(id) ?? 0) <= nowMs)
+  }
+
+  #apply(changes: readonly Change[]): void {
+    for (const change of this.#isClosed ? [] : changes) this.#supervisor[change.do](change)
+  }
+}
+
+function toBytes(value: unknown): Uint8Array {
+  return Buffer.from(JSON.stringify(value))
+}
+
+function fromBytes<T>(bytes: Uint8Array): T {
+  return JSON.parse(Buffer.from(bytes).toString())
+}
+
+function usesNode({ route }: Formation): boolean {
+  return readSettings(functionSettings.service, route.fn.annotations).runtime === 'node'
+}
+
+function wantedOf(formation: Formation, reports: readonly NodeReport[], quota?: ProcessQuota) {
+  const { route, manifest, counts } = formation
+  const { id: fnId, memoryMb } = route.fn
+  const unfit = (usesNode(formation) ? reports : [])
+    .filter(({ nodeVersion }) => !fitsNode(nodeVersion, manifest.engines?.node))
+    .map(({ node }) => node)
+  return [...counts].flatMap(([type, length]) =>
+    Array.from({ length }, (_, at) => ({
+      fnId,
+      name: `${type}.${at + 1}`,
+      memoryMb,
+      quota,
+      unfit,
+      formation,
+    })),
+  )
+}
+
+function unplacedWarning(formation: Formation, all: readonly { name: string }[]): Warning {
+  const { app, fn } = formation.route
+  const more = all.length > 1 ? ` and ${all.length - 1} more` : ''
+  const runtime = usesNode(formation) ? ' and a fitting version of Node' : ''
+  const quotaMb = quotaMbOf(app)
+  const quota = Number.isFinite(quotaMb) ? ` within the app's memory quota of ${quotaMb} MiB` : ''
+  const reason = `no active node has ${fn.memoryMb} MiB free${quota}${runtime}`
+  return {
+    code: 'process-unplaced',
+    message: `${all[0]?.name}${more} of ${app.name}/${fn.name} cannot start: ${reason}`,
+    hint: 'add or undrain a node, lower --memory, or run fewer with: fnd fns scale',
+  }
+}
+
+function unknownTypeWarnings({ route: { app, fn }, counts }: Formation): Warning[] {
+  const unknown = [...givenCountsOf(fn.annotations)].filter(
+    ([type, n]) => n > 0 && !counts.has(type),
+  )
+  return unknown.map(([type]) => ({
+    code: 'process-unknown',
+    message: `${app.name}/${fn.name} is set to run ${type}, which its Procfile lacks`,
+    hint: `add it to the Procfile, or run: fnd fns scale ${app.name}/${fn.name} ${type}=0`,
+  }))
+}

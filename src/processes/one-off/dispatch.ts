@@ -1,0 +1,123 @@
+/** Finds a node for a one-off command, admits it there, and passes its input to that node. */
+
+import type { ExecEvent, ExecInput, ExecRequest } from '../../api/functions/exec.ts'
+import { assert, FndError } from '../../base/errors.ts'
+import { writeJsonLines } from '../../base/json-lines.ts'
+import { quotaMbOf } from '../../model/memory-quota.ts'
+import { withoutRollout } from '../../model/rollout.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
+
+export interface OneOffDeps extends CommandDeps {
+  /** The commands on this node, by id. */
+  readonly running: Map<string, OneOffCommand>
+}
+
+const commandsMax = { node: 64, app: 16 }
+/** Unsent output at which the command's writes block. */
+const backlogBytesMax = 256 * 1024
+
+/** Prefers this node. If every node refuses, rejects with the first refusal. */
+export async function start(
+  deps: OneOffDeps,
+  request: ExecRequest,
+): Promise<ReadableStream<Uint8Array>> {
+  const { store, peers } = deps.cluster
+  const { nodeId } = store.identity
+  const { nodeRange } = deps.exec.invocations.specOf(await prepare(deps, request.fnId))
+  const connected = peers.states().filter(({ isConnected }) => isConnected)
+  const nodes =
+    nodeRange === undefined
+      ? [nodeId, ...connected.map(({ id }) => id)]
+      : await deps.queries.nodesWithNode(nodeRange)
+  let refusal: FndError | undefined
+  for (const node of nodes) {
+    try {
+      if (node === nodeId) return await startHere(deps, request)
+      const { body } = await peers.download(node, 'exec.start', request)
+      assert(body instanceof ReadableStream, 'peers that run commands send streams')
+      return body
+    } catch (error) {
+      // After a lost response the command may have started, and must not run twice.
+      if (!(error instanceof FndError) || error.code === 'peer-outcome-unknown') throw error
+      refusal ??= error
+    }
+  }
+  throw refusal
+}
+
+export async function servePeer(deps: OneOffDeps, request: ExecRequest) {
+  const reader = (await startHere(deps, request)).getReader()
+  // The stream's own iterator would cancel it only after the next output.
+  const iterator = {
+    next: () => reader.read(),
+    return: () => reader.cancel().then(() => reader.read()),
+  } as AsyncIterator<Uint8Array>
+  return { head: {}, body: { [Symbol.asyncIterator]: () => iterator } }
+}
+
+async function startHere(
+  deps: OneOffDeps,
+  request: ExecRequest,
+): Promise<ReadableStream<Uint8Array>> {
+  const route = await prepare(deps, request.fnId)
+  const reservation = admit(deps, route)
+  const id = `${deps.cluster.store.identity.nodeId}-${crypto.randomUUID()}`
+  return writeJsonLines<ExecEvent>(async writer => {
+    using _ = reservation
+    const command = new OneOffCommand(deps, route, writer)
+    deps.running.set(id, command)
+    await command.run(id, request)
+    deps.running.delete(id)
+  }, backlogBytesMax)
+}
+
+export async function send(
+  { cluster, running }: OneOffDeps,
+  fnId: string,
+  id: string,
+  input: ExecInput,
+): Promise<number> {
+  const node = Number.parseInt(id, 10)
+  if (cluster.peers.states().some(peer => peer.id === node)) {
+    const options = { body: Buffer.from(JSON.stringify(input)), timeoutMs: 2 * inputWaitMs }
+    return Number((await cluster.peers.call(node, 'exec.input', { fnId, id }, options)).head)
+  }
+  const command = running.get(id)
+  if (command?.route.fn.id !== fnId) throw new FndError('exec-not-found')
+  return command.receive(input)
+}
+
+/** Returns the function with its latest config, once its code is on this node. */
+async function prepare({ cluster }: OneOffDeps, fnId: string): Promise<FnRoute> {
+  await cluster.readBarrier.linearize()
+  const found = cluster.store.routes.fnById(fnId)
+  if (found === undefined) throw new FndError('fn-not-found')
+  const route = withoutRollout(found)
+  const hash = /^bundle:(.*)/.exec(route.fn.image)?.[1]
+  if (hash === undefined) throw new FndError('exec-image')
+  await cluster.replicator.ensure(hash)
+  return route
+}
+
+function admit({ exec, running, isDraining }: OneOffDeps, route: FnRoute): Disposable {
+  const { app, fn } = route
+  const refuse = (detail: string) => new FndError('exec-no-room', { detail })
+  if (isDraining()) throw refuse('the node is drained or stopping')
+  const own = [...running.values()].filter(one => one.route.app.id === app.id)
+  if (own.length >= commandsMax.app || running.size >= commandsMax.node) {
+    const { app: forApp, node: inAll } = commandsMax
+    throw refuse(
+      `a node runs at most ${forApp} for an app and ${inAll} in all; wait for one to end`,
+    )
+  }
+  const { ready, roomMb } = exec.runner.holdingOf(exec.specs.of(route).key)
+  const takesLast = exec.specs.isService(route) && ready === 1 && roomMb < fn.memoryMb
+  const reservation = takesLast ? undefined : exec.runner.reserve(fn.memoryMb, app.id)
+  if (reservation !== undefined) return reservation
+  const quotaMb = quotaMbOf(app)
+  const quota = Number.isFinite(quotaMb) ? ` within the app's memory quota of ${quotaMb} MiB` : ''
+  throw refuse(
+    `it needs ${fn.memoryMb} MiB free${quota}${takesLast ? ', beside the instance that serves' : ''}`,
+  )
+}

@@ -1,0 +1,133 @@
+/** Runs the `release` commands of a deploy, one deploy of an app at a time. */
+import type { ReleaseEvent, ReleasePlan } from '../api/deploy/releases.ts'
+import { FndError } from '../base/errors.ts'
+import { type LineWriter, readJsonLines, writeJsonLines } from '../base/json-lines.ts'
+import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
+import type { ServiceManifest } from '../model/service-manifest.ts'
+import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { exitText } from './supervisor.ts'
+import type { ProcessesDeps } from './types.ts'
+
+interface ReleaseDeps extends ProcessesDeps {
+  /** The apps whose turn this node holds or is asking for. */
+  readonly releasing: Set<string>
+  /** The nodes that have the app in `releasing`. */
+  readonly holders: (app: string) => Promise<number[]>
+}
+
+type Writer = LineWriter<ReleaseEvent>
+
+/** How long a client may keep its turn after the commands: enough for the longest trial start. */
+const turnMsMax = 900_000
+const retryMs = 200
+const quietTries = 4
+
+export async function runReleases(
+  deps: ReleaseDeps,
+  makePlan: () => ReleasePlan,
+  writer: Writer,
+): Promise<void> {
+  let fnName: string | undefined
+  try {
+    using _turn = await takeTurn(deps, makePlan().app.name, writer)
+    // The deploy before this one may have changed the config.
+    await deps.cluster.readBarrier.linearize()
+    const { app, fns } = makePlan()
+    for (const fn of fns) {
+      const { manifest } = await deps.cluster.replicator.ensure(fn.image.slice('bundle:'.length))
+      const command = manifest.kind === 'service' ? manifest.processes.release : undefined
+      if (writer.signal.aborted) return
+      if (manifest.kind !== 'service' || command === undefined) continue
+      fnName = fn.name
+      writer.write({ event: 'started', fn: fnName, command })
+      const message = await runAnywhere(deps, { app, fn }, manifest, writer)
+      if (message !== undefined) return writer.write({ event: 'failed', fn: fnName, message })
+    }
+    writer.write({ event: 'done' })
+    await abortOf(AbortSignal.any([writer.signal, AbortSignal.timeout(turnMsMax)]))
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    writer.write({ event: 'failed', fn: fnName, message: error.message })
+  }
+}
+
+function abortOf(signal: AbortSignal): Promise<unknown> {
+  return new Promise(resolve =>
+    signal.aborted ? resolve(undefined) : signal.addEventListener('abort', resolve),
+  )
+}
+
+/** A node claims the app and then looks for other claims, so of two rivals one sees the other. */
+async function takeTurn({ releasing, holders }: ReleaseDeps, app: string, writer: Writer) {
+  for (let tries = 0; !writer.signal.aborted; tries++) {
+    if (!releasing.has(app)) {
+      releasing.add(app)
+      const isAlone = (await holders(app)).length === 1
+      if (isAlone) return { [Symbol.dispose]: () => void releasing.delete(app) }
+      releasing.delete(app)
+    }
+    if (tries === quietTries) writer.write({ event: 'waiting' })
+    await Bun.sleep(retryMs * (0.5 + Math.random()))
+  }
+  throw new FndError('client-gone')
+}
+
+/** Uses another node only if this one lacks the runtime. Returns why the command failed. */
+async function runAnywhere(
+  deps: ReleaseDeps,
+  route: FnRoute,
+  { engines }: ServiceManifest,
+  writer: Writer,
+): Promise<string | undefined> {
+  const { store, peers } = deps.cluster
+  const { runtime } = readSettings(functionSettings.service, route.fn.annotations)
+  const [node] = runtime === 'node' ? await deps.queries.nodesWithNode(engines?.node) : []
+  if (node === undefined || node === store.identity.nodeId) return runHere(deps, route, writer)
+  const { body } = await peers.download(node, 'release.run', route)
+  for await (const line of readJsonLines<ReleaseEvent>(body)) {
+    if (line.event === 'done') return undefined
+    if (line.event === 'failed') return line.message
+    if (!writer.isBacklogged) writer.write(line)
+  }
+  return `node ${node} was lost while it ran the command`
+}
+
+/** The peer handler behind `runAnywhere`. */
+export function serveRelease(deps: ProcessesDeps, head: unknown) {
+  const body = writeJsonLines<ReleaseEvent>(async writer => {
+    const message = await runHere(deps, head as FnRoute, writer)
+    writer.write(message === undefined ? { event: 'done' } : { event: 'failed', message })
+  })
+  return { head: {}, body }
+}
+
+/** A client that goes away does not stop the command: half a migration is worse than a whole. */
+async function runHere({ exec }: ProcessesDeps, route: FnRoute, writer: Writer) {
+  const { memoryMb, annotations } = route.fn
+  const section = functionSettings.processes
+  const { releaseTimeoutS } = { ...defaultsOf(section), ...readSettings(section, annotations) }
+  // Outside the app's quota, so that an app that uses all of it can still be deployed.
+  using reservation = exec.runner.reserve(memoryMb)
+  if (reservation === undefined) return `the node does not have ${memoryMb} MiB free`
+  const decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() }
+  try {
+    const process = await exec.startProcess(route, 'release', {
+      env: { FND_PROCESS: 'release' },
+      onOutput: (stream, chunk) => {
+        const text = decoders[stream].decode(chunk, { stream: true })
+        if (!writer.isBacklogged) writer.write({ event: 'output', text })
+      },
+    })
+    const late = Promise.withResolvers<undefined>()
+    const timer = setTimeout(late.resolve, releaseTimeoutS * 1000)
+    const exit = await Promise.race([process.exited, late.promise])
+    clearTimeout(timer)
+    if (exit !== undefined) return exit.code === 0 ? undefined : exitText(exit)
+    await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
+    return `it ran for more than ${releaseTimeoutS} s; raise --release-timeout`
+  } catch (error) {
+    if (error instanceof FndError) return error.detail ?? error.message
+    throw error
+  }
+}

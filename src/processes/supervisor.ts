@@ -1,0 +1,199 @@
+/** Keeps the processes running that were assigned to this node, each in its current version. */
+import { FndError } from '../base/errors.ts'
+import { waitAtMost } from '../base/wait.ts'
+import type { Warning } from '../cluster/members/control.ts'
+import type { Exit } from '../exec/driver.ts'
+import type { ServiceProcess } from '../exec/service/service-process.ts'
+import { lastGraceMsMax } from '../exec/stops.ts'
+import { keyOf, type ProcessId } from '../lb/process-assignment.ts'
+import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
+import type { Formation, ProcessesDeps } from './types.ts'
+
+export interface ProcessReport extends ProcessId {
+  state: 'starting' | 'running' | 'backoff' | 'stopping'
+  pid: number | null
+  restarts: number
+  /** Why it last ended by itself, or could not start. */
+  lastExit: string | null
+}
+
+interface Supervised {
+  readonly report: ProcessReport
+  /** The key of the spec that it runs. */
+  version: string | undefined
+  /** Consecutive runs that ended early. */
+  crashes: number
+  startedMs: number
+  isRemoved: boolean
+  /** Ends the current run or backoff. */
+  interrupt: () => void
+}
+
+const backoffMsMin = 500
+const backoffMsMax = 60_000
+/** A run of this length ends a crash loop. */
+const stableMs = 30_000
+const crashLoopFrom = 3
+
+export function exitText({ code, signal, outOfMemory }: Exit): string {
+  return outOfMemory ? 'out of memory' : (signal ?? `exit code ${code}`)
+}
+
+export class Supervisor {
+  readonly #deps: ProcessesDeps
+  readonly #formations: ReadonlyMap<string, Formation>
+  readonly #all = new Map<string, Supervised>()
+  readonly #stopping = new Set<ServiceProcess>()
+  readonly #loops = new Set<Promise<void>>()
+
+  constructor(deps: ProcessesDeps, formations: ReadonlyMap<string, Formation>) {
+    this.#deps = deps
+    this.#formations = formations
+  }
+
+  list(): ProcessReport[] {
+    return Array.from(this.#all.values(), ({ report }) => ({ ...report }))
+  }
+
+  start({ fnId, name }: ProcessId): void {
+    const key = keyOf({ fnId, name })
+    if (this.#all.has(key)) return
+    const one: Supervised = {
+      report: { fnId, name, state: 'starting', pid: null, restarts: 0, lastExit: null },
+      version: undefined,
+      crashes: 0,
+      startedMs: 0,
+      isRemoved: false,
+      interrupt: () => undefined,
+    }
+    this.#all.set(key, one)
+    const loop: Promise<void> = this.#supervise(one).finally(() => {
+      this.#all.delete(key)
+      this.#loops.delete(loop)
+    })
+    this.#loops.add(loop)
+  }
+
+  stop(id: ProcessId): void {
+    const one = this.#all.get(keyOf(id))
+    if (one === undefined) return
+    one.isRemoved = true
+    one.report.state = 'stopping'
+    one.interrupt()
+  }
+
+  /** Stops the processes that are no longer wanted, and replaces those of an older version. */
+  reconcile(): void {
+    for (const one of this.#all.values()) {
+      const formation = this.#formationOf(one.report)
+      if (formation === undefined) this.stop(one.report)
+      else if ((this.#versionOf(formation) ?? one.version) !== one.version) one.interrupt()
+    }
+  }
+
+  async close(): Promise<void> {
+    for (const { report } of this.#all.values()) this.stop(report)
+    await waitAtMost(Promise.all(this.#loops), lastGraceMsMax)
+    for (const process of this.#stopping) void process.stop(0)
+    await Promise.all(this.#loops)
+  }
+
+  warnings(): Warning[] {
+    return [...this.#all.values()].flatMap(({ report, crashes, startedMs }) => {
+      const { app, fn } = this.#formationOf(report)?.route ?? {}
+      const isStable = report.state === 'running' && performance.now() - startedMs >= stableMs
+      if (app === undefined || fn === undefined || crashes < crashLoopFrom || isStable) return []
+      return {
+        code: 'process-crashing',
+        message: `${report.name} of ${app.name}/${fn.name} keeps exiting: ${report.lastExit}`,
+        hint: `read its output with: fnd logs ${app.name}/${fn.name}`,
+      }
+    })
+  }
+
+  /** Undefined if the process must not run here. */
+  #formationOf({ fnId, name }: ProcessId): Formation | undefined {
+    const formation = this.#deps.isDraining() ? undefined : this.#formations.get(fnId)
+    const [type = '', number] = name.split('.')
+    return Number(number) <= (formation?.counts.get(type) ?? 0) ? formation : undefined
+  }
+
+  /** Undefined while the code of a newer version is being fetched. */
+  #versionOf({ route }: Formation): string | undefined {
+    const { cluster, exec } = this.#deps
+    const current = cluster.store.routes.fnById(route.fn.id)
+    return current && exec.specs.isLocal(current) ? exec.specs.of(current).key : undefined
+  }
+
+  /** Ends when the process is removed or does not fit. The leader then assigns it anew. */
+  async #supervise(one: Supervised): Promise<void> {
+    const current = () => (one.isRemoved ? undefined : this.#formationOf(one.report))
+    for (let formation = current(); formation !== undefined; ) {
+      const { memoryMb } = formation.route.fn
+      using reservation = this.#deps.exec.runner.reserve(memoryMb, formation.route.app.id)
+      if (reservation === undefined) return
+      // The memory stays reserved between runs, so that no instance takes it.
+      for (; formation?.route.fn.memoryMb === memoryMb; formation = current()) {
+        await this.#runOnce(one, formation)
+      }
+    }
+  }
+
+  async #runOnce(one: Supervised, formation: Formation): Promise<void> {
+    const { report } = one
+    const { app, fn } = formation.route
+    const { promise: interrupted, resolve } = Promise.withResolvers<undefined>()
+    const version = this.#versionOf(formation)
+    if (version !== one.version) one.crashes = 0
+    one.version = version
+    one.interrupt = () => resolve(undefined)
+    one.startedMs = performance.now()
+    const reason = await this.#run(one, formation, interrupted)
+    report.pid = null
+    if (reason === undefined) return
+    one.crashes = performance.now() - one.startedMs < stableMs ? one.crashes + 1 : 1
+    Object.assign(report, { state: 'backoff', lastExit: reason, restarts: report.restarts + 1 })
+    const delayMs = Math.min(backoffMsMin * 2 ** (one.crashes - 1), backoffMsMax)
+    const text = `${report.name} ended with ${reason}; restarting it in ${delayMs / 1000} s`
+    this.#deps.log.warn({ app: app.name, fn: fn.name, fn_id: fn.id }, text)
+    this.#note(report, text)
+    const timer = setTimeout(resolve, delayMs)
+    await interrupted
+    clearTimeout(timer)
+  }
+
+  /** Returns why the process ended, or undefined if fnd stopped it. */
+  async #run({ report }: Supervised, { route }: Formation, interrupted: Promise<undefined>) {
+    const [type = ''] = report.name.split('.')
+    report.state = 'starting'
+    try {
+      this.#note(report, `starting ${report.name}`)
+      const env = { FND_PROCESS: report.name }
+      const process = await this.#deps.exec.startProcess(route, type, { env })
+      Object.assign(report, { state: 'running', pid: process.pid })
+      const exit = await Promise.race([process.exited, interrupted])
+      if (exit !== undefined) return exitText(exit)
+      report.state = 'stopping'
+      this.#note(report, `stopping ${report.name}`)
+      const { fn } = this.#formations.get(report.fnId)?.route ?? route
+      this.#stopping.add(process)
+      await process.stop(stopTimeoutMsOf(fnSettings(fn.annotations)))
+      this.#stopping.delete(process)
+      return undefined
+    } catch (error) {
+      if (error instanceof FndError) return error.detail ?? error.message
+      throw error
+    }
+  }
+
+  /** Adds a line to the function's log. */
+  #note({ fnId }: ProcessId, text: string): void {
+    const { output, logSourceOf } = this.#deps.exec
+    const source = logSourceOf(fnId)
+    if (source === undefined) return
+    const id = `supervisor ${fnId}`
+    output.open(id, source)
+    void output.output(id, 'stderr', Buffer.from(`fnd: ${text}\n`))
+    output.close(id)
+  }
+}

@@ -1,0 +1,95 @@
+/** Rollouts as the API sees them: which changes get one, and how far they are. */
+import type { RolloutService, RolloutStatus } from '../api/request-rollouts.ts'
+import type { IdSource } from '../base/ids.ts'
+import type { BalancerNode } from '../node/balancer.ts'
+import type { ClusterNode } from '../node/cluster/cluster.ts'
+import type { ExecNode } from '../node/exec.ts'
+import type { Command } from '../store/state/commands.ts'
+import { rolloutsSince } from '../store/state/kinds/rollouts.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { affectedBy } from './affected.ts'
+import { isKeptWarm } from './kept.ts'
+import type { GatherReports } from './reports.ts'
+
+const pollMs = 20
+
+export function rolloutService(deps: {
+  readonly cluster: ClusterNode
+  readonly exec: ExecNode
+  readonly balancing: BalancerNode
+  readonly ids: IdSource
+  readonly gather: GatherReports
+}): RolloutService {
+  const { cluster, exec, balancing, ids, gather } = deps
+  const { store, readBarrier } = cluster
+  // Any other function has nothing to keep serving, and starts anew at its next call.
+  const needsRollout = (route: FnRoute) =>
+    route.rollout !== undefined ||
+    balancing.balancer.hasInstances(route) ||
+    ((isKeptWarm(route.fn) || exec.specs.isService(route)) && exec.specs.takesRequests(route))
+  const rolloutsOf = (fnIds: readonly string[]) =>
+    fnIds.flatMap(id => store.routes.fnById(id)?.rollout ?? [])
+  return {
+    plan(command) {
+      if (store.state.clusterVersion() < rolloutsSince) return { command, fns: [] }
+      const fns = affectedBy(command, store.routes)
+        .filter(needsRollout)
+        .map(({ fn }) => fn)
+      const rollout = { id: ids.next(), atMs: Date.now(), fnIds: fns.map(({ id }) => id) }
+      return {
+        command: fns.length === 0 ? command : { ...command, rollout },
+        fns: [...fns, ...createdBy(command).filter(isKeptWarm)],
+      }
+    },
+    async waitFor(fnIds, signal) {
+      const isRunning = () => rolloutsOf(fnIds).some(({ failure }) => failure === undefined)
+      while (isRunning() && !signal.aborted) {
+        await Bun.sleep(pollMs)
+        await readBarrier.linearize()
+      }
+      // A call to any node must now get the new version, so all of them apply the switch first.
+      await gather()
+      return rolloutsOf(fnIds).length === 0 ? 'done' : 'failed'
+    },
+    async list(appId) {
+      const routes = store.routes.fnsOfApp(appId)
+      const gathered = await gather(appId)
+      return routes.flatMap(route => statusOf(route, gathered) ?? [])
+    },
+  }
+}
+
+function createdBy(command: Command): FnRoute['fn'][] {
+  if (command.type === 'batch') return command.commands.flatMap(createdBy)
+  return command.type === 'fn.create' ? [command.fn] : []
+}
+
+function statusOf(
+  route: FnRoute,
+  { reports, warming }: Awaited<ReturnType<GatherReports>>,
+): RolloutStatus | undefined {
+  const { app, fn, rollout } = route
+  const base = { app: app.name, fn: fn.name, fn_id: fn.id }
+  if (rollout === undefined) {
+    const own = warming.filter(({ fnId }) => fnId === fn.id)
+    const nodes = own.map(({ node }) => ({ id: node, state: 'starting' as const }))
+    return nodes.length === 0 ? undefined : { ...base, state: 'warming', has_pause: false, nodes }
+  }
+  const own = reports.filter(({ fnId, id }) => fnId === fn.id && id === rollout.id)
+  if (rollout.failure !== undefined) {
+    const { node, reason } = rollout.failure
+    const output = own.find(one => one.node === node)?.output ?? ''
+    return { ...base, state: 'failed', has_pause: false, nodes: [], failure: { reason, output } }
+  }
+  const isReplaced = (node: number) => rollout.steps[node] === 'replace'
+  const others = own.filter(({ node, old }) => !isReplaced(node) && old === 'serving')
+  return {
+    ...base,
+    state: 'running',
+    has_pause: own.some(({ node }) => isReplaced(node)) && others.length === 0,
+    nodes: own.map(({ node, state }) => ({
+      id: node,
+      state: isReplaced(node) && state === 'starting' ? 'replacing' : state,
+    })),
+  }
+}

@@ -1,0 +1,13 @@
+import { assert } from '../base/errors.ts'
+
+/** The worker as one script. In the executable, `build.ts` replaces this with the built text. */
+export function workerSource(): Promise<string> {
+  return scriptOf(new URL('./main.ts', import.meta.url))
+}
+
+export async function scriptOf(main: URL): Promise<string> {
+  const built = await Bun.build({ entrypoints: [main.pathname], target: 'bun' })
+  const [artifact] = built.outputs
+  assert(artifact !== undefined, 'a build without errors has one output')
+  return artifact.text()
+}

@@ -1,0 +1,133 @@
+/** The checks that only `fnd doctor` shows. `host-problems.ts` has those shared with the status. */
+import { describeListen, isLoopback } from '../base/address.ts'
+import type { Config } from '../config/config.ts'
+import type { DockerRuntime } from '../exec/docker/open.ts'
+import type { Isolation, IsolationMeasure } from '../exec/driver.ts'
+import type { Runner } from '../exec/runner.ts'
+import type { Check } from '../health/checks.ts'
+import type { OpenAddresses } from '../node/addresses.ts'
+import type { ExecNode } from '../node/exec.ts'
+
+const memoryMbMin = 256
+
+export function doctorChecks(
+  config: Config,
+  { driver, docker, runner }: ExecNode,
+  addresses: OpenAddresses,
+): Check[] {
+  const isolation = driver.isolation()
+  const containers = docker.engine.state.kind === 'up' ? docker.driver.isolation().measures : []
+  return [
+    memoryCheck(runner),
+    config.isAuthOff
+      ? {
+          name: 'admin token',
+          status: 'warn',
+          note: 'off: any local process can use the admin API',
+          hint: 'start fnd without --no-auth',
+        }
+      : { name: 'admin token', status: 'ok', note: 'required' },
+    adminAddressCheck(config, addresses),
+    ...addresses.list().map(({ address, use }): Check => {
+      return { name: `address for ${use}`, status: 'ok', note: describeListen(address) }
+    }),
+    ...config.warnings.map((note): Check => ({ name: 'settings', status: 'warn', note })),
+    daemonCheck(docker),
+    isolation.level === 'process'
+      ? { name: 'isolation', status: 'warn', note: 'level process', hint: driver.isolationHint() }
+      : { name: 'isolation', status: 'ok', note: `level ${isolation.level}` },
+    ...isolationChecks(isolation),
+    ...containers.map(measure => measureCheck('containers', measure)),
+  ]
+}
+
+/** One check for each measure of the process driver, with a remedy for the weak ones. */
+export function isolationChecks({ level, measures }: Isolation): Check[] {
+  return measures.map(measure => {
+    const check = measureCheck('isolation', measure)
+    // Memory always counts as enforced. Without a cgroup, the note ends with the cause in brackets.
+    const cause = measure.name === 'memory' ? /\((.*)\)$/s.exec(measure.note)?.[1] : undefined
+    if (cause !== undefined) {
+      return {
+        ...check,
+        status: 'warn',
+        note:
+          'fnd cannot create a memory cgroup, so it polls memory use instead and kills an ' +
+          `instance that is over its limit; a short burst can exceed the limit (${cause})`,
+        hint: cgroupHint('memory'),
+      }
+    }
+    if (measure.name === 'cpu' && !measure.enforced) return { ...check, hint: cgroupHint('cpu') }
+    if (measure.name === 'network' && !measure.enforced) {
+      const optOut = 'set the annotation fnd.io/network to "none" on functions that need no network'
+      return {
+        ...check,
+        note:
+          'functions use the network of the host and can reach whatever the host can, ' +
+          (level === 'namespaces'
+            ? 'unless they set fnd.io/network to "none"'
+            : 'and fnd.io/network "none" is not enforced at level process'),
+        hint:
+          level === 'namespaces'
+            ? `${optOut}, and restrict the others with a firewall`
+            : `restrict them with a firewall, or enable level namespaces and ${optOut}`,
+      }
+    }
+    return check
+  })
+}
+
+function cgroupHint(controller: string): string {
+  return (
+    `give fnd a writable cgroup with the ${controller} controller: set Delegate=yes in its ` +
+    'systemd unit, or mount /sys/fs/cgroup read-write in its container'
+  )
+}
+
+function measureCheck(group: string, { name, enforced, note }: IsolationMeasure): Check {
+  return { name: `${group}: ${name}`, status: enforced ? 'ok' : 'warn', note }
+}
+
+function adminAddressCheck(config: Config, addresses: OpenAddresses): Check {
+  const { host, publicUrl, proxies } = config
+  const name = 'admin address'
+  const [apart, console] = [addresses.get('admin'), addresses.get('console')]
+  if (console && !isLoopback(console.host) && isLoopback((apart ?? config).host)) {
+    const note = `the console's address, ${describeListen(console)}, also serves the admin API`
+    return { name, status: 'warn', note, hint: 'set FND_CONSOLE_LISTEN to a private address' }
+  }
+  if (apart !== undefined) {
+    return { name, status: 'ok', note: `${describeListen(apart)}, apart from calls` }
+  }
+  const port = addresses.get('main')?.port
+  const isProxied = publicUrl !== '' || proxies.isTrusted !== undefined
+  if (isLoopback(host) && !isProxied) return { name, status: 'ok', note: 'on loopback' }
+  return {
+    name,
+    status: 'warn',
+    note: `whoever can call functions on port ${port} also reaches the admin API and /metrics`,
+    hint: 'move them to a private address, such as FND_ADMIN_LISTEN=127.0.0.1:9000',
+  }
+}
+
+function memoryCheck(runner: Runner): Check {
+  const { memoryMbUsed, memoryMbAvailable } = runner.stats()
+  const totalMb = memoryMbUsed + memoryMbAvailable
+  const name = 'memory for functions'
+  const note = `${memoryMbUsed} of ${totalMb} MB in use`
+  if (totalMb >= memoryMbMin) return { name, status: 'ok', note }
+  const hint = 'raise FND_MAX_TOTAL_MEMORY_BYTES, or use a larger machine'
+  return { name, status: 'warn', note, hint }
+}
+
+function daemonCheck({ engine }: DockerRuntime): Check {
+  const { state, address } = engine
+  const name = 'docker'
+  if (state.kind === 'up') return { name, status: 'ok', note: `reachable at ${address}` }
+  if (state.kind === 'down') {
+    const hint = 'start the daemon, or set DOCKER_HOST; fnd reconnects without a restart'
+    return { name, status: 'fail', note: `${address}: ${state.reason}`, hint }
+  }
+  const note = `no daemon at ${address}: functions in images cannot run, all others can`
+  return { name, status: 'ok', note }
+}

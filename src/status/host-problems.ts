@@ -1,0 +1,109 @@
+/** Registers the problems of the host: its disk, and whether it can run and isolate functions. */
+
+import type { Logger } from '../base/log.ts'
+import { broadcast } from '../cluster/broadcast.ts'
+import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { Warning } from '../cluster/members/control.ts'
+import type { Config } from '../config/config.ts'
+import { type Check, checksOf } from '../health/checks.ts'
+import { type DiskSpace, diskProblems } from '../health/disk.ts'
+import { fileSystemCheck, mountProblems } from '../health/file-system.ts'
+import type { ClusterNode } from '../node/cluster/cluster.ts'
+import type { ExecNode } from '../node/exec.ts'
+import { dockerCheck } from './ready-checks.ts'
+
+export interface HostDeps {
+  readonly config: Config
+  readonly cluster: ClusterNode
+  readonly handlers: PeerHandlerRegistry
+  readonly exec: ExecNode
+  readonly disk: DiskSpace
+  readonly log: Logger
+}
+
+const isolationMethod = 'node.requires-isolation'
+
+/** Returns a function that runs the matching checks of `fnd doctor`. */
+export function watchHost(deps: HostDeps): () => Promise<Check[]> {
+  const { config, cluster, handlers, exec, disk } = deps
+  const { problems, store } = cluster
+  const ofDisk = () => diskProblems(disk.usage(), config.dataDir, store.member.isDiskFull)
+  problems.add(ofDisk)
+  problems.add(() => dockerProblems(exec))
+  problems.addSlow(async () => mountProblems(config.dataDir))
+  const functions = problems.addSlow(() => functionProblems(deps))
+  handlers.register({
+    calls: { [isolationMethod]: async () => ({ head: config.exec.isIsolationRequired }) },
+  })
+  if (exec.driver.isolation().level !== 'namespaces')
+    problems.addSlow(() => isolationProblems(deps))
+  return async () => {
+    await problems.refresh(0)
+    const free = `${Math.floor(disk.freeBytes() / 2 ** 20)} MB free in ${config.dataDir}`
+    const shown = [
+      'functions-cannot-start',
+      'functions-unchecked',
+      'disk-full',
+      'disk-low',
+      'docker-unreachable',
+    ]
+    // Problems that name their own nodes are the cluster's, not this host's.
+    const others = problems.list().filter(one => !shown.includes(one.code) && !one.nodes)
+    return [
+      ...checksOf('function', functions.found, 'a test function started and responded'),
+      ...checksOf('disk', ofDisk(), free),
+      fileSystemCheck(config.dataDir),
+      ...others.flatMap(problem => checksOf(problem.code, [problem], '')),
+    ]
+  }
+}
+
+async function functionProblems({ exec, log }: HostDeps): Promise<Warning[]> {
+  try {
+    await exec.probe.run(exec.driver)
+    return []
+  } catch (cause) {
+    const { code, message: reason } = cause as Error & { code?: string }
+    if (code === 'shutting-down') return []
+    if (code === 'disk-full') {
+      const message = 'the built-in test function could not be stored, because the disk is full'
+      return [{ code: 'functions-unchecked', message, hint: 'free space in the data directory' }]
+    }
+    log.error({ reason }, 'the built-in test function failed: functions cannot start')
+    return [
+      {
+        code: 'functions-cannot-start',
+        message: `functions cannot start; the built-in test function failed: ${reason}`,
+        hint:
+          'run fnd doctor on that node; check the permissions, mount options and free space of ' +
+          'its data directory and the limits of its service, then restart fnd',
+      },
+    ]
+  }
+}
+
+function dockerProblems(exec: ExecNode): Warning[] {
+  const check = dockerCheck(exec)
+  if (check.ok) return []
+  const message = `functions in containers cannot start: ${check.reason}`
+  return [{ code: 'docker-unreachable', message, hint: 'start the daemon, or set DOCKER_HOST' }]
+}
+
+/** Warns if a peer requires isolation and this node lacks it, because that peer forwards calls. */
+async function isolationProblems({ cluster, exec }: HostDeps): Promise<Warning[]> {
+  const request = { method: isolationMethod, head: {} }
+  const { responses } = await broadcast(cluster.peers, request, ({ head }) => head === true)
+  const names = responses
+    .filter(({ value }) => value)
+    .map(({ node }) => cluster.state.node(node)?.name ?? `node ${node}`)
+  if (names.length === 0) return []
+  return [
+    {
+      code: 'isolation-missing',
+      message:
+        'functions run without isolation, although FND_REQUIRE_ISOLATION is set on ' +
+        names.join(', '),
+      hint: `${exec.driver.isolationHint()}; until then, drain this node (fnd nodes drain)`,
+    },
+  ]
+}

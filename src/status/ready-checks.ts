@@ -1,0 +1,31 @@
+/** Checks of `/readyz`, which tell load balancers whether to send calls to this node. */
+import type { ReadyCheck } from '../api/health.ts'
+import { type DiskSpace, freeBytesFor } from '../health/disk.ts'
+import type { ExecNode } from '../node/exec.ts'
+import type { Store } from '../store/replica.ts'
+
+/** Fails on a node that an operator has drained or is removing. */
+export function membershipCheck(store: Store): ReadyCheck {
+  const own = store.state.nodes().find(({ id }) => id === store.identity.nodeId)
+  const name = 'membership'
+  if (own?.state !== 'draining' && own?.state !== 'leaving') return { name, ok: true }
+  const reason = own.state === 'leaving' ? 'the node is leaving its cluster' : 'the node is drained'
+  return { name, ok: false, reason, retryAfterS: 5 }
+}
+
+export function diskCheck(disk: DiskSpace): ReadyCheck {
+  return disk.freeBytes() >= freeBytesFor.changes
+    ? { name: 'disk', ok: true }
+    : { name: 'disk', ok: false, reason: 'the data directory is out of space', retryAfterS: 60 }
+}
+
+/** A node that has functions in containers is not ready without the Docker daemon. */
+export function dockerCheck({ docker, runner }: ExecNode): ReadyCheck {
+  const { state, address, isConfigured } = docker.engine
+  const hasImages = runner.knownSpecs().some(spec => docker.driver.takes(spec.image))
+  const isRequired = hasImages || (isConfigured && state.kind === 'down')
+  if (state.kind === 'up' || !isRequired) return { name: 'docker', ok: true }
+  const cause = state.kind === 'down' ? state.reason : `no daemon at ${address}`
+  const reason = `the Docker daemon cannot be reached: ${cause}`
+  return { name: 'docker', ok: false, reason, retryAfterS: 5 }
+}

@@ -1,0 +1,113 @@
+/**
+ * Wires the scale hint. Every node samples its usage once a second, and the node that receives a
+ * request collects the samples of all nodes.
+ */
+
+import type { ScaleReport } from '../api/cluster/scale.ts'
+import { every } from '../base/faults.ts'
+import { broadcast } from '../cluster/broadcast.ts'
+import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import { availableCores, Cores } from '../exec/host.ts'
+import type { Runner } from '../exec/runner.ts'
+import { describeScaleFinding, scaleHint } from '../lb/autoscale/hint.ts'
+
+import {
+  figuresOf,
+  type NodeUsage,
+  parseUsage,
+  periodS,
+  UsageHistory,
+} from '../lb/autoscale/usage.ts'
+import type { ScaleStats } from '../metrics/sources.ts'
+import type { Node } from '../model/objects.ts'
+import type { ClusterNode } from '../node/cluster/cluster.ts'
+
+export interface Scale extends Disposable {
+  /** Queries all nodes. */
+  report(): Promise<ScaleReport>
+  /** The last hint, on the leader only, so that a cluster exports it once. */
+  stats(): ScaleStats | undefined
+  /** This node's cores, and their utilisation in the last period, if one has ended. */
+  cpu(): { readonly cores: number; readonly busy: number | undefined }
+}
+
+const method = 'node.usage'
+const sampleEveryMs = 1000
+
+type ScaleCluster = Pick<ClusterNode, 'store' | 'peers'>
+
+export function openScale(
+  cluster: ScaleCluster,
+  handlers: PeerHandlerRegistry,
+  runner: Pick<Runner, 'strain' | 'stats'>,
+): Scale {
+  const { store } = cluster
+  const history = new UsageHistory()
+  const cores = new Cores()
+  const { memoryMbUsed, memoryMbAvailable } = runner.stats()
+  const own = { cores: availableCores(), memoryMb: memoryMbUsed + memoryMbAvailable }
+  const localUsage = () => ({ ...own, periods: history.periods })
+  handlers.register({ calls: { [method]: async () => ({ head: localUsage() }) } })
+  const report = () => reportFrom(cluster, localUsage)
+  const sampleTimer = every('sampling the load', sampleEveryMs, () =>
+    history.sample(runner.strain(), () => cores.shares()),
+  )
+  let known = idsOf(store)
+  store.onNodes(() => {
+    const now = idsOf(store)
+    if (now !== known) history.restart()
+    known = now
+  })
+  let stats: ScaleStats | undefined
+  const reportTimer = every('reporting the load', periodS * 1000, async () => {
+    const found = store.member.lead === store.identity.nodeId ? await report() : undefined
+    stats = found && { ...found, reason: found.reasons[0]?.code ?? '' }
+  })
+  return {
+    report,
+    stats: () => stats,
+    cpu: () => ({ cores: own.cores, busy: history.periods.at(-1)?.cores }),
+    [Symbol.dispose]: () => {
+      clearInterval(sampleTimer)
+      clearInterval(reportTimer)
+    },
+  }
+}
+
+async function reportFrom(
+  { store, peers }: ScaleCluster,
+  localUsage: () => Omit<NodeUsage, 'id' | 'name'>,
+): Promise<ScaleReport> {
+  const { nodeId } = store.identity
+  const results = await broadcast(peers, { method, head: {} }, ({ head }) => parseUsage(head))
+  const usages = new Map(results.responses.map(({ node, value }) => [node, value]))
+  usages.set(nodeId, localUsage())
+  const rows = activeRows(store)
+  const nodes = rows.flatMap(({ id, name }) => {
+    const usage = usages.get(id)
+    return usage === undefined ? [] : [{ id, name, ...usage }]
+  })
+  const missing = rows.filter(({ id }) => !usages.has(id)).map(({ id, name }) => ({ id, name }))
+  const { voters, votersOutgoing } = store.member.status().confState
+  const { findings, ...hint } = scaleHint({
+    nodes,
+    missing: missing.map(({ name }) => name),
+    voters: Math.max(voters.length, votersOutgoing.length),
+  })
+  const reasons = findings.map(finding => ({
+    code: finding.code,
+    message: describeScaleFinding(finding),
+  }))
+  return { ...hint, reasons, nodes: nodes.map(figuresOf), missing }
+}
+
+/** Nodes that should accept calls: not draining, leaving or replaced. */
+function activeRows({ state }: ClusterNode['store']): Node[] {
+  return state.nodes().filter(row => row.state === 'active')
+}
+
+function idsOf(store: ClusterNode['store']): string {
+  return activeRows(store)
+    .map(({ id }) => id)
+    .join()
+}

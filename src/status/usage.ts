@@ -1,0 +1,61 @@
+/** Collects each node's load and warm functions, with one request to each peer. */
+import type { NodeUsage, UsageApiDeps } from '../api/inspection/usage.ts'
+import { broadcast } from '../cluster/broadcast.ts'
+import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { Runner } from '../exec/runner.ts'
+import type { DiskSpace } from '../health/disk.ts'
+import type { ClusterNode } from '../node/cluster/cluster.ts'
+import type { Scale } from './scale.ts'
+
+export interface UsageDeps {
+  readonly cluster: Pick<ClusterNode, 'store' | 'peers'>
+  readonly handlers: PeerHandlerRegistry
+  readonly runner: Pick<Runner, 'stats' | 'knownSpecs'>
+  readonly disk: DiskSpace
+  readonly scale: Pick<Scale, 'cpu'>
+}
+
+const method = 'node.activity'
+
+export function openUsage(deps: UsageDeps): UsageApiDeps['usage'] {
+  const serve = async () => ({ head: {}, body: Buffer.from(JSON.stringify(localUsage(deps))) })
+  deps.handlers.register({ calls: { [method]: serve } })
+  return async () => {
+    const { responses, missing } = await broadcast(
+      deps.cluster.peers,
+      { method, head: {} },
+      ({ body }): NodeUsage => JSON.parse(Buffer.from(body).toString()),
+    )
+    const all = [localUsage(deps), ...responses.map(({ value }) => value)]
+    all.sort((a, b) => a.load.id - b.load.id)
+    return { all, nodes: all.map(({ load }) => load.id), missing }
+  }
+}
+
+function localUsage({ cluster, runner, disk, scale }: UsageDeps): NodeUsage {
+  const { memoryMbUsed, memoryMbAvailable, waiting, fns } = runner.stats()
+  const used = new Map(fns.filter(fn => fn.idle + fn.paused + fn.busy > 0).map(fn => [fn.key, fn]))
+  const specs = runner.knownSpecs().filter(spec => used.has(spec.key))
+  const warm = Array.from(
+    Map.groupBy(specs, spec => spec.fnId),
+    ([fnId, versions]) => {
+      const sum = (state: 'idle' | 'paused' | 'busy') =>
+        versions.reduce((total, { key }) => total + (used.get(key)?.[state] ?? 0), 0)
+      return [fnId, sum('idle') + sum('paused') + sum('busy'), sum('busy')] as const
+    },
+  )
+  const { cores, busy } = scale.cpu()
+  const { totalBytes, freeBytes } = disk.usage()
+  const load = {
+    id: cluster.store.identity.nodeId,
+    cores,
+    cores_busy: busy ?? null,
+    memory_mb: memoryMbUsed + memoryMbAvailable,
+    memory_mb_used: memoryMbUsed,
+    disk_bytes: totalBytes,
+    disk_bytes_free: freeBytes,
+    calls_running: fns.reduce((total, fn) => total + fn.running, 0),
+    calls_waiting: waiting,
+  }
+  return { load, warm }
+}
