@@ -11,7 +11,7 @@ import { Glob } from 'bun'
 
 const root = join(import.meta.dir, '..')
 
-/** A folder of src may import values only from itself and from the folders before it. */
+/** A folder of src may import only from itself and from the folders before it. */
 const folderOrder = [
   'base',
   'model',
@@ -30,9 +30,9 @@ const folderOrder = [
   'rollout',
   'queue',
   'history',
-  'tracing',
   'redis',
   'gateway',
+  'tracing',
   'access-log',
   'api',
   'compat',
@@ -180,11 +180,10 @@ describe('imports', () => {
     expect(coreFiles.filter(pattern => !sources.some(path => pattern.test(path)))).toEqual([])
   })
 
-  test('folders import values only from the folders before them', () => {
+  test('folders import values and types only from the folders before them', () => {
     const violations = sources.flatMap(path =>
       importsOf(path)
-        .filter(({ from, isTypeOnly }) => !isTypeOnly && from.startsWith('src/'))
-        .filter(({ from }) => rankOf(from) > rankOf(path))
+        .filter(({ from }) => from.startsWith('src/') && rankOf(from) > rankOf(path))
         .map(({ from }) => `${path} uses ${from}`),
     )
     expect(violations).toEqual([])

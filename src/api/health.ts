@@ -1,15 +1,7 @@
 /** The routes for liveness, readiness and the version. */
-import { Elysia, t } from 'elysia'
 
-/** One condition for readiness. */
-export interface ReadyCheck {
-  readonly name: string
-  readonly ok: boolean
-  /** Why the check fails, worded for the operator. */
-  readonly reason?: string
-  /** The value of `Retry-After`. */
-  readonly retryAfterS?: number
-}
+import { Elysia, t } from 'elysia'
+import type { ReadyCheck } from '../model/health.ts'
 
 export interface HealthOptions {
   readonly version: string

@@ -1,7 +1,9 @@
 /** The rollouts that one admin request starts. It waits for them unless it prefers not to. */
+
 import { t } from 'elysia'
 import { holdConnection } from '../http/server/request.ts'
 import type { Fn } from '../model/objects.ts'
+import type { RolloutService } from '../rollout/service.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { State } from '../store/state/state.ts'
@@ -25,16 +27,6 @@ export const rolloutSchema = t.Object(
   },
   { description: 'The replacement of the instances of a function after a change.' },
 )
-
-export type RolloutStatus = typeof rolloutSchema.static
-
-export interface RolloutService {
-  /** Adds the rollouts to a change. `fns` are the functions that start instances because of it. */
-  plan(command: Command): { readonly command: Command; readonly fns: readonly Fn[] }
-  /** Rejects with `FndError` if the cluster loses its leader. */
-  waitFor(fnIds: readonly string[], signal: AbortSignal): Promise<'done' | 'failed'>
-  list(appId: string): Promise<RolloutStatus[]>
-}
 
 export class RequestRollouts {
   readonly #service: RolloutService

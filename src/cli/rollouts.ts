@@ -1,6 +1,7 @@
 /** Follows the rollouts that a change has started, until the new instances serve. */
-import type { RolloutStatus } from '../api/request-rollouts.ts'
+
 import { CliError } from '../base/cli-error.ts'
+import type { RolloutStatus } from '../rollout/service.ts'
 import type { FndClient } from './client.ts'
 import { reportOf } from './deploy/start-failure.ts'
 import type { Terminal } from './terminal.ts'

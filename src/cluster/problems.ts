@@ -1,9 +1,10 @@
 /** Collects the problems of all nodes for `fnd status`. */
 import { FndError } from '../base/errors.ts'
 import type { Problems } from '../health/problems.ts'
+import type { Warning } from '../model/health.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
-import type { ClusterStatus, Warning } from './members/control.ts'
+import type { ClusterStatus } from './members/control.ts'
 
 export interface ProblemsDeps {
   readonly problems: Problems

@@ -1,6 +1,9 @@
-/** Retention of the audit log. The values of the node that receives a change apply. */
-import type { Retention } from '../store/state/kinds/audit-retention.ts'
 import type { Reader } from './reader.ts'
+
+export interface Retention {
+  readonly recordsMax: number
+  readonly daysMax: number
+}
 
 export function readAudit(read: Reader): Retention {
   return {

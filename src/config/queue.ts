@@ -1,6 +1,5 @@
 /** Limits of the durable queue. The leader's values apply. */
 
-import type { Limits } from '../store/queue/commands.ts'
 import type { Reader } from './reader.ts'
 
 export interface QueueConfig extends Limits {
@@ -11,6 +10,16 @@ export interface QueueConfig extends Limits {
 }
 
 const range = { min: 1, max: 2 ** 47 }
+
+export interface Limits {
+  /** Limit of waiting calls across all functions. */
+  readonly waitingMax: number
+  /** Limit of all stored bytes, for waiting and finished calls. */
+  readonly bytesMax: number
+  readonly idempotencyMax: number
+  /** Limit of stored successful calls. The oldest are evicted, also when bytes run short. */
+  readonly doneMax: number
+}
 
 export function readQueue(read: Reader): QueueConfig {
   const callbackHosts = read.list(['FND_CALLBACK_HOSTS']).map(host => host.toLowerCase())

@@ -1,5 +1,7 @@
 /** Starts code once before anything depends on it, so that a deploy can report its errors. */
+
 import { FndError } from '../base/errors.ts'
+import type { App, Fn } from '../model/objects.ts'
 import type { Driver, FnSpec } from './driver.ts'
 
 export interface TrialDeps {
@@ -16,6 +18,9 @@ export interface Trial {
   readonly runtime?: string
   readonly node?: string
 }
+
+/** `hosts` replace the stored ones. Rejects with `FndError` when the code does not start. */
+export type TryStart = (app: App, fn: Fn, hosts?: readonly string[]) => Promise<Trial>
 
 /** Rejects with `FndError` if the instance does not become ready. */
 export async function tryStart(spec: FnSpec, { drivers, newId }: TrialDeps): Promise<Trial> {

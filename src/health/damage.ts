@@ -1,8 +1,8 @@
 /** Reports damaged data on this node, and its repair: in the log, the metrics and `fnd status`. */
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/log.ts'
-import type { Warning } from '../cluster/members/control.ts'
 import type { Series } from '../metrics/series.ts'
+import type { Warning } from '../model/health.ts'
 
 const kinds = ['bundle', 'body', 'key', 'state', 'queue', 'redis'] as const
 export type DamageKind = (typeof kinds)[number]

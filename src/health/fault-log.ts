@@ -2,8 +2,8 @@
 import type { Clock } from '../base/clock.ts'
 import type { Unit } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
-import type { Warning } from '../cluster/members/control.ts'
 import type { Series } from '../metrics/series.ts'
+import type { Warning } from '../model/health.ts'
 
 interface RecentFault {
   readonly unit: Unit

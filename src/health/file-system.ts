@@ -1,6 +1,6 @@
 /** Checks the mount that holds the data directory. */
 import { readFileSync, realpathSync } from 'node:fs'
-import type { Warning } from '../cluster/members/control.ts'
+import type { Warning } from '../model/health.ts'
 import type { Check } from './checks.ts'
 
 const networkTypes = [

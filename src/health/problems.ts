@@ -1,5 +1,5 @@
 /** The problems of this node, for `fnd status` on every node and the metric `fnd_warnings`. */
-import type { Warning } from '../cluster/members/control.ts'
+import type { Warning } from '../model/health.ts'
 
 /** Returns the current problems. It must be fast. Messages leave out the node's name. */
 export type ProblemSource = () => readonly Warning[]

@@ -4,12 +4,11 @@
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ReadyCheck } from '../api/health.ts'
 import { FndError } from '../base/errors.ts'
 import { contain, notifyAll } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
-import type { Warning } from '../cluster/members/control.ts'
 import type { Config } from '../config/config.ts'
+import type { ReadyCheck, Warning } from '../model/health.ts'
 
 /** A run that ends sooner than this without a shutdown counts as a crash at the start. */
 const stableMs = 10_000

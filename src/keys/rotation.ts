@@ -7,23 +7,30 @@ import type { Logger } from '../base/log.ts'
 import { countOf } from '../base/text.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import { newestKey } from '../store/key-ring.ts'
+import type { SecretBox } from '../store/secrets.ts'
+import type { NodeKeys } from './keys.ts'
 import { resealAll, surveySealed } from './reseal.ts'
 
 const method = 'keys.catch-up'
 const peersMsMax = 5000
 const resumeEveryMs = 3000
 
+interface KeyedCluster extends ClusterParts {
+  readonly keys: NodeKeys
+  readonly secrets: SecretBox
+}
+
 export class Rotation implements Rotations, Disposable {
-  readonly #cluster: ClusterNode
+  readonly #cluster: KeyedCluster
   readonly #log: Logger
   readonly #closing = new AbortController()
   /** Runs only while a rotation of the secrets key is incomplete. */
   #timer: Timer | undefined
   #passes = 0
 
-  constructor(cluster: ClusterNode, handlers: PeerHandlerRegistry, log: Logger) {
+  constructor(cluster: KeyedCluster, handlers: PeerHandlerRegistry, log: Logger) {
     this.#cluster = cluster
     this.#log = log
     handlers.register({ calls: { [method]: () => this.#catchUp().then(() => ({ head: null })) } })

@@ -1,5 +1,5 @@
 /** All certificates of a node: those in files, and those that the cluster obtains by ACME. */
-import type { CertificateStatus, Certificates } from '../api/cluster/certificates.ts'
+import type { Certificates } from '../api/cluster/certificates.ts'
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { TlsConfig } from '../config/tls.ts'
@@ -10,6 +10,7 @@ import { AcmeIssuer } from '../tls/acme-issuer.ts'
 import { wantedNames } from '../tls/acme-plan.ts'
 import type { Certificate } from '../tls/certificate.ts'
 import type { CertificateFile } from '../tls/files.ts'
+import type { CertificateStatus } from '../tls/health.ts'
 import { StoredCertificates } from '../tls/stored.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 

@@ -1,6 +1,6 @@
 /** Wires the execution of functions on this node: drivers, the instance pool and call output. */
+
 import { join } from 'node:path'
-import type { TryStart } from '../api/deploy/trials.ts'
 import { systemClock } from '../base/clock.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
@@ -9,20 +9,20 @@ import { LegacyCounts } from '../compat/counts.ts'
 import { Throughput } from '../compat/fnlb/throughput.ts'
 import { MetricLines } from '../compat/metric-lines.ts'
 import type { Config } from '../config/config.ts'
-import { type DockerRuntime, openDocker } from '../exec/docker/open.ts'
+import { openDocker } from '../exec/docker/open.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import { availableCores, availableMemoryMb, Cores, openFilesHardMax } from '../exec/host.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
 import { bothObservers, type CallObserver } from '../exec/observers.ts'
 import { extraCallsMaxFor } from '../exec/open-files.ts'
+import type { ExecParts } from '../exec/parts.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
 import { FunctionProbe } from '../exec/process/probe.ts'
 import { Runner } from '../exec/runner.ts'
-import type { ServiceProcess } from '../exec/service/service-process.ts'
-import type { CommandOptions } from '../exec/service/services.ts'
 import { addSecrets, credentialsOf, withSecrets } from '../exec/specs/secrets.ts'
 import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
+import type { TryStart } from '../exec/trial.ts'
 import { tryStart } from '../exec/trial.ts'
 import { InstanceWatch } from '../logs/instance-watch.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
@@ -48,12 +48,7 @@ export interface ExecNodeDeps {
   readonly ownUrls: Promise<OwnUrls | undefined>
 }
 
-export interface ExecNode extends AsyncDisposable {
-  readonly driver: ProcessDriver
-  readonly docker: DockerRuntime
-  readonly runner: Runner
-  readonly invocations: Invocations
-  readonly specs: Specs
+export interface ExecNode extends ExecParts, AsyncDisposable {
   readonly output: CallOutput
   /** The ids and names that a function's output is stored under; undefined if it is deleted. */
   logSourceOf(fnId: string): LogSource | undefined
@@ -61,17 +56,7 @@ export interface ExecNode extends AsyncDisposable {
   readonly instanceWatch: InstanceWatch
   readonly cores: Cores
   readonly legacyCounts: LegacyCounts
-  readonly probe: FunctionProbe
   readonly tryStart: TryStart
-  /**
-   * Starts a process type of a web service, without a port, and logs its output as the function's,
-   * unless it is a one-off command. Reserves no memory in the pool. Rejects with `FndError`.
-   */
-  startProcess(
-    route: FnRoute,
-    type: string,
-    options?: Partial<CommandOptions>,
-  ): Promise<ServiceProcess>
   /** Registers the functions that exist at the start. Later changes are followed automatically. */
   loadFunctions(): void
 }

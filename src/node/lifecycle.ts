@@ -1,7 +1,9 @@
 /** The lifecycle of a node: when it is ready, and the order in which it drains and stops. */
-import type { ReadyCheck } from '../api/health.ts'
+
 import type { StartError } from '../base/errors.ts'
 import type { Runner } from '../exec/runner.ts'
+import type { StoppableListener } from '../http/server/server.ts'
+import type { ReadyCheck } from '../model/health.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { NodeCatchUp } from './catch-up.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
@@ -15,12 +17,6 @@ export interface LifecycleDeps {
   readonly virtualIp: VirtualIp
   /** How long running calls may take to finish. */
   readonly drainMs: number
-}
-
-/** A server that accepts calls from clients. */
-export interface StoppableListener {
-  /** Closes the port, and resolves when all connections have closed. `isForced` closes them. */
-  stop(isForced?: boolean): Promise<void>
 }
 
 /** The response of the last call may still be in transit after the call has finished. */

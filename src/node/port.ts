@@ -1,8 +1,8 @@
 /** Opens one TCP port for HTTP clients. */
 import { formatAddress } from '../base/address.ts'
 import { StartError } from '../base/errors.ts'
+import type { ListenerName } from '../health/addresses.ts'
 import type { HttpServer, listenHttp, ServerOptions } from '../http/server/server.ts'
-import type { ListenerName } from './addresses.ts'
 
 export interface Listener extends HttpServer {
   /** The node's URL for clients on this machine. */

@@ -1,16 +1,16 @@
 /** Wires rollouts, and the instances that run without calls. */
 
-import type { ReadyCheck } from '../api/health.ts'
-import type { RolloutService } from '../api/request-rollouts.ts'
 import { contain, every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { Config } from '../config/config.ts'
 import { fitsNode } from '../exec/host-node.ts'
+import type { ReadyCheck } from '../model/health.ts'
 import { Coordinator } from '../rollout/coordinator.ts'
 import { KeptInstances } from '../rollout/kept.ts'
 import { serveReports } from '../rollout/reports.ts'
+import type { RolloutService } from '../rollout/service.ts'
 import { rolloutService } from '../rollout/service.ts'
 import { Standbys } from '../rollout/standbys.ts'
 import { WarmUp } from '../rollout/warm-up.ts'

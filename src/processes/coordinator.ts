@@ -6,7 +6,6 @@
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { broadcast } from '../cluster/broadcast.ts'
-import type { Warning } from '../cluster/members/control.ts'
 import { fitsNode } from '../exec/host-node.ts'
 import {
   assignProcesses,
@@ -15,6 +14,7 @@ import {
   type ProcessQuota,
 } from '../lb/process-assignment.ts'
 import { functionSettings, readSettings } from '../model/function-settings.ts'
+import type { Warning } from '../model/health.ts'
 import { callsNeedOf, quotaMbOf } from '../model/memory-quota.ts'
 import { givenCountsOf } from '../model/process-types.ts'
 import { fnSettings } from '../model/settings.ts'

@@ -1,11 +1,11 @@
 /** Keeps the processes running that were assigned to this node, each in its current version. */
 import { FndError } from '../base/errors.ts'
 import { waitAtMost } from '../base/wait.ts'
-import type { Warning } from '../cluster/members/control.ts'
 import type { Exit } from '../exec/driver.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { lastGraceMsMax } from '../exec/stops.ts'
 import { keyOf, type ProcessId } from '../lb/process-assignment.ts'
+import type { Warning } from '../model/health.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 

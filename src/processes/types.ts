@@ -1,17 +1,24 @@
 import type { Logger } from '../base/log.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { ExecParts } from '../exec/parts.ts'
+import type { LogSource } from '../logs/local/log-line.ts'
+import type { CallOutput } from '../logs/local/output.ts'
 import type { ServiceManifest } from '../model/service-manifest.ts'
 import type { ProcessCounts } from '../model/setting-types.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
-import type { ClusterQueries } from '../node/cluster/queries.ts'
-import type { ExecNode } from '../node/exec.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 export interface ProcessesDeps {
-  readonly cluster: ClusterNode
+  readonly cluster: ClusterParts
   readonly handlers: PeerHandlerRegistry
-  readonly exec: ExecNode
-  readonly queries: ClusterQueries
+  readonly exec: ExecParts & {
+    readonly output: CallOutput
+    logSourceOf(fnId: string): LogSource | undefined
+  }
+  readonly queries: {
+    gather<Q, T>(method: string, list: (query: Q) => T[]): (query: Q) => Promise<T[]>
+    nodesWithNode(range: string | undefined): Promise<readonly number[]>
+  }
   readonly log: Logger
   readonly isDraining: () => boolean
 }

@@ -2,9 +2,10 @@
 
 import { FndError } from '../base/errors.ts'
 import { contain, reportFault } from '../base/faults.ts'
+import type { Limits } from '../config/queue.ts'
 import type { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Member } from '../raft/driver.ts'
-import type { AttemptEnd, ChangeResults, Limits, QueueCommand } from '../store/queue/commands.ts'
+import type { AttemptEnd, ChangeResults, QueueCommand } from '../store/queue/commands.ts'
 import { fnIdOf } from './envelope.ts'
 import { QueueLeader, type QueueLeaderDeps } from './leader.ts'
 import type { AttemptReport, LeaderPort, Receipt } from './ports.ts'

@@ -1,4 +1,6 @@
 /** The entry to the commands: synchronous functions of an app's rows. */
+
+import type { Bytes } from '../store/redis/codec.ts'
 import { checkCommand, fitsArity } from './command-table.ts'
 import { Blocked } from './commands/arguments.ts'
 import {
@@ -13,7 +15,7 @@ import { Abort } from './data/failure.ts'
 import { Keyspace } from './data/keyspace.ts'
 import type { ScriptEngines } from './lua/engines.ts'
 import { encodeReply, error, nullArray, type Reply } from './reply.ts'
-import type { Args, Bytes, ExecutionContext, Protocol, Request } from './types.ts'
+import type { Args, ExecutionContext, Protocol, Request } from './types.ts'
 
 export interface Block {
   readonly keys: Args

@@ -1,4 +1,4 @@
-import type { Bytes } from './types.ts'
+import type { Bytes } from '../store/redis/codec.ts'
 
 /** Matches one byte at `at` of the pattern. Returns where the pattern goes on, or -1. */
 function matchByte(pattern: Bytes, at: number, byte: string): number {

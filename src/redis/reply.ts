@@ -1,5 +1,7 @@
 /** Replies, and their encoding in RESP2 and RESP3. */
-import type { Bytes, Protocol } from './types.ts'
+
+import type { Bytes } from '../store/redis/codec.ts'
+import type { Protocol } from './types.ts'
 
 /** A string is a bulk string, and a number is an integer. */
 export type Reply = Bytes | number | bigint | null | readonly Reply[] | TypedReply

@@ -1,7 +1,5 @@
 /** The interfaces between Redis connections, the leader that executes, and the commands. */
-
-/** Binary data, one character per byte (Latin-1). Comparing two of them compares their bytes. */
-export type Bytes = string
+import type { Bytes } from '../store/redis/codec.ts'
 
 /** A command's name and its arguments, as the client sent them. */
 export type Args = readonly Bytes[]

@@ -1,7 +1,6 @@
-/** Collects from all nodes how far their rollouts are. */
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import type { Gathered } from './coordinator.ts'
 import type { KeptInstances } from './kept.ts'
 import type { StandbyReport, Standbys } from './standbys.ts'
@@ -18,7 +17,7 @@ export type GatherReports = (appId?: string) => Promise<Gathered & OwnReport>
 const method = 'rollouts.report'
 
 export function serveReports(deps: {
-  readonly cluster: ClusterNode
+  readonly cluster: ClusterParts
   readonly handlers: PeerHandlerRegistry
   readonly standbys: Standbys
   readonly kept: KeptInstances

@@ -1,9 +1,9 @@
 /** Rollouts as the API sees them: which changes get one, and how far they are. */
-import type { RolloutService, RolloutStatus } from '../api/request-rollouts.ts'
+
 import type { IdSource } from '../base/ids.ts'
-import type { BalancerNode } from '../node/balancer.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
-import type { ExecNode } from '../node/exec.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { ExecParts } from '../exec/parts.ts'
+import type { Fn } from '../model/objects.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -13,10 +13,28 @@ import type { GatherReports } from './reports.ts'
 
 const pollMs = 20
 
+export interface RolloutStatus {
+  readonly app: string
+  readonly fn: string
+  readonly fn_id: string
+  readonly state: 'running' | 'failed' | 'warming'
+  readonly has_pause: boolean
+  readonly nodes: { id: number; state: string }[]
+  readonly failure?: { reason: string; output: string }
+}
+
+export interface RolloutService {
+  /** Adds the rollouts to a change. `fns` are the functions that start instances because of it. */
+  plan(command: Command): { readonly command: Command; readonly fns: readonly Fn[] }
+  /** Rejects with `FndError` if the cluster loses its leader. */
+  waitFor(fnIds: readonly string[], signal: AbortSignal): Promise<'done' | 'failed'>
+  list(appId: string): Promise<RolloutStatus[]>
+}
+
 export function rolloutService(deps: {
-  readonly cluster: ClusterNode
-  readonly exec: ExecNode
-  readonly balancing: BalancerNode
+  readonly cluster: ClusterParts
+  readonly exec: ExecParts
+  readonly balancing: { readonly balancer: { hasInstances(route: FnRoute): boolean } }
   readonly ids: IdSource
   readonly gather: GatherReports
 }): RolloutService {

@@ -1,5 +1,5 @@
 /** What `fnd status` says of rollouts and of instances that a node is still starting. */
-import type { Warning } from '../cluster/members/control.ts'
+import type { Warning } from '../model/health.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 function pathOf({ app, fn }: FnRoute): string {

@@ -1,18 +1,19 @@
 /** The checks that only `fnd doctor` shows. `host-problems.ts` has those shared with the status. */
+
 import { describeListen, isLoopback } from '../base/address.ts'
 import type { Config } from '../config/config.ts'
 import type { DockerRuntime } from '../exec/docker/open.ts'
 import type { Isolation, IsolationMeasure } from '../exec/driver.ts'
+import type { ExecParts } from '../exec/parts.ts'
 import type { Runner } from '../exec/runner.ts'
+import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
-import type { OpenAddresses } from '../node/addresses.ts'
-import type { ExecNode } from '../node/exec.ts'
 
 const memoryMbMin = 256
 
 export function doctorChecks(
   config: Config,
-  { driver, docker, runner }: ExecNode,
+  { driver, docker, runner }: ExecParts,
   addresses: OpenAddresses,
 ): Check[] {
   const isolation = driver.isolation()

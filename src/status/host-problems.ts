@@ -3,20 +3,20 @@
 import type { Logger } from '../base/log.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
-import type { Warning } from '../cluster/members/control.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
+import type { ExecParts } from '../exec/parts.ts'
 import { type Check, checksOf } from '../health/checks.ts'
 import { type DiskSpace, diskProblems } from '../health/disk.ts'
 import { fileSystemCheck, mountProblems } from '../health/file-system.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
-import type { ExecNode } from '../node/exec.ts'
+import type { Warning } from '../model/health.ts'
 import { dockerCheck } from './ready-checks.ts'
 
 export interface HostDeps {
   readonly config: Config
-  readonly cluster: ClusterNode
+  readonly cluster: ClusterParts
   readonly handlers: PeerHandlerRegistry
-  readonly exec: ExecNode
+  readonly exec: ExecParts
   readonly disk: DiskSpace
   readonly log: Logger
 }
@@ -82,7 +82,7 @@ async function functionProblems({ exec, log }: HostDeps): Promise<Warning[]> {
   }
 }
 
-function dockerProblems(exec: ExecNode): Warning[] {
+function dockerProblems(exec: ExecParts): Warning[] {
   const check = dockerCheck(exec)
   if (check.ok) return []
   const message = `functions in containers cannot start: ${check.reason}`

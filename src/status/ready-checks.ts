@@ -1,7 +1,8 @@
 /** Checks of `/readyz`, which tell load balancers whether to send calls to this node. */
-import type { ReadyCheck } from '../api/health.ts'
+
+import type { ExecParts } from '../exec/parts.ts'
 import { type DiskSpace, freeBytesFor } from '../health/disk.ts'
-import type { ExecNode } from '../node/exec.ts'
+import type { ReadyCheck } from '../model/health.ts'
 import type { Store } from '../store/replica.ts'
 
 /** Fails on a node that an operator has drained or is removing. */
@@ -20,7 +21,7 @@ export function diskCheck(disk: DiskSpace): ReadyCheck {
 }
 
 /** A node that has functions in containers is not ready without the Docker daemon. */
-export function dockerCheck({ docker, runner }: ExecNode): ReadyCheck {
+export function dockerCheck({ docker, runner }: ExecParts): ReadyCheck {
   const { state, address, isConfigured } = docker.engine
   const hasImages = runner.knownSpecs().some(spec => docker.driver.takes(spec.image))
   const isRequired = hasImages || (isConfigured && state.kind === 'down')

@@ -7,6 +7,7 @@ import type { ScaleReport } from '../api/cluster/scale.ts'
 import { every } from '../base/faults.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import { availableCores, Cores } from '../exec/host.ts'
 import type { Runner } from '../exec/runner.ts'
 import { describeScaleFinding, scaleHint } from '../lb/autoscale/hint.ts'
@@ -20,7 +21,6 @@ import {
 } from '../lb/autoscale/usage.ts'
 import type { ScaleStats } from '../metrics/sources.ts'
 import type { Node } from '../model/objects.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
 
 export interface Scale extends Disposable {
   /** Queries all nodes. */
@@ -34,7 +34,7 @@ export interface Scale extends Disposable {
 const method = 'node.usage'
 const sampleEveryMs = 1000
 
-type ScaleCluster = Pick<ClusterNode, 'store' | 'peers'>
+type ScaleCluster = Pick<ClusterParts, 'store' | 'peers'>
 
 export function openScale(
   cluster: ScaleCluster,
@@ -102,11 +102,11 @@ async function reportFrom(
 }
 
 /** Nodes that should accept calls: not draining, leaving or replaced. */
-function activeRows({ state }: ClusterNode['store']): Node[] {
+function activeRows({ state }: ClusterParts['store']): Node[] {
   return state.nodes().filter(row => row.state === 'active')
 }
 
-function idsOf(store: ClusterNode['store']): string {
+function idsOf(store: ClusterParts['store']): string {
   return activeRows(store)
     .map(({ id }) => id)
     .join()

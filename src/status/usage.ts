@@ -1,14 +1,13 @@
-/** Collects each node's load and warm functions, with one request to each peer. */
 import type { NodeUsage, UsageApiDeps } from '../api/inspection/usage.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { DiskSpace } from '../health/disk.ts'
-import type { ClusterNode } from '../node/cluster/cluster.ts'
 import type { Scale } from './scale.ts'
 
 export interface UsageDeps {
-  readonly cluster: Pick<ClusterNode, 'store' | 'peers'>
+  readonly cluster: Pick<ClusterParts, 'store' | 'peers'>
   readonly handlers: PeerHandlerRegistry
   readonly runner: Pick<Runner, 'stats' | 'knownSpecs'>
   readonly disk: DiskSpace

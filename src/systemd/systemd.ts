@@ -5,7 +5,7 @@ import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { readyStatusText, type ServiceConfig } from '../config/service.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
-import type { FndNode } from '../node/node.ts'
+import type { ReadyCheck } from '../model/health.ts'
 import { type Notify, openNotify } from './notify.ts'
 import { SocketStore } from './socket-store.ts'
 
@@ -18,6 +18,12 @@ const startingTickMs = 20
 const readyWaitMs = 10_000
 /** Time to close the store after the last call. */
 const closingMs = 15_000
+
+interface WatchedNode {
+  readonly url: string
+  readyChecks(): readonly ReadyCheck[]
+  isOnlyNode(): boolean
+}
 
 export class Systemd {
   readonly sockets: SocketStore
@@ -38,7 +44,7 @@ export class Systemd {
   }
 
   /** Pings from the event loop, so that systemd restarts a server whose loop is stuck. */
-  watch(node: FndNode, log: Logger): void {
+  watch(node: WatchedNode, log: Logger): void {
     this.#log = log
     const startedMs = performance.now()
     let isStarted = false
@@ -76,7 +82,7 @@ export class Systemd {
   }
 
   /** Extends systemd's stop timeout to cover the drain, regardless of TimeoutStopSec. */
-  async prepareStop(node: FndNode): Promise<void> {
+  async prepareStop(node: WatchedNode): Promise<void> {
     this.sockets.hold(node.isOnlyNode())
     this.#notify(`STOPPING=1\nEXTEND_TIMEOUT_USEC=${Math.ceil(this.#drainMs + closingMs) * 1000}`)
     await this.sockets.stopAccepting()

@@ -1,10 +1,20 @@
 /** The warnings about certificates. Pure. */
-import type { CertificateStatus } from '../api/cluster/certificates.ts'
-import type { Warning } from '../cluster/members/control.ts'
+import type { Warning } from '../model/health.ts'
 
 const dayMs = 86_400_000
 /** Clocks differ a little, and a new certificate is no reason for a warning. */
 const earlyMsMax = 300_000
+
+export interface CertificateStatus {
+  readonly source: 'file' | 'acme'
+  readonly names: readonly string[]
+  /** The file that holds it. */
+  readonly path?: string
+  readonly notBeforeMs: number | undefined
+  readonly notAfterMs: number | undefined
+  readonly dueMs: number | undefined
+  readonly error: string
+}
 
 /** How long before its expiry a certificate is reported: well after ACME clients renew it. */
 export function expiryMarginMs(lifetimeMs: number): number {

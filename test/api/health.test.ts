@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
-import { healthApi, type ReadyCheck } from '../../src/api/health.ts'
+import { healthApi } from '../../src/api/health.ts'
+import type { ReadyCheck } from '../../src/model/health.ts'
 
 function ask(path: string, checks: readonly ReadyCheck[] = []): Promise<Response> {
   const api = healthApi({ version: '1.2.3', commit: 'abc', readyChecks: () => checks })

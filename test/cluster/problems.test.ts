@@ -1,9 +1,10 @@
 import { expect, test } from 'bun:test'
 import { FndError } from '../../src/base/errors.ts'
 import type { Peers } from '../../src/cluster/link/types.ts'
-import type { ClusterStatus, Warning } from '../../src/cluster/members/control.ts'
+import type { ClusterStatus } from '../../src/cluster/members/control.ts'
 import { problemHandlers, withProblems } from '../../src/cluster/problems.ts'
 import { Problems } from '../../src/health/problems.ts'
+import type { Warning } from '../../src/model/health.ts'
 
 const problem = (code: string, message = code): Warning => ({ code, message, hint: 'fix it' })
 

@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
-import { type FnInput, newApp, newFn } from '../../src/api/objects/validate.ts'
+import { newApp, newFn } from '../../src/api/objects/validate.ts'
 import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { addFnOptions, fnFieldsFrom } from '../../src/cli/function-options.ts'
 import { warnOfRepeats } from '../../src/cli/options.ts'
@@ -26,6 +26,7 @@ import {
   readSettings,
   type Setting,
 } from '../../src/model/function-settings.ts'
+import type { FnInput } from '../../src/model/inputs.ts'
 import type { Fn } from '../../src/model/objects.ts'
 import { policyOf } from '../../src/model/retry-policy.ts'
 import { fnSettings } from '../../src/model/settings.ts'

@@ -4,12 +4,12 @@
  * a call has at most one valid token, and no attempt finishes twice.
  */
 
+import type { Limits } from '../../src/config/queue.ts'
 import { Dispatch, type Grant, type Lease } from '../../src/queue/dispatch.ts'
 import type {
   AttemptEnd,
   ChangeResults,
   EnqueueResult,
-  Limits,
   NewCall,
   QueueCommand,
   QueueResult,

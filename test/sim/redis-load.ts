@@ -3,7 +3,8 @@
  * time and expiry never go back, and that a client is disconnected only where that is unavoidable.
  */
 import type { SessionState } from '../../src/redis/replication/sessions.ts'
-import type { Bytes, Request } from '../../src/redis/types.ts'
+import type { Request } from '../../src/redis/types.ts'
+import type { Bytes } from '../../src/store/redis/codec.ts'
 import { forEachEffect } from '../../src/store/redis/entry.ts'
 import type { Cluster } from './cluster.ts'
 import { noFaults } from './net.ts'

@@ -2,11 +2,13 @@
  * Makes a token for one app send every object of a tree that its app does not have yet, even one
  * that the node has stored for another app. A hash would otherwise be enough to read that object.
  */
+
 import { createHash, type Hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { zstdDecompress } from 'node:zlib'
 import { FndError } from '../../base/errors.ts'
+import type { TreeObjects } from '../../cluster/files/bundle-port.ts'
 import type { BundleLimits } from '../../store/bundles/bundles.ts'
 import {
   indexBytesMax,
@@ -26,9 +28,6 @@ import {
   partsOf,
   splitFrames,
 } from '../../store/bundles/trees/frames.ts'
-import type { Trees } from '../../store/bundles/trees/trees.ts'
-
-export type TreeObjects = Pick<Trees, 'has' | 'layout' | 'receiveObjects'>
 
 interface Proof {
   stage: 'root' | 'pages' | 'files'

@@ -1,21 +1,12 @@
 /** The certificates of the TLS listener. Keys never leave the nodes. */
+
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { CertificateStatus } from '../../tls/health.ts'
 import type { AdminDeps } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { responses, adminSecurity as security } from '../openapi-parts.ts'
-
-export interface CertificateStatus {
-  readonly source: 'file' | 'acme'
-  readonly names: readonly string[]
-  /** The file that holds it. */
-  readonly path?: string
-  readonly notBeforeMs: number | undefined
-  readonly notAfterMs: number | undefined
-  readonly dueMs: number | undefined
-  readonly error: string
-}
 
 export interface Certificates {
   list(): readonly CertificateStatus[]

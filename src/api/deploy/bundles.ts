@@ -3,41 +3,13 @@
 import { createHash } from 'node:crypto'
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
+import type { Bundles } from '../../cluster/files/bundle-port.ts'
+import { bodyChunks } from '../../http/read-body.ts'
 import { bundleFilesMax } from '../../model/objects.ts'
-import type { BundleLimits, BundleTar } from '../../store/bundles/bundles.ts'
-import type { Frames, Missing } from '../../store/bundles/trees/frames.ts'
-import type { TreeObjects } from '../access/tree-proofs.ts'
 import { type AdminDeps, type WithVisit, withVisit } from '../admin.ts'
-import { bodyChunks } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter } from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
-
-/** What the API needs of the bundle store, which checks hashes and contents itself. */
-export interface Bundles {
-  put(hash: string, body: AsyncIterable<Uint8Array>, limits: BundleLimits): Promise<StoredBundle>
-  putTree(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing>
-  readonly trees: TreeObjects
-  /** Rejects with `FndError` while a node of the cluster cannot store trees. */
-  checkTreeSupport?(): Promise<void>
-  /** Undefined when this node does not hold the bundle. */
-  get(hash: string): StoredBundle | undefined
-  /** Fetches it from another node unless it is here. Rejects with `FndError`. */
-  fetch?(hash: string): Promise<unknown>
-  /**
-   * Whether a deploy can skip the upload: the bundle is on this node and on a majority of the
-   * voters. Rejects with `FndError` if it is on this node but cannot be replicated to a majority.
-   */
-  confirm(hash: string): Promise<boolean>
-  /** Returns the bundle as an archive, fetching it from a peer if necessary. */
-  tar(hash: string): Promise<Archive | undefined> | Archive | undefined
-}
-
-type Archive = Pick<BundleTar, 'chunks'>
-
-interface StoredBundle {
-  readonly manifest: object
-}
 
 export const bundleSchema = t.Object(
   {

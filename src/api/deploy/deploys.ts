@@ -2,6 +2,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { HostFields } from '../../model/hosts.ts'
+import type { FnInput } from '../../model/inputs.ts'
 import { methodsOverlap } from '../../model/methods.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { processCountsOf } from '../../model/process-types.ts'
@@ -25,7 +26,6 @@ import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/jso
 import { fnSchema, triggerSchema, wireObject } from '../objects/schemas.ts'
 import {
   checkAddress,
-  type FnInput,
   fnPatch,
   newApp,
   newFn,

@@ -1,15 +1,16 @@
 /** Uploads of a web service's bundle, file by file. */
 
 import { Elysia, t } from 'elysia'
+import type { Bundles } from '../../cluster/files/bundle-port.ts'
+import { bodyChunks } from '../../http/read-body.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import type { Frames } from '../../store/bundles/trees/frames.ts'
 import type { TreeProofs } from '../access/tree-proofs.ts'
 import { type AdminDeps, withVisit } from '../admin.ts'
-import { bodyChunks } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
-import { type Bundles, hashFrom, hashParams, recordUpload } from './bundles.ts'
+import { hashFrom, hashParams, recordUpload } from './bundles.ts'
 
 export const treeLimitsSchema = t.Object(
   { bytes_max: t.Integer(), files_max: t.Integer() },

@@ -1,21 +1,19 @@
 /** Trial starts: runs code once with a function's settings, before the function is changed. */
+
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import type { Trial } from '../../exec/trial.ts'
+import type { TryStart } from '../../exec/trial.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { hostAddresses } from '../../model/hosts.ts'
-import type { App, Fn } from '../../model/objects.ts'
+import type { FnInput } from '../../model/inputs.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { type AdminDeps, stampFrom } from '../admin.ts'
 import { checkInstanceFits } from '../limits/quota-check.ts'
 import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { fnSchema } from '../objects/schemas.ts'
-import { type FnInput, fnPatch, newApp, newFn } from '../objects/validate.ts'
+import { fnPatch, newApp, newFn } from '../objects/validate.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
-
-/** `hosts` replace the stored ones. Rejects with `FndError` when the code does not start. */
-export type TryStart = (app: App, fn: Fn, hosts?: readonly string[]) => Promise<Trial>
 
 export const trialSchema = t.Object(
   {

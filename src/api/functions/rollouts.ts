@@ -3,11 +3,11 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
+import type { RolloutService } from '../../rollout/service.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { idParameter, wireObject } from '../objects/schemas.ts'
 import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
-import type { RolloutService } from '../request-rollouts.ts'
 
 export const restartBody = wireObject(
   {

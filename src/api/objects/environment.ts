@@ -1,12 +1,13 @@
 /** What depends on the kind of a function's code: its defaults, and the limits on its config. */
 
 import { FndError } from '../../base/errors.ts'
+import type { Bundles } from '../../cluster/files/bundle-port.ts'
+import type { FnInput } from '../../model/inputs.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
 import { type ServiceManifest, serviceDefaults } from '../../model/service-manifest.ts'
 import { rolloutsSince } from '../../store/state/kinds/rollouts.ts'
 import type { Reads } from '../../store/state/state.ts'
-import type { Bundles } from '../deploy/bundles.ts'
-import { type FnDefaults, type FnInput, fnDefaults } from './validate.ts'
+import { type FnDefaults, fnDefaults } from './validate.ts'
 
 /** Limits of execve(2): one `NAME=value` with its NUL, and all variables with their pointers. */
 const variableBytesMax = 128 * 1024

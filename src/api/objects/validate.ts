@@ -2,10 +2,12 @@
  * Validates apps, functions and triggers, with Fn's messages and in Fn's order, and builds the
  * objects and patches to store. Pure: the caller supplies ids and times.
  */
+
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { stringifyExact } from '../../base/json-text.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { hostSetting, shareHostSetting } from '../../model/hosts.ts'
+import type { AppInput, CommonInput, FnInput, TriggerInput } from '../../model/inputs.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { patternError } from '../../model/patterns.ts'
 import { annotationOf, protectionAskedBy, protectiveAnnotationOf } from '../../model/protective.ts'
@@ -32,38 +34,6 @@ type Kind = 'app' | 'fn' | 'trigger'
 export interface Stamp {
   readonly id: string
   readonly nowMs: number
-}
-
-interface CommonInput {
-  readonly id?: string
-  readonly name?: string
-  readonly annotations?: Readonly<Record<string, unknown>>
-}
-
-export interface AppInput extends CommonInput {
-  readonly config?: Readonly<Record<string, string>>
-  readonly empty_config?: readonly string[]
-  readonly syslog_url?: string
-  readonly shape?: string
-}
-
-export interface FnInput extends CommonInput {
-  readonly app_id?: string
-  readonly image?: string
-  readonly memory?: number
-  readonly timeout?: number
-  readonly idle_timeout?: number
-  readonly config?: Readonly<Record<string, string>>
-  readonly empty_config?: readonly string[]
-}
-
-export interface TriggerInput extends CommonInput {
-  readonly app_id?: string
-  readonly fn_id?: string
-  readonly type?: string
-  readonly source?: string
-  readonly created_at?: string
-  readonly updated_at?: string
 }
 
 const { limits } = functionSettings

@@ -1,6 +1,7 @@
 import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { decodePath, idFrom } from '../../http/url.ts'
+import type { TriggerInput } from '../../model/inputs.ts'
 import type { Trigger } from '../../model/objects.ts'
 import type { Page } from '../../store/state/rows.ts'
 import type { Reads } from '../../store/state/state.ts'
@@ -22,7 +23,6 @@ import {
   checkSameId,
   mergedTexts,
   newTrigger,
-  type TriggerInput,
   triggerPatch,
 } from '../objects/validate.ts'
 import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'

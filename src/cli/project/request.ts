@@ -1,8 +1,8 @@
 /** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
-import type { FnInput } from '../../api/objects/validate.ts'
 import { fieldNameOf } from '../../model/function-settings.ts'
 import { hostAnnotations, hostField } from '../../model/hosts.ts'
+import type { FnInput } from '../../model/inputs.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { methodsSetting } from '../../model/methods.ts'
 import { schedulePrefix } from '../../model/schedule.ts'

@@ -1,6 +1,7 @@
 /** Operator warnings about missing copies of files. */
+
+import type { Warning } from '../../model/health.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
-import type { Warning } from '../members/control.ts'
 import { type Census, isOnMajority, type Obstacle, type Shortage } from './census.ts'
 
 export interface SurveyResult {

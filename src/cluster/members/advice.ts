@@ -1,7 +1,9 @@
 /** Warnings about the cluster for operators, each with what to do about it. */
+
+import type { Warning } from '../../model/health.ts'
 import { majority } from './autopilot.ts'
 import { buildText } from './build.ts'
-import type { ClusterHealth, NodeReport, Warning } from './control.ts'
+import type { ClusterHealth, NodeReport } from './control.ts'
 import { skewedClocks } from './skew.ts'
 
 export interface AdviceInput {

@@ -1,5 +1,6 @@
 /** The cluster's interface to the API and the command line. `members.ts` implements it. */
 
+import type { Warning } from '../../model/health.ts'
 import type { NodeState } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
@@ -43,18 +44,6 @@ export interface NodesReport {
   readonly leaderId: NodeId | undefined
   /** Sorted by id. */
   readonly nodes: readonly NodeReport[]
-}
-
-/** A problem that an operator should investigate. */
-export interface Warning {
-  readonly code: string
-  readonly message: string
-  /** The suggested remedy. */
-  readonly hint: string
-  /** The affected nodes; absent if the problem concerns the whole cluster. */
-  readonly nodes?: readonly NodeId[]
-  /** It is expected for now, so it changes neither the health nor the exit code of the status. */
-  readonly expected?: true
 }
 
 /** `healthy`; `degraded`: it works, with warnings; `no-quorum`: nothing can be changed. */

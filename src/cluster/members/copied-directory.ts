@@ -3,9 +3,10 @@
  * older copy in its place. Either would break Raft's promises, by voting twice or by lacking
  * entries that it has acknowledged.
  */
+
+import type { Warning } from '../../model/health.ts'
 import type { Message, NodeId } from '../../raft/core/types.ts'
 import { type Hello, type Refusal, refusal } from '../link/hello.ts'
-import type { Warning } from './control.ts'
 
 /** A process of a member to which this node has a connection. */
 export interface LiveProcess {

@@ -2,9 +2,9 @@
  * Refuses, with `upgrade-pending`, every change that a member with an older fnd would misread. Both
  * the node that receives a request and the leader check, because either may be the older one.
  */
-import type { Bundles as BundlesPort } from '../../api/deploy/bundles.ts'
-import type { TryStart } from '../../api/deploy/trials.ts'
+
 import { FndError } from '../../base/errors.ts'
+import type { TryStart } from '../../exec/trial.ts'
 import {
   bundleFeatures,
   readBundleCode,
@@ -16,6 +16,7 @@ import { commandVersion } from '../../store/state/codec.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { type Feature, featuresOf, newImagesOf } from '../../store/state/features.ts'
 import type { State } from '../../store/state/state.ts'
+import type { Bundles as BundlesPort } from '../files/bundle-port.ts'
 import type { ReplicatedBundles } from '../files/bundles.ts'
 import type { ClusterPeers } from '../link/peers.ts'
 import type { ReadConsistency } from '../read-consistency.ts'

@@ -4,8 +4,8 @@
  */
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Warning } from '../../model/health.ts'
 import type { WipeNotice } from '../link/notice.ts'
-import type { Warning } from './control.ts'
 
 export interface WipeDetectorDeps {
   /**

@@ -1,7 +1,7 @@
 /** Moves the virtual IP by running the operator's command, which usually calls a cloud's API. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { VirtualIpCommand } from '../../config/virtual-ip.ts'
-import type { Warning } from '../members/control.ts'
+import type { Warning } from '../../model/health.ts'
 import type { AddressDriver } from './driver.ts'
 
 const outputCharsMax = 300

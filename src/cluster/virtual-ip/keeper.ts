@@ -1,9 +1,9 @@
 /** Competes for the lease on the virtual IP, and holds the address while this node has it. */
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Warning } from '../../model/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Peers } from '../link/types.ts'
-import type { Warning } from '../members/control.ts'
 import type { AddressDriver, AwaitingPorts } from './driver.ts'
 import { type LocalClaimant, methods } from './grants.ts'
 import {

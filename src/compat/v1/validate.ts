@@ -1,7 +1,8 @@
 /** Validates apps and routes in the order, and with the messages, of Fn and IronFunctions. Pure. */
 
-import { type AppInput, newApp, type Stamp } from '../../api/objects/validate.ts'
+import { newApp, type Stamp } from '../../api/objects/validate.ts'
 import { FndError } from '../../base/errors.ts'
+import type { AppInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { patternError } from '../../model/patterns.ts'
 import { type Dialect, formats } from '../../model/settings.ts'

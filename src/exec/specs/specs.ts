@@ -3,7 +3,7 @@
 import { served } from '../../model/rollout.ts'
 import { serviceDefaults } from '../../model/service-manifest.ts'
 import { fnSettings } from '../../model/settings.ts'
-import type { ClusterNode } from '../../node/cluster/cluster.ts'
+import type { Store } from '../../store/replica.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { FnSpec } from '../driver.ts'
 import { specOf } from '../spec.ts'
@@ -17,12 +17,17 @@ export function bundleHashOf({ fn, rollout }: FnRoute): string | undefined {
   return image.startsWith(bundlePrefix) ? image.slice(bundlePrefix.length) : undefined
 }
 
+interface SpecSources {
+  readonly store: Store
+  readonly replicator: { ensure(hash: string): Promise<unknown> }
+}
+
 /** For a route with a rollout, all methods describe the version from before the change. */
 export class Specs {
-  readonly #cluster: Pick<ClusterNode, 'store' | 'replicator'>
+  readonly #cluster: SpecSources
   readonly #pauseAfterMs: number
 
-  constructor(cluster: Pick<ClusterNode, 'store' | 'replicator'>, pauseAfterMs: number) {
+  constructor(cluster: SpecSources, pauseAfterMs: number) {
     this.#cluster = cluster
     this.#pauseAfterMs = pauseAfterMs
   }

@@ -1,9 +1,9 @@
 /** Turns a request into a queued call, and responds 202. */
 
 import { timingSafeEqual } from 'node:crypto'
-import { bodyChunks, readText } from '../../api/body.ts'
 import { FndError } from '../../base/errors.ts'
 import { timeOfId } from '../../base/ids.ts'
+import { bodyChunks, readText } from '../../http/read-body.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { type RawResponse, toWebResponse } from '../../http/server/response.ts'
 import { baseOf } from '../../http/url.ts'

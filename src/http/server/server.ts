@@ -19,6 +19,12 @@ export interface HttpServer {
 
 const stopPollMs = 50
 
+/** A server that accepts calls from clients. */
+export interface StoppableListener {
+  /** Closes the port, and resolves when all connections have closed. `isForced` closes them. */
+  stop(isForced?: boolean): Promise<void>
+}
+
 /** Rejects if the address cannot be bound. */
 export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
   const server: ServerContext = { ...options, connections: new Set(), isStopping: false }

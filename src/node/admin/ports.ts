@@ -9,9 +9,9 @@ import { writePrivateFile } from '../../base/fsync.ts'
 import type { Logger } from '../../base/log.ts'
 import { consolePortFor } from '../../config/admin.ts'
 import type { Config } from '../../config/config.ts'
+import type { OpenAddresses } from '../../health/addresses.ts'
 import { callsBaseOf, clientAddress, type HttpRequest } from '../../http/server/request.ts'
 import { baseOf } from '../../http/url.ts'
-import type { OpenAddresses } from '../addresses.ts'
 import type { Listener } from '../port.ts'
 
 export type AdminSide = Exclude<Side, 'calls'>

@@ -12,14 +12,13 @@ import { FndError, StartError } from '../../base/errors.ts'
 import { every, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
-import type { ReplicatedBundles } from '../../cluster/files/bundles.ts'
 import { Forwarder } from '../../cluster/forward.ts'
 import { advertisedAddress } from '../../cluster/join/bootstrap.ts'
 import { ClusterCa } from '../../cluster/join/ca.ts'
 import { mintToken } from '../../cluster/join/token.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { PeerWatch } from '../../cluster/link/peer-watch.ts'
-import type { ClusterPeers, PeerEvents } from '../../cluster/link/peers.ts'
+import type { PeerEvents } from '../../cluster/link/peers.ts'
 import { Announcer } from '../../cluster/members/announcer.ts'
 import {
   CopyDetector,
@@ -32,6 +31,7 @@ import { PeerDirectory } from '../../cluster/members/peer-directory.ts'
 import type { NodeRows } from '../../cluster/members/ports.ts'
 import { UpgradeGate } from '../../cluster/members/upgrade-gate.ts'
 import { WipeDetector } from '../../cluster/members/wipe-detector.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
 import { ReadConsistency } from '../../cluster/read-consistency.ts'
 import { throwIfSuperseded } from '../../cluster/recovery/markers.ts'
 import { RowGuard } from '../../cluster/repair/row-guard.ts'
@@ -51,7 +51,6 @@ import type { Store } from '../../store/replica.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
 import type { Command } from '../../store/state/commands.ts'
-import type { State } from '../../store/state/state.ts'
 import { type FilesNode, openFiles } from './files.ts'
 import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
@@ -70,22 +69,14 @@ export interface ClusterNodeDeps {
   readonly onTakesCalls: (nodeId: number, isReady: boolean) => void
 }
 
-export interface ClusterNode extends AsyncDisposable {
-  readonly store: Store
-  /** Reads from the local store, and sends changes through the leader. */
-  readonly state: State
+export interface ClusterNode extends ClusterParts, AsyncDisposable {
   readonly secrets: SecretBox
   readonly keys: NodeKeys
   readonly backups: Backups
-  readonly peers: ClusterPeers
   readonly members: Members
-  readonly readBarrier: ReadConsistency
-  /** Any part of the node registers here what `fnd status` should report. */
-  readonly problems: Problems
   readonly safeMode: SafeMode
   readonly damage: DamageReports
   readonly rows: RowGuard
-  readonly replicator: ReplicatedBundles
   readonly bodies: ReplicatedBodies
   readonly files: FilesNode
   readonly gate: UpgradeGate

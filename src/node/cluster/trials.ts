@@ -1,10 +1,10 @@
 /** Runs the trial start of a web service on a node whose runtime fits it. */
-import type { TryStart } from '../../api/deploy/trials.ts'
+
 import { type ErrorCode, FndError, type StartFailure } from '../../base/errors.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { fitsNode, noNodeError } from '../../exec/host-node.ts'
-import type { Trial } from '../../exec/trial.ts'
+import type { Trial, TryStart } from '../../exec/trial.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'

@@ -1,5 +1,5 @@
 /** Wires the virtual IP. Every node grants its lease; only those configured for it compete. */
-import type { ReadyCheck } from '../../api/health.ts'
+
 import type { Logger } from '../../base/log.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { AddressDriver } from '../../cluster/virtual-ip/driver.ts'
@@ -11,6 +11,7 @@ import { syscall } from '../../exec/process/libc.ts'
 import type { ServerRequest } from '../../http/server/request.ts'
 import type { Handler } from '../../http/server/response.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
+import type { ReadyCheck } from '../../model/health.ts'
 import type { ClusterNode } from './cluster.ts'
 
 /** `virtual_ip` in the status of a node. */

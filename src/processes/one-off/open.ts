@@ -1,7 +1,7 @@
 /** Wires `fnd exec`. Its code is loaded when this node first gets such a request. */
 import type { ExecRequest, OneOffs } from '../../api/functions/exec.ts'
+import type { StoppableListener } from '../../http/server/server.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { StoppableListener } from '../../node/lifecycle.ts'
 import type { OneOffDeps } from './dispatch.ts'
 import { Pace } from './pace.ts'
 

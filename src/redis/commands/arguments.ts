@@ -1,10 +1,12 @@
 /** What the families share: the form of a command, and Redis's parsing of arguments. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fitsArity } from '../command-table.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { matchesGlob } from '../glob.ts'
 import { nullArray, type Reply, status } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 
 /** A command's words, the name first. The arity is checked, so the required ones are there. */
 export type Words = readonly [Bytes, Bytes, Bytes, Bytes, Bytes, Bytes, ...Bytes[]]

@@ -1,4 +1,6 @@
 /** `DUMP` and `RESTORE`, in Redis's format, so that keys can move in both directions. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Dictionary } from '../data/dictionary.ts'
 import { readSortableDouble, sortableDouble, uint32 } from '../data/encoding.ts'
 import { fail } from '../data/failure.ts'
@@ -6,7 +8,6 @@ import type { Head, Keyspace, KeyType } from '../data/keyspace.ts'
 import { List } from '../data/list.ts'
 import { SortedSet } from '../data/sorted-set.ts'
 import { inPairs, ok } from '../reply.ts'
-import type { Bytes } from '../types.ts'
 import { type Command, type Family, failSyntax, integer, Options, toFloat } from './arguments.ts'
 
 /** The oldest version with the types that `DUMP` writes, and the newest that `RESTORE` reads. */

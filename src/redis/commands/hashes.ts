@@ -1,8 +1,9 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Dictionary } from '../data/dictionary.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { map, ok } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   addDecimals,
   addInt64,

@@ -1,7 +1,8 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Head, Keyspace } from '../data/keyspace.ts'
 import { ok, status } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   type Command,
   cursorOf,

@@ -1,9 +1,10 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { type Chunk, List } from '../data/list.ts'
 import { take } from '../data/store.ts'
 import { nullArray, ok, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   atLeast,
   Blocked,

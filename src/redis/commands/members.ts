@@ -1,9 +1,11 @@
 /** What hashes, sets and sorted sets have in common. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import type { Dictionary, Entry } from '../data/dictionary.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { pairs, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   atLeast,
   type Command,

@@ -1,10 +1,11 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fitsArity } from '../command-table.ts'
 import { Abort, CommandError, fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { type Budget, type Engine, type Script, sha1 } from '../lua/engine.ts'
 import type { ScriptEngines } from '../lua/engines.ts'
 import { error, ok, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import { type Command, integer, type Words, withSubcommands } from './arguments.ts'
 import { definitionOf, needsSpace, outOfMemory, runCommand, withoutBlocking } from './dispatch.ts'
 

@@ -1,9 +1,10 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Dictionary } from '../data/dictionary.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { take } from '../data/store.ts'
 import { type Reply, set } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import { atLeast, type Command, type Family, failSyntax, isInt64, positive } from './arguments.ts'
 import {
   combineNames,

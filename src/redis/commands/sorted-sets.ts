@@ -1,3 +1,4 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Dictionary, type Entry } from '../data/dictionary.ts'
 import {
   after,
@@ -11,7 +12,7 @@ import type { Keyspace } from '../data/keyspace.ts'
 import { everything, positionOf, SortedSet, type Span } from '../data/sorted-set.ts'
 import { take } from '../data/store.ts'
 import { double, formatDouble, inPairs, nullArray, pairs, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   Blocked,
   type Command,

@@ -1,10 +1,12 @@
 /** Consumer groups, their pending entries, and `XINFO`. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { take } from '../data/store.ts'
 import { formatId, type Group, type Pending, type Stream, type StreamId } from '../data/stream.ts'
 import { map, nullArray, ok, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   atLeast,
   type Command,

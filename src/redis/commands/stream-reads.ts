@@ -1,10 +1,12 @@
 /** `XREAD` and `XREADGROUP`. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { take } from '../data/store.ts'
 import { formatId, type Group, type Stream, type StreamId } from '../data/stream.ts'
 import { nullArray, pairMap, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import { Blocked, type Command, type Family, failSyntax, integer, Options } from './arguments.ts'
 import { entryReply, openStream, parseId } from './streams.ts'
 

@@ -1,3 +1,4 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { take } from '../data/store.ts'
@@ -10,7 +11,7 @@ import {
   type StreamId,
 } from '../data/stream.ts'
 import { nullArray, ok, type Reply } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import { type Command, type Family, failArity, failSyntax, integer, Options } from './arguments.ts'
 
 export function openStream(db: Keyspace, key: Bytes): Stream {

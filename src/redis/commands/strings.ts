@@ -1,7 +1,7 @@
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { inPairs, map, ok, type Reply } from '../reply.ts'
-import type { Bytes } from '../types.ts'
 import {
   addDecimals,
   addInt64,

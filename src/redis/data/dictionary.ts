@@ -1,4 +1,4 @@
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { hashed, isLong, pack, Reader, sized, unpack } from './encoding.ts'
 import type { Head, Keyspace } from './keyspace.ts'
 import type { Row } from './store.ts'

@@ -1,6 +1,6 @@
 /** The parts of which rows are made. All of this is a stored format. */
 import { createHash } from 'node:crypto'
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 
 const byte = String.fromCharCode
 const scratch = new DataView(new ArrayBuffer(8))

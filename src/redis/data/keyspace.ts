@@ -1,5 +1,7 @@
 /** Keys, their deadlines and their deletion. docs/internals/redis-storage.md describes the rows. */
-import type { Bytes, ExecutionContext } from '../types.ts'
+
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { ExecutionContext } from '../types.ts'
 import { hashed, isLong, Reader, readUint, sized, uint32, uint56, varint } from './encoding.ts'
 import { fail } from './failure.ts'
 import { type Row, Store, take } from './store.ts'

@@ -1,4 +1,4 @@
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Dictionary, type Entry } from './dictionary.ts'
 import { isLong, shorten } from './encoding.ts'
 import { take } from './store.ts'

@@ -1,4 +1,5 @@
-import type { Bytes, Rows } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { Rows } from '../types.ts'
 import { after, readUint, uint32 } from './encoding.ts'
 import { Abort } from './failure.ts'
 

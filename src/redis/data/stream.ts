@@ -1,4 +1,4 @@
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import {
   pack,
   Reader,

@@ -1,5 +1,5 @@
 /** `cjson` with its default settings. `cjson.null` is a light userdata. */
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { type Library, luaType, type Machine, type State } from './machine.ts'
 
 const deepest = 1000

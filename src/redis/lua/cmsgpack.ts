@@ -1,6 +1,7 @@
 /** `cmsgpack`. As in Redis, it knows neither the binary nor the extension types. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { uint32, uint64 } from '../data/encoding.ts'
-import type { Bytes } from '../types.ts'
 import { measureArray } from './cjson.ts'
 import { type HostFunction, type Library, luaType, type Machine, type State } from './machine.ts'
 

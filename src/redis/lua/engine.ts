@@ -1,8 +1,9 @@
 /** Compiles and runs the scripts of one app. */
 import { createHash } from 'node:crypto'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import { error, formatDouble, isList, type Reply } from '../reply.ts'
-import type { Args, Bytes, ExecutionLimits, Protocol } from '../types.ts'
+import type { Args, ExecutionLimits, Protocol } from '../types.ts'
 import { bitLibrary } from './bit.ts'
 import { cjsonLibrary } from './cjson.ts'
 import { cmsgpackLibrary } from './cmsgpack.ts'

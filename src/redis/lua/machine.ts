@@ -1,8 +1,9 @@
 /** One instance of Lua 5.1's WebAssembly, with a budget of steps and memory. */
 import { readFileSync } from 'node:fs'
 import wasmPath from 'wasmoon-lua5.1/dist/liblua5.1.wasm' with { type: 'file' }
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Abort } from '../data/failure.ts'
-import type { Bytes, ExecutionLimits } from '../types.ts'
+import type { ExecutionLimits } from '../types.ts'
 
 /** A pointer to a `lua_State`: the main thread or a coroutine. */
 export type State = number

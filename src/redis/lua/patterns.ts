@@ -1,5 +1,5 @@
 /** Lua's patterns. No hook can interrupt the native matcher, so this one counts its steps. */
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { type Library, luaType, type Machine, type State } from './machine.ts'
 
 const code = (character: string) => character.charCodeAt(0)

@@ -1,6 +1,8 @@
 /** Conversions between replies and Lua's values. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { adapt, double, error, isList, map, type Reply, set, status, verbatim } from '../reply.ts'
-import type { Bytes, Protocol } from '../types.ts'
+import type { Protocol } from '../types.ts'
 import { luaType, type Machine, type State } from './machine.ts'
 
 const deepest = 1000

@@ -5,7 +5,7 @@
  */
 import { FndError } from '../../base/errors.ts'
 import type { Peers } from '../../cluster/link/types.ts'
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { MessageBacklog } from './backlog.ts'
 
 export const pubSubMethod = 'redis.pubsub'

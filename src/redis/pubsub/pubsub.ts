@@ -4,10 +4,11 @@
  */
 import { every } from '../../base/faults.ts'
 import type { Peers } from '../../cluster/link/types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { encodeReply } from '../reply.ts'
 import { RequestParser } from '../server/parser.ts'
 import type { TimeShare, Work } from '../time-share.ts'
-import type { Bytes, OnFault } from '../types.ts'
+import type { OnFault } from '../types.ts'
 import { MessageBacklog } from './backlog.ts'
 import { type BatchHead, PeerStream } from './peer-stream.ts'
 import { deliverLocally, type Subscriber, type Topic, type TopicKind, Topics } from './topics.ts'

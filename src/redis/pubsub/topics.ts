@@ -1,8 +1,10 @@
 /** The subscriptions of one app: its subscribers on this node, and their number on the others. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { matchesGlob } from '../glob.ts'
 import { encodeReply, push } from '../reply.ts'
 import type { Work } from '../time-share.ts'
-import type { Bytes, Protocol } from '../types.ts'
+import type { Protocol } from '../types.ts'
 
 export const topicKinds = ['channel', 'pattern', 'shard'] as const
 export type TopicKind = (typeof topicKinds)[number]

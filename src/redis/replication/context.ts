@@ -1,5 +1,7 @@
 /** What commands see of the executor during one request. */
-import type { Bytes, ExecutionContext, ExecutionLimits } from '../types.ts'
+
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { ExecutionContext, ExecutionLimits } from '../types.ts'
 import type { Publication } from './messages.ts'
 import type { Overlay } from './overlay.ts'
 import type { Space } from './spaces.ts'

@@ -4,10 +4,11 @@
  */
 import type { Member } from '../../raft/driver.ts'
 import type { Scheduler } from '../../raft/ports.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { field, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
-import type { Bytes, ExecutionLimits, OnFault } from '../types.ts'
+import type { ExecutionLimits, OnFault } from '../types.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
 import { type Channel, encodeOperation, pauseVersion, type StreamHello } from './messages.ts'
 import type { Apps } from './spaces.ts'

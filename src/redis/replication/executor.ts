@@ -4,12 +4,13 @@
  * does no I/O of its own; a node runs it in a thread (thread.ts).
  */
 import { isDamageError } from '../../store/damage/damage.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import { encodeRedisEntry, type Parcel } from '../../store/redis/entry.ts'
 import { execute, expireIfDue, type Outcome, sweep } from '../execute.ts'
 import { ScriptEngines } from '../lua/engines.ts'
 import { encodeReply, nullArray } from '../reply.ts'
-import type { Args, Bytes, ExecutionLimits, OnFault, Request } from '../types.ts'
+import type { Args, ExecutionLimits, OnFault, Request } from '../types.ts'
 import { type AppQueue, AppQueues } from './app-queues.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
 import { Interests, type Waiter } from './interests.ts'

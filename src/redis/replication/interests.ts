@@ -1,6 +1,7 @@
 /** The watches and waiters of all nodes' sessions. They exist only in the leader's memory. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import type { Block } from '../execute.ts'
-import type { Bytes } from '../types.ts'
 import type { Batch } from './messages.ts'
 
 export interface Watch {

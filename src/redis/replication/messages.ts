@@ -2,8 +2,10 @@
  * What a client's node and the leader send each other. A node's batches form a stream, which lives
  * on one connection and within one epoch. The first message names it; an empty message is a ping.
  */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { field, list, Reader, uint } from '../../store/redis/codec.ts'
-import type { Args, Bytes, Protocol, Request } from '../types.ts'
+import type { Args, Protocol, Request } from '../types.ts'
 
 /** One direction of an ordered connection. After `close` both ends ignore it. */
 export interface Channel {

@@ -4,8 +4,9 @@
  * later transactions a read of the disk sees.
  */
 import { SortedKeys } from '../../base/sorted-keys.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { encodeEffect, forEachEffect } from '../../store/redis/entry.ts'
-import type { Bytes, Rows } from '../types.ts'
+import type { Rows } from '../types.ts'
 
 /** The rows on disk, which another thread writes. */
 export interface StoredRows {

@@ -4,10 +4,11 @@
  * (a new epoch, or a fence) without meeting the answer, the batch had no effect and is sent again.
  */
 import type { Scheduler } from '../../raft/ports.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import type { RedisDb, RedisListener } from '../../store/redis/db.ts'
 import { isBlocking } from '../command-table.ts'
-import type { Bytes, OnFault, Protocol, Request } from '../types.ts'
+import type { OnFault, Protocol, Request } from '../types.ts'
 import {
   type Answer,
   type Channel,

@@ -4,8 +4,9 @@
  * removed in slices. Rows that begin with a zero byte describe the spaces.
  */
 import { assert } from '../../base/errors.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader, uint } from '../../store/redis/codec.ts'
-import type { Bytes, Rows } from '../types.ts'
+import type { Rows } from '../types.ts'
 
 /** The generation of each app that has Redis enabled. */
 export type Apps = ReadonlyMap<string, string>

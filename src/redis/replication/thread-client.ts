@@ -1,6 +1,7 @@
 /** Starts and stops the executor's thread (thread.ts). */
 import { startThread } from '../../base/thread.ts'
-import type { Bytes, OnFault } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { OnFault } from '../types.ts'
 import type { ExecutorThread, ThreadEvents } from './epoch.ts'
 import type { EpochStart } from './executor.ts'
 import { type FromThread, failedCount, type ToThread } from './thread-messages.ts'

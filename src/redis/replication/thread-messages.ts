@@ -1,5 +1,5 @@
 /** What the event loop and the executor's thread exchange. */
-import type { Bytes } from '../types.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
 
 export interface ThreadStart {

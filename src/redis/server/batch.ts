@@ -1,5 +1,7 @@
 /** The pipelined requests that go to the leader together, and the replies between them. */
-import type { Args, Bytes, Request } from '../types.ts'
+
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { Args, Request } from '../types.ts'
 import { argumentOverhead } from './parser.ts'
 
 const requestsMax = 256

@@ -1,6 +1,8 @@
 /** The handshake, and the commands that describe or change a connection. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { error, inPairs, map, ok, type Reply, status, verbatim } from '../reply.ts'
-import type { Args, Bytes } from '../types.ts'
+import type { Args } from '../types.ts'
 import {
   arityError,
   type Client,

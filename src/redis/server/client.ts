@@ -1,10 +1,11 @@
 /** What the commands that a node answers by itself can see and change. */
 import type { RedisConfig } from '../../config/redis.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { fitsArity } from '../command-table.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import { error, type Reply } from '../reply.ts'
 import type { TimeShare } from '../time-share.ts'
-import type { Args, Bytes, OnFault, Protocol, Session } from '../types.ts'
+import type { Args, OnFault, Protocol, Session } from '../types.ts'
 import type { Buffers } from './buffers.ts'
 import type { Subscriptions } from './subscriptions.ts'
 

@@ -4,10 +4,11 @@
  */
 import { FndError } from '../../base/errors.ts'
 import type { Receiver, Transport } from '../../http/server/transport.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import { checkCommand, commandTable, fitsArity, isBlocking } from '../command-table.ts'
 import type { Message } from '../pubsub/topics.ts'
 import { encodeReply, error, ok, type Reply, status } from '../reply.ts'
-import type { Args, Bytes, Protocol, Session } from '../types.ts'
+import type { Args, Protocol, Session } from '../types.ts'
 import { Batch, sizeOf } from './batch.ts'
 import type { AppBuffers, Holder } from './buffers.ts'
 import {

@@ -1,8 +1,8 @@
 /** The replies and messages of one connection. Short ones are joined, and long ones are split. */
 import { lingerMs, type Transport } from '../../http/server/transport.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import type { SharedText } from '../pubsub/topics.ts'
 import type { TimeShare } from '../time-share.ts'
-import type { Bytes } from '../types.ts'
 import type { AppBuffers } from './buffers.ts'
 
 export interface OutputOwner {

@@ -1,5 +1,7 @@
 /** Reads RESP requests, as arrays of bulk strings or as inline commands, from a byte stream. */
-import type { Args, Bytes } from '../types.ts'
+
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { Args } from '../types.ts'
 
 export interface ParserLimits {
   readonly argumentBytes: number

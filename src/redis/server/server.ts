@@ -4,10 +4,11 @@ import { broadcast } from '../../cluster/broadcast.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { Transport } from '../../http/server/transport.ts'
+import type { Bytes } from '../../store/redis/codec.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import { error, type Reply } from '../reply.ts'
 import type { TimeShare, Work } from '../time-share.ts'
-import type { Bytes, OnFault, Session } from '../types.ts'
+import type { OnFault, Session } from '../types.ts'
 import { Buffers, type BuffersDeps } from './buffers.ts'
 import {
   type Client,

@@ -1,4 +1,6 @@
 /** What one connection has subscribed to, until it closes, resets or authenticates again. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import {
   type Message,
@@ -8,7 +10,6 @@ import {
   topicKinds,
 } from '../pubsub/topics.ts'
 import type { Work } from '../time-share.ts'
-import type { Bytes } from '../types.ts'
 
 export class Subscriptions implements Subscriber {
   readonly channel = new Set<Bytes>()

@@ -1,7 +1,9 @@
 /** A connection's part of transactions: queued commands, watched keys, and `INFO` among them. */
+
+import type { Bytes } from '../../store/redis/codec.ts'
 import { commandTable } from '../command-table.ts'
 import { encodeReply } from '../reply.ts'
-import type { Args, Bytes, Session } from '../types.ts'
+import type { Args, Session } from '../types.ts'
 import type { Client } from './client.ts'
 import { localCommands } from './server-commands.ts'
 

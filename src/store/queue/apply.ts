@@ -3,12 +3,12 @@
  * deterministic, like state/apply.ts.
  */
 
+import type { Limits } from '../../config/queue.ts'
 import type {
   AttemptEnd,
   ChangeResult,
   EnqueuedCall,
   EnqueueResult,
-  Limits,
   NewCall,
   QueueChanges,
   QueueCommand,

@@ -2,6 +2,7 @@
  * The queue's commands and their results. Field names and string values are part of the format:
  * commands are forwarded between nodes, and the JSON of each result goes into the queue's hash.
  */
+import type { Limits } from '../../config/queue.ts'
 import type { Audit } from '../state/kinds/audit.ts'
 
 /** A request or a response. Its head is opaque to the store. */
@@ -38,16 +39,6 @@ export interface Idempotency {
   readonly key: string
   /** Digest of everything that makes two requests equal. */
   readonly request: string
-}
-
-export interface Limits {
-  /** Limit of waiting calls across all functions. */
-  readonly waitingMax: number
-  /** Limit of all stored bytes, for waiting and finished calls. */
-  readonly bytesMax: number
-  readonly idempotencyMax: number
-  /** Limit of stored successful calls. The oldest are evicted, also when bytes run short. */
-  readonly doneMax: number
 }
 
 /** The result of an attempt. It finishes the call unless the call is to be retried. */

@@ -3,9 +3,10 @@
  * fields. State commands are JSON after a byte below 128 (state/codec.ts).
  */
 import { StartError } from '../../base/errors.ts'
+import type { Limits } from '../../config/queue.ts'
 import type { Audit } from '../state/kinds/audit.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
-import type { AttemptEnd, Content, Limits, NewCall, QueueCommand } from './commands.ts'
+import type { AttemptEnd, Content, NewCall, QueueCommand } from './commands.ts'
 
 /** The command version that all members must support before a queue command is proposed. */
 export const queueVersion = 4

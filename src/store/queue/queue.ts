@@ -2,20 +2,14 @@
 
 import { FndError } from '../../base/errors.ts'
 import { notifyAll } from '../../base/faults.ts'
+import type { Limits } from '../../config/queue.ts'
 import type { Group } from '../../raft/group.ts'
 import { refusalOf } from '../damage/damage.ts'
 import { rejected, rejectedDetail } from '../rejection.ts'
 import { auditVersion, isAudit } from '../state/kinds/audit.ts'
 import { preview } from './apply.ts'
 import type { Bodies } from './bodies.ts'
-import type {
-  EnqueueResult,
-  Limits,
-  NewCall,
-  QueueChanges,
-  QueueCommand,
-  QueueResult,
-} from './commands.ts'
+import type { EnqueueResult, NewCall, QueueChanges, QueueCommand, QueueResult } from './commands.ts'
 import { metDamage, type QueueDb } from './db.ts'
 import { callsMax, encodeEntry, moveVersion, queueVersion } from './entry.ts'
 import { QueueReads } from './reads.ts'

@@ -3,7 +3,8 @@
  * consistent. Pure.
  */
 import { assert } from '../../base/errors.ts'
-import type { Content, Limits, QueueChanges } from './commands.ts'
+import type { Limits } from '../../config/queue.ts'
+import type { Content, QueueChanges } from './commands.ts'
 import {
   type CallRow,
   calls,

@@ -2,10 +2,12 @@
  * The encoding of Redis entries and messages: unnamed fields in a fixed order. They are built and
  * parsed as Latin-1 strings, like the rows, so that only a whole message is converted to bytes.
  */
-import type { Bytes } from '../../redis/types.ts'
 
 /** The key of the row with the log position. It sorts before all others. */
 export const positionKey = '\0'
+
+/** Binary data, one character per byte (Latin-1). Comparing two of them compares their bytes. */
+export type Bytes = string
 
 /** Encodes a whole number up to 2^53: seven bits in each byte, the lowest first. */
 export function uint(value: number): Bytes {

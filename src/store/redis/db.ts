@@ -7,9 +7,9 @@ import { assert, type FndError, StartError } from '../../base/errors.ts'
 import { notifyAll } from '../../base/faults.ts'
 import type { CommittedEntry, LogStore, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
-import type { Bytes } from '../../redis/types.ts'
 import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
 import { type rejected, retryOrReject } from '../rejection.ts'
+import type { Bytes } from './codec.ts'
 import { field, positionKey, Reader, toBuffer, uint } from './codec.ts'
 import {
   decodeRedisEntry,

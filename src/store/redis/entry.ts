@@ -3,7 +3,7 @@
  * commands (docs/decisions/0016-redis.md).
  */
 import { StartError } from '../../base/errors.ts'
-import type { Bytes } from '../../redis/types.ts'
+import type { Bytes } from './codec.ts'
 import { field, fromBuffer, list, optionalField, Reader, uint } from './codec.ts'
 
 /** The command version that all members must support before a Redis entry is proposed. */

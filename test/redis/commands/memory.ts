@@ -3,13 +3,13 @@ import { execute, type Outcome, sweep } from '../../../src/redis/execute.ts'
 import { ScriptEngines } from '../../../src/redis/lua/engines.ts'
 import type {
   Args,
-  Bytes,
   ExecutionContext,
   ExecutionLimits,
   Protocol,
   Request,
   Rows,
 } from '../../../src/redis/types.ts'
+import type { Bytes } from '../../../src/store/redis/codec.ts'
 
 /** A parsed reply. All but bulk strings, integers, nulls and arrays keep their first character. */
 export type Value = string | number | null | Value[] | { tag: string; value: string | Value[] }

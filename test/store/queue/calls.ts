@@ -1,6 +1,7 @@
 /** Sample calls for the tests of the queue. */
 
-import type { AttemptEnd, Limits, NewCall } from '../../../src/store/queue/commands.ts'
+import type { Limits } from '../../../src/config/queue.ts'
+import type { AttemptEnd, NewCall } from '../../../src/store/queue/commands.ts'
 import type { Store, StoreOptions } from '../../../src/store/replica.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { openAlone } from '../sample.ts'

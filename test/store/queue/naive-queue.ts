@@ -1,11 +1,12 @@
 /** A naive model of the queue: a list that is searched linearly. */
+
+import type { Limits } from '../../../src/config/queue.ts'
 import type {
   AttemptEnd,
   ChangeResult,
   Content,
   EnqueuedCall,
   EnqueueResult,
-  Limits,
   NewCall,
   QueueCommand,
   QueueResult,

@@ -2,12 +2,8 @@
  * Drops old audit records. Each actor has limits of its own, so that none can displace the records
  * of another. This is a part of applying an entry, so a change needs a new command version.
  */
+import type { Retention } from '../../../config/audit.ts'
 import { number, type Row, type Tx, text } from '../rows.ts'
-
-export interface Retention {
-  readonly recordsMax: number
-  readonly daysMax: number
-}
 
 export interface AddedRecord extends Retention {
   readonly seq: number

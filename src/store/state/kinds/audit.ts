@@ -1,8 +1,10 @@
 /** The audit log. A record travels as the field `audit` of the command that it describes. */
+
+import type { Retention } from '../../../config/audit.ts'
 import * as is from '../checks.ts'
 import { done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
-import { countsTable, dropOldRecords, type Retention } from './audit-retention.ts'
+import { countsTable, dropOldRecords } from './audit-retention.ts'
 
 export interface AuditRecord {
   readonly atMs: number

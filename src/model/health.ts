@@ -1,0 +1,23 @@
+/** What a part of a node reports about its health. */
+
+/** A problem that an operator should investigate. */
+export interface Warning {
+  readonly code: string
+  readonly message: string
+  /** The suggested remedy. */
+  readonly hint: string
+  /** The affected nodes; absent if the problem concerns the whole cluster. */
+  readonly nodes?: readonly number[]
+  /** It is expected for now, so it changes neither the health nor the exit code of the status. */
+  readonly expected?: true
+}
+
+/** One condition for readiness. */
+export interface ReadyCheck {
+  readonly name: string
+  readonly ok: boolean
+  /** Why the check fails, worded for the operator. */
+  readonly reason?: string
+  /** The value of `Retry-After`. */
+  readonly retryAfterS?: number
+}
