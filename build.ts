@@ -28,7 +28,7 @@ import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 const root = import.meta.dir
 /** An entry point of its own, because it shares the addon and other assets with the program. */
 const executorThread = 'src/redis/replication/thread.ts'
-const workerMain = 'src/runtime/main.ts'
+const runtimeMain = 'src/runtime/main.ts'
 const diskThread = 'src/store/disk/thread.ts'
 
 type Libc = 'glibc' | 'musl'
@@ -216,8 +216,8 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
       'src/bundler/directory/hash-thread.ts',
     ),
     ...(!isClient && {
-      'src/runtime/source.ts': `const text = ${JSON.stringify(await bundled(workerMain))}
-        export const workerSource = async () => text`,
+      'src/runtime/source.ts': `const text = ${JSON.stringify(await bundled(runtimeMain))}
+        export const runtimeSource = async () => text`,
       'src/exec/service/package-manager/source.ts': `export const packageManagerSource =
         ${JSON.stringify(await bundled('src/exec/service/package-manager/main.ts'))}`,
       'src/redis/replication/thread-source.ts': `export const executorThreadUrl =

@@ -10,8 +10,8 @@
 import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import type { WorkerJob } from '../src/runtime/main.ts'
-import { workerSource } from '../src/runtime/source.ts'
+import type { RuntimeJob } from '../src/runtime/main.ts'
+import { runtimeSource } from '../src/runtime/source.ts'
 import {
   printFigures,
   quantile,
@@ -118,7 +118,7 @@ async function bareTrial(dir: string, version: number, bundleDir: string): Promi
     stderr: 'inherit',
   })
   const manifest = { kind: 'module', entry: 'hello.js' } as const
-  const job: WorkerJob = { env: environment, cwd: bundleDir, manifest, version: 'bench' }
+  const job: RuntimeJob = { env: environment, cwd: bundleDir, manifest, version: 'bench' }
   child.stdin.write(`${JSON.stringify(job)}\n`)
   await child.stdin.end()
   while (lstatSync(socket, { throwIfNoEntry: false }) === undefined) {
@@ -143,7 +143,7 @@ const bundleDir = join(without.dir, 'bundle')
 mkdirSync(bundleDir)
 const javascript = new Bun.Transpiler({ loader: 'ts' }).transformSync(helloSource)
 writeFileSync(join(bundleDir, 'hello.js'), javascript)
-writeFileSync(join(without.dir, 'worker.js'), await workerSource())
+writeFileSync(join(without.dir, 'worker.js'), await runtimeSource())
 
 const bareMs: number[] = []
 for (let round = 0; round < rounds; round += 1) {

@@ -91,7 +91,7 @@ const coreHelpers = [
 ]
 
 /**
- * Entry points. The worker runs in function processes; the addon loader is imported by a module
+ * Entry points. The runtime runs in function processes; the addon loader is imported by a module
  * that build.ts generates; threads are loaded by their URLs.
  */
 const entryFiles = [
@@ -112,7 +112,7 @@ const entryFiles = [
 /** What the console, which runs in a browser, may import from the rest of src. */
 const consoleHelpers = ['src/cli/terminal-text.ts', 'src/model/rollout-text.ts']
 
-/** The only readers of the environment. The worker's is part of the function contract. */
+/** The only readers of the environment. The runtime's is part of the function contract. */
 const environmentReaders = [
   /^src\/config\/config\.ts$/,
   /^src\/runtime\//,

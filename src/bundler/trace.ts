@@ -84,7 +84,7 @@ interface PendingFile {
 }
 
 const missingMax = 20
-/** The parts of `cloudflare:workers` that only Cloudflare can run. */
+/** The parts of `cloudflare:runtimes` that only Cloudflare can run. */
 const needsBindings = /\b(?:DurableObject|Workflow\w+|Rpc\w+)\b[^;]*"cloudflare:workers"/
 
 export function trace(entry: string, options: TraceOptions): Traced {
@@ -326,7 +326,7 @@ class Tracer implements Traced {
     this.#recordLinks(specifier, from)
     this.#add(found, isNeeded)
     if (found.endsWith('.html')) this.#addPage(found)
-    // The worker serves an exported router with this adapter.
+    // The runtime serves an exported router with this adapter.
     if (specifier === '@trpc/server') {
       this.#import({ specifier: `${specifier}/adapters/fetch`, isRequire, isNeeded }, from, false)
     }

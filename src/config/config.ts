@@ -94,8 +94,8 @@ export interface ExecConfig {
   readonly startTimeoutMs: number
   /** Instances that start at the same time on this node; 0 = twice the number of cpus. */
   readonly startsMax: number
-  /** Running, sandboxed workers that wait for a bundle. 0 turns them off. */
-  readonly spareWorkers: number
+  /** Running, sandboxed runtimes that wait for a bundle. 0 turns them off. */
+  readonly spareRuntimes: number
   readonly tmpBytesMax: number
   readonly pidsMax: number
   readonly openFilesMax: number
@@ -324,10 +324,10 @@ function readExec(read: Reader): ExecConfig {
       { min: 1, max: timerMsMax },
     ),
     startsMax: read.count(['FND_MAX_STARTS'], 0),
-    spareWorkers: read.count(['FND_SPARE_WORKERS'], 2, { max: 64 }),
+    spareRuntimes: read.count(['FND_SPARE_WORKERS'], 2, { max: 64 }),
     // The kernel takes 0 for no limit, and rounds up to a page.
     tmpBytesMax: read.size(['FND_MAX_TMP_BYTES'], 64 * mib, { min: 4096 }),
-    // A worker itself needs six threads on two cores, and eight open files.
+    // A runtime itself needs six threads on two cores, and eight open files.
     pidsMax: read.count(['FND_MAX_PIDS', 'FN_MAX_PIDS'], 50, { min: 1 }),
     openFilesMax: read.count(['FND_MAX_OPEN_FILES', 'FN_MAX_OPEN_FILES'], 350, { min: 16 }),
     isIsolationRequired: read.flag(['FND_REQUIRE_ISOLATION']),

@@ -237,7 +237,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
 
   onResponse(response: FnResponse): void {
     const tickets = this.running?.instance?.tickets
-    // A response with an unused ticket means that the call bypassed the worker's check.
+    // A response with an unused ticket means that the call bypassed the runtime's check.
     if (tickets?.take(this.#ticket) === true) tickets.isChecked = false
     if (this.webSocket === 'requested' && isAccepted(response)) {
       this.webSocket = 'open'

@@ -10,9 +10,9 @@ import { closeSync, constants, fstatSync, openSync, readlinkSync } from 'node:fs
 const pathOnly = 0o10000000
 const socketName = 'lsnr.sock'
 
-/** The kind of listener: a plain HTTP server, fnd's worker, or other http-stream code. */
+/** The kind of listener: a plain HTTP server, fnd's runtime, or other http-stream code. */
 interface Listener {
-  readonly protocol: 'server' | 'worker' | 'fdk'
+  readonly protocol: 'server' | 'runtime' | 'fdk'
   /** The code has routes of its own. */
   readonly isApp: boolean
 }
@@ -20,8 +20,8 @@ interface Listener {
 /** Listeners by the name of the socket that the link leads to. */
 const listeners: ReadonlyMap<string, Listener> = new Map([
   ['http.sock', { protocol: 'server', isApp: true }],
-  ['app.sock', { protocol: 'worker', isApp: true }],
-  ['fnd.sock', { protocol: 'worker', isApp: false }],
+  ['app.sock', { protocol: 'runtime', isApp: true }],
+  ['fnd.sock', { protocol: 'runtime', isApp: false }],
 ])
 
 export type ListenerStatus =

@@ -144,15 +144,15 @@ interface TriggerResponseHead {
 const headCache = new WeakMap<readonly string[], TriggerResponseHead>()
 
 /**
- * Only the content type and the Fn-Http-H- headers are passed to the caller. fnd's own worker
+ * Only the content type and the Fn-Http-H- headers are passed to the caller. fnd's own runtime
  * cannot repeat any header except a plain Set-Cookie, so that header is accepted too, but only from
- * that worker.
+ * that runtime.
  */
 function parseResponseHead(fnResponse: readonly string[]): TriggerResponseHead {
   const headers: HeaderPairs = []
   const cookies: HeaderPairs = []
   const ofConnection = connectionOptionsIn(fnResponse, 'fn-http-h-connection')
-  let isOwnWorker = false
+  let isOwnRuntime = false
   let status = 200
   let declaredLength: number | undefined
   for (let i = 0; i < fnResponse.length; i += 2) {
@@ -168,9 +168,9 @@ function parseResponseHead(fnResponse: readonly string[]): TriggerResponseHead {
       if (notFromFunction.has(own) || isHopByHop(own) || ofConnection.includes(own)) continue
       headers.push([name.slice(10), value])
     } else if (lower === 'set-cookie') cookies.push([name, value])
-    else if (lower === 'fn-fdk-version') isOwnWorker = value.startsWith('fnd/')
+    else if (lower === 'fn-fdk-version') isOwnRuntime = value.startsWith('fnd/')
   }
-  if (isOwnWorker) headers.push(...cookies)
+  if (isOwnRuntime) headers.push(...cookies)
   return {
     status: status > 0 ? status : 200,
     headers: new CallResponseHeaders(headers),

@@ -29,7 +29,7 @@ const poolRows: readonly Row<PoolStats>[] = [
     'fnd_pool_spare_workers',
     'gauge',
     'Spare workers ready for a bundle',
-    pool => pool.spareWorkers,
+    pool => pool.spareRuntimes,
   ],
   ['fnd_pool_starts_total', 'counter', 'Instances started', pool => pool.startsTotal],
   [

@@ -14,7 +14,7 @@ export interface PoolStats {
   readonly memoryBytesMax: number
   /** Calls that wait for a slot, on the node. */
   readonly waiting: number
-  readonly spareWorkers: number
+  readonly spareRuntimes: number
   readonly startsTotal: number
   readonly startFailuresTotal: number
   /** Idle instances evicted to free memory for others. */

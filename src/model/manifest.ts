@@ -7,7 +7,7 @@ export type BundleManifest = Manifest | ServiceManifest
 /** The manifest of a function. */
 export interface Manifest {
   readonly version: 1
-  /** `module`: JavaScript for fnd's own worker. `program`: an executable that listens itself. */
+  /** `module`: JavaScript for fnd's own runtime. `program`: an executable that listens itself. */
   readonly kind: 'module' | 'program'
   /** The path inside the bundle, separated by `/`. */
   readonly entry: string

@@ -61,8 +61,8 @@ export interface ExecNode extends ExecParts, AsyncDisposable {
   loadFunctions(): void
 }
 
-/** Memory of a spare worker, with a margin. It is not available to functions. */
-const spareWorkerMb = 24
+/** Memory of a spare runtime, with a margin. It is not available to functions. */
+const spareRuntimeMb = 24
 
 export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const { config, log, cluster, ids, metrics } = deps
@@ -138,7 +138,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     pool: {
       memoryMbMax: availableMemoryMb(
         config.exec.memoryBytesMax,
-        config.exec.spareWorkers * spareWorkerMb,
+        config.exec.spareRuntimes * spareRuntimeMb,
       ),
       startsMax: config.exec.startsMax === 0 ? 2 * cpus : config.exec.startsMax,
       cpus,

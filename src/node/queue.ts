@@ -15,16 +15,16 @@ import { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Warning } from '../model/health.ts'
 import { BulkChanges } from '../queue/bulk-changes.ts'
 import { QueuedCalls } from '../queue/calls.ts'
-import { QueueWorker } from '../queue/consumer.ts'
+import { QueueConsumer } from '../queue/consumer.ts'
 import { Contents } from '../queue/contents.ts'
 import type { Placement } from '../queue/dispatch.ts'
 import { QueueFunctions } from '../queue/functions.ts'
 import type { Intake } from '../queue/intake.ts'
 import { Leadership } from '../queue/leadership.ts'
 import { ObservedIntake } from '../queue/observed-intake.ts'
-import type { LeaderPort, WorkerPort } from '../queue/ports.ts'
+import type { ConsumerPort, LeaderPort } from '../queue/ports.ts'
 import { Pressure } from '../queue/pressure.ts'
-import { queueHandlers, remoteLeader, remoteWorker } from '../queue/remote.ts'
+import { queueHandlers, remoteConsumer, remoteLeader } from '../queue/remote.ts'
 import { ScheduledStarts } from '../queue/schedules/scheduled-starts.ts'
 import { Scheduler } from '../queue/schedules/scheduler.ts'
 import { Upkeep } from '../queue/upkeep.ts'
@@ -90,8 +90,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const routeOf = (id: string) => store.versions.chooseById(id)
   const functions = new QueueFunctions(store)
   const policyOf = (lane: string) => functions.policyOf(lane)
-  const workerOn = (node: number): WorkerPort =>
-    node === nodeId ? worker : remoteWorker(peers, node)
+  const consumerOn = (node: number): ConsumerPort =>
+    node === nodeId ? consumer : remoteConsumer(peers, node)
 
   const isPaused = trackPause(store)
   const leadership = opened.use(
@@ -100,7 +100,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       member,
       nodes,
       nodeName,
-      worker: workerOn,
+      consumer: consumerOn,
       placement: makePlacement(store, functions, balancer),
       propose: command => proposeIfAllowed(cluster, command),
       limits: config.queue,
@@ -111,8 +111,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     }),
   )
   const leader = routeToLeader(cluster, leadership)
-  const worker = opened.use(
-    new QueueWorker({
+  const consumer = opened.use(
+    new QueueConsumer({
       nodeId,
       queue,
       contents,
@@ -134,7 +134,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       log,
     }),
   )
-  handlers.register({ calls: queueHandlers(worker, leadership) })
+  handlers.register({ calls: queueHandlers(consumer, leadership) })
   const intake = new ObservedIntake(
     {
       leader,
@@ -152,7 +152,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     contents,
     leader,
     linearize,
-    worker: workerOn,
+    consumer: consumerOn,
     policyOf,
     gate: cluster.gate,
     reachable: () => [
@@ -172,7 +172,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, routes, log }))
   for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
   opened.use(every('measuring callers', tickMs, () => callers.tick()))
-  opened.use(every('admitting queued calls', tickMs, () => worker.tick()))
+  opened.use(every('admitting queued calls', tickMs, () => consumer.tick()))
   opened.use(every('dispatching queued calls', tickMs, () => leadership.tick()))
   opened.use(every('schedule', tickMs, () => leadership.isLeading && scheduler.tick(Date.now())))
   return {

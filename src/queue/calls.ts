@@ -22,7 +22,7 @@ import {
   isDelivery,
 } from './envelope.ts'
 import { queueRefusal } from './intake.ts'
-import type { LeaderPort, WorkerPort } from './ports.ts'
+import type { ConsumerPort, LeaderPort } from './ports.ts'
 import { unstamped } from './remote.ts'
 
 export interface QueuedCallsDeps {
@@ -33,7 +33,7 @@ export interface QueuedCallsDeps {
   readonly linearize: () => Promise<void>
   /** The nodes that are currently reachable. */
   readonly reachable: () => readonly number[]
-  readonly worker: (node: number) => WorkerPort
+  readonly consumer: (node: number) => ConsumerPort
   readonly policyOf: (fnId: string) => Policy
   readonly gate: { require(features: readonly Feature[]): Promise<void> }
 }
@@ -226,12 +226,12 @@ export class QueuedCalls {
 
   /** Only the node that runs a call knows that it has begun. */
   async #views(calls: readonly { id: string; row: CallRow }[]): Promise<CallView[]> {
-    const { queue, reachable, worker } = this.#deps
+    const { queue, reachable, consumer } = this.#deps
     const { nowMs } = this
     const due = calls.filter(({ row }) => row.state === 'waiting' && row.dueMs <= nowMs)
     const runs = new Map<string, CallView['running']>()
     const queryNode = async (node: number) => {
-      const starts = await worker(node).running(due.map(({ id }) => id))
+      const starts = await consumer(node).running(due.map(({ id }) => id))
       for (const [id, sinceMs] of Object.entries(starts)) runs.set(id, { node, sinceMs })
     }
     // A call on a node that does not respond counts as waiting, which it is about to be.

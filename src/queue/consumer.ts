@@ -19,9 +19,9 @@ import { Batcher, inlineBytes } from './batcher.ts'
 import type { Contents } from './contents.ts'
 import type { Grant } from './dispatch.ts'
 import { versionOf } from './envelope.ts'
-import { type AttemptReport, type LeaderPort, lostAfterMs, type WorkerPort } from './ports.ts'
+import { type AttemptReport, type ConsumerPort, type LeaderPort, lostAfterMs } from './ports.ts'
 
-export interface QueueWorkerDeps extends AdmissionDeps, AttemptResultDeps {
+export interface QueueConsumerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly queue: Queue
   readonly contents: Contents
   readonly endOf: AttemptDeps['endOf']
@@ -48,8 +48,8 @@ const warnEveryMs = 60_000
 const reportRetryMs = 100
 const lastReportsMs = 2000
 
-export class QueueWorker implements WorkerPort, AsyncDisposable {
-  readonly #deps: QueueWorkerDeps
+export class QueueConsumer implements ConsumerPort, AsyncDisposable {
+  readonly #deps: QueueConsumerDeps
   readonly #held = new Map<string, HeldGrant>()
   readonly #admission: Admission
   readonly #attemptDeps: AttemptDeps
@@ -60,7 +60,7 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
   #nextWarningMs = 0
   #isClosed = false
 
-  constructor(deps: QueueWorkerDeps) {
+  constructor(deps: QueueConsumerDeps) {
     this.#deps = deps
     this.#admission = new Admission(deps)
     this.#attemptDeps = {
@@ -86,7 +86,7 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     })
   }
 
-  readonly run: WorkerPort['run'] = async ({ term, index, grants }) => {
+  readonly run: ConsumerPort['run'] = async ({ term, index, grants }) => {
     this.#acceptTerm(term)
     for (const grant of grants) {
       this.#stop(grant.id)
@@ -97,14 +97,14 @@ export class QueueWorker implements WorkerPort, AsyncDisposable {
     return { pressure: this.#deps.pressure() }
   }
 
-  readonly survey: WorkerPort['survey'] = async ({ term, revoked }) => {
+  readonly survey: ConsumerPort['survey'] = async ({ term, revoked }) => {
     this.#acceptTerm(term)
     for (const grant of revoked) if (this.#holds(grant)) this.#stop(grant.id)
     const grants = Array.from(this.#held.values(), surveyed)
     return { grants, pressure: this.#deps.pressure() }
   }
 
-  readonly running: WorkerPort['running'] = async ids => {
+  readonly running: ConsumerPort['running'] = async ids => {
     const starts = ids.map(id => {
       const attempt = this.#held.get(id)?.attempt
       return [id, attempt?.isAborted === false ? attempt.startedMs : 0] as const

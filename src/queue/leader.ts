@@ -6,14 +6,14 @@ import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
 import { nextLimit, turnAt, unlimited } from './pace.ts'
-import { type AttemptReport, lostAfterMs, type WorkerPort } from './ports.ts'
+import { type AttemptReport, type ConsumerPort, lostAfterMs } from './ports.ts'
 
 export interface QueueLeaderDeps {
   readonly term: number
   readonly queue: Queue
   readonly placement: Placement
   readonly nodes: () => readonly number[]
-  readonly worker: (node: number) => WorkerPort
+  readonly consumer: (node: number) => ConsumerPort
   readonly appliedIndex: () => number
   /** That of this node. */
   readonly pressure: () => number | undefined
@@ -127,10 +127,10 @@ export class QueueLeader implements Disposable {
   }
 
   async #send(node: number, leases: readonly Lease[]): Promise<void> {
-    const { term, worker, appliedIndex } = this.#deps
+    const { term, consumer, appliedIndex } = this.#deps
     const grants = leases.map(({ id, attempt, token }) => ({ id, attempt, token }))
     try {
-      const { pressure } = await worker(node).run({ term, index: appliedIndex(), grants })
+      const { pressure } = await consumer(node).run({ term, index: appliedIndex(), grants })
       if (pressure !== undefined) this.#peerOf(node).pressure = pressure
     } catch (error) {
       if (!(error instanceof FndError)) throw error
@@ -158,11 +158,11 @@ export class QueueLeader implements Disposable {
 
   /** `leases` were sent before this survey, so a node that does not name one has lost it. */
   async #survey(node: number, peer: Peer, leases: readonly Lease[]): Promise<void> {
-    const { term, worker, log } = this.#deps
+    const { term, consumer, log } = this.#deps
     peer.isSurveying = true
     const sentMs = performance.now()
     try {
-      const { grants, pressure } = await worker(node).survey({ term, revoked: peer.revoked })
+      const { grants, pressure } = await consumer(node).survey({ term, revoked: peer.revoked })
       if (this.#isDisposed) return
       const tokens = new Set(grants.map(grant => grant.token))
       for (const lease of leases) lease.isLost ||= !tokens.has(lease.token)

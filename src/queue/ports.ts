@@ -1,8 +1,8 @@
-/** The interfaces between the queue's leader and its workers. All reject with `FndError`. */
+/** The interfaces between the queue's leader and its consumers. All reject with `FndError`. */
 import type { AttemptEnd, QueueCommand, QueueResult } from '../store/queue/commands.ts'
 import type { Grant } from './dispatch.ts'
 
-export interface WorkerPort {
+export interface ConsumerPort {
   /** The calls are in the log up to `index`. */
   run(request: { term: number; index: number; grants: readonly Grant[] }): Promise<NodePressure>
   /** Stops attempts whose tokens are void, and refuses leaders before `term` from now on. */

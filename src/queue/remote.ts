@@ -5,7 +5,7 @@ import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import type { QueueCommand } from '../store/queue/commands.ts'
 import { decodeEntry, encodeEntry } from '../store/queue/entry.ts'
 import type { Grant } from './dispatch.ts'
-import type { LeaderPort, NodePressure, Receipt, WorkerPort } from './ports.ts'
+import type { ConsumerPort, LeaderPort, NodePressure, Receipt } from './ports.ts'
 
 /** Placeholders in a command, which the leader replaces with its own time and limits. */
 export const unstamped = {
@@ -13,20 +13,20 @@ export const unstamped = {
   limits: { waitingMax: 0, bytesMax: 0, idempotencyMax: 0, doneMax: 0 },
 } as const
 
-const workerCallOptions = { timeoutMs: 1500 }
+const consumerCallOptions = { timeoutMs: 1500 }
 const commitTimeoutMs = 4000
 
-export function remoteWorker(peers: Pick<Peers, 'call'>, node: number): WorkerPort {
+export function remoteConsumer(peers: Pick<Peers, 'call'>, node: number): ConsumerPort {
   return {
     async run(request) {
-      return parsePressure((await peers.call(node, 'queue.run', request, workerCallOptions)).head)
+      return parsePressure((await peers.call(node, 'queue.run', request, consumerCallOptions)).head)
     },
     async survey(request) {
-      const { head } = await peers.call(node, 'queue.survey', request, workerCallOptions)
+      const { head } = await peers.call(node, 'queue.survey', request, consumerCallOptions)
       return { grants: parseGrants(Object(head).grants), ...parsePressure(head) }
     },
     running: async ids =>
-      Object((await peers.call(node, 'queue.running', ids, workerCallOptions)).head),
+      Object((await peers.call(node, 'queue.running', ids, consumerCallOptions)).head),
   }
 }
 
@@ -45,11 +45,11 @@ export function remoteLeader(peers: Pick<Peers, 'call'>, node: number): LeaderPo
   }
 }
 
-export function queueHandlers(worker: WorkerPort, leader: LeaderPort): PeerHandlers['calls'] {
+export function queueHandlers(consumer: ConsumerPort, leader: LeaderPort): PeerHandlers['calls'] {
   return {
     async 'queue.run'({ head }) {
       const { term, index, grants } = Object(head)
-      const response = await worker.run({
+      const response = await consumer.run({
         term: parseCount(term),
         index: parseCount(index),
         grants: parseGrants(grants),
@@ -58,11 +58,11 @@ export function queueHandlers(worker: WorkerPort, leader: LeaderPort): PeerHandl
     },
     async 'queue.survey'({ head }) {
       const { term, revoked } = Object(head)
-      const held = await worker.survey({ term: parseCount(term), revoked: parseGrants(revoked) })
+      const held = await consumer.survey({ term: parseCount(term), revoked: parseGrants(revoked) })
       return { head: { ...held, hasCallers: held.pressure !== undefined } }
     },
     async 'queue.running'({ head }) {
-      return { head: await worker.running(Array.isArray(head) ? head : invalid('ids')) }
+      return { head: await consumer.running(Array.isArray(head) ? head : invalid('ids')) }
     },
     async 'queue.commit'(_call, body) {
       return { head: await leader.commit(parseCommand(body)) }

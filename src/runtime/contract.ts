@@ -5,7 +5,7 @@ import { connectionOptions } from '../http/headers.ts'
 import { splitAtMountPath } from '../http/mount-path.ts'
 import { type TraceHeaders, traceFrom } from '../http/trace-context.ts'
 
-/** The values of the `fn-fdk-*` headers in every response of this worker. */
+/** The values of the `fn-fdk-*` headers in every response of this runtime. */
 export interface FdkInfo {
   readonly version: string
   readonly runtime: string
@@ -16,7 +16,7 @@ const textType = 'text/plain;charset=utf-8'
 
 type Body = string | ArrayBuffer | Blob | ReadableStream | null
 
-/** Hop-by-hop headers, which belong to the connection between fnd and the worker. */
+/** Hop-by-hop headers, which belong to the connection between fnd and the runtime. */
 const connectionHeaders = new Set([
   'connection',
   'keep-alive',

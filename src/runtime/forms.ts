@@ -30,7 +30,7 @@ export type HandlerResult = Response | Promise<Response>
 export type Handle = (request: Request) => HandlerResult
 
 /**
- * A handler for the worker's own server, or the function's own server. `plain` handlers get the
+ * A handler for the runtime's own server, or the function's own server. `plain` handlers get the
  * caller's request as it is, which saves two translations; the others get calls of http-stream.
  * All but `function` have routes of their own.
  */

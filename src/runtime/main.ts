@@ -23,7 +23,7 @@ import { handleSigterm } from './stopping.ts'
 import { FunctionSocket, serveHandshake } from './websocket.ts'
 
 /** The line that turns a spare into an instance. */
-export interface WorkerJob {
+export interface RuntimeJob {
   /** Replaces the environment. FN_LISTENER names the socket. */
   readonly env: Readonly<Record<string, string>>
   /** Where the bundle is. */
@@ -91,7 +91,7 @@ function runCall(request: Request, callId: string): HandlerResult {
 }
 
 /** One line from stdin, read without an event loop; undefined when fnd is gone. */
-function readJob(): WorkerJob | undefined {
+function readJob(): RuntimeJob | undefined {
   const chunks: Buffer[] = []
   for (;;) {
     const chunk = Buffer.allocUnsafe(64 * 1024)
@@ -156,7 +156,7 @@ async function main(): Promise<void> {
   await run(job, server)
 }
 
-async function run({ cwd, manifest, env }: WorkerJob, own: Stoppable): Promise<void> {
+async function run({ cwd, manifest, env }: RuntimeJob, own: Stoppable): Promise<void> {
   const listener = listenerOf(env)
   process.chdir(join(cwd, manifest.cwd ?? ''))
   const interceptor = new ServerInterceptor({
@@ -252,7 +252,7 @@ function idle(): Promise<void> {
 async function waitUntilListening(
   interceptor: ServerInterceptor,
   cwd: string,
-  { start }: WorkerJob['manifest'],
+  { start }: RuntimeJob['manifest'],
 ): Promise<void> {
   process.on('unhandledRejection', () => {
     if (!interceptor.hasBegun) process.exit(1)

@@ -1,5 +1,5 @@
 /**
- * Output of a worker, attributed to calls: each whole line becomes `\x1e<call id>\x1f<line>\n` on
+ * Output of a runtime, attributed to calls: each whole line becomes `\x1e<call id>\x1f<line>\n` on
  * its descriptor, a line outside of any call has no prefix. Writes block while fnd does not read,
  * which slows down only the function that writes.
  */

@@ -1,7 +1,7 @@
 import { assert } from '../base/errors.ts'
 
-/** The worker as one script. In the executable, `build.ts` replaces this with the built text. */
-export function workerSource(): Promise<string> {
+/** The runtime as one script. In the executable, `build.ts` replaces this with the built text. */
+export function runtimeSource(): Promise<string> {
   return scriptOf(new URL('./main.ts', import.meta.url))
 }
 

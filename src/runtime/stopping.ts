@@ -1,4 +1,4 @@
-/** The worker's side of a stop: tells fnd of unfinished work, and handles SIGTERM. */
+/** The runtime's side of a stop: tells fnd of unfinished work, and handles SIGTERM. */
 import { sharedTickets } from './admission.ts'
 
 export function waitUntil(work: unknown): void {

@@ -1,8 +1,8 @@
 /**
- * Decides whether a call that was sent to a worker runs there or is recalled. The call carries a
- * number, its ticket, which is also stored in memory shared with the worker. The worker takes
+ * Decides whether a call that was sent to a runtime runs there or is recalled. The call carries a
+ * number, its ticket, which is also stored in memory shared with the runtime. The runtime takes
  * the ticket before it begins the call, fnd takes it to recall the call, and only one can succeed.
- * The worker also keeps there what fnd needs to know to stop it.
+ * The runtime also keeps there what fnd needs to know to stop it.
  * A function that writes to this memory can lose or repeat only its own calls.
  */
 
@@ -11,7 +11,7 @@ const slots = 1023
 /** The words that follow the slots. */
 const [checkedAt, backgroundAt, exitsAt] = [slots, slots + 1, slots + 2]
 export const ticketsBytes = 4 * (exitsAt + 1)
-/** The descriptor by which a worker inherits the memory. */
+/** The descriptor by which a runtime inherits the memory. */
 export const ticketsFd = 3
 
 const ticketMax = 2 ** 31 - 1
@@ -25,7 +25,7 @@ export class Tickets {
     this.#words = new Int32Array(Bun.mmap(`/proc/self/fd/${fd}`).buffer)
   }
 
-  /** Whether every call passes the worker's check. Without that, none may be recalled. */
+  /** Whether every call passes the runtime's check. Without that, none may be recalled. */
   get isChecked(): boolean {
     return this.#words[checkedAt] === 1
   }
@@ -43,7 +43,7 @@ export class Tickets {
     Atomics.add(this.#words, backgroundAt, change)
   }
 
-  /** Whether the function has no handler for SIGTERM, so that the worker exits on it at once. */
+  /** Whether the function has no handler for SIGTERM, so that the runtime exits on it at once. */
   get exitsOnSigterm(): boolean {
     return this.#words[exitsAt] === 1
   }
@@ -58,7 +58,7 @@ export class Tickets {
     const ticket = (this.#last % ticketMax) + 1
     this.#last = ticket
     if (this.#words[slotOf(ticket)] !== 0) return 0
-    // Only fnd fills slots, and sending the call orders this write before the worker's read.
+    // Only fnd fills slots, and sending the call orders this write before the runtime's read.
     this.#words[slotOf(ticket)] = ticket
     return ticket
   }

@@ -1,4 +1,4 @@
-/** A worker thread that hashes files. It responds with their hashes, or with an error's message. */
+/** A thread that hashes files. It responds with their hashes, or with an error's message. */
 import { hashUnchanged, type SizedFile } from '../../base/hash-file.ts'
 
 declare const self: Worker

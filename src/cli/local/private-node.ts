@@ -110,7 +110,7 @@ function privateConfig(host: Host, dataDir: string, options: PrivateNodeOptions)
   return {
     ...read.config,
     stateDir: options.isAnnounced ? stateDir : dataDir,
-    exec: { ...exec, spareWorkers: 0 },
+    exec: { ...exec, spareRuntimes: 0 },
     limits: { ...limits, drainMs: options.drainMs ?? limits.drainMs },
   }
 }

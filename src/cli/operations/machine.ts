@@ -85,7 +85,7 @@ async function checkFunction(session: Session, { exec }: Config): Promise<Check[
     const flags = { listen: '127.0.0.1:0', peerListen: '127.0.0.1:0', data, logLevel: 'fatal' }
     const read = readConfig(flags, { DOCKER_HOST: 'none' })
     if (!read.ok) throw new Error(read.errors.join('; '))
-    const config = { ...read.config, stateDir: data, exec: { ...exec, spareWorkers: 0 } }
+    const config = { ...read.config, stateDir: data, exec: { ...exec, spareRuntimes: 0 } }
     await using node = (await openNode(config, { portHint: 'try again' })).node
     const token = await readFile(join(data, 'admin.token'), 'utf8')
     const { client } = session.at(node.url, token.trim())

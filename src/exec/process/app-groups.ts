@@ -39,7 +39,7 @@ export class AppGroups {
     this.#prepare = prepare
   }
 
-  /** Spare workers have no app yet, and share one group. */
+  /** Spare runtimes have no app yet, and share one group. */
   async add(name: string, appId = 'spare'): Promise<Leaf> {
     const group = this.#groups.get(appId) ?? this.#create(appId)
     group.users += 1

@@ -12,7 +12,7 @@ export interface Cgroup {
    * event loop waits for that child until it execs, so busy neighbours must not delay it.
    */
   spawnInside<T>(spawn: (procsFiles: readonly string[]) => T): T
-  /** Moves the processes of a spare worker's group below the group of an app. */
+  /** Moves the processes of a spare runtime's group below the group of an app. */
   moveToApp(appId: string): Promise<void>
   limitMemory(bytes: number): void
   /** In microseconds per `cpuPeriodUs`; undefined lifts the limit. */
@@ -38,7 +38,7 @@ export interface Cgroups {
   readonly hasMemory: boolean
   readonly hasPids: boolean
   readonly cpu: CpuSharing
-  /** `appId` is undefined for a spare worker. */
+  /** `appId` is undefined for a spare runtime. */
   create(name: string, pidsMax: number, appId: string | undefined): Promise<Cgroup>
   /** Kills the processes that earlier instances left, and removes their groups. */
   sweep(): Promise<void>

@@ -92,7 +92,7 @@ export class Child {
 
   /** The last bytes of its stderr, for the error of a failed start. */
   get tail(): string {
-    // The worker's marks (\x1e call id \x1f) mean nothing to a reader.
+    // The runtime's marks (\x1e call id \x1f) mean nothing to a reader.
     const parts = this.#tail.toString().split('\x1e')
     return parts
       .map(part => part.slice(part.indexOf('\x1f') + 1))

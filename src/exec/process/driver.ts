@@ -1,6 +1,6 @@
 /**
  * The process driver: runs bundles as processes of this host, confined as far as the host allows.
- * A module is run by fnd's own executable and the worker script, from a spare where there is one;
+ * A module is run by fnd's own executable and the runtime script, from a spare where there is one;
  * a program of a bundle is executed directly.
  */
 
@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { Manifest } from '../../model/manifest.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
-import type { WorkerJob } from '../../runtime/main.ts'
+import type { RuntimeJob } from '../../runtime/main.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { HostNode } from '../host-node.ts'
 import { removeTree } from '../remove-tree.ts'
@@ -17,6 +17,7 @@ import type { ServiceProcess } from '../service/service-process.ts'
 import type { CommandOptions, Services } from '../service/services.ts'
 import type { Cgroup } from './cgroup.ts'
 import {
+  baseEnv,
   type Env,
   headSizeFlag,
   moduleEnv,
@@ -24,7 +25,6 @@ import {
   runtimeEnv,
   runtimeHeadBytes,
   startEnvOf,
-  workerEnv,
 } from './environment.ts'
 import { bunHeapEnv, withHeapSizes } from './heaps.ts'
 import { isolationOf } from './isolation.ts'
@@ -68,13 +68,13 @@ export interface ProcessDriverOptions extends HostOptions {
   readonly version: string
   readonly bundles: RunnableBundles
   readonly output: OutputSink
-  /** Called when spare workers repeatedly fail to start. */
+  /** Called when spare runtimes repeatedly fail to start. */
   readonly onSparesGivenUp: (detail: string) => void
   /** Called once if the host allows web services no overlay. */
   readonly onOverlayRefused?: (detail: string) => void
 }
 
-interface WorkerOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner'>> {
+interface RuntimeOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner'>> {
   readonly flags?: readonly string[]
   readonly env?: Env | undefined
 }
@@ -112,8 +112,9 @@ export class ProcessDriver implements Driver {
     this.#runDir = runDir
     this.#refusals = refusals
     this.#spares = new Spares({
-      count: options.config.spareWorkers,
-      start: sizeMb => this.#startWorker(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
+      count: options.config.spareRuntimes,
+      start: sizeMb =>
+        this.#startRuntime(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
       onGivenUp: options.onSparesGivenUp,
     })
     if (host.cgroups?.hasMemory !== true) {
@@ -238,7 +239,7 @@ export class ProcessDriver implements Driver {
     return isolationHint()
   }
 
-  /** Running workers that wait for a function, and the memory they hold. */
+  /** Running runtimes that wait for a function, and the memory they hold. */
   spares(): { readonly count: number; readonly memoryBytes: number } {
     return { count: this.#spares.count, memoryBytes: this.#spares.memoryBytes() }
   }
@@ -296,7 +297,7 @@ export class ProcessDriver implements Driver {
     const memoryBytesMax = spec.memoryMb * mib
     // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
-    const path = `${workerEnv.PATH}:${this.#host.sandbox.binDir}`
+    const path = `${baseEnv.PATH}:${this.#host.sandbox.binDir}`
     const env = { ...moduleEnv, PATH: path, ...bundle.manifest.env, ...spec.env }
     const atStart = startEnvOf(bundle.manifest, env)
     const { network, concurrency } = spec
@@ -313,8 +314,8 @@ export class ProcessDriver implements Driver {
       concurrency,
       owner: spec,
     }
-    const sandboxed = spare ?? this.#startWorker(bundle.dir, network, memoryBytesMax, options)
-    const job: WorkerJob = {
+    const sandboxed = spare ?? this.#startRuntime(bundle.dir, network, memoryBytesMax, options)
+    const job: RuntimeJob = {
       env: { ...env, FN_LISTENER: sandboxed.listener },
       cwd: dir,
       manifest: bundle.manifest,
@@ -341,20 +342,20 @@ export class ProcessDriver implements Driver {
     }
   }
 
-  #startWorker(
+  #startRuntime(
     fnDir: string | undefined,
     network: 'host' | 'none',
     memoryBytesMax: number | undefined,
-    { flags = [], env, concurrency, owner }: WorkerOptions = {},
+    { flags = [], env, concurrency, owner }: RuntimeOptions = {},
   ): SandboxedProcess {
-    const { fndPath, workerPath } = this.#host.sandbox
+    const { fndPath, runtimePath } = this.#host.sandbox
     const { requestHeadBytesMax = runtimeHeadBytes } = this.#options
     return this.#spawn({
       name: this.#newName(),
       path: fndPath,
       // Code runs as it was deployed: Bun would fetch what an import does not find.
-      argv: ['fnd', '--no-install', headSizeFlag(requestHeadBytesMax), ...flags, workerPath],
-      env: { ...workerEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1' },
+      argv: ['fnd', '--no-install', headSizeFlag(requestHeadBytesMax), ...flags, runtimePath],
+      env: { ...baseEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1' },
       cwd: '/',
       fnDir,
       network,

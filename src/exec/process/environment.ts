@@ -1,17 +1,17 @@
-/** The environment variables with which programs and workers start. */
+/** The environment variables with which programs and runtimes start. */
 import type { Manifest } from '../../model/manifest.ts'
 
 export type Env = Readonly<Record<string, string>>
 
 /** Defaults that a function's config can override. */
-export const workerEnv = {
+export const baseEnv = {
   PATH: '/usr/local/bin:/usr/bin:/bin',
   HOME: '/tmp',
   TMPDIR: '/tmp',
   LANG: 'C.UTF-8',
 } as const
 
-export const programEnv = { ...workerEnv, PORT: '8080' } as const
+export const programEnv = { ...baseEnv, PORT: '8080' } as const
 
 /**
  * The defaults for modules add what production code expects, and what makes `process.execPath` a

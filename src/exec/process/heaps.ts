@@ -4,7 +4,7 @@
  */
 import type { Env } from './environment.ts'
 
-/** Functions of similar memory can use the same spare worker. */
+/** Functions of similar memory can use the same spare runtime. */
 export function spareSizeMb(memoryMb = 0): number {
   return Math.max(128, 2 ** Math.floor(Math.log2(memoryMb)))
 }

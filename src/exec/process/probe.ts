@@ -13,7 +13,7 @@ import type { RunnableBundle, RunnableBundles } from './driver.ts'
 const timeoutMs = 7000
 const greeting = 'hello from the test function'
 const files = {
-  // `nativeEnv` rules out a spare worker, which may have started before the problem arose.
+  // `nativeEnv` rules out a spare runtime, which may have started before the problem arose.
   'fnd.json': JSON.stringify({ version: 1, kind: 'module', entry: 'src/main.js', nativeEnv: true }),
   'src/main.js': `export default () => new Response('${greeting}')`,
 }

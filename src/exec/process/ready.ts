@@ -3,12 +3,12 @@ import { closeSync } from 'node:fs'
 import { FndError } from '../../base/errors.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
-import { PlainClient, WorkerClient } from '../../http/client/plain.ts'
+import { PlainClient, RuntimeClient } from '../../http/client/plain.ts'
 import type { Instance } from '../driver.ts'
 import { findListener } from '../listener.ts'
 import type { SandboxedProcess } from './sandboxed-process.ts'
 
-const clients = { worker: WorkerClient, fdk: Client } as const
+const clients = { runtime: RuntimeClient, fdk: Client } as const
 
 /** Waits until the function listens. Rejects with `FndError`; the caller must then stop it. */
 export async function waitUntilReady(

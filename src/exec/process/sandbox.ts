@@ -93,7 +93,7 @@ export interface ChildSpec {
   readonly stdinFd: number
   readonly stdoutFd: number
   readonly stderrFd: number
-  /** Descriptor 3: the memory of a worker's `Tickets`, or a lifeline; -1 for none. */
+  /** Descriptor 3: the memory of a runtime's `Tickets`, or a lifeline; -1 for none. */
   readonly extraFd: number
   /** Whether stdin becomes its controlling terminal. */
   readonly hasTerminal: boolean
@@ -114,9 +114,9 @@ export interface ChildSpec {
 /** Starts children at one level of isolation. */
 export interface Sandbox {
   readonly level: 'namespaces' | 'process'
-  /** Where fnd's executable, the worker script and Ruby's preload are, as a child sees them. */
+  /** Where fnd's executable, the runtime script and Ruby's preload are, as a child sees them. */
   readonly fndPath: string
-  readonly workerPath: string
+  readonly runtimePath: string
   readonly rubyPath: string
   /** The same for the commands that fnd offers to modules. */
   readonly binDir: string
@@ -131,7 +131,7 @@ export interface SandboxOptions {
   /** An empty directory on which the new root is mounted, in a namespace of its own. */
   readonly mountPoint: string
   readonly fndPath: string
-  readonly workerPath: string
+  readonly runtimePath: string
   readonly rubyPath: string
   readonly binDir: string
 }
@@ -157,13 +157,13 @@ export function plainSandbox(options: SandboxOptions): Sandbox {
 class PlainSandbox implements Sandbox {
   readonly level = 'process'
   readonly fndPath: string
-  readonly workerPath: string
+  readonly runtimePath: string
   readonly rubyPath: string
   readonly binDir: string
 
   constructor(options: SandboxOptions) {
     this.fndPath = options.fndPath
-    this.workerPath = options.workerPath
+    this.runtimePath = options.runtimePath
     this.rubyPath = options.rubyPath
     this.binDir = options.binDir
   }
@@ -189,7 +189,7 @@ class PlainSandbox implements Sandbox {
 class NamespaceSandbox implements Sandbox {
   readonly level = 'namespaces'
   readonly fndPath = '/.fnd/fnd'
-  readonly workerPath = '/.fnd/worker.js'
+  readonly runtimePath = '/.fnd/worker.js'
   readonly rubyPath = '/.fnd/sync.rb'
   readonly binDir = '/.fnd/bin'
   readonly #options: SandboxOptions
@@ -334,7 +334,7 @@ function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = 
     addBind(script, realpathSync(path), join(root, path))
   }
   addBind(script, options.fndPath, join(root, '.fnd/fnd'))
-  addBind(script, options.workerPath, join(root, '.fnd/worker.js'))
+  addBind(script, options.runtimePath, join(root, '.fnd/worker.js'))
   addBind(script, options.rubyPath, join(root, '.fnd/sync.rb'))
   addBind(script, options.binDir, join(root, '.fnd/bin'))
   script.must('mount_setattr', atCwd, root, recursively, noDevAttr, attrBytes)

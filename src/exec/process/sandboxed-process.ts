@@ -57,11 +57,11 @@ export interface ProcessSpec {
   readonly cwd: string
   readonly fnDir: string | undefined
   readonly network: 'host' | 'none'
-  /** Undefined for a spare worker, whose function is not known yet. */
+  /** Undefined for a spare runtime, whose function is not known yet. */
   readonly memoryBytesMax: number | undefined
-  /** Also undefined for a spare worker. */
+  /** Also undefined for a spare runtime. */
   readonly owner: Owner | undefined
-  /** Whether it is a worker, which receives its job on stdin and shares `tickets`. */
+  /** Whether it is a runtime, which receives its job on stdin and shares `tickets`. */
   readonly hasStdin: boolean
   /** Whether it may listen on ports, which are then remapped to avoid collisions. */
   readonly mayListen?: boolean
@@ -112,7 +112,7 @@ export class SandboxedProcess {
   #graceUntilMs = 0
 
   /**
-   * A worker waits for its job, so it can join its cgroup while it starts; the few megabytes that
+   * A runtime waits for its job, so it can join its cgroup while it starts; the few megabytes that
    * Bun has allocated until then are charged to fnd. A program runs at once, so it joins the given
    * `cgroup` before exec, which blocks this thread meanwhile.
    */
@@ -340,7 +340,7 @@ export class SandboxedProcess {
       }
       return
     }
-    // More than a pipe holds: the worker reads while a thread of the pool writes.
+    // More than a pipe holds: the runtime reads while a thread of the pool writes.
     Bun.write(Bun.file(fd), bytes).then(finish, finish)
   }
 

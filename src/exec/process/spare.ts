@@ -1,5 +1,5 @@
 /**
- * Spare workers are started and sandboxed in advance, so that most of a cold start is done before
+ * Spare runtimes are started and sandboxed in advance, so that most of a cold start is done before
  * a function needs it. A spare holds no data of any function and is used once.
  */
 
@@ -44,7 +44,7 @@ export class Spares {
   }
 
   memoryBytes(): number {
-    return this.#waiting.reduce((sum, worker) => sum + worker.memoryBytes(), 0)
+    return this.#waiting.reduce((sum, spare) => sum + spare.memoryBytes(), 0)
   }
 
   /** Takes the oldest spare that fits. If none does, one makes room for one that will. */
@@ -62,15 +62,15 @@ export class Spares {
   async close(): Promise<void> {
     this.#isClosed = true
     clearTimeout(this.#timer)
-    const workers = this.#waiting.splice(0)
-    await Promise.all(workers.map(worker => worker.stop(0)))
+    const spares = this.#waiting.splice(0)
+    await Promise.all(spares.map(spare => spare.stop(0)))
   }
 
   #dropOutdated(): void {
     const stamp = etcStamp()
     if (stamp === this.#etcStamp) return
     this.#etcStamp = stamp
-    for (const worker of this.#waiting.splice(0)) void worker.stop(0)
+    for (const spare of this.#waiting.splice(0)) void spare.stop(0)
   }
 
   #refillIn(delayMs: number): void {
@@ -82,11 +82,11 @@ export class Spares {
 
   #refill(): void {
     if (this.#waiting.length >= this.#options.count) return
-    const worker = this.#start()
-    if (worker === undefined) return
-    this.#waiting.push(worker)
-    this.#sizesMb.set(worker, this.#nextSizeMb)
-    void worker.released.then(() => this.#onExit(worker))
+    const spare = this.#start()
+    if (spare === undefined) return
+    this.#waiting.push(spare)
+    this.#sizesMb.set(spare, this.#nextSizeMb)
+    void spare.released.then(() => this.#onExit(spare))
     this.#refillIn(refillMs)
   }
 
@@ -102,14 +102,14 @@ export class Spares {
   }
 
   /** An exit is normal for a spare that was claimed, and a failure for one that was waiting. */
-  #onExit(worker: SandboxedProcess): void {
-    const at = this.#waiting.indexOf(worker)
+  #onExit(spare: SandboxedProcess): void {
+    const at = this.#waiting.indexOf(spare)
     if (at < 0) {
       this.#failures = 0
       return
     }
     this.#waiting.splice(at, 1)
-    this.#recordFailure(worker.child.tail)
+    this.#recordFailure(spare.child.tail)
   }
 
   #recordFailure(detail: string): void {

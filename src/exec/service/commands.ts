@@ -2,7 +2,7 @@
 import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
-import { type Env, runtimeEnv, runtimeScript, workerEnv } from '../process/environment.ts'
+import { baseEnv, type Env, runtimeEnv, runtimeScript } from '../process/environment.ts'
 import { nodeHeapFlags } from '../process/heaps.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { packageManagerSource } from './package-manager/source.ts'
@@ -88,12 +88,12 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
     path.push(join(dir, 'node_modules/.bin'))
   }
   const nodeDirs = nodeDir ? [join(commandsDir, 'host'), nodeDir] : [join(commandsDir, 'embedded')]
-  path.push(join(commandsDir, 'any'), ...nodeDirs, workerEnv.PATH)
+  path.push(join(commandsDir, 'any'), ...nodeDirs, baseEnv.PATH)
   const preload = join(commandsDir, 'preload.js').replace(/[^\w/.-]/g, '\\$&')
   // These also reach the processes that are started by `process.execPath`.
   const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload ${preload}` }
   return {
-    ...workerEnv,
+    ...baseEnv,
     ...runtimeEnv,
     ...(nodeDir === undefined ? embedded : { FND_NODE_HEAP: nodeHeapFlags(facts.memoryMb) }),
     ...(cacheDir !== undefined && { BUN_RUNTIME_TRANSPILER_CACHE_PATH: cacheDir }),

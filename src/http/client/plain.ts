@@ -119,13 +119,13 @@ export class PlainClient extends Client {
   }
 }
 
-/** The client for fnd's worker, which speaks the contract and takes handshakes as `GET /call`. */
-export class WorkerClient extends Client {
+/** The client for fnd's runtime, which speaks the contract and takes handshakes as `GET /call`. */
+export class RuntimeClient extends Client {
   readonly takesWebSockets = true
 
   override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
     if (request.frames === undefined) return super.exchange(head, request, sink)
-    // The worker's server needs these under their own names, the handler with the prefix.
+    // The runtime's server needs these under their own names, the handler with the prefix.
     const needed =
       /^(?:fn-http-h-(?=sec))?((?:upgrade|connection|sec-websocket-(?:key|version)):.*)/gm
     const handshake = head.replace('POST', 'GET').replace(needed, `$1\r\n${callerPrefix}$1`)
@@ -150,7 +150,7 @@ class PlainSink implements ExchangeSink {
   }
 
   onResponse(response: FnResponse): void {
-    // fnd's worker reports an app that threw as an FDK does.
+    // fnd's runtime reports an app that threw as an FDK does.
     if (response.status === 502 && response.headers.includes('fn-fdk-version')) this.#status = 502
     this.#sink.onResponse(this.#status === 200 ? toContractResponse(response) : response)
   }

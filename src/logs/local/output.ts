@@ -1,7 +1,7 @@
 /**
  * Captures what instances write, line by line, and attributes each line to a call.
  *
- * fnd's worker starts each line with `\x1e<call id>\x1f`. The prefix is trusted only if that call
+ * fnd's runtime starts each line with `\x1e<call id>\x1f`. The prefix is trusted only if that call
  * runs, or ran recently, on the same instance, so a function cannot write to another's log. Any
  * other line belongs to the instance's newest running call, or to its last call when it is idle,
  * or to no call before the first.
@@ -299,7 +299,7 @@ export class CallOutput implements OutputSink {
 
   /**
    * A program that prints without a newline leaves a line open when its call finishes. The next
-   * call's output must not be joined to it. A prefixed line is left for its worker to finish.
+   * call's output must not be joined to it. A prefixed line is left for its runtime to finish.
    */
   #flushPreviousCall(instance: InstanceOutput, state: StreamState): void {
     const bytes = state.lines.unfinished

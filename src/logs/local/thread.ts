@@ -1,4 +1,4 @@
-/** The worker thread that searches function output. One message in, one out. */
+/** The thread that searches function output. One message in, one out. */
 import { closeSync, openSync, readSync } from 'node:fs'
 import type { LogLine } from './log-line.ts'
 import { type PageRequest, PageScan, type Part, type Range } from './search.ts'

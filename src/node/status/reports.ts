@@ -139,7 +139,7 @@ export function metricSources(deps: {
         memoryUsedBytes: stats.memoryMbUsed * mib,
         memoryBytesMax: (stats.memoryMbUsed + stats.memoryMbAvailable) * mib,
         waiting: stats.waiting,
-        spareWorkers: driver.spares().count,
+        spareRuntimes: driver.spares().count,
         startsTotal: instanceWatch.startsTotal,
         startFailuresTotal: instanceWatch.startFailuresTotal,
         evictionsTotal: instanceWatch.evictionsTotal,

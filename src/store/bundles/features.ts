@@ -44,7 +44,7 @@ const manifestFeatures: Readonly<Record<keyof Manifest, Feature | undefined>> = 
   start: startScripts,
 }
 
-/** The worker recognises these when it loads the code, so the manifest does not name them. */
+/** The runtime recognises these when it loads the code, so the manifest does not name them. */
 const codePatterns: readonly (readonly [RegExp, Feature])[] = [
   [/\.listen\(|\bBun\.serve\(/, webServer],
   [/\bWebSocket(?:Pair|Server)\b|\bupgradeWebSocket\b/, { name: 'WebSockets', since: 5 }],

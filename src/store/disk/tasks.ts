@@ -1,6 +1,6 @@
 /**
  * Operations on whole databases: copies, checks, checkpoints and swaps. They block on the disk, so
- * a server runs them in a worker thread (thread.ts).
+ * a server runs them in a thread (thread.ts).
  */
 
 import { Database } from 'bun:sqlite'

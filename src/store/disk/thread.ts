@@ -1,5 +1,5 @@
 /**
- * The worker thread for disk work that would block the event loop, and with it the heartbeats. One
+ * The thread for disk work that would block the event loop, and with it the heartbeats. One
  * message in, one out.
  */
 import { type DiskRequest, handleDiskRequest } from './tasks.ts'
