@@ -44,6 +44,14 @@ function helpOf(command: Command): string {
   return text.trimEnd()
 }
 
+/** The page lists these options once, under `fnd` itself. */
+function withoutCommonOptions(help: string): string {
+  return help
+    .replace(/^Global Options:\n(?: .*\n)+\n/m, '')
+    .replace(/^ {2}-h, --help .*\n/m, '')
+    .replace(/^Options:\n\n/m, '')
+}
+
 describe('help', () => {
   for (const { words, command } of all) {
     test(`fnd ${words.join(' ')} has a description and examples`, () => {
@@ -65,11 +73,13 @@ describe('help', () => {
   test('docs/reference/cli.md matches the help texts', () => {
     const sections = all.map(({ words, command }) => {
       const title = ['fnd', ...words].join(' ')
-      return `## ${title}\n\n\`\`\`text\n${helpOf(command)}\n\`\`\`\n`
+      const help = command === program ? helpOf(command) : withoutCommonOptions(helpOf(command))
+      return `## ${title}\n\n\`\`\`text\n${help}\n\`\`\`\n`
     })
     const head =
       '# The command line\n\n' +
-      'This page is generated from the `--help` of every command. See also\n' +
+      'This page is generated from the `--help` of every command. The options of [`fnd`](#fnd) itself\n' +
+      'are global, and are not repeated for each command. See also\n' +
       '[function-settings.md](function-settings.md) and [configuration.md](configuration.md).\n'
     const text = [head, ...sections].join('\n')
     if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(page, text)

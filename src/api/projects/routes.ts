@@ -46,7 +46,7 @@ export function projectsApi(shared: ProjectsApiDeps) {
       const kept = pruneOnlyChanges(deps, body, draft)
       if (body.dry_run) return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
       checkPlan(deps, body, draft)
-      // Test-starting many functions can take longer than the connection's idle timeout.
+      // The trial starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
       if (draft.redis === 'enable') await enableRedis(deps, draft.app)
       const isApp = body.check ? await tryStartAll(deps, draft, request.signal) : new Map()
@@ -139,7 +139,7 @@ function checkRequired(
   }
 }
 
-/** Test-starts each changed bundle. Returns, by function name, whether it has its own routes. */
+/** Gives each changed bundle a trial start. Returns, by name, whether it has its own routes. */
 async function tryStartAll({ tryStart, visit }: Deps, plan: Plan, signal: AbortSignal) {
   const isApp = new Map<string, boolean>()
   for (const fn of plan.changedFns.filter(({ image }) => image.startsWith('bundle:'))) {

@@ -57,7 +57,7 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   if (isService) for (const note of content.notes ?? []) session.terminal.note(note)
   await withPrivateNode(session, { port: options.port }, async ({ session: own, closed }) => {
     const { name } = namesOf(path, {})
-    // Only a test start shows whether the code has its own routes. A single call uses the id.
+    // Only a trial start shows whether the code has its own routes. A single call uses the id.
     const target = { app: 'run', name, trigger: true, check: body === undefined || isService }
     const deploy = (bundle: BundleContent) => release(own, bundle, { ...options, ...target })
     const deployed = await deploy(content)

@@ -43,7 +43,7 @@ export function addDeploy(program: Command, host: Host): void {
     .option('--no-redirect-www', 'turn --redirect-www off')
     .option('--no-trigger', 'create no trigger; the function is called by its id')
   addCodeOptions(command)
-    .option('--no-check', 'skip the test start that precedes the deploy')
+    .option('--no-check', 'skip the trial start that precedes the deploy')
     .option('--watch', 'redeploy whenever a source file changes')
     .option('--traffic <percent>', 'share of calls for the new version (default: 100%)', percentage)
     .option('--no-traffic', 'serve the new version only at its own URL')

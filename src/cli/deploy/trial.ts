@@ -1,4 +1,4 @@
-/** Sends requests that test-start code, and repeats them on Node for a service that needs it. */
+/** Sends the requests for trial starts, and repeats them on Node for a service that needs it. */
 
 import type { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
@@ -68,8 +68,8 @@ interface Trial {
 }
 
 /**
- * Test-starts the code, and throws if the first call would fail to start it. Returns whether the
- * code has its own routes, and the runtime to set. Older servers have no test starts.
+ * Runs the trial start, and throws if the first call would fail to start. Returns whether the
+ * code has its own routes, and the runtime to set. Older servers have no trial starts.
  */
 export async function tryStart(
   session: Pick<Session, 'client' | 'terminal'>,

@@ -36,7 +36,7 @@ export interface ReleaseOptions extends FnOptions, HostOptions {
   readonly format?: string
   readonly dialect?: string
   readonly runtime?: string
-  /** Whether to test-start the code before changing anything. */
+  /** Whether to run a trial start before changing anything. */
   readonly check?: boolean
   /** The file that the code comes from. */
   readonly source?: string
