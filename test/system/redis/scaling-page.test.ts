@@ -9,7 +9,7 @@ import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { generated, offline, shell } from '../services/generate.ts'
 
-const page = examplesOf('docs/reference/scaling-node.md')
+const page = examplesOf('docs/guide/scaling-node.md')
 const waitMs = 240_000
 const configure = page.get('configure.sh') ?? ''
 /** On a busy machine, Sails may take longer to start than the default allows. */
