@@ -78,8 +78,8 @@ describe('help', () => {
     })
     const head =
       '# The command line\n\n' +
-      'This page is generated from the `--help` of every command. The options of [`fnd`](#fnd) itself\n' +
-      'are global, and are not repeated for each command. See also\n' +
+      'This page is generated from the `--help` of every command. The options of [`fnd`](#fnd)\n' +
+      'itself are global, and are not repeated for each command. See also\n' +
       '[function-settings.md](function-settings.md) and [configuration.md](configuration.md).\n'
     const text = [head, ...sections].join('\n')
     if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(page, text)
