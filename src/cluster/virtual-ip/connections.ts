@@ -44,7 +44,7 @@ export class Connections {
     const endMs = performance.now() + drainMsMax
     // The first pause lets handshakes that have begun finish.
     do await Bun.sleep(pollMs)
-    while (this.#closeIdle(awaitingPorts().size > 0) > 0 && performance.now() < endMs)
+    while (this.#closeIdle(awaitingPorts()) > 0 && performance.now() < endMs)
     // A transparent socket may send from an address that the machine no longer has. So the response
     // of a slow call still arrives, as far as it needs no acknowledgement.
     const ports = awaitingPorts()
@@ -81,13 +81,12 @@ export class Connections {
   }
 
   /** Returns the number of connections that remain established. */
-  #closeIdle(hasRequests: boolean): number {
+  #closeIdle(awaitingPorts: ReadonlySet<number>): number {
     return this.#open().filter(fd => {
       const info = this.#option(fd, tcpLevel, tcpInfo, 56)
       if (info[0] !== established) return false
       const [sentAgoMs, receivedAgoMs] = [info.readUInt32LE(44), info.readUInt32LE(52)]
-      // The kernel's clock is coarse: with equal times, the client may be waiting for a response.
-      const hasResponded = sentAgoMs < receivedAgoMs || !hasRequests
+      const hasResponded = !awaitingPorts.has(this.#peerPortOf(fd))
       const isIdle = hasResponded && Math.min(sentAgoMs, receivedAgoMs) >= idleMsMin
       return !isIdle || this.#syscall('shutdown', fd, shutWrite) < 0
     }).length

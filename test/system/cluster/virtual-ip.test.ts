@@ -74,9 +74,12 @@ describe('on an interface', () => {
     writeFileSync(file, "export default async () => { await Bun.sleep(3000); return 'slow' }")
     expect(await holder.cli('deploy', file)).toMatchObject({ code: 0 })
     const slow = fetch(`http://${net.v4}:${port}/t/default/slow`).then(response => response.text())
-    const idle = connect({ host: net.v6, port })
-    const idleEnded = new Promise((resolve, reject) => idle.on('end', resolve).on('error', reject))
-    idle.resume().write('GET /healthz HTTP/1.1\r\nHost: fnd\r\n\r\n')
+    // Browsers open connections in advance, so an idle one may never have had a request.
+    const idleEnds = ['GET /healthz HTTP/1.1\r\nHost: fnd\r\n\r\n', ''].map(request => {
+      const idle = connect({ host: net.v6, port })
+      idle.resume().write(request)
+      return new Promise(resolve => idle.on('end', () => resolve('closed')).on('error', resolve))
+    })
     const clients = [net.v4, net.v6].flatMap(host => [
       startClient(host, true),
       startClient(host, false),
@@ -93,7 +96,7 @@ describe('on an interface', () => {
       expect(tally.answered).toBeGreaterThan(0)
     }
     expect(await slow).toBe('slow')
-    await idleEnded
+    expect(await Promise.all(idleEnds)).toEqual(['closed', 'closed'])
   })
 
   test('a drained node hands it over, also as the leader, and can hold it again', async () => {
