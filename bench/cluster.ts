@@ -14,11 +14,13 @@
  * A probe flushes a file on the same disk throughout, to show rounds in which the disk stalled.
  * Needs Debian's `etcd-server` and the libc headers.
  */
+
 import { parseArgs } from 'node:util'
+import { freePort } from '../test/launcher.ts'
 import { DiskProbe } from './disk-probe.ts'
 import { Etcd, putOverGrpc, putOverHttp } from './etcd.ts'
 import { type Figure, printFigures } from './figures.ts'
-import { cpuUs, freePort, median, table } from './fnd.ts'
+import { cpuUs, median, table } from './fnd.ts'
 import type { PutsResult } from './lmdb-puts.ts'
 import { BenchCluster, preparePut } from './members.ts'
 import { type Pump, runPump } from './pump.ts'

@@ -4,14 +4,16 @@
  *
  * npm run bench:deploy -- [--rounds N] [--files N] [--megabytes N] [--parts deploy,start]
  */
+
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { freePort } from '../test/launcher.ts'
 import { generateProject } from './deploy-project.ts'
 import { type Figure, printFigures } from './figures.ts'
-import { BenchFnd, binary, type Deployed, freePort, median, table } from './fnd.ts'
+import { BenchFnd, binary, type Deployed, median, table } from './fnd.ts'
 
 const { values } = parseArgs({
   options: {

@@ -1,8 +1,9 @@
 /** Runs an etcd cluster on loopback with default settings, and builds its put requests. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { freePort } from './fnd.ts'
+import { freePort } from '../test/launcher.ts'
 import type { GrpcRequest, HttpRequest } from './pump.ts'
 
 interface Status {

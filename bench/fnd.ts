@@ -1,8 +1,9 @@
 /** Starts the compiled fnd for a benchmark, deploys to it, and inspects its processes. */
+
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { freePort, Launcher, type Variables } from '../test/launcher.ts'
 
 export const binary = process.env.FND_BENCH_BIN ?? resolve(import.meta.dir, '../dist/fnd')
 
@@ -29,95 +30,41 @@ export const helloSource = `export default {
 /** Clients that create functions at the same time. */
 const writersMax = 16
 
-export async function freePort(): Promise<number> {
-  return new Promise((resolvePort, reject) => {
-    const server = createServer()
-    server.on('error', reject)
-    server.listen(0, '127.0.0.1', () => {
-      const address = server.address()
-      server.close(() => resolvePort(typeof address === 'object' ? (address?.port ?? 0) : 0))
-    })
-  })
-}
-
-export class BenchFnd implements AsyncDisposable {
-  readonly dir: string
+/** A server on a fixed port of loopback, which logs to this terminal. */
+export class BenchServer extends Launcher {
   readonly port: number
   readonly url: string
-  #process: Bun.Subprocess
-  readonly #environment: Record<string, string | undefined>
   readonly #program: string
 
-  private constructor(
-    dir: string,
-    port: number,
-    environment: Record<string, string>,
-    program: string,
-  ) {
-    this.#program = program
-    this.dir = dir
+  constructor(port: number, env: Variables, program = binary) {
+    const url = `http://127.0.0.1:${port}`
+    const own = { FND_URL: url, FND_LISTEN: `127.0.0.1:${port}`, FND_LOG_LEVEL: 'warn' }
+    super(mkdtempSync(join(tmpdir(), 'fnd-bench-')), { ...own, ...env })
     this.port = port
-    this.url = `http://127.0.0.1:${port}`
-    this.#environment = {
-      ...Bun.env,
-      FND_DATA: join(dir, 'data'),
-      FND_URL: this.url,
-      FND_LISTEN: `127.0.0.1:${port}`,
-      FND_LOG_LEVEL: 'warn',
-      XDG_STATE_HOME: join(dir, 'state'),
-      ...environment,
-    }
-    this.#process = this.#start()
+    this.url = url
+    this.#program = program
   }
 
-  static async start(
-    environment: Record<string, string> = {},
-    program = binary,
-  ): Promise<BenchFnd> {
-    const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-'))
-    const fnd = new BenchFnd(dir, await freePort(), environment, program)
-    await fnd.waitUntilHealthy()
-    return fnd
+  /** Starts the process without waiting for it. `join` is the peer port of a member. */
+  spawn(join?: number): void {
+    this.launch([this.#program, ...(join === undefined ? [] : ['--join', `127.0.0.1:${join}`])])
   }
 
-  get pid(): number {
-    return this.#process.pid
-  }
-
-  #start(): Bun.Subprocess {
-    return Bun.spawn([this.#program], {
-      env: this.#environment,
-      cwd: this.dir,
-      stdout: 'inherit',
-      stderr: 'inherit',
-    })
-  }
-
-  /** Resolves at the first successful response of /healthz. */
+  /** Polls /healthz every millisecond, because benchmarks measure the time until it responds. */
   async waitUntilHealthy(): Promise<void> {
-    for (;;) {
-      const isThere = await fetch(`${this.url}/healthz`).then(
-        response => response.ok,
-        () => false,
-      )
-      if (isThere) return
-      if (this.#process.exitCode !== null) throw new Error('fnd exited during startup')
+    while (!(await fetch(`${this.url}/healthz`).catch(() => undefined))?.ok) {
+      if (this.process.exitCode !== null) throw new Error('fnd exited during startup')
       await Bun.sleep(1)
     }
   }
+}
 
-  /** Restarts the server after `stop`, without waiting for it. */
-  spawn(): void {
-    this.#process = this.#start()
-  }
-
-  async stop(): Promise<void> {
-    this.#process.kill('SIGTERM')
-    await this.#process.exited
-  }
-
-  get token(): string {
-    return readFileSync(join(this.dir, 'data/admin.token'), 'utf8').trim()
+export class BenchFnd extends BenchServer implements AsyncDisposable {
+  static async start(env: Variables = {}, program = binary): Promise<BenchFnd> {
+    const fnd = new BenchFnd(await freePort(), env, program)
+    fnd.spawn()
+    await fnd.waitUntilHealthy()
+    return fnd
   }
 
   async api(path: string, init: RequestInit = {}): Promise<Response> {
@@ -126,7 +73,7 @@ export class BenchFnd implements AsyncDisposable {
   }
 
   async deploy(name: string, source: string, flags: readonly string[] = []): Promise<Deployed> {
-    return deployFrom(this.dir, this.#environment, name, source, flags)
+    return deployFrom(this.dir, this.environment, name, source, flags)
   }
 
   /** Stores further functions of the same bundle. */

@@ -1,7 +1,9 @@
 /** Compares proxies in front of one hello function; shared by the benchmarks of hot calls. */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { cpuUs, freePort, median, table } from './fnd.ts'
+import { freePort } from '../test/launcher.ts'
+import { cpuUs, median, table } from './fnd.ts'
 import { type LoadResult, runLoad, type Target } from './load.ts'
 
 export interface Side {

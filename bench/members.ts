@@ -1,8 +1,8 @@
 /** Runs a cluster of the compiled fnd on loopback, with default settings. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { binary, freePort } from './fnd.ts'
+
+import { rmSync } from 'node:fs'
+import { freePort } from '../test/launcher.ts'
+import { BenchServer } from './fnd.ts'
 import type { HttpRequest } from './pump.ts'
 
 export interface MemberStatus {
@@ -14,71 +14,21 @@ export interface MemberStatus {
   readonly cluster: { readonly leader_id: number | null; readonly voters: readonly number[] }
 }
 
-export class BenchMember {
-  readonly dir: string
-  readonly port: number
+export class BenchMember extends BenchServer {
   readonly peerPort: number
-  readonly #env: Readonly<Record<string, string>>
-  #process: Bun.Subprocess | undefined
 
-  constructor(dir: string, port: number, peerPort: number, env: Readonly<Record<string, string>>) {
-    this.dir = dir
-    this.port = port
-    this.peerPort = peerPort
-    this.#env = env
-  }
-
-  get url(): string {
-    return `http://127.0.0.1:${this.port}`
-  }
-
-  get pid(): number {
-    return this.#process?.pid ?? 0
-  }
-
-  get isRunning(): boolean {
-    return this.#process !== undefined && this.#process.exitCode === null && !this.#process.killed
-  }
-
-  /** The same on all members. */
-  get token(): string {
-    return readFileSync(join(this.dir, 'data/admin.token'), 'utf8').trim()
-  }
-
-  /** Starts the process without waiting for it. `join` is the peer port of a member. */
-  spawn(join?: number): void {
-    this.#process = Bun.spawn([binary], {
-      env: {
-        PATH: process.env.PATH ?? '',
-        HOME: this.dir,
-        XDG_STATE_HOME: `${this.dir}/state`,
-        FND_DATA: `${this.dir}/data`,
-        FND_LISTEN: `127.0.0.1:${this.port}`,
-        FND_PEER_LISTEN: `127.0.0.1:${this.peerPort}`,
-        FND_LOG_LEVEL: 'error',
-        FND_SPARE_WORKERS: '0',
-        DOCKER_HOST: 'none',
-        FND_JOIN: join === undefined ? '' : `127.0.0.1:${join}`,
-        ...this.#env,
-      },
-      cwd: this.dir,
-      stdin: 'ignore',
-      stdout: 'inherit',
-      stderr: 'inherit',
-    })
-  }
-
-  /** Resolves at the first successful response of /healthz. */
-  async waitUntilHealthy(): Promise<void> {
-    while (!(await fetch(`${this.url}/healthz`).then(ok, no))) {
-      if (this.#process?.exitCode !== null) throw new Error('fnd exited during startup')
-      await Bun.sleep(5)
+  constructor(port: number, peerPort: number, env: Readonly<Record<string, string>>) {
+    const own = {
+      FND_PEER_LISTEN: `127.0.0.1:${peerPort}`,
+      FND_LOG_LEVEL: 'error',
+      FND_SPARE_WORKERS: '0',
     }
+    super(port, { ...own, ...env })
+    this.peerPort = peerPort
   }
 
-  async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    this.#process?.kill(signal)
-    await this.#process?.exited
+  async kill(): Promise<void> {
+    await this.stop('SIGKILL')
   }
 
   async api(method: string, path: string, body?: unknown): Promise<Response> {
@@ -101,9 +51,6 @@ export class BenchMember {
   }
 }
 
-const ok = (response: Response) => response.ok
-const no = () => false
-
 export class BenchCluster implements AsyncDisposable {
   readonly members: BenchMember[] = []
 
@@ -114,8 +61,7 @@ export class BenchCluster implements AsyncDisposable {
   ): Promise<BenchCluster> {
     const cluster = new BenchCluster()
     for (let i = 0; i < count; i += 1) {
-      const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-'))
-      const member = new BenchMember(dir, await freePort(), await freePort(), env)
+      const member = new BenchMember(await freePort(), await freePort(), env)
       cluster.members.push(member)
       member.spawn(cluster.members[i - 1]?.peerPort)
       await member.waitUntilHealthy()

@@ -5,11 +5,13 @@
  *
  * npm run bench:memory -- [--functions N] [--seconds S] [--megabytes N]
  */
+
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { freePort } from '../test/launcher.ts'
 import { type Figure, printFigures, requestText, timedRequest } from './figures.ts'
-import { BenchFnd, binary, freePort, helloSource, median, memoryKb, table } from './fnd.ts'
+import { BenchFnd, binary, helloSource, median, memoryKb, table } from './fnd.ts'
 import { runLoad } from './load.ts'
 
 const { values } = parseArgs({

@@ -68,7 +68,7 @@ async function call(member: BenchMember): Promise<void> {
 async function restartAll(): Promise<void> {
   for (const member of cluster.members) {
     stopped = member
-    await member.kill('SIGTERM')
+    await member.stop()
     member.spawn()
     await member.waitUntilHealthy()
     stopped = undefined

@@ -1,9 +1,10 @@
 /** A bunqueue server with `durable` jobs, which it writes to SQLite at once but does not flush. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Queue, Worker } from 'bunqueue/client'
-import { freePort } from '../fnd.ts'
+import { freePort } from '../../test/launcher.ts'
 import { payload, retryUntilStarted, type Side } from './side.ts'
 
 const program = join(import.meta.dir, '../../node_modules/bunqueue/dist/cli/index.js')

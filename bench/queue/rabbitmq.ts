@@ -1,9 +1,10 @@
 /** Three nodes of Debian's RabbitMQ on loopback: quorum queues, publisher confirms, manual acks. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type ConfirmChannel, connect } from 'amqplib'
-import { freePort } from '../fnd.ts'
+import { freePort } from '../../test/launcher.ts'
 import { payload, retryUntilStarted, type Side } from './side.ts'
 
 const programs = '/usr/lib/rabbitmq/bin'

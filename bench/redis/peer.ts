@@ -1,8 +1,9 @@
 /** The baseline: `redis-server` that syncs every write, with two asynchronous replicas. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { freePort } from '../fnd.ts'
+import { freePort } from '../../test/launcher.ts'
 
 export interface Side {
   /** The leader or master. */

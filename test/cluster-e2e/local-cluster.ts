@@ -1,46 +1,14 @@
 /** A cluster of fnd processes on loopback, each with its own data directory. */
 
-import { createServer } from 'node:net'
 import { binary, Fnd } from '../e2e/fnd.ts'
+import { freePort } from '../launcher.ts'
 import { until } from '../until.ts'
 
 /** Generous, because three nodes and a build may share two cores with other tests. */
 export const clusterTimeoutMs = 60_000
 
-/** Below the ephemeral range, where an outgoing connection may take a port at any time. */
-const portMin = 20_000
-const portMax = 32_000
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise(resolve => {
-    const server = createServer()
-      .once('error', () => resolve(false))
-      .listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
-  })
-}
-
-/** Returns ports that were free a moment ago. */
-async function freePorts(count: number): Promise<number[]> {
-  const ports = new Set<number>()
-  while (ports.size < count) {
-    const port = portMin + Math.floor(Math.random() * (portMax - portMin))
-    if (await isFree(port)) ports.add(port)
-  }
-  return [...ports]
-}
-
-export async function cli(node: Fnd, ...args: string[]) {
-  const child = Bun.spawn([binary, ...args, '--url', node.url, '--token', node.token], {
-    env: node.environment,
-    stdin: 'ignore',
-    stdout: 'pipe',
-    stderr: 'pipe',
-  })
-  const [stdout, stderr] = await Promise.all([
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ])
-  return { code: await child.exited, stdout, stderr }
+export function cli(node: Fnd, ...args: string[]) {
+  return node.runBeside([binary, ...args, '--url', node.url, '--token', node.token])
 }
 
 export class LocalCluster implements AsyncDisposable {
@@ -52,7 +20,7 @@ export class LocalCluster implements AsyncDisposable {
 
   /** Creates the nodes without starting them. All but the first join when they start. */
   static async prepare(count: number, env: Record<string, string> = {}): Promise<LocalCluster> {
-    const ports = await freePorts(count)
+    const ports = await Promise.all(Array.from({ length: count }, freePort))
     const addresses = ports.map(port => `127.0.0.1:${port}`)
     const nodes = addresses.map((address, at) => {
       const join = addresses.filter((_, other) => other !== at).join(',')

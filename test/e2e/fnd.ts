@@ -18,6 +18,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
+import { Launcher } from '../launcher.ts'
 import { isAlive } from '../processes.ts'
 import { until } from '../until.ts'
 
@@ -93,18 +94,14 @@ export function content(code: Code): BundleContent {
   }
 }
 
-export class Fnd implements AsyncDisposable {
-  readonly dir = mkdtempSync(join(tmpdir(), 'fnd-e2e-'))
-  readonly dataDir = join(this.dir, 'data')
-  readonly #env: Readonly<Record<string, string>>
-  #process: Bun.Subprocess | undefined
-  #starts = 0
+export class Fnd extends Launcher implements AsyncDisposable {
   url = ''
   /** Otherwise a bug that the node has contained fails the test, as a crash would. */
   expectsFaults = false
 
   constructor(env: Readonly<Record<string, string>> = {}) {
-    this.#env = env
+    const dir = mkdtempSync(join(tmpdir(), 'fnd-e2e-'))
+    super(dir, env, join(dir, 'fnd'))
   }
 
   static async start(env: Readonly<Record<string, string>> = {}): Promise<Fnd> {
@@ -113,45 +110,8 @@ export class Fnd implements AsyncDisposable {
     return fnd
   }
 
-  get pid(): number {
-    return this.process.pid
-  }
-
-  get process(): Bun.Subprocess {
-    if (this.#process === undefined) throw new Error('fnd was not started')
-    return this.#process
-  }
-
   get port(): number {
     return Number(new URL(this.url).port)
-  }
-
-  get token(): string {
-    return readFileSync(join(this.dataDir, 'admin.token'), 'utf8').trim()
-  }
-
-  get environment(): Record<string, string> {
-    return {
-      PATH: process.env.PATH ?? '',
-      HOME: this.dir,
-      FND_DATA: this.dataDir,
-      FND_LISTEN: '127.0.0.1:0',
-      FND_LOG_FORMAT: 'json',
-      // Several tests kill a node again and again.
-      FND_SAFE_MODE: 'off',
-      // Tests that need no Docker daemon must not depend on whether this machine has one.
-      DOCKER_HOST: 'none',
-      XDG_STATE_HOME: join(this.dir, 'state'),
-      ...this.#env,
-    }
-  }
-
-  get logPath(): string {
-    return join(this.dir, `fnd-${this.#starts}.log`)
-  }
-
-  logText(): string {
-    return readFileSync(this.logPath, 'utf8')
   }
 
   /**
@@ -159,27 +119,8 @@ export class Fnd implements AsyncDisposable {
    * binary, or a wrapper that executes it.
    */
   async start(program = binary, flags: readonly string[] = []): Promise<void> {
-    this.#starts += 1
-    const started = Bun.spawn([program, ...flags], {
-      env: this.environment,
-      cwd: this.dir,
-      stdin: 'ignore',
-      stdout: Bun.file(this.logPath),
-      stderr: Bun.file(this.logPath),
-    })
-    this.#process = started
-    this.url = await until(() => {
-      const hasExited = started.exitCode !== null || started.signalCode !== null
-      const url = /"url":"(http[^"]+)"/.exec(this.logText())?.[1]
-      if (url !== undefined || !hasExited) return url
-      throw new Error(`fnd exited during startup:\n${this.logText()}`)
-    }, 'fnd listens')
-  }
-
-  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
-    this.process.kill(signal)
-    await this.process.exited
-    return this.process.exitCode
+    this.launch([program, ...flags])
+    this.url = await this.untilStarted(() => /"url":"(http[^"]+)"/.exec(this.logText())?.[1])
   }
 
   request(method: string, path: string, body?: unknown): Promise<Response> {
@@ -264,8 +205,7 @@ export class Fnd implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#process?.kill('SIGKILL')
-    await this.#process?.exited
+    await this.stop('SIGKILL')
     // Functions exit with fnd, and hold mounts below the directory until then.
     await until(() => processesOf(this.dataDir).length === 0)
     // fnd removes stale cgroups at its next start, but this one never starts again.

@@ -12,7 +12,7 @@ import { cutLink, goodLink, type Link, Switch } from './switch.ts'
 const diskMb = 768
 
 /** Makes a command die with this process, however this process exits. */
-const dieWithParent = ['setpriv', '--pdeathsig', 'KILL']
+export const dieWithParent = ['setpriv', '--pdeathsig', 'KILL']
 
 /** Runs a command, and throws with its stderr if it fails. */
 export function run(command: readonly string[]): string {
@@ -56,15 +56,6 @@ export class Machine {
   /** Translates a path inside the machine to one that this process can use. */
   outside(path: string): string {
     return `/proc/${this.pid}/root${path}`
-  }
-
-  spawn(command: readonly string[], env: Record<string, string>, log: string): Bun.Subprocess {
-    return Bun.spawn(this.inside([...dieWithParent, ...command]), {
-      env: { PATH: process.env.PATH ?? '', ...env },
-      stdin: 'ignore',
-      stdout: Bun.file(log),
-      stderr: Bun.file(log),
-    })
   }
 
   async setUp(device: string): Promise<void> {

@@ -1,11 +1,11 @@
 /** An fnd process on a simulated machine, and a cluster of them. */
 
-import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { copyFileSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { binary } from '../../e2e/fnd.ts'
-import { isAlive } from '../../processes.ts'
+import { type CliResult, Launcher } from '../../launcher.ts'
 import { until } from '../../until.ts'
-import { type Machine, Machines, run } from './hosts.ts'
+import { dieWithParent, type Machine, Machines, run } from './hosts.ts'
 
 /** The fields of `/fnd/v1/status` that these tests use. */
 export interface Status {
@@ -40,28 +40,26 @@ export interface RequestOptions {
   readonly timeoutMs?: number
 }
 
-export interface CliResult {
-  readonly code: number
-  readonly stdout: string
-  readonly stderr: string
-}
-
 const httpPort = 8080
 export const peerPort = 8081
 
-export class Member {
+export class Member extends Launcher {
   readonly machine: Machine
   readonly name: string
-  readonly #env: Readonly<Record<string, string>>
-  #process: Bun.Subprocess | undefined
-  #starts = 0
   isPaused = false
   wipes = 0
 
   constructor(machine: Machine, env: Readonly<Record<string, string>>) {
+    const name = `m${machine.index}`
+    const own = {
+      FND_LISTEN: `0.0.0.0:${httpPort}`,
+      FND_ADVERTISE: machine.address,
+      FND_NAME: name,
+      FND_SPARE_WORKERS: '0',
+    }
+    super(machine.dir, { ...own, ...env }, machine.dir)
     this.machine = machine
-    this.name = `m${machine.index}`
-    this.#env = env
+    this.name = name
   }
 
   get url(): string {
@@ -72,71 +70,24 @@ export class Member {
     return `${this.machine.address}:${peerPort}`
   }
 
-  get dataDir(): string {
-    return join(this.machine.dir, 'data')
-  }
-
-  /** Read once, because it is the same on all nodes and never changes. */
-  get token(): string {
+  override get token(): string {
     return readFileSync(this.machine.outside(join(this.dataDir, 'admin.token')), 'utf8').trim()
-  }
-
-  get isRunning(): boolean {
-    return this.#process !== undefined && isAlive(this.#process.pid)
-  }
-
-  get pid(): number {
-    if (this.#process === undefined) throw new Error(`${this.name} was not started`)
-    return this.#process.pid
-  }
-
-  get exited(): Promise<number> {
-    return this.#process?.exited ?? Promise.resolve(0)
-  }
-
-  get logPath(): string {
-    return `${this.machine.dir}-${this.#starts}.log`
-  }
-
-  get #variables(): Record<string, string> {
-    return {
-      HOME: this.machine.dir,
-      XDG_STATE_HOME: join(this.machine.dir, 'state'),
-      FND_DATA: this.dataDir,
-      FND_LISTEN: `0.0.0.0:${httpPort}`,
-      FND_ADVERTISE: this.machine.address,
-      FND_NAME: this.name,
-      FND_LOG_FORMAT: 'json',
-      FND_SPARE_WORKERS: '0',
-      FND_SAFE_MODE: 'off',
-      DOCKER_HOST: 'none',
-      ...this.#env,
-    }
   }
 
   /** Returns without waiting for fnd to listen. */
   spawn(flags: readonly string[] = []): void {
-    this.#starts += 1
-    this.#process = this.machine.spawn([binary, ...flags], this.#variables, this.logPath)
+    this.launch(this.machine.inside([...dieWithParent, binary, ...flags]))
     this.isPaused = false
   }
 
   /** Resolves when fnd responds, and rejects with its output if it exits first. */
   async start(flags: readonly string[] = []): Promise<void> {
     this.spawn(flags)
-    await until(async () => {
-      const response = await this.request('GET', '/healthz', { timeoutMs: 500 })
-      if (response !== undefined || this.isRunning) return response
-      throw new Error(`${this.name} exited:\n${this.logText()}`)
-    }, `${this.name} responds`)
-  }
-
-  logText(): string {
-    return existsSync(this.logPath) ? readFileSync(this.logPath, 'utf8') : ''
+    await this.untilStarted(() => this.request('GET', '/healthz', { timeoutMs: 500 }))
   }
 
   signal(signal: NodeJS.Signals): void {
-    if (this.isRunning) this.#process?.kill(signal)
+    if (this.isRunning) this.process.kill(signal)
     if (signal === 'SIGSTOP') this.isPaused = true
     if (signal === 'SIGCONT') this.isPaused = false
   }
@@ -145,11 +96,6 @@ export class Member {
     this.signal('SIGKILL')
     await this.exited
     this.isPaused = false
-  }
-
-  async stop(): Promise<number> {
-    this.signal('SIGTERM')
-    return this.exited
   }
 
   wipe(): void {
@@ -205,21 +151,8 @@ export class Member {
   }
 
   /** Runs an fnd command that needs no server. */
-  async run(args: readonly string[]): Promise<CliResult> {
-    const child = Bun.spawn(this.machine.inside([binary, ...args]), {
-      env: { PATH: process.env.PATH ?? '', ...this.#variables },
-      cwd: this.machine.dir,
-      stdin: 'ignore',
-      stdout: 'pipe',
-      stderr: 'pipe',
-      timeout: 60_000,
-    })
-    const [code, stdout, stderr] = await Promise.all([
-      child.exited,
-      new Response(child.stdout).text(),
-      new Response(child.stderr).text(),
-    ])
-    return { code, stdout, stderr }
+  run(args: readonly string[]): Promise<CliResult> {
+    return this.runBeside(this.machine.inside([binary, ...args]))
   }
 
   /** Reads the admin token from the disk and caches it. */

@@ -1,0 +1,132 @@
+/** Starts and stops an fnd server for tests and benchmarks, and runs commands beside it. */
+import { existsSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:net'
+import { join } from 'node:path'
+import { isAlive } from './processes.ts'
+import { until } from './until.ts'
+
+export type Variables = Readonly<Record<string, string>>
+
+export interface CliResult {
+  readonly code: number
+  readonly stdout: string
+  readonly stderr: string
+}
+
+export class Launcher {
+  readonly dir: string
+  readonly dataDir: string
+  readonly #env: Variables
+  readonly #logPrefix: string | undefined
+  #process: Bun.Subprocess | undefined
+  #starts = 0
+
+  /** Each start logs to `<logPrefix>-<number>.log`, or without a prefix to this terminal. */
+  constructor(dir: string, env: Variables, logPrefix?: string) {
+    this.dir = dir
+    this.dataDir = join(dir, 'data')
+    this.#env = env
+    this.#logPrefix = logPrefix
+  }
+
+  get environment(): Record<string, string> {
+    return {
+      PATH: process.env.PATH ?? '',
+      HOME: this.dir,
+      XDG_STATE_HOME: join(this.dir, 'state'),
+      FND_DATA: this.dataDir,
+      FND_LISTEN: '127.0.0.1:0',
+      FND_LOG_FORMAT: 'json',
+      // Several tests and benchmarks kill a node again and again.
+      FND_SAFE_MODE: 'off',
+      // What needs no Docker daemon must not depend on whether this machine has one.
+      DOCKER_HOST: 'none',
+      ...this.#env,
+    }
+  }
+
+  get process(): Bun.Subprocess {
+    if (this.#process === undefined) throw new Error('fnd was not started')
+    return this.#process
+  }
+
+  get pid(): number {
+    return this.process.pid
+  }
+
+  get isRunning(): boolean {
+    return this.#process !== undefined && isAlive(this.#process.pid)
+  }
+
+  get exited(): Promise<number> {
+    return this.#process?.exited ?? Promise.resolve(0)
+  }
+
+  get token(): string {
+    return readFileSync(join(this.dataDir, 'admin.token'), 'utf8').trim()
+  }
+
+  get logPath(): string {
+    return `${this.#logPrefix}-${this.#starts}.log`
+  }
+
+  logText(): string {
+    return existsSync(this.logPath) ? readFileSync(this.logPath, 'utf8') : ''
+  }
+
+  /** Returns without waiting for fnd to listen. */
+  launch(command: readonly string[]): void {
+    this.#starts += 1
+    const output = this.#logPrefix === undefined ? 'inherit' : Bun.file(this.logPath)
+    this.#process = Bun.spawn([...command], {
+      env: this.environment,
+      cwd: this.dir,
+      stdio: ['ignore', output, output],
+    })
+  }
+
+  /** Like `until`, but rejects with the output of fnd if it exits first. */
+  untilStarted<T>(probe: () => T | undefined | Promise<T | undefined>): Promise<T> {
+    return until(async () => {
+      const hasExited = this.process.exitCode !== null || this.process.signalCode !== null
+      const result = await probe()
+      if (result !== undefined || !hasExited) return result
+      throw new Error(`fnd exited during startup:\n${this.logText()}`)
+    }, `fnd listens in ${this.dir}`)
+  }
+
+  /** Resolves with the exit code, which is null if the signal ended the process. */
+  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
+    this.#process?.kill(signal)
+    await this.exited
+    return this.#process?.exitCode ?? null
+  }
+
+  /** Runs a command with the variables of the server. */
+  async runBeside(command: readonly string[]): Promise<CliResult> {
+    const child = Bun.spawn([...command], {
+      env: this.environment,
+      cwd: this.dir,
+      stdio: ['ignore', 'pipe', 'pipe'],
+      timeout: 120_000,
+    })
+    const [stdout, stderr] = await Promise.all([child.stdout.text(), child.stderr.text()])
+    return { code: await child.exited, stdout, stderr }
+  }
+}
+
+/** Below the ephemeral range, where an outgoing connection may take a port at any time. */
+const [portMin, portMax] = [20_000, 32_000]
+const givenPorts = new Set<number>()
+
+/** Returns a port that was free a moment ago, and never the same one twice. */
+export async function freePort(): Promise<number> {
+  const port = portMin + Math.floor(Math.random() * (portMax - portMin))
+  if (givenPorts.has(port)) return freePort()
+  givenPorts.add(port)
+  return new Promise(resolve => {
+    const server = createServer()
+      .once('error', () => resolve(freePort()))
+      .listen(port, '127.0.0.1', () => server.close(() => resolve(port)))
+  })
+}
