@@ -53,7 +53,8 @@ const folderOrder = [
 const coreFiles = [
   /^src\/model\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
-  /^src\/store\/state\/(apply|checks|kinds?|kinds\/[\w-]+|patch)\.ts$/,
+  /^src\/base\/shape\.ts$/,
+  /^src\/store\/state\/(apply|columns|kinds?|kinds\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|transaction)\.ts$/,
   /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,

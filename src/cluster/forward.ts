@@ -6,9 +6,9 @@
  * `outcome-unknown` it may or may not be committed.
  */
 import { FndError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
-import { isObject } from '../store/state/checks.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
 import type { Command, ObjectCommand } from '../store/state/commands.ts'
 import { decodeJson } from './link/frames.ts'
@@ -207,7 +207,7 @@ export function restampCommand(command: Command, nowMs: number): Command {
   const stamped: Record<string, unknown> = restampObject(command, nowMs)
   for (const key of nestedObjects) {
     const object = stamped[key]
-    if (isObject(object)) stamped[key] = restampObject(object, nowMs)
+    if (is.anyObject(object)) stamped[key] = restampObject(object, nowMs)
   }
   return stamped as unknown as Command
 }

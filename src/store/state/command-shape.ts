@@ -3,7 +3,7 @@
  * anything, and a command that makes `apply` throw would crash every replica, at every start.
  * Conflicts with existing rows are detected by `apply`. Pure.
  */
-import { fits, isObject } from './checks.ts'
+import * as is from '../../base/shape.ts'
 import type { Command } from './commands.ts'
 import { isAudit } from './kinds/audit.ts'
 import { isRolloutStart } from './kinds/rollouts.ts'
@@ -13,15 +13,15 @@ export const batchMax = 5000
 
 /** An unknown type passes: it may be from a later fnd, and the codec reports `upgrade-pending`. */
 export function mayBeCommand(value: unknown): value is Command {
-  if (!isObject(value) || typeof value.type !== 'string') return false
+  if (!is.anyObject(value) || typeof value.type !== 'string') return false
   if (value.audit !== undefined && !isAudit(value.audit)) return false
   if (value.rollout !== undefined && !isRolloutStart(value.rollout)) return false
-  if (value.type !== 'batch') return fits(value, ruleOf(value.type)?.shape ?? {})
+  if (value.type !== 'batch') return is.object(ruleOf(value.type)?.shape ?? {})(value)
   const { commands } = value
   return Array.isArray(commands) && commands.length <= batchMax && commands.every(isObjectCommand)
 }
 
 function isObjectCommand(value: unknown): boolean {
-  if (!isObject(value) || !/^(?:app|fn|trigger)\./.test(String(value.type))) return false
+  if (!is.anyObject(value) || !/^(?:app|fn|trigger)\./.test(String(value.type))) return false
   return ruleOf(String(value.type)) !== undefined && mayBeCommand(value)
 }

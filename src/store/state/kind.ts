@@ -3,8 +3,8 @@
  * `kinds/`, listed in `kinds.ts`.
  */
 import type { ErrorCode } from '../../base/errors.ts'
+import type { Shape } from '../../base/shape.ts'
 import type { Applied, Change } from './applied.ts'
-import type { Shape } from './checks.ts'
 import type { Rows, Tx } from './rows.ts'
 
 export interface Kind {

@@ -3,9 +3,9 @@
  * absent field keeps its value, and `updatedMs` moves to `atMs` only when something changed.
  */
 
+import * as is from '../../base/shape.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import type { Applied } from './applied.ts'
-import * as is from './checks.ts'
 import { sortedMap } from './rows.ts'
 
 type Strings = Readonly<Record<string, string>>
@@ -21,12 +21,16 @@ export interface MapsPatch {
   readonly annotations?: Annotations
 }
 
-export const mapsShape = { config: is.texts, emptyConfig: is.list(is.text), annotations: is.texts }
+export const mapsShape = {
+  config: is.record(is.text),
+  emptyConfig: is.array(is.text),
+  annotations: is.record(is.text),
+}
 
 export const objectShape = {
   id: is.text,
   name: is.text,
-  annotations: is.texts,
+  annotations: is.record(is.text),
   createdMs: is.count,
   updatedMs: is.count,
 }

@@ -2,7 +2,7 @@
  * The admin token, once it has been rotated. Its id is `admin:<cluster>:<MAC of the token>`. A row
  * with another `<cluster>` was left by the origin of a restored cluster, and has no effect.
  */
-import * as is from '../checks.ts'
+import * as is from '../../../base/shape.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Rows, text } from '../rows.ts'
 import { revokeJoinTokens } from './join-tokens.ts'

@@ -1,6 +1,6 @@
+import * as is from '../../../base/shape.ts'
 import type { App } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import {
   hasTooManyAnnotations,
@@ -50,7 +50,12 @@ const rules: Rules<AppCommand> = {
   'app.create': {
     since: 1,
     shape: {
-      app: is.object({ ...objectShape, config: is.texts, syslogUrl: is.text, shape: is.text }),
+      app: is.object({
+        ...objectShape,
+        config: is.record(is.text),
+        syslogUrl: is.text,
+        shape: is.text,
+      }),
     },
     apply: (tx, { app }) => createApp(tx, app),
   },

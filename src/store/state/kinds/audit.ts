@@ -1,7 +1,7 @@
 /** The audit log. A record travels as the field `audit` of the command that it describes. */
 
+import * as is from '../../../base/shape.ts'
 import type { Retention } from '../../../config/audit.ts'
-import * as is from '../checks.ts'
 import { done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { countsTable, dropOldRecords } from './audit-retention.ts'

@@ -1,7 +1,7 @@
 /** Certificates obtained by ACME, their pending challenges, and the accounts that order them. */
 
+import * as is from '../../../base/shape.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 

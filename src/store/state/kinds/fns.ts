@@ -1,6 +1,6 @@
+import * as is from '../../../base/shape.ts'
 import type { Fn } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import {
   hasTooManyAnnotations,
@@ -61,7 +61,7 @@ const rules: Rules<FnCommand> = {
         ...objectShape,
         ...runShape,
         appId: is.text,
-        config: is.texts,
+        config: is.record(is.text),
         shape: is.text,
       }),
     },

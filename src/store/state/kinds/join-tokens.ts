@@ -2,8 +2,9 @@
  * Join tokens, by their SHA-256. A signed token has no row: it is valid only in the epoch in which
  * it was made, and revoking all tokens begins the next.
  */
+
+import * as is from '../../../base/shape.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 

@@ -3,9 +3,9 @@
  * configuration decides whether it is a member.
  */
 
+import * as is from '../../../base/shape.ts'
 import type { Node, NodeState } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { type Admission, countUse, isAdmission, isRevoked } from './join-tokens.ts'
@@ -66,7 +66,7 @@ const announced = {
   version: is.text,
   commandVersion: is.positive,
 }
-const state = is.oneOf('active', 'draining', 'leaving', 'replaced')
+const state = is.literal('active', 'draining', 'leaving', 'replaced')
 
 const rules: Rules<NodeCommand> = {
   'node.join': {

@@ -1,7 +1,7 @@
 /** The apps that have Redis enabled. Their keys are in a state machine of their own. */
 
+import * as is from '../../../base/shape.ts'
 import type { Applied, Change } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { type Row, type Rows, type Tx, text } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'

@@ -1,8 +1,8 @@
 /** The logins with which apps pull images. */
 
+import * as is from '../../../base/shape.ts'
 import type { RegistryLogin } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { findApp } from './apps.ts'

@@ -2,9 +2,10 @@
  * While a function has a row here, its calls run with what it had before its last changes. The row
  * is removed when the new instances are ready, and stays if they cannot start.
  */
+
+import * as is from '../../../base/shape.ts'
 import type { Previous, Rollout, RolloutFailure, RolloutStep } from '../../../model/rollout.ts'
 import type { Applied, Change } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
@@ -41,7 +42,7 @@ interface Restart {
 
 export const rolloutsSince = 7
 
-export const isRolloutStart = is.object({ id: is.text, atMs: is.count, fnIds: is.list(is.text) })
+export const isRolloutStart = is.object({ id: is.text, atMs: is.count, fnIds: is.array(is.text) })
 
 const tables = `
 CREATE TABLE IF NOT EXISTS rollouts (
@@ -63,7 +64,7 @@ const decided = { fnId: is.text, id: is.text }
 const rules: Rules<RolloutDecision | Restart> = {
   'rollout.step': {
     since,
-    shape: { ...decided, node: is.positive, step: is.oneOf('start', 'replace') },
+    shape: { ...decided, node: is.positive, step: is.literal('start', 'replace') },
     apply: applyDecision,
   },
   'rollout.fail': {
@@ -74,7 +75,7 @@ const rules: Rules<RolloutDecision | Restart> = {
   'rollout.finish': { since, shape: decided, apply: applyDecision },
   'fn.restart': {
     since,
-    shape: { id: is.text, atMs: is.count, stopsFirst: is.oneOf(true, false) },
+    shape: { id: is.text, atMs: is.count, stopsFirst: is.boolean },
     apply: restart,
   },
 }

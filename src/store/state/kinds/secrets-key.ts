@@ -1,6 +1,6 @@
 /** The secrets key, once it has been rotated, and the re-encryption of what it protects. */
 
-import * as is from '../checks.ts'
+import * as is from '../../../base/shape.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Rows, text } from '../rows.ts'
 import {
@@ -37,17 +37,10 @@ CREATE TABLE IF NOT EXISTS secrets_key (
 
 const since = 6
 const changed = done([{ kind: 'table', id: 'secrets_key' }])
-const hasFields = is.object({
-  table: is.oneOf(...sealedTables),
-  key: is.list(is.text),
-  sealed: is.text,
-})
-
-function isSealedValue(value: unknown): boolean {
-  if (!hasFields(value)) return false
-  const { table, key } = value as SealedValue
-  return key.length === sealedColumns[table].key.length
-}
+const isSealedValue = is.where(
+  is.object({ table: is.literal(...sealedTables), key: is.array(is.text), sealed: is.text }),
+  ({ table, key }) => key.length === sealedColumns[table].key.length,
+)
 
 const rules: Rules<SecretsKeyCommand> = {
   'secrets-key.rotate': {
@@ -61,7 +54,7 @@ const rules: Rules<SecretsKeyCommand> = {
   },
   'secrets-key.reseal': {
     since,
-    shape: { generation: is.positive, values: is.list(isSealedValue) },
+    shape: { generation: is.positive, values: is.array(isSealedValue) },
     apply: (tx, { generation, values }) => {
       if (generation !== generationIn(tx)) return conflict('rotation-conflict')
       for (const value of values) replaceSealed(tx, value, generation)

@@ -1,7 +1,7 @@
 /** Environment variables that cannot be read back. Commands and rows hold them encrypted. */
 
+import * as is from '../../../base/shape.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
@@ -49,8 +49,8 @@ const rules: Rules<SecretsUpdate> = {
       appId: is.text,
       fnId: is.text,
       atMs: is.count,
-      set: is.texts,
-      unset: is.list(is.text),
+      set: is.record(is.text),
+      unset: is.array(is.text),
     },
     apply: updateSecrets,
   },

@@ -1,7 +1,8 @@
 /** Named access tokens. Commands and rows hold only their SHA-256. */
+
+import * as is from '../../../base/shape.ts'
 import type { Role } from '../../../model/access.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { adminIdPrefix, isAdminTokenValid } from './admin-token.ts'
@@ -59,7 +60,7 @@ const rules: Rules<TokenCommand> = {
         sha256: is.text,
         role: is.text,
         app: is.text,
-        hosts: is.optional(is.list(is.text)),
+        hosts: is.optional(is.array(is.text)),
         createdBy: is.text,
         createdMs: is.count,
         expiresMs: is.count,
@@ -78,7 +79,7 @@ const rules: Rules<TokenCommand> = {
   },
   'token.use': {
     since,
-    shape: { ids: is.list(is.text), atMs: is.count },
+    shape: { ids: is.array(is.text), atMs: is.count },
     apply: (tx, { ids, atMs }) => {
       for (const id of ids) tx.run('UPDATE tokens SET used_ms = ? WHERE id = ?', atMs, id)
       return done()

@@ -1,8 +1,8 @@
 import type { ErrorCode } from '../../../base/errors.ts'
+import * as is from '../../../base/shape.ts'
 import { methodsOverlap } from '../../../model/methods.ts'
 import type { Annotations, Trigger } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, done, type Rules } from '../kind.ts'
 import {
   hasTooManyAnnotations,
@@ -61,7 +61,7 @@ const rules: Rules<TriggerCommand> = {
         ...objectShape,
         appId: is.text,
         fnId: is.text,
-        type: is.oneOf('http'),
+        type: is.literal('http'),
         source: is.text,
       }),
     },
@@ -69,7 +69,12 @@ const rules: Rules<TriggerCommand> = {
   },
   'trigger.update': {
     since: 1,
-    shape: updateShape({ annotations: is.texts, name: is.text, fnId: is.text, source: is.text }),
+    shape: updateShape({
+      annotations: is.record(is.text),
+      name: is.text,
+      fnId: is.text,
+      source: is.text,
+    }),
     apply: updateTrigger,
   },
   'trigger.delete': {

@@ -1,5 +1,5 @@
 /** The bundles that the tokens of an app have uploaded, and that the app may therefore run. */
-import * as is from '../checks.ts'
+import * as is from '../../../base/shape.ts'
 import { done, type Rules } from '../kind.ts'
 import { type Rows, text } from '../rows.ts'
 

@@ -4,9 +4,9 @@
  */
 
 import { assert } from '../../../base/errors.ts'
+import * as is from '../../../base/shape.ts'
 import type { Fn } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
-import * as is from '../checks.ts'
 import { conflict, type Rules } from '../kind.ts'
 import { hasTooManyAnnotations, type Update } from '../patch.ts'
 import { number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
@@ -67,7 +67,7 @@ CREATE TABLE IF NOT EXISTS versions (
 CREATE INDEX IF NOT EXISTS versions_by_image ON versions (image);
 CREATE INDEX IF NOT EXISTS versions_with_share ON versions (fn_id) WHERE percent > 0;`
 
-const percent: is.Check = value => is.count(value) && (value as number) <= 100
+const percent = is.where(is.count, value => value <= 100)
 
 const rules: Rules<VersionCommand> = {
   'fn.deploy': {
@@ -80,7 +80,7 @@ const rules: Rules<VersionCommand> = {
     shape: {
       id: is.text,
       atMs: is.count,
-      shares: is.list(is.object({ version: is.count, percent })),
+      shares: is.array(is.object({ version: is.count, percent })),
     },
     apply: setTraffic,
   },
