@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { cpSync, existsSync, readFileSync } from 'node:fs'
-import { basename, dirname, join, normalize } from 'node:path'
+import { basename, dirname, join, normalize, relative } from 'node:path'
 import { type ErrorCode, FndError } from '../src/base/errors.ts'
 import { isolationOf } from '../src/exec/process/isolation.ts'
 import { settingVersions } from '../src/store/state/features.ts'
@@ -45,12 +45,8 @@ describe('docs/reference/errors.md', () => {
 })
 
 describe('the examples of the manual', () => {
-  test('the functions of docs/reference/functions.md run without a server', async () => {
+  test('the function of docs/reference/functions.md runs without a server', async () => {
     using work = new Workspace(node, Object.fromEntries(examplesOf('docs/reference/functions.md')))
-    expect(JSON.parse(await work.ok('run fetch.ts -d abc'))).toMatchObject({
-      method: 'POST',
-      text: 'abc',
-    })
     expect(JSON.parse(await work.ok('run sum.ts -d [1,2,3]'))).toEqual({ sum: 6 })
   })
 
@@ -148,11 +144,19 @@ test('every link to a section of a page has a heading', () => {
   expect(links.filter(({ target, anchor }) => !anchorsOf(target).includes(anchor))).toEqual([])
 })
 
-test('README.md links to every page of the manual', () => {
-  const readme = textOf('README.md')
-  expect(
-    filesOf('docs/{guide,reference,internals}/*.md').filter(page => !readme.includes(`(${page})`)),
-  ).toEqual([])
+test('docs/README.md links to every page of the manual', () => {
+  const index = textOf('docs/README.md')
+  const paths = filesOf('docs/{guide,reference,internals}/*.md').map(page => relative('docs', page))
+  expect(paths).toContain('reference/cli.md')
+  expect(paths.filter(path => !index.includes(`(${path})`))).toEqual([])
+})
+
+test('the guide stays short, and each page leads to the next', () => {
+  const names = textOf('docs/README.md').match(/(?<=\(guide\/)[^)]+/g) ?? []
+  const texts = names.map(name => textOf(`docs/guide/${name}`))
+  const nextPages = texts.map(text => /^Next: .*\((.*)\)/m.exec(text)?.[1])
+  expect(nextPages).toEqual([...names.slice(1), undefined])
+  expect(texts.join('').split(/\s+/).length).toBeLessThan(12_000)
 })
 
 test('the pages that released binaries and their units name point to their successors', () => {
@@ -163,7 +167,7 @@ test('the pages that released binaries and their units name point to their succe
 test('the pages that the source and the packaging name exist', () => {
   const texts = ['src/**/*.ts', 'packaging/**/*'].flatMap(filesOf).map(textOf)
   const named = texts.flatMap(text => text.match(/\bdocs\/[\w/-]+\.md/g) ?? [])
-  expect(named).toContain('docs/guide/production.md')
+  expect(named).toContain('docs/reference/service.md')
   expect(named.filter(page => !pages.includes(page))).toEqual([])
 })
 

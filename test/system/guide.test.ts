@@ -1,24 +1,22 @@
-/** Runs every shell block of docs/reference/async.md as it is printed, with bash and curl. */
+/**
+ * Follows the guide's pages that need one server, with bash and curl. The others are run by
+ * service/readme.test.ts, service/production-page.test.ts and redis/scaling-page.test.ts.
+ */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import type { WireCall } from '../../src/api/queue/wire.ts'
 import { bareEnv } from '../cli/run-cli.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { binary, Fnd } from '../e2e/fnd.ts'
+import { examplesOf } from '../e2e/project.ts'
 import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
+import { ShellBlocks } from './shell-blocks.ts'
 
-const page = readFileSync(join(import.meta.dir, '../../docs/reference/async.md'), 'utf8')
-/** The blocks that have not run yet, by the heading of their section. */
-const blocks = new Map(
-  page
-    .split(/^#+ (?=[A-Z])/m)
-    .map(section => [
-      section.slice(0, section.indexOf('\n')),
-      Array.from(section.matchAll(/^```sh\n(.*?)^```/gms), ([, block = '']) => block),
-    ]),
-)
+const names = ['functions', 'web-apps', 'changes', 'background', 'projects', 'team']
+const pages = names.map(name => `docs/guide/${name}.md`)
+const blocks = new ShellBlocks(pages)
 
 const photo = Uint8Array.from({ length: 200_000 }, (_, at) => at % 256)
 const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
@@ -28,21 +26,20 @@ const payment = () => `${node.url}/t/shop/payment`
 beforeAll(async () => {
   await node.start()
   work = new Workspace(node, {
+    ...Object.fromEntries(pages.flatMap(page => [...examplesOf(page)])),
     'photo.jpg': photo,
     'thumbnail.ts': 'export default (photo: Uint8Array) => photo.subarray(0, 100_000)',
     'report.ts': "export default () => 'sales'",
-    'mail.ts': 'export default (input: unknown) => input',
     'payment.ts': `export default { async fetch(request: Request) {
       const body = await request.text()
       const text = [process.env.FN_FN_NAME, request.method, body].join(' ')
       return new Response(text, { status: body === 'invalid' ? 400 : 200 })
     } }`,
     // The manual names the default port.
-    '.curlrc': `connect-to = "127.0.0.1:8080:${new URL(node.url).host}"\n`,
+    '.curlrc': `connect-to = ":8080:${new URL(node.url).host}"\n`,
   })
   mkdirSync(join(work.dir, 'bin'))
   symlinkSync(binary, join(work.dir, 'bin/fnd'))
-  await work.ok('deploy --app shop mail.ts')
 })
 
 afterAll(async () => {
@@ -52,8 +49,7 @@ afterAll(async () => {
 
 /** Runs the next block of a section, and returns its output. */
 async function run(heading: string, variables = {}): Promise<string> {
-  const block = blocks.get(heading)?.shift()
-  if (block === undefined) throw new Error(`no block is left under "${heading}"`)
+  const block = blocks.take(heading).replace('https://fn.example.com', node.url)
   const PATH = `${work.dir}/bin:${process.env.PATH}`
   const env = bareEnv({ server: node, env: { PATH, HOME: work.dir, ...variables } })
   const child = Bun.spawn(['bash', '-euc', block], { cwd: work.dir, env, stderr: 'pipe' })
@@ -71,8 +67,33 @@ async function waitForMail(body: string): Promise<void> {
   }, `mail gets ${body}`)
 }
 
-test('the first example', async () => {
-  expect(JSON.parse(await run('Queued calls'))).toEqual({ order: 7 })
+test('functions', async () => {
+  expect(await run('Write and call one')).toMatch(/"charged":30.*"charged":30.*charging 30/s)
+  expect(await run('Handle HTTP yourself')).toEndWith(
+    '{"method":"POST","pathname":"/orders/7","text":"abc"}',
+  )
+  expect(await run('Set its limits')).toContain('256 MiB')
+})
+
+test('web apps', async () => {
+  const service = 'A service with a migration and a worker'
+  expect(await run(service)).toEndWith('You asked for /about')
+  expect(await run(service)).toContain('server.mjs')
+  expect(await run('Give it a host name')).toEndWith('You asked for /cart')
+  await run('Keep state outside the instance')
+  expect(await work.ok('exec shop/site -- env')).toContain('REDIS_URL=redis://')
+  await until(async () => (await work.ok('logs shop/site')).includes('working'), 'a worker runs')
+})
+
+test('config, secrets and versions', async () => {
+  expect(await run('Config and secrets')).toMatch(/DB_PASSWORD.*"currency":"EUR"/s)
+  expect(await run('Try a new version')).toContain('/t/shop@v2-')
+  expect(await run('Try a new version')).toContain('"paid":30')
+  expect(await run('Roll back')).toContain('{"charged":30,"currency":"EUR"}')
+})
+
+test('a queued call', async () => {
+  expect(await run('Background work')).toContain('{"order":7}')
 })
 
 test('a job after an upload', async () => {
@@ -127,6 +148,23 @@ test('renaming a function that has calls', async () => {
   expect(await resultOf(call)).toBe('billing POST late')
 })
 
+test('projects', async () => {
+  await run('Deploy it')
+  expect(await work.get('/t/shop/mail')).toBe('404')
+  expect(await run('Stages')).toEndWith('{"currency":"XTS"}')
+})
+
+test('people and pipelines', async () => {
+  const loggedIn = { FND_URL: '', FND_TOKEN: '' }
+  const token = (await run('Create tokens')).trim()
+  expect(await run('Log in', loggedIn)).toContain('role admin')
+  await work.ok(`deploy --app shop --token ${token} --memory 200`)
+  expect(await run('Make a function private', loggedIn)).toContain('"currency":"EUR"')
+  expect(await work.get('/t/shop/orders/7/pay', { method: 'POST' })).toBe('401')
+  expect(await run('Replace a token', loggedIn)).toContain('shop/pay')
+  expect(await work.fails(`apps list --token ${token}`)).toStartWith('4 ')
+})
+
 test('no block was left out', () => {
-  expect([...blocks.values()].flat()).toEqual([])
+  expect(blocks.remaining).toEqual([])
 })

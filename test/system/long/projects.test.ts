@@ -1,11 +1,12 @@
 /** Projects (app.yaml and func.yaml): diff, deploy, stages, watch and export. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { cpSync, readFileSync } from 'node:fs'
+import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { spawnCli } from '../../cli/run-cli.ts'
 import { respondsWith, utf16, Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
+import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 
 const fnd = new Fnd()
@@ -17,9 +18,8 @@ const post = { method: 'POST' }
 const server = "require('node:http').createServer((q, s) => s.end(q.url)).listen(process.env.PORT)"
 const index = async () => (await fnd.api('GET', '/fnd/v1/status')).applied_index
 
-test('the project of deploying.md: diff, atomic deploy, redeploy and stage', async () => {
-  const [, yaml = ''] =
-    /```yaml\n(.*?)```/s.exec(readFileSync(join(root, 'docs/reference/deploying.md'), 'utf8')) ?? []
+test('the project of the guide: diff, atomic deploy, redeploy and stage', async () => {
+  const yaml = examplesOf('docs/guide/projects.md').get('app.yaml') ?? ''
   using work = new Workspace(fnd, {
     'app.yaml': utf16(yaml),
     'pay.ts': respondsWith('pay', 'CURRENCY', 'FN_MEMORY'),

@@ -1,12 +1,13 @@
-/** Executes every command of docs/guide/production.md, in order, on fresh machines with systemd. */
+/** Runs the shell blocks of the manual's pages about servers, on fresh machines with systemd. */
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { version } from '../../../package.json' with { type: 'json' }
 import { until } from '../../until.ts'
+import { ShellBlocks } from '../shell-blocks.ts'
 import { firstBootMs, Machine } from './machine.ts'
 
 const root = join(import.meta.dir, '../../..')
@@ -15,24 +16,19 @@ const executable = join(release, `fnd-${version}-linux-${process.arch}`)
 const slowMs = 180_000
 const hello = 'curl -fsS http://127.0.0.1:8080/t/default/hello'
 
-/** The shell blocks that have not run yet, with the title of their section. */
-const blocks = readFileSync(join(root, 'docs/guide/production.md'), 'utf8')
-  .split(/^## /m)
-  .flatMap(section =>
-    [...section.matchAll(/^```sh\n([\s\S]*?)^```/gm)].map(([, script = '']) => ({
-      title: section.split('\n', 1)[0],
-      script,
-    })),
-  )
+const blocks = new ShellBlocks([
+  'docs/guide/production.md',
+  'docs/guide/cluster.md',
+  'docs/guide/operations.md',
+  'docs/reference/service.md',
+])
 
 let first: Machine
 let second: Machine
 
 /** Runs the next block of a section. */
 function step(title: string, machine = first): Promise<string> {
-  const at = blocks.findIndex(block => block.title === title)
-  if (at < 0) throw new Error(`the section "${title}" has no further commands`)
-  return machine.run(blocks.splice(at, 1)[0]?.script ?? '')
+  return machine.run(blocks.take(title))
 }
 
 const mainPid = (): Promise<string> => first.run('systemctl show fnd -P MainPID')
@@ -62,6 +58,10 @@ test('Install: a function, a web server and a queued call run', async () => {
   expect(checked).toMatch(/ok +isolation: .*namespaces/)
   const id = /fnd calls result (\w+)/.exec(checked)?.[1]
   expect(await first.run(`fnd calls result ${id}`)).toContain('Hello')
+})
+
+test('What to watch: the calls and the deploys show', async () => {
+  expect(await step('What to watch')).toMatch(/CALLS.*default\/hello.*fn\.deploy/s)
 })
 
 test('Settings: options and hand edits both apply', async () => {
@@ -98,9 +98,9 @@ test(
 )
 
 test('A cluster: a second machine joins and serves the functions', async () => {
-  await step('A cluster')
+  await step('Add a node')
   await second.write('join.token', await first.run('cat join.token'))
-  expect(await step('A cluster', second)).toMatch(/web1[\s\S]*node2/)
+  expect(await step('Add a node', second)).toMatch(/web1[\s\S]*node2/)
   expect(await second.run(hello)).toBe('Hello')
 })
 
@@ -225,6 +225,6 @@ test(
   slowMs,
 )
 
-test('every command of the page has run', () => {
-  expect(blocks).toEqual([])
+test('every command of the pages has run', () => {
+  expect(blocks.remaining).toEqual([])
 })

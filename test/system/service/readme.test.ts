@@ -1,12 +1,14 @@
-/** Runs the README's quick start verbatim, in a fresh clone. */
+/** Runs the README's quick start and the guide's first page verbatim, in a fresh clone. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { until } from '../../until.ts'
+import { ShellBlocks } from '../shell-blocks.ts'
 
 const root = resolve(import.meta.dir, '../../..')
-const readme = readFileSync(join(root, 'README.md'), 'utf8')
+const blocks = new ShellBlocks(['README.md', 'docs/guide/first-app.md'])
 const dir = mkdtempSync(join(tmpdir(), 'fnd-readme-'))
 const clone = join(dir, 'fnd')
 const startMsMax = 240_000
@@ -33,20 +35,12 @@ async function freePorts(): Promise<number> {
   }
 }
 
-/** The shell lines of a section, in order. */
-function linesOf(title: string): string[] {
-  const section = readme.split(/^## /m).find(part => part.startsWith(title)) ?? ''
-  return [...section.matchAll(/^```sh\n([\s\S]*?)^```/gm)].flatMap(([, block]) =>
-    (block ?? '').split('\n').filter(line => line !== ''),
-  )
-}
-
-async function run(line: string): Promise<string> {
+async function run(script: string): Promise<string> {
   // Port 8080 may be in use. Everything else runs as written.
-  const command = line.replaceAll('http://127.0.0.1:8080', env.FND_URL ?? '')
-  const child = Bun.spawn(['bash', '-c', command], { cwd: clone, env, stderr: 'inherit' })
+  const command = script.replaceAll(':8080', `:${new URL(env.FND_URL ?? '').port}`)
+  const child = Bun.spawn(['bash', '-ec', command], { cwd: clone, env, stderr: 'inherit' })
   const text = await new Response(child.stdout).text()
-  expect({ line, exitCode: await child.exited }).toEqual({ line, exitCode: 0 })
+  expect({ script, exitCode: await child.exited }).toEqual({ script, exitCode: 0 })
   return text
 }
 
@@ -68,12 +62,30 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true })
 })
 
-const lines = linesOf('Five minutes')
+test(
+  'three commands lead to a running app',
+  async () => {
+    const script = blocks.take('fnd')
+    expect(blocks.take('Run it locally')).toBe(script)
+    const [build, init, dev, ...others] = script.trim().split('\n')
+    expect(others).toEqual([])
+    await run(`${build}\n${init}`)
+    const log = join(dir, 'dev.log')
+    await Bun.write(log, '')
+    await using _dev = Bun.spawn(['bash', '-c', `exec ${dev} &> ${log}`], { cwd: clone, env })
+    // It takes another port if 8700 is in use.
+    const printedUrl = async () =>
+      /http:\/\/web\.shop\.localhost:\d+\//.exec(await Bun.file(log).text())?.[0]
+    const url = await until(printedUrl, 'the app is deployed', 60_000)
+    expect(await run(`curl ${url}`)).toBe('Hello, world!\n')
+  },
+  startMsMax,
+)
 
 test(
-  'the first command installs, builds and serves',
+  'npm start serves',
   async () => {
-    expect(lines[0]).toBe('npm start')
+    expect(blocks.take('Start a server')).toBe('npm start\n')
     server = Bun.spawn(['bash', '-c', 'exec npm start'], {
       cwd: clone,
       env,
@@ -93,21 +105,13 @@ test(
   startMsMax,
 )
 
-test('the second deploys a function, and prints how to call it', async () => {
-  expect(lines[1]).toBe('./dist/fnd deploy examples/hello.ts')
-  const printed = await run(lines[1] ?? '')
-  const call = /^ {2}(curl \S+)$/m.exec(printed)?.[1]
-  expect(call).toBe(`curl ${env.FND_URL}/t/default/hello`)
-  expect(await run(call ?? '')).toBe('hello, world\n')
-})
-
 test('the remaining commands work as written', async () => {
-  const printed = new Map<string, string>()
-  for (const line of lines.slice(2)) printed.set(line, await run(line))
-  const of = (part: string) => [...printed].find(([line]) => line.includes(part))?.[1] ?? ''
-  expect(of('name=Ada')).toBe('hello, Ada\n')
-  expect(of('logs default/hello')).toContain('greeting Ada')
-  expect(JSON.parse(of('call default/sum'))).toMatchObject({ sum: 6 })
-  expect(of('curl -N')).toContain('data: tick 5')
-  expect(of('doctor')).toContain('isolation')
+  const printed = await run(blocks.take('Deploy') + blocks.take('Look around'))
+  expect(printed).toMatch(/Hello, world!\n.*GET \//s)
+  expect(printed).toContain(`  curl ${env.FND_URL}/t/default/hello\n`)
+  expect(printed).toContain('hello, Ada\n')
+  expect(printed).toContain('"sum":6')
+  expect(printed).toContain('data: tick 5')
+  expect(printed).toContain('isolation')
+  expect(blocks.remaining).toEqual([])
 })
